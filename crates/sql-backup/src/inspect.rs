@@ -89,10 +89,11 @@ impl Target {
     pub async fn losses(&self) -> Result<BTreeSet<Loss>> {
         let (listing, mut losses) = (self.list_some().await?, BTreeSet::new());
         let (mut chain, mut known) = (None, Descriptors::default());
-        for &name in listing.0.keys() {
-            if !listing.is_finished(name) {
-                continue;
-            }
+        // Two chains alternate if their backups have spelt the location differently.
+        let mut names =
+            Vec::from_iter(listing.0.keys().copied().filter(|name| listing.is_finished(*name)));
+        names.sort_by_key(|name| (name.series, name.chain, name.at));
+        for name in names {
             if chain.replace((name.series, name.chain)) != chain {
                 known = Descriptors::default();
             }

@@ -42,6 +42,9 @@ pub enum Event {
         /// The catalog just after its commit. Its row counts may be older.
         catalog: Arc<Catalog>,
     },
+    /// The following events have this catalog. Most rewrites first return to the former catalog, and
+    /// delete each row.
+    UseCatalog(Arc<Catalog>),
     /// The name or the columns of a table have changed.
     Alter {
         /// The former descriptor.

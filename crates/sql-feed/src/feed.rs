@@ -10,11 +10,11 @@ use quorate_range_placement::Timestamp;
 use quorate_sql_exec::yield_now;
 use quorate_sql_types::Result;
 
-use crate::initial::InitialRows;
 use crate::poll::Subscription;
 use crate::recent::{Alarm, Period};
 use crate::schema::Schema;
 use crate::service::Shared;
+use crate::table_rows::{Direction, TableRows};
 use crate::transaction::Transaction;
 use crate::window::Window;
 use crate::{Event, Feeds, Options, Selector, Start};
@@ -67,9 +67,16 @@ struct Reader {
     steps: u64,
     // Each of these is used up before the next.
     queue: VecDeque<Event>,
-    initial: Option<InitialRows>,
+    initial: Option<TableRows>,
+    earlier: Option<Box<EarlierRows>>,
     transaction: Option<Transaction>,
     window: Option<Window>,
+}
+
+/// Rows that a commit adds or removes without writing them, and the events that wait for them.
+struct EarlierRows {
+    rows: TableRows,
+    then: VecDeque<Event>,
 }
 
 impl Reader {
@@ -79,7 +86,10 @@ impl Reader {
         let shared = Arc::clone(&feeds.0);
         let schema = Schema::new(feeds.catalog_at(at).await?, &selector);
         let (first, initial) = if start == Start::RowsAt(at) {
-            let rows = InitialRows::open(&shared, &schema, at).await;
+            let tables = Schema::new(Arc::clone(&schema.catalog), &selector);
+            let snapshot = shared.store.node().transactions().begin_at(at).await;
+            let rows =
+                snapshot.and_then(|snapshot| TableRows::new(snapshot, tables, Direction::Insert));
             let rows = rows.map_err(|error| shared.store.explain_past(error))?;
             (Event::Begin { at, catalog: Arc::clone(&schema.catalog) }, Some(rows))
         } else {
@@ -102,6 +112,7 @@ impl Reader {
             steps: 0,
             queue: [first].into(),
             initial,
+            earlier: None,
             transaction: None,
             window: None,
         })
@@ -114,9 +125,16 @@ impl Reader {
                 yield_now().await;
             }
             if let Some(initial) = &mut self.initial {
-                match initial.next(&self.shared, &self.schema).await? {
+                match initial.next(&self.shared).await? {
                     Some(row) => self.queue.push_back(row),
                     None => Box::pin(self.end_initial_rows()).await?,
+                }
+            } else if let Some(earlier) = &mut self.earlier {
+                match earlier.rows.next(&self.shared).await? {
+                    Some(row) => self.queue.push_back(row),
+                    None => {
+                        self.queue.extend(self.earlier.take().into_iter().flat_map(|it| it.then));
+                    }
                 }
             } else if let Some(done) = self.transaction.take_if(|it| it.is_empty()) {
                 self.queue.push_back(Event::Commit(done.at));
@@ -169,10 +187,7 @@ impl Reader {
         let ddl = window.take_catalog(at)?;
         if !ddl.is_empty() {
             let catalog = self.shared.store.catalog_after(&self.schema.catalog, &ddl)?;
-            let schema = Schema::new(catalog, &self.selector);
-            self.queue.extend(schema.events_since(&self.schema));
-            self.subscription.follow(schema.topics());
-            self.schema = schema;
+            self.change_schema(Schema::new(catalog, &self.selector), at).await?;
         }
         let rows = Transaction::read(&mut window, at, &self.schema, &self.shared.files).await?;
         if !self.queue.is_empty() || !rows.is_empty() {
@@ -180,6 +195,32 @@ impl Reader {
             self.transaction = Some(rows);
         }
         self.window = Some(window);
+        Ok(())
+    }
+
+    /// Queues what a commit has done to whole tables.
+    async fn change_schema(&mut self, schema: Schema, at: Timestamp) -> Result<()> {
+        let emptied = schema.emptied_by_row(&self.schema);
+        let created = schema.created_since(&self.schema);
+        self.queue.extend(schema.events_since(&self.schema, &emptied));
+        if !emptied.is_empty() {
+            let former = Arc::clone(&self.schema.catalog);
+            let tables = Schema::of_tables(&emptied, Arc::clone(&former));
+            let rows = TableRows::before(&self.shared, tables, at, Direction::Delete).await?;
+            self.queue.push_front(Event::UseCatalog(Arc::clone(&schema.catalog)));
+            let then = std::mem::replace(&mut self.queue, [Event::UseCatalog(former)].into());
+            self.earlier = Some(Box::new(EarlierRows { rows, then }));
+        } else if !created.is_empty() {
+            // A restore writes the rows before it creates their tables.
+            let tables = Schema::of_tables(&created, Arc::clone(&schema.catalog));
+            let mut rows = TableRows::before(&self.shared, tables, at, Direction::Insert).await?;
+            if let Some(first) = rows.next(&self.shared).await? {
+                self.queue.push_back(first);
+                self.earlier = Some(Box::new(EarlierRows { rows, then: VecDeque::new() }));
+            }
+        }
+        self.subscription.follow(schema.topics());
+        self.schema = schema;
         Ok(())
     }
 

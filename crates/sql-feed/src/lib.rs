@@ -3,13 +3,13 @@
 
 mod event;
 mod feed;
-mod initial;
 mod notify;
 mod poll;
 mod recent;
 mod schema;
 mod service;
 mod sorter;
+mod table_rows;
 mod transaction;
 mod window;
 

@@ -65,7 +65,7 @@ impl Encoder {
         }
     }
 
-    pub(crate) fn begin(&mut self, catalog: Arc<Catalog>) {
+    pub(crate) fn use_catalog(&mut self, catalog: Arc<Catalog>) {
         if !Arc::ptr_eq(&self.catalog, &catalog) {
             self.choices.clear();
             self.described.retain(|oid, _| catalog.table(*oid).is_some());

@@ -86,7 +86,9 @@ impl Sender {
     pub fn accept(&mut self, event: Event) -> Result<()> {
         assert!(self.sending.is_none(), "the last transaction goes first");
         match event {
-            Event::Begin { catalog, .. } => self.encoder.begin(catalog),
+            Event::Begin { catalog, .. } | Event::UseCatalog(catalog) => {
+                self.encoder.use_catalog(catalog);
+            }
             Event::Truncate(table) => self.encoder.truncate(&table)?,
             Event::Row { table, old, new } => {
                 self.encoder.change(&table, old.as_deref(), new.as_deref())?;

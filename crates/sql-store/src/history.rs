@@ -11,6 +11,7 @@ use crate::Store;
 use crate::errors::{Attempt, Fault};
 use crate::format::row::{Header, Projection};
 use crate::format::{keys, record};
+use crate::past::past_head;
 use crate::schema::{Head, decode_object};
 
 /// The keys of the catalog's head and objects.
@@ -58,7 +59,7 @@ impl Store {
     /// The catalog with exactly the commits up to a timestamp.
     ///
     /// # Errors
-    /// Those of [`explain_past`](Self::explain_past).
+    /// Those of [`explain_past`](Self::explain_past). A forced recovery ends the kept history.
     pub async fn catalog_at(&self, at: Timestamp) -> Result<Arc<Catalog>> {
         self.load_at(at).await.map_err(|fault| match fault {
             Fault::Range(error) => self.explain_past(error),
@@ -68,7 +69,16 @@ impl Store {
 
     async fn load_at(&self, at: Timestamp) -> Attempt<Arc<Catalog>> {
         let mut transaction = self.node().transactions().begin_at(at).await?;
-        let (head, cached) = (Head::of(transaction.get(keys::head()).await?)?, self.catalog());
+        // A reader at position 0 has no rows, so it has none of another cluster.
+        let head = match at {
+            Timestamp::ZERO => Head::of(transaction.get(keys::head()).await?)?,
+            _ => past_head(&mut transaction).await?,
+        };
+        let cached = self.catalog();
+        // A forced recovery may have taken commits that the reader has already seen.
+        if head.recovered < self.shared.recovered {
+            return Err(Error::TooOld.into());
+        }
         if head.version == cached.version().committed {
             return Ok(cached);
         }

@@ -98,6 +98,12 @@ impl Store {
     }
 }
 
+/// A moment before the first catalog belongs to another cluster, such as the source of a backup.
+pub(crate) async fn past_head(transaction: &mut Transaction) -> Attempt<Head> {
+    let head = Head::of(transaction.get(keys::head()).await?)?;
+    if head.version == 0 { Err(Error::TooOld.into()) } else { Ok(head) }
+}
+
 impl Shared {
     async fn past_catalog(&self, transaction: &mut Transaction) -> Attempt<Arc<Catalog>> {
         let (at, present) = (transaction.snapshot().await?, self.catalog());
@@ -105,9 +111,8 @@ impl Shared {
         if let Some(last) = last.as_ref().filter(|last| last.at == at) {
             return Ok(Arc::clone(&last.catalog));
         }
-        let head @ Head { version, .. } = Head::of(transaction.get(keys::head()).await?)?;
+        let head @ Head { version, .. } = past_head(transaction).await?;
         let catalog = match last {
-            _ if version == 0 => return Err(Error::TooOld.into()),
             _ if version == present.version().committed => Arc::clone(&present),
             Some(last) if version == last.catalog.version().committed => last.catalog,
             _ => {

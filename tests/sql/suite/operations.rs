@@ -61,6 +61,7 @@ async fn a_survivor_that_was_restarted_names_the_tables_and_recovers_them() {
     // From here on, every commit needs the survivor.
     cluster.nodes[2].process = None;
     rows(session, "INSERT INTO orders DEFAULT VALUES").await;
+    let position = rows(session, "SELECT quorate.current_position()").await.remove(0);
     cluster.nodes[0].running().terminate();
     cluster.nodes[0].running().ended().await;
     cluster.nodes[1].process = None;
@@ -73,7 +74,11 @@ async fn a_survivor_that_was_restarted_names_the_tables_and_recovers_them() {
     assert_eq!(ended.status, Some(0), "{}", ended.stderr);
     let sql =
         "INSERT INTO orders DEFAULT VALUES; CREATE TABLE more (); SELECT count(*) FROM orders";
-    assert_eq!(rows(&mut cluster.connect(0).await, sql).await, ["2"]);
+    let session = &mut cluster.connect(0).await;
+    assert_eq!(rows(session, sql).await, ["2"]);
+    let feed = |after: &str| format!("SELECT FROM quorate.feed('orders', {after}) LIMIT 1");
+    assert_eq!(crate::code(session.query(&feed(&position)).await), "72000");
+    assert_eq!(rows(session, &feed("NULL")).await.len(), 1);
 }
 
 #[tokio::test]

@@ -211,12 +211,10 @@ impl Host {
     pub fn request(&mut self, request: Request) {
         match request {
             Request::Propose { proposal, reply } => self.propose(proposal, reply),
-            Request::Barrier { range, term, reply } => {
-                match self.groups.wake_for_request(range) {
-                    Some(group) => group.begin_barrier(term, reply),
-                    None => drop(reply.send(Err(Refusal::Moved))),
-                }
-            }
+            Request::Barrier { range, term, reply } => match self.groups.wake_for_request(range) {
+                Some(group) => group.begin_barrier(term, reply),
+                None => drop(reply.send(Err(Refusal::Moved))),
+            },
             Request::Measure { range, at, reply } => {
                 self.file_job(FileJob::Measure { range, at, reply });
             }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use quorate_sql_bind::plan_validation;
 use quorate_sql_constraints::Formula;
 use quorate_sql_exec::{Execution, yield_now};
-use quorate_sql_schema::{Check, ColumnId, KeySpan, Row, Scan, Storage, Table, ValidFrom};
+use quorate_sql_schema::{
+    Check, ColumnId, KeySpan, Operation, Row, Scan, Storage, Table, ValidFrom,
+};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use super::{Contents, Editor};
@@ -30,6 +32,7 @@ impl Editor<'_, '_> {
     /// Copies the rows of an earlier descriptor with the same columns into new keys, because their
     /// order or their values change. The formulas read the old rows.
     pub(super) async fn rewrite(&mut self, old: &Arc<Table>, formulas: &[Formula]) -> Result<()> {
+        self.check_republication()?;
         self.renew_storage().await?;
         let new = self.save();
         let generated = Formula::of_generated(self.context.catalog(), &new)?;
@@ -51,6 +54,30 @@ impl Editor<'_, '_> {
             self.validate_deferrable(&new, place).await?;
         }
         Ok(())
+    }
+
+    /// A subscriber receives all rewritten rows as inserts. If it kept the old rows, it would have both.
+    fn check_republication(&self) -> Result<()> {
+        let catalog = self.context.catalog();
+        let database = catalog.schema(self.table.schema).and_then(|schema| schema.database);
+        let mut publications = database.into_iter().flat_map(|oid| catalog.publications(oid));
+        let partial = publications.find(|publication| {
+            let has = |operation| publication.operations.contains(&operation);
+            publication.has_table(catalog, &self.table)
+                && has(Operation::Insert)
+                && !(has(Operation::Delete) && has(Operation::Truncate))
+        });
+        let Some(publication) = partial else { return Ok(()) };
+        let message = format!(
+            "cannot rewrite table \"{}\", because publication \"{}\" omits deletes or truncations",
+            self.table.name, publication.name
+        );
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .with_detail("Its subscribers would receive every row a second time.")
+            .with_hint(
+                "Publish both until this change has committed. Or stop the table's writers, \
+                 and take it out of the publication until then.",
+            ))
     }
 
     /// Gives a secondary index new keys, and fills them.

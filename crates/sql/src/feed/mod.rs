@@ -138,9 +138,17 @@ impl FeedRows {
             Event::Begin { at, catalog } => {
                 if !Arc::ptr_eq(&catalog, &self.style.catalog) {
                     self.shapes.clear();
+                    for table in self.tables.select(&catalog) {
+                        self.style.check_filter(table, &catalog)?;
+                    }
                 }
                 self.former_catalog = std::mem::replace(&mut self.style.catalog, catalog);
                 (self.at, self.needs_commit_row) = (at, self.start == Start::RowsAt(at));
+                return Ok(None);
+            }
+            Event::UseCatalog(catalog) => {
+                self.shapes.clear();
+                self.style.catalog = catalog;
                 return Ok(None);
             }
             Event::Row { table, old, new } => return self.change(&table, old, new),

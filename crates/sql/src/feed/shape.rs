@@ -9,7 +9,8 @@ use quorate_sql_parser::{Sourced, ast};
 use quorate_sql_plan::expr::{Evaluator, Expr};
 use quorate_sql_schema::{Catalog, Column, Row, SearchPath, Table};
 use quorate_sql_types::{
-    EnumLabel, FormatContext, FormatSettings, Oid, Result, Type, Value, quote_identifier,
+    EnumLabel, FormatContext, FormatSettings, Oid, Result, SqlError, SqlState, Type, Value,
+    quote_identifier, text,
 };
 
 use super::arguments::in_filter;
@@ -36,7 +37,7 @@ pub(super) struct Shape {
 
 impl Shape {
     pub(super) fn new(table: &Table, style: &Style) -> Result<Self> {
-        let scope = Scope { catalog: &style.catalog, path: &style.path, format: style };
+        let scope = style.scope();
         let compile = |source| {
             let described = describe_expression(source, table, Purpose::FeedFilter, &scope)?;
             compile_expression(&described.sql, table, Purpose::FeedFilter, &scope)
@@ -51,14 +52,27 @@ impl Shape {
 
     /// NULL unless there is a row that passes the filter.
     pub(super) fn json(&self, row: Option<Row>, style: &mut Style) -> Result<Value> {
-        let Some(row) = row else { return Ok(Value::Null) };
+        let Some(mut row) = row else { return Ok(Value::Null) };
         if let Some(filter) = &self.filter {
             let passes = Evaluator::new(&row, &[], style).immediate(filter).map_err(in_filter)?;
             if passes.as_bool() != Some(true) {
                 return Ok(Value::Null);
             }
         }
-        style.json(Value::named_record(Arc::clone(&self.columns), Arc::clone(&self.types), row))
+        // `json` accepts more than `jsonb`, such as \u0000. One such value must not block the feed.
+        let mut types = Arc::clone(&self.types);
+        for (position, value) in row.iter_mut().enumerate() {
+            let ty = types[position];
+            if ty.element().unwrap_or(ty) == Type::JSON
+                && style.json(Value::record([ty], vec![value.clone()])).is_err()
+            {
+                let mut source = Vec::new();
+                text::output(value, ty, style, &mut source)?;
+                *value = Value::text(String::from_utf8_lossy(&source));
+                Arc::make_mut(&mut types)[position] = Type::TEXT;
+            }
+        }
+        style.json(Value::named_record(Arc::clone(&self.columns), types, row))
     }
 }
 
@@ -102,6 +116,40 @@ impl Style {
             [Type::TEXT, Type::RECORD_ARRAY],
             vec![qualified_name(table, catalog), Value::array(columns)],
         ))
+    }
+
+    /// Fails if the filter could choose other rows of a table under the next catalog. No change of those
+    /// rows would tell the reader.
+    pub(super) fn check_filter(&self, table: Oid, next: &Catalog) -> Result<()> {
+        let (Some(filter), Some(old), Some(new)) =
+            (&self.filter, self.catalog.table(table), next.table(table))
+        else {
+            return Ok(());
+        };
+        // A table that the filter does not fit has sent no row.
+        let described = describe_expression(filter, old, Purpose::FeedFilter, &self.scope());
+        let used = described.map(|it| it.columns).unwrap_or_default();
+        let keeps_labels = |oid| match (self.catalog.enum_type(oid), next.enum_type(oid)) {
+            (Some(old), Some(new)) => old.labels.iter().all(|label| new.labels.contains(label)),
+            _ => true,
+        };
+        let has_changed = |column: &&Column| {
+            !new.columns.iter().any(|it| it.id == column.id && it.name == column.name)
+                || !column.ty.enum_oid().is_none_or(keeps_labels)
+        };
+        let Some(column) = old.columns.iter().filter(|it| used.contains(&it.id)).find(has_changed)
+        else {
+            return Ok(());
+        };
+        let message =
+            format!("column \"{}\" of table \"{}\" has changed its meaning", column.name, old.name);
+        Err(in_filter(SqlError::new(SqlState::UNDEFINED_COLUMN, message))
+            .with_detail("The column was dropped or renamed, or a label of its enum was renamed.")
+            .with_hint("Discard your copy, and start a new feed with the initial rows."))
+    }
+
+    fn scope(&self) -> Scope<'_> {
+        Scope { catalog: &self.catalog, path: &self.path, format: self }
     }
 
     fn json(&mut self, record: Value) -> Result<Value> {

@@ -183,6 +183,23 @@ async fn the_versions_of_one_row_may_span_blocks_and_files() {
     for (at, expected) in [&moments[2], &moments[9]] {
         let restore = format!("restore {to} --database postgres --as at{at} --at {at}");
         succeeds(&cluster, &restore, "restored").await;
-        assert_eq!(&rows(&mut open(&cluster, 0, &format!("at{at}")).await, DIGEST).await, expected);
+        let copy = &mut open(&cluster, 0, &format!("at{at}")).await;
+        assert_eq!(&rows(copy, DIGEST).await, expected);
+        let feed = format!("quorate.feed('t', {at}, quorate.current_position())");
+        let inserted = format!("SELECT new->'id' FROM {feed} WHERE operation = 'insert'");
+        assert_eq!(rows(copy, &inserted).await, ["1", "2", "3"]);
     }
+}
+
+#[tokio::test]
+async fn a_drop_is_found_although_two_chains_alternate() {
+    let (cluster, directory) = (start(1, &[]).await, tempfile::tempdir().unwrap());
+    let (to, session) = (directory.path().display(), &mut cluster.connect(0).await);
+    std::os::unix::fs::symlink(&directory, directory.path().join("link")).unwrap();
+    rows(session, "CREATE TABLE t ()").await;
+    succeeds(&cluster, &format!("backup {to}"), "the full backup").await;
+    succeeds(&cluster, &format!("backup {to}/link"), "the full backup").await;
+    rows(session, "DROP TABLE t").await;
+    succeeds(&cluster, &format!("backup {to}"), "the incremental backup").await;
+    succeeds(&cluster, &format!("backups {to} --drops"), "postgres.public.t").await;
 }

@@ -62,7 +62,7 @@ async fn under_writes(port: u16, sql: &str, work: impl Future<Output = ()>) {
         work.await;
         is_done.set(true);
     };
-    let (counts, ()) = tokio::join!(join_all([0, 2, 4, 6].map(|it| write(it))), work);
+    let (counts, ()) = tokio::join!(join_all([0, 2, 4, 6].map(&write)), work);
     println!("{} transactions", counts.iter().sum::<u32>());
 }
 
@@ -102,6 +102,9 @@ async fn subscribe(options: &str) {
         fail_over(&mut cluster).await;
     };
     under_writes(third, WRITES, work).await;
+    // A rewrite must not truncate a table that the subscriber references.
+    rows(theirs, "CREATE TABLE cards (owner int REFERENCES accounts)").await;
+    rows(ours, "ALTER TABLE accounts ALTER balance TYPE numeric(12)").await;
     let end = rows(ours, "SELECT pg_current_wal_lsn()").await.remove(0);
     let confirmed = format!("SELECT confirmed_flush_lsn >= '{end}' FROM pg_replication_slots");
     eventually("the subscriber", async || rows(ours, &confirmed).await == ["t"]).await;
