@@ -7,6 +7,7 @@ use quorate_range_placement::Timestamp;
 use quorate_sql::ListedBackup;
 use quorate_sql_schema::{Object, ObjectId, Table};
 use quorate_sql_store::transfer;
+use quorate_sql_types::quote_identifier;
 
 use crate::error::{BackupError, Result};
 use crate::format::{Manifest, Name};
@@ -151,7 +152,7 @@ impl Descriptors {
         let find = |oid| self.objects.get(&ObjectId::Oid(oid));
         let Object::Schema(schema) = find(table.schema)? else { return None };
         let Object::Database(database) = find(schema.database?)? else { return None };
-        (!schema.is_temporary())
-            .then(|| format!("{}.{}.{}", database.name, schema.name, table.name))
+        let parts = [&database.name, &schema.name, &table.name].map(|it| quote_identifier(it));
+        (!schema.is_temporary()).then(|| parts.join("."))
     }
 }

@@ -77,7 +77,7 @@ impl Listing {
         found.ok_or_else(|| {
             let before = self.finished(series).rfind(|name| name.at < moment);
             let after = self.finished(series).find(|name| name.at > moment);
-            let hint = match [before, after].map(|name| name.map(|it| time(it.at))) {
+            let mut hint = match [before, after].map(|name| name.map(|it| time(it.at))) {
                 [Some(before), Some(after)] => {
                     format!("The nearest moments are {before} and {after}.")
                 }
@@ -87,6 +87,9 @@ impl Listing {
                     time(newest.at)
                 ),
             };
+            if self.0.keys().any(|name| name.series != series) {
+                hint += " The location has other series too: choose one with --series.";
+            }
             refusal(
                 SqlState::INVALID_PARAMETER_VALUE,
                 format!("no backup covers {}", time(moment)),

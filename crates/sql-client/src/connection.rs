@@ -75,7 +75,12 @@ impl Connection {
                 return Ok(message);
             }
             self.input.reserve(READ_BYTES);
-            if self.stream.read_buf(&mut self.input).await? == 0 {
+            let count = match self.stream.read_buf(&mut self.input).await {
+                // A killed server does not end its TLS session.
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => 0,
+                result => result?,
+            };
+            if count == 0 {
                 return flushed.and(Err(io::Error::other("the server has closed it").into()));
             }
         }
