@@ -139,13 +139,14 @@ impl Table {
     }
 
     fn entry(&self, data: &Block, at: usize) -> Result<Entry, EngineError> {
-        let value = match data.payload(at) {
+        let (key, payload) = data.pair(at);
+        let value = match payload {
             [TOMBSTONE] => None,
             [INLINE_VALUE, value @ ..] => Some(data.bytes().slice_ref(value)),
             [LARGE_VALUE, extent @ ..] => Some(self.read(self.extent(&mut Decoder::new(extent))?)?),
             _ => return Err(self.damaged(Damage::Malformed)),
         };
-        Ok(Entry { key: data.bytes().slice_ref(data.key(at)), value })
+        Ok(Entry { key: data.bytes().slice_ref(key), value })
     }
 
     /// The block of the next tier that a pair of the root or of an index points to.

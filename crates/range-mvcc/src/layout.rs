@@ -12,6 +12,8 @@
 //! Numbers are big-endian. Escaping turns 0x00 into 0x00 0xff and appends 0x00 0x00, which keeps
 //! the order of keys. A value is the byte of the format, followed by postcard.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use quorate_engine::EngineError;
 use quorate_range_placement::{Span, Timestamp};
@@ -157,4 +159,15 @@ pub(crate) fn decode<T: DeserializeOwned>(key: &[u8], value: &[u8]) -> Result<T,
         Some((&format, _)) if format > FORMAT => Err(StorageError::NewerFormat { format }),
         _ => Err(StorageError::malformed(key)),
     }
+}
+
+/// The timestamp of the newest version in a head, and the place of its value. `None` for a deletion,
+/// and for a head whose start [`decode`] refuses.
+#[inline]
+pub(crate) fn locate_newest(head: &[u8]) -> Option<(Timestamp, Range<usize>)> {
+    let body = head.strip_prefix(&[FORMAT])?;
+    let ((at, value), stamps) =
+        postcard::take_from_bytes::<(Timestamp, Option<&[u8]>)>(body).ok()?;
+    let end = head.len() - stamps.len();
+    Some((at, end - value?.len()..end))
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Change, Decision, Direction, KeyState, Pass, Sequence, Step, StorageError, Store, Survey,
-    TransactionId, TransactionMeta, Version, Void,
+    TransactionId, TransactionMeta, Version, Void, is_single_key,
 };
 
 /// A read within one range.
@@ -89,7 +89,7 @@ impl Filter {
     }
 }
 
-/// A row that was read.
+/// A row that was read. After a scan it may share a block of the engine, so copy it to keep it for long.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Row {
     /// Its key.
@@ -139,21 +139,36 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
         fates: &BTreeMap<TransactionId, Fate>,
         survey: &mut Survey,
     ) -> Result<Result<Page, Vec<TransactionMeta>>, StorageError> {
-        let mut reader =
-            PageReader { query, fates, rows: Vec::new(), unknown: Vec::new(), keys: 0, bytes: 0 };
+        let mut reader = PageReader {
+            query,
+            fates,
+            survey,
+            rows: Vec::new(),
+            unknown: Vec::new(),
+            keys: 0,
+            bytes: 0,
+        };
         let mut stopped_at = None;
         for span in &query.spans {
-            stopped_at = self.visit(span, query.direction, |store, key, state| {
-                survey.pass(span, query.direction, &key, state.as_ref());
-                let Some(state) = state else { return Ok(None) };
-                reader.examine(store, &key, state)?;
-                Ok(reader.is_full().then_some(key))
-            })?;
+            stopped_at = if is_single_key(span) || query.selection != Selection::Rows(Filter::All) {
+                self.visit(span, query.direction, |store, key, state| {
+                    reader.pass(store, span, key, state)
+                })?
+            } else {
+                let snapshot = query.at.unwrap_or(Timestamp::MAX);
+                self.walk(span, query.direction, |mut stored| {
+                    if let Some(row) = stored.take_settled_row(snapshot) {
+                        return Ok(reader.pass_settled(span, row));
+                    }
+                    let (key, state) = stored.decode()?;
+                    reader.pass(self, span, key, state)
+                })?
+            };
             if stopped_at.is_some() {
-                survey.end_run(span, query.direction);
+                reader.survey.end_run(span, query.direction);
                 break;
             }
-            survey.end_span(span, query.direction);
+            reader.survey.end_span(span, query.direction);
         }
         let PageReader { rows, unknown, .. } = reader;
         Ok(if unknown.is_empty() { Ok(Page { rows, stopped_at }) } else { Err(unknown) })
@@ -163,6 +178,7 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
 struct PageReader<'a> {
     query: &'a Query,
     fates: &'a BTreeMap<TransactionId, Fate>,
+    survey: &'a mut Survey,
     rows: Vec<Row>,
     unknown: Vec<TransactionMeta>,
     keys: usize,
@@ -174,6 +190,30 @@ impl PageReader<'_> {
         self.rows.len() >= self.query.rows_max
             || self.keys >= self.query.keys_max
             || self.bytes >= self.query.bytes_max
+    }
+
+    /// Returns the key if it ends the page.
+    fn pass<D: Deref<Target: Read>>(
+        &mut self,
+        store: &Store<'_, D>,
+        span: &Span,
+        key: Bytes,
+        state: Option<KeyState>,
+    ) -> Result<Option<Bytes>, StorageError> {
+        self.survey.pass(span, self.query.direction, &key, state.as_ref());
+        let Some(state) = state else { return Ok(None) };
+        self.examine(store, &key, state)?;
+        Ok(self.is_full().then_some(key))
+    }
+
+    /// The same for a row that needs no examination, like most rows of a scan.
+    #[inline]
+    fn pass_settled(&mut self, span: &Span, row: Row) -> Option<Bytes> {
+        self.survey.pass_live(span, self.query.direction, &row.key);
+        self.keys += 1;
+        self.bytes += row.key.len() + row.value.len();
+        self.rows.push(row);
+        self.rows.last().filter(|_| self.is_full()).map(|row| Bytes::copy_from_slice(&row.key))
     }
 
     fn examine<D: Deref<Target: Read>>(

@@ -3,16 +3,16 @@
 use std::cmp::Ordering;
 use std::ops::Deref;
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use quorate_engine::{Entry, Read, Scan};
-use quorate_range_placement::Span;
+use quorate_range_placement::{Span, Timestamp};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::key_state::Head;
-use crate::layout::{Table, decode};
+use crate::layout::{Table, decode, locate_newest};
 use crate::store::{Batch, add_batched};
-use crate::{Intent, KeyState, StorageError, Store};
+use crate::{Intent, KeyState, Row, StorageError, Store};
 
 /// The order of a scan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +45,42 @@ impl Direction {
 /// Whether the span has exactly one key, its start.
 pub fn is_single_key(span: &Span) -> bool {
     span.end.strip_suffix(&[0]) == Some(&span.start)
+}
+
+/// What the engine has under one user key. Its bytes may share a block of the engine.
+pub(crate) struct StoredKey {
+    key: Bytes,
+    head: Option<Bytes>,
+    intents: Vec<Intent>,
+}
+
+impl StoredKey {
+    fn of_head(Entry { mut key, value }: Entry) -> Self {
+        // The first byte names the table.
+        key.advance(1);
+        Self { key, head: value, intents: Vec::new() }
+    }
+
+    /// Takes the newest row without a copy, if the snapshot sees it and no intent can replace it.
+    #[inline]
+    pub(crate) fn take_settled_row(&mut self, snapshot: Timestamp) -> Option<Row> {
+        let (at, place) = locate_newest(self.head.as_ref().filter(|_| self.intents.is_empty())?)?;
+        let mut value = self.head.take_if(|_| at <= snapshot)?;
+        value.truncate(place.end);
+        value.advance(place.start);
+        Some(Row { key: std::mem::take(&mut self.key), value, version: Some(at) })
+    }
+
+    /// A tombstone of the engine has no state. All others get copies, which a caller may keep.
+    pub(crate) fn decode(self) -> Result<(Bytes, Option<KeyState>), StorageError> {
+        let Self { key, head, intents } = self;
+        let head = match head {
+            Some(head) => decode(&key, &head)?,
+            None if intents.is_empty() => return Ok((key, None)),
+            None => Head::default(),
+        };
+        Ok((Bytes::copy_from_slice(&key), Some(KeyState { head, intents })))
+    }
 }
 
 type Keyed<T> = Result<(Bytes, T), StorageError>;
@@ -97,20 +133,40 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
             let state = self.key_state(&span.start)?;
             return visitor(self, span.start.clone(), Some(state));
         }
-        let heads = Box::new(self.scan_with_tombstones::<Head>(Table::Heads, span, direction));
-        let intents = self.scan_present_and_resolved(span, direction)?;
-        let keys = join(heads, intents, direction, |head, intents| {
-            let (head, intents) = (head.flatten(), intents.unwrap_or_default());
-            let exists = head.is_some() || !intents.is_empty();
-            exists.then(|| KeyState { head: head.unwrap_or_default(), intents })
-        });
-        for entry in keys {
-            let (key, state) = entry?;
-            if let Some(result) = visitor(self, key, state)? {
+        self.walk(span, direction, |stored| {
+            let (key, state) = stored.decode()?;
+            visitor(self, key, state)
+        })
+    }
+
+    /// Scans like [`visit`](Self::visit), but leaves it to the visitor to decode a head.
+    pub(crate) fn walk<B>(
+        &self,
+        span: &Span,
+        direction: Direction,
+        mut visitor: impl FnMut(StoredKey) -> Result<Option<B>, StorageError>,
+    ) -> Result<Option<B>, StorageError> {
+        let mut heads = self.scan_rows(Table::Heads, span, direction).with_tombstones();
+        let mut locked = self.scan_present_and_resolved(span, direction)?;
+        let mut next_locked = locked.next().transpose()?;
+        loop {
+            let mut head = heads.next().transpose()?.map(StoredKey::of_head);
+            // Few keys have intents. They come before this head, or belong to it.
+            while let Some((key, intents)) = next_locked.take_if(|(key, _)| {
+                head.as_ref().is_none_or(|head| direction.compare(key, &head.key).is_le())
+            }) {
+                if let Some(head) = head.as_mut().filter(|head| head.key == key) {
+                    head.intents = intents;
+                } else if let Some(result) = visitor(StoredKey { key, head: None, intents })? {
+                    return Ok(Some(result));
+                }
+                next_locked = locked.next().transpose()?;
+            }
+            let Some(head) = head else { return Ok(None) };
+            if let Some(result) = visitor(head)? {
                 return Ok(Some(result));
             }
         }
-        Ok(None)
     }
 
     fn scan_batched<'a>(

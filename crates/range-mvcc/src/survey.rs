@@ -52,17 +52,24 @@ impl Survey {
         key: &Bytes,
         state: Option<&KeyState>,
     ) {
-        self.visited_keys += 1;
         let is_live =
             |it: &KeyState| it.newest().value.is_some() || it.intents.iter().any(Intent::is_write);
         if state.is_some_and(is_live) {
-            self.end_run(span, direction);
-            self.run.last_live = Some(key.clone());
-            return;
+            return self.pass_live(span, direction, key);
         }
+        self.visited_keys += 1;
         self.run.since = self.run.since.max(state.map_or(Timestamp::ZERO, |it| it.newest().at));
         self.run.keys += 1;
         self.run.last_dead = Some(key.clone());
+    }
+
+    #[inline]
+    pub(crate) fn pass_live(&mut self, span: &Span, direction: Direction, key: &Bytes) {
+        self.visited_keys += 1;
+        if self.run.keys > 0 {
+            self.end_run(span, direction);
+        }
+        self.run.last_live = Some(key.clone());
     }
 
     /// The read has reached the end of a span.
@@ -79,8 +86,8 @@ impl Survey {
         let Run { last_live, last_dead, since, keys } = std::mem::take(&mut self.run);
         let Some(last_dead) = last_dead.filter(|_| keys >= self.keys_min) else { return };
         // A slice would keep the engine's whole block in memory.
-        let exit = Bytes::copy_from_slice(&direction.border_after(&last_dead));
-        let entry = last_live.map(|key| direction.border_after(&key));
+        let border = |key: Bytes| Bytes::copy_from_slice(&direction.border_after(&key));
+        let (entry, exit) = (last_live.map(border), border(last_dead));
         let span = match direction {
             Direction::Forward => Span::new(entry.unwrap_or_else(|| span.start.clone()), exit),
             Direction::Backward => Span::new(exit, entry.unwrap_or_else(|| span.end.clone())),

@@ -105,6 +105,7 @@ pub fn load_program(bytes: &[u8]) -> Result<Box<dyn Program>> {
     Ok(Box::new(Loaded {
         code,
         context: FormatSettings::default(),
+        format: FormatSettings::default(),
         groups: IndexMap::default(),
         scratch: Vec::new(),
     }))
@@ -127,6 +128,8 @@ fn trees(list: Vec<Instruction>) -> Result<Vec<Expr>> {
 struct Loaded {
     code: Code<Vec<Expr>>,
     context: FormatSettings,
+    /// For aggregates, while an evaluator borrows the context.
+    format: FormatSettings,
     /// The storage finishes after each page, which bounds this.
     groups: IndexMap<Row, Vec<AggregateState>, Hasher>,
     scratch: Row,
@@ -141,9 +144,24 @@ fn holds(conditions: &[Expr], evaluator: &mut Evaluator<'_>) -> Result<bool> {
     Ok(true)
 }
 
-fn evaluate_into(row: &mut Row, exprs: &[Expr], evaluator: &mut Evaluator<'_>) -> Result<()> {
-    row.clear();
-    exprs.iter().try_for_each(|expr| evaluator.immediate(expr).map(|value| row.push(value)))
+/// Most lists are empty, or one column. They need no copy.
+#[inline]
+fn values_of<'a>(
+    exprs: &[Expr],
+    row: &'a [Value],
+    scratch: &'a mut Row,
+    evaluator: &mut Evaluator<'_>,
+) -> Result<&'a [Value]> {
+    if let [only] = exprs
+        && let Some(value) = only.as_var().and_then(|var| row.get(var.0))
+    {
+        return Ok(std::slice::from_ref(value));
+    }
+    scratch.clear();
+    for expr in exprs {
+        scratch.push(evaluator.immediate(expr)?);
+    }
+    Ok(scratch)
 }
 
 impl Program for Loaded {
@@ -152,20 +170,19 @@ impl Program for Loaded {
     }
 
     fn accumulate(&mut self, row: &[Value]) -> Result<()> {
-        let Self { code, context, groups, scratch } = self;
+        let Self { code, context, format, groups, scratch } = self;
         let evaluator = &mut Evaluator::new(row, &[], context);
-        evaluate_into(scratch, &code.keys, evaluator)?;
-        let group = match groups.get_index_of(scratch) {
+        let key = values_of(&code.keys, row, scratch, evaluator)?;
+        let group = match groups.get_index_of(key) {
             Some(group) => group,
             None => {
                 let states = code.calls.iter().map(|call| call.function.aggregate());
-                groups.insert_full(scratch.clone(), states.collect::<Result<_>>()?).0
+                groups.insert_full(key.to_vec(), states.collect::<Result<_>>()?).0
             }
         };
         for (call, state) in code.calls.iter().zip(&mut groups[group]) {
             if holds(&call.filter, evaluator)? {
-                evaluate_into(scratch, &call.args, evaluator)?;
-                state.update(scratch, &FormatSettings::default())?;
+                state.update(values_of(&call.args, row, scratch, evaluator)?, format)?;
             }
         }
         Ok(())

@@ -75,7 +75,7 @@ impl Block {
     }
 
     #[inline]
-    fn pair(&self, at: usize) -> (&[u8], &[u8]) {
+    pub(crate) fn pair(&self, at: usize) -> (&[u8], &[u8]) {
         let (pairs, ends) = self.bytes.split_at(self.ends_at);
         let (ends, _) = ends.as_chunks();
         let start = if at == 0 { 0 } else { u32::from_le_bytes(ends[at - 1]) };

@@ -72,7 +72,7 @@ impl Cursor for RunCursor {
         while let Some(position) = self.path.last_mut() {
             if let Some(next) = direction.step(position.at, position.block.count()) {
                 position.at = next;
-                return self.descend(first);
+                return if self.path.len() == TIERS { Ok(()) } else { self.descend(first) };
             }
             self.path.pop();
         }

@@ -128,27 +128,25 @@ impl Projection {
         2 * self.fields.len() <= usize::from(self.width)
     }
 
-    /// Replaces the content of `row`, and leaves room for a handle.
+    /// Fills an empty row, or reuses the last row of this projection. Leaves room for a handle.
     pub(crate) fn read(&self, stored: &[u8], row: &mut Row) -> Result<Header> {
         let mut input = body(stored)?;
         let header = Header::take(&mut input)?;
-        row.clear();
-        row.reserve(usize::from(self.width) + 1);
+        if row.is_empty() {
+            row.reserve(usize::from(self.width) + 1);
+            row.resize_with(self.width.into(), || Value::Null);
+        }
         let mut next = 0;
         for field in &self.fields {
             while next < usize::from(field.stored) && !input.is_empty() {
                 codec::skip(&mut input)?;
                 next += 1;
             }
-            row.resize(field.position.into(), Value::Null);
-            row.push(if input.is_empty() {
-                field.missing.clone()
-            } else {
-                codec::decode(&mut input)?
-            });
+            let place = row.get_mut(usize::from(field.position));
+            *place.ok_or_else(|| SqlError::internal("a projection exceeds its row"))? =
+                if input.is_empty() { field.missing.clone() } else { codec::decode(&mut input)? };
             next += 1;
         }
-        row.resize(self.width.into(), Value::Null);
         Ok(header)
     }
 }
