@@ -3,13 +3,14 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Args, value_parser};
 use quorate_net::tls::{TlsClient, TlsOptions, TlsSide};
 use quorate_process::units::{parse_duration, parse_size};
 
 use crate::address::Address;
 use crate::error::NodeError;
 use crate::hello::Dialer;
+use crate::tasks::THREADS_MAX;
 
 pub(crate) const PEER_ADDRESS: &str = "127.0.0.1:5480";
 /// These two limits bound the size of a handshake.
@@ -40,6 +41,10 @@ pub struct StartFlags {
     /// Memory budget of the node, at least 128MiB.
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = memory)]
     pub(crate) memory: usize,
+    /// Threads that run statements, up to 256 (0: one fewer than there are cores).
+    #[arg(long, value_name = "COUNT", default_value_t = 0)]
+    #[arg(value_parser = value_parser!(u16).range(..=THREADS_MAX as i64))]
+    pub(crate) client_threads: u16,
     /// Size above which a range splits, unless the setting quorate.range_max_bytes is set.
     #[arg(long, value_name = "SIZE", default_value = "64MiB", value_parser = range_size)]
     range_max_bytes: u64,

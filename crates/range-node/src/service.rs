@@ -160,7 +160,8 @@ fn open(shared: &Shared, file: &NodeFile) -> Result<Opened, NodeError> {
     };
     directory.furnish(file, &setup)?;
 
-    let runtime = tasks::start_threads().map_err(NodeError::Threads)?;
+    let thread_count = flags.client_threads.try_into().ok();
+    let runtime = tasks::start_threads(thread_count).map_err(NodeError::Threads)?;
     let (sender, receiver) = mpsc::unbounded_channel();
     let handle = runtime.handle().clone();
     let tasks = Arc::new(Tasks { handle, epoch: Instant::now(), events: Events(sender) });

@@ -2,6 +2,7 @@
 //! threads, where they delay no heartbeat.
 
 use std::io;
+use std::num::NonZeroU16;
 use std::time::{Duration, SystemTime};
 
 use quorate_range_txn::Task;
@@ -10,7 +11,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::driver::{Event, Events};
 
-const THREADS_MAX: usize = 16;
+pub(crate) const THREADS_MAX: usize = 256;
 /// SQL recurses over its expressions. Only the pages that are used take memory.
 const STACK_BYTES: usize = 256 << 20;
 
@@ -20,10 +21,10 @@ pub(crate) struct Tasks {
     pub(crate) events: Events,
 }
 
-/// Leaves one processor to the main thread and the lanes.
-pub(crate) fn start_threads() -> io::Result<Runtime> {
+/// By default, leaves one processor to the main thread and the lanes.
+pub(crate) fn start_threads(count: Option<NonZeroU16>) -> io::Result<Runtime> {
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
-    let threads = (processors - 1).clamp(1, THREADS_MAX);
+    let threads = count.map_or((processors - 1).clamp(1, THREADS_MAX), |it| it.get().into());
     Builder::new_multi_thread()
         .worker_threads(threads)
         .thread_name("tasks")

@@ -65,3 +65,24 @@ async fn a_session_survives_its_limits() {
         assert_eq!(rows(session, &long(4 << 20)).await, ["4194304"]);
     }
 }
+
+/// On two cores, all other tests have one such thread.
+#[tokio::test]
+async fn statements_on_several_threads_lose_no_update() {
+    let mut cluster = start(3, &["--client-threads=4"]).await;
+    let session = &mut cluster.connect(0).await;
+    rows(session, "CREATE TABLE t AS SELECT generate_series(0, 2) id, 0 n").await;
+    let add = async |client: usize| {
+        let session = &mut cluster.connect(client % 3).await;
+        for round in 0..15 {
+            rows(session, &format!("UPDATE t SET n = n + 1 WHERE id = {}", round % 3)).await;
+        }
+    };
+    futures_util::future::join_all((0..12).map(&add)).await;
+    assert_eq!(rows(session, "SELECT n FROM t").await, ["60"; 3]);
+    if cfg!(target_os = "linux") {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", cluster.nodes[0].running().id()));
+        let names = threads.unwrap().flat_map(|it| std::fs::read(it?.path().join("comm")));
+        assert!(names.filter(|name| name == b"tasks\n").count() >= 4);
+    }
+}
