@@ -8,6 +8,7 @@ mod proto;
 mod random;
 pub mod rate_limit;
 pub mod socket;
+pub mod threads;
 pub mod tls;
 pub mod transport;
 pub mod url;

@@ -47,6 +47,17 @@ impl Socket {
         Ok(socket)
     }
 
+    /// Registers the socket with the current runtime, so that its events need no other thread.
+    ///
+    /// # Errors
+    /// The system refuses. The socket is closed then.
+    pub fn move_here(self) -> io::Result<Self> {
+        Ok(match self {
+            Self::Tcp(stream) => Self::Tcp(TcpStream::from_std(stream.into_std()?)?),
+            Self::Unix(stream) => Self::Unix(UnixStream::from_std(stream.into_std()?)?),
+        })
+    }
+
     /// Sends small messages at once, instead of waiting for more data (`TCP_NODELAY`).
     ///
     /// # Errors
