@@ -93,7 +93,7 @@ pub use host::{
 pub use machine::{
     Background, BoxedJob, Job, SnapshotReader, SnapshotSink, SnapshotSource, StateMachine,
 };
-pub use query::{Query, Step};
+pub use query::{Query, SharedQuery, Step};
 pub use readiness::{QUORUM_WAIT_MS, Readiness};
 pub use replica::Replica;
 pub use sessions::{

@@ -24,6 +24,21 @@ pub trait Query<M: StateMachine>: Send + 'static {
     fn finish(self) -> Result<Self::Answer, M::Error>;
 }
 
+/// A query whose slices do not change the state machine, so that several threads can run such
+/// slices at once.
+pub trait SharedQuery<M: StateMachine>: Query<M> {
+    /// As [`Query::step`]. It must not wait for the disk.
+    fn step_shared(&mut self, machine: &M) -> Step<Self::Answer>;
+
+    /// After [`Step::Finish`]: whether [`Query::finish`] may wait for the disk.
+    fn needs_disk(&self) -> bool {
+        true
+    }
+
+    /// Whether background work of the state machine may be waiting for the end of such a query.
+    fn is_awaited(machine: &M) -> bool;
+}
+
 /// The result of one slice.
 #[derive(Debug)]
 pub enum Step<A> {

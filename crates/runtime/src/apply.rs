@@ -1,24 +1,26 @@
 //! The apply thread. Only it changes the state machine, so commands are applied in the order of the
 //! log, and every read falls between two of them. Long work runs in steps, one of each between two
-//! batches. While the thread waits, it lends the state machine to short reads on other threads.
+//! batches. In between, it lends the state machine to readers on other threads.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use quorate_net::threads::Reply;
 use quorate_raft::{Configuration, Entry, LogIndex, Payload};
 use quorate_replica::{Applier, Event, Next};
-use tokio::sync::oneshot;
 
 use super::config::HostedMachine;
 use super::error::{ProposeError, StopReason};
 use super::input::{ApplyItem, CommandTimes, Input, StoreItem, Waiter};
+use super::lender::Lender;
 use super::mailbox::Taken;
 use super::query::{BoxedRead, Stepped};
 use super::shared::Shared;
 
 type Outcome<R> = Result<(R, CommandTimes), ProposeError>;
 /// The outcome of a command, with its caller.
-type Answer<R> = (oneshot::Sender<Outcome<R>>, Outcome<R>);
+type Answer<R> = (Reply<Outcome<R>>, Outcome<R>);
 
 /// The thread's state.
 pub(super) struct ApplyThread<M: HostedMachine> {
@@ -43,11 +45,16 @@ impl<M: HostedMachine> ApplyThread<M> {
         loop {
             // Do not wait while there are steps left.
             let busy = self.has_background_work() || !self.reads.is_empty();
-            let idle = || self.shared.idle_machine.lock().unwrap_or_else(PoisonError::into_inner);
-            *idle() = Some(self.machine);
-            let taken = self.shared.applies.take(&mut items, busy.then(Instant::now));
+            self.shared.lender.lend(self.machine);
+            let taken = loop {
+                let taken = self.shared.applies.take(&mut items, busy.then(Instant::now));
+                run_visits(&self.shared.lender, &mut items);
+                if busy || !items.is_empty() || taken == Taken::Closed {
+                    break taken;
+                }
+            };
             // If anything below fails, the state machine is never lent again.
-            self.machine = idle().take().expect("readers leave the state machine in its place");
+            self.machine = self.shared.lender.take_back();
             for item in items.drain(..) {
                 self.handle(item)?;
             }
@@ -88,7 +95,7 @@ impl<M: HostedMachine> ApplyThread<M> {
                         answers.extend(self.apply(&entry, waiter, committed)?);
                         Ok(())
                     });
-                self.shared.callers.answer(answers);
+                Reply::send_all(answers);
                 applied?;
             }
             ApplyItem::Serve(reads) => {
@@ -98,6 +105,7 @@ impl<M: HostedMachine> ApplyThread<M> {
                     self.step(read)?;
                 }
             }
+            ApplyItem::Visit(_) => unreachable!("visits run while the state machine is lent"),
             ApplyItem::Flush(at) => {
                 let next = self.machine.flush(&at);
                 self.carry_out(next);
@@ -106,6 +114,7 @@ impl<M: HostedMachine> ApplyThread<M> {
                 let installed = self.machine.install(staged.into_inner());
                 installed.map_err(|error| self.shared.machine_failed(error))?;
                 self.applied = Some(index);
+                self.shared.installs.fetch_add(1, Ordering::Relaxed);
                 for read in &mut self.reads {
                     read.restart();
                 }
@@ -138,8 +147,7 @@ impl<M: HostedMachine> ApplyThread<M> {
                 return Ok(Some((respond, Ok((response, times)))));
             }
             (Some(Waiter::Change(respond)), _, Payload::Configuration { configuration, .. }) => {
-                // The caller may have given up.
-                let _ = respond.send(Ok(Configuration::clone(configuration)));
+                respond.send(Ok(Configuration::clone(configuration)));
             }
             _ => {}
         }
@@ -178,5 +186,15 @@ impl<M: HostedMachine> ApplyThread<M> {
 
     fn notify(&self, event: Event) {
         self.shared.inputs.push(Input::Event(event));
+    }
+}
+
+/// Runs and removes the visits. They go before the other items, because they have already waited for
+/// a batch.
+fn run_visits<M: HostedMachine>(lender: &Lender<M>, items: &mut Vec<ApplyItem<M>>) {
+    for item in items.extract_if(.., |item| matches!(item, ApplyItem::Visit(_))) {
+        if let ApplyItem::Visit(visit) = item {
+            visit(lender);
+        }
     }
 }

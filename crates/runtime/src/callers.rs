@@ -3,27 +3,28 @@
 
 use std::sync::OnceLock;
 
+use quorate_net::threads::{Reply, client_runtime};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-/// The runtime of most callers, if the host has named it.
+/// The runtime of the callers outside client threads, if the host has named it.
 #[derive(Default)]
 pub(super) struct Callers(pub(super) OnceLock<Handle>);
 
 impl Callers {
-    /// Sends each answer to its caller, who may have given up.
-    pub(super) fn answer<T: Send + 'static>(&self, answers: Vec<(oneshot::Sender<T>, T)>) {
-        let runtime = self.0.get().filter(|_| answers.len() > 1);
-        let send = || answers.into_iter().for_each(|(respond, answer)| drop(respond.send(answer)));
-        match runtime {
-            Some(runtime) => drop(runtime.spawn(async { send() })),
-            None => send(),
-        }
+    /// The runtime of the calling task, if it is known.
+    fn home(&self) -> Option<Handle> {
+        client_runtime().or_else(|| self.0.get().cloned())
     }
 
-    /// Calls `wake` after the callers that can run now have added their requests.
+    /// A channel for an answer to the calling task.
+    pub(super) fn channel<T>(&self) -> (Reply<T>, oneshot::Receiver<T>) {
+        Reply::channel(self.home())
+    }
+
+    /// Calls `wake` after the callers that can run now on this thread have added their requests.
     pub(super) fn after_ready_ones(&self, wake: impl FnOnce() + Send + 'static) {
-        match self.0.get() {
+        match self.home() {
             Some(runtime) => drop(runtime.spawn(async {
                 tokio::task::yield_now().await;
                 wake();

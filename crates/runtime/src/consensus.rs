@@ -10,6 +10,7 @@ use std::time::Instant;
 
 use quorate_net::description::Description;
 use quorate_net::identity::Incarnation;
+use quorate_net::threads::Reply;
 use quorate_net::transport::Transport;
 use quorate_raft::repair::Remains;
 use quorate_raft::{
@@ -256,6 +257,10 @@ impl<M: HostedMachine, T: Transport> Consensus<M, T> {
             .send_if_modified(|held| std::mem::replace(held, readiness) != readiness);
         let status = replica.status();
         let role = status.role;
+        // First, because the tasks that are woken below may read it.
+        if *self.shared.current_role.read() != role {
+            *self.shared.current_role.write() = role;
+        }
         self.shared.status.send_if_modified(|held| {
             let leader = status.role.leader;
             if leader.is_some() && leader != held.role.leader {
@@ -287,7 +292,7 @@ impl<M: HostedMachine, T: Transport> Consensus<M, T> {
                 Reader::Confirm(respond) => confirmations.push((respond, Ok(()))),
             }
         }
-        self.shared.callers.answer(confirmations);
+        Reply::send_all(confirmations);
         if !reads.is_empty() {
             self.shared.applies.push(ApplyItem::Serve(reads));
         }

@@ -12,7 +12,7 @@ use quorate_raft::{
 };
 use quorate_replica::{Event, Query, Readiness, StateMachine};
 use tokio::runtime;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{OwnedSemaphorePermit, oneshot, watch};
 
 use super::config::HostedMachine;
 use super::error::{Failure, ProposeError, ReadError, StopReason};
@@ -51,7 +51,7 @@ impl<M: HostedMachine> Handle<M> {
         &self,
         command: impl Into<Arc<[u8]>>,
     ) -> Result<(M::Response, CommandTimes), ProposeError> {
-        let (respond, response) = oneshot::channel();
+        let (respond, response) = self.shared.callers.channel();
         self.submit(Input::Propose { command: command.into(), respond }, response).await
     }
 
@@ -64,7 +64,7 @@ impl<M: HostedMachine> Handle<M> {
         &self,
         change: ConfigurationChange,
     ) -> Result<Configuration, ProposeError> {
-        let (respond, response) = oneshot::channel();
+        let (respond, response) = self.shared.callers.channel();
         self.submit(Input::Change { change, respond }, response).await
     }
 
@@ -109,7 +109,7 @@ impl<M: HostedMachine> Handle<M> {
     /// # Errors
     /// As [`Handle::read`].
     pub async fn confirm_read(&self) -> Result<(), ReadError> {
-        let (respond, response) = oneshot::channel();
+        let (respond, response) = self.shared.callers.channel();
         self.serve_linearizable(Reader::Confirm(respond), response).await
     }
 
@@ -134,10 +134,10 @@ impl<M: HostedMachine> Handle<M> {
         &self,
         read: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Result<T, ReadError> {
-        if let Ok(Some(idle)) = self.shared.idle_machine.try_lock().as_deref() {
-            return Ok(read(idle.machine()));
+        match self.shared.lender.try_read_alone(read) {
+            Ok(answer) => Ok(answer),
+            Err(read) => self.read_local(read).await,
         }
-        self.read_local(read).await
     }
 
     /// Runs a linearizable read that may take long.
@@ -162,8 +162,7 @@ impl<M: HostedMachine> Handle<M> {
         &self,
         query: Q,
     ) -> Result<(BoxedRead<M>, Response<Q::Answer>), ReadError> {
-        let permit = Arc::clone(&self.shared.long_reads).try_acquire_owned();
-        let permit = permit.map_err(|_| ReadError::Failed(ReadFailure::Overload))?;
+        let permit = self.shared.admit_long_read()?;
         let (respond, response) = oneshot::channel();
         Ok((Box::new(LongRead::new(query, respond, permit, self.shared.mender())), response))
     }
@@ -200,6 +199,7 @@ impl<M: HostedMachine> Handle<M> {
 
     /// Names the runtime on which the callers run, so that their requests and answers cross threads
     /// in batches. It must run for as long as there are callers. Only the first call has an effect.
+    /// Callers on [client threads](quorate_net::threads) do not need this.
     pub fn set_callers_runtime(&self, runtime: runtime::Handle) {
         let _ = self.shared.callers.0.set(runtime);
     }
@@ -293,7 +293,7 @@ impl<M: HostedMachine> Handle<M> {
 
     /// Role, term and leader, without the cost of the whole status.
     pub fn role(&self) -> RoleStatus {
-        *self.shared.role.borrow()
+        *self.shared.current_role.read()
     }
 
     /// Watches the status. Intermediate values may be skipped.
@@ -342,11 +342,16 @@ impl<M: HostedMachine> Shared<M> {
         self.requests.push(request, self.request_limit(), wake)
     }
 
-    fn request_limit(&self) -> usize {
+    pub(super) fn admit_long_read(&self) -> Result<OwnedSemaphorePermit, ReadError> {
+        let permit = Arc::clone(&self.long_reads).try_acquire_owned();
+        permit.map_err(|_| ReadError::Failed(ReadFailure::Overload))
+    }
+
+    pub(super) fn request_limit(&self) -> usize {
         self.config.requests_waiting_max
     }
 
-    async fn answer<T>(&self, response: Response<T>) -> Result<T, ReadError> {
+    pub(super) async fn answer<T>(&self, response: Response<T>) -> Result<T, ReadError> {
         match self.within_deadline(response).await {
             Some(Ok(outcome)) => outcome,
             Some(Err(_closed)) => Err(ReadError::Stopped),
@@ -354,7 +359,7 @@ impl<M: HostedMachine> Shared<M> {
         }
     }
 
-    async fn within_deadline<F: Future>(&self, future: F) -> Option<F::Output> {
+    pub(super) async fn within_deadline<F: Future>(&self, future: F) -> Option<F::Output> {
         match self.config.request_timeout_ms {
             None => Some(future.await),
             Some(ms) => tokio::time::timeout(Duration::from_millis(ms), future).await.ok(),

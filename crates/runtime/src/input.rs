@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use quorate_net::identity::Incarnation;
+use quorate_net::threads::Reply;
 use quorate_raft::{
     Configuration, ConfigurationChange, Entry, Envelope, LogIndex, Node, NodeId, Persist,
     SnapshotMeta, Term,
@@ -14,6 +15,7 @@ use quorate_replica::{Event, JobTicket, StateMachine, StoreWork};
 use tokio::sync::oneshot;
 
 use super::error::{ProposeError, ReadError};
+use super::lender::Visit;
 use super::query::BoxedRead;
 
 /// When a command passed the stages of its way, to explain why a request was slow.
@@ -28,7 +30,7 @@ pub struct CommandTimes {
 }
 
 /// Returns the outcome of a proposal. Dropped unused if the member stops.
-type Respond<T> = oneshot::Sender<Result<T, ProposeError>>;
+type Respond<T> = Reply<Result<T, ProposeError>>;
 
 /// A caller on this member that waits for an entry to be applied.
 pub(super) enum Waiter<M: StateMachine> {
@@ -39,10 +41,9 @@ pub(super) enum Waiter<M: StateMachine> {
 
 impl<M: StateMachine> Waiter<M> {
     pub(super) fn fail(self, error: ProposeError) {
-        // The caller may have given up.
         match self {
-            Self::Command(respond) => drop(respond.send(Err(error))),
-            Self::Change(respond) => drop(respond.send(Err(error))),
+            Self::Command(respond) => respond.send(Err(error)),
+            Self::Change(respond) => respond.send(Err(error)),
         }
     }
 }
@@ -52,14 +53,14 @@ pub(super) enum Reader<M: StateMachine> {
     /// Its read then runs on the apply thread.
     Read(BoxedRead<M>),
     /// It then reads by itself.
-    Confirm(oneshot::Sender<Result<(), ReadError>>),
+    Confirm(Reply<Result<(), ReadError>>),
 }
 
 impl<M: StateMachine> Reader<M> {
     pub(super) fn fail(self, error: ReadError) {
         match self {
             Self::Read(read) => read.fail(error),
-            Self::Confirm(respond) => _ = respond.send(Err(error)),
+            Self::Confirm(respond) => respond.send(Err(error)),
         }
     }
 }
@@ -130,6 +131,8 @@ pub(super) enum ApplyItem<M: StateMachine> {
     Apply { entries: Vec<(Entry, Option<Waiter<M>>)>, committed: Instant },
     /// Serve these reads from the current state.
     Serve(Vec<BoxedRead<M>>),
+    /// Run this once the state machine is lent again.
+    Visit(Visit<M>),
     /// Make the current state durable.
     Flush(SnapshotMeta),
     /// Replace the state by this one.

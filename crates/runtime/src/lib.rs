@@ -20,6 +20,9 @@
 //! proposal, one append to the log, one sync. Threads sleep until something arrives or the
 //! replica's next deadline.
 //!
+//! Between its batches, the apply thread lends the state machine to the threads of its callers, which
+//! read it side by side: see [`Handle::read_shared`].
+//!
 //! Mailboxes are bounded. Beyond the limit, client requests are refused as overload, and peer
 //! messages are dropped, as on a network. The traffic between the threads is bounded by the
 //! replica's work in progress, whose limits are in its own configuration.
@@ -43,6 +46,7 @@ mod handle;
 mod history;
 mod inbox;
 mod input;
+mod lender;
 mod log;
 mod log_threads;
 mod mailbox;
@@ -55,6 +59,7 @@ mod repairer;
 mod requests;
 mod running;
 mod shared;
+mod shared_reads;
 mod snapshots;
 mod store;
 #[cfg(test)]

@@ -4,8 +4,10 @@
 //! requests it carries. So a busy member starts a round for new requests only once per interval. A
 //! member with few requests in progress starts it at once.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
+
+use quorate_net::threads::{PerThread, SHARDS, shard};
 
 use super::mailbox::{Mailbox, Refused};
 
@@ -22,27 +24,36 @@ pub(super) enum Pace {
     Gathering,
 }
 
-/// The waiting requests. No thread waits for this mailbox.
+/// The waiting requests. Requests from the same thread keep their order.
 pub(super) struct Requests<T> {
-    waiting: Mailbox<T>,
-    /// The consensus thread knows that requests wait, or is about to be woken.
-    is_announced: AtomicBool,
+    /// No thread waits for these mailboxes.
+    waiting: PerThread<Mailbox<T>>,
+    /// The requests in all mailboxes.
+    count: AtomicUsize,
+    /// A bit for each mailbox: the consensus thread knows of its requests, or is about to be woken.
+    announced: AtomicU64,
 }
+
+const _: () = assert!(SHARDS <= u64::BITS as usize);
 
 impl<T> Requests<T> {
     pub(super) fn new() -> Self {
-        Self { waiting: Mailbox::new(), is_announced: AtomicBool::new(false) }
+        Self { waiting: PerThread::new(Mailbox::new), count: 0.into(), announced: 0.into() }
     }
 
-    /// Adds a request. Calls `wake` if it is the first of a batch.
+    /// Adds a request. Calls `wake` if it is the first of this thread's batch: the thread of an earlier
+    /// request may be too busy to wake the consensus thread soon.
     pub(super) fn push(
         &self,
         request: T,
         waiting_max: usize,
         wake: impl FnOnce(),
     ) -> Result<(), Refused> {
-        self.waiting.try_push(request, waiting_max)?;
-        if !self.is_announced.swap(true, Ordering::SeqCst) {
+        let has_room = self.count.fetch_add(1, Ordering::Relaxed) < waiting_max;
+        let pushed = self.waiting.local().try_push(request, if has_room { waiting_max } else { 0 });
+        pushed.inspect_err(|_| _ = self.count.fetch_sub(1, Ordering::Relaxed))?;
+        let bit = 1 << shard();
+        if self.announced.fetch_or(bit, Ordering::SeqCst) & bit == 0 {
             wake();
         }
         Ok(())
@@ -52,21 +63,28 @@ impl<T> Requests<T> {
     /// there are none.
     pub(super) fn due(&self, previous: Instant, pace: Pace) -> Option<Instant> {
         let due = if pace == Pace::Gathering { previous + GATHER_MAX } else { previous };
-        self.is_announced.load(Ordering::SeqCst).then_some(due)
+        (self.announced.load(Ordering::SeqCst) != 0).then_some(due)
     }
 
     pub(super) fn take(&self) -> Vec<T> {
         // First, so that a request that misses this batch announces the next.
-        self.is_announced.store(false, Ordering::SeqCst);
-        let mut requests = Vec::new();
-        self.waiting.take(&mut requests, Some(Instant::now()));
+        let announced = self.announced.swap(0, Ordering::SeqCst);
+        let (mut requests, now) = (Vec::new(), Instant::now());
+        for shard in (0..SHARDS).filter(|shard| announced & (1 << shard) != 0) {
+            let mut batch = Vec::new();
+            self.waiting[shard].take(&mut batch, Some(now));
+            requests.append(&mut batch);
+        }
+        self.count.fetch_sub(requests.len(), Ordering::Relaxed);
         requests
     }
 
     /// Refuses further requests, and drops the waiting ones.
     pub(super) fn close(&self) {
-        self.waiting.close();
-        self.take();
+        for mailbox in self.waiting.iter() {
+            mailbox.close();
+            mailbox.clear();
+        }
     }
 }
 
@@ -89,5 +107,19 @@ mod tests {
         requests.close();
         assert_eq!(requests.push(5, 2, || ()), Err(Refused::Closed));
         assert_eq!(requests.take(), [0; 0], "its caller must not wait for ever");
+    }
+
+    #[test]
+    fn threads_wake_separately_and_share_the_limit() {
+        let threads = quorate_net::threads::ClientThreads::start(1).unwrap();
+        let (requests, (wake, woken)) =
+            (std::sync::Arc::new(Requests::new()), std::sync::mpsc::channel());
+        requests.push(1, 2, || ()).unwrap();
+        let (theirs, mut tasks) = (requests.clone(), tokio::task::JoinSet::new());
+        let push = async move { theirs.push(2, 2, || wake.send(()).unwrap()).unwrap() };
+        threads.spawner().spawn(&mut tasks, push);
+        woken.recv().expect("the second thread wakes too");
+        assert_eq!(requests.push(3, 2, || ()), Err(Refused::Full));
+        assert_eq!(requests.take(), [1, 2]);
     }
 }

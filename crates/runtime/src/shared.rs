@@ -3,10 +3,11 @@
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
+use quorate_net::threads::ReadMostly;
 use quorate_net::transport::Transport;
 use quorate_raft::{Load, RoleStatus, Status};
 use quorate_replica::repair::{Mender, RepairEvent};
-use quorate_replica::{Applier, Event, Readiness, Replica, SnapshotSource, StateMachine};
+use quorate_replica::{Event, Readiness, Replica, SnapshotSource, StateMachine};
 use quorate_wal::WalError;
 use tokio::runtime;
 use tokio::sync::{Semaphore, watch};
@@ -15,6 +16,7 @@ use super::callers::Callers;
 use super::config::RuntimeConfig;
 use super::error::{Failure, StopReason};
 use super::input::{ApplyItem, Input, LogItem, StoreItem};
+use super::lender::Lender;
 use super::mailbox::Mailbox;
 use super::metrics::RuntimeMetrics;
 use super::query::BoxedRead;
@@ -33,8 +35,9 @@ pub(super) struct Shared<M: StateMachine> {
     pub(super) requests: Requests<Input<M>>,
     pub(super) inputs: Mailbox<Input<M>>,
     pub(super) applies: Mailbox<ApplyItem<M>>,
-    /// The state machine, while the apply thread waits for work.
-    pub(super) idle_machine: Mutex<Option<Box<Applier<M>>>>,
+    pub(super) lender: Lender<M>,
+    /// How often a snapshot has replaced the state. It changes only while the state is not lent.
+    pub(super) installs: AtomicU64,
     pub(super) writes: Mailbox<LogItem>,
     pub(super) loads: Mailbox<Load>,
     pub(super) jobs: Mailbox<StoreItem<M>>,
@@ -51,6 +54,8 @@ pub(super) struct Shared<M: StateMachine> {
     /// Unlike `role`, it is set before any other thread works for that term.
     pub(super) term: AtomicU64,
     pub(super) role: watch::Sender<RoleStatus>,
+    /// A copy of `role`, which every response reads.
+    pub(super) current_role: ReadMostly<RoleStatus>,
     pub(super) readiness: watch::Sender<Readiness>,
     pub(super) stopped: watch::Sender<Option<StopReason>>,
     /// The first read that failed while `Handle::failed_read` waited.
@@ -79,7 +84,8 @@ impl<M: StateMachine> Shared<M> {
             requests: Requests::new(),
             inputs: Mailbox::new(),
             applies: Mailbox::new(),
-            idle_machine: Mutex::new(None),
+            lender: Lender::new(),
+            installs: 0.into(),
             writes: Mailbox::new(),
             loads: Mailbox::new(),
             jobs: Mailbox::new(),
@@ -90,6 +96,7 @@ impl<M: StateMachine> Shared<M> {
             status: publish(earlier.map(|it| &it.status), replica.status()),
             term: replica.status().role.term.0.into(),
             role: publish(earlier.map(|it| &it.role), replica.status().role),
+            current_role: ReadMostly::new(replica.status().role),
             readiness: publish(earlier.map(|it| &it.readiness), replica.readiness()),
             stopped: watch::Sender::new(None),
             failed_read: watch::Sender::new(None),

@@ -7,7 +7,7 @@ use quorate_raft::{
     Status,
 };
 use quorate_replica::repair::RepairStatus;
-use quorate_replica::{Query, Readiness, StateMachine};
+use quorate_replica::{Query, Readiness, SharedQuery, StateMachine};
 use quorate_runtime::{
     CommandTimes, Failure, ProposeError, ReadError, RuntimeConfig, RuntimeMetrics,
 };
@@ -134,5 +134,13 @@ impl<M: HostedMachine> Handle<M> {
     /// See [`quorate_runtime::Handle::report_failed_read`].
     pub fn report_failed_read(&self, reason: StopReason) {
         self.latest().group.report_failed_read(Failure::new(reason));
+    }
+}
+
+impl<M: HostedMachine + Sync> Handle<M> {
+    group_methods! { else ReadError::TimedOut;
+        async fn read_shared[T: Send + 'static](read: impl FnOnce(&M) -> T + Send + 'static)
+            -> Result<T, ReadError>;
+        async fn query_shared[Q: SharedQuery<M>](query: Q) -> Result<Q::Answer, ReadError>;
     }
 }

@@ -13,7 +13,7 @@ pub use crate::compat::{DamageReport, ResumeError, Suspended, start_successor};
 pub use handle::Handle;
 pub use quorate_database::{CommandError, MachineError};
 pub use quorate_replica::repair::{Condition, RepairStatus};
-pub use quorate_replica::{Query, Step};
+pub use quorate_replica::{Query, SharedQuery, Step};
 pub use quorate_runtime::{
     Clock, CommandTimes, LogError, LogReader, LogWriter, MemoryLog, Parts, ProposeError, ReadError,
     RepairNews, Repairs, RuntimeConfig,

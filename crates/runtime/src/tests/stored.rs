@@ -1,6 +1,8 @@
 //! Members whose state machine has a store: flushes, compaction of the log, snapshots, background
 //! jobs, and reads in steps.
 
+mod shared_reads;
+
 use quorate_net::identity::Incarnation;
 use quorate_net::transport::{Admission, Delivery, Inbox, OutgoingSnapshot, SnapshotOffer};
 use quorate_replica::{
@@ -373,6 +375,20 @@ fn append(sequence: u64, index: u64) -> Envelope {
     from_leader(Message::AppendRequest { sequence, previous, entries, commit })
 }
 
+/// Replaces the state of a follower by one command, at index 9.
+async fn install_snapshot(member: &Member) {
+    let configuration = Configuration::of_voters((1..=3).map(NodeId));
+    let meta = SnapshotMeta { last: EntryId::new(1, 9), configuration };
+    let announcement = from_leader(Message::InstallSnapshot { snapshot: meta });
+    let offer = SnapshotOffer { announcement, bytes_estimate: 0 };
+    let Admission::Wanted(mut incoming) = member.running.handle().snapshot_offered(&offer) else {
+        panic!("it has less than that");
+    };
+    incoming.write(0, b"from the leader".as_slice().into()).expect("it can be written");
+    incoming.finish().expect("it is whole");
+    reaches(member, |status| status.applied == LogIndex(9)).await;
+}
+
 /// The replica waits for the end of every flush, but an installed state must not be notified of the
 /// old one's.
 #[tokio::test]
@@ -383,16 +399,7 @@ async fn a_flush_ends_even_if_a_snapshot_is_installed_meanwhile() {
     handle.deliver(append(1, 1));
     reaches(&member, |status| status.applied == LogIndex(1)).await;
     // The flush of entry 1 is blocked.
-    let configuration = Configuration::of_voters((1..=3).map(NodeId));
-    let meta = SnapshotMeta { last: EntryId::new(1, 9), configuration };
-    let announcement = from_leader(Message::InstallSnapshot { snapshot: meta });
-    let offer = SnapshotOffer { announcement, bytes_estimate: 0 };
-    let Admission::Wanted(mut incoming) = handle.snapshot_offered(&offer) else {
-        panic!("it has less than that");
-    };
-    incoming.write(0, b"from the leader".as_slice().into()).expect("it can be written");
-    incoming.finish().expect("it is whole");
-    reaches(&member, |status| status.applied == LogIndex(9)).await;
+    install_snapshot(&member).await;
     member.disk.1.set(false);
     // Later entries are flushed, and deleted from the log.
     handle.deliver(append(2, 10));
