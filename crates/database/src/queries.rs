@@ -7,7 +7,7 @@ use quorate_kv::{
     Command, KvError, LongRead, LongRequest, RangeCursor, RangeRequest, RangeResponse, ReadError,
     TxnRequest, TxnResponse, WatchRead,
 };
-use quorate_replica::{Query, Step};
+use quorate_replica::{Query, SharedQuery, Step};
 use quorate_store::Store;
 
 use super::alarms::{Alarm, AlarmKind};
@@ -127,6 +127,19 @@ impl RangeQuery {
     pub fn finish(self) -> Result<Result<RangeResponse, KvError>, MachineError> {
         self.begun.expect("a query ends after its last step").finish(&self.request)
     }
+
+    fn begin<H: Hooks>(&self, database: &Database<H>) -> Result<Begun, KvError> {
+        if self.is_guarded {
+            database.check_range(self.requester.as_ref(), &self.request)?;
+        }
+        let reads = database.kv().reads();
+        let mut cursor = match self.counts_all {
+            true => reads.begin_range(&self.request)?,
+            false => reads.begin_range_uncounted(&self.request)?,
+        };
+        cursor.limit_bytes(self.bytes_max);
+        Ok(Begun { cursor, store: Arc::clone(database.store()), warming: database.warming.clone() })
+    }
 }
 
 impl<H: Hooks> Query<Database<H>> for RangeQuery {
@@ -134,37 +147,13 @@ impl<H: Hooks> Query<Database<H>> for RangeQuery {
 
     fn step(&mut self, database: &mut Database<H>) -> Result<Step<Self::Answer>, MachineError> {
         let is_first = self.begun.is_none();
-        let mut begun = match self.begun.take() {
-            Some(begun) => begun,
-            None => {
-                let allowed = database.check_range(self.requester.as_ref(), &self.request);
-                if self.is_guarded
-                    && let Err(refused) = allowed
-                {
-                    return Ok(Step::Answer(Err(refused)));
-                }
-                let store = Arc::clone(database.store());
-                let begin = if self.counts_all {
-                    database.stored.begin_range(&self.request)
-                } else {
-                    database.stored.begin_range_uncounted(&self.request)
-                };
-                match begin {
-                    Ok(mut cursor) => {
-                        cursor.limit_bytes(self.bytes_max);
-                        Begun { cursor, store, warming: database.warming.clone() }
-                    }
-                    Err(refused) => return Ok(Step::Answer(Err(refused))),
-                }
-            }
-        };
-        let more = database.kv().range_slice(&mut begun.cursor, self.keys_max);
-        if is_first && !more && begun.cursor.cold_count() == 0 {
-            // One slice, all of it in memory, needs no other thread.
-            return Ok(Step::Answer(begun.finish(&self.request)?));
+        let step = self.step_shared(database);
+        // One slice, all of it in memory, needs no other thread.
+        let is_whole = is_first && matches!(step, Step::Finish);
+        match self.begun.take_if(|begun| is_whole && begun.cursor.cold_count() == 0) {
+            Some(begun) => Ok(Step::Answer(begun.finish(&self.request)?)),
+            None => Ok(step),
         }
-        self.begun = Some(begun);
-        Ok(if more { Step::More } else { Step::Finish })
     }
 
     fn restart(&mut self) {
@@ -173,6 +162,25 @@ impl<H: Hooks> Query<Database<H>> for RangeQuery {
 
     fn finish(self) -> Result<Self::Answer, MachineError> {
         self.finish()
+    }
+}
+
+impl<H: Hooks> SharedQuery<Database<H>> for RangeQuery {
+    fn step_shared(&mut self, database: &Database<H>) -> Step<Self::Answer> {
+        let begun = match self.begun.take().map_or_else(|| self.begin(database), Ok) {
+            Ok(begun) => self.begun.insert(begun),
+            Err(refused) => return Step::Answer(Err(refused)),
+        };
+        let more = database.kv().range_slice(&mut begun.cursor, self.keys_max);
+        if more { Step::More } else { Step::Finish }
+    }
+
+    fn needs_disk(&self) -> bool {
+        self.begun.as_ref().is_some_and(|begun| begun.cursor.cold_count() > 0)
+    }
+
+    fn is_awaited(database: &Database<H>) -> bool {
+        !database.kv().compaction_is_done()
     }
 }
 
@@ -280,25 +288,35 @@ impl LongQuery {
     }
 }
 
-impl<H: Hooks> Query<Database<H>> for LongQuery {
-    type Answer = Round;
-
-    fn step(&mut self, database: &mut Database<H>) -> Result<Step<Round>, MachineError> {
+impl<H: Hooks> SharedQuery<Database<H>> for LongQuery {
+    fn step_shared(&mut self, database: &Database<H>) -> Step<Round> {
         let store = Arc::downgrade(database.store());
         let mut read = match self.begun.take() {
             Some((read, began_in)) if began_in.ptr_eq(&store) => read,
             _ => match self.check(database) {
-                Ok(()) => database.stored.begin_long_read(&self.request),
-                Err(refused) => return Ok(Step::Answer(Round::Last(Err(refused)))),
+                Ok(()) => database.kv().reads().begin_long_read(&self.request),
+                Err(refused) => return Step::Answer(Round::Last(Err(refused))),
             },
         };
         read.step(database.kv(), self.keys_max);
         if read.is_done() {
-            return Ok(Step::Answer(Round::Last(read.into_response())));
+            return Step::Answer(Round::Last(read.into_response()));
         }
         self.store = read.needs_history().then(|| Arc::clone(database.store()));
         self.begun = Some((read, store));
-        Ok(if self.store.is_some() { Step::Finish } else { Step::More })
+        if self.store.is_some() { Step::Finish } else { Step::More }
+    }
+
+    fn is_awaited(database: &Database<H>) -> bool {
+        !database.kv().compaction_is_done()
+    }
+}
+
+impl<H: Hooks> Query<Database<H>> for LongQuery {
+    type Answer = Round;
+
+    fn step(&mut self, database: &mut Database<H>) -> Result<Step<Round>, MachineError> {
+        Ok(self.step_shared(database))
     }
 
     fn restart(&mut self) {
@@ -350,18 +368,28 @@ impl WatchQuery {
     }
 }
 
+impl<H: Hooks> SharedQuery<Database<H>> for WatchQuery {
+    fn step_shared(&mut self, database: &Database<H>) -> Step<WatchRead> {
+        let mut read = self.read.take().expect("a query has a step until it is answered");
+        database.kv().reads().step_watch(&mut read);
+        if !read.needs_history() {
+            return Step::Answer(read);
+        }
+        self.read = Some(read);
+        self.store = Some(Arc::clone(database.store()));
+        Step::Finish
+    }
+
+    fn is_awaited(database: &Database<H>) -> bool {
+        !database.kv().compaction_is_done()
+    }
+}
+
 impl<H: Hooks> Query<Database<H>> for WatchQuery {
     type Answer = WatchRead;
 
     fn step(&mut self, database: &mut Database<H>) -> Result<Step<WatchRead>, MachineError> {
-        let mut read = self.read.take().expect("a query has a step until it is answered");
-        database.stored.step_watch(&mut read);
-        if !read.needs_history() {
-            return Ok(Step::Answer(read));
-        }
-        self.read = Some(read);
-        self.store = Some(Arc::clone(database.store()));
-        Ok(Step::Finish)
+        Ok(self.step_shared(database))
     }
 
     /// Continues in the new state, which has the same records, or reports which were compacted.

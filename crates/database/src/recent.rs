@@ -1,16 +1,18 @@
 //! A view of the keys that were recently read or written. Any thread can read it, also while a large
 //! command is applied: the view shows the state before that command until it is complete.
+//!
+//! Readers on different threads take different locks. A reader adds a key only if it gets all of them
+//! without a wait.
 #![expect(clippy::disallowed_types, reason = "the sets are never iterated")]
 
 use std::borrow::Borrow;
 use std::collections::HashSet;
 use std::hash::{Hash, Hasher};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, PoisonError};
 
+use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
 use quorate_kv::auth::{Auth, Requester};
 use quorate_kv::{KeyValue, KvError, KvEvent, RangeRequest, RangeResponse, Revision};
-
-use super::database::lock;
 
 /// Bytes of a generation of keys. The view has two.
 const GENERATION_BYTES_MAX: usize = 1 << 20;
@@ -23,7 +25,7 @@ const ADDED_CHANGES_MAX: usize = 16;
 
 /// The latest values of recently used keys, as of the last applied command. Clones share the view.
 #[derive(Clone, Debug, Default)]
-pub struct RecentKeys(Arc<Mutex<View>>);
+pub struct RecentKeys(Arc<ShardedLock<View>>);
 
 /// Invariant: the entry of a key in `young`, or else in `old`, is the key's state at `revision`.
 #[derive(Debug, Default)]
@@ -41,6 +43,14 @@ struct View {
 struct Entry(KvEvent);
 
 impl RecentKeys {
+    fn read(&self) -> ShardedLockReadGuard<'_, View> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write(&self) -> ShardedLockWriteGuard<'_, View> {
+        self.0.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Reads one key for this user. `None` if the view lacks the key, or the request asks for more
     /// than its latest value.
     ///
@@ -54,24 +64,29 @@ impl RecentKeys {
         if !is_plain_get(request) {
             return Ok(None);
         }
-        let mut view = lock(&self.0);
+        let view = self.read();
         if view.is_corrupt {
             return Err(KvError::Corrupt);
         }
         view.auth.check_read(requester, &request.range)?;
-        let (revision, found) = (view.revision, view.find(&request.range.key));
-        drop(view);
-        let (kvs, count) = match found {
+        let (revision, key) = (view.revision, &request.range.key[..]);
+        let young = view.young.get(key);
+        let (kvs, count) = match young.or_else(|| view.old.get(key)) {
             None => return Ok(None),
-            Some(Entry(KvEvent::Put(record))) => (vec![KeyValue::clone(&record)], 1),
+            Some(Entry(KvEvent::Put(record))) => (vec![KeyValue::clone(record)], 1),
             Some(Entry(KvEvent::Delete { .. })) => (Vec::new(), 0),
         };
+        let is_old = young.is_none();
+        drop(view);
+        if is_old && let Ok(mut view) = self.0.try_write() {
+            view.keep(key);
+        }
         Ok(Some(RangeResponse { revision, kvs, more: false, count }))
     }
 
     /// The store's revision.
     pub fn revision(&self) -> Revision {
-        lock(&self.0).revision
+        self.read().revision
     }
 
     /// Adds the result of a read from the current state.
@@ -85,30 +100,32 @@ impl RecentKeys {
                 KvEvent::Delete { key, mod_revision: response.revision }
             }
         };
-        lock(&self.0).set(Entry(event));
+        if let Ok(mut view) = self.0.try_write() {
+            view.set(Entry(event));
+        }
     }
 
     /// Shows all changes of a command at once. It holds the lock for no more changes than the view
     /// has keys.
     pub(super) fn publish(&self, revision: Revision, changes: &[KvEvent]) {
         if changes.len() <= ADDED_CHANGES_MAX {
-            return lock(&self.0).advance(revision, changes);
+            return self.write().advance(revision, changes);
         }
         // No key can enter the view meanwhile, because that needs the database.
-        let is_shown = |change: &&KvEvent| lock(&self.0).contains(change.key());
+        let is_shown = |change: &&KvEvent| self.read().contains(change.key());
         let shown: Vec<KvEvent> = changes.iter().filter(is_shown).cloned().collect();
-        lock(&self.0).advance(revision, &shown);
+        self.write().advance(revision, &shown);
     }
 
     /// Sets the users, and whether this member's data is known to differ from that of the others.
     pub(super) fn set_guard(&self, auth: &Arc<Auth>, is_corrupt: bool) {
-        let mut view = lock(&self.0);
+        let mut view = self.write();
         (view.auth, view.is_corrupt) = (Arc::clone(auth), is_corrupt);
     }
 
     /// Forgets all keys, because the state was replaced.
     pub(super) fn clear(&self, revision: Revision) {
-        let mut view = lock(&self.0);
+        let mut view = self.write();
         view.young.clear();
         view.old.clear();
         (view.revision, view.young_bytes) = (revision, 0);
@@ -127,14 +144,11 @@ impl View {
         self.young.contains(key) || self.old.contains(key)
     }
 
-    /// Also keeps the key for another generation.
-    fn find(&mut self, key: &[u8]) -> Option<Entry> {
-        if let Some(entry) = self.young.get(key) {
-            return Some(entry.clone());
+    /// Keeps a key for another generation. A command may have changed it since it was read.
+    fn keep(&mut self, key: &[u8]) {
+        if let Some(entry) = self.old.take(key).filter(|_| !self.young.contains(key)) {
+            self.set(entry);
         }
-        let entry = self.old.take(key)?;
-        self.set(entry.clone());
-        Some(entry)
     }
 
     fn advance(&mut self, revision: Revision, changes: &[KvEvent]) {
@@ -188,3 +202,17 @@ impl PartialEq for Entry {
 }
 
 impl Eq for Entry {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reader_does_not_bring_back_what_a_command_has_replaced() {
+        let change = |at| KvEvent::Delete { key: b"a"[..].into(), mod_revision: Revision(at) };
+        let mut view = View { old: [Entry(change(1))].into(), ..View::default() };
+        view.advance(Revision(2), &[change(2)]);
+        view.keep(b"a");
+        assert_eq!(view.young.get(&b"a"[..]).map(|entry| &entry.0), Some(&change(2)));
+    }
+}

@@ -119,7 +119,10 @@ impl KeyHistory {
     /// The latest record, if it is cached. Marks it as used.
     pub(crate) fn cached(&self) -> Option<&Arc<KeyValue>> {
         let cached = self.cached.as_ref()?;
-        self.referenced.store(true, Ordering::Relaxed);
+        // A needless write would take the cache line from readers on other cores.
+        if !self.referenced.load(Ordering::Relaxed) {
+            self.referenced.store(true, Ordering::Relaxed);
+        }
         Some(cached)
     }
 

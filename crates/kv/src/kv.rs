@@ -52,7 +52,16 @@ pub struct Kv {
     pub(crate) failed: Option<HistoryError>,
 }
 
+/// Begins and continues reads that pin a revision. Several threads can do that at once.
+#[derive(Clone, Copy, Debug)]
+pub struct Reads<'a>(pub(crate) &'a Kv);
+
 impl Kv {
+    /// The reads in slices, for a caller that shares the store with other readers.
+    pub fn reads(&self) -> Reads<'_> {
+        Reads(self)
+    }
+
     /// Creates an empty store at revision 1. Its records go to `history` when they are
     /// [flushed](Self::take_flush).
     ///

@@ -137,7 +137,7 @@ pub use config::{KvConfig, KvLimits, LEASE_TTL_SECONDS_MAX, TXN_DEPTH_MAX};
 pub use copy::Copied;
 pub use error::{KvError, ReadError};
 pub use history::{Flush, History, HistoryError, HistoryFailure, KeptLease, KvState};
-pub use kv::Kv;
+pub use kv::{Kv, Reads};
 pub use lease::{
     LeaseAnswer, LeaseAsked, LeaseDeadlines, LeaseExpiry, LeaseExpiryOutcome, LeaseExpiryStep,
     LeaseForwards, LeaseInquiry, LeaseInquiryStep, LeaseMessage, LeaseRefusal, LeaseRenewal,

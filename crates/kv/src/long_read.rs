@@ -17,7 +17,7 @@ use self::transaction::Transaction;
 use self::weighing::Weighing;
 use crate::error::KvError;
 use crate::history::{History, HistoryError};
-use crate::kv::Kv;
+use crate::kv::{Kv, Reads};
 use crate::request::{RangeRequest, TxnRequest};
 use crate::response::TxnResponse;
 
@@ -61,18 +61,25 @@ impl Kv {
     /// # Panics
     /// If a transaction that must be read-only is not.
     pub fn begin_long_read(&mut self, request: &LongRequest) -> LongRead {
+        self.reads().begin_long_read(request)
+    }
+}
+
+impl Reads<'_> {
+    /// As [`Kv::begin_long_read`], also for its panics.
+    pub fn begin_long_read(self, request: &LongRequest) -> LongRead {
         LongRead(match request {
             LongRequest::Range(range) => {
                 let cursor = self.begin_range(range);
-                Kind::Transaction(Transaction::of_range(self, cursor))
+                Kind::Transaction(Transaction::of_range(self.0, cursor))
             }
             LongRequest::UncountedRange(range) => {
                 let cursor = self.begin_range_uncounted(range);
-                Kind::Transaction(Transaction::of_range(self, cursor))
+                Kind::Transaction(Transaction::of_range(self.0, cursor))
             }
-            LongRequest::Transaction(txn) => Kind::Transaction(Transaction::begin(self, txn)),
+            LongRequest::Transaction(txn) => Kind::Transaction(Transaction::begin(self.0, txn)),
             LongRequest::Weigh(txn, bytes_max) => {
-                Kind::Weighing(Weighing::begin(self, txn, *bytes_max))
+                Kind::Weighing(Weighing::begin(self.0, txn, *bytes_max))
             }
         })
     }

@@ -2,7 +2,7 @@
 //! end in many places, so a pin ends when it is dropped.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use crate::revision::Revision;
 
@@ -16,15 +16,30 @@ pub(crate) struct Pin {
     _alive: Arc<()>,
 }
 
+/// The pins of a store. Readers on several threads add to them.
+#[derive(Debug, Default)]
+pub(crate) struct Pins(Mutex<List>);
+
+impl Pins {
+    pub(crate) fn pin(&self, revision: Revision) -> Pin {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).pin(revision)
+    }
+
+    /// The oldest pinned revision.
+    pub(crate) fn lowest(&mut self) -> Option<Revision> {
+        self.0.get_mut().unwrap_or_else(PoisonError::into_inner).lowest()
+    }
+}
+
 /// The pinned revisions, and some whose pins were dropped.
 #[derive(Debug, Default)]
-pub(crate) struct Pins {
+struct List {
     pins: BTreeMap<Revision, Weak<()>>,
     tidy_at: usize,
 }
 
-impl Pins {
-    pub(crate) fn pin(&mut self, revision: Revision) -> Pin {
+impl List {
+    fn pin(&mut self, revision: Revision) -> Pin {
         if self.pins.len() >= self.tidy_at.max(TIDY_AT_MIN) {
             self.pins.retain(|_, pin| pin.strong_count() > 0);
             self.tidy_at = self.pins.len() * 2;
@@ -35,8 +50,7 @@ impl Pins {
         Pin { _alive: alive }
     }
 
-    /// The oldest pinned revision.
-    pub(crate) fn lowest(&mut self) -> Option<Revision> {
+    fn lowest(&mut self) -> Option<Revision> {
         loop {
             let oldest = self.pins.first_entry()?;
             if oldest.get().strong_count() > 0 {

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use crate::error::{KvError, ReadError};
 use crate::history::{History, HistoryError};
 use crate::index::KeyHistory;
-use crate::kv::{EXAMINED_BYTES_MAX, Kv, read_values, visit_cost};
+use crate::kv::{EXAMINED_BYTES_MAX, Kv, Reads, read_values, visit_cost};
 use crate::pins::Pin;
 use crate::request::{RangeRequest, SortOrder, SortTarget};
 use crate::response::{KeyValue, RangeResponse};
@@ -116,10 +116,7 @@ impl Kv {
     /// # Errors
     /// As [`range`](Self::range), except `History`.
     pub fn begin_range(&mut self, request: &RangeRequest) -> Result<RangeCursor, KvError> {
-        request.validate()?;
-        let scan = self.scan(self.revision, request)?;
-        let _pin = self.pins.pin(scan.at);
-        Ok(RangeCursor { scan, progress: Progress::Start, _pin })
+        self.reads().begin_range(request)
     }
 
     /// As [`begin_range`](Self::begin_range), for a read that ends at its limit. The response's
@@ -132,9 +129,7 @@ impl Kv {
         &mut self,
         request: &RangeRequest,
     ) -> Result<RangeCursor, KvError> {
-        let mut cursor = self.begin_range(request)?;
-        cursor.scan.counts_all = false;
-        Ok(cursor)
+        self.reads().begin_range_uncounted(request)
     }
 
     /// Visits up to `keys_max` more keys of the index. Returns whether there are more.
@@ -247,6 +242,29 @@ impl Kv {
         } else {
             scan.keep(found);
         }
+    }
+}
+
+impl Reads<'_> {
+    /// As [`Kv::begin_range`].
+    ///
+    /// # Errors
+    /// As there.
+    pub fn begin_range(self, request: &RangeRequest) -> Result<RangeCursor, KvError> {
+        request.validate()?;
+        let scan = self.0.scan(self.0.revision, request)?;
+        let _pin = self.0.pins.pin(scan.at);
+        Ok(RangeCursor { scan, progress: Progress::Start, _pin })
+    }
+
+    /// As [`Kv::begin_range_uncounted`].
+    ///
+    /// # Errors
+    /// As there.
+    pub fn begin_range_uncounted(self, request: &RangeRequest) -> Result<RangeCursor, KvError> {
+        let mut cursor = self.begin_range(request)?;
+        cursor.scan.counts_all = false;
+        Ok(cursor)
     }
 }
 

@@ -41,11 +41,11 @@ pub(super) struct Transaction {
 }
 
 impl Transaction {
-    pub(super) fn of_range(kv: &mut Kv, cursor: Result<RangeCursor, KvError>) -> Self {
+    pub(super) fn of_range(kv: &Kv, cursor: Result<RangeCursor, KvError>) -> Self {
         Self { ranges: Branch::from([cursor]), ..Self::empty(kv) }
     }
 
-    fn empty(kv: &mut Kv) -> Self {
+    fn empty(kv: &Kv) -> Self {
         Self {
             comparisons: VecDeque::new(),
             ranges: Branch::new(),
@@ -58,7 +58,7 @@ impl Transaction {
     }
 
     /// Begins the ranges of both branches now, because a compaction may follow.
-    pub(super) fn begin(kv: &mut Kv, request: &TxnRequest) -> Self {
+    pub(super) fn begin(kv: &Kv, request: &TxnRequest) -> Self {
         assert!(request.is_read_only(), "only a read-only transaction can bypass the log");
         if let Err(invalid) = request.validate_structure() {
             return Self::of_range(kv, Err(invalid));
@@ -145,9 +145,11 @@ impl Transaction {
     }
 }
 
-fn begin_branch(kv: &mut Kv, operations: &[RequestOp]) -> Branch {
+fn begin_branch(kv: &Kv, operations: &[RequestOp]) -> Branch {
     let ranges = operations.iter().filter_map(|operation| match operation {
-        RequestOp::Range(range) => Some(kv.plan_range(range).and_then(|()| kv.begin_range(range))),
+        RequestOp::Range(range) => {
+            Some(kv.plan_range(range).and_then(|()| kv.reads().begin_range(range)))
+        }
         _ => None,
     });
     ranges.collect()

@@ -150,7 +150,7 @@ struct Loading<'a> {
 }
 
 impl Weighing {
-    pub(super) fn begin(kv: &mut Kv, request: &TxnRequest, bytes_max: usize) -> Self {
+    pub(super) fn begin(kv: &Kv, request: &TxnRequest, bytes_max: usize) -> Self {
         let mut parts = Parts::of(request);
         let overlapping = parts.overlapping_deletes();
         parts.visits.extend(overlapping);

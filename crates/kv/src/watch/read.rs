@@ -16,7 +16,7 @@
 use std::sync::Arc;
 
 use crate::history::{History, HistoryError};
-use crate::kv::{EXAMINED_BYTES_MAX, EXAMINED_RECORDS_MAX, Kv, read_values};
+use crate::kv::{EXAMINED_BYTES_MAX, EXAMINED_RECORDS_MAX, Kv, Reads, read_values};
 use crate::pins::Pin;
 use crate::response::{KeyValue, KvEvent};
 use crate::revision::{RecordId, Revision};
@@ -93,6 +93,13 @@ pub struct Pulled {
     pub(crate) hold: Option<Pin>,
 }
 
+impl Reads<'_> {
+    /// As [`WatchRead::step`].
+    pub fn step_watch(self, read: &mut WatchRead) {
+        read.advance(self.0);
+    }
+}
+
 impl WatchRead {
     /// Creates a read for a pull.
     pub fn new(pull: Pull) -> WatchRead {
@@ -108,6 +115,10 @@ impl WatchRead {
 
     /// Runs the next step that needs the store. It is fast.
     pub fn step(&mut self, kv: &mut Kv) {
+        self.advance(kv);
+    }
+
+    fn advance(&mut self, kv: &Kv) {
         self.progress = match std::mem::replace(&mut self.progress, Progress::Start) {
             Progress::Start => self.begin(kv),
             Progress::Read(slice) => self.find_previous(kv, slice),
@@ -168,11 +179,11 @@ impl WatchRead {
 
     /// Protects the records from compaction. An existing pin is replaced, because it may belong to
     /// a store that was replaced since.
-    fn pin(&mut self, kv: &mut Kv) {
+    fn pin(&mut self, kv: &Kv) {
         self.pull.hold = Some(kv.pins.pin(Revision(self.pull.from.0 - 1)));
     }
 
-    fn begin(&mut self, kv: &mut Kv) -> Progress {
+    fn begin(&mut self, kv: &Kv) -> Progress {
         let from = self.pull.from;
         // Synced watchers get all records that still exist, even if they were compacted just now.
         let readable = if self.pull.is_tail() {
@@ -228,7 +239,7 @@ impl WatchRead {
     }
 
     /// Finds the previous value of each change: in memory, or its ID.
-    fn find_previous(&mut self, kv: &mut Kv, mut slice: Slice) -> Progress {
+    fn find_previous(&mut self, kv: &Kv, mut slice: Slice) -> Progress {
         let mut wanted = Vec::new();
         self.pin(kv);
         if slice.with_previous {
