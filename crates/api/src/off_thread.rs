@@ -1,4 +1,4 @@
-//! Runs long conversions beside the thread that serves all clients.
+//! Runs long conversions beside the client threads, each of which serves many connections.
 
 use std::num::NonZeroUsize;
 use std::sync::LazyLock;

@@ -1,6 +1,6 @@
 //! Runs computations whose cost depends on stored data, without holding up other clients.
 //!
-//! One thread serves all clients of a member. A job starts there, because most are short. If it has
+//! A client thread serves many connections. A job starts there, because most are short. If it has
 //! not ended after `BRIEF`, it starts again on a thread of its own. Very long jobs have separate
 //! threads, so that they do not keep the others waiting.
 
@@ -26,7 +26,7 @@ const THREADS_MAX: usize = 4;
 pub enum Steps {
     /// A few milliseconds, such as rendering one service.
     Short,
-    /// Too long for the clients' thread, such as matching a regular expression.
+    /// Too long for a client thread, such as matching a regular expression.
     Long,
 }
 

@@ -67,7 +67,7 @@ impl Surveyor {
     /// `None` if this member is too busy, or has stopped.
     pub(crate) async fn survey(&mut self) -> Option<Survey> {
         let handle = self.reporter.backend.handle().clone();
-        let known = handle.read_local_briefly(Members::of).await.ok()?;
+        let known = handle.read_shared(Members::of).await.ok()?;
         let mut members = Vec::from_iter(known.iter());
         members.sort_by(|a, b| a.name.cmp(&b.name));
         let began = Instant::now();

@@ -55,7 +55,7 @@ impl History {
         let mut earlier = counters(&backend).await;
         sleep(FIRST_INTERVAL).await;
         loop {
-            let used = backend.handle().read_local_briefly(KvMachine::used_bytes).await;
+            let used = backend.handle().read_shared(KvMachine::used_bytes).await;
             // A member that is too busy skips a point, and the next one covers both intervals.
             if let (Some(now), Ok(used_bytes)) = (counters(&backend).await, used) {
                 if let Some(traffic) = earlier.as_ref().map(|earlier| now.since(earlier)) {

@@ -139,7 +139,7 @@ impl Reporter {
         let (handle, info) = (self.backend.handle(), self.backend.info());
         let read =
             |machine: &KvMachine| (Members::of(machine), Vec::from_iter(machine.alarms().iter()));
-        let (members, alarms) = handle.read_local_briefly(read).await.ok()?;
+        let (members, alarms) = handle.read_shared(read).await.ok()?;
         let (status, (version, commit)) = (handle.status(), self.host.build());
         Some(Report {
             at_ms: now_ms(),

@@ -106,7 +106,7 @@ impl Sampler {
             (kv.index_bytes() + kv.cached_bytes(), kv.lease_count(), leases(machine))
         };
         let handle = self.backend.handle().clone();
-        let (keys_bytes, lease_count, leases) = handle.read_local_briefly(figures).await.ok()?;
+        let (keys_bytes, lease_count, leases) = handle.read_shared(figures).await.ok()?;
         let (status, requests) = (handle.status(), self.backend.recent_requests().await.ok()?);
         let slowest = requests.slowest.iter().map(Slow::from).collect();
         self.count(Counters { at: Instant::now(), commit: status.commit.0, requests });

@@ -234,7 +234,7 @@ impl Callers {
         match consistency {
             Consistency::Linearizable => drop(self.gate.propose(&Command::Token(token)).await?),
             Consistency::Stale => {
-                // On the apply thread, so that no change of the user comes between the two steps.
+                // Within a read, so that no change of the user comes between the two steps.
                 let add = |machine: &KvMachine| {
                     machine.auth().check_requester(Some(&token.requester))?;
                     machine.hooks().accounts().add_token(0, token);

@@ -93,7 +93,7 @@ impl Gate {
         }
         let find = |machine: &KvMachine| machine.recent_keys().clone();
         // Boxed, because it would enlarge the future of every request.
-        Box::pin(self.recent_keys.get_or_try_init(|| self.handle.read_local(find))).await
+        Box::pin(self.recent_keys.get_or_try_init(|| self.handle.read_shared(find))).await
     }
 
     pub(crate) async fn registry_feed(&self) -> Result<Arc<RegistryFeed>, ServiceError> {
@@ -245,15 +245,22 @@ impl Gate {
         Ok(self.read(Consistency::Linearizable, check).await??)
     }
 
-    /// Runs `read` on the state. The replica itself repeats a read that fails for lack of a leader.
+    /// Runs `read` on the state: between two commands, and beside other reads. The replica itself
+    /// repeats a read that fails for lack of a leader.
     pub async fn read<T: Send + 'static>(
         &self,
         consistency: Consistency,
         read: impl FnOnce(&KvMachine) -> T + Send + 'static,
     ) -> Result<T, ServiceError> {
+        self.confirm(consistency).await?;
+        Ok(self.handle.read_shared(read).await?)
+    }
+
+    /// Waits until this member's state is current enough.
+    async fn confirm(&self, consistency: Consistency) -> Result<(), ReadError> {
         match consistency {
-            Consistency::Stale => Ok(self.handle.read_local(read).await?),
-            Consistency::Linearizable => Ok(self.handle.read(read).await?),
+            Consistency::Stale => Ok(()),
+            Consistency::Linearizable => self.handle.confirm_read().await,
         }
     }
 

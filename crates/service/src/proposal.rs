@@ -98,7 +98,7 @@ pub(crate) async fn propose(
     let is_long = encoded.len() > LEVEL_0_COMMAND_BYTES_MAX;
     if needed > 0 || is_long {
         let used =
-            handle.read_local(KvMachine::format_level).await.map_err(|error| match error {
+            handle.read_shared(KvMachine::format_level).await.map_err(|error| match error {
                 ReadError::Stopped => ProposeError::Dropped(DropReason::Stopping),
                 _ => ProposeError::Dropped(DropReason::Overload),
             })?;

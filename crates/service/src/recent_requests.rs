@@ -1,10 +1,12 @@
 //! Counts the requests of a member by duration, and keeps the slowest recent ones, for the console.
-//! A request costs one uncontended lock, and none until the figures are first requested.
+//! A request costs one lock of its own thread, and none until the figures are first requested.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{LazyLock, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
+
+use quorate_net::threads::PerThread;
 
 /// Each bucket is a fourth of a doubling wide, from one microsecond to about a minute.
 const BUCKETS: usize = 104;
@@ -14,7 +16,7 @@ const SLOWEST_MAX: usize = 10;
 const RECENT: Duration = Duration::from_secs(300);
 
 /// The requests of all members, for the released functions in `compat`. Off unless they are used.
-pub(crate) static PROCESS_REQUESTS: Recorder = Recorder::new();
+pub(crate) static PROCESS_REQUESTS: LazyLock<Recorder> = LazyLock::new(Recorder::new);
 
 /// The reads of keys and the commands of a member.
 #[derive(Clone, Debug)]
@@ -50,6 +52,10 @@ impl Latencies {
     fn add(&mut self, took: Duration) {
         let bucket = ((took.as_secs_f32() * 1e6).log2() * BUCKETS_PER_DOUBLING) as usize;
         self.0[bucket.min(BUCKETS - 1)] += 1;
+    }
+
+    fn add_all(&mut self, other: &Self) {
+        self.0.iter_mut().zip(other.0).for_each(|(count, more)| *count += more);
     }
 
     /// The requests that ended after an earlier copy was made.
@@ -103,12 +109,12 @@ pub(crate) enum RequestKind {
 #[derive(Debug)]
 pub(crate) struct Recorder {
     is_on: AtomicBool,
-    requests: Mutex<RecentRequests>,
+    requests: PerThread<OnceLock<Box<Mutex<RecentRequests>>>>,
 }
 
 impl Recorder {
-    pub(crate) const fn new() -> Self {
-        Self { is_on: AtomicBool::new(false), requests: Mutex::new(RecentRequests::NONE) }
+    pub(crate) fn new() -> Self {
+        Self { is_on: AtomicBool::new(false), requests: PerThread::default() }
     }
 
     /// Records all requests from now on.
@@ -118,9 +124,16 @@ impl Recorder {
 
     /// A copy of the current figures.
     pub(crate) fn now(&self) -> RecentRequests {
-        let mut copy = self.requests.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        copy.slowest.retain(|request| request.ended.elapsed() < RECENT);
-        copy
+        let mut all = RecentRequests::NONE;
+        for part in self.requests.iter().filter_map(OnceLock::get) {
+            let part = part.lock().unwrap_or_else(PoisonError::into_inner);
+            all.reads.add_all(&part.reads);
+            all.writes.add_all(&part.writes);
+            for request in part.slowest.iter().filter(|it| it.ended.elapsed() < RECENT) {
+                all.rank(request.ended, request.took, || request.clone());
+            }
+        }
+        all
     }
 
     /// Counts a request. `describe` is called only if it is among the slowest.
@@ -134,7 +147,8 @@ impl Recorder {
             return;
         }
         let took = time.end.saturating_duration_since(time.start);
-        let mut requests = self.requests.lock().unwrap_or_else(PoisonError::into_inner);
+        let own = self.requests.local().get_or_init(|| Box::new(RecentRequests::NONE.into()));
+        let mut requests = own.lock().unwrap_or_else(PoisonError::into_inner);
         match kind {
             RequestKind::Read => requests.reads.add(took),
             RequestKind::Write => requests.writes.add(took),

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use quorate_database::MachineError;
 use quorate_kv::{Command as StoreCommand, KeyRange};
 use quorate_node::rate_limit::RateLimit;
-use quorate_node::runtime::{CommandTimes, Query, Step};
+use quorate_node::runtime::{CommandTimes, Query, SharedQuery, Step};
 
 use crate::activity::Activity;
 use crate::machine::{Command, KvMachine};
@@ -216,11 +216,7 @@ impl<Q: Query<KvMachine>> Query<KvMachine> for Timed<Q> {
 
     fn step(&mut self, machine: &mut KvMachine) -> Result<Step<Self::Answer>, MachineError> {
         let began = *self.began.get_or_insert_with(Instant::now);
-        Ok(match self.query.step(machine)? {
-            Step::More => Step::More,
-            Step::Answer(answer) => Step::Answer((answer, began)),
-            Step::Finish => Step::Finish,
-        })
+        Ok(with_time(self.query.step(machine)?, began))
     }
 
     fn restart(&mut self) {
@@ -230,6 +226,29 @@ impl<Q: Query<KvMachine>> Query<KvMachine> for Timed<Q> {
     fn finish(self) -> Result<Self::Answer, MachineError> {
         let began = self.began.unwrap_or_else(Instant::now);
         Ok((self.query.finish()?, began))
+    }
+}
+
+impl<Q: SharedQuery<KvMachine>> SharedQuery<KvMachine> for Timed<Q> {
+    fn step_shared(&mut self, machine: &KvMachine) -> Step<Self::Answer> {
+        let began = *self.began.get_or_insert_with(Instant::now);
+        with_time(self.query.step_shared(machine), began)
+    }
+
+    fn needs_disk(&self) -> bool {
+        self.query.needs_disk()
+    }
+
+    fn is_awaited(machine: &KvMachine) -> bool {
+        Q::is_awaited(machine)
+    }
+}
+
+fn with_time<A>(step: Step<A>, began: Instant) -> Step<(A, Instant)> {
+    match step {
+        Step::More => Step::More,
+        Step::Answer(answer) => Step::Answer((answer, began)),
+        Step::Finish => Step::Finish,
     }
 }
 

@@ -167,7 +167,7 @@ pub fn routes_with(
     let lease = served!(LeaseServer, lease);
     let cluster = served!(ClusterServer, cluster::ClusterService { gate: Arc::clone(&gate) });
     let auth = served!(AuthServer, auth::AuthService::new(Arc::clone(&callers)));
-    let queue = queue::Queue::new(Arc::clone(&gate), watch.hub(), lessor);
+    let queue = queue::Queue::new(Arc::clone(&gate), watch.hubs(), lessor);
     let lock = served!(LockServer, lock::LockService { queue: queue.clone() });
     let election = served!(ElectionServer, election::ElectionService { queue });
     let migration =

@@ -21,7 +21,7 @@ use tonic::Status;
 
 use super::error::{ApiError, etcd_text};
 use super::lease::grant;
-use super::watch::{Hub, OwnWatch};
+use super::watch::{Hubs, OwnWatch};
 use crate::lease::Lessor;
 use crate::machine::Author;
 
@@ -32,7 +32,7 @@ const SESSION_TTL_SECONDS: i64 = 60;
 #[derive(Clone)]
 pub(super) struct Queue {
     gate: Arc<Gate>,
-    hub: Hub,
+    hubs: Arc<Hubs>,
     lessor: Arc<Lessor>,
     /// The client, which needs permissions for the keys.
     author: Author,
@@ -75,8 +75,8 @@ impl From<QueueError> for Status {
 
 impl Queue {
     /// For clients without a user.
-    pub(super) fn new(gate: Arc<Gate>, hub: Hub, lessor: Arc<Lessor>) -> Self {
-        Self { gate, hub, lessor, author: Author::Anonymous }
+    pub(super) fn new(gate: Arc<Gate>, hubs: Arc<Hubs>, lessor: Arc<Lessor>) -> Self {
+        Self { gate, hubs, lessor, author: Author::Anonymous }
     }
 
     /// The same queue for this client.
@@ -144,7 +144,7 @@ impl Queue {
             let (range, start) = (only(&before.key), revision.next());
             let deleted = WatchRequest { range, start, no_put: true, ..Default::default() };
             // If the deletion was compacted, the next read sees it.
-            self.hub.watch(&self.author, deleted).await?.next().await?;
+            self.hubs.local().watch(&self.author, deleted).await?.next().await?;
         }
     }
 
@@ -178,7 +178,7 @@ impl Queue {
     ) -> Result<Option<Arc<KeyValue>>, QueueError> {
         let range = all_of(name);
         let request = WatchRequest { range, start, no_delete: true, ..Default::default() };
-        let mut watch = self.hub.watch(&self.author, request).await?;
+        let mut watch = self.hubs.local().watch(&self.author, request).await?;
         let events = watch.next().await?.unwrap_or_default();
         Ok(events.iter().find_map(|event| match &event.event {
             KvEvent::Put(record) => Some(Arc::clone(record)),
@@ -189,7 +189,7 @@ impl Queue {
     /// Watches a key from `start` on.
     pub(super) async fn follow(&self, key: &[u8], start: Revision) -> Result<OwnWatch, QueueError> {
         let request = WatchRequest { range: only(key), start, ..Default::default() };
-        Ok(self.hub.watch(&self.author, request).await?)
+        Ok(self.hubs.local().watch(&self.author, request).await?)
     }
 
     /// Sets the value of a place. `None` if the client no longer has the place.

@@ -45,7 +45,7 @@ pub async fn enforce_space(
         let read = |machine: &KvMachine| {
             (machine.used_bytes(), machine.kv().revision(), Arc::clone(machine.alarms()))
         };
-        match gate.handle().read_local_briefly(read).await.map_err(ServiceError::from) {
+        match gate.handle().read_shared(read).await.map_err(ServiceError::from) {
             Ok((used_bytes, revision, alarms)) => {
                 if alarms.iter().any(|alarm| alarm == quota.alarm()) {
                     alarmed_at = Some(revision);

@@ -1,9 +1,9 @@
 //! The Watch service: streams on which a client can watch many ranges at once. `quorate_kv`'s hub
-//! decides which watcher gets which events. This module has the task that runs the hub, and the
-//! streams.
+//! decides which watcher gets which events. This module has the tasks that run a hub on each
+//! client thread, and the streams.
 //!
 //! ```text
-//!   client --requests--> stream --requests--> +------------+ --pulls--> apply thread,
+//!   client --requests--> stream --requests--> +------------+ --pulls--> state machine,
 //!                                             | hub's task |            history thread
 //!   client <--messages-- stream <-responses-- +------------+ <-slices--
 //! ```
@@ -16,6 +16,7 @@
 
 mod encode;
 mod hub;
+mod hubs;
 mod own;
 mod permissions;
 mod stream;
@@ -33,7 +34,7 @@ use tonic::server::{Grpc, NamedService, StreamingService};
 use tonic::{Request, Response, Status, Streaming};
 
 use self::encode::WatchCodec;
-pub(super) use self::hub::Hub;
+pub(super) use self::hubs::Hubs;
 pub(super) use self::own::OwnWatch;
 use self::stream::Client;
 use self::stream::Responses;
@@ -45,20 +46,20 @@ use crate::proto::etcdserverpb as wire;
 /// The service.
 #[derive(Clone)]
 pub(super) struct WatchServer {
-    hub: Hub,
+    hubs: Arc<Hubs>,
     gate: Arc<Gate>,
     message_bytes_max: usize,
 }
 
 impl WatchServer {
-    /// Starts the hub's task, which ends with the member or with the last handle to the hub.
+    /// The tasks of the hubs end with the member, or with the last handle to them.
     pub(super) fn start(gate: Arc<Gate>, message_bytes_max: usize) -> Self {
-        Self { hub: Hub::start(Arc::clone(&gate)), gate, message_bytes_max }
+        Self { hubs: Hubs::start(Arc::clone(&gate)), gate, message_bytes_max }
     }
 
-    /// The hub, for watches by this member itself.
-    pub(super) fn hub(&self) -> Hub {
-        self.hub.clone()
+    /// The hubs, for watches by this member itself.
+    pub(super) fn hubs(&self) -> Arc<Hubs> {
+        Arc::clone(&self.hubs)
     }
 
     async fn watch(self, request: Request<Streaming<wire::WatchRequest>>) -> Reply<Responses> {
@@ -66,10 +67,14 @@ impl WatchServer {
         // As in etcd, an invalid token ends only the watchers, each with its reason.
         let (caller, token) = (Caller::of(&request), request.extensions().get().cloned());
         let requests = self.gate.check_metadata(request).await?;
-        let responses =
-            Responses::open(&self.hub, self.gate, requests, Client { caller, token, leader })
-                .await
-                .map_err(to_status)?;
+        let responses = Responses::open(
+            self.hubs.local(),
+            self.gate,
+            requests,
+            Client { caller, token, leader },
+        )
+        .await
+        .map_err(to_status)?;
         Ok(Response::new(responses))
     }
 }

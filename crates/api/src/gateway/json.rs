@@ -11,7 +11,7 @@ use super::answer;
 use crate::etcd::ListLimit;
 use crate::off_thread::off_thread;
 
-/// Bytes of a text or message that are converted on the clients' thread.
+/// Bytes of a text or message that are converted on a client thread.
 const QUICK_BYTES_MAX: usize = 16 << 10;
 
 async fn convert<T: Send + 'static>(

@@ -23,7 +23,7 @@ impl Directory for Registry {
     }
 }
 
-/// The policies and roles at one index, for use outside the apply thread.
+/// The policies and roles at one index, for use after the read of the registry.
 pub struct Excerpt(Vec<Stored<Document>>);
 
 impl Excerpt {

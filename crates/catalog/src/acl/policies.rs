@@ -20,7 +20,7 @@ use crate::store::document;
 const GRANTS_MAX: usize = 512;
 /// Roles among these.
 const ROLES_MAX: usize = 64;
-/// A stored token or role. Every request with the token decodes them on the apply thread.
+/// A stored token or role. Every request with the token decodes them while commands wait.
 const HOLDER_BYTES_MAX: usize = 128 << 10;
 /// All policies of a token, with those of its roles. Every request with the token parses them.
 const POLICY_BYTES_MAX: usize = 4 << 20;
@@ -248,7 +248,7 @@ pub trait Named: Clone + Default + DeserializeOwned + Serialize + Send + 'static
     fn link(&self) -> Link;
     /// Checks the object alone. Can be slow.
     fn check(&self) -> Result<(), Refusal>;
-    /// Checks and completes its links to other objects, on the apply thread.
+    /// Checks and completes its links to other objects, while commands wait.
     fn bind(&mut self, registry: &Registry) -> Result<(), Refusal>;
     /// Its fields in an answer, without the indexes.
     fn render(&self, directory: &impl Directory) -> Value;

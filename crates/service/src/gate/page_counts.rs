@@ -27,6 +27,10 @@ pub(super) struct PageCounts(Mutex<VecDeque<Rest>>);
 impl PageCounts {
     /// The count for a request that continues a remembered list.
     pub(super) fn take(&self, request: &RangeRequest) -> Option<i64> {
+        // Most ranges name no revision, and need no lock.
+        if request.revision.0 <= 0 {
+            return None;
+        }
         let mut lists = self.lock();
         let continues =
             |rest: &Rest| rest.revision == request.revision && rest.range == request.range;

@@ -8,7 +8,7 @@ use quorate_database::{LongQuery, Round};
 use quorate_kv::{
     KvError, LongRequest, RangeRequest, RangeResponse, ResponseOp, TxnRequest, TxnResponse,
 };
-use quorate_node::runtime::{Query, ReadError};
+use quorate_node::runtime::{ReadError, SharedQuery};
 
 use super::{Consistency, Gate};
 use crate::error::ServiceError;
@@ -21,17 +21,18 @@ const PIECE_BYTES: usize = 4 << 20;
 impl Gate {
     /// As [`Gate::read`], for a read that may take long: it runs in slices between commands. It is
     /// reported under the name that `describe` returns if it was slow.
-    async fn query<Q: Query<KvMachine>>(
+    async fn query<Q: SharedQuery<KvMachine>>(
         &self,
         consistency: Consistency,
         query: Q,
         describe: impl Fn() -> String,
     ) -> Result<Q::Answer, ServiceError> {
         let (asked, query) = (Instant::now(), Timed::new(query));
-        let answer = match consistency {
-            Consistency::Stale => self.handle.query_local(query).await,
-            Consistency::Linearizable => self.handle.query(query).await,
+        let read = async {
+            self.confirm(consistency).await?;
+            self.handle.query_shared(query).await
         };
+        let answer = read.await;
         self.report_read(consistency, asked, answer, describe)
     }
 
@@ -46,14 +47,12 @@ impl Gate {
         let (asked, keys_max) = (Instant::now(), self.info.limits.range_slice_keys);
         let query = Timed::new(LongQuery::new(request, author.requester().cloned(), keys_max));
         let rounds = async {
-            let (mut round, began) = match consistency {
-                Consistency::Stale => self.handle.query_local(query).await?,
-                Consistency::Linearizable => self.handle.query(query).await?,
-            };
+            self.confirm(consistency).await?;
+            let (mut round, began) = self.handle.query_shared(query).await?;
             loop {
                 round = match round {
                     Round::Last(answer) => return Ok((answer, began)),
-                    Round::Again(query) => self.handle.query_local(*query).await?,
+                    Round::Again(query) => self.handle.query_shared(*query).await?,
                 };
             }
         };
@@ -100,9 +99,7 @@ impl Gate {
         }
         let asked = Instant::now();
         let read = async {
-            if consistency == Consistency::Linearizable {
-                self.handle.confirm_read().await?;
-            }
+            self.confirm(consistency).await?;
             let began = Instant::now();
             match self.recent_keys().await?.get(author.requester(), &request).transpose() {
                 Some(found) => Ok((found, began)),
@@ -161,11 +158,11 @@ impl Gate {
             let began = Instant::now();
             Some((machine.range_from_memory(requester.as_ref(), &wanted).transpose()?, began))
         };
-        if let Some(found) = self.handle.read_local_briefly(from_memory).await? {
+        if let Some(found) = self.handle.read_shared(from_memory).await? {
             return Ok(found);
         }
         let query = RangeQuery::new(request, self.info.limits.range_slice_keys);
-        self.handle.query_local(Timed::new(query.requested_by(author.requester().cloned()))).await
+        self.handle.query_shared(Timed::new(query.requested_by(author.requester().cloned()))).await
     }
 
     /// As [`Gate::range`], for a piece of a range in key order: it may end before its limit if the
@@ -263,7 +260,7 @@ mod tests {
         gate.revision(Consistency::Linearizable).await.expect("the put counts as applied");
         let (began, is_busy) = tokio::sync::oneshot::channel();
         let (release, released) = std::sync::mpsc::channel::<()>();
-        let long_work = gate.read(Consistency::Stale, move |_| (began.send(()), released.recv()));
+        let long_work = gate.handle.read_local(move |_| (began.send(()), released.recv()));
         let gets = async {
             is_busy.await.expect("the work begins");
             for consistency in [Consistency::Stale, Consistency::Linearizable] {
@@ -306,5 +303,30 @@ mod tests {
             assert_eq!((page.kvs.len(), page.count, page.more), (1, count, count > 1));
             put(&gate, "later").await;
         }
+    }
+
+    #[tokio::test]
+    async fn a_compaction_continues_when_the_client_of_a_range_leaves() {
+        let running = start_member();
+        let gate = Gate::new(running.handle().clone(), cluster_info());
+        for key in ["a", "b", "a"] {
+            put(&gate, key).await;
+        }
+        let old = Arc::new(RangeRequest { revision: Revision(3), ..range("a", "z") });
+        let mut list = Box::pin(gate.handle.query_shared(RangeQuery::new(old, 1)));
+        tokio::select! {
+            biased;
+            _ = &mut list => panic!("it has several slices"),
+            () = async {} => {}
+        }
+        let compact = quorate_kv::CompactRequest { revision: Revision(4) };
+        gate.apply(&Author::Anonymous, compact).await.expect("it leads");
+        // Lets the background work come to rest. These reads do not wake it.
+        for _ in 0..100 {
+            let done = gate.read(Consistency::Linearizable, |it| it.kv().compaction_is_done());
+            assert_eq!(done.await, Ok(false));
+        }
+        drop(list);
+        assert_eq!(gate.compacted(Revision(4)).await, Ok(()));
     }
 }

@@ -74,7 +74,7 @@ impl Lessor {
                 }
                 LeaseInquiryStep::NotLeading => return Err(LeaseError::LeaderChanged),
                 LeaseInquiryStep::Confirm => {
-                    timeout_at(deadline, self.handle.read(|_| ())).await.map_err(elapsed)??;
+                    timeout_at(deadline, self.handle.confirm_read()).await.map_err(elapsed)??;
                     inquiry.confirmed();
                 }
                 LeaseInquiryStep::Waits => {

@@ -13,9 +13,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use quorate_kv::{LeaseAsked, LeaseId, LeaseTime};
+use quorate_net::threads::{Reply, client_runtime};
 use quorate_node::runtime::Handle;
 use quorate_raft::{NodeId, Role};
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 
 use crate::machine::{KvMachine, LeaseClock};
@@ -105,7 +106,7 @@ pub struct Lessor {
 }
 
 /// A waiting renewal, and the sender for its result.
-type Waiting = (LeaseAsked, oneshot::Sender<Result<Option<LeaseTime>, LeaseError>>);
+type Waiting = (LeaseAsked, Reply<Result<Option<LeaseTime>, LeaseError>>);
 
 impl Lessor {
     /// Starts the tasks. Call it within a tokio runtime, and once for each member.
@@ -142,7 +143,7 @@ impl Lessor {
     /// # Errors
     /// See [`LeaseError`]. The lease may have been renewed.
     pub async fn renew(&self, lease: LeaseId) -> Result<Option<LeaseTime>, LeaseError> {
-        let (respond, response) = oneshot::channel();
+        let (respond, response) = Reply::channel(client_runtime());
         let asked = LeaseAsked { lease, arrived_ms: self.clock.now_ms() };
         self.renewals.try_send((asked, respond)).map_err(|_| LeaseError::Overload)?;
         response.await.unwrap_or(Err(LeaseError::Stopped))
@@ -179,10 +180,9 @@ impl Lessor {
     async fn renew_batch(&self, batch: Vec<Waiting>) {
         let (asked, respond): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
         let times = self.ask(ask::Question::Renew, &asked).await;
-        for (place, respond) in respond.into_iter().enumerate() {
-            // The caller may be gone.
-            let _ = respond.send(times.as_ref().map(|times| times[place]).map_err(|error| *error));
-        }
+        let answer =
+            |place: usize| times.as_ref().map(|times| times[place]).map_err(|error| *error);
+        Reply::send_all(respond.into_iter().zip((0..).map(answer)).collect());
     }
 
     fn deadline(&self) -> Instant {

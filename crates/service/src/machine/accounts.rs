@@ -2,11 +2,14 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::ops::DerefMut;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate_database::{TOKEN_DIGEST_BYTES, Token};
 use quorate_kv::auth::{Auth, Requester};
+use quorate_net::threads::ReadMostly;
 use tokio::sync::watch;
 
 /// Tokens that a member remembers. Beyond that, it forgets the least recently used token, and its
@@ -22,7 +25,9 @@ pub(crate) type Digest = [u8; TOKEN_DIGEST_BYTES];
 /// See the module. `Debug` shows neither users nor tokens.
 pub struct Accounts {
     auth: watch::Sender<Arc<Auth>>,
-    tokens: Mutex<Tokens>,
+    /// A copy of `auth`, which every request reads.
+    current: ReadMostly<Arc<Auth>>,
+    tokens: ReadMostly<Tokens>,
 }
 
 struct Tokens {
@@ -35,13 +40,25 @@ struct Session {
     requester: Requester,
     /// The index of the entry that made the token known.
     index: u64,
-    used: Instant,
+    made: Instant,
+    /// Nanoseconds from `made` to the last use. Atomic, so that a use only reads the map.
+    used_after_ns: AtomicU64,
+}
+
+impl Session {
+    fn used(&self) -> Instant {
+        self.made + Duration::from_nanos(self.used_after_ns.load(Ordering::Relaxed))
+    }
 }
 
 impl Default for Accounts {
     fn default() -> Self {
         let tokens = Tokens { ttl: TOKEN_TTL, sessions: HashMap::new() };
-        Self { auth: watch::Sender::default(), tokens: Mutex::new(tokens) }
+        Self {
+            auth: watch::Sender::default(),
+            current: ReadMostly::default(),
+            tokens: ReadMostly::new(tokens),
+        }
     }
 }
 
@@ -54,12 +71,12 @@ impl fmt::Debug for Accounts {
 impl Accounts {
     /// The users and roles, as of the last command applied.
     pub fn auth(&self) -> Arc<Auth> {
-        Arc::clone(&self.auth.borrow())
+        Arc::clone(&self.current.read())
     }
 
     /// Whether requests need a user.
     pub fn is_enabled(&self) -> bool {
-        self.auth.borrow().is_enabled()
+        self.current.read().is_enabled()
     }
 
     /// Follows the users and roles. A receiver sees a change before it sees any later command.
@@ -74,21 +91,21 @@ impl Accounts {
 
     /// The user with this token, which is valid for the whole time again.
     pub(crate) fn use_token(&self, digest: &Digest) -> Option<Requester> {
-        let now = Instant::now();
-        let mut tokens = self.tokens();
-        let ttl = tokens.ttl;
-        let session = tokens.sessions.get_mut(digest)?;
-        if now.duration_since(session.used) > ttl {
-            tokens.sessions.remove(digest);
+        let (tokens, now) = (self.tokens.read(), Instant::now());
+        let session = tokens.sessions.get(digest)?;
+        if now.duration_since(session.used()) > tokens.ttl {
+            drop(tokens);
+            self.tokens().sessions.remove(digest);
             return None;
         }
-        session.used = now;
+        let age_ns = now.duration_since(session.made).as_nanos() as u64;
+        session.used_after_ns.fetch_max(age_ns, Ordering::Relaxed);
         Some(session.requester.clone())
     }
 
     /// The index of the entry that made a token known.
     pub(crate) fn index_of(&self, digest: &Digest) -> Option<u64> {
-        self.tokens().sessions.get(digest).map(|session| session.index)
+        self.tokens.read().sessions.get(digest).map(|session| session.index)
     }
 
     pub(crate) fn add_token(&self, index: u64, token: Token) {
@@ -97,7 +114,8 @@ impl Accounts {
         if tokens.sessions.len() >= TOKENS_MAX {
             tokens.make_room();
         }
-        tokens.sessions.insert(digest, Session { requester, index, used: Instant::now() });
+        let session = Session { requester, index, made: Instant::now(), used_after_ns: 0.into() };
+        tokens.sessions.insert(digest, session);
     }
 
     pub(super) fn forget_tokens(&self) {
@@ -116,12 +134,13 @@ impl Accounts {
     pub(super) fn auth_changed(&self, auth: &Arc<Auth>) {
         let is_valid = |session: &Session| auth.check_requester(Some(&session.requester)).is_ok();
         self.tokens().sessions.retain(|_, session| is_valid(session));
+        *self.current.write() = Arc::clone(auth);
         self.auth.send_replace(Arc::clone(auth));
     }
 
-    fn tokens(&self) -> MutexGuard<'_, Tokens> {
+    fn tokens(&self) -> impl DerefMut<Target = Tokens> {
         // No method panics halfway through a change.
-        self.tokens.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tokens.write()
     }
 }
 
@@ -129,9 +148,9 @@ impl Tokens {
     /// Removes the expired tokens; if there are none, the least recently used token.
     fn make_room(&mut self) {
         let (now, ttl) = (Instant::now(), self.ttl);
-        self.sessions.retain(|_, session| now.duration_since(session.used) <= ttl);
+        self.sessions.retain(|_, session| now.duration_since(session.used()) <= ttl);
         if self.sessions.len() >= TOKENS_MAX {
-            let oldest = self.sessions.iter().min_by_key(|(_, session)| session.used);
+            let oldest = self.sessions.iter().min_by_key(|(_, session)| session.used());
             if let Some(digest) = oldest.map(|(digest, _)| *digest) {
                 self.sessions.remove(&digest);
             }
@@ -200,7 +219,7 @@ mod tests {
         accounts.add_token(8, token(2, &auth));
         let is_valid_after = |seconds| {
             for session in accounts.tokens().sessions.values_mut() {
-                session.used -= Duration::from_secs(seconds);
+                session.made -= Duration::from_secs(seconds);
             }
             accounts.use_token(&digest).is_some()
         };
@@ -218,7 +237,7 @@ mod tests {
         accounts.auth_changed(&Arc::new(auth.clone()));
         accounts.add_token(7, token(1, &auth));
         accounts.set_token_ttl(Duration::ZERO);
-        while Instant::now() == accounts.tokens().sessions[&[1; TOKEN_DIGEST_BYTES]].used {}
+        while Instant::now() == accounts.tokens().sessions[&[1; TOKEN_DIGEST_BYTES]].made {}
         assert_eq!(accounts.use_token(&[1; TOKEN_DIGEST_BYTES]), None);
     }
 }

@@ -27,19 +27,23 @@ struct Shared {
 pub struct Subscription {
     feed: Arc<RegistryFeed>,
     scope: Scope,
-    changes: watch::Receiver<()>,
+    /// `None` only while this is dropped.
+    changes: Option<watch::Receiver<()>>,
 }
 
 impl Subscription {
     /// Waits until the scope may have changed since the last call.
     pub async fn changed(&mut self) {
-        self.changes.changed().await.expect("the sender stays while it has a receiver");
+        let changes = self.changes.as_mut().expect("only the drop takes it");
+        changes.changed().await.expect("the sender stays while it has a receiver");
     }
 }
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        self.feed.lock().waiters.remove_if(&self.scope, |sender| sender.receiver_count() == 1);
+        // First, or two threads could each leave the removal to the other.
+        self.changes = None;
+        self.feed.lock().waiters.remove_if(&self.scope, |sender| sender.receiver_count() == 0);
     }
 }
 
@@ -58,7 +62,7 @@ impl RegistryFeed {
 
     pub(crate) fn subscribe(self: Arc<Self>, scope: Scope) -> Subscription {
         let changes = self.lock().waiters.add(&scope, watch::Sender::default).subscribe();
-        Subscription { feed: self, scope, changes }
+        Subscription { feed: self, scope, changes: Some(changes) }
     }
 
     pub(super) fn loaded(&self, registry: &Registry) {
@@ -101,5 +105,23 @@ impl RegistryFeed {
                 () = sleep_until(next.unwrap_or(self.began)), if next.is_some() => {}
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_scope_is_forgotten_when_its_subscribers_leave_at_the_same_time() {
+        let (feed, together) = (Arc::new(RegistryFeed::new()), std::sync::Barrier::new(2));
+        let come_and_go = || {
+            for number in 0..5000 {
+                let _subscription = Arc::clone(&feed).subscribe(Scope::Key(number.to_string()));
+                together.wait();
+            }
+        };
+        std::thread::scope(|scope| drop([scope.spawn(come_and_go), scope.spawn(come_and_go)]));
+        assert_eq!(feed.lock().waiters.all().count(), 0);
     }
 }

@@ -1,4 +1,4 @@
-//! The task that owns the hub. Only this task uses it, so there is no lock, and the task never
+//! The task that owns a hub. Only this task uses it, so there is no lock, and the task never
 //! waits for a stream.
 
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use quorate_kv::{NotPulled, Pull, Pulled, Revision, StreamId, WatchHub, WatchRea
 use quorate_node::random_u64;
 use quorate_node::runtime::ReadError;
 use quorate_service::{Gate, ServiceError};
-use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -20,7 +20,7 @@ use super::permissions::{Answer, Permissions};
 use crate::etcd::callers::Caller;
 use crate::machine::{KvMachine, WatchQuery};
 use quorate_kv::{WatchContent, WatchResponse};
-use quorate_service::activity::{WatchCounts, Watchers};
+use quorate_service::activity::WatchCounts;
 
 /// A handle to the task.
 #[derive(Clone)]
@@ -42,17 +42,6 @@ pub(super) enum Note {
     Close(StreamId),
     /// From the console or a scrape, which waits for the answer.
     Count(oneshot::Sender<WatchCounts>),
-}
-
-/// Asks the task for its figures, without keeping it alive.
-struct WatcherCount(mpsc::WeakUnboundedSender<Note>);
-
-impl Watchers for WatcherCount {
-    fn count(&self, respond: oneshot::Sender<WatchCounts>) {
-        if let Some(notes) = self.0.upgrade() {
-            let _ = notes.send(Note::Count(respond));
-        }
-    }
 }
 
 /// Sends responses to a stream, and finally the error that ends it. Bounded by the outbox.
@@ -97,12 +86,13 @@ fn event_count(response: &WatchResponse<Encoded>) -> usize {
 }
 
 impl Hub {
-    /// Starts the task. It ends with the member, or with the last handle.
-    pub(super) fn start(gate: Arc<Gate>) -> Self {
+    /// Starts the task. It ends with the member, or with the last handle. Each stream takes one
+    /// of the permits.
+    pub(super) fn start(gate: Arc<Gate>, permits: Arc<Semaphore>) -> Self {
         let limits = gate.info().limits.watch;
         let (requests, waiting) = mpsc::channel(limits.requests_waiting_max.max(1));
         let (notes, noted) = mpsc::unbounded_channel();
-        tokio::spawn(run(gate, waiting, noted, WatcherCount(notes.downgrade())));
+        tokio::spawn(run(gate, waiting, noted, permits));
         Self { requests, notes }
     }
 
@@ -126,10 +116,23 @@ impl Hub {
         self.requests.send((stream, request)).await.is_ok()
     }
 
+    /// Requests the task's figures. The receiver fails if the task has ended.
+    pub(super) fn count(&self) -> oneshot::Receiver<WatchCounts> {
+        let (respond, answer) = oneshot::channel();
+        self.note(Note::Count(respond));
+        answer
+    }
+
     pub(super) fn note(&self, note: Note) {
         // A task that has ended has ended its streams too.
         let _ = self.notes.send(note);
     }
+}
+
+struct OpenStream {
+    responses: Sender,
+    outbox: Arc<Outbox>,
+    _permit: OwnedSemaphorePermit,
 }
 
 struct Task {
@@ -137,7 +140,8 @@ struct Task {
     hub: WatchHub<Encoded>,
     revisions: watch::Receiver<Revision>,
     permissions: Permissions,
-    streams: BTreeMap<StreamId, (Sender, Arc<Outbox>)>,
+    streams: BTreeMap<StreamId, OpenStream>,
+    permits: Arc<Semaphore>,
     pulls: JoinSet<Result<Pulled, NotPulled>>,
     /// The hub's times are milliseconds since this moment.
     began: Instant,
@@ -147,17 +151,15 @@ async fn run(
     gate: Arc<Gate>,
     mut requests: mpsc::Receiver<(StreamId, StreamRequest)>,
     mut notes: mpsc::UnboundedReceiver<Note>,
-    count: WatcherCount,
+    permits: Arc<Semaphore>,
 ) {
     let Some(revisions) = revisions(&gate).await else { return };
     let revision = *revisions.borrow();
     let hub = WatchHub::new(gate.info().limits.watch.hub, revision);
     let Ok(accounts) = gate.accounts().await else { return };
-    let Ok(activity) = gate.activity().await else { return };
-    activity.set_watchers(Arc::new(count));
     let permissions = Permissions::new(accounts.changes());
     let (streams, pulls, began) = (BTreeMap::new(), JoinSet::new(), Instant::now());
-    let mut task = Task { gate, hub, revisions, permissions, streams, pulls, began };
+    let mut task = Task { gate, hub, revisions, permissions, streams, permits, pulls, began };
     loop {
         let tick = task.hub.next_tick_ms().map(|at_ms| task.began + Duration::from_millis(at_ms));
         tokio::select! {
@@ -195,7 +197,7 @@ async fn run(
 async fn revisions(gate: &Gate) -> Option<watch::Receiver<Revision>> {
     let retry = Duration::from_millis(gate.info().limits.watch.pull_retry_ms);
     loop {
-        match gate.handle().read_local(|machine: &KvMachine| machine.hooks().revisions()).await {
+        match gate.handle().read_shared(|machine: &KvMachine| machine.hooks().revisions()).await {
             Ok(revisions) => return Some(revisions),
             Err(ReadError::Stopped) => return None,
             Err(_busy) => sleep(retry).await,
@@ -209,8 +211,7 @@ impl Task {
     }
 
     fn counts(&self) -> WatchCounts {
-        let pending =
-            self.streams.values().map(|(_, outbox)| outbox.events.load(Ordering::Relaxed));
+        let pending = self.streams.values().map(|it| it.outbox.events.load(Ordering::Relaxed));
         WatchCounts {
             streams: self.hub.stream_count(),
             watchers: self.hub.watcher_count(),
@@ -227,10 +228,12 @@ impl Task {
                 let interval_ms = self.gate.info().limits.watch.progress_interval_ms;
                 let jitter_ms = random_u64() % (interval_ms / 10).max(1);
                 let interval_ms = interval_ms.saturating_add(jitter_ms);
-                let id = self.hub.open_stream(self.now_ms(), interval_ms);
-                if let Some(id) = id {
-                    self.streams.insert(id, (responses, outbox));
-                }
+                let permit = Arc::clone(&self.permits).try_acquire_owned().ok();
+                let id = permit.and_then(|_permit| {
+                    let id = self.hub.open_stream(self.now_ms(), interval_ms)?;
+                    self.streams.insert(id, OpenStream { responses, outbox, _permit });
+                    Some(id)
+                });
                 if opened.send(id).is_err()
                     && let Some(id) = id
                 {
@@ -306,7 +309,7 @@ impl Task {
     }
 
     fn send(&self, stream: StreamId, answer: Answer) {
-        if let Some((responses, outbox)) = self.streams.get(&stream) {
+        if let Some(OpenStream { responses, outbox, .. }) = self.streams.get(&stream) {
             outbox.put(&answer.response);
             // A stream that is gone closes itself.
             let _ = responses.send(Ok(answer));
@@ -314,7 +317,7 @@ impl Task {
     }
 
     fn end(self, error: ServiceError) {
-        for (responses, _) in self.streams.values() {
+        for OpenStream { responses, .. } in self.streams.values() {
             let _ = responses.send(Err(error));
         }
     }
@@ -326,7 +329,7 @@ async fn read(gate: Arc<Gate>, pull: Pull) -> Result<Pulled, NotPulled> {
     let ticket = pull.ticket();
     let mut read = WatchRead::new(pull);
     while !read.is_done() {
-        read = match gate.handle().query_local(WatchQuery::new(read)).await {
+        read = match gate.handle().query_shared(WatchQuery::new(read)).await {
             Ok(read) => read,
             Err(_) => {
                 sleep(Duration::from_millis(gate.info().limits.watch.pull_retry_ms)).await;
