@@ -1,7 +1,8 @@
 //! A map that forgets its oldest entries.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use quorate_net::threads::ReadMostly;
 
 /// What an entry costs besides its stated size. This also bounds the number of entries.
 const ENTRY_BYTES: usize = 512;
@@ -19,7 +20,7 @@ struct Entries<K, V> {
 }
 
 pub(crate) struct Cache<K, V> {
-    entries: Mutex<Entries<K, V>>,
+    entries: ReadMostly<Entries<K, V>>,
     bytes_max: usize,
 }
 
@@ -35,24 +36,22 @@ impl<K: Clone + Ord, V> Entries<K, V> {
 impl<K: Clone + Ord, V: Clone> Cache<K, V> {
     pub(crate) fn new(bytes_max: usize) -> Self {
         let entries = Entries { by_key: BTreeMap::new(), by_age: BTreeMap::new(), bytes: 0 };
-        Self { entries: entries.into(), bytes_max }
-    }
-
-    fn entries(&self) -> MutexGuard<'_, Entries<K, V>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        Self { entries: ReadMostly::new(entries), bytes_max }
     }
 
     pub(crate) fn get(&self, key: &K) -> Option<V> {
-        self.entries().by_key.get(key).map(|entry| entry.value.clone())
+        self.entries.read().by_key.get(key).map(|entry| entry.value.clone())
     }
 
     pub(crate) fn remove(&self, key: &K) {
-        self.entries().remove(key);
+        if self.entries.read().by_key.contains_key(key) {
+            self.entries.write().remove(key);
+        }
     }
 
     /// Replaces an entry. A value that would fill the cache alone is not kept.
     pub(crate) fn insert(&self, key: K, value: V, bytes: usize) {
-        let (mut entries, bytes) = (self.entries(), bytes + ENTRY_BYTES);
+        let (mut entries, bytes) = (self.entries.write(), bytes + ENTRY_BYTES);
         entries.remove(&key);
         if bytes > self.bytes_max {
             return;

@@ -10,7 +10,9 @@ use quorate_catalog::limits::ITEM_BYTES_MAX;
 use quorate_catalog::refusal::Refusal;
 use quorate_catalog::store::Store;
 use quorate_catalog::work::Workers;
+use quorate_net::threads::{ReadMostly, Spawner};
 use quorate_service::Site;
+use tokio::runtime;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::spawn_blocking;
 
@@ -27,13 +29,19 @@ pub struct Consul {
     pub(crate) role: Role,
     pub(crate) sources: Vec<Source>,
     pub(crate) settings: watch::Sender<Arc<Settings>>,
+    /// A copy of `settings`, which every request reads.
+    pub(crate) current_settings: ReadMostly<Arc<Settings>>,
+    /// Runs the duties, and all work on `agent`.
+    pub(crate) home: runtime::Handle,
+    /// For DNS and for the links of agents.
+    pub(crate) spawner: Spawner,
     pub(crate) node_name: String,
     pub(crate) agent: Arc<Agent>,
     pub(crate) memory: Arc<Memory>,
     /// `None` under `quorate server`, which takes no agents.
     pub(crate) links: Option<Links>,
     /// The tokens from `/v1/agent/token`, by kind. They replace those of the settings.
-    pub(crate) given_tokens: Mutex<BTreeMap<String, String>>,
+    pub(crate) given_tokens: ReadMostly<BTreeMap<String, String>>,
     /// The open connections of each client.
     pub(crate) visitors: Mutex<BTreeMap<IpAddr, usize>>,
     pub(crate) workers: Workers,
@@ -56,14 +64,14 @@ pub(crate) struct Server {
     pub(crate) mirror: Option<String>,
     /// A snapshot is held in memory, so only one is saved or restored at a time.
     pub(crate) snapshots: Semaphore,
-    pub(crate) leaderless_since: Mutex<Option<Instant>>,
+    pub(crate) leaderless_since: ReadMostly<Option<Instant>>,
     pub(crate) roll: Roll,
     pub(crate) renderings: Renderings,
 }
 
 impl Server {
     pub(crate) fn leaderless_for(&self) -> Option<Duration> {
-        lock(&self.leaderless_since).map(|since| since.elapsed())
+        self.leaderless_since.read().map(|since| since.elapsed())
     }
 }
 
@@ -127,6 +135,7 @@ impl Consul {
         self.agent
             .change(Subject::Everything, move |all| new.add_to(all).map_err(Refusal::failed))
             .await?;
+        *self.current_settings.write() = Arc::clone(&settings);
         self.settings.send_replace(settings);
         self.agent.compare_soon();
         self.wait_for_catalog().await;
@@ -151,7 +160,7 @@ impl Consul {
     }
 
     pub(crate) fn settings(&self) -> Arc<Settings> {
-        Arc::clone(&self.settings.borrow())
+        Arc::clone(&self.current_settings.read())
     }
 
     pub(crate) fn node_name(&self) -> &str {
@@ -204,7 +213,7 @@ impl Consul {
 
     /// Empty if there is none.
     pub(crate) fn token(&self, kind: TokenKind) -> String {
-        let (settings, given) = (self.settings.borrow(), lock(&self.given_tokens));
+        let (settings, given) = (self.current_settings.read(), self.given_tokens.read());
         let tokens = &settings.acl.tokens;
         let of = |kind: TokenKind| {
             given.get(kind.names()[0]).unwrap_or(match kind {

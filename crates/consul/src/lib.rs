@@ -34,7 +34,7 @@
 //!
 //! The cost of a request is bounded before it is paid. `quorate_catalog::limits` bounds what a
 //! proposal may write.
-//! The apply thread only collects shared rows, and `quorate_catalog::work` renders long answers on other threads.
+//! A read of the registry only collects shared rows, and `quorate_catalog::work` renders long answers on other threads.
 //!
 //! Answers and error texts are those of Consul, because clients match them.
 

@@ -1,5 +1,5 @@
 //! What a server knows of the agents: their nodes in the catalog, and their latest heartbeats.
-//! Heartbeats are answered from this copy, so they never reach the apply thread.
+//! Heartbeats are answered from this copy, so they never wait for the state machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};

@@ -12,6 +12,7 @@ use quorate_catalog::formats::{is_uuid, json, random_uuid};
 use quorate_catalog::refusal::Refusal;
 use quorate_catalog::store::Store;
 use quorate_catalog::work::Workers;
+use quorate_net::threads::{ReadMostly, Spawner};
 use quorate_service::{Backend, Site};
 use thiserror::Error;
 use tokio::sync::{Semaphore, watch};
@@ -56,6 +57,7 @@ pub struct Prepared {
     agent: Agent,
     memory: Arc<Memory>,
     links: Option<Links>,
+    spawner: Spawner,
     data_directory: PathBuf,
 }
 
@@ -85,6 +87,7 @@ impl Prepared {
             agent,
             memory,
             links: None,
+            spawner: Spawner::default(),
             data_directory: data_directory.to_owned(),
         })
     }
@@ -94,6 +97,13 @@ impl Prepared {
     #[must_use]
     pub fn with_links(self, links: Option<Links>) -> Self {
         Self { links, ..self }
+    }
+
+    /// Has a member answer DNS and the links of agents on these threads. The default is the runtime
+    /// that serves their ports.
+    #[must_use]
+    pub fn with_spawner(self, spawner: Spawner) -> Self {
+        Self { spawner, ..self }
     }
 
     /// Gives a Unix socket for HTTP the mode and the owner of `unix_sockets`.
@@ -123,7 +133,7 @@ impl Prepared {
             site,
             mirror,
             snapshots: Semaphore::new(1),
-            leaderless_since: Mutex::default(),
+            leaderless_since: ReadMostly::default(),
             roll: Default::default(),
             renderings: Default::default(),
         })))
@@ -177,17 +187,21 @@ impl Prepared {
     }
 
     fn start_as(self, role: Role) -> Arc<Consul> {
-        let Self { sources, settings, agent, memory, links, .. } = self;
+        let Self { sources, settings, agent, memory, links, spawner, .. } = self;
         let persisted = settings.acl.enable_token_persistence.then(|| memory.get().tokens.clone());
+        let settings = Arc::new(settings);
         let consul = Arc::new(Consul {
             role,
             sources,
             node_name: settings.node_name.clone(),
-            settings: watch::Sender::new(Arc::new(settings)),
+            current_settings: ReadMostly::new(Arc::clone(&settings)),
+            settings: watch::Sender::new(settings),
+            home: tokio::runtime::Handle::current(),
+            spawner,
             agent: Arc::new(agent),
             memory,
             links,
-            given_tokens: Mutex::new(persisted.unwrap_or_default()),
+            given_tokens: ReadMostly::new(persisted.unwrap_or_default()),
             visitors: Mutex::default(),
             workers: Workers::default(),
             dns_connections: Arc::new(Semaphore::new(dns::CONNECTIONS_MAX)),

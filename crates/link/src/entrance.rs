@@ -15,6 +15,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use quorate_net::rate_limit::RateLimit;
 use quorate_net::socket::Socket;
+use quorate_net::threads::Spawner;
 use quorate_net::tls::{PeerCertificate, Stream, TlsServer, explain, is_closed};
 use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -96,6 +97,7 @@ impl Entrance {
     pub async fn serve<Answer>(
         self,
         mut sockets: mpsc::Receiver<std::net::TcpStream>,
+        spawner: Spawner,
         permits: Arc<Semaphore>,
         stopping: watch::Receiver<bool>,
         handler: impl Fn(Arc<Guest>, Request<Body>) -> Answer + Clone + Send + Sync + 'static,
@@ -118,7 +120,7 @@ impl Entrance {
             };
             let (entrance, warnings) = (self.clone(), Arc::clone(&warnings));
             let (stopping, handler) = (stopping.clone(), handler.clone());
-            links.spawn(async move {
+            spawner.spawn(&mut links, async move {
                 let (_permit, remote) = (permit, socket.peer_addr().ok());
                 match timeout(HANDSHAKE_MAX, entrance.accept(socket)).await {
                     Ok(Ok((stream, guest))) => converse(stream, guest, stopping, handler).await,

@@ -24,7 +24,8 @@ async fn visit(entrance: Entrance, protection: &Protection) -> Result<String, Li
         let seen = format!("{:?} {}", guest.mode, guest.certificate.is_some());
         Response::builder().header("seen", seen).body(Body::empty()).expect("a response")
     };
-    tokio::spawn(entrance.serve(sockets, Arc::new(Semaphore::new(1)), stopping, handler));
+    let permits = Arc::new(Semaphore::new(1));
+    tokio::spawn(entrance.serve(sockets, Default::default(), permits, stopping, handler));
     let request = Request::get("http://server/").body(Body::empty()).expect("a request");
     let response = Connection::open(&url, protection).await?.send(request).await?;
     Ok(response.headers()["seen"].to_str().expect("text").to_owned())

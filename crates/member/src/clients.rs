@@ -19,11 +19,11 @@ use quorate_api::machine::KvMachine;
 use quorate_api::traces::RequestTracer;
 use quorate_console::consul_pages;
 use quorate_consul::{Consul, Visitor};
+use quorate_net::threads::Spawner;
 use quorate_node::runtime::Handle;
 use quorate_node::socket::Listener;
 use quorate_replica::Readiness;
 use tokio::sync::{Notify, watch};
-use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 use tonic::codegen::Service as _;
@@ -31,7 +31,7 @@ use tonic::codegen::http::{Request, Response, header};
 use tonic::service::Routes;
 
 use super::connections::{
-    ClientConnection, ConnectionInfo, ConnectionLimit, PingIntervals, Security, accept,
+    ClientConnection, ConnectionInfo, ConnectionLimit, PingIntervals, Port, Security,
 };
 use crate::config::{ConnectionOptions, ServerConfig};
 use crate::{COMMIT, Run, console};
@@ -87,11 +87,12 @@ pub(super) struct ClientServices {
     access: Access,
     /// The JSON API and the console.
     pages: Router,
+    spawner: Spawner,
 }
 
 impl ClientServices {
     pub(super) fn new(
-        Run { config, info, metrics, news }: &Run<'_>,
+        Run { config, info, metrics, news, spawner }: &Run<'_>,
         handle: &Handle<KvMachine>,
         routes: Routes,
         direct: DirectCalls,
@@ -114,7 +115,7 @@ impl ClientServices {
         let gateway = http.gateway.then(|| gateway::pages(services.clone(), message_bytes_max));
         let pages = gateway.unwrap_or_default().merge(console);
         let access = Access { hosts: http.host_whitelist.clone(), origins: http.cors.clone() };
-        Self { services, site, consul: None, access, pages }
+        Self { services, site, consul: None, access, pages, spawner: (*spawner).clone() }
     }
 
     fn front(&self, traffic: Traffic, security: &Security) -> Front {
@@ -266,7 +267,8 @@ pub(super) async fn serve_clients(
             return;
         }
     }
-    serve_port(services.front(port.traffic, &port.security), port, limit, options, stopping).await;
+    let front = services.front(port.traffic, &port.security);
+    serve_port(front, &services.spawner, port, limit, options, stopping).await;
 }
 
 /// Serves a port for Consul's API of an agent that has no member.
@@ -281,28 +283,21 @@ pub(super) async fn serve_consul(
     let hosts = port.security.plain.then(|| Arc::new(access));
     let front =
         Front { services: None, pages: consul_pages(), consul: Some(consul), hosts, visitor: None };
-    serve_port(front, port, limit, config.connections, stopping).await;
+    serve_port(front, &Spawner::default(), port, limit, config.connections, stopping).await;
 }
 
 async fn serve_port(
     front: Front,
+    spawner: &Spawner,
     ClientListener { listener, traffic, security }: ClientListener,
     limit: ConnectionLimit,
     options: ConnectionOptions,
     stopping: watch::Receiver<bool>,
 ) {
     let pings = traffic.ping_intervals(options.ping_interval_min_ms);
-    let mut accepted = accept(listener, security, limit, pings, stopped(stopping.clone()));
-    let mut connections = JoinSet::new();
-    loop {
-        tokio::select! {
-            Some(connection) = accepted.recv() => {
-                connections.spawn(front.clone().serve(connection, options, stopping.clone()));
-            }
-            Some(_ended) = connections.join_next() => {}
-            else => return,
-        }
-    }
+    let stop = stopped(stopping.clone());
+    let serve = move |connection| front.clone().serve(connection, options, stopping.clone());
+    Port::new(security, limit, pings).serve(listener, spawner, stop, serve).await;
 }
 
 async fn stopped(mut stopping: watch::Receiver<bool>) {

@@ -12,12 +12,14 @@ use std::time::Duration;
 
 use quorate_api::etcd::CertificateName;
 use quorate_api::traces::ServedAt;
+use quorate_net::threads::{FILES_PER_THREAD, Spawner};
 use quorate_node::rate_limit::RateLimit;
 use quorate_node::socket::{Address, Listener, Socket};
 use quorate_node::tls::{HANDSHAKE_RECORD, Stream, TlsServer, explain, is_closed};
 use quorate_process::limits::raise_file_limit;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, Sleep};
 
 use super::authority::AuthorityRepair;
@@ -61,6 +63,12 @@ impl ConnectionLimit {
         let count = (self.connections_max / CHECK_FILES_DIVISOR).min(CHECK_FILES_MAX);
         self.connections_max -= self.permits.forget_permits(count);
         count
+    }
+
+    /// Lowers the limit by the descriptors of this many client threads, before the first connection.
+    pub(super) fn set_aside_for_threads(&mut self, count: usize) {
+        let spare = self.connections_max.saturating_sub(CLIENT_CONNECTIONS_MIN);
+        self.connections_max -= self.permits.forget_permits(spare.min(count * FILES_PER_THREAD));
     }
 
     /// Lets the links of Consul's agents count as connections.
@@ -135,17 +143,77 @@ pub fn accept(
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> mpsc::Receiver<ClientConnection> {
     let (accepted, connections) = mpsc::channel(ACCEPTED_WAITING_MAX);
-    let rejections = RateLimit::default();
-    let port = Arc::new(Port { security, pings, rejections, accepted });
-    tokio::spawn(async move {
-        let (mut stop, mut warned) = (pin!(stop), false);
+    let pass_on = move |connection| {
+        let accepted = accepted.clone();
+        // This fails only while the process stops.
+        async move { drop(accepted.send(connection).await) }
+    };
+    let port = Port::new(security, limit, pings);
+    tokio::spawn(async { port.serve(listener, &Spawner::default(), stop, pass_on).await });
+    connections
+}
+
+/// A connection before its handshake.
+struct Arrival {
+    socket: Socket,
+    remote: Address,
+    permit: OwnedSemaphorePermit,
+}
+
+/// A port for clients. Every connection is opened in a task of its own, so that a slow TLS
+/// handshake delays no other client. Handshakes share the limit of connections: with a lower one, a
+/// few silent clients could lock out all others.
+pub(super) struct Port {
+    security: Security,
+    limit: ConnectionLimit,
+    pings: PingIntervals,
+    rejections: RateLimit,
+}
+
+impl Port {
+    pub(super) fn new(
+        security: Security,
+        limit: ConnectionLimit,
+        pings: PingIntervals,
+    ) -> Arc<Self> {
+        Arc::new(Self { security, limit, pings, rejections: RateLimit::default() })
+    }
+
+    /// Accepts connections until `stop` ends, and then waits for the open ones. Each has its handshake
+    /// and runs `serve` on a thread of the spawner.
+    pub(super) async fn serve<Served: Future<Output = ()> + Send>(
+        self: Arc<Self>,
+        listener: Listener,
+        spawner: &Spawner,
+        stop: impl Future<Output = ()>,
+        serve: impl Fn(ClientConnection) -> Served + Send + Sync + 'static,
+    ) {
+        let (mut stop, mut connections, serve) = (pin!(stop), JoinSet::new(), Arc::new(serve));
         loop {
-            let arrived = tokio::select! {
+            let arrival = tokio::select! {
                 biased;
-                () = &mut stop => return,
-                arrived = listener.accept() => arrived,
+                () = &mut stop => break,
+                arrival = self.admit_next(&listener) => arrival,
             };
-            let (stream, remote) = match arrived {
+            // Only here, so that the end of a connection does not wake this thread.
+            while connections.try_join_next().is_some() {}
+            let (port, serve) = (Arc::clone(&self), Arc::clone(&serve));
+            let connection = async move {
+                // Boxed, so that an open connection does not keep the memory of its handshake.
+                let Some(connection) = Box::pin(port.open(arrival)).await else { return };
+                serve(connection).await;
+            };
+            spawner.spawn(&mut connections, connection);
+        }
+        drop(listener);
+        while connections.join_next().await.is_some() {}
+    }
+
+    /// Waits for a connection within the limit, and closes all others.
+    async fn admit_next(&self, listener: &Listener) -> Arrival {
+        let mut warned = false;
+        loop {
+            let (socket, remote) = match listener.accept().await {
                 Ok(arrived) => arrived,
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept client connection");
@@ -153,39 +221,19 @@ pub fn accept(
                     continue;
                 }
             };
-            match Arc::clone(&limit.permits).try_acquire_owned() {
-                Ok(permit) => {
-                    warned = false;
-                    tokio::spawn(Arc::clone(&port).open(stream, remote, permit));
-                }
-                Err(_) if warned => {}
-                Err(_) => {
-                    warned = true;
-                    let limit = limit.connections_max;
-                    tracing::warn!(
-                        %remote,
-                        limit,
-                        "rejecting client connections: too many connections"
-                    );
-                }
+            if let Ok(permit) = self.limit.permits().try_acquire_owned() {
+                return Arrival { socket, remote, permit };
+            }
+            if !std::mem::replace(&mut warned, true) {
+                let limit = self.limit.connections_max;
+                tracing::warn!(%remote, limit, "rejecting client connections: too many connections");
             }
         }
-    });
-    connections
-}
+    }
 
-/// A port for clients. Every connection is opened in a task of its own, so that a slow TLS
-/// handshake delays no other client. Handshakes share the limit of connections: with a lower one, a
-/// few silent clients could lock out all others.
-struct Port {
-    security: Security,
-    pings: PingIntervals,
-    rejections: RateLimit,
-    accepted: mpsc::Sender<ClientConnection>,
-}
-
-impl Port {
-    async fn open(self: Arc<Self>, socket: Socket, remote: Address, permit: OwnedSemaphorePermit) {
+    async fn open(&self, Arrival { socket, remote, permit }: Arrival) -> Option<ClientConnection> {
+        let warn = |error: &io::Error| tracing::warn!(%error, "cannot accept client connection");
+        let socket = socket.move_here().inspect_err(warn).ok()?;
         // Without these options, answers are a little late and dead clients are noticed late.
         let _ = socket.send_at_once();
         let _ = socket.probe_when_idle(IDLE_PROBE_S);
@@ -203,8 +251,7 @@ impl Port {
                 if let Address::Tcp(address) = remote {
                     connection.remote = Some(address.ip());
                 }
-                // This fails only while the member stops.
-                let _ = self.accepted.send(connection).await;
+                return Some(connection);
             }
             Ok(Err(error)) if is_closed(&error) => {
                 tracing::debug!(%remote, %error, "client closed a connection during the handshake");
@@ -212,6 +259,7 @@ impl Port {
             Ok(Err(error)) => self.reject(&remote, &explain(&error)),
             Err(_elapsed) => self.reject(&remote, &"timed out"),
         }
+        None
     }
 
     async fn secure(&self, socket: Socket) -> io::Result<Stream> {

@@ -11,9 +11,9 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::StartError;
 use super::connections::ConnectionLimit;
 use super::ports::{self, KeptPorts};
+use super::{Run, StartError};
 use crate::config::{MemberConfig, Url};
 
 /// A node is critical after this many election timeouts without an answer to the leader. That ends
@@ -102,7 +102,7 @@ impl ConsulApi {
     /// Starts its tasks. The leader's duties run also while the API is off on this member.
     pub(super) fn start(
         self,
-        config: &MemberConfig,
+        Run { config, spawner, .. }: &Run<'_>,
         backend: Backend,
         site: &Site,
         limit: &mut ConnectionLimit,
@@ -117,6 +117,7 @@ impl ConsulApi {
         let address =
             urls.filter(|url| url.socket_path().is_none()).find_map(|url| reachable_host(&url));
         let node = (config.name.clone(), address.unwrap_or_else(|| "127.0.0.1".to_owned()));
+        let prepared = prepared.with_spawner((*spawner).clone());
         let consul = prepared.with_check_descriptors(limit.set_aside_for_checks()).start(Host {
             backend,
             site: site.clone(),

@@ -1,5 +1,5 @@
 //! Runs `consul agent` while it has no member: as an agent that is no server, or as a server that
-//! looks for its cluster.
+//! looks for its cluster. One thread does all its work, because its requests share one link.
 
 use std::fs::{DirBuilder, File};
 use std::io;

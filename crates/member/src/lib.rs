@@ -50,6 +50,7 @@ use quorate_api::etcd::{ApiLimits, ClusterInfo, WatchLimits, until_outvoted};
 use quorate_api::machine::KvMachine;
 use quorate_api::metrics::{Facts, Metrics};
 use quorate_kv::KvLimits;
+use quorate_net::threads::{ClientThreads, Spawner};
 use quorate_node::description::Description;
 use quorate_node::identity::ClusterId;
 use quorate_node::random_u64;
@@ -102,7 +103,8 @@ use traces::Traces;
 pub fn run(config: MemberConfig) -> Result<StopReason, StartError> {
     survive_file_size_limit();
     // Must come before the log, which keeps its segments open.
-    quorate_process::limits::raise_file_limit();
+    let files_max = quorate_process::limits::raise_file_limit();
+    let thread_count = config.client_threads.resolve(files_max);
     // One listener for all runs and repairs, so that no signal is lost between them.
     let (runtime, is_asked) = (new_runtime()?, Cell::new(false));
     let signal = {
@@ -116,7 +118,7 @@ pub fn run(config: MemberConfig) -> Result<StopReason, StartError> {
     });
     let mut healer = Healer::new(config);
     loop {
-        let ended = run_once(&mut healer, &mut stop);
+        let ended = run_once(&mut healer, thread_count, &mut stop);
         if is_asked.get() {
             return ended;
         }
@@ -138,14 +140,18 @@ fn new_runtime() -> io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()
 }
 
-/// Starts the member and runs it until it stops.
+/// Starts the member and runs it until it stops. The calling thread accepts connections, and runs the
+/// background tasks.
 fn run_once(
     healer: &mut Healer,
+    thread_count: usize,
     signal: impl Future<Output = &'static str>,
 ) -> Result<StopReason, StartError> {
     let runtime = new_runtime()?;
-    let (running, damage) = runtime.block_on(start_and_serve(healer, signal))?;
+    let threads = ClientThreads::start(thread_count)?;
+    let (running, damage) = runtime.block_on(start_and_serve(healer, threads.spawner(), signal))?;
     // Closes the clients' connections, so that no new requests arrive while the threads end.
+    drop(threads);
     drop(runtime);
     healer.repairs = running.handle().metrics().repairs.get();
     let reason = running.stop();
@@ -156,6 +162,7 @@ fn run_once(
 /// certificates for peers in `links`.
 async fn start_and_serve(
     Healer { config, links, ports, damage, repairs, trust, has_started, .. }: &mut Healer,
+    spawner: &Spawner,
     signal: impl Future<Output = &'static str>,
 ) -> Result<(Running<KvMachine>, Option<StopReason>), StartError> {
     let config = &*config;
@@ -189,7 +196,7 @@ async fn start_and_serve(
     links.metrics = metrics.peers.clone();
     metrics.runtime.repairs.inc_by(*repairs);
     let news = RepairLog { metrics: metrics.runtime.clone(), damage: damage.clone() };
-    let run = Run { config, info, metrics, news };
+    let run = Run { config, info, metrics, news, spawner };
     let (log, leases) = (opened.data.log.reader(), opened.machine.hooks().lease_clock());
     let disk = opened.data.incarnation;
     let running = start_member(&run, opened, &known, peers, links)?;
@@ -302,7 +309,7 @@ async fn open_data(
 }
 
 fn start_member(
-    Run { config, metrics, news, .. }: &Run<'_>,
+    Run { config, metrics, news, spawner, .. }: &Run<'_>,
     mut opened: Opened,
     known: &Configuration,
     listeners: Vec<PeerListener>,
@@ -321,6 +328,7 @@ fn start_member(
     let (cluster, member) = (identity.cluster, NodeId(identity.member));
     let incarnation = data.incarnation;
     log_settings(config);
+    tracing::info!(count = spawner.thread_count(), "client threads");
     let request_timeout_ms = ApiLimits::request_timeout_ms_for(config.election_timeout_ms);
     let raft = Config { quarantined, ..raft_config(config, member) };
     let mut replica = ReplicaConfig::new(raft, random_u64());

@@ -101,7 +101,7 @@ impl Scrubber {
 
     /// Looked up for each step, because a snapshot may replace it.
     async fn store(&self) -> Result<Arc<Store>, Interrupted> {
-        self.handle.read_local_briefly(|machine| Arc::clone(machine.store())).await.map_err(not_now)
+        self.handle.read_shared(|machine| Arc::clone(machine.store())).await.map_err(not_now)
     }
 
     async fn scrub_pages(&self) -> Result<(), Interrupted> {

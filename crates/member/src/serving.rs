@@ -75,14 +75,9 @@ impl Apis {
         let mut services = ClientServices::new(run, handle, routes, direct, traces.tracer());
         let (mut servers, mut consul_tasks) = (JoinSet::new(), JoinSet::new());
         let mut limit = ConnectionLimit::of_system();
-        services.consul = consul.start(
-            config,
-            backend,
-            &services.site,
-            &mut limit,
-            &mut consul_tasks,
-            &mut servers,
-        );
+        limit.set_aside_for_threads(run.spawner.thread_count());
+        services.consul =
+            consul.start(run, backend, &services.site, &mut limit, &mut consul_tasks, &mut servers);
         Self { metrics, info, services, health, limit, traces, servers, consul_tasks }
     }
 
@@ -115,7 +110,7 @@ impl Apis {
         drop(chores);
         self.health.set(false).await;
         self.finish(&stopping).await;
-        // The connections end with the runtime.
+        // The connections end with the client threads.
         self.traces.stop().await;
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use quorate_api::etcd::ClusterInfo;
 use quorate_api::metrics::Metrics;
+use quorate_net::threads::Spawner;
 
 use crate::config::MemberConfig;
 use crate::repair_news::RepairLog;
@@ -14,4 +15,5 @@ pub(crate) struct Run<'a> {
     pub(crate) info: Arc<ClusterInfo>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) news: RepairLog,
+    pub(crate) spawner: &'a Spawner,
 }

@@ -39,8 +39,7 @@ pub(super) async fn enforce(
     let store_handle = handle.clone();
     let measure = async {
         loop {
-            let store =
-                store_handle.read_local_briefly(|machine| Arc::clone(machine.store())).await;
+            let store = store_handle.read_shared(|machine| Arc::clone(machine.store())).await;
             let store_bytes = tokio::task::spawn_blocking(|| store.map(|it| it.disk_bytes())).await;
             let store_bytes = store_bytes.ok().and_then(Result::ok).unwrap_or(u64::MAX);
             publish.send_replace(space(&config).await.map(|space| (space, store_bytes)));

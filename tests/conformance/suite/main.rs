@@ -18,6 +18,9 @@ mod bad_input;
 mod certificates;
 /// Rotating faults under load.
 mod chaos;
+/// Clients on several threads.
+#[cfg(target_os = "linux")]
+mod client_threads;
 /// Clients in other languages.
 mod clients;
 /// The effect of every client command.

@@ -103,7 +103,7 @@ pub(crate) fn key(key: &str) -> wire::WatchCreateRequest {
     wire::WatchCreateRequest { key: key.to_owned().into(), ..Default::default() }
 }
 
-fn prefix(prefix: &str) -> wire::WatchCreateRequest {
+pub(crate) fn prefix(prefix: &str) -> wire::WatchCreateRequest {
     wire::WatchCreateRequest { range_end: prefix_end(prefix).into(), ..key(prefix) }
 }
 

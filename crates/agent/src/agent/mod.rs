@@ -10,6 +10,7 @@ mod synchronization;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -37,6 +38,10 @@ pub use synchronization::{Catalog, Enrolled, removed, synchronize};
 const CATALOG_PATIENCE: Duration = Duration::from_secs(2);
 
 /// The services and checks of one host.
+///
+/// One thread must run its changes, its checks, [`Agent::contents`] and [`synchronize`]. They update
+/// several fields between two awaits: another thread could see a new service without its checks, and
+/// take it for healthy.
 pub struct Agent {
     holdings: watch::Sender<Arc<Holdings>>,
     /// Held during a change.
@@ -48,6 +53,8 @@ pub struct Agent {
     wanted: watch::Sender<Wanted>,
     /// The count of changes at the last attempt to update the catalog; `None` before the first.
     attempted: watch::Sender<Option<u64>>,
+    /// Whether `attempted` has a value. Every request asks, so this needs no lock.
+    has_attempted: AtomicBool,
     options: Options,
     reader: OnceLock<Reader>,
 }
@@ -90,6 +97,7 @@ impl Agent {
             descriptors: Descriptors::default(),
             wanted: watch::Sender::default(),
             attempted: watch::Sender::default(),
+            has_attempted: AtomicBool::new(false),
             options,
             reader: OnceLock::new(),
         }
@@ -142,7 +150,7 @@ impl Agent {
 
     /// Right after a start, waits for the node's registration, which sessions and ACLs need.
     pub async fn started(&self) {
-        if self.attempted.borrow().is_none() {
+        if !self.has_attempted.load(Ordering::Acquire) {
             let _ = timeout(CATALOG_PATIENCE, self.attempted.subscribe().wait_for(Option::is_some))
                 .await;
         }

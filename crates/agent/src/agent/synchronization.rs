@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::http::StatusCode;
@@ -71,6 +72,7 @@ pub async fn synchronize(agent: &Arc<Agent>, catalog: &impl Catalog) {
         progress.changes = changes.borrow_and_update().changes;
         let updated = progress.update(agent, catalog).await;
         agent.attempted.send_replace(Some(progress.changes));
+        agent.has_attempted.store(true, Ordering::Release);
         let postponed = progress.postponed.take();
         progress.is_in_step = updated.is_ok() && postponed.is_none();
         if let Some(error) = updated.as_ref().err().or(postponed.as_ref())

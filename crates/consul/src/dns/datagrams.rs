@@ -58,7 +58,8 @@ fn length(result: isize) -> io::Result<usize> {
     usize::try_from(result).map_err(|_| io::Error::last_os_error())
 }
 
-pub(super) async fn receive(socket: &UdpSocket, buffer: &mut [u8]) -> io::Result<(usize, Ends)> {
+/// Fails with `WouldBlock` if no datagram waits.
+pub(super) fn try_receive(socket: &UdpSocket, buffer: &mut [u8]) -> io::Result<(usize, Ends)> {
     let attempt = || {
         // SAFETY: zeros are a valid address.
         let client = unsafe { zeroed() };
@@ -77,7 +78,7 @@ pub(super) async fn receive(socket: &UdpSocket, buffer: &mut [u8]) -> io::Result
         (ends.client_bytes, ends.control_bytes) = (header.msg_namelen, header.msg_controllen as _);
         Ok((bytes, ends))
     };
-    socket.async_io(Interest::READABLE, attempt).await
+    socket.try_io(Interest::READABLE, attempt)
 }
 
 /// Lets the routes choose the interface of the answer. Only its source address is fixed.

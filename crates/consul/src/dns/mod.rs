@@ -15,9 +15,11 @@ use std::time::{Duration, Instant};
 
 use domain::base::iana::OptRcode;
 use quorate_catalog::work::{Steps, Work};
+use quorate_net::socket::Socket;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::net::{TcpListener, UdpSocket};
 use tokio::task::JoinSet;
+use tokio::task::coop::cooperative;
 use tokio::time::{sleep, timeout};
 
 use self::names::Subject;
@@ -28,8 +30,10 @@ pub(crate) use message::{Query, Transport};
 pub(crate) use places::find;
 pub(crate) use recursion::RECURSIONS_MAX;
 
-/// Queries over UDP that are answered at once. Further ones wait in the socket's buffer.
-const QUERIES_MAX: usize = 1024;
+/// Batches of queries over UDP that are answered at once. Further queries wait in the socket's buffer.
+const BATCHES_MAX: usize = 1024;
+/// The queries of a full batch, which is worth waking another thread.
+const BATCH_QUERIES_MAX: usize = 8;
 /// Longer queries are cut off, and so refused.
 const QUERY_BYTES_MAX: usize = 4096;
 /// Connections of all ports. Further ones wait. They must fit into the open files that
@@ -45,7 +49,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// A UDP and a TCP port with the same address.
 #[derive(Debug)]
 pub struct DnsPort {
-    udp: Arc<UdpSocket>,
+    udp: UdpSocket,
     tcp: TcpListener,
 }
 
@@ -58,7 +62,7 @@ impl DnsPort {
         let tcp = TcpListener::bind(address).await?;
         let udp = UdpSocket::bind(tcp.local_addr()?).await?;
         datagrams::note_destinations(&udp)?;
-        Ok(Self { udp: Arc::new(udp), tcp })
+        Ok(Self { udp, tcp })
     }
 
     /// Returns the same ports for the current runtime, also if the runtime of these has ended. The
@@ -69,12 +73,18 @@ impl DnsPort {
     pub fn try_clone(&self) -> io::Result<Self> {
         let udp = UdpSocket::from_std(self.udp.as_fd().try_clone_to_owned()?.into())?;
         let tcp = TcpListener::from_std(self.tcp.as_fd().try_clone_to_owned()?.into())?;
-        Ok(Self { udp: Arc::new(udp), tcp })
+        Ok(Self { udp, tcp })
     }
 
     /// Answers queries until it is dropped.
     pub async fn serve(self, consul: Arc<Consul>) {
-        tokio::join!(serve_udp(self.udp, &consul), serve_tcp(self.tcp, &consul));
+        let (Self { udp, tcp }, mut receiver, shared) = (self, JoinSet::new(), Arc::clone(&consul));
+        consul.spawner.spawn(&mut receiver, async move {
+            if let Err(error) = serve_udp(udp, &shared).await {
+                tracing::error!(%error, "stopped serving DNS over UDP");
+            }
+        });
+        serve_tcp(tcp, &consul).await;
     }
 }
 
@@ -115,14 +125,41 @@ async fn make_room(tasks: &mut JoinSet<()>, count_max: usize) {
     }
 }
 
-async fn serve_udp(socket: Arc<UdpSocket>, consul: &Arc<Consul>) {
+/// Receives on one thread, because each datagram would wake all threads that wait for the socket. That
+/// thread also answers, until queries pile up.
+async fn serve_udp(socket: UdpSocket, consul: &Arc<Consul>) -> io::Result<()> {
+    // Registers it with the runtime of this thread.
+    let socket = Arc::new(UdpSocket::from_std(socket.into_std()?)?);
     let (mut tasks, mut buffer) = (JoinSet::new(), vec![0; QUERY_BYTES_MAX]);
     loop {
-        make_room(&mut tasks, QUERIES_MAX).await;
-        // An error is about an earlier answer that did not arrive.
-        let Ok((length, ends)) = datagrams::receive(&socket, &mut buffer).await else { continue };
-        let (query, socket, consul) =
-            (buffer[..length].to_vec(), Arc::clone(&socket), Arc::clone(consul));
+        make_room(&mut tasks, BATCHES_MAX).await;
+        cooperative(socket.readable()).await?;
+        let receive = |_| {
+            // No query waits, or an earlier answer did not arrive.
+            let (length, ends) = datagrams::try_receive(&socket, &mut buffer).ok()?;
+            Some(Datagram { query: buffer[..length].to_vec(), ends })
+        };
+        let batch = Vec::from_iter((0..BATCH_QUERIES_MAX).map_while(receive));
+        let is_full = batch.len() == BATCH_QUERIES_MAX;
+        let answers = answer_batch(batch, Arc::clone(&socket), Arc::clone(consul));
+        if is_full {
+            consul.spawner.spawn(&mut tasks, answers);
+        } else {
+            tasks.spawn(answers);
+        }
+    }
+}
+
+struct Datagram {
+    query: Vec<u8>,
+    ends: datagrams::Ends,
+}
+
+/// Gives each query a task, because it may wait for a leader or a recursor.
+async fn answer_batch(batch: Vec<Datagram>, socket: Arc<UdpSocket>, consul: Arc<Consul>) {
+    let mut tasks = JoinSet::new();
+    for Datagram { query, ends } in batch {
+        let (socket, consul) = (Arc::clone(&socket), Arc::clone(&consul));
         tasks.spawn(async move {
             if let Some(bytes) = answer(&consul, &query, Transport::Udp).await {
                 // The client repeats a query without an answer.
@@ -130,27 +167,29 @@ async fn serve_udp(socket: Arc<UdpSocket>, consul: &Arc<Consul>) {
             }
         });
     }
+    while tasks.join_next().await.is_some() {}
 }
 
 async fn serve_tcp(listener: TcpListener, consul: &Arc<Consul>) {
     let mut tasks = JoinSet::new();
     loop {
         while tasks.try_join_next().is_some() {}
-        let Ok((mut stream, _)) = listener.accept().await else {
+        let Ok((stream, _)) = listener.accept().await else {
             sleep(ACCEPT_PAUSE).await;
             continue;
         };
         let Ok(permit) = Arc::clone(&consul.dns_connections).acquire_owned().await else { return };
-        let consul = Arc::clone(consul);
-        tasks.spawn(async move {
+        let (spawner, consul) = (&consul.spawner, Arc::clone(consul));
+        spawner.spawn(&mut tasks, async move {
             let _permit = permit;
+            let Ok(mut stream) = Socket::from(stream).move_here() else { return };
             while let Ok(Some(())) = timeout(IDLE_MAX, exchange(&mut stream, &consul)).await {}
         });
     }
 }
 
 /// Answers one query. Messages over TCP begin with their length (RFC 1035, section 4.2.2).
-async fn exchange(stream: &mut TcpStream, consul: &Arc<Consul>) -> Option<()> {
+async fn exchange(stream: &mut Socket, consul: &Arc<Consul>) -> Option<()> {
     let mut query = vec![0; stream.read_u16().await.ok()?.into()];
     stream.read_exact(&mut query).await.ok()?;
     let bytes = answer(consul, &query, Transport::Tcp).await?;

@@ -14,7 +14,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use self::own_node::OwnCatalog;
-use crate::consul::{Consul, Role, Server, lock};
+use crate::consul::{Consul, Role, Server};
 use crate::remote::catalog::RemoteCatalog;
 use crate::settings::texts;
 
@@ -103,7 +103,7 @@ async fn follow_leader(server: &Server) {
     loop {
         let is_led = roles.borrow_and_update().leader.is_some();
         {
-            let mut since = lock(&server.leaderless_since);
+            let mut since = server.leaderless_since.write();
             *since = (!is_led).then(|| since.unwrap_or_else(Instant::now));
         }
         if roles.changed().await.is_err() {

@@ -74,12 +74,12 @@ async fn serve(
     permits: Arc<Semaphore>,
     forming: Forming,
 ) {
-    let stopping = consul.stopping.subscribe();
+    let (stopping, spawner) = (consul.stopping.subscribe(), consul.spawner.clone());
     let handler = move |guest, request| {
         let visit = Visit { consul: Arc::clone(&consul), guest, forming: forming.clone() };
         async move { visit.answer(request).await }
     };
-    entrance.serve(sockets, permits, stopping, handler).await;
+    entrance.serve(sockets, spawner, permits, stopping, handler).await;
 }
 
 /// One request on a link.

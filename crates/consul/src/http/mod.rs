@@ -10,7 +10,9 @@ use axum::body::{Body, to_bytes};
 use axum::http::{Method, Request, Response, StatusCode};
 use percent_encoding::percent_decode_str;
 use quorate_catalog::refusal::Refusal;
+use quorate_net::threads::client_runtime;
 use serde_json::Value;
+use tokio::task::JoinSet;
 
 use self::routes::Route;
 pub use self::visitors::Visitor;
@@ -104,8 +106,17 @@ async fn route(consul: Arc<Consul>, request: Request<Body>) -> Answer {
         None if call.relayed.is_some() && !route.needs_member() => {
             Err(Refusal::forbidden("Permission denied: an agent cannot pass this request on"))
         }
+        None if route.is_local() && client_runtime().is_some() => serve_at_home(call, route).await,
         None => serve(call, route).await,
     }
+}
+
+/// Serves a request on the one thread that may use the [agent](quorate_agent::Agent).
+async fn serve_at_home(call: Call, route: &'static Route) -> Answer {
+    // The set cancels the task if the client leaves.
+    let (home, mut task) = (call.consul.home.clone(), JoinSet::new());
+    task.spawn_on(serve(call, route), &home);
+    task.join_next().await.expect("the set has a task").map_err(Refusal::failed)?
 }
 
 /// The path without empty parts, `.` and `..`, if it has any. Go's server redirects to that.

@@ -4,6 +4,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use super::ServerConfig;
+use super::threads::ThreadCount;
 use super::{BackupOptions, ConfigError, Flags};
 use crate::interposer::Interposer;
 
@@ -20,6 +21,7 @@ pub struct MemberConfig {
     /// Gets Consul's settings after each reload.
     pub on_consul_reload: Option<fn(&quorate_consul::Settings)>,
     pub(crate) backups: Option<BackupOptions>,
+    pub(crate) client_threads: ThreadCount,
 }
 
 impl MemberConfig {
@@ -32,7 +34,11 @@ impl MemberConfig {
         flags: &Flags,
         variables: &[(String, String)],
     ) -> Result<Self, ConfigError> {
-        Ok(Self { backups: BackupOptions::from_flags(flags, variables)?, ..released.into() })
+        Ok(Self {
+            backups: BackupOptions::from_flags(flags, variables)?,
+            client_threads: ThreadCount::from_flags(flags)?,
+            ..released.into()
+        })
     }
 }
 
@@ -44,6 +50,7 @@ impl From<ServerConfig> for MemberConfig {
             consul_links: None,
             on_consul_reload: None,
             backups: None,
+            client_threads: ThreadCount::PerCore,
         }
     }
 }

@@ -5,6 +5,7 @@ mod backups;
 mod flags;
 mod member;
 mod server;
+mod threads;
 
 pub(crate) use backups::{BackupOptions, Retention};
 pub use flags::{FlagError, Flags, USAGE_HINT, flag_help, parse_switch};

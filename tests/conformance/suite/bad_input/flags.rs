@@ -62,6 +62,7 @@ async fn a_member_reports_the_invalid_flag_and_creates_nothing() {
         (REFUSED, &["--initial-cluster-state=old"], &["\"old\"", "new, existing"]),
         (REFUSED, &["--grpc-keepalive-interval=soon"], &["\"soon\" is not a duration"]),
         (REFUSED, &["--grpc-keepalive-min-time=5"], &["\"5\" is not a duration"]),
+        (REFUSED, &["--client-threads=257"], &["--client-threads", "256"]),
         (REFUSED, &["--max-concurrent-streams=0"], &["--max-concurrent-streams[0]", "positive"]),
         (REFUSED, &["--log-level=loud"], &["--log-level", "\"loud\""]),
         (REFUSED, &["--log-outputs=no/such/file"], &["--log-outputs: cannot append to no/such"]),

@@ -13,6 +13,8 @@ mod keys;
 mod later_versions;
 mod operations;
 mod rights;
+#[cfg(target_os = "linux")]
+mod threads;
 
 use std::os::unix::process::CommandExt as _;
 use std::process::Stdio;

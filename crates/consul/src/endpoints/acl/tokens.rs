@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{require, require_enabled, written};
-use crate::consul::{TokenKind, lock};
+use crate::consul::TokenKind;
 use crate::exchange::{Answer, Call, Reply};
 
 /// Runs a plan that ends with the write of a token, and returns the token.
@@ -172,7 +172,7 @@ pub(crate) async fn set_for_agent(call: &Call) -> Answer {
             .await
             .map_err(Refusal::failed)?;
     }
-    lock(&call.consul.given_tokens).insert(name.to_owned(), token);
+    call.consul.given_tokens.write().insert(name.to_owned(), token);
     call.consul.agent.compare_soon();
     Ok(Reply::empty())
 }

@@ -44,7 +44,7 @@ struct Text {
 }
 
 impl Renderings {
-    /// Runs on the apply thread.
+    /// Runs within a read of the registry. Threads that miss at the same time each make a rendering.
     pub(super) fn current(&self, registry: &Registry, name: &str) -> Arc<Rendering> {
         let (index, name) =
             (registry.index_of(&Scope::Service(name.to_owned())), name.to_ascii_lowercase());

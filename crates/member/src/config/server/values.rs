@@ -17,7 +17,7 @@ impl Flags {
     }
 
     /// A positive number that must not exceed a limit.
-    pub(super) fn positive_up_to<T: TryFrom<u64>>(
+    pub(in crate::config) fn positive_up_to<T: TryFrom<u64>>(
         &self,
         flag: &'static str,
         limit: u64,
