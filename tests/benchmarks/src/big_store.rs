@@ -4,13 +4,13 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use testkit::bars::Bars;
 use testkit::cluster::Cluster;
 use testkit::cluster::proto::etcdserverpb::request_op::Request;
 use testkit::cluster::proto::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::arguments::Arguments;
-use crate::bars::Bars;
 use crate::content::{Content, mixed};
 use crate::load::{Client, Done, Width, full_speed, put};
 use crate::machine::{self, Busy, Memory};

@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use testkit::bars::Bars;
 use testkit::cluster::Cluster;
 use tokio::time::{MissedTickBehavior, interval, sleep_until};
 
 use crate::arguments::Arguments;
-use crate::bars::Bars;
 use crate::compare;
 use crate::content::{Content, KeyShape};
 use crate::latency::{Summary, by_second};

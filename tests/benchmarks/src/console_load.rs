@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use testkit::bars::Bars;
 use testkit::cluster::Cluster;
 use testkit::statistics::{Interval, geometric_mean};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
@@ -14,7 +15,6 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::arguments::Arguments;
-use crate::bars::Bars;
 use crate::content::{Content, KeyShape};
 use crate::ledger::Ledger;
 use crate::load::{FixedRate, Width};

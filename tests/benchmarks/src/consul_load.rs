@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use quorate_consul::{Links, Prepared, Settings, Source};
 use serde_json::{Value, json};
+use testkit::bars::Bars;
 use testkit::http_client::try_ask;
 use testkit::process::{Process, free_port, program};
 use testkit::statistics::{Interval, geometric_mean};
@@ -16,7 +17,6 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::arguments::Arguments;
-use crate::bars::Bars;
 use crate::machine::{Memory, memory, print_surroundings, processor_microseconds};
 use crate::table::{Table, mebibytes};
 

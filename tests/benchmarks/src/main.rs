@@ -6,8 +6,6 @@
 
 /// The options of a command.
 mod arguments;
-/// Limits for the measured figures.
-mod bars;
 /// Five million keys on one member: memory, disk usage and start time.
 mod big_store;
 /// A member that was down or lost its disk catches up under load.

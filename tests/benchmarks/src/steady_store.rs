@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use anyhow::{Result, ensure};
+use testkit::bars::Bars;
 use testkit::cluster::Cluster;
 use testkit::cluster::proto::etcdserverpb::{CompactionRequest, PutRequest};
 use tonic::Status;
 
 use crate::arguments::Arguments;
-use crate::bars::Bars;
 use crate::content::{Content, mixed};
 use crate::load::{Client, Width, full_speed};
 use crate::machine::{self, Busy, Disk, Memory};

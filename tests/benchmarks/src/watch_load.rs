@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
+use testkit::bars::Bars;
 use testkit::cluster::Cluster;
 use testkit::cluster::proto::etcdserverpb::{CompactionRequest, RangeRequest};
 use testkit::statistics::{Interval, geometric_mean};
 use tokio::time::sleep_until;
 
 use crate::arguments::Arguments;
-use crate::bars::Bars;
 use crate::content::{Content, KeyShape};
 use crate::latency::{Sample, Summary};
 use crate::ledger::Ledger;

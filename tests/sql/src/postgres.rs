@@ -1,18 +1,13 @@
 //! A real PostgreSQL 18 on loopback, from the programs in `PATH`.
 
-use std::os::unix::fs::{MetadataExt as _, chown};
-use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 
 use quorate_sql_client::Connection;
-use tempfile::TempDir;
 use testkit::process::{Process, free_port, until};
+use testkit::unprivileged::Home;
 
 use crate::cluster::{connect, rows, url};
 use crate::programs::{command, output};
-
-/// PostgreSQL refuses to run as root. Every Unix has this unprivileged ID.
-const OVERFLOW_ID: u32 = 65534;
 
 /// A primary and its standbys. They end when it is dropped.
 pub struct Postgres {
@@ -20,8 +15,7 @@ pub struct Postgres {
     pub port: u16,
     /// The first process of each server.
     pub servers: Vec<Process>,
-    directory: TempDir,
-    is_root: bool,
+    home: Home,
 }
 
 impl Postgres {
@@ -30,13 +24,8 @@ impl Postgres {
     pub async fn start(standbys: usize, settings: &str) -> Self {
         let version = output(command("postgres --version")).await;
         assert!(version.contains(") 18"), "put PostgreSQL 18 into PATH, not {version}");
-        let directory = tempfile::tempdir().expect("a directory");
-        let is_root = directory.path().metadata().expect("it exists").uid() == 0;
-        if is_root {
-            chown(&directory, Some(OVERFLOW_ID), None).expect("root may do that");
-        }
         let port = free_port();
-        let mut postgres = Self { port, servers: Vec::new(), directory, is_root };
+        let mut postgres = Self { port, servers: Vec::new(), home: Home::create() };
         output(postgres.command("initdb -D primary -U postgres -A trust -E UTF8 --locale=C -N"))
             .await;
         let names = Vec::from_iter((1..=standbys).map(|number| format!("s{number}")));
@@ -73,19 +62,14 @@ impl Postgres {
     }
 
     fn command(&self, line: &str) -> Command {
-        let mut command = command(line);
-        command.current_dir(&self.directory).env("HOME", self.directory.path());
-        if self.is_root {
-            command.uid(OVERFLOW_ID).gid(OVERFLOW_ID);
-        }
-        command
+        self.home.adopt(command(line))
     }
 }
 
 impl Drop for Postgres {
     /// A killed server would leave its shared memory behind.
     fn drop(&mut self) {
-        for entry in std::fs::read_dir(&self.directory).into_iter().flatten().flatten() {
+        for entry in std::fs::read_dir(self.home.path()).into_iter().flatten().flatten() {
             let _ = self.command("pg_ctl stop -s -m immediate -D").arg(entry.path()).status();
         }
     }

@@ -1,6 +1,7 @@
 //! Runs the real program for tests and benchmarks: processes, clusters on loopback, and clients.
 //! Its functions panic instead of returning errors.
 
+pub mod bars;
 #[cfg(feature = "members")]
 pub mod cluster;
 pub mod etcd_programs;
@@ -11,6 +12,7 @@ pub mod process;
 pub mod s3;
 pub mod statistics;
 pub mod time_limit;
+pub mod unprivileged;
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

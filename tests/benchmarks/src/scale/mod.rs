@@ -7,10 +7,10 @@ mod clients;
 mod keys;
 
 use anyhow::{Result, bail};
+use testkit::bars::Bars;
 use testkit::cluster::Cluster;
 
 use crate::arguments::Arguments;
-use crate::bars::Bars;
 use crate::load::{Client, Width};
 use crate::machine;
 use crate::table::Table;

@@ -1,12 +1,12 @@
 //! Runs `etcdctl check perf` with each of its loads, for a minute on a new cluster of each side.
 
 use anyhow::{Result, ensure};
+use testkit::bars::Bars;
 use testkit::etcd_programs;
 use tokio::process::Command;
 
 use super::members::{MEMBERS, Members, Program};
 use super::{OURS, Options, RIVAL};
-use crate::bars::Bars;
 
 pub(super) async fn compare(options: &Options) -> Result<Bars> {
     let mut missed = 0_u32;

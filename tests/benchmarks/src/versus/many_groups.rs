@@ -8,6 +8,7 @@ use std::time::Instant;
 use anyhow::{Result, anyhow};
 use ranges::cluster::{Cluster, Network};
 use ranges::protocol::Request;
+use testkit::bars::Bars;
 use tokio::task::JoinSet;
 
 use super::figures::{Figure, Figures};
@@ -17,7 +18,6 @@ use super::report::{self, Measured};
 use super::rows::{KEY_SPACE, Load, Row, VALUE_BYTES, load};
 use super::{OURS, in_repository, order};
 use crate::arguments::Arguments;
-use crate::bars::Bars;
 use crate::content::mixed;
 use crate::latency::Sample;
 use crate::machine;

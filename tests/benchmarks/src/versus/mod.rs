@@ -35,10 +35,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use testkit::bars::Bars;
 use testkit::etcd_programs;
 
 use crate::arguments::Arguments;
-use crate::bars::Bars;
 use crate::load::Width;
 use crate::machine;
 use members::Program;

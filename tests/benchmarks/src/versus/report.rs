@@ -1,10 +1,10 @@
 //! Turns the figures of all blocks into ratios, tables and CSV.
+use testkit::bars::Bars;
 use testkit::statistics::{Interval, geometric_mean};
 
 use super::figures::{Figure, Figures};
 use super::rows::Row;
 use super::{OURS, RIVAL};
-use crate::bars::Bars;
 use crate::table::{Table, median_and_worst};
 
 /// A row with the figures of its pairs of blocks.

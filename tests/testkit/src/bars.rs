@@ -13,24 +13,26 @@ enum Limit {
 
 /// The limits of a command, with the measured figures.
 #[derive(Default)]
-pub(crate) struct Bars(Vec<Bar>);
+pub struct Bars(Vec<Bar>);
 
 impl Bars {
     /// Requires that `measured` does not exceed `most`.
-    pub(crate) fn at_most(&mut self, what: impl Into<String>, measured: f64, most: f64) {
+    pub fn at_most(&mut self, what: impl Into<String>, measured: f64, most: f64) {
         self.0.push(Bar { what: what.into(), measured, limit: Limit::AtMost(most) });
     }
 
     /// Requires that `measured` reaches `least`.
-    pub(crate) fn at_least(&mut self, what: impl Into<String>, measured: f64, least: f64) {
+    pub fn at_least(&mut self, what: impl Into<String>, measured: f64, least: f64) {
         self.0.push(Bar { what: what.into(), measured, limit: Limit::AtLeast(least) });
     }
 
-    pub(crate) fn all_hold(&self) -> bool {
+    /// Whether every figure is within its limit.
+    pub fn all_hold(&self) -> bool {
         self.0.iter().all(Bar::holds)
     }
 
-    pub(crate) fn print(&self) {
+    /// Prints a line with a verdict for each limit.
+    pub fn print(&self) {
         println!();
         for bar in &self.0 {
             let verdict = if bar.holds() { "PASS" } else { "FAIL" };
