@@ -40,7 +40,7 @@ impl Bars {
                 Limit::AtMost(most) => ("at most", most),
                 Limit::AtLeast(least) => ("at least", least),
             };
-            println!("{verdict}  {}: {:.2}, {bound} {limit:.2}", bar.what, bar.measured);
+            println!("{verdict}  {}: {:.3}, {bound} {limit:.2}", bar.what, bar.measured);
         }
     }
 }

@@ -9,6 +9,7 @@ pub mod http_client;
 #[cfg(feature = "members")]
 pub mod origin;
 pub mod process;
+pub mod processor;
 pub mod s3;
 pub mod statistics;
 pub mod time_limit;

@@ -10,6 +10,15 @@ pub struct Interval {
     pub high: f64,
 }
 
+/// Such as `0.52 (0.45 to 0.61)`, or only the mean if there is no interval.
+impl std::fmt::Display for Interval {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (Self { mean, low, high }, decimals) = (self, f.precision().unwrap_or(2));
+        write!(f, "{mean:.decimals$}")?;
+        if low.is_nan() { Ok(()) } else { write!(f, " ({low:.decimals$} to {high:.decimals$})") }
+    }
+}
+
 /// Quantiles of Student's t distribution at 97.5%, for 1, 2, ... degrees of freedom.
 const T_975: [f64; 30] = [
     12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262, 2.228, 2.201, 2.179, 2.160,
