@@ -97,15 +97,8 @@ pub(crate) fn device_written_bytes(path: &Path) -> Option<u64> {
 
 /// Processor time of all threads of a process. The ticks in `/proc` are too coarse for a second.
 pub(crate) fn processor_microseconds(process: u32) -> Result<u64> {
-    let id = libc::pid_t::try_from(process)?;
-    let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
-    // SAFETY: each call writes only to the variable that it is given.
-    let is_known = unsafe {
-        libc::clock_getcpuclockid(id, &raw mut clock) == 0
-            && libc::clock_gettime(clock, &raw mut time) == 0
-    };
-    ensure!(is_known, "process {process} has ended");
-    Ok(u64::try_from(time.tv_sec * 1_000_000 + time.tv_nsec / 1000)?)
+    let time = testkit::processor::time(process);
+    Ok(time.with_context(|| format!("process {process} has ended"))?.as_micros().try_into()?)
 }
 
 /// Processor time of this process and of its ended children.

@@ -4,6 +4,8 @@
 //! Every command prints the machine, tables for `docs/reference/performance.md`, and limits with
 //! the measured figures. If a limit is exceeded, the exit status is 1.
 
+/// A process of `consul agent`.
+mod agent;
 /// The options of a command.
 mod arguments;
 /// Five million keys on one member: memory, disk usage and start time.
@@ -32,7 +34,7 @@ mod scale;
 mod steady_store;
 /// Tables in Markdown.
 mod table;
-/// Ratios to etcd, under the same loads.
+/// Ratios to etcd, to Consul and to one thread, under the same loads.
 mod versus;
 /// Puts with many watchers, some of which never read.
 mod watch_load;
@@ -42,6 +44,7 @@ mod watchers;
 use std::process::ExitCode;
 
 use anyhow::Result;
+use tokio::runtime::Builder;
 
 use arguments::Arguments;
 
@@ -71,12 +74,22 @@ both of these
 versus-etcd    ratios to etcd under the same loads, in alternating blocks; needs Go, and strace
   --rows NAME,... (load)                  load: put-1 put rate-75 get serializable range txn watch lease
                                           raw: raw-put raw-get raw-serializable
-                                          all: also rate-25 rate-50 rate-90 footprint failover
+                                          all: also rate-25 rate-50 rate-90 small-store footprint failover
   --pairs N (20)      --block-ms N (5000) pairs of blocks in each row; average time of a block
   --keys N (1000000)                      for the row footprint
   --program PATH (this build)             --server-flags are for this side only
   --against PATH (etcd)                   --against-flags TEXT ()   it runs under the name etcd
   --output DIRECTORY (target/versus-etcd) for blocks.csv and ratios.svg
+  --tool PATH (built with Go)             etcd's benchmark; with this and --against, Go is not needed
+versus-consul  ratios to Consul, with three servers each
+  --rows NAME,... (all)                   put-1 put get consistent health dns
+  --against PATH (consul)                 --clients-on all|leader (all)
+versus-one-thread   ratios of one member to itself with one client thread, under lists
+  --rows NAME,... (all)                   list tls-list json tls-json
+  --keys N (50)       in a list           --against-flags TEXT (--client-threads 1)
+both of these
+  --pairs N (10)      --block-ms N (2000) --program PATH (this build)
+  --output DIRECTORY (target/COMMAND)
 many-groups    puts over 64 ranges, beside puts in the one group of `quorate server`
   --pairs N (12)      --puts N (100000)   in a block; a single client sends a hundredth
   --program PATH (quorate-range-tested of this build)       --against PATH (this build)
@@ -86,7 +99,7 @@ scale          the cost of one item at these sizes, and at a tenth of them
   --clients N (10000) connections; needs that `ulimit -n`   --value-bytes N (1048576)
 console-load   processor time of a put, with the console open on all three members and on none
   --rate N (5000)     --pairs N (20)      --block-s N (5)   --program PATH (this build)
-consul-load    the cost of idle agents, and the throughput of health queries beside Consul
+consul-load    the cost of idle agents, after the row health of versus-consul
   --agents N (1000)   --pairs N (5)       --program PATH (this build)   --against PATH (consul)
 every command
   --connections N (8) --in-flight N (32)  of the load at full speed; in flight on each connection
@@ -113,7 +126,12 @@ fn run(words: Vec<String>) -> Result<ExitCode> {
     let mut words = words.into_iter();
     let command = words.next().unwrap_or_default();
     let mut arguments = Arguments::parse(words)?;
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let mut builder = match command.as_str() {
+        // On one thread, the client takes less processor time from the member.
+        "versus-one-thread" => Builder::new_current_thread(),
+        _ => Builder::new_multi_thread(),
+    };
+    let runtime = builder.enable_all().build()?;
     let bars = match command.as_str() {
         "big-store" => runtime.block_on(big_store::run(&mut arguments))?,
         "steady-store" => runtime.block_on(steady_store::run(&mut arguments))?,
@@ -125,6 +143,8 @@ fn run(words: Vec<String>) -> Result<ExitCode> {
         "scale" => runtime.block_on(scale::run(&mut arguments))?,
         "many-groups" => runtime.block_on(versus::many_groups::run(&mut arguments))?,
         "check-perf" => runtime.block_on(versus::run_check_perf(&mut arguments))?,
+        "versus-consul" => runtime.block_on(versus::consul::run(&mut arguments))?,
+        "versus-one-thread" => runtime.block_on(versus::one_thread::run(&mut arguments))?,
         "versus-etcd" => runtime.block_on(versus::run(&mut arguments))?,
         _ => {
             eprint!("{USAGE}");

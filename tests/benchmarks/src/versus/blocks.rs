@@ -1,25 +1,23 @@
 //! Loads two new clusters in alternating blocks. Both get the same number of operations, so their
 //! data grows alike.
-//!
-//! Processor time and syncs are counted over the whole pair of blocks. So work that a server
-//! puts off until after its answers counts too, and so do its timers while the other side is loaded.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use testkit::cluster::put;
 
 use super::figures::{Figure, Figures};
 use super::members::{MEMBERS, Members};
-use super::raw::Clients;
+use super::pairs::{Block, Meter};
+use super::raw::{Clients, Raw};
 use super::rows::{CLIENTS, CONNECTIONS, KEY_SPACE, Load, READ_KEYS, READ_PREFIX, VALUE_BYTES};
 use super::tool::Tool;
-use super::{OURS, Options, RIVAL, order};
+use super::{OURS, Options, RIVAL};
 use crate::content::{Content, KeyShape};
 use crate::latency::Summary;
-use crate::load::{self, Client, FixedRate};
-use crate::machine::{self, Busy};
+use crate::load::{self, Client, FixedRate, Width};
+use crate::machine;
 
 /// Pairs of blocks that find the size of a block, and warm the members up. They do not count.
 const TRIALS: usize = 3;
@@ -27,35 +25,42 @@ const TRIALS: usize = 3;
 pub(super) async fn measure(options: &Options, load: Load) -> Result<Vec<[Figures; 2]>> {
     let mut sides = Members::start_both(&options.programs).await?;
     for members in &sides {
-        put_keys_to_read(members, options).await?;
+        put_keys_to_read(members, options.width, READ_KEYS).await?;
     }
     let operations = block_size(&mut sides, options, load).await?;
     match load {
         Load::Tool(tool) => println!("  a block: benchmark {}", tool.arguments(operations)),
-        Load::Raw(_) => println!("  a block: {operations} requests"),
+        Load::Raw(_) | Load::FixedCount(_) => println!("  a block: {operations} requests"),
         Load::FixedRate(_) => println!("  a block: {operations} puts in {:?}", options.block),
     }
-    let processes = sides.each_ref().map(Members::process_ids).concat();
-    let busy = Busy::watch(&processes)?;
-    let mut pairs = Vec::new();
-    for number in 0..options.pairs {
-        pairs.push(pair(&mut sides, options, load, operations, number).await?);
-    }
-    busy.print(&format!("{} pairs", options.pairs), &processes)?;
-    Ok(pairs)
+    let meter = meter(&sides, options);
+    meter
+        .row(options.pairs, async |number| {
+            pair(&mut sides, options, load, operations, number).await
+        })
+        .await
 }
 
-async fn put_keys_to_read(members: &Members, options: &Options) -> Result<()> {
-    let clients = options.width.connect(&members.cluster, &[0]).await?;
+fn meter(sides: &[Members; 2], options: &Options) -> Meter {
+    let names = options.programs.each_ref().map(|program| program.name);
+    Meter { names, processes: sides.each_ref().map(Members::process_ids) }
+}
+
+pub(super) async fn put_keys_to_read(members: &Members, width: Width, keys: u64) -> Result<()> {
+    let clients = width.connect(&members.cluster, &[0]).await?;
     let send = |mut client: Client, number| async move {
         client.put(put(format!("{READ_PREFIX}{number}"), "v".repeat(VALUE_BYTES))).await.map(drop)
     };
-    load::full_speed(&clients, options.width, 0..READ_KEYS, send).await.map(drop)
+    load::full_speed(&clients, width, 0..keys, send).await.map(drop)
 }
 
 /// The number of operations for which the blocks of both sides take the chosen time on average.
 async fn block_size(sides: &mut [Members; 2], options: &Options, load: Load) -> Result<usize> {
-    let trial = if let Load::FixedRate(_) = load { Load::Tool(Tool::Put) } else { load };
+    let trial = match load {
+        Load::FixedCount(puts) => return Ok(puts),
+        Load::FixedRate(_) => Load::Tool(Tool::Put),
+        _ => load,
+    };
     let at_rate = |rate: f64| (rate * options.block.as_secs_f64()).ceil() as usize;
     let possible = |operations: usize| match trial {
         Load::Tool(tool) => tool.possible(operations),
@@ -89,15 +94,10 @@ async fn pair(
 ) -> Result<[Figures; 2]> {
     // Reading metrics costs processor time, so it stays outside of the other counts.
     let syncs = [sides[OURS].reported_syncs().await?, sides[RIVAL].reported_syncs().await?];
-    let used = |members: &Members| members.sum(machine::processor_microseconds);
-    let before = [used(&sides[OURS])?, used(&sides[RIVAL])?];
-    let mut pair = [Figures::new(), Figures::new()];
-    for side in order(number) {
-        let figures = block(&mut sides[side], load, operations, options.block).await;
-        pair[side] = figures.context(options.programs[side].name)?;
-    }
+    let mut pair = meter(sides, options)
+        .pair(number, async |side| block(&mut sides[side], options, load, operations).await)
+        .await?;
     for (side, figures) in pair.iter_mut().enumerate() {
-        figures.insert(Figure::ServerCpu, (used(&sides[side])? - before[side]) / operations as f64);
         let syncs = sides[side].reported_syncs().await? - syncs[side];
         figures.insert(Figure::Syncs, syncs / operations as f64);
     }
@@ -106,30 +106,25 @@ async fn pair(
 
 async fn block(
     members: &mut Members,
+    options: &Options,
     load: Load,
     operations: usize,
-    duration: Duration,
-) -> Result<Figures> {
+) -> Result<Block> {
     let directory = members.cluster.directory().to_owned();
     let written = || machine::device_written_bytes(&directory).map_or(f64::NAN, |all| all as f64);
     let written_before = written();
-    let before = machine::own_processor_seconds()?;
     let mut figures = match load {
-        Load::Tool(tool) => tool.run(members, operations).await?,
+        Load::Tool(tool) => tool.run(options.tool.as_deref(), members, operations).await?,
         Load::Raw(raw) => raw.run(members, &Clients::many(), operations).await?,
-        Load::FixedRate(_) => at_fixed_rate(members, operations, duration).await?,
+        Load::FixedRate(_) => at_fixed_rate(members, operations, options.block).await?,
+        Load::FixedCount(_) => Raw::Put.run(members, &Clients::many(), operations).await?,
     };
-    let client = (machine::own_processor_seconds()? - before) * 1e6 / operations as f64;
     let (anonymous, resident) = members.memory()?;
-    figures.extend([
-        (Figure::ClientCpu, client),
-        (Figure::Memory, anonymous),
-        (Figure::Resident, resident),
-    ]);
+    figures.extend([(Figure::Memory, anonymous), (Figure::Resident, resident)]);
     // A follower that lags would otherwise catch up during the other side's block.
     members.until_all_serve().await?;
     figures.insert(Figure::DiskBytes, (written() - written_before) / operations as f64);
-    Ok(figures)
+    Ok(Block { operations, figures })
 }
 
 /// etcd's tool can limit its rate too, but does not count the time for which a put is overdue.

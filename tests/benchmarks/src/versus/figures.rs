@@ -9,6 +9,10 @@ pub(super) enum Figure {
     P99,
     ServerCpu,
     ClientCpu,
+    /// The busiest thread that cannot be multiplied, as a share of its member's processor time.
+    SingleThread,
+    /// The throughput that the processor time would allow with eight cores for each member.
+    EightCores,
     /// Syncs of the log and commits of the store, by the members' metrics.
     Syncs,
     /// What the device wrote during the block, also for other processes.
@@ -34,6 +38,8 @@ impl Figure {
             Self::P99 => ("p99", "ms"),
             Self::ServerCpu => ("server CPU", "us/op"),
             Self::ClientCpu => ("client CPU", "us/op"),
+            Self::SingleThread => ("busiest single thread", "%"),
+            Self::EightCores => ("estimate for 8 cores", "op/s"),
             Self::Syncs => ("syncs", "/op"),
             Self::DiskBytes => ("disk writes", "B/op"),
             Self::Memory => ("anonymous memory", "MiB/member"),
@@ -46,6 +52,6 @@ impl Figure {
     }
 
     pub(super) fn more_is_better(self) -> bool {
-        self == Self::Throughput
+        matches!(self, Self::Throughput | Self::EightCores)
     }
 }

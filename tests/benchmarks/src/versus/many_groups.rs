@@ -15,7 +15,7 @@ use super::figures::{Figure, Figures};
 use super::members::{MEMBERS, Members, Program};
 use super::raw::{self, Clients, Raw};
 use super::report::{self, Measured};
-use super::rows::{KEY_SPACE, Load, Row, VALUE_BYTES, load};
+use super::rows::{KEY_SPACE, Row, VALUE_BYTES, row};
 use super::{OURS, in_repository, order};
 use crate::arguments::Arguments;
 use crate::content::mixed;
@@ -24,9 +24,8 @@ use crate::machine;
 
 const RANGES: u64 = 64;
 const NAMES: [&str; 2] = ["64 ranges", "one group"];
-static ALONE: Row = load("put-1", "put, 1 client", Load::Raw(Raw::Put), &[(Figure::P50, 2.0)]);
-static MANY: Row =
-    load("put", "put, 1,000 clients", Load::Raw(Raw::Put), &[(Figure::Throughput, 0.5)]);
+static ALONE: Row<()> = row("put-1", "put, 1 client", (), &[(Figure::P50, 2.0)]);
+static MANY: Row<()> = row("put", "put, 1,000 clients", (), &[(Figure::Throughput, 0.5)]);
 
 struct Sides {
     nodes: Cluster,
@@ -57,10 +56,10 @@ pub(crate) async fn run(arguments: &mut Arguments) -> Result<Bars> {
 impl Sides {
     async fn measure(
         &mut self,
-        row: &'static Row,
+        row: &'static Row<()>,
         pairs: impl Iterator<Item = Clients>,
         puts: usize,
-    ) -> Result<Measured> {
+    ) -> Result<Measured<()>> {
         println!("\n{}", row.title);
         let nodes = Vec::from_iter((0..MEMBERS).map(|index| self.nodes.process(index).id()));
         let processes = [nodes, self.members.process_ids()];

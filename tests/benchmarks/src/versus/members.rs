@@ -70,6 +70,11 @@ impl Members {
         Ok(tokio::try_join!(Self::start(ours, MEMBERS), Self::start(rival, MEMBERS))?.into())
     }
 
+    /// Adds flags for later starts. They override the usual flags.
+    pub(super) fn add_flags(&mut self, flags: impl IntoIterator<Item = String>) {
+        self.program.flags.extend(flags);
+    }
+
     /// Starts a member. A `wrapper` gets the member's command line, and must become the member.
     pub(super) fn start_member(&mut self, index: usize, wrapper: Option<Command>) -> Result<()> {
         let directory = self.cluster.directory();
@@ -129,7 +134,7 @@ impl Members {
     }
 
     /// The sum of a figure over all processes.
-    pub(super) fn sum(&self, of: impl Fn(u32) -> Result<u64>) -> Result<f64> {
+    fn sum(&self, of: impl Fn(u32) -> Result<u64>) -> Result<f64> {
         Ok(self.process_ids().into_iter().map(of).sum::<Result<u64>>()? as f64)
     }
 

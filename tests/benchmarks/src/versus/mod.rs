@@ -1,4 +1,5 @@
-//! Compares quorate with etcd, or with another program that takes etcd's flags.
+//! Compares quorate with etcd, or with another program that takes etcd's flags. The comparisons with
+//! Consul and with one thread share the method and the report.
 //!
 //! The speed of a machine drifts, so both do the same work in short blocks, in the order AB BA AB.
 //! Each pair of blocks gives one ratio for each figure, and the result is their geometric mean.
@@ -7,16 +8,26 @@
 mod blocks;
 /// The loads of `etcdctl check perf`.
 mod check_perf;
+/// Three servers beside three of Consul.
+pub(crate) mod consul;
+/// A load generator for DNS.
+mod dns;
 /// The time without writes after the leader is killed.
 mod failover;
 /// What is measured.
 mod figures;
 /// Memory and start time with many keys.
 mod footprint;
+/// A load generator for HTTP/1.1.
+mod http;
 /// Puts over many ranges, beside puts in one group.
 pub(crate) mod many_groups;
 /// Running members of either program.
 mod members;
+/// One member beside itself with one client thread.
+pub(crate) mod one_thread;
+/// Pairs of blocks, and their processor time.
+pub(crate) mod pairs;
 /// The ratios as a picture.
 mod plot;
 /// A load generator that writes HTTP/2 frames itself.
@@ -25,6 +36,8 @@ mod raw;
 mod report;
 /// The kinds of work, with their bars.
 mod rows;
+/// Connections with or without TLS.
+mod socket;
 /// Checks that a program syncs its writes.
 mod syncs;
 /// etcd's `benchmark` tool.
@@ -42,7 +55,6 @@ use crate::arguments::Arguments;
 use crate::load::Width;
 use crate::machine;
 use members::Program;
-use report::Measured;
 use rows::Work;
 
 /// Indexes of the two sides, in every array of two.
@@ -51,6 +63,8 @@ const RIVAL: usize = 1;
 
 struct Options {
     programs: [Program; 2],
+    /// etcd's `benchmark`; `None` to build it when a row needs it.
+    tool: Option<PathBuf>,
     pairs: usize,
     /// Average duration of a block.
     block: Duration,
@@ -69,10 +83,16 @@ fn in_repository(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
 }
 
+fn our_program(arguments: &mut Arguments) -> PathBuf {
+    in_repository(&arguments.text("program", &testkit::program_path().to_string_lossy()))
+}
+
 impl Options {
     /// Reads the remaining options, then builds etcd if it is the rival.
     fn from_arguments(arguments: &mut Arguments) -> Result<Self> {
-        let ours = arguments.text("program", &testkit::program_path().to_string_lossy());
+        let ours = our_program(arguments);
+        let tool = arguments.text("tool", "");
+        let tool = (!tool.is_empty()).then(|| in_repository(&tool));
         let against = arguments.text("against", "");
         let our_flags = arguments.words("server-flags", "");
         let rival_flags = arguments.words("against-flags", "");
@@ -81,14 +101,19 @@ impl Options {
         let keys = arguments.number("keys", 1_000_000)?;
         let width = Width::from_arguments(arguments)?;
         arguments.finish()?;
-        let go = Command::new("go").arg("version").output();
-        go.context("Go, which builds etcd and its benchmark tool, is not installed")?;
-        let ours = Program::new("quorate", &in_repository(&ours), our_flags)?;
+        if against.is_empty() || tool.is_none() {
+            let go = Command::new("go").arg("version").output();
+            go.context("Go, which builds etcd and its benchmark tool, is not installed")?;
+        }
+        let ours = Program::new("quorate", &ours, our_flags)?;
         let rival = match against.as_str() {
             "" => Program::new("etcd", &etcd_programs::etcd(), rival_flags)?,
-            path => Program::new("rival", &in_repository(path), rival_flags)?,
+            path => {
+                let name = if Path::new(path).ends_with("etcd") { "etcd" } else { "rival" };
+                Program::new(name, &in_repository(path), rival_flags)?
+            }
         };
-        Ok(Self { programs: [ours, rival], pairs, block, keys, width })
+        Ok(Self { programs: [ours, rival], tool, pairs, block, keys, width })
     }
 }
 
@@ -102,38 +127,15 @@ pub(crate) async fn run(arguments: &mut Arguments) -> Result<Bars> {
     let rows = rows::chosen(&arguments.text("rows", "load"))?;
     let output = in_repository(&arguments.text("output", "target/versus-etcd"));
     let options = Options::from_arguments(arguments)?;
-    std::fs::create_dir_all(&output).with_context(|| output.display().to_string())?;
-    let output = output.canonicalize()?;
     machine::print_surroundings(&std::env::temp_dir())?;
     for program in &options.programs {
         syncs::prove(program).await?;
     }
     let names = options.programs.each_ref().map(|program| program.name);
-    let (mut all, mut failed) = (Vec::new(), 0);
-    for row in rows {
-        println!("\n{}: {}", row.name, row.title);
-        let pairs = match row.work {
-            Work::Load(load) => blocks::measure(&options, load).await,
-            Work::Footprint => footprint::measure(&options).await,
-            Work::Failover => failover::measure(&options).await,
-        };
-        // A run is long, so a failed row or an interruption must not cost the other rows.
-        match pairs {
-            Ok(pairs) => {
-                let measured = Measured { row, pairs };
-                measured.print(names);
-                all.push(measured);
-                std::fs::write(output.join("blocks.csv"), report::csv(&all, names))?;
-                std::fs::write(output.join("ratios.svg"), plot::svg(&all, names))?;
-            }
-            Err(error) => {
-                println!("  FAILED: {error:#}");
-                failed += 1;
-            }
-        }
-    }
-    let mut bars = report::summary(&all, names);
-    bars.at_most("rows that could not be measured", f64::from(failed), 0.0);
-    println!("blocks.csv and ratios.svg are in {}", output.display());
-    Ok(bars)
+    report::measure_rows(rows, names, &output, async |work| match work {
+        Work::Load(load) => blocks::measure(&options, load).await,
+        Work::Footprint => footprint::measure(&options).await,
+        Work::Failover => failover::measure(&options).await,
+    })
+    .await
 }

@@ -33,7 +33,7 @@ fn stroke(path: &str, colour: &str, width: usize) -> String {
     format!("<path d='{path}' stroke='{colour}' stroke-width='{width}'/>\n")
 }
 
-pub(super) fn svg(all: &[Measured], [ours, rival]: [&str; 2]) -> String {
+pub(super) fn svg<W>(all: &[Measured<W>], [ours, rival]: [&str; 2]) -> String {
     let (mut lines, mut height) = (String::new(), HEAD_LINES * LINE);
     for measured in all {
         for figure in measured.main_figures() {
@@ -59,7 +59,7 @@ pub(super) fn svg(all: &[Measured], [ours, rival]: [&str; 2]) -> String {
     svg + &lines + "</svg>\n"
 }
 
-fn line(measured: &Measured, figure: Figure, y: usize) -> String {
+fn line<W>(measured: &Measured<W>, figure: Figure, y: usize) -> String {
     let factor = |ratio: f64| if figure.more_is_better() { ratio } else { ratio.recip() };
     let Interval { mean, low, high } = measured.ratio(figure);
     let [mean, low, high] = [mean, low, high].map(factor);

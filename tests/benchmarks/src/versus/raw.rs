@@ -6,25 +6,24 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message;
+use testkit::cluster::prefix_end;
 use testkit::cluster::proto::etcdserverpb::{PutRequest, RangeRequest};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 
-use super::figures::{Figure, Figures};
+use super::figures::Figures;
 use super::members::{MEMBERS, Members};
+use super::pairs::Block;
 use super::rows::{CLIENTS, CONNECTIONS, KEY_SPACE, READ_PREFIX, VALUE_BYTES};
+use super::socket::{self, LIST_READ_BYTES, Socket};
 use crate::content::mixed;
-use crate::latency::{Sample, Summary};
+use crate::latency::Sample;
 
-/// Timeout for a whole block.
-const PATIENCE: Duration = Duration::from_secs(300);
 const READ_BYTES: usize = 16 << 10;
 /// More than the message of any request here.
 const REQUEST_BYTES_MAX: usize = 2 * VALUE_BYTES;
@@ -32,7 +31,7 @@ const REQUEST_BYTES_MAX: usize = 2 * VALUE_BYTES;
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const FRAME_HEADER_BYTES: usize = 9;
 const INITIAL_WINDOW_BYTES: usize = 65_535;
-/// What the server may send on a connection. No block comes near it, so it is granted once.
+/// What the server may send on a connection and on a stream, before it needs a new grant.
 const RECEIVE_WINDOW_BYTES: u32 = 1 << 30;
 
 // Types of frames.
@@ -47,6 +46,8 @@ const WINDOW_UPDATE: u8 = 8;
 const END_STREAM: u8 = 1;
 const ACK: u8 = 1;
 const END_HEADERS: u8 = 4;
+/// The setting for the window of each stream.
+const INITIAL_WINDOW_SIZE: [u8; 2] = [0, 4];
 
 /// In HPACK (RFC 7541): `:method: POST` and `:scheme: http` from the static table, then the four
 /// entries that the first request added to the dynamic table.
@@ -60,6 +61,10 @@ pub(super) enum Raw {
     Put,
     Get,
     SerializableGet,
+    /// A linearizable range of all keys to read. A shorter answer is an error.
+    List {
+        bytes_min: usize,
+    },
 }
 
 /// The connections of a load.
@@ -89,15 +94,9 @@ pub(super) async fn figures(
     began: Instant,
     requests: usize,
 ) -> Result<Figures> {
-    let ended = timeout(PATIENCE, clients.join_all()).await.context("no answers")?;
-    let throughput = requests as f64 / began.elapsed().as_secs_f64();
-    let mut samples = Vec::new();
-    for of_client in ended {
-        samples.extend(of_client?);
-    }
-    let Summary { count, p50_ms, p99_ms, .. } = Summary::of(&samples, began, Instant::now());
-    ensure!(count == requests, "{count} answers to {requests} requests");
-    Ok([(Figure::Throughput, throughput), (Figure::P50, p50_ms), (Figure::P99, p99_ms)].into())
+    let Block { operations, figures } = Block::of(clients, began).await?;
+    ensure!(operations == requests, "{operations} answers to {requests} requests");
+    Ok(figures)
 }
 
 impl Raw {
@@ -109,7 +108,7 @@ impl Raw {
     ) -> Result<Figures> {
         let mut sockets = Vec::new();
         for &member in &clients.members {
-            sockets.push(TcpStream::connect(members.cluster.client_address(member)).await?);
+            sockets.push(socket::plain(&members.cluster.client_address(member)).await?);
         }
         let (began, next) = (Instant::now(), Arc::new(AtomicUsize::new(0)));
         let mut connections = JoinSet::new();
@@ -145,6 +144,9 @@ impl Raw {
             let key = Bytes::copy_from_slice(&(mixed(number as u64) % KEY_SPACE).to_be_bytes());
             let value = Bytes::from_static(&[b'v'; VALUE_BYTES]);
             PutRequest { key, value, ..Default::default() }.encode_to_vec()
+        } else if let Self::List { .. } = self {
+            let (key, range_end) = (READ_PREFIX.into(), prefix_end(READ_PREFIX).into());
+            RangeRequest { key, range_end, ..Default::default() }.encode_to_vec()
         } else {
             let key = format!("{READ_PREFIX}0").into();
             let serializable = self == Self::SerializableGet;
@@ -156,41 +158,46 @@ impl Raw {
 
 struct Call {
     sent: Instant,
-    has_message: bool,
+    answer_bytes: usize,
 }
 
-struct Connection {
+pub(super) struct Connection {
     load: Raw,
     output: Vec<u8>,
     /// Bytes of messages that the server will still take.
     window_bytes: usize,
+    /// Bytes of messages that have arrived since the last grant.
+    received_bytes: u32,
     next_stream: u32,
     calls: BTreeMap<u32, Call>,
     samples: Vec<Sample>,
 }
 
 impl Connection {
-    fn new(load: Raw) -> Self {
+    pub(super) fn new(load: Raw) -> Self {
         let mut connection = Self {
             load,
             output: PREFACE.to_vec(),
             window_bytes: INITIAL_WINDOW_BYTES,
+            received_bytes: 0,
             next_stream: 1,
             calls: BTreeMap::new(),
             samples: Vec::new(),
         };
-        connection.send(SETTINGS, 0, 0, &[]);
-        connection.send(WINDOW_UPDATE, 0, 0, &RECEIVE_WINDOW_BYTES.to_be_bytes());
+        let window = RECEIVE_WINDOW_BYTES.to_be_bytes();
+        connection.send(SETTINGS, 0, 0, &[&INITIAL_WINDOW_SIZE[..], &window].concat());
+        connection.send(WINDOW_UPDATE, 0, 0, &window);
         connection
     }
 
-    async fn run(
+    pub(super) async fn run(
         mut self,
-        mut socket: TcpStream,
+        mut socket: impl Socket,
         in_flight: usize,
         mut numbers: impl Iterator<Item = usize>,
     ) -> Result<Vec<Sample>> {
-        socket.set_nodelay(true)?;
+        let read_bytes =
+            if let Raw::List { .. } = self.load { LIST_READ_BYTES } else { READ_BYTES };
         let mut input = BytesMut::new();
         loop {
             while self.calls.len() < in_flight && self.window_bytes >= REQUEST_BYTES_MAX {
@@ -201,8 +208,9 @@ impl Connection {
                 }
             }
             socket.write_all(&self.output).await?;
+            socket.flush().await?;
             self.output.clear();
-            input.reserve(READ_BYTES);
+            input.reserve(read_bytes);
             ensure!(socket.read_buf(&mut input).await? > 0, "the server closed a connection");
             while let Some((mut header, rest)) = input.split_at_checked(FRAME_HEADER_BYTES) {
                 let length = header.get_uint(3) as usize;
@@ -224,7 +232,7 @@ impl Connection {
         let body = self.load.body(number);
         self.window_bytes -= body.len();
         self.send(DATA, END_STREAM, stream, &body);
-        self.calls.insert(stream, Call { sent: Instant::now(), has_message: false });
+        self.calls.insert(stream, Call { sent: Instant::now(), answer_bytes: 0 });
     }
 
     fn send(&mut self, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
@@ -237,11 +245,20 @@ impl Connection {
     fn receive(&mut self, kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Result<()> {
         match kind {
             DATA if !payload.is_empty() => {
-                self.calls.get_mut(&stream).context("a message for no call")?.has_message = true;
+                let call = self.calls.get_mut(&stream).context("a message for no call")?;
+                call.answer_bytes += payload.len();
+                self.received_bytes += payload.len() as u32;
+                if self.received_bytes > RECEIVE_WINDOW_BYTES / 2 {
+                    let grant = std::mem::take(&mut self.received_bytes);
+                    self.send(WINDOW_UPDATE, 0, 0, &grant.to_be_bytes());
+                }
             }
             HEADERS if flags & END_STREAM != 0 => {
                 let call = self.calls.remove(&stream).context("an answer to no call")?;
-                ensure!(call.has_message, "the server refused a request");
+                ensure!(call.answer_bytes > 0, "the server refused a request");
+                if let Raw::List { bytes_min } = self.load {
+                    ensure!(call.answer_bytes >= bytes_min, "a list is too short");
+                }
                 self.samples.push(Sample { due: call.sent, latency: Some(call.sent.elapsed()) });
             }
             SETTINGS if flags & ACK == 0 => self.send(SETTINGS, ACK, 0, &[]),

@@ -1,19 +1,58 @@
 //! Turns the figures of all blocks into ratios, tables and CSV.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
 use testkit::bars::Bars;
+use testkit::processor::SINGLE_THREAD_PERCENT_MAX;
 use testkit::statistics::{Interval, geometric_mean};
 
 use super::figures::{Figure, Figures};
 use super::rows::Row;
-use super::{OURS, RIVAL};
+use super::{OURS, RIVAL, plot};
 use crate::table::{Table, median_and_worst};
 
+/// Measures and prints each row, and writes the files of the run into the directory `output`.
+pub(super) async fn measure_rows<W: Copy>(
+    rows: Vec<&'static Row<W>>,
+    names: [&str; 2],
+    output: &Path,
+    measure: impl AsyncFn(W) -> Result<Vec<[Figures; 2]>>,
+) -> Result<Bars> {
+    std::fs::create_dir_all(output).with_context(|| output.display().to_string())?;
+    let output = output.canonicalize()?;
+    let (mut all, mut failed) = (Vec::new(), 0);
+    for row in rows {
+        println!("\n{}: {}", row.name, row.title);
+        // A run is long, so a failed row or an interruption must not cost the other rows.
+        match measure(row.work).await {
+            Ok(pairs) => {
+                let measured = Measured { row, pairs };
+                measured.print(names);
+                all.push(measured);
+                std::fs::write(output.join("blocks.csv"), csv(&all, names))?;
+                std::fs::write(output.join("ratios.svg"), plot::svg(&all, names))?;
+            }
+            Err(error) => {
+                println!("  FAILED: {error:#}");
+                failed += 1;
+            }
+        }
+    }
+    let mut bars = summary(&all, names);
+    print_estimates(&all, names, &mut bars);
+    bars.at_most("rows that could not be measured", f64::from(failed), 0.0);
+    println!("blocks.csv and ratios.svg are in {}", output.display());
+    Ok(bars)
+}
+
 /// A row with the figures of its pairs of blocks.
-pub(super) struct Measured {
-    pub(super) row: &'static Row,
+pub(super) struct Measured<W: 'static> {
+    pub(super) row: &'static Row<W>,
     pub(super) pairs: Vec<[Figures; 2]>,
 }
 
-impl Measured {
+impl<W> Measured<W> {
     /// Ours divided by the rival's. Not a positive number if a block had none of it.
     pub(super) fn ratio(&self, figure: Figure) -> Interval {
         let ratios = self.pairs.iter().map(|pair| pair[OURS][&figure] / pair[RIVAL][&figure]);
@@ -44,11 +83,12 @@ impl Measured {
         table.print();
     }
 
+    fn median(&self, side: usize, figure: Figure) -> f64 {
+        median_and_worst(self.pairs.iter().map(|pair| pair[side][&figure]).collect()).0
+    }
+
     fn cells(&self, label: String, figure: Figure) -> Vec<String> {
-        let median = |side: usize| {
-            let blocks = self.pairs.iter().map(|pair| pair[side][&figure]);
-            rounded(median_and_worst(blocks.collect()).0)
-        };
+        let median = |side| rounded(self.median(side, figure));
         let Interval { mean, low, high } = self.ratio(figure);
         let interval = low.is_normal().then(|| format!("{} to {}", rounded(low), rounded(high)));
         let bound = if figure.more_is_better() { "at least" } else { "at most" };
@@ -78,7 +118,7 @@ pub(super) fn rounded(number: f64) -> String {
 }
 
 /// Prints the main figures of all rows, and returns their bars.
-pub(super) fn summary(all: &[Measured], names: [&str; 2]) -> Bars {
+pub(super) fn summary<W>(all: &[Measured<W>], names: [&str; 2]) -> Bars {
     println!("Figures are medians of the blocks, and ratios are geometric means of the pairs.");
     let (mut table, mut bars) = (table(names), Bars::default());
     for measured in all {
@@ -96,8 +136,33 @@ pub(super) fn summary(all: &[Measured], names: [&str; 2]) -> Bars {
     bars
 }
 
+/// Prints what would limit each load on a larger machine, and adds the bars of the reads.
+fn print_estimates<W>(all: &[Measured<W>], [ours, rival]: [&str; 2], bars: &mut Bars) {
+    let mut table = Table::new(&["work", "busiest single thread, %", ours, rival, "ratio"]);
+    let is_load = |it: &&Measured<W>| it.pairs[0][OURS].contains_key(&Figure::EightCores);
+    let loads = Vec::from_iter(all.iter().filter(is_load));
+    for measured in &loads {
+        let percent = measured.median(OURS, Figure::SingleThread);
+        table.row(vec![
+            measured.row.title.to_owned(),
+            rounded(percent),
+            rounded(measured.median(OURS, Figure::EightCores)),
+            rounded(measured.median(RIVAL, Figure::EightCores)),
+            rounded(measured.ratio(Figure::EightCores).mean),
+        ]);
+        if measured.row.only_reads {
+            let label = measured.label(Figure::SingleThread) + ", %";
+            bars.at_most(label, percent, SINGLE_THREAD_PERCENT_MAX);
+        }
+    }
+    if !loads.is_empty() {
+        println!("The last three columns are ESTIMATES of op/s with 8 cores for each server.");
+        table.print();
+    }
+}
+
 /// One line for each figure of each pair.
-pub(super) fn csv(all: &[Measured], names: [&str; 2]) -> String {
+fn csv<W>(all: &[Measured<W>], names: [&str; 2]) -> String {
     let mut text = format!("row,pair,figure,unit,{}\n", names.join(","));
     for Measured { row, pairs } in all {
         for (number, pair) in (1..).zip(pairs) {

@@ -1,6 +1,6 @@
 //! Runs etcd's `benchmark` tool, and reads its report.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -85,12 +85,17 @@ impl Tool {
     }
 
     /// Fails if any request fails, because refusals are quick.
-    pub(super) async fn run(self, members: &Members, operations: usize) -> Result<Figures> {
+    pub(super) async fn run(
+        self,
+        program: Option<&Path>,
+        members: &Members,
+        operations: usize,
+    ) -> Result<Figures> {
         let endpoints = match self {
             Self::PutAlone => members.cluster.client_url(members.leader().await?),
             _ => members.cluster.endpoints(),
         };
-        let mut command = Command::new(&*PROGRAM);
+        let mut command = Command::new(program.unwrap_or_else(|| &PROGRAM));
         command.args(["--endpoints", &endpoints]).args(self.arguments(operations).split(' '));
         let output = command.stdin(Stdio::null()).kill_on_drop(true).output();
         let output = timeout(PATIENCE, output).await.context("benchmark does not end")??;
