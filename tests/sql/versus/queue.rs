@@ -4,9 +4,10 @@ use std::time::Instant;
 
 use futures_util::future::join_all;
 use sql_tests::cluster::{connect, rows};
-use testkit::statistics::{Interval, geometric_mean};
+use testkit::statistics::geometric_mean;
 
-use crate::{Options, Side};
+use crate::Options;
+use crate::side::Side;
 
 /// The jobs that a young queue has finished.
 const YOUNG_JOBS: u32 = 10_000;
@@ -39,7 +40,7 @@ pub(crate) async fn compare(sides: &[Side; 2], options: &Options, old_jobs: u32)
         for (side, server) in sides.iter().zip(["Quorate", "PostgreSQL"]) {
             let old = Queue::aged(side, design, "old", old_jobs).await;
             let mut rates = [Vec::new(), Vec::new()];
-            for pair in 0..options.pairs {
+            for pair in 0..options.pairs as usize {
                 let young = Queue::aged(side, design, &pair.to_string(), YOUNG_JOBS).await;
                 // No block waits for rest: collection keeps working for as long as the ageing took.
                 for index in [pair % 2, 1 - pair % 2] {
@@ -48,11 +49,9 @@ pub(crate) async fn compare(sides: &[Side; 2], options: &Options, old_jobs: u32)
             }
             let ratios =
                 Vec::from_iter(rates[1].iter().zip(&rates[0]).map(|(old, young)| old / young));
-            let Interval { mean, low, high } = geometric_mean(&ratios);
+            let ratio = geometric_mean(&ratios);
             let [young, old] = rates.map(|rates| geometric_mean(&rates).mean);
-            println!(
-                "| {design:?} | {server} | {young:.0} | {old:.0} | {mean:.2} ({low:.2} to {high:.2}) |"
-            );
+            println!("| {design:?} | {server} | {young:.0} | {old:.0} | {ratio:.2} |");
         }
     }
 }

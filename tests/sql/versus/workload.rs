@@ -1,6 +1,6 @@
 //! The workloads, as the command lines of their unmodified tools.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
 use futures_util::future::join_all;
@@ -13,11 +13,17 @@ use sql_tests::programs::{command, figure, output};
 use crate::Options;
 
 const COPY_MESSAGE_ROWS: u32 = 500;
+/// Rows of `pgbench_accounts` for each unit of the scale.
+const ACCOUNTS: u32 = 100_000;
+pub(crate) const CREATE_COPIED: &str =
+    "CREATE TABLE IF NOT EXISTS copied (id int PRIMARY KEY, n int, note text)";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Workload {
     /// pgbench -S
     Select,
+    /// One client counts and sums pgbench's accounts
+    Aggregate,
     /// pgbench -N
     Update,
     /// pgbench's TPC-B
@@ -30,7 +36,7 @@ pub(crate) enum Workload {
     Copy,
 }
 
-/// Transactions, or rows of COPY.
+/// Transactions, or the rows of COPY or of aggregates.
 #[derive(Default)]
 pub(crate) struct Done {
     pub(crate) count: f64,
@@ -38,10 +44,29 @@ pub(crate) struct Done {
 }
 
 impl Workload {
+    /// The lowest acceptable ratio of its throughput to PostgreSQL's.
+    pub(crate) fn ratio_min(self) -> f64 {
+        match self {
+            Self::Update => 0.8,
+            Self::Tpcb | Self::Sysbench | Self::Tpcc => 0.6,
+            Self::Select | Self::Aggregate => 0.5,
+            Self::Copy => 0.33,
+        }
+    }
+
+    /// The transactions or rows for which clients wait at any time.
+    pub(crate) fn under_way(self, options: &Options) -> u32 {
+        match self {
+            Self::Copy => options.copy_rows,
+            Self::Aggregate => options.scale * ACCOUNTS,
+            _ => options.clients,
+        }
+    }
+
     /// The command that creates its tables.
     pub(crate) fn preparation(self, port: u16, options: &Options) -> Option<String> {
         match self {
-            Self::Select | Self::Update | Self::Tpcb => {
+            Self::Select | Self::Aggregate | Self::Update | Self::Tpcb => {
                 Some(format!("pgbench -i -q -s {} {}", options.scale, url(port)))
             }
             Self::Sysbench => Some(sysbench(port, options) + " prepare"),
@@ -54,6 +79,11 @@ impl Workload {
     pub(crate) async fn run(self, ports: [u16; 3], options: &Options) -> Done {
         if self == Self::Copy {
             return copy(ports[0], options.copy_rows).await;
+        }
+        if self == Self::Aggregate {
+            let (count, duration) =
+                (self.under_way(options), Duration::from_secs(options.seconds.into()));
+            return aggregate(ports[0], "pgbench_accounts", "abalance", count, duration).await;
         }
         let shares = (0..3).map(|index| (options.clients + index) / 3).zip(ports);
         let runs = shares
@@ -86,7 +116,8 @@ impl Workload {
             }
             Self::Select => "select-only",
             Self::Update => "simple-update",
-            Self::Tpcb | Self::Copy => "tpcb-like",
+            Self::Tpcb => "tpcb-like",
+            Self::Aggregate | Self::Copy => unreachable!("{self:?} needs no tool"),
         };
         let line =
             format!("pgbench -n -M prepared -b {script} -c {clients} -T {seconds} {}", url(port));
@@ -120,10 +151,28 @@ fn tpcc(port: u16, options: &Options) -> String {
     )
 }
 
-/// The time includes a read of the last row, but not the work that either server defers.
-async fn copy(port: u16, count: u32) -> Done {
+/// Counts and sums the `count` rows of a table, again and again until the time is over.
+pub(crate) async fn aggregate(
+    port: u16,
+    table: &str,
+    column: &str,
+    count: u32,
+    duration: Duration,
+) -> Done {
     let session = &mut connect(port).await;
-    rows(session, "CREATE TABLE IF NOT EXISTS copied (id int PRIMARY KEY, n int, note text)").await;
+    let (began, mut scanned) = (Instant::now(), 0.0);
+    while began.elapsed() < duration {
+        let answer = rows(session, &format!("SELECT count(*), sum({column}) FROM {table}")).await;
+        assert!(answer[0].starts_with(&format!("{count}|")), "{answer:?} is not for {count} rows");
+        scanned += f64::from(count);
+    }
+    Done { count: scanned, per_second: scanned / began.elapsed().as_secs_f64() }
+}
+
+/// The time includes a read of the last row, but not the work that either server defers.
+pub(crate) async fn copy(port: u16, count: u32) -> Done {
+    let session = &mut connect(port).await;
+    rows(session, CREATE_COPIED).await;
     let last = "SELECT coalesce(max(id), 0) FROM copied";
     let before: u32 = rows(session, last).await[0].parse().expect("a number");
     let ids = Vec::from_iter(before + 1..=before + count);

@@ -1,0 +1,61 @@
+//! The three servers of one side, and what work costs them.
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use sql_tests::cluster::Cluster;
+use sql_tests::postgres::Postgres;
+use sql_tests::programs::figure;
+use testkit::process::Process;
+use testkit::processor::Usage;
+
+/// A side is at rest when it uses less than a fifth of a core for this long.
+const REST: Duration = Duration::from_millis(500);
+/// Nodes need minutes for the deferred work of ten million rows.
+const REST_TIMEOUT: Duration = Duration::from_secs(600);
+const RUNNING: &str = "the servers run";
+
+pub(crate) struct Side {
+    pub(crate) ports: [u16; 3],
+    processes: Vec<u32>,
+}
+
+impl Side {
+    pub(crate) fn of_nodes(cluster: &mut Cluster) -> Self {
+        Self {
+            ports: [0, 1, 2].map(|index| cluster.nodes[index].port),
+            processes: cluster.nodes.iter_mut().map(|node| node.running().id()).collect(),
+        }
+    }
+
+    pub(crate) fn of_postgres(postgres: &Postgres) -> Self {
+        let processes = postgres.servers.iter().map(Process::id).collect();
+        Self { ports: [postgres.port; 3], processes }
+    }
+
+    /// Waits for rest too. So deferred work counts for this block, and does not slow the other side.
+    pub(crate) async fn measure<T>(&self, work: impl Future<Output = T>) -> (T, Usage) {
+        let before = Usage::of(&self.processes).expect(RUNNING);
+        let done = work.await;
+        self.rest().await;
+        (done, before.since().expect(RUNNING))
+    }
+
+    pub(crate) async fn rest(&self) {
+        let began = Instant::now();
+        loop {
+            let before = Usage::of(&self.processes).expect(RUNNING);
+            tokio::time::sleep(REST).await;
+            if before.since().expect(RUNNING).total() < REST / 5 {
+                return;
+            }
+            assert!(began.elapsed() < REST_TIMEOUT, "a server keeps working without clients");
+        }
+    }
+
+    /// The anonymous memory of its processes, without their children.
+    pub(crate) fn memory_bytes(&self) -> f64 {
+        let status = |id| fs::read_to_string(format!("/proc/{id}/status")).expect(RUNNING);
+        self.processes.iter().map(|id| 1024.0 * figure(&status(id), "RssAnon:")).sum()
+    }
+}
