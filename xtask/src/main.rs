@@ -106,6 +106,8 @@ Usage: cargo xtask COMMAND
   watch-load [...]           check that 1,020 watchers receive all changes at 1,000 puts a second
   watch-stalled [...]        measure puts with and without watchers that never read
   versus-etcd [...]          measure throughput, latency, processor time and memory beside a real etcd
+  versus-consul [...]        measure keys, health queries and DNS beside the consul in PATH
+  versus-one-thread [...]    measure lists on one member, beside itself with one client thread
   many-groups [...]          measure puts over 64 ranges beside puts in one group
   check-perf [...]           run `etcdctl check perf` with each load, beside a real etcd
   scale [...]                measure the cost of a key, watcher, lease and connection at large numbers
@@ -157,7 +159,7 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("sql-dumps", []) => sql::dumps(),
         ("sql-replication", []) => sql::replication(),
         ("sql-compare", _) => sql::program("quorate-sql-compare", "release", options),
-        ("versus-postgres", _) => sql::program("quorate-sql-versus", "dist", options),
+        ("versus-postgres", _) => sql::versus(options),
         ("mutants", ["--check"]) => mutants::check(Finder::Simulator),
         ("mutants", names) => mutants::run(Finder::Simulator, names),
         ("explorer-mutants", ["--check"]) => mutants::check(Finder::Explorer),
@@ -221,7 +223,7 @@ fn execute_suite(name: &str, options: &[&str]) -> Option<Result<()>> {
         }
         (
             "big-store" | "steady-store" | "catch-up" | "watch-load" | "watch-stalled"
-            | "versus-etcd" | "check-perf" | "scale",
+            | "versus-etcd" | "versus-consul" | "versus-one-thread" | "check-perf" | "scale",
             _,
         ) => measure::run(name, options),
         _ => return None,

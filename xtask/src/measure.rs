@@ -8,6 +8,10 @@ use crate::run::{self, output};
 
 /// Builds and runs a command of the benchmarks, and prints the measured commit.
 pub(crate) fn run(name: &str, options: &[&str]) -> Result<()> {
+    let arguments = [&[name], options].concat();
+    if name.starts_with("versus-") && names_a_program(options) {
+        return run_alone("measure", &arguments);
+    }
     let commit = output("git", &["rev-parse", "--short", "HEAD"])?;
     let changed = output("git", &["status", "--porcelain", "--untracked-files=no"])?;
     let state = if changed.is_empty() { "" } else { ", with uncommitted changes" };
@@ -18,5 +22,16 @@ pub(crate) fn run(name: &str, options: &[&str]) -> Result<()> {
     }
     run::run("cargo", &[&["build", "--quiet", "--profile", "dist"], &programs[..]].concat())?;
     let measure = target_directory().join("dist/measure");
-    run::run(&measure.to_string_lossy(), &[&[name], options].concat())
+    run::run(&measure.to_string_lossy(), &arguments)
+}
+
+/// Whether the options name a program that is already built.
+pub(crate) fn names_a_program(options: &[&str]) -> bool {
+    options.iter().any(|option| option.split('=').next() == Some("--program"))
+}
+
+/// Builds and runs only a measuring program. It does not need the long build of the profile `dist`.
+pub(crate) fn run_alone(program: &str, arguments: &[&str]) -> Result<()> {
+    let cargo = ["run", "--quiet", "--release", "--bin", program, "--"];
+    run::run("cargo", &[&cargo, arguments].concat())
 }

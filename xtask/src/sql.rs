@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 
+use crate::measure;
 use crate::program::target_directory;
 use crate::run::{self, command, run_command};
 use crate::suites::Profile;
@@ -25,6 +26,16 @@ pub(crate) fn replication() -> Result<()> {
 /// Moves a database from PostgreSQL and back.
 pub(crate) fn dumps() -> Result<()> {
     ignored_tests(Profile::Debug, "dumps::", &[])
+}
+
+/// Measures three nodes beside PostgreSQL.
+pub(crate) fn versus(options: &[&str]) -> Result<()> {
+    const NAME: &str = "quorate-sql-versus";
+    if measure::names_a_program(options) {
+        measure::run_alone(NAME, options)
+    } else {
+        program(NAME, "dist", options)
+    }
 }
 
 /// Builds the node and a program of `tests/sql` with this profile, and runs the program.
