@@ -33,7 +33,7 @@ pub(crate) async fn compare(program: &Program, pairs: u32, bars: &mut Bars) {
         let silence = if side == 0 {
             kill_a_leader(&mut cluster, round).await
         } else {
-            // Patroni settles just after a renewal of the lease, when a kill would cost it the most.
+            // Otherwise every kill could follow a renewal of the lease, which is the worst moment.
             sleep(LOOP_WAIT * (2 * round + 1) / (2 * pairs)).await;
             let silence = silence(patroni.ports, primary, round, patroni.kill(primary)).await;
             patroni.start_node(primary);
