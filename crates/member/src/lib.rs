@@ -368,6 +368,7 @@ fn start_member(
     })?;
     running.handle().set_callers_runtime(tokio::runtime::Handle::current());
     running.handle().set_reinstating(config.auto_rejoin);
+    running.handle().hold_commit_notices();
     Ok(running)
 }
 

@@ -14,14 +14,15 @@ use quorate_net::threads::Reply;
 use quorate_net::transport::Transport;
 use quorate_raft::repair::Remains;
 use quorate_raft::{
-    Configuration, DropReason, Entry, Member, NodeId, Payload, ProposalOutcome, Role, RoleStatus,
-    StepDown,
+    Configuration, DropReason, Entry, Envelope, Member, NodeId, Payload, ProposalOutcome, Role,
+    RoleStatus, StepDown,
 };
 use quorate_replica::repair::RepairStatus;
 use quorate_replica::{Action, Event, Host, HostConfig, Reinstatement, Replica, StopCause};
 use tokio::time::{Sleep, sleep_until};
 
 use super::clock::Clock;
+use super::commit_notices::CommitNotices;
 use super::config::HostedMachine;
 use super::error::{ProposeError, ReadError, StopReason};
 use super::input::{ApplyItem, Input, LogItem, Reader, StagedState, StoreItem, Waiter};
@@ -44,6 +45,7 @@ pub(super) struct Consensus<M: HostedMachine, T> {
     has_reborn: bool,
     /// As it was published last.
     repair_status: RepairStatus,
+    notices: CommitNotices,
 }
 
 /// The new record of a learner that was added to become a voter, once it is one.
@@ -84,7 +86,8 @@ impl<M: HostedMachine, T: Transport> Consensus<M, T> {
             host.lack_state();
         }
         let repair_status = RepairStatus::default();
-        Self { shared, host, transport, clock, member, has_reborn, repair_status }
+        let notices = CommitNotices::default();
+        Self { shared, host, transport, clock, member, has_reborn, repair_status, notices }
     }
 
     pub(super) async fn run(mut self) -> Result<(), StopReason> {
@@ -97,7 +100,8 @@ impl<M: HostedMachine, T: Transport> Consensus<M, T> {
             let timer_due = self.host.next_deadline().and_then(|at| self.clock.instant(at));
             let pace = self.pace();
             let requests_due = self.shared.requests.due(requests_taken, pace);
-            let deadline = timer_due.into_iter().chain(requests_due).min();
+            let deadline =
+                timer_due.into_iter().chain(requests_due).chain(self.notices.due()).min();
             wait(&self.shared.inputs, timer.as_mut(), deadline).await;
             let now = Instant::now();
             if timer_due.is_some_and(|due| now.saturating_duration_since(due) > HEARTBEAT_DELAY_MAX)
@@ -214,6 +218,7 @@ impl<M: HostedMachine, T: Transport> Consensus<M, T> {
                 Action::Configure(configuration) => {
                     log_configuration(&configuration);
                     self.transport.configure(&configuration);
+                    self.notices.keep(|id| configuration.members.contains_key(id));
                 }
                 Action::Leave => tracing::info!(
                     "this member was removed from its cluster; it stops once the other members know"
@@ -221,15 +226,22 @@ impl<M: HostedMachine, T: Transport> Consensus<M, T> {
                 Action::Stop(cause) => stop = Some(cause),
             }
         }
-        if !messages.is_empty() {
-            self.transport.send(messages);
-        }
+        self.send(messages);
         self.publish_status();
         match stop {
             None => self.repair(),
             Some(StopCause::Fault(fault)) => Err(StopReason::Fault(fault)),
             Some(StopCause::Removed) => Err(StopReason::Removed),
             Some(StopCause::Disowned) => Err(StopReason::Disowned),
+        }
+    }
+
+    fn send(&mut self, mut messages: Vec<Envelope>) {
+        if self.shared.holds_notices.load(Ordering::Relaxed) {
+            messages = self.notices.filter(messages, Instant::now());
+        }
+        if !messages.is_empty() {
+            self.transport.send(messages);
         }
     }
 

@@ -253,6 +253,13 @@ impl<M: HostedMachine> Handle<M> {
         self.shared.reinstates.store(reinstates, Ordering::Relaxed);
     }
 
+    /// From now on, this member as the leader omits most messages that only announce a commit, while
+    /// writes follow each other closely. A follower then applies the last write of such a series up to
+    /// 2 ms later, unless one of its own proposals or linearizable reads waits for that write.
+    pub fn hold_commit_notices(&self) {
+        self.shared.holds_notices.store(true, Ordering::Relaxed);
+    }
+
     /// Waits until old entries or records cannot be read, or a job finds damage in the store, and no
     /// repair takes care of it. That usually stops the member at once. While this call waits, and
     /// after it has returned, only that work fails, and the caller must stop the member. So other

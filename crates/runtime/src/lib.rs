@@ -37,6 +37,7 @@
 mod apply;
 mod callers;
 mod clock;
+mod commit_notices;
 mod compat;
 mod config;
 mod consensus;

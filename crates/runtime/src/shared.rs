@@ -62,6 +62,7 @@ pub(super) struct Shared<M: StateMachine> {
     pub(super) failed_read: watch::Sender<Option<StopReason>>,
     pub(super) is_quarantined: AtomicBool,
     pub(super) reinstates: AtomicBool,
+    pub(super) holds_notices: AtomicBool,
     /// Set after the start, because the transport is made from a handle, which it keeps.
     pub(super) transport: OnceLock<Weak<dyn Transport>>,
 }
@@ -102,6 +103,7 @@ impl<M: StateMachine> Shared<M> {
             failed_read: watch::Sender::new(None),
             is_quarantined: replica.node().is_quarantined().into(),
             reinstates: false.into(),
+            holds_notices: false.into(),
             transport: OnceLock::new(),
         }
     }

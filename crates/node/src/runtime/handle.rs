@@ -115,6 +115,7 @@ impl<M: HostedMachine> Handle<M> {
         fn campaign();
         fn is_quarantined() -> bool;
         fn set_reinstating(reinstates: bool);
+        fn hold_commit_notices();
         fn metrics() -> &RuntimeMetrics;
         fn status() -> Status;
         fn role() -> RoleStatus;
