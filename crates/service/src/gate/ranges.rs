@@ -319,7 +319,7 @@ mod tests {
             _ = &mut list => panic!("it has several slices"),
             () = async {} => {}
         }
-        let compact = quorate_kv::CompactRequest { revision: Revision(4) };
+        let compact = quorate_kv::CompactionRequest { revision: Revision(4), physical: false };
         gate.apply(&Author::Anonymous, compact).await.expect("it leads");
         // Lets the background work come to rest. These reads do not wake it.
         for _ in 0..100 {
