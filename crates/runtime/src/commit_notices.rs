@@ -159,7 +159,7 @@ mod tests {
         let read = ReadId(1);
         let confirmed = envelope(Message::ReadResponse { read, index: Some(LogIndex(2)) });
         for messages in [
-            vec![write(3, FOLLOWER), write(4, LEADER), notice(4)],
+            vec![write(3, FOLLOWER), notice(3)],
             vec![confirmed.clone(), notice(2)],
             vec![notice(2), confirmed],
             vec![notice(2), envelope(Message::TimeoutNow)],
