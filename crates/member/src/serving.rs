@@ -75,9 +75,10 @@ impl Apis {
         let mut services = ClientServices::new(run, handle, routes, direct, traces.tracer());
         let (mut servers, mut consul_tasks) = (JoinSet::new(), JoinSet::new());
         let mut limit = ConnectionLimit::of_system();
-        limit.set_aside_for_threads(run.spawner.thread_count());
         services.consul =
             consul.start(run, backend, &services.site, &mut limit, &mut consul_tasks, &mut servers);
+        // Last, so that the share of Consul's checks does not depend on the cores.
+        limit.set_aside_for_threads(run.spawner.thread_count());
         Self { metrics, info, services, health, limit, traces, servers, consul_tasks }
     }
 
