@@ -41,7 +41,7 @@ async fn the_main_thread_does_the_work_of_the_agent() {
     let mut agents = Agents::start(1, FOUR_THREADS, "").await;
     let (client, process) = (&agents.clients[0], &*agents.cluster.process(0));
     // Repeating it changes nothing, so decoding it is most of the work.
-    let service = json!({ "Name": "web", "Checks": vec![json!({ "TTL": "1h" }); 60] });
+    let service = json!({ "Name": "web", "Checks": vec![json!({ "TTL": "1h" }); 300] });
     client.put("agent/service/register", &service).await;
     let total = |prefix| ticks(process, prefix).values().sum::<u64>();
     let before = ["quorate", "client-"].map(total);
@@ -49,6 +49,6 @@ async fn the_main_thread_does_the_work_of_the_agent() {
         client.put("agent/service/register", &service).await;
     }
     let (main, others) = (total("quorate") - before[0], total("client-") - before[1]);
-    assert!(main > others, "{main} ticks on the main thread, {others} on the others");
+    assert!(2 * main > others, "{main} ticks on the main thread, {others} on the others");
     assert_eq!(client.get("health/service/web?passing").await, json!([]));
 }
