@@ -16,7 +16,7 @@ fn settle<T: Send + 'static>(
     let (tell, told) = mpsc::channel();
     threads.spawner().spawn(tasks, async move {
         tell.send(look()).unwrap();
-        std::future::pending().await
+        std::future::pending::<()>().await;
     });
     told.recv().unwrap()
 }

@@ -78,7 +78,7 @@ mod tests {
                 let (responses, _open) = tokio::sync::mpsc::unbounded_channel();
                 let hub = hubs.get_or_init(|| Hubs::start(gate)).local();
                 tell.send(hub.open(responses, Arc::default()).await.err()).unwrap();
-                std::future::pending().await
+                std::future::pending::<()>().await;
             });
             told.blocking_recv().unwrap()
         });
