@@ -44,7 +44,7 @@ static ROWS: [Row<Load>; 6] = [
         "health",
         "health of 100 instances",
         Load::Get { path: HEALTH, bytes_min: INSTANCES * INSTANCE_BYTES_MIN },
-        BARS,
+        &[(Throughput, 5.0)],
     ),
     read("dns", "DNS for 100 instances", Load::Dns, BARS),
 ];
