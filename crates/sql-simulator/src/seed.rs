@@ -15,12 +15,14 @@ const CLIENTS: usize = 6;
 const SHORT_HISTORY_MS: u64 = 1500;
 /// Long enough for DDL to expel the node, and to commit.
 const ISOLATION: Micros = 2500 * MS;
+/// Longer than any jump of a clock, which shortens the history by its length.
+const LONG_HISTORY_MS: u64 = 48 * 3_600_000;
 
 /// Runs a seed, with clients and faults for this time. The same arguments give the same run.
 pub fn run_seed(seed: u64, length: Micros, detail: Detail) -> Report {
     let (mut rng, conditions) = (Rng::new(!seed), Conditions::Seeded(seed));
     let mut for_config = rng.split();
-    let history_ms = rng.pick(&[SHORT_HISTORY_MS, 600_000]);
+    let history_ms = rng.pick(&[SHORT_HISTORY_MS, LONG_HISTORY_MS]);
     let ledger = Rc::<RefCell<Ledger>>::default();
     ledger.borrow_mut().mirror.may_expire = history_ms == SHORT_HISTORY_MS;
     Cluster::run(
