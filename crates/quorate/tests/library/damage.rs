@@ -76,7 +76,8 @@ fn empty_members_found_no_group_while_a_founder_is_down() {
     assert!(matches!(cluster.member(0).propose(&1), Err(Error::Unavailable)));
     cluster.restart(2);
     until("they have joined", || cluster.member(0).group().members.len() == 3);
-    assert!(matches!(cluster.member(0).propose(&1), Err(Error::Unavailable)));
+    let outcome = cluster.member(0).propose(&1);
+    assert!(matches!(outcome, Err(Error::Unavailable)), "{outcome:?}");
     // The survivor may not know that its last entries are committed.
     assert!(crate::eventually(|| cluster.member(2).read_local(|counter| counter.0)) > 100);
 }
