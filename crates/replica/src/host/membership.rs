@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use quorate_raft::{
-    Configuration, ConfigurationChange, Member, MemberChange, Millis, Node, NodeId,
+    Configuration, ConfigurationChange, Member, MemberChange, Millis, Node, NodeId, ProposalOutcome,
 };
 
 use super::{HostConfig, Reinstatement, StopCause};
@@ -182,10 +182,19 @@ impl Membership {
     }
 
     /// A proposal ended; it may be the automatic change.
-    pub(super) fn automatic_change_ended(&mut self, sequence: u64, now: Millis) {
+    pub(super) fn automatic_change_ended(
+        &mut self,
+        sequence: u64,
+        outcome: ProposalOutcome,
+        now: Millis,
+    ) {
         if self.automatic_change == Some(sequence) {
             self.automatic_change = None;
-            self.automatic_change_not_before = now.after(AUTOMATIC_CHANGE_PAUSE_MS);
+            // A founder that connects a moment after the others must not wait for its record.
+            let awaits_member = self.configuration.members.values().any(|it| it.incarnation == 0);
+            if !(awaits_member && matches!(outcome, ProposalOutcome::Committed(_))) {
+                self.automatic_change_not_before = now.after(AUTOMATIC_CHANGE_PAUSE_MS);
+            }
         }
     }
 
@@ -252,9 +261,9 @@ mod tests {
         assert_eq!((ids, change.expected), (vec![NodeId(1), NodeId(3)], Some(0)));
         membership.automatic_change = Some(7);
         assert_eq!(membership.take_automatic_change(Millis(0)), None);
-        membership.automatic_change_ended(8, Millis(0));
+        membership.automatic_change_ended(8, ProposalOutcome::Unknown, Millis(0));
         assert_eq!(membership.take_automatic_change(Millis(0)), None);
-        membership.automatic_change_ended(7, Millis(0));
+        membership.automatic_change_ended(7, ProposalOutcome::Unknown, Millis(0));
         assert_eq!(membership.take_automatic_change(Millis(AUTOMATIC_CHANGE_PAUSE_MS - 1)), None);
         assert_eq!(
             membership.take_automatic_change(Millis(AUTOMATIC_CHANGE_PAUSE_MS)),

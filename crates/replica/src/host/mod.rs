@@ -275,7 +275,11 @@ impl<P, R, S> Host<P, R, S> {
             self.replica.handle(self.now, Event::Read(self.read_last));
             submitted.read = Some(self.read_last);
         }
-        if self.replica.status().role.role == Role::Leader
+        // The core refuses changes until the leader has committed in its term, and a refusal causes a
+        // pause. Meanwhile members would acknowledge commands although the log does not know their disks.
+        let status = self.replica.status();
+        if status.role.role == Role::Leader
+            && self.replica.node().term_at(status.commit) == Some(status.role.term)
             && let Some(change) = (self.membership.reinstatement(self.now, self.replica.node()))
                 .or_else(|| self.membership.take_automatic_change(self.now))
         {
@@ -366,7 +370,7 @@ impl<P, R, S> Host<P, R, S> {
 
     fn end_proposal(&mut self, end: ProposalEnd) -> Action<P, R, S> {
         let sequence = end.request.sequence;
-        self.membership.automatic_change_ended(sequence, self.now);
+        self.membership.automatic_change_ended(sequence, end.outcome, self.now);
         // Applying the entry answers a committed proposal.
         let is_committed = matches!(end.outcome, ProposalOutcome::Committed(_));
         let waiting = if is_committed { None } else { self.proposals.remove(&sequence) };

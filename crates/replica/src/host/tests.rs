@@ -14,7 +14,10 @@ const OWN: NodeId = NodeId(1);
 const LEADER: NodeId = NodeId(2);
 
 fn host(voters: &[u64]) -> TestHost {
-    let configuration = Configuration::of_voters(voters.iter().map(|&id| NodeId(id)));
+    host_in(Configuration::of_voters(voters.iter().map(|&id| NodeId(id))))
+}
+
+fn host_in(configuration: Configuration) -> TestHost {
     let snapshot = SnapshotMeta { last: EntryId::default(), configuration: configuration.clone() };
     let recovered = Recovered { snapshot, ..Recovered::default() };
     let mut config = ReplicaConfig::new(Config::new(OWN, 1), 5);
@@ -95,6 +98,21 @@ fn an_applied_entry_returns_its_request() {
     });
     assert!(matches!(ended, Some((ProposalOutcome::Committed(_), None))), "{ended:?}");
     assert_eq!(host.waiting_proposals().count(), 0);
+}
+
+#[test]
+fn a_new_leader_records_the_first_disks_without_a_pause() {
+    let late = NodeId(3);
+    let mut configuration = Configuration::of_voters([OWN, late]);
+    configuration.learners = configuration.voters.split_off(&late);
+    let mut host = host_in(configuration);
+    host.begin(Millis(0), false);
+    host.event(Event::Campaign);
+    for (member, disk) in [(OWN, 11), (late, 33)] {
+        host.peer_connected(member, disk);
+        settle(&mut host, 0);
+        assert_eq!(host.replica().node().configuration().members[&member].incarnation, disk);
+    }
 }
 
 #[test]

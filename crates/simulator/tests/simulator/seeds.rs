@@ -71,7 +71,7 @@ fn different_seeds_give_different_runs() {
 /// The group continues with one survivor and new members, even if old members return.
 #[test]
 fn a_group_recovers_from_a_lost_majority() {
-    let report = run_seed_of(76, Length::default(), TraceMode::Off, KvWorkload::default());
+    let report = run_seed_of(316, Length::default(), TraceMode::Off, KvWorkload::default());
     assert_eq!(report.violation, None);
     let counters = report.counters;
     for counter in [
