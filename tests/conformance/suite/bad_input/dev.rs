@@ -57,6 +57,14 @@ impl Dev {
         recorded.expect("recorded").trim().split(',').map(str::to_owned).collect()
     }
 
+    /// A member that ends closes these later than its port for clients.
+    fn peer_addresses(&self) -> Vec<String> {
+        let layout = fs::read(self.data_directory().join("cluster.json")).expect("recorded");
+        let layout: serde_json::Value = serde_json::from_slice(&layout).expect("JSON");
+        let members = layout["members"].as_array().expect("a list");
+        members.iter().map(|member| format!("127.0.0.1:{}", member["peer_port"])).collect()
+    }
+
     async fn get(&self, key: &str) -> (Option<i32>, String) {
         let got = run(self.command(&["get", key])).await;
         (got.status, got.stdout)
@@ -101,7 +109,8 @@ async fn a_cluster_keeps_its_data_after_a_stop_or_a_kill() {
 
     // A kill of the supervisor also ends the members.
     drop(process);
-    until("the members to end", async || all_gone(&endpoints).await).await;
+    let addresses = [endpoints.clone(), dev.peer_addresses()].concat();
+    until("the members to end", async || all_gone(&addresses).await).await;
     process = dev.start(&[]).await;
     assert_eq!(dev.endpoints(), endpoints, "the ports are stored");
     assert_eq!(dev.get("kept").await, (Some(0), "value\n".to_owned()));
