@@ -269,7 +269,7 @@ impl Bench {
     }
 }
 
-/// Needs the clients' thread, the apply thread, and the thread that reads old values. Only its
+/// Needs a client thread, the apply thread, and the thread that reads old values. Only its
 /// duration counts, so it may be refused.
 async fn disturb(other: &Caller) {
     let key = base64("other");
