@@ -110,6 +110,22 @@ fn lost_nodes_that_return_stop_and_change_nothing() -> Checked {
     scene.finish()
 }
 
+#[test]
+fn a_lost_node_that_no_survivor_knew_stops_too() -> Checked {
+    let mut scene = Scene::new(3)?;
+    scene.kill(N3);
+    scene.add_node("");
+    scene.run_until("n4 runs", 50, |world| world.joining() == 0 && world.node(N4).is_some())?;
+    scene.lose(&[N1, N2, N4])?;
+    scene.heal()?;
+    scene.force_recovery()?;
+    assert_eq!(scene.roster().last_node, N3);
+    scene.revive(N4)?;
+    scene.run_until("it has stopped", 50, |world| world.nodes() == [N3])?;
+    scene.restart_history()?;
+    scene.finish()
+}
+
 /// Regression test: the recovery counted two of three voters, and left the range without a leader.
 #[test]
 fn a_recovery_frees_a_log_that_only_the_lost_node_could_repair() -> Checked {

@@ -78,7 +78,7 @@ impl World {
         let Some(process) = machine.process.as_mut().filter(|it| it.paused_until <= now) else {
             return;
         };
-        if process.roster.excludes(node) {
+        if !admits(&process.roster, &machine.roster, node) {
             self.journal.count("nodes: stopped after their removal", 1);
             self.crash(node, Crash::Kill, 0);
             self.destroy(node);
@@ -103,7 +103,7 @@ impl World {
                 continue;
             };
             let (theirs, id) = (Arc::clone(&called.roster), called.node.process());
-            if caller.connected.contains(&id) && !theirs.excludes(node) {
+            if caller.connected.contains(&id) && admits(&theirs, &own, node) {
                 continue;
             }
             let paused_until = caller.paused_until.max(called.paused_until);
@@ -160,4 +160,10 @@ impl World {
         (machine.roster, machine.is_gone) = (roster, false);
         quorate_range_cluster::found(&self.setup(node)).expect("a new disk works");
     }
+}
+
+/// Whether `later` has the node's data directory as a member. After a recovery, the survivors may
+/// never have heard of its number.
+fn admits(later: &Roster, own: &Roster, node: NodeNumber) -> bool {
+    own.node(node).is_some_and(|own| later.members().any(|it| it.incarnation == own.incarnation))
 }
