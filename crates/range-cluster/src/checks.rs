@@ -1,4 +1,5 @@
-//! Compares the contents of replicas. That also reads each row, and so finds damage early.
+//! Compares the contents of replicas. That also reads each row, and so finds damage early, and
+//! corrects the size that a split has estimated.
 //!
 //! The leader appends a check. Each replica keeps a view of that moment, and sums it up on request.
 
@@ -9,6 +10,7 @@ use futures_util::future::join_all;
 use quorate_range_host::{Checkpoint, Command, Outcome};
 use quorate_range_placement::{Action, NodeNumber, RangeId, Step};
 use quorate_range_txn::Leadership;
+use serde::{Deserialize, Serialize};
 
 use crate::calls::Attempts;
 use crate::questions::{Question, Reply};
@@ -30,6 +32,13 @@ const PAUSE_MS_MAX: u64 = 3_600_000;
 /// Each with the time at which it expires, oldest first.
 #[derive(Default)]
 pub(crate) struct Checkpoints(VecDeque<(u64, Checkpoint)>);
+
+/// What a replica has found in its rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Sum {
+    checksum: u32,
+    missed_bytes: i64,
+}
 
 impl Shared {
     pub(crate) fn keep_checkpoint(self: &Arc<Self>, checkpoint: Checkpoint) {
@@ -81,6 +90,10 @@ impl Shared {
             if sums.len() < voters.len() {
                 return Err(StepError::TooSlow);
             }
+            if let Some((_, sum)) = sums.first().filter(|(_, sum)| sum.missed_bytes != 0) {
+                // The entry has no effect if the range has split or merged since the check.
+                self.propose(led, Command::CorrectSize(sum.missed_bytes)).await;
+            }
             self.learn().placement.checks += 1;
             self.learn().divergent.remove(&range);
             return Ok(());
@@ -104,7 +117,7 @@ impl Shared {
         Err(StepError::Divergent)
     }
 
-    pub(crate) async fn sum(&self, range: RangeId, index: u64) -> Option<u32> {
+    pub(crate) async fn sum(&self, range: RangeId, index: u64) -> Option<Sum> {
         let take = || {
             let kept = &mut lock(&self.checkpoints).0;
             kept.remove(kept.iter().position(|(_, it)| (it.range(), it.index()) == (range, index))?)
@@ -121,8 +134,8 @@ impl Shared {
                 .advance(SLICE_BYTES)
                 .map_err(|error| self.order(Order::Fail(error)))
                 .ok()?;
-            if sum.is_some() {
-                return sum;
+            if let Some(checksum) = sum {
+                return Some(Sum { checksum, missed_bytes: checkpoint.missed_bytes() });
             }
             let rate = self.roster().settings.move_bytes_per_second.max(1);
             self.runtime.sleep((SLICE_BYTES as u64 * 1000 / rate).max(1)).await;

@@ -9,6 +9,7 @@ use quorate_range_placement::{Descriptor, NodeNumber, RangeId};
 use serde::{Deserialize, Serialize};
 
 use crate::calls::{Answer, Call};
+use crate::checks::Sum;
 use crate::load::Load;
 use crate::recovery::{Holdings, Treatment};
 use crate::shared::Shared;
@@ -40,7 +41,7 @@ pub(crate) enum Reply {
     Done,
     Report(Box<Page>),
     Described(Proof),
-    Sum(u32),
+    Sum(Sum),
     Holdings(Box<Holdings>),
 }
 

@@ -17,11 +17,13 @@ pub struct Checkpoint {
     /// The engine's key at which the sum continues.
     from: Bytes,
     sum: u32,
+    read_bytes: u64,
 }
 
 impl Checkpoint {
     pub(crate) fn new(export: Arc<Export>) -> Self {
-        Self { sum: crc32c::crc32c(&encode_versioned(&export.record)), export, from: Bytes::new() }
+        let sum = crc32c::crc32c(&encode_versioned(&export.record));
+        Self { export, from: Bytes::new(), sum, read_bytes: 0 }
     }
 
     /// Its range.
@@ -32,6 +34,14 @@ impl Checkpoint {
     /// The index of its entry.
     pub fn index(&self) -> u64 {
         self.export.record.applied.last.index.0
+    }
+
+    /// Once it has read all rows: by how many bytes they exceed the range's own figure.
+    pub fn missed_bytes(&self) -> i64 {
+        match self.range() {
+            RangeId::SYSTEM => 0,
+            _ => self.read_bytes.cast_signed() - self.export.record.state.bytes().cast_signed(),
+        }
     }
 
     /// Reads about this many bytes. Returns the CRC-32C of record and rows once it has read all.
@@ -46,6 +56,7 @@ impl Checkpoint {
             self.sum = crc32c::crc32c_append(self.sum, part);
         }
         let read: usize = rows.iter().map(|(key, value)| key.len() + value.len()).sum();
+        self.read_bytes += read as u64;
         let Some((last, _)) = rows.last().filter(|_| read >= bytes) else {
             return Ok(Some(self.sum));
         };

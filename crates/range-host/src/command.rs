@@ -42,6 +42,8 @@ pub enum Command {
         /// Above every generation that the lost nodes may have reached.
         generation: u64,
     },
+    /// Adds this many bytes to its size, which a split can only estimate.
+    CorrectSize(i64),
 }
 
 /// An entry of a merge. `configuration` is the version that the range must have.

@@ -29,6 +29,11 @@ impl RangeState {
         self.bytes
     }
 
+    /// Adds the bytes that the estimate has missed.
+    pub fn correct_size(&mut self, missed_bytes: i64) {
+        self.bytes = self.bytes.saturating_add_signed(missed_bytes);
+    }
+
     /// The range refuses reads and transactions from before this timestamp.
     pub fn horizon(&self) -> Timestamp {
         self.horizon

@@ -282,6 +282,12 @@ impl Applier {
                 self.report(Lifecycle::Checked(checkpoint));
                 Outcome::Check(index)
             }
+            // The replicas of a frozen range must hand the same state to their left neighbours.
+            Command::CorrectSize(_) if record.merge == Some(MergeRole::Frozen) => return Ok(None),
+            Command::CorrectSize(missed_bytes) => {
+                record.state.correct_size(missed_bytes);
+                Outcome::Reshaped
+            }
             Command::Suspend => Outcome::Reshaped,
             Command::Resume { end, spare, generation } => {
                 let lost = record.split_off(&mut self.writer, end, spare, u64::MAX)?;

@@ -103,6 +103,29 @@ fn a_range_splits_by_size() -> Checked {
     scene.finish()
 }
 
+/// Regression test: the error stayed for good, so a range could exceed its limit without a split.
+#[test]
+fn a_comparison_corrects_the_size_that_a_split_has_estimated() -> Checked {
+    let mut scene = Scene::with(large_log(3), 0)?;
+    scene.put(N1, &["a", "x"])?;
+    // The leader measures the left half before it has applied this write.
+    scene.stall(N1, Lane::Apply, 50 * MS);
+    scene.spawn(N1, async |client| client.run(Script::put(["b"])).await);
+    scene.run_for(10 * MS)?;
+    let right = scene.split("m")?;
+    let is_exact = |scene: &Scene, range| {
+        let (applied, rows) = scene.node(N1).unwrap().states().view(range).unwrap();
+        let stored = quorate_range_mvcc::stored_bytes(&rows, &applied.descriptor.span).unwrap();
+        stored == applied.state.bytes()
+    };
+    for (range, key) in [(FIRST, "a"), (right, "x")] {
+        assert!(!is_exact(&scene, range));
+        assert_eq!(scene.call(N1, async move |it| it.node.check(key.into()).await)?, Ok(()));
+        assert!(is_exact(&scene, range));
+    }
+    scene.finish()
+}
+
 #[test]
 fn the_right_half_elects_after_a_follower_skipped_its_split() -> Checked {
     let mut scene = Scene::with(small_log(), 0)?;

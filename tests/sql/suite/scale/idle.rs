@@ -22,8 +22,11 @@ async fn idle_replicas_cost_little() {
     // Two rows exceed a range, so each gets its own.
     let count = number("QUORATE_REPLICAS", 10_000);
     rows(session, "ALTER SYSTEM SET quorate.range_max_bytes = '1GB'").await;
-    let ids = format!("generate_series(1, {count}) id");
-    rows(session, &format!("INSERT INTO t SELECT id, repeat('x', 2100) FROM {ids}")).await;
+    // Small commits leave no batches of intents, whose sizes a split can only estimate.
+    for first in (1..=count).step_by(100) {
+        let ids = format!("generate_series({first}, {}) id", count.min(first + 99));
+        rows(session, &format!("INSERT INTO t SELECT id, repeat('x', 2100) FROM {ids}")).await;
+    }
     // A range sheds one piece at a time, but many ranges split at once. So the limit falls in steps.
     for kib in (2..=count.ilog2() + 1).rev().map(|power| 1_u64 << power) {
         // Only the flag can be below 64 kB.
