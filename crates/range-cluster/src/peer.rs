@@ -233,6 +233,10 @@ impl Peer {
         }
         std::mem::take(&mut self.unsent).into_iter().map(move |items| {
             self.frame_due = now + HEARTBEAT_MS;
+            if items.is_empty() {
+                // Heartbeats join the other timers, so that an idle node wakes once for all of them.
+                self.frame_due -= now % HEARTBEAT_MS;
+            }
             self.acknowledged = self.runs.back().map_or(0, |run| run.received);
             let header = Header {
                 boot: self.own_boot,
