@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::cursor::{Cursor, Direction, Entry};
+use crate::cursor::{Borrower, Cursor, Direction, Entry};
 use crate::error::EngineError;
 
 /// Slots of a leaf, and children of a branch. Wider nodes make the copy of a path dearer.
@@ -262,5 +262,16 @@ impl Cursor for BufferCursor {
 
     fn entry(&self) -> Result<Entry, EngineError> {
         Ok(self.position.as_ref().expect("the cursor is at a key").slot().entry())
+    }
+
+    fn lend(&mut self, end: &[u8], borrower: Borrower<'_>) {
+        let Position { leaf, at } = self.position.as_mut().expect("the cursor is at a key");
+        for slot in &leaf.slots()[*at + 1..] {
+            let (key, value) = slot.bytes.split_at(slot.key_bytes as usize);
+            if slot.is_tombstone || key >= end || !borrower(key, value) {
+                break;
+            }
+            *at += 1;
+        }
     }
 }

@@ -14,6 +14,9 @@ pub struct Entry {
     pub value: Option<Bytes>,
 }
 
+/// Sees a key and its value in place, and returns whether it accepts them.
+pub type Borrower<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> bool;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Direction {
     Ascending,
@@ -57,6 +60,10 @@ pub(crate) trait Cursor: Send + Sync {
 
     /// Reads the entry of the current key, which must exist.
     fn entry(&self) -> Result<Entry, EngineError>;
+
+    /// Ascends from the current key, which must exist, through the values below `end` that lie next
+    /// to it in memory. Stays at the last key that the borrower has accepted.
+    fn lend(&mut self, end: &[u8], borrower: Borrower<'_>);
 }
 
 /// Yields the newest entry of each key. Cursors move only when the next entry is requested, so a
@@ -108,6 +115,18 @@ impl Merge {
     pub(crate) fn next(&mut self, limit: Option<&[u8]>) -> Result<Option<Entry>, EngineError> {
         // An error ends the merge: without the failed layer, hidden values would show.
         self.find_next(limit).inspect_err(|_| self.layers.clear())
+    }
+
+    /// Continues in the layer of the last entry, up to the next key of any other layer.
+    pub(crate) fn lend(&mut self, limit: &[u8], borrower: Borrower<'_>) {
+        if let [first, others @ ..] = &mut self.layers[..]
+            && self.yielded == 1
+            && self.skip_to.is_none()
+            && self.direction == Direction::Ascending
+        {
+            let other_key = others.first().and_then(|layer| layer.cursor.key());
+            first.cursor.lend(other_key.map_or(limit, |key| key.min(limit)), borrower);
+        }
     }
 
     fn find_next(&mut self, limit: Option<&[u8]>) -> Result<Option<Entry>, EngineError> {

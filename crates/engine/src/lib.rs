@@ -38,7 +38,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use quorate_disk::Disk;
 
 pub use config::Config;
-pub use cursor::Entry;
+pub use cursor::{Borrower, Entry};
 use directory::Directory;
 pub use error::{Damage, EngineError};
 pub use flusher::{Flusher, Maintained};

@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 
 use bytes::Bytes;
 
-use crate::cursor::{Cursor, Direction, Entry, Merge};
+use crate::cursor::{Borrower, Cursor, Direction, Entry, Merge};
 use crate::error::EngineError;
 
 /// The keys and values of a span, in order. It ends after its first error.
@@ -42,7 +42,21 @@ impl Scan<'_> {
     /// Also yields the deletions that no compaction has removed yet, so that each step is short.
     /// Engines with the same content differ in these.
     pub fn with_tombstones(mut self) -> impl Iterator<Item = Result<Entry, EngineError>> {
-        std::iter::from_fn(move || self.merge.next(Some(&self.limit)).transpose())
+        std::iter::from_fn(move || self.next_entry().transpose())
+    }
+
+    /// One step of [`with_tombstones`](Self::with_tombstones).
+    ///
+    /// # Errors
+    /// If the disk fails or holds damaged data.
+    pub fn next_entry(&mut self) -> Result<Option<Entry>, EngineError> {
+        self.merge.next(Some(&self.limit))
+    }
+
+    /// Shows some of the next values in place, which costs far less than a step for each. The scan
+    /// then continues after the last accepted key. It may show none, so alternate it with steps.
+    pub fn lend(&mut self, borrower: Borrower<'_>) {
+        self.merge.lend(&self.limit, borrower);
     }
 }
 
@@ -51,7 +65,7 @@ impl Iterator for Scan<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
-            match self.merge.next(Some(&self.limit)).transpose()? {
+            match self.next_entry().transpose()? {
                 Ok(Entry { key, value: Some(value) }) => return Some(Ok((key, value))),
                 Ok(Entry { value: None, .. }) => {}
                 Err(error) => return Some(Err(error)),

@@ -30,7 +30,7 @@ pub use intent::{Change, Expect, Intent, LockMode, Seen, Step, prune};
 pub use journal::{Journal, JournalPosition};
 pub use key_state::{KeyState, Version};
 pub use layout::{StorageError, stored_spans};
-pub use read::{Fate, Filter, OwnWrites, Page, Query, Row, Selection};
+pub use read::{Fate, Filter, OwnWrites, Page, Query, Row, RowRef, Selection};
 pub use scan::{Direction, is_single_key};
 pub use split::{SplitPoint, split, split_point, stored_bytes};
 pub use state::RangeState;

@@ -100,7 +100,21 @@ pub struct Row {
     pub version: Option<Timestamp>,
 }
 
+/// A [`Row`] whose bytes stay where they are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "`Row` describes the fields")]
+pub struct RowRef<'a> {
+    pub key: &'a [u8],
+    pub value: &'a [u8],
+    pub version: Option<Timestamp>,
+}
+
 impl Row {
+    /// The same row, borrowed.
+    pub fn to_ref(&self) -> RowRef<'_> {
+        RowRef { key: &self.key, value: &self.value, version: self.version }
+    }
+
     /// The row that a transaction's own write leaves.
     pub fn written(key: &Bytes, change: &Change) -> Option<Self> {
         change.value().map(|value| Self { key: key.clone(), value: value.clone(), version: None })
@@ -139,57 +153,133 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
         fates: &BTreeMap<TransactionId, Fate>,
         survey: &mut Survey,
     ) -> Result<Result<Page, Vec<TransactionMeta>>, StorageError> {
-        let mut reader = PageReader {
-            query,
-            fates,
-            survey,
-            rows: Vec::new(),
-            unknown: Vec::new(),
-            keys: 0,
-            bytes: 0,
-        };
-        let mut stopped_at = None;
-        for span in &query.spans {
-            stopped_at = if is_single_key(span) || query.selection != Selection::Rows(Filter::All) {
-                self.visit(span, query.direction, |store, key, state| {
-                    reader.pass(store, span, key, state)
-                })?
-            } else {
-                let snapshot = query.at.unwrap_or(Timestamp::MAX);
-                self.walk(span, query.direction, |mut stored| {
-                    if let Some(row) = stored.take_settled_row(snapshot) {
-                        return Ok(reader.pass_settled(span, row));
-                    }
-                    let (key, state) = stored.decode()?;
-                    reader.pass(self, span, key, state)
-                })?
-            };
-            if stopped_at.is_some() {
-                reader.survey.end_run(span, query.direction);
-                break;
-            }
-            reader.survey.end_span(span, query.direction);
-        }
-        let PageReader { rows, unknown, .. } = reader;
-        Ok(if unknown.is_empty() { Ok(Page { rows, stopped_at }) } else { Err(unknown) })
+        PageReader::new(query, fates, survey, None).read(self)
+    }
+
+    /// Like [`read`](Self::read), but shows the rows to `sink` instead of returning them, which is
+    /// several times as fast. After an error of either kind, discard what the sink has seen.
+    pub fn stream(
+        &mut self,
+        query: &Query,
+        fates: &BTreeMap<TransactionId, Fate>,
+        survey: &mut Survey,
+        sink: &mut dyn FnMut(RowRef<'_>),
+    ) -> Result<Result<Page, Vec<TransactionMeta>>, StorageError> {
+        PageReader::new(query, fates, survey, Some(sink)).read(self)
     }
 }
+
+type Sink<'a> = &'a mut dyn FnMut(RowRef<'_>);
 
 struct PageReader<'a> {
     query: &'a Query,
     fates: &'a BTreeMap<TransactionId, Fate>,
     survey: &'a mut Survey,
+    /// Gets the rows instead of `rows`.
+    sink: Option<Sink<'a>>,
     rows: Vec<Row>,
     unknown: Vec<TransactionMeta>,
+    tally: Tally,
+}
+
+/// What counts towards the limits of a page.
+#[derive(Default)]
+struct Tally {
+    rows: usize,
     keys: usize,
     bytes: usize,
 }
 
-impl PageReader<'_> {
-    fn is_full(&self) -> bool {
-        self.rows.len() >= self.query.rows_max
-            || self.keys >= self.query.keys_max
-            || self.bytes >= self.query.bytes_max
+impl Tally {
+    fn fills(&self, query: &Query) -> bool {
+        self.rows >= query.rows_max || self.keys >= query.keys_max || self.bytes >= query.bytes_max
+    }
+
+    fn add(&mut self, row: RowRef<'_>) {
+        self.rows += 1;
+        self.keys += 1;
+        self.bytes += row.key.len() + row.value.len();
+    }
+}
+
+impl<'a> PageReader<'a> {
+    fn new(
+        query: &'a Query,
+        fates: &'a BTreeMap<TransactionId, Fate>,
+        survey: &'a mut Survey,
+        sink: Option<Sink<'a>>,
+    ) -> Self {
+        let (rows, unknown, tally) = Default::default();
+        Self { query, fates, survey, sink, rows, unknown, tally }
+    }
+
+    fn read<D: Deref<Target: Read>>(
+        mut self,
+        store: &mut Store<'_, D>,
+    ) -> Result<Result<Page, Vec<TransactionMeta>>, StorageError> {
+        let (query, mut stopped_at) = (self.query, None);
+        for span in &query.spans {
+            stopped_at = if is_single_key(span) || query.selection != Selection::Rows(Filter::All) {
+                store.visit(span, query.direction, |store, key, state| {
+                    self.pass(store, span, key, state)
+                })?
+            } else {
+                self.scan(store, span)?
+            };
+            if stopped_at.is_some() {
+                self.survey.end_run(span, query.direction);
+                break;
+            }
+            self.survey.end_span(span, query.direction);
+        }
+        let Self { rows, unknown, .. } = self;
+        Ok(if unknown.is_empty() { Ok(Page { rows, stopped_at }) } else { Err(unknown) })
+    }
+
+    /// Reads all rows of a span. Most are *settled*: they need no examination. Returns the key that
+    /// ends the page.
+    fn scan<D: Deref<Target: Read>>(
+        &mut self,
+        store: &Store<'_, D>,
+        span: &Span,
+    ) -> Result<Option<Bytes>, StorageError> {
+        let (query, snapshot) = (self.query, self.query.at.unwrap_or(Timestamp::MAX));
+        let mut walk = store.walk(span, query.direction)?;
+        while let Some(mut stored) = walk.step()? {
+            let Some(row) = stored.take_settled_row(snapshot) else {
+                let (key, state) = stored.decode()?;
+                match self.pass(store, span, key, state)? {
+                    None => continue,
+                    last => return Ok(last),
+                }
+            };
+            self.survey.pass_live(span, query.direction, &row.key);
+            self.tally.add(row.to_ref());
+            self.deliver(row);
+            if let Some(sink) = &mut self.sink {
+                walk.lend(snapshot, |row| {
+                    let has_room = !self.tally.fills(query);
+                    if has_room {
+                        self.survey.pass_live(span, query.direction, row.key);
+                        self.tally.add(row);
+                        sink(row);
+                    }
+                    has_room
+                });
+            }
+            if self.tally.fills(query) {
+                return Ok(self.survey.last_live().map(Bytes::copy_from_slice));
+            }
+        }
+        Ok(None)
+    }
+
+    #[inline]
+    fn deliver(&mut self, row: Row) {
+        match &mut self.sink {
+            Some(sink) => sink(row.to_ref()),
+            None => self.rows.push(row),
+        }
     }
 
     /// Returns the key if it ends the page.
@@ -203,17 +293,7 @@ impl PageReader<'_> {
         self.survey.pass(span, self.query.direction, &key, state.as_ref());
         let Some(state) = state else { return Ok(None) };
         self.examine(store, &key, state)?;
-        Ok(self.is_full().then_some(key))
-    }
-
-    /// The same for a row that needs no examination, like most rows of a scan.
-    #[inline]
-    fn pass_settled(&mut self, span: &Span, row: Row) -> Option<Bytes> {
-        self.survey.pass_live(span, self.query.direction, &row.key);
-        self.keys += 1;
-        self.bytes += row.key.len() + row.value.len();
-        self.rows.push(row);
-        self.rows.last().filter(|_| self.is_full()).map(|row| Bytes::copy_from_slice(&row.key))
+        Ok(self.tally.fills(self.query).then_some(key))
     }
 
     fn examine<D: Deref<Target: Read>>(
@@ -222,24 +302,27 @@ impl PageReader<'_> {
         key: &Bytes,
         state: KeyState,
     ) -> Result<(), StorageError> {
-        self.keys += 1;
-        self.bytes += key.len();
+        self.tally.keys += 1;
+        self.tally.bytes += key.len();
         let row = match &self.query.selection {
             Selection::Rows(filter) => {
                 let row = match self.query.own.as_ref().and_then(|own| own.last(&state)) {
                     Some(change) => Row::written(key, change),
                     None => Row::committed(key, self.version(store, key, state)?),
                 };
-                self.bytes += row.as_ref().map_or(0, |row| row.value.len());
+                self.tally.bytes += row.as_ref().map_or(0, |row| row.value.len());
                 row.filter(|row| filter.matches(row))
             }
             Selection::ChangedAfter(snapshot) => {
                 let Version { at, value } = self.version(store, key, state)?;
-                self.bytes += value.map_or(0, |value| value.len());
+                self.tally.bytes += value.map_or(0, |value| value.len());
                 Row::committed(key, Version { at, value: (at > *snapshot).then(Bytes::new) })
             }
         };
-        self.rows.extend(row);
+        if let Some(row) = row {
+            self.tally.rows += 1;
+            self.deliver(row);
+        }
         Ok(())
     }
 

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::key_state::Head;
 use crate::layout::{Table, decode, locate_newest};
 use crate::store::{Batch, add_batched};
-use crate::{Intent, KeyState, Row, StorageError, Store};
+use crate::{Intent, KeyState, Row, RowRef, StorageError, Store};
 
 /// The order of a scan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,6 +86,52 @@ impl StoredKey {
 type Keyed<T> = Result<(Bytes, T), StorageError>;
 pub(crate) type Keys<'a, T> = Box<dyn Iterator<Item = Keyed<T>> + 'a>;
 
+/// The heads of a span, joined with its intents.
+pub(crate) struct Walk<'a> {
+    direction: Direction,
+    heads: Scan<'a>,
+    /// Present while earlier keys have intents, but no head.
+    next_head: Option<StoredKey>,
+    locked: Keys<'a, Vec<Intent>>,
+    next_locked: Option<(Bytes, Vec<Intent>)>,
+}
+
+impl Walk<'_> {
+    #[inline]
+    pub(crate) fn step(&mut self) -> Result<Option<StoredKey>, StorageError> {
+        let head = match self.next_head.take() {
+            None => self.heads.next_entry()?.map(StoredKey::of_head),
+            waiting => waiting,
+        };
+        // Few keys have intents. They come before this head, or belong to it.
+        let Some((key, intents)) = self.next_locked.take_if(|(key, _)| {
+            head.as_ref().is_none_or(|head| self.direction.compare(key, &head.key).is_le())
+        }) else {
+            return Ok(head);
+        };
+        (self.next_head, self.next_locked) = (head, self.locked.next().transpose()?);
+        let head = self.next_head.take_if(|next| next.key == key).and_then(|own| own.head);
+        Ok(Some(StoredKey { key, head, intents }))
+    }
+
+    /// Follows a step that returned a head. Shows some of the next settled rows in place, and
+    /// continues after the last row that the borrower accepts.
+    pub(crate) fn lend(
+        &mut self,
+        snapshot: Timestamp,
+        mut borrower: impl FnMut(RowRef<'_>) -> bool,
+    ) {
+        assert!(self.next_head.is_none(), "the rows would overtake a head");
+        let locked = self.next_locked.as_ref().map(|(key, _)| &key[..]);
+        self.heads.lend(&mut |key, head| {
+            let (key, Some((at, place))) = (&key[1..], locate_newest(head)) else { return false };
+            at <= snapshot
+                && locked.is_none_or(|locked| self.direction.compare(key, locked).is_lt())
+                && borrower(RowRef { key, value: &head[place], version: Some(at) })
+        });
+    }
+}
+
 impl<D: Deref<Target: Read>> Store<'_, D> {
     /// The keys of a span that have intents.
     pub fn scan_intents<'a>(
@@ -133,40 +179,26 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
             let state = self.key_state(&span.start)?;
             return visitor(self, span.start.clone(), Some(state));
         }
-        self.walk(span, direction, |stored| {
+        let mut walk = self.walk(span, direction)?;
+        while let Some(stored) = walk.step()? {
             let (key, state) = stored.decode()?;
-            visitor(self, key, state)
-        })
-    }
-
-    /// Scans like [`visit`](Self::visit), but leaves it to the visitor to decode a head.
-    pub(crate) fn walk<B>(
-        &self,
-        span: &Span,
-        direction: Direction,
-        mut visitor: impl FnMut(StoredKey) -> Result<Option<B>, StorageError>,
-    ) -> Result<Option<B>, StorageError> {
-        let mut heads = self.scan_rows(Table::Heads, span, direction).with_tombstones();
-        let mut locked = self.scan_present_and_resolved(span, direction)?;
-        let mut next_locked = locked.next().transpose()?;
-        loop {
-            let mut head = heads.next().transpose()?.map(StoredKey::of_head);
-            // Few keys have intents. They come before this head, or belong to it.
-            while let Some((key, intents)) = next_locked.take_if(|(key, _)| {
-                head.as_ref().is_none_or(|head| direction.compare(key, &head.key).is_le())
-            }) {
-                if let Some(head) = head.as_mut().filter(|head| head.key == key) {
-                    head.intents = intents;
-                } else if let Some(result) = visitor(StoredKey { key, head: None, intents })? {
-                    return Ok(Some(result));
-                }
-                next_locked = locked.next().transpose()?;
-            }
-            let Some(head) = head else { return Ok(None) };
-            if let Some(result) = visitor(head)? {
+            if let Some(result) = visitor(self, key, state)? {
                 return Ok(Some(result));
             }
         }
+        Ok(None)
+    }
+
+    /// Scans like [`visit`](Self::visit), but leaves it to the caller to decode a head.
+    pub(crate) fn walk<'a>(
+        &'a self,
+        span: &'a Span,
+        direction: Direction,
+    ) -> Result<Walk<'a>, StorageError> {
+        let heads = self.scan_rows(Table::Heads, span, direction);
+        let mut locked = self.scan_present_and_resolved(span, direction)?;
+        let next_locked = locked.next().transpose()?;
+        Ok(Walk { direction, heads, next_head: None, locked, next_locked })
     }
 
     fn scan_batched<'a>(

@@ -17,7 +17,7 @@ pub struct DeadSpan {
 }
 
 /// What a read has found beside its rows.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Survey {
     /// The stored keys that it has passed, with the engine's tombstones.
     pub visited_keys: u64,
@@ -29,9 +29,9 @@ pub struct Survey {
 }
 
 /// The dead keys since the last live one.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Run {
-    last_live: Option<Bytes>,
+    last_live: Option<Vec<u8>>,
     last_dead: Option<Bytes>,
     since: Timestamp,
     keys: usize,
@@ -64,12 +64,16 @@ impl Survey {
     }
 
     #[inline]
-    pub(crate) fn pass_live(&mut self, span: &Span, direction: Direction, key: &Bytes) {
+    pub(crate) fn pass_live(&mut self, span: &Span, direction: Direction, key: &[u8]) {
         self.visited_keys += 1;
         if self.run.keys > 0 {
             self.end_run(span, direction);
         }
-        self.run.last_live = Some(key.clone());
+        key.clone_into(self.run.last_live.get_or_insert_default());
+    }
+
+    pub(crate) fn last_live(&self) -> Option<&[u8]> {
+        self.run.last_live.as_deref()
     }
 
     /// The read has reached the end of a span.
@@ -87,7 +91,7 @@ impl Survey {
         let Some(last_dead) = last_dead.filter(|_| keys >= self.keys_min) else { return };
         // A slice would keep the engine's whole block in memory.
         let border = |key: Bytes| Bytes::copy_from_slice(&direction.border_after(&key));
-        let (entry, exit) = (last_live.map(border), border(last_dead));
+        let (entry, exit) = (last_live.map(Bytes::from).map(border), border(last_dead));
         let span = match direction {
             Direction::Forward => Span::new(entry.unwrap_or_else(|| span.start.clone()), exit),
             Direction::Backward => Span::new(exit, entry.unwrap_or_else(|| span.end.clone())),

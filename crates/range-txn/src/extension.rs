@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_range_mvcc::{Row, TransactionId};
+use quorate_range_mvcc::{RowRef, TransactionId};
 use serde::{Deserialize, Serialize};
 
 use crate::Task;
@@ -13,11 +13,20 @@ pub trait Extension: Send + Sync {
     /// Answers [`Transactions::ask`](crate::Transactions::ask). `None` refuses the message.
     fn answer(self: Arc<Self>, message: Bytes) -> Task<Option<Bytes>>;
 
-    /// Runs a program on one page of a scan. With `None`, the reader gets the rows themselves.
-    fn reduce(&self, program: &[u8], rows: &[Row]) -> Option<Bytes>;
+    /// Loads a program for one page of a scan. With `None`, the reader gets the rows themselves.
+    fn reducer(&self, program: &[u8]) -> Option<Box<dyn Reducer>>;
 
     /// The transactions that an [`ExternalWait`](crate::ExternalWait) waits for on this node.
     fn blockers(&self, lock: &[u8], waiter: TransactionId, edges: Edges) -> Vec<TransactionId>;
+}
+
+/// A program that runs on one page of a scan.
+pub trait Reducer {
+    /// Takes the next row.
+    fn add(&mut self, row: RowRef<'_>);
+
+    /// The program's output. With `None`, the reader gets the rows themselves.
+    fn finish(self: Box<Self>) -> Option<Bytes>;
 }
 
 /// The waits that a search for a cycle follows.

@@ -199,16 +199,16 @@ impl Node {
         if !query.spans.iter().all(is_here) || at < view.state.horizon() {
             return None;
         }
-        let mut fates = Fates::new();
-        let page = loop {
-            match self.stored(view.store().read(query, &fates, &mut Survey::default())).ok()? {
-                Ok(page) => break page,
+        let (mut fates, program) = (Fates::new(), program.map(|it| &it[..]));
+        let reply = loop {
+            match self.read_page(&view, query, program, &fates, &mut Survey::default()).ok()? {
+                Ok(reply) => break reply,
                 Err(unknown) => fates.extend(unknown.into_iter().map(|meta| {
                     (meta.id, closed.fates.get(&meta.id).cloned().unwrap_or(Fate::Later))
                 })),
             }
         };
         self.stats().replica_reads += 1;
-        Some(program.and_then(|program| self.reduce(&page, program)).unwrap_or(Reply::Page(page)))
+        Some(reply)
     }
 }

@@ -13,6 +13,7 @@ mod follower;
 mod leader;
 mod message;
 mod node;
+mod page;
 mod transactions;
 mod writers;
 
@@ -26,11 +27,11 @@ pub use environment::{
     Deposed, Environment, Leadership, ProposeError, RangeView, Task, Unreachable, Urgency,
 };
 pub use error::{Conflict, Error, Limit};
-pub use extension::{Edges, Extension};
+pub use extension::{Edges, Extension, Reducer};
 pub use leader::{LockTable, MovedLock, Ticket};
 pub use message::{Request, Response};
 pub use quorate_range_mvcc::{
     Direction, Epoch, FIRST_DATA_BYTE, Filter, KEY_BYTES_MAX, KeyChange, LockMode, Pass, Row,
-    TransactionId, VALUE_BYTES_MAX,
+    RowRef, TransactionId, VALUE_BYTES_MAX,
 };
 pub use transactions::{Stats, Transactions};

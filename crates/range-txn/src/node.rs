@@ -5,7 +5,6 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 
 use futures_util::future::{Either, select};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use quorate_range_mvcc::Page;
 use quorate_range_placement::{NodeNumber, Timestamp};
 
 use crate::coordinator::Registry;
@@ -57,13 +56,6 @@ impl Node {
 
     pub(crate) fn extension(&self) -> Option<Arc<dyn Extension>> {
         self.extension.get()?.upgrade()
-    }
-
-    /// Runs a program of the extension. With `None`, the reader gets the page itself.
-    pub(crate) fn reduce(&self, page: &Page, program: &[u8]) -> Option<Reply> {
-        let output = self.extension()?.reduce(program, &page.rows)?;
-        (output.len() <= self.config.page_bytes_max)
-            .then(|| Reply::Reduced { output, stopped_at: page.stopped_at.clone() })
     }
 
     pub(crate) fn now_ms(&self) -> u64 {

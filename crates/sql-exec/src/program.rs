@@ -152,11 +152,22 @@ fn values_of<'a>(
     scratch: &'a mut Row,
     evaluator: &mut Evaluator<'_>,
 ) -> Result<&'a [Value]> {
+    if exprs.is_empty() {
+        return Ok(&[]);
+    }
     if let [only] = exprs
         && let Some(value) = only.as_var().and_then(|var| row.get(var.0))
     {
         return Ok(std::slice::from_ref(value));
     }
+    evaluate_all(exprs, scratch, evaluator)
+}
+
+fn evaluate_all<'a>(
+    exprs: &[Expr],
+    scratch: &'a mut Row,
+    evaluator: &mut Evaluator<'_>,
+) -> Result<&'a [Value]> {
     scratch.clear();
     for expr in exprs {
         scratch.push(evaluator.immediate(expr)?);
@@ -166,14 +177,17 @@ fn values_of<'a>(
 
 impl Program for Loaded {
     fn matches(&mut self, row: &[Value]) -> Result<bool> {
-        holds(&self.code.filter, &mut Evaluator::new(row, &[], &mut self.context))
+        let filter = &self.code.filter;
+        Ok(filter.is_empty() || holds(filter, &mut Evaluator::new(row, &[], &mut self.context))?)
     }
 
     fn accumulate(&mut self, row: &[Value]) -> Result<()> {
         let Self { code, context, format, groups, scratch } = self;
         let evaluator = &mut Evaluator::new(row, &[], context);
         let key = values_of(&code.keys, row, scratch, evaluator)?;
-        let group = match groups.get_index_of(key) {
+        let found =
+            if key.is_empty() { groups.len().checked_sub(1) } else { groups.get_index_of(key) };
+        let group = match found {
             Some(group) => group,
             None => {
                 let states = code.calls.iter().map(|call| call.function.aggregate());
@@ -181,7 +195,7 @@ impl Program for Loaded {
             }
         };
         for (call, state) in code.calls.iter().zip(&mut groups[group]) {
-            if holds(&call.filter, evaluator)? {
+            if call.filter.is_empty() || holds(&call.filter, evaluator)? {
                 state.update(values_of(&call.args, row, scratch, evaluator)?, format)?;
             }
         }

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_range_placement::NodeNumber;
-use quorate_range_txn::{Edges, Extension, Row, Task, TransactionId};
+use quorate_range_txn::{Edges, Extension, Reducer, Task, TransactionId};
 use quorate_sql_schema::TableLock;
 use quorate_sql_types::Oid;
 use serde::{Deserialize, Serialize};
 
 use crate::format::record;
 use crate::locks::{Listed, Request, RequestId, Turn};
-use crate::rows::run_pushed;
+use crate::rows::PushedReader;
 use crate::schema::Member;
 use crate::sequences::{Draw, Position};
 use crate::sessions::{self, SessionAnswer, SessionQuestion};
@@ -112,9 +112,8 @@ impl Extension for Shared {
         })
     }
 
-    fn reduce(&self, program: &[u8], rows: &[Row]) -> Option<Bytes> {
-        // After an error, the reader runs the program itself, and reports it.
-        run_pushed(self.services.evaluator, program, rows).ok()
+    fn reducer(&self, program: &[u8]) -> Option<Box<dyn Reducer>> {
+        Some(Box::new(PushedReader::load(self.services.evaluator, program).ok()?))
     }
 
     fn blockers(&self, lock: &[u8], waiter: TransactionId, edges: Edges) -> Vec<TransactionId> {

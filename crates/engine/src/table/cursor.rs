@@ -1,8 +1,8 @@
 //! Walks the entries of a run, block by block and table by table.
 
-use super::Block;
+use super::{Block, INLINE_VALUE};
 use crate::cache::Caching;
-use crate::cursor::{Cursor, Direction, Entry};
+use crate::cursor::{Borrower, Cursor, Direction, Entry};
 use crate::error::EngineError;
 use crate::run::Run;
 
@@ -88,5 +88,17 @@ impl Cursor for RunCursor {
     fn entry(&self) -> Result<Entry, EngineError> {
         let data = &self.path[TIERS - 1];
         self.run[self.table].entry(&data.block, data.at)
+    }
+
+    fn lend(&mut self, end: &[u8], borrower: Borrower<'_>) {
+        let Position { block, at } = &mut self.path[TIERS - 1];
+        let is_all_below = block.key(block.count() - 1) < end;
+        while *at + 1 < block.count()
+            && let (key, [INLINE_VALUE, value @ ..]) = block.pair(*at + 1)
+            && (is_all_below || key < end)
+            && borrower(key, value)
+        {
+            *at += 1;
+        }
     }
 }

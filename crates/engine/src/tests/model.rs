@@ -25,6 +25,11 @@ fn compare(read: &impl Read, model: &Model, random: &mut Random, keys: usize) {
             down.seek(&target);
             falling.retain(|(key, _)| *key <= target);
         }
+        up.lend(&mut |key, value| {
+            assert_eq!((key, value), (&*rising[0].0, &*rising[0].1));
+            rising.pop_front_if(|_| random.below(4) > 0).is_some()
+        });
+        down.lend(&mut |key, _| panic!("a descending scan lends {key:?}"));
         assert_eq!(up.next().transpose().unwrap(), rising.pop_front());
         assert_eq!(down.next().transpose().unwrap(), falling.pop_back());
     }

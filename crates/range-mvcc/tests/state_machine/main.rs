@@ -1,6 +1,7 @@
 //! Golden scripts of the state machine, and checks of its stored form.
 
 mod script;
+mod streams;
 
 use bytes::Bytes;
 use quorate_range_mvcc::{Store, split_point, stored_bytes};

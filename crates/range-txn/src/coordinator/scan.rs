@@ -11,6 +11,11 @@ use crate::Error;
 use crate::call::Call;
 use crate::message::{Operation, Reply};
 
+/// The pages that one request passes through a program. They occupy a thread of the leader.
+const REDUCED_PAGES_MAX: usize = 8;
+/// An output is small if this many of them fit into a page.
+const SMALL_OUTPUTS_PER_PAGE: usize = 16;
+
 /// What a scan returns. The default is all rows, ascending.
 #[derive(Clone, Debug, Default)]
 pub struct ScanOptions {
@@ -54,6 +59,37 @@ pub struct Cursor {
     snapshot: Snapshot,
     at: Option<Timestamp>,
     opened: Savepoint,
+    output: Output,
+}
+
+/// How much a scan expects its program to return.
+#[derive(Clone, Copy, Debug)]
+enum Output {
+    /// Before the first page. Most scans end with it.
+    Unknown,
+    /// The next request may cover this many pages.
+    Small {
+        pages: usize,
+    },
+    Large,
+}
+
+impl Output {
+    fn pages(self) -> usize {
+        if let Self::Small { pages } = self { pages } else { 1 }
+    }
+
+    fn after(self, batch: &Batch, page_bytes_max: usize) -> Self {
+        match (batch, self) {
+            (Batch::Reduced(output), _)
+                if output.len() <= page_bytes_max / SMALL_OUTPUTS_PER_PAGE =>
+            {
+                Self::Small { pages: (2 * self.pages()).min(REDUCED_PAGES_MAX) }
+            }
+            (Batch::Rows(_), Self::Unknown) => Self::Small { pages: 1 },
+            _ => Self::Large,
+        }
+    }
 }
 
 impl Cursor {
@@ -137,7 +173,14 @@ impl Transaction {
             Snapshot::Statement | Snapshot::IfNeeded => self.freeze_visibility()?,
             Snapshot::Newest => self.freeze_now()?,
         };
-        Ok(Cursor { rest: spans.into(), options, snapshot, at: None, opened })
+        Ok(Cursor {
+            rest: spans.into(),
+            options,
+            snapshot,
+            at: None,
+            opened,
+            output: Output::Unknown,
+        })
     }
 
     /// Returns at least one more row, or `None` at the end. After an error, the cursor can continue.
@@ -157,7 +200,7 @@ impl Transaction {
 
     /// Reads one page with up to `rows_max` stored rows, or returns `None` at the end.
     ///
-    /// A leader on another node passes the page through the program, unless the cursor has a limit or
+    /// The leader may pass the page through the program, unless the cursor has a limit or
     /// the buffer has writes among these keys. So the caller must be able to run the program too.
     pub async fn next_batch(
         &mut self,
@@ -176,7 +219,7 @@ impl Transaction {
                 Direction::Forward => call.route(&cursor.rest[0].start).await?,
                 Direction::Backward => call.route_before(&cursor.rest[0].end).await?,
             };
-            let query = self.scan_query(cursor, &route, rows_max);
+            let mut query = self.scan_query(cursor, &route, rows_max);
             let exit = cursor.exit(query.spans.last().unwrap_or(&route.descriptor.span));
             if cursor.at.is_none() && !cursor.ends_by(&exit) {
                 cursor.snapshot = Snapshot::Statement;
@@ -184,7 +227,11 @@ impl Transaction {
             }
             let own = query.own.clone();
             let operation = match program.filter(|_| self.may_reduce(cursor, &route, &query)) {
-                Some(program) => Operation::Reduce { query, program: program.clone() },
+                Some(program) => {
+                    query.keys_max *= cursor.output.pages();
+                    query.bytes_max *= cursor.output.pages();
+                    Operation::Reduce { query, program: program.clone() }
+                }
                 None => Operation::Read(query),
             };
             let Some(reply) = call.attempt(&route, operation).await? else { continue };
@@ -205,6 +252,7 @@ impl Transaction {
                 Batch::Reduced(_) => 0,
             };
             if cursor.at.is_some() || cursor.ends_by(&border) || count == cursor.rows_left() {
+                cursor.output = cursor.output.after(&batch, node.config.page_bytes_max);
                 self.advance(cursor, count, &border);
                 return Ok(Some(batch));
             }
@@ -248,7 +296,8 @@ impl Transaction {
 
     fn may_reduce(&self, cursor: &Cursor, route: &Route, query: &Query) -> bool {
         let before = cursor.opened.sequence(self.id);
-        route.leader != self.id.coordinator.node
+        // On this node, encoding a large output would cost more than passing the rows.
+        (route.leader != self.id.coordinator.node || matches!(cursor.output, Output::Small { .. }))
             && cursor.options.limit.is_none()
             && query.spans.iter().all(|span| self.buffer.writes(span, before).next().is_none())
     }

@@ -51,7 +51,7 @@ impl Leader<'_> {
                 // No commit checks this result, and an intent may already be committed.
                 let (spans, selection) = (vec![Span::of_key(key)], Selection::Rows(filter.clone()));
                 let all = self.node.query(None, request.terms.pass);
-                return self.read(&Query { spans, selection, ..all }).await;
+                return self.read(&Query { spans, selection, ..all }, None).await;
             }
         }
         let mut grants = self.lock_all(std::slice::from_ref(&request.want), &request.terms).await?;

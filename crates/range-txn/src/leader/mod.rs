@@ -42,7 +42,7 @@ impl<'a> Leader<'a> {
         };
         let leader = Self { node, leadership, header };
         match operation {
-            Operation::Read(query) => leader.read(&query).await,
+            Operation::Read(query) => leader.read(&query, None).await,
             Operation::Changes(query) => Box::pin(leader.read_changes(&query)).await,
             Operation::Barrier { range, span } => leader.read_index(range, span).await,
             Operation::Record(meta) => leader.read_record(&meta).await,
@@ -54,7 +54,7 @@ impl<'a> Leader<'a> {
             Operation::LockFree { request, around, quota } => {
                 Box::pin(leader.lock_free(&request, &around, quota)).await
             }
-            Operation::Reduce { query, program } => leader.reduce(&query, &program).await,
+            Operation::Reduce { query, program } => leader.read(&query, Some(&program)).await,
             Operation::Reserve(wants) => leader.acquire(&wants).await.map(|_| Reply::DONE),
             Operation::Release { id, verdict, keys } => {
                 node.tables().learn(id, &verdict, &keys);

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use quorate_range_mvcc::{
-    ChangeQuery, Fate, Outcome, Page, Query, Survey, TransactionId, TransactionMeta, is_single_key,
+    ChangeQuery, Fate, Outcome, Query, Survey, TransactionId, TransactionMeta, is_single_key,
 };
 use quorate_range_placement::{RangeId, Span, Timestamp};
 
 use super::Leader;
 use super::dead_spans::{Shortcut, Tenure};
 use crate::message::{Failure, Reply};
+use crate::page::Attempt;
 use crate::{Deposed, RangeView};
 
 impl Leader<'_> {
@@ -25,20 +26,17 @@ impl Leader<'_> {
         confirmed.await.map_err(|Deposed| self.moved())
     }
 
-    pub(super) async fn read(&self, query: &Query) -> Result<Reply, Failure> {
+    pub(super) async fn read(
+        &self,
+        query: &Query,
+        program: Option<&[u8]>,
+    ) -> Result<Reply, Failure> {
         self.barrier(&query.spans).await?;
         match (query.at, &query.spans[..]) {
-            (Some(snapshot), _) => self.read_at(query, snapshot).await,
+            (Some(snapshot), _) => self.read_at(query, program, snapshot).await,
             (None, [span]) if is_single_key(span) => self.read_key(query),
-            (None, _) => self.read_quiet_spans(query),
+            (None, _) => self.read_quiet_spans(query, program),
         }
-    }
-
-    pub(super) async fn reduce(&self, query: &Query, program: &[u8]) -> Result<Reply, Failure> {
-        Ok(match self.read(query).await? {
-            Reply::Page(page) => self.node.reduce(&page, program).unwrap_or(Reply::Page(page)),
-            other => other,
-        })
     }
 
     pub(super) async fn read_changes(&self, query: &ChangeQuery) -> Result<Reply, Failure> {
@@ -69,7 +67,12 @@ impl Leader<'_> {
         Ok(Reply::Outcome(Outcome::Record(self.stored(self.view()?.store().record(meta))?)))
     }
 
-    async fn read_at(&self, query: &Query, snapshot: Timestamp) -> Result<Reply, Failure> {
+    async fn read_at(
+        &self,
+        query: &Query,
+        program: Option<&[u8]>,
+        snapshot: Timestamp,
+    ) -> Result<Reply, Failure> {
         // All passes use one view, so new intents cannot starve the reader.
         let (shortcut, view) = {
             let tables = self.node.tables();
@@ -80,8 +83,8 @@ impl Leader<'_> {
         }
         let mut fates = BTreeMap::new();
         loop {
-            let unknown = match self.read_page(&view, query, &shortcut, &fates)? {
-                Ok(page) => return Ok(Reply::Page(page)),
+            let unknown = match self.read_page(&view, query, program, &shortcut, &fates)? {
+                Ok(reply) => return Ok(reply),
                 Err(unknown) => unknown,
             };
             let jobs = Vec::from_iter(unknown.into_iter().map(|meta| async move {
@@ -112,7 +115,7 @@ impl Leader<'_> {
 
     /// The newest versions of several keys are a snapshot only if no commit on them is in progress.
     /// Otherwise the read could see a commit, and miss one with a lower timestamp.
-    fn read_quiet_spans(&self, query: &Query) -> Result<Reply, Failure> {
+    fn read_quiet_spans(&self, query: &Query, program: Option<&[u8]>) -> Result<Reply, Failure> {
         let tables = self.node.tables();
         if tables.marks.has_any(&query.spans) {
             return Ok(Reply::NeedsTimestamp);
@@ -120,20 +123,21 @@ impl Leader<'_> {
         let view = self.view_for(query.pass)?;
         let shortcut = tables.dead_spans.shortcut(self.tenure(), query);
         drop(tables);
-        let page = self.read_page(&view, query, &shortcut, &BTreeMap::new())?;
-        Ok(page.map_or(Reply::NeedsTimestamp, Reply::Page))
+        let page = self.read_page(&view, query, program, &shortcut, &BTreeMap::new())?;
+        Ok(page.unwrap_or(Reply::NeedsTimestamp))
     }
 
     fn read_page(
         &self,
         view: &RangeView,
         query: &Query,
+        program: Option<&[u8]>,
         shortcut: &Shortcut,
         fates: &BTreeMap<TransactionId, Fate>,
-    ) -> Result<Result<Page, Vec<TransactionMeta>>, Failure> {
+    ) -> Result<Attempt, Failure> {
         let mut survey = Survey::new(self.node.config.dead_keys_min, shortcut.gaps.clone());
         let query = shortcut.query.as_ref().unwrap_or(query);
-        let page = self.stored(view.store().read(query, fates, &mut survey))?;
+        let page = self.node.read_page(view, query, program, fates, &mut survey)?;
         self.node.stats().scanned_keys += survey.visited_keys;
         if !survey.dead.is_empty() {
             let now_ms = self.node.now_ms();

@@ -20,7 +20,7 @@ use quorate_sql_schema::{
     Scan, Storage, Table, TableLock,
 };
 use quorate_sql_types::{Oid, Result, SqlError, Value};
-pub(crate) use reader::run_pushed;
+pub(crate) use reader::PushedReader;
 pub(crate) use skip::Contest;
 
 use crate::{Position, SqlTransaction};

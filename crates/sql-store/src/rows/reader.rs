@@ -1,5 +1,7 @@
 //! Turns stored rows into the results of a scan: on the client's node, or where the range is.
 
+use std::mem;
+
 use bytes::Bytes;
 use quorate_range_txn as txn;
 use quorate_sql_schema::{Evaluator, Program, Pushed, Row};
@@ -42,62 +44,98 @@ pub(super) struct Reader {
     evaluator: Evaluator,
     /// Loaded for the first row, since the ranges may do all the work.
     program: Option<Box<dyn Program>>,
+    /// Reused until a row becomes a result.
+    row: Row,
+    /// The stored rows of the current page.
+    count: usize,
+    results: Vec<Row>,
 }
 
 impl Reader {
     pub(super) fn new(recipe: Recipe, evaluator: Evaluator) -> Self {
-        Self { recipe, evaluator, program: None }
+        Self { recipe, evaluator, program: None, row: Row::new(), count: 0, results: Vec::new() }
     }
 
     /// Stops after `limit` results, so that a later row cannot fail the statement.
     pub(super) fn read(&mut self, page: &[txn::Row], limit: usize) -> Result<Vec<Row>> {
+        for stored in page {
+            self.add(stored.to_ref())?;
+            if self.results.len() >= limit {
+                break;
+            }
+        }
+        self.end_page()
+    }
+
+    #[inline]
+    fn add(&mut self, stored: txn::RowRef<'_>) -> Result<()> {
+        self.count += 1;
         match &self.recipe.work {
-            _ if page.is_empty() => return Ok(Vec::new()),
-            Work::Count => return Ok(vec![vec![Value::Int(page.len() as i64)]]),
+            Work::Count => return Ok(()),
             Work::Filter(code) | Work::Aggregate(code) if self.program.is_none() => {
                 self.program = Some((self.evaluator)(code)?);
             }
             _ => {}
         }
-        let aggregates = matches!(self.recipe.work, Work::Aggregate(_));
-        let (mut results, mut row) = (Vec::new(), Row::new());
-        for stored in page {
-            let header = self.recipe.projection.read(&stored.value, &mut row)?;
-            if let Some(program) = &mut self.program {
-                if !program.matches(&row)? {
-                    continue;
-                }
-                if aggregates {
-                    program.accumulate(&row)?;
-                    continue;
-                }
+        let header = self.recipe.projection.read(stored.value, &mut self.row)?;
+        if let Some(program) = &mut self.program {
+            if !program.matches(&self.row)? {
+                return Ok(());
             }
-            if self.recipe.with_handles {
-                let read_at = stored.version.unwrap_or_default();
-                row.push(Handle { header, key: stored.key.clone(), read_at }.to_value());
-            }
-            results.push(std::mem::take(&mut row));
-            if results.len() >= limit {
-                break;
+            if let Work::Aggregate(_) = self.recipe.work {
+                return program.accumulate(&self.row);
             }
         }
-        match &mut self.program {
-            Some(program) if aggregates => program.finish(),
-            _ => Ok(results),
+        if self.recipe.with_handles {
+            let (key, read_at) =
+                (Bytes::copy_from_slice(stored.key), stored.version.unwrap_or_default());
+            self.row.push(Handle { header, key, read_at }.to_value());
+        }
+        self.results.push(mem::take(&mut self.row));
+        Ok(())
+    }
+
+    fn end_page(&mut self) -> Result<Vec<Row>> {
+        let count = mem::take(&mut self.count);
+        match (&self.recipe.work, &mut self.program) {
+            (Work::Count, _) if count > 0 => Ok(vec![vec![Value::Int(count as i64)]]),
+            (Work::Aggregate(_), Some(program)) => program.finish(),
+            _ => Ok(mem::take(&mut self.results)),
         }
     }
 }
 
-/// Follows an encoded [`Recipe`]. The output has the number of stored rows. Each result then becomes the
-/// number of its values, and the values.
-pub(crate) fn run_pushed(evaluator: Evaluator, recipe: &[u8], page: &[txn::Row]) -> Result<Bytes> {
-    let mut output = Vec::new();
-    codec::put_varint(page.len() as u64, &mut output);
-    for row in Reader::new(record::decode(recipe)?, evaluator).read(page, usize::MAX)? {
-        codec::put_varint(row.len() as u64, &mut output);
-        row.iter().for_each(|value| codec::encode(value, &mut output));
+/// Follows an encoded [`Recipe`] at a range. The output has the number of stored rows. Each result then
+/// becomes the number of its values, and the values.
+pub(crate) struct PushedReader {
+    reader: Reader,
+    /// The client's node then runs the program itself, and reports the error.
+    has_failed: bool,
+}
+
+impl PushedReader {
+    pub(crate) fn load(evaluator: Evaluator, recipe: &[u8]) -> Result<Self> {
+        Ok(Self { reader: Reader::new(record::decode(recipe)?, evaluator), has_failed: false })
     }
-    Ok(output.into())
+}
+
+impl txn::Reducer for PushedReader {
+    fn add(&mut self, row: txn::RowRef<'_>) {
+        self.has_failed = self.has_failed || self.reader.add(row).is_err();
+    }
+
+    fn finish(mut self: Box<Self>) -> Option<Bytes> {
+        if self.has_failed {
+            return None;
+        }
+        let mut output = Vec::new();
+        codec::put_varint(self.reader.count as u64, &mut output);
+        for row in self.reader.end_page().ok()? {
+            codec::put_varint(row.len() as u64, &mut output);
+            row.iter().for_each(|value| codec::encode(value, &mut output));
+        }
+        Some(output.into())
+    }
 }
 
 /// The stored rows behind a batch.
