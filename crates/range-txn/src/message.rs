@@ -30,6 +30,7 @@ impl Request {
                 &request.wants.first()?.key
             }
             Operation::CommitOne(CommitOne { claims, .. })
+            | Operation::CommitLast(CommitOne { claims, .. })
             | Operation::Prepare { prepare: Prepare { claims, .. }, .. } => &claims.first()?.key,
             _ => return None,
         };
@@ -83,6 +84,8 @@ pub(crate) enum Operation {
         keys: Vec<Bytes>,
     },
     CommitOne(CommitOne),
+    /// The same for the home's claims, after all other ranges have prepared theirs.
+    CommitLast(CommitOne),
     Prepare {
         prepare: Prepare,
         stage: Stage,
@@ -130,7 +133,7 @@ impl Operation {
                 wants.iter().all(|want| range.contains(&want.key))
             }
             Self::Release { keys, .. } => keys.iter().all(|key| range.contains(key)),
-            Self::CommitOne(commit) => commit.is_within(range),
+            Self::CommitOne(commit) | Self::CommitLast(commit) => commit.is_within(range),
             Self::Prepare { prepare, .. } => {
                 prepare.claims.iter().all(|claim| range.contains(&claim.key))
             }

@@ -72,9 +72,10 @@ fn transactions_take_no_needless_exchange() -> Checked {
         (N2, one, Cost { exchanges: 3, calls: 1, proposals: 1 }),
         // A timestamp between two rounds.
         (N1, two, Cost { exchanges: 3, calls: 0, proposals: 3 }),
-        (N1, tpc_b("history 1"), Cost { exchanges: 3, calls: 0, proposals: 5 }),
+        // With its rows locked, the home skips the first round.
+        (N1, tpc_b("history 1"), Cost { exchanges: 3, calls: 0, proposals: 4 }),
         // Three locks, and a call for each round.
-        (N2, tpc_b("history 2"), Cost { exchanges: 8, calls: 9, proposals: 5 }),
+        (N2, tpc_b("history 2"), Cost { exchanges: 8, calls: 7, proposals: 4 }),
     ];
     for (node, script, cost) in expected {
         assert_eq!(scene.cost(node, script.clone())?, cost, "{script:?} on n{node}");

@@ -7,11 +7,12 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use quorate_range_mvcc::{
-    Command, Decision, Record, Sequence, Target, TransactionId, TransactionMeta, Verdict, Void,
+    Command, Decision, Sequence, Target, TransactionId, TransactionMeta, Verdict, Void,
 };
 use quorate_range_placement::Span;
 
 use super::Transaction;
+use super::commit::decision_in;
 use super::registry::Phase;
 use super::transaction::{Footprint, Progress};
 use crate::Error;
@@ -97,11 +98,7 @@ impl Node {
     /// Ends the doubt about a commit: it has either happened, or now never will.
     pub(super) async fn abort(&self, meta: &TransactionMeta) -> Result<Decision, Error> {
         let operation = Operation::Propose(Command::Abort(meta.clone()));
-        match Call::new(self).record(&meta.home, operation).await? {
-            Record::Decided(decision) => Ok(decision),
-            Record::Forgotten => Err(Error::TooOld),
-            Record::Pending { .. } => Err(Error::Protocol),
-        }
+        decision_in(Call::new(self).record(&meta.home, operation).await?)
     }
 
     /// Tries until the home has a quorum. `None` if the transaction ended too long ago to tell how.

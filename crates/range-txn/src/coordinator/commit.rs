@@ -137,11 +137,7 @@ impl Transaction {
                 return Ok(None);
             }
             self.progress.footprint = Footprint::Nothing;
-            return match reply.into_record()? {
-                Record::Decided(decision) => Ok(Some(decision)),
-                Record::Forgotten => Err(Error::TooOld),
-                Record::Pending { .. } => Err(Error::Protocol),
-            };
+            return decision_in(reply.into_record()?).map(Some);
         }
     }
 
@@ -159,7 +155,19 @@ impl Transaction {
         self.reserve(&slices).await?;
         let keys = Vec::from_iter(self.buffer.keys().cloned());
         self.progress.footprint = Footprint::Intents(keys.clone());
-        self.prepare(meta, &slices, Stage::Final).await?;
+        let (mut unprepared, mut may_commit_earlier) = (&slices[..], false);
+        if let [near, others @ ..] = unprepared
+            && reads.is_empty()
+            && self.may_commit_last(meta, near).await?
+        {
+            self.prepare(meta, others, Stage::Final).await?;
+            if let Some(decision) = self.commit_last(meta, near).await? {
+                self.progress.footprint = Footprint::Intents(keys[near.len()..].to_vec());
+                return Ok(decision);
+            }
+            (unprepared, may_commit_earlier) = (&slices[..1], self.progress.is_in_doubt);
+        }
+        self.prepare(meta, unprepared, Stage::Final).await?;
 
         // Every write is now announced, so no reader at a later timestamp can miss it.
         let mut push_ms = Some(self.node.now_ms() + self.node.config.push_after_ms);
@@ -167,7 +175,10 @@ impl Transaction {
             let phase = |at| Phase::Committing { meta: meta.clone(), at, push_ms };
             self.node.registry().set_phase(self.id, phase(None));
             let at = self.node.environment.timestamp().await?;
-            self.node.registry().set_phase(self.id, phase(Some(at)));
+            // A reader below this timestamp would ignore the intents.
+            if !may_commit_earlier {
+                self.node.registry().set_phase(self.id, phase(Some(at)));
+            }
             self.validate(reads, at).await?;
             match self.write_record(meta, at, &keys).await? {
                 Record::Decided(decision) => return Ok(decision),
@@ -178,17 +189,60 @@ impl Transaction {
         Err(Conflict::Pushed.into())
     }
 
+    /// Whether the first slice can skip its `Prepare`, and commit together with the record.
+    async fn may_commit_last(&self, meta: &TransactionMeta, near: &[Claim]) -> Result<bool, Error> {
+        // Readers of the other ranges wait for that request, so it should not wait for a lock.
+        let may_wait = self.buffer.has_uncovered_writes && self.has_blind_write(near);
+        if may_wait
+            || self.progress.is_in_doubt
+            || !self.spilled.is_empty()
+            || near[0].key != meta.home
+        {
+            return Ok(false);
+        }
+        // A commit without an answer would block the other ranges' keys until the home is back.
+        let home = self.node.environment.locate(&meta.home).await?.descriptor;
+        Ok(self.node.environment.unavailable(&home).has_quorum())
+    }
+
+    /// Tries only once, because readers could push each further attempt.
+    async fn commit_last(
+        &mut self,
+        meta: &TransactionMeta,
+        near: &[Claim],
+    ) -> Result<Option<Decision>, Error> {
+        let mut call = Call::locking(&self.node, self.id, self.lock_timeout_ms);
+        let route = call.route(&meta.home).await?;
+        // The home's leader fetches the timestamp, so readers must wait from now on.
+        let push_ms = Some(self.node.now_ms() + self.node.config.push_after_ms);
+        let phase = Phase::Committing { meta: meta.clone(), at: None, push_ms };
+        self.node.registry().set_phase(self.id, phase);
+        let commit = CommitOne {
+            meta: meta.clone(),
+            claims: near.to_vec(),
+            snapshot: self.conflict_snapshot(),
+            reads: Vec::new(),
+        };
+        self.progress.is_in_doubt = true;
+        let reply = call.attempt(&route, Operation::CommitLast(commit)).await;
+        self.progress.is_in_doubt = call.is_in_doubt;
+        reply?.map(|reply| decision_in(reply.into_record()?)).transpose()
+    }
+
+    fn has_blind_write(&self, claims: &[Claim]) -> bool {
+        claims.iter().any(|claim| {
+            claim.steps.iter().any(|step| self.buffer.lock(&claim.key, step.mode).is_none())
+        })
+    }
+
     /// Takes the locks of blind writes in key order, since parallel `Prepare`s could deadlock. The
     /// last slice that needs locks takes them in its `Prepare`.
     async fn reserve(&self, slices: &[&[Claim]]) -> Result<(), Error> {
         if !self.buffer.has_uncovered_writes {
             return Ok(());
         }
-        let is_blind = |claim: &Claim| {
-            claim.steps.iter().any(|step| self.buffer.lock(&claim.key, step.mode).is_none())
-        };
         let mut blind = slices.to_vec();
-        blind.retain(|claims| claims.iter().any(is_blind));
+        blind.retain(|claims| self.has_blind_write(claims));
         blind.pop();
         for claims in blind {
             let call = Call::locking(&self.node, self.id, self.lock_timeout_ms);
@@ -284,5 +338,14 @@ impl Transaction {
             }
             return Ok(record);
         }
+    }
+}
+
+/// For the answer to a command that leaves no record pending.
+pub(super) fn decision_in(record: Record) -> Result<Decision, Error> {
+    match record {
+        Record::Decided(decision) => Ok(decision),
+        Record::Forgotten => Err(Error::TooOld),
+        Record::Pending { .. } => Err(Error::Protocol),
     }
 }

@@ -61,6 +61,7 @@ impl<'a> Leader<'a> {
                 Ok(Reply::DONE)
             }
             Operation::CommitOne(commit) => leader.commit_one(commit).await.map(Reply::Outcome),
+            Operation::CommitLast(commit) => leader.commit_last(commit).await.map(Reply::Outcome),
             Operation::Prepare { prepare, stage } => {
                 leader.prepare(prepare, stage).await.map(Reply::Outcome)
             }

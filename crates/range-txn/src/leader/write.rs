@@ -11,7 +11,25 @@ use crate::message::{Failure, Stage, Want};
 impl Leader<'_> {
     pub(super) async fn commit_one(&self, commit: CommitOne) -> Result<Outcome, Failure> {
         let id = commit.meta.id;
-        self.clear_way(id, &commit.claims).await?;
+        let result = self.mark_and_commit(commit).await;
+        // A transaction that tries again keeps its locks.
+        if !matches!(result, Err(_) | Ok(Outcome::Refused(Refusal::ReadsUnchecked))) {
+            self.node.tables().locks.release(id);
+        }
+        result
+    }
+
+    pub(super) async fn commit_last(&self, commit: CommitOne) -> Result<Outcome, Failure> {
+        let id = commit.meta.id;
+        let outcome = self.mark_and_commit(commit).await?;
+        if let Outcome::Record(Record::Decided(decision)) = &outcome {
+            self.node.tables().decide(id, decision);
+        }
+        Ok(outcome)
+    }
+
+    async fn mark_and_commit(&self, commit: CommitOne) -> Result<Outcome, Failure> {
+        self.clear_way(commit.meta.id, &commit.claims).await?;
 
         // The mark comes before the timestamp, so every reader with a later snapshot waits for it.
         // Both happen under the mutex, so turns and timestamps have the same order.
@@ -34,10 +52,6 @@ impl Leader<'_> {
         let mut tables = self.node.tables();
         mark.keys.iter().for_each(|key| tables.dead_spans.note_write(key));
         tables.marks.remove(mark);
-        // A transaction that tries again keeps its locks.
-        if !matches!(result, Err(_) | Ok(Outcome::Refused(Refusal::ReadsUnchecked))) {
-            tables.locks.release(id);
-        }
         result
     }
 

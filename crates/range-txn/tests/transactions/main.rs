@@ -4,6 +4,7 @@ mod batches;
 mod changes;
 mod cluster;
 mod collection;
+mod commit_last;
 mod cost;
 mod failures;
 mod isolation;

@@ -30,6 +30,9 @@ fn histories_are_serializable_and_leave_nothing_behind() {
     for seed in 0..seeds {
         println!("seed {seed}");
         run_with(&Config::tiny(), async |cluster| {
+            if seed % 2 == 0 {
+                cluster.report_quorums();
+            }
             cluster.set_chaos(Some(Random(seed)));
             let mut clients = Vec::new();
             for node in 1..=4 {

@@ -226,6 +226,11 @@ impl Cluster {
         self.0.state().suspected = node;
     }
 
+    /// Lets nodes know that a range with a leader has a quorum. They then wait longer for it.
+    pub(crate) fn report_quorums(&self) {
+        self.0.state().reports_quorums = true;
+    }
+
     pub(crate) fn fill_disk(&self) {
         self.0.state().is_disk_full = true;
     }

@@ -41,6 +41,7 @@ pub(super) struct State {
     pub(super) traps: Vec<Trap>,
     pub(super) suspected: Option<u32>,
     pub(super) is_disk_full: bool,
+    pub(super) reports_quorums: bool,
     /// Delays all events, and loses some messages.
     pub(super) chaos: Option<Random>,
 }
@@ -198,7 +199,10 @@ impl Environment for Host {
     }
 
     fn unavailable(&self, descriptor: &Descriptor) -> Unavailable {
-        Unavailable { range: descriptor.id, nodes: Vec::new(), missing: Vec::new() }
+        let mut state = self.world.state();
+        let leader = state.reports_quorums.then(|| state.range(descriptor.id).leader);
+        let nodes = Vec::from_iter(leader.filter(|&it| it != NO_NODE).map(NodeNumber));
+        Unavailable { range: descriptor.id, nodes, missing: Vec::new() }
     }
 
     fn call(&self, to: NodeNumber, request: Request) -> Task<Result<Response, Unreachable>> {
