@@ -12,6 +12,7 @@ use quorate_sql_client::{self as client, ClientError, Connection, Row};
 use quorate_sql_types::quote_literal;
 
 use self::flags::{BackupFlags, BackupsFlags, RestoreFlags};
+use crate::exit::{Failure, finish};
 use crate::shell::table::{Style, Table, printable};
 use crate::shell::{self, complain};
 use crate::{ListFlags, ShellFlags};
@@ -40,17 +41,23 @@ enum CommandError {
     Unusable,
 }
 
+impl Failure for CommandError {
+    fn is_closed_pipe(&self) -> bool {
+        matches!(self, Self::Terminal(error) if error.kind() == io::ErrorKind::BrokenPipe)
+    }
+}
+
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
 pub(crate) fn back_up(flags: &BackupFlags) -> ExitCode {
-    finish("backup", async {
+    finish::<CommandError>("backup", async {
         let arguments = [location(&flags.location)?, (!flags.full).to_string()];
         call(&flags.url, "backup", &arguments).await
     })
 }
 
 pub(crate) fn restore(flags: &RestoreFlags) -> ExitCode {
-    finish("restore", async {
+    finish::<CommandError>("restore", async {
         let mut arguments = vec![location(&flags.location)?];
         arguments.extend([&flags.database, &flags.new_name, &flags.at, &flags.series].map(literal));
         arguments.extend([!flags.no_placement, flags.dry_run].map(|flag| flag.to_string()));
@@ -64,7 +71,7 @@ pub(crate) fn list(flags: BackupsFlags) -> ExitCode {
         let command = vec!["TABLE quorate.backups".into()];
         return shell::run("backups", &ShellFlags { url, url_flag: None, command, csv });
     };
-    finish("backups", async {
+    finish::<CommandError>("backups", async {
         let target = Target::new(parse_location(&location)?)?;
         let style = if csv { Style::Csv } else { Style::Aligned };
         match (flags.drops, flags.verify) {
@@ -73,22 +80,6 @@ pub(crate) fn list(flags: BackupsFlags) -> ExitCode {
             (_, false) => list_backups(&target, Depth::Manifests, style).await,
         }
     })
-}
-
-fn finish(name: &str, work: impl Future<Output = Result>) -> ExitCode {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let result = runtime.map_err(CommandError::from).and_then(|runtime| {
-        let result = runtime.block_on(work);
-        // A file system may hang.
-        runtime.shutdown_background();
-        result
-    });
-    match result {
-        Ok(()) => return ExitCode::SUCCESS,
-        Err(CommandError::Terminal(error)) if error.kind() == io::ErrorKind::BrokenPipe => {}
-        Err(error) => complain(format_args!("quorate sql {name}: {error}")),
-    }
-    ExitCode::FAILURE
 }
 
 fn literal(text: &Option<String>) -> String {

@@ -16,6 +16,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use self::script::Script;
 use self::table::{Style, Table, printable};
 use crate::ShellFlags;
+use crate::exit::{Failure, finish};
 
 const HELP: &str =
     "End a statement with a semicolon. \\dt lists tables, \\l lists databases, \\q quits.";
@@ -42,6 +43,12 @@ enum ShellError {
     Uncommitted,
 }
 
+impl Failure for ShellError {
+    fn is_closed_pipe(&self) -> bool {
+        matches!(self, Self::Terminal(error) if error.kind() == io::ErrorKind::BrokenPipe)
+    }
+}
+
 type Result<T = ()> = std::result::Result<T, ShellError>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -63,19 +70,7 @@ struct Shell {
 }
 
 pub(crate) fn run(name: &str, flags: &ShellFlags) -> ExitCode {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let result = runtime.map_err(ShellError::from).and_then(|runtime| {
-        let result = runtime.block_on(converse(flags));
-        // A read of the input cannot be cancelled.
-        runtime.shutdown_background();
-        result
-    });
-    match result {
-        Ok(()) => return ExitCode::SUCCESS,
-        Err(ShellError::Terminal(error)) if error.kind() == io::ErrorKind::BrokenPipe => {}
-        Err(error) => complain(format_args!("quorate sql {name}: {error}")),
-    }
-    ExitCode::FAILURE
+    finish(name, converse(flags))
 }
 
 pub(crate) fn complain(message: impl std::fmt::Display) {

@@ -1,0 +1,32 @@
+//! Runs a command of a client, and turns its result into an exit status.
+
+use std::fmt::Display;
+use std::io;
+use std::process::ExitCode;
+
+use crate::shell::complain;
+
+/// The error of a command.
+pub(crate) trait Failure: Display + From<io::Error> {
+    /// Whether the reader of the output has gone, as `head` does. That deserves no message.
+    fn is_closed_pipe(&self) -> bool;
+}
+
+pub(crate) fn finish<E: Failure>(
+    name: &str,
+    work: impl Future<Output = Result<(), E>>,
+) -> ExitCode {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let result = runtime.map_err(E::from).and_then(|runtime| {
+        let result = runtime.block_on(work);
+        // Nothing can cancel a read of the input, or of a file system that hangs.
+        runtime.shutdown_background();
+        result
+    });
+    match result {
+        Ok(()) => return ExitCode::SUCCESS,
+        Err(error) if error.is_closed_pipe() => {}
+        Err(error) => complain(format_args!("quorate sql {name}: {error}")),
+    }
+    ExitCode::FAILURE
+}
