@@ -10,12 +10,12 @@ use std::time::Instant;
 
 use quorate_net::description::Description;
 use quorate_net::identity::Incarnation;
-use quorate_net::threads::Reply;
+use quorate_net::threads::{Pace, Reply};
 use quorate_net::transport::Transport;
 use quorate_raft::repair::Remains;
 use quorate_raft::{
-    Configuration, DropReason, Entry, Envelope, Member, NodeId, Payload, ProposalOutcome, Role,
-    RoleStatus, StepDown,
+    Configuration, DropReason, Entry, Envelope, Member, Message, NodeId, Payload, ProposalOutcome,
+    Role, RoleStatus, StepDown,
 };
 use quorate_replica::repair::RepairStatus;
 use quorate_replica::{Action, Event, Host, HostConfig, Reinstatement, Replica, StopCause};
@@ -27,7 +27,6 @@ use super::config::HostedMachine;
 use super::error::{ProposeError, ReadError, StopReason};
 use super::input::{ApplyItem, Input, LogItem, Reader, StagedState, StoreItem, Waiter};
 use super::mailbox::{Mailbox, Taken};
-use super::requests::{BUSY_REQUESTS_MIN, Pace};
 use super::shared::Shared;
 use super::snapshots::Outgoing;
 
@@ -92,14 +91,16 @@ impl<M: HostedMachine, T: Transport> Consensus<M, T> {
 
     pub(super) async fn run(mut self) -> Result<(), StopReason> {
         let mut inputs = Vec::new();
-        let mut requests_taken = Instant::now();
-        let mut timer = pin!(sleep_until(requests_taken.into()));
+        let mut pace = Pace::new(Instant::now());
+        let mut timer = pin!(sleep_until(Instant::now().into()));
         loop {
             // The replica has actions from the start, before any input.
             self.act()?;
             let timer_due = self.host.next_deadline().and_then(|at| self.clock.instant(at));
-            let pace = self.pace();
-            let requests_due = self.shared.requests.due(requests_taken, pace);
+            let (requests, now) = (&self.shared.requests, Instant::now());
+            let goal = pace.goal(self.in_progress(), now);
+            requests.wake_at(goal.requests);
+            let requests_due = if requests.reach(goal.requests) { Some(now) } else { goal.until };
             let deadline =
                 timer_due.into_iter().chain(requests_due).chain(self.notices.due()).min();
             wait(&self.shared.inputs, timer.as_mut(), deadline).await;
@@ -112,19 +113,29 @@ impl<M: HostedMachine, T: Transport> Consensus<M, T> {
             if self.shared.inputs.take(&mut inputs, Some(now)) == Taken::Closed {
                 return Ok(());
             }
-            if self.shared.requests.due(requests_taken, pace).is_some_and(|due| due <= now) {
-                inputs.extend(self.shared.requests.take());
-                requests_taken = now;
-            }
+            self.take_due_requests(&mut pace, &mut inputs, now);
             self.pass_to_host(&mut inputs);
         }
     }
 
-    fn pace(&self) -> Pace {
-        let reads = self.host.waiting_reads().map(drop);
-        let waiting = self.host.waiting_proposals().map(drop).chain(reads);
-        let is_busy = waiting.take(BUSY_REQUESTS_MIN).count() == BUSY_REQUESTS_MIN;
-        if is_busy { Pace::Gathering } else { Pace::AtOnce }
+    fn take_due_requests(&self, pace: &mut Pace, inputs: &mut Vec<Input<M>>, now: Instant) {
+        let (requests, in_progress) = (&self.shared.requests, self.in_progress());
+        let (goal, open) = (pace.goal(in_progress, now), in_progress + requests.count());
+        // A follower's read starts a round in any case.
+        let joins = !goal.awaits_earlier_rounds() && inputs.iter().any(is_read_request);
+        if requests.reach(if joins { 1 } else { goal.requests })
+            && let Some(last_arrival) = requests.take(inputs)
+        {
+            pace.begin_round(open, last_arrival, now);
+        } else {
+            pace.observe(open);
+        }
+    }
+
+    /// The requests that the host has taken and not ended.
+    fn in_progress(&self) -> usize {
+        // The hint is exact, and spares a walk over the map.
+        self.host.waiting_proposals().size_hint().0 + self.host.waiting_reads().count()
     }
 
     fn pass_to_host(&mut self, inputs: &mut Vec<Input<M>>) {
@@ -330,6 +341,13 @@ impl<M: HostedMachine, T: Transport> Consensus<M, T> {
             self.shared.inputs.push(Input::Event(event));
         }
     }
+}
+
+fn is_read_request<M: HostedMachine>(input: &Input<M>) -> bool {
+    matches!(
+        input,
+        Input::Event(Event::Peer(Envelope { message: Message::ReadRequest { .. }, .. }))
+    )
 }
 
 /// Waits for an input or the deadline. The connections get a turn even if either is there already.

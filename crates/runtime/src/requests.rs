@@ -1,36 +1,23 @@
 //! Gathers proposals and linearizable reads in front of the consensus thread.
-//!
-//! A round of replication costs several wake-ups, messages and syncs on every member, however few
-//! requests it carries. So a busy member starts a round for new requests only once per interval. A
-//! member with few requests in progress starts it at once.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use quorate_net::threads::{PerThread, SHARDS, shard};
 
 use super::mailbox::{Mailbox, Refused};
 
-/// Requests in progress from which a member is busy.
-pub(super) const BUSY_REQUESTS_MIN: usize = 8;
-/// The longest time for which a busy member delays a request.
-const GATHER_MAX: Duration = Duration::from_millis(2);
-
-/// When the consensus thread takes new requests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Pace {
-    AtOnce,
-    /// Once per interval, because the member is busy.
-    Gathering,
-}
-
 /// The waiting requests. Requests from the same thread keep their order.
 pub(super) struct Requests<T> {
-    /// No thread waits for these mailboxes.
-    waiting: PerThread<Mailbox<T>>,
+    /// No thread waits for these mailboxes. Each request has the time of its arrival.
+    waiting: PerThread<Mailbox<(T, Instant)>>,
     /// The requests in all mailboxes.
     count: AtomicUsize,
-    /// A bit for each mailbox: the consensus thread knows of its requests, or is about to be woken.
+    /// The count from which the consensus thread wants to be woken.
+    goal: AtomicUsize,
+    /// A bit for each mailbox that may have requests.
+    filled: AtomicU64,
+    /// A bit for each mailbox whose thread is about to wake the consensus thread.
     announced: AtomicU64,
 }
 
@@ -38,10 +25,11 @@ const _: () = assert!(SHARDS <= u64::BITS as usize);
 
 impl<T> Requests<T> {
     pub(super) fn new() -> Self {
-        Self { waiting: PerThread::new(Mailbox::new), count: 0.into(), announced: 0.into() }
+        let (count, goal, filled, announced) = Default::default();
+        Self { waiting: PerThread::new(Mailbox::new), count, goal, filled, announced }
     }
 
-    /// Adds a request. Calls `wake` if it is the first of this thread's batch: the thread of an earlier
+    /// Adds a request. Once the goal is reached, each thread calls `wake` once: the thread of an earlier
     /// request may be too busy to wake the consensus thread soon.
     pub(super) fn push(
         &self,
@@ -49,34 +37,51 @@ impl<T> Requests<T> {
         waiting_max: usize,
         wake: impl FnOnce(),
     ) -> Result<(), Refused> {
-        let has_room = self.count.fetch_add(1, Ordering::Relaxed) < waiting_max;
-        let pushed = self.waiting.local().try_push(request, if has_room { waiting_max } else { 0 });
-        pushed.inspect_err(|_| _ = self.count.fetch_sub(1, Ordering::Relaxed))?;
+        let has_room = self.count.fetch_add(1, Ordering::SeqCst) < waiting_max;
+        let pushed = self
+            .waiting
+            .local()
+            .try_push((request, Instant::now()), if has_room { waiting_max } else { 0 });
+        pushed.inspect_err(|_| _ = self.count.fetch_sub(1, Ordering::SeqCst))?;
         let bit = 1 << shard();
-        if self.announced.fetch_or(bit, Ordering::SeqCst) & bit == 0 {
+        self.filled.fetch_or(bit, Ordering::SeqCst);
+        if self.reach(self.goal.load(Ordering::SeqCst))
+            && self.announced.fetch_or(bit, Ordering::SeqCst) & bit == 0
+        {
             wake();
         }
         Ok(())
     }
 
-    /// When to take the waiting requests, if the previous ones were taken at `previous`. `None` if
-    /// there are none.
-    pub(super) fn due(&self, previous: Instant, pace: Pace) -> Option<Instant> {
-        let due = if pace == Pace::Gathering { previous + GATHER_MAX } else { previous };
-        (self.announced.load(Ordering::SeqCst) != 0).then_some(due)
+    /// Asks to be woken at this many requests. The consensus thread calls it before each wait, and
+    /// then checks [`Self::reach`] for the requests that came earlier.
+    pub(super) fn wake_at(&self, goal: usize) {
+        self.goal.store(goal, Ordering::SeqCst);
+        self.announced.store(0, Ordering::SeqCst);
     }
 
-    pub(super) fn take(&self) -> Vec<T> {
-        // First, so that a request that misses this batch announces the next.
-        let announced = self.announced.swap(0, Ordering::SeqCst);
-        let (mut requests, now) = (Vec::new(), Instant::now());
-        for shard in (0..SHARDS).filter(|shard| announced & (1 << shard) != 0) {
+    pub(super) fn reach(&self, goal: usize) -> bool {
+        // The count includes requests that are not in their mailbox yet.
+        self.filled.load(Ordering::SeqCst) != 0 && self.count() >= goal
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.count.load(Ordering::SeqCst)
+    }
+
+    /// Appends all requests to `taken`. Returns when the last of them arrived.
+    pub(super) fn take(&self, taken: &mut Vec<T>) -> Option<Instant> {
+        // First, so that a request that misses this batch sets its bit again.
+        let filled = self.filled.swap(0, Ordering::SeqCst);
+        let (mut last_arrival, now) = (None, Instant::now());
+        for shard in (0..SHARDS).filter(|shard| filled & (1 << shard) != 0) {
             let mut batch = Vec::new();
             self.waiting[shard].take(&mut batch, Some(now));
-            requests.append(&mut batch);
+            self.count.fetch_sub(batch.len(), Ordering::SeqCst);
+            last_arrival = last_arrival.max(batch.last().map(|(_, arrival)| *arrival));
+            taken.extend(batch.into_iter().map(|(request, _)| request));
         }
-        self.count.fetch_sub(requests.len(), Ordering::Relaxed);
-        requests
+        last_arrival
     }
 
     /// Refuses further requests, and drops the waiting ones.
@@ -92,21 +97,28 @@ impl<T> Requests<T> {
 mod tests {
     use super::*;
 
+    fn take(requests: &Requests<i32>) -> Vec<i32> {
+        let mut taken = Vec::new();
+        assert_eq!(requests.take(&mut taken).is_none(), taken.is_empty());
+        taken
+    }
+
     #[test]
-    fn a_batch_wakes_once_and_waits_only_on_a_busy_member() {
-        let (requests, now, mut wakes) = (Requests::new(), Instant::now(), 0);
-        for batch in 1..=2 {
-            assert_eq!(requests.due(now, Pace::AtOnce), None);
-            let pushed = [1, 2, 3].map(|request| requests.push(request, 2, || wakes += 1));
-            assert_eq!((pushed, wakes), ([Ok(()), Ok(()), Err(Refused::Full)], batch));
-            assert_eq!(requests.due(now, Pace::AtOnce), Some(now));
-            assert_eq!(requests.due(now, Pace::Gathering), Some(now + GATHER_MAX));
-            assert_eq!(requests.take(), [1, 2]);
+    fn a_batch_wakes_once_when_it_reaches_the_goal() {
+        let requests = Requests::new();
+        for (goal, expected) in [(1, vec![1]), (2, vec![2]), (4, vec![]), (3, vec![3])] {
+            requests.wake_at(goal);
+            assert!(!requests.reach(1));
+            let mut wakers = Vec::new();
+            let pushed = [1, 2, 3, 4].map(|it| requests.push(it, 3, || wakers.push(it)));
+            assert_eq!((pushed, wakers), ([Ok(()), Ok(()), Ok(()), Err(Refused::Full)], expected));
+            assert!(requests.reach(3) && !requests.reach(4));
+            assert_eq!(take(&requests), [1, 2, 3]);
         }
         requests.push(4, 2, || ()).unwrap();
         requests.close();
         assert_eq!(requests.push(5, 2, || ()), Err(Refused::Closed));
-        assert_eq!(requests.take(), [0; 0], "its caller must not wait for ever");
+        assert_eq!(take(&requests), [0; 0], "its caller must not wait for ever");
     }
 
     #[test]
@@ -120,6 +132,6 @@ mod tests {
         threads.spawner().spawn(&mut tasks, push);
         woken.recv().expect("the second thread wakes too");
         assert_eq!(requests.push(3, 2, || ()), Err(Refused::Full));
-        assert_eq!(requests.take(), [1, 2]);
+        assert_eq!(take(&requests), [1, 2]);
     }
 }

@@ -4,6 +4,7 @@
 //! So the threads share no queue of tasks, timers or sockets, and the tasks of one connection never
 //! contend for its state.
 
+mod pace;
 mod reply;
 mod sharing;
 #[cfg(test)]
@@ -18,6 +19,7 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
+pub use pace::{Goal, Pace};
 pub use reply::Reply;
 pub use sharing::{PerThread, ReadMostly, SHARDS, shard};
 
