@@ -9,11 +9,12 @@ mod ask;
 mod expiry;
 mod forward;
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use quorate_kv::{LeaseAsked, LeaseId, LeaseTime};
-use quorate_net::threads::{Reply, client_runtime};
+use quorate_net::threads::{Pace, Reply, client_runtime};
 use quorate_node::runtime::Handle;
 use quorate_raft::{NodeId, Role};
 use tokio::sync::{Semaphore, mpsc};
@@ -23,6 +24,9 @@ use crate::machine::{KvMachine, LeaseClock};
 use crate::recent_requests::Recorder;
 use crate::slow::SlowLimits;
 use forward::Forwards;
+
+/// How often a growing batch of renewals is counted. Waiting at their queue would cost a wake-up for each.
+const COUNT_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The limits of leases.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -162,16 +166,24 @@ impl Lessor {
     /// Renews waiting leases in batches.
     async fn renew_waiting(self: Arc<Self>, mut waiting: mpsc::Receiver<Waiting>) {
         let under_way = Arc::new(Semaphore::new(self.config.renewal_batches_max));
+        let now = || Instant::now().into_std();
+        let (mut pace, in_progress) = (Pace::new(now()), Arc::new(AtomicUsize::new(0)));
         loop {
             // Renewals that arrive while all batches are in progress form the next one.
             let Ok(permit) = Arc::clone(&under_way).acquire_owned().await else { return };
-            let mut batch = Vec::new();
-            if waiting.recv_many(&mut batch, self.config.renewals_together_max).await == 0 {
-                return;
+            while waiting.len().max(1) < pace.goal(0, now()).requests {
+                tokio::time::sleep(COUNT_INTERVAL).await;
             }
-            let lessor = Arc::clone(&self);
+            let mut batch = Vec::new();
+            let count = waiting.recv_many(&mut batch, self.config.renewals_together_max).await;
+            let Some((last, _)) = batch.last() else { return };
+            let waited = Duration::from_millis(self.clock.now_ms().saturating_sub(last.arrived_ms));
+            let open = in_progress.fetch_add(count, Ordering::Relaxed) + count;
+            pace.begin_round(open, now().checked_sub(waited).unwrap_or_else(now), now());
+            let (lessor, in_progress) = (Arc::clone(&self), Arc::clone(&in_progress));
             tokio::spawn(async move {
                 lessor.renew_batch(batch).await;
+                in_progress.fetch_sub(count, Ordering::Relaxed);
                 drop(permit);
             });
         }
