@@ -189,6 +189,7 @@ impl<M: HostedMachine, T: Transport> Consensus<M, T> {
         let mut stop = None;
         let actions = self.host.take_actions();
         self.shared.term.store(self.host.replica().node().term().0, Ordering::SeqCst);
+        self.shared.standing.review(self.host.replica().node());
         for action in actions {
             match action {
                 Action::Send(envelope) => messages.push(envelope),
@@ -308,6 +309,7 @@ impl<M: HostedMachine, T: Transport> Consensus<M, T> {
 
     /// The state machine has applied everything that these readers must see.
     fn serve(&self, readers: Vec<Reader<M>>) {
+        self.shared.standing.offer(self.host.replica().node());
         let (mut reads, mut confirmations) = (Vec::new(), Vec::new());
         for reader in readers {
             match reader {

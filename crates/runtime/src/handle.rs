@@ -109,6 +109,11 @@ impl<M: HostedMachine> Handle<M> {
     /// # Errors
     /// As [`Handle::read`].
     pub async fn confirm_read(&self) -> Result<(), ReadError> {
+        if self.shared.standing.holds() {
+            // A caller that reads in a loop must not keep its thread for ever.
+            tokio::task::coop::consume_budget().await;
+            return Ok(());
+        }
         let (respond, response) = self.shared.callers.channel();
         self.serve_linearizable(Reader::Confirm(respond), response).await
     }

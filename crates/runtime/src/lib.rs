@@ -62,6 +62,7 @@ mod running;
 mod shared;
 mod shared_reads;
 mod snapshots;
+mod standing;
 mod store;
 #[cfg(test)]
 mod tests;

@@ -22,6 +22,7 @@ use super::metrics::RuntimeMetrics;
 use super::query::BoxedRead;
 use super::repairer::{RepairNews, Repairer};
 use super::requests::Requests;
+use super::standing::StandingConfirmation;
 
 /// Reads and receives the snapshots of a state machine.
 pub(super) type Source<M> = Arc<dyn SnapshotSource<M>>;
@@ -63,6 +64,7 @@ pub(super) struct Shared<M: StateMachine> {
     pub(super) is_quarantined: AtomicBool,
     pub(super) reinstates: AtomicBool,
     pub(super) holds_notices: AtomicBool,
+    pub(super) standing: StandingConfirmation,
     /// Set after the start, because the transport is made from a handle, which it keeps.
     pub(super) transport: OnceLock<Weak<dyn Transport>>,
 }
@@ -104,6 +106,7 @@ impl<M: StateMachine> Shared<M> {
             is_quarantined: replica.node().is_quarantined().into(),
             reinstates: false.into(),
             holds_notices: false.into(),
+            standing: StandingConfirmation::default(),
             transport: OnceLock::new(),
         }
     }
@@ -146,6 +149,7 @@ impl<M: StateMachine> Shared<M> {
     /// Ends all threads. Keeps the first reason.
     pub(super) fn stop(&self, reason: StopReason) {
         // Closed before the reason is published, so that nothing is accepted after it.
+        self.standing.close();
         self.requests.close();
         self.inputs.close();
         self.applies.close();

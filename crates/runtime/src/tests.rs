@@ -5,13 +5,14 @@ mod stored;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use quorate_net::identity::Incarnation;
 use quorate_net::transport::{Inbox, Transport};
 use quorate_raft::{
-    Config, Configuration, DropReason, ElectionTimeout, EntryId, Envelope, LogIndex, NodeId,
-    Persist, Recovered, RequestId, Role, SnapshotMeta,
+    Config, Configuration, ConfigurationChange, DropReason, ElectionTimeout, EntryId, Envelope,
+    LogIndex, MemberChange, NodeId, Persist, Recovered, RequestId, Role, SnapshotMeta,
 };
 use quorate_replica::{Query, ReplicaConfig, StateMachine, Step};
 use quorate_wal::Prepared;
@@ -273,4 +274,62 @@ async fn requests_without_a_leader_time_out() {
         while member.handle().read_local(|journal| journal.commands.len()).await != Ok(0) {}
     });
     local.await.expect("in time");
+}
+
+/// Whether a read is confirmed without the consensus thread, which waits meanwhile.
+async fn confirms_at_once(handle: &Handle<Journal>) -> bool {
+    let own = handle.clone();
+    let poll = move |_: &quorate_raft::Node| {
+        let confirm = std::pin::pin!(tokio::task::coop::unconstrained(own.confirm_read()));
+        confirm.poll(&mut Context::from_waker(Waker::noop())).is_ready()
+    };
+    handle.inspect(poll).await.expect("it runs")
+}
+
+async fn alone_and_confirmed() -> Running<Journal> {
+    let member = start_one(1, 1, &Wires::default(), RuntimeConfig::default(), MemoryLog::new());
+    member.handle().propose(vec![1]).await.expect("it leads");
+    member.handle().confirm_read().await.expect("it leads");
+    assert!(confirms_at_once(member.handle()).await);
+    member
+}
+
+#[tokio::test]
+async fn the_confirmation_of_an_only_member_ends_with_a_write_and_with_the_member() {
+    let member = alone_and_confirmed().await;
+    let handle = member.handle().clone();
+    handle.propose(vec![2]).await.expect("it leads");
+    assert!(!confirms_at_once(&handle).await);
+    handle.confirm_read().await.expect("it leads");
+    member.stop();
+    assert_eq!(handle.confirm_read().await, Err(ReadError::Stopped));
+}
+
+#[tokio::test]
+async fn a_member_with_a_learner_confirms_each_read() {
+    let member = alone_and_confirmed().await;
+    let steps = vec![MemberChange::AddLearner { id: NodeId(2), member: Default::default() }];
+    let change = ConfigurationChange { expected: None, steps, always_joint: false };
+    member.handle().change_members(change).await.expect("it needs no other vote");
+    member.handle().confirm_read().await.expect("it leads");
+    assert!(!confirms_at_once(member.handle()).await);
+}
+
+#[tokio::test]
+async fn callers_that_leave_one_by_one_all_get_their_answers() {
+    let wires = Wires::default();
+    let group =
+        [1, 2, 3].map(|id| start_one(id, 3, &wires, RuntimeConfig::default(), MemoryLog::new()));
+    let callers = (0..90).map(|caller| {
+        let handle = group[caller % 3].handle().clone();
+        async move {
+            for _ in 0..caller {
+                handle.confirm_read().await.expect("a round starts although its goal is missed");
+            }
+        }
+    });
+    tokio::task::JoinSet::from_iter(callers).join_all().await;
+    for member in &group {
+        assert!(!confirms_at_once(member.handle()).await, "another member may lead by now");
+    }
 }
