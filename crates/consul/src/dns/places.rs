@@ -122,14 +122,19 @@ pub(crate) async fn find(consul: &Arc<Consul>, inquiry: &Inquiry) -> Result<Plac
         Question::Reverse(ip) => return with_address(consul, ip, rights, consistency).await,
     };
     selector.only_passing |= inquiry.only_passing;
-    let name = selector.service.clone();
-    let instances =
-        backend.read_registry(consistency, move |it| it.placements(Some(&name))).await?;
+    let (name, shared) = (selector.service.clone(), Arc::clone(consul));
+    let current = move |it: &Registry| shared.server().renderings.current(it, &name);
+    let rendering = backend.read_registry(consistency, current).await?;
     let settings = consul.settings();
     let job = move |work: &Work| {
-        let usable = work.over(&instances).filter(|it| selector.accepts(it, &rights));
+        let instances = work.over(rendering.instances.iter().zip(&rendering.weights));
+        let usable = instances.filter(|(it, _)| selector.accepts(it, &rights));
         Ok(Places {
-            all: usable.map(|it| of_instance(it, &settings)).collect(),
+            all: usable
+                .map(|(it, weight)| {
+                    of_instance(it, *weight.get_or_init(|| weight_of(it)), &settings)
+                })
+                .collect(),
             service: selector.service.clone(),
             ttl,
         })
@@ -163,19 +168,19 @@ fn names_itself(instance: &Placement, settings: &Settings) -> bool {
         )
 }
 
-fn of_instance(instance: &Placement, settings: &Settings) -> Place {
+fn weight_of(instance: &Placement) -> u16 {
+    let weights = json::stored::<ServiceDetails>(&instance.service.details).weights;
+    if instance.health() == Health::Passing { weights.passing } else { weights.warning }
+}
+
+fn of_instance(instance: &Placement, weight: u16, settings: &Settings) -> Place {
     let Placement { node, service, .. } = instance;
     let address = if names_itself(instance, settings) { &node.address } else { instance.address() };
-    let weights = json::stored::<ServiceDetails>(&service.details).weights;
     Place {
         node: Some(host(&node.name)).filter(|name| !name.is_empty() && address == node.address),
         address: host(address),
         port: service.port,
-        weight: if instance.health() == Health::Passing {
-            weights.passing
-        } else {
-            weights.warning
-        },
+        weight,
         ..Place::default()
     }
 }

@@ -1,9 +1,9 @@
 //! Keeps the health of a service as JSON, so that all callers share one rendering for each change.
-//! Each caller gets the parts that its token and parameters select.
+//! Each caller gets the parts that its token and parameters select. DNS shares the instances.
 
 use std::io::{self, Write};
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use axum::body::Bytes;
 use quorate_catalog::refusal::Refusal;
@@ -29,10 +29,12 @@ impl Default for Renderings {
 }
 
 /// The instances of a service at one index.
-pub(super) struct Rendering {
+pub(crate) struct Rendering {
     name: String,
     index: u64,
-    pub(super) instances: Arc<[Placement]>,
+    pub(crate) instances: Arc<[Placement]>,
+    /// For each instance, its weight in SRV records, once DNS has decoded it.
+    pub(crate) weights: Box<[OnceLock<u16>]>,
     /// `None` if it is too long.
     text: OnceCell<Option<Text>>,
 }
@@ -45,14 +47,15 @@ struct Text {
 
 impl Renderings {
     /// Runs within a read of the registry. Threads that miss at the same time each make a rendering.
-    pub(super) fn current(&self, registry: &Registry, name: &str) -> Arc<Rendering> {
+    pub(crate) fn current(&self, registry: &Registry, name: &str) -> Arc<Rendering> {
         let (index, name) =
             (registry.index_of(&Scope::Service(name.to_owned())), name.to_ascii_lowercase());
         if let Some(known) = self.0.get(&name).filter(|known| known.index == index) {
             return known;
         }
-        let instances = registry.placements(Some(&name)).into();
-        let new = Arc::new(Rendering { name, index, instances, text: OnceCell::new() });
+        let instances: Arc<[_]> = registry.placements(Some(&name)).into();
+        let weights = instances.iter().map(|_| OnceLock::new()).collect();
+        let new = Arc::new(Rendering { name, index, instances, weights, text: OnceCell::new() });
         match new.instances.len() {
             0 => self.0.remove(&new.name),
             count => {
