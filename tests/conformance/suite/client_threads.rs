@@ -19,7 +19,7 @@ pub(crate) const FOUR_THREADS: &[&str] = &["--client-threads=4"];
 
 /// The processor time that each thread with this prefix in its name has used, in ticks of the
 /// system's clock (`proc_pid_stat(5)`).
-pub(crate) fn ticks(process: &Process, prefix: &str) -> BTreeMap<String, u64> {
+fn ticks(process: &Process, prefix: &str) -> BTreeMap<String, u64> {
     let threads = fs::read_dir(format!("/proc/{}/task", process.id())).expect("it runs");
     let read = |thread: fs::DirEntry| {
         let stat = fs::read_to_string(thread.path().join("stat")).ok()?;

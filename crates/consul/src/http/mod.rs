@@ -134,6 +134,7 @@ fn cleaned(path: &str) -> Option<String> {
 }
 
 async fn serve(mut call: Call, route: &Route) -> Answer {
+    assert!(!route.is_local() || client_runtime().is_none(), "only one thread uses the agent");
     if call.is_stale() && call.has("consistent") {
         return Err(Refusal::bad("Cannot specify ?stale with ?consistent, conflicting semantics."));
     }

@@ -5,7 +5,7 @@ use tokio::task::JoinSet;
 
 use super::Agents;
 use super::dns::look_up;
-use crate::client_threads::{FOUR_THREADS, ticks, until_all_threads_work};
+use crate::client_threads::{FOUR_THREADS, until_all_threads_work};
 
 #[tokio::test]
 async fn all_threads_answer_http_and_dns() {
@@ -36,19 +36,12 @@ async fn all_threads_answer_http_and_dns() {
 }
 
 /// On a second thread, the catalog could get a service before its checks, and show it as healthy.
+/// The member asserts on which thread it serves the request.
 #[tokio::test]
 async fn the_main_thread_does_the_work_of_the_agent() {
-    let mut agents = Agents::start(1, FOUR_THREADS, "").await;
-    let (client, process) = (&agents.clients[0], &*agents.cluster.process(0));
-    // Repeating it changes nothing, so decoding it is most of the work.
-    let service = json!({ "Name": "web", "Checks": vec![json!({ "TTL": "1h" }); 300] });
+    let agents = Agents::start(1, FOUR_THREADS, "").await;
+    let client = &agents.clients[0];
+    let service = json!({ "Name": "web", "Check": { "TTL": "1h" } });
     client.put("agent/service/register", &service).await;
-    let total = |prefix| ticks(process, prefix).values().sum::<u64>();
-    let before = ["quorate", "client-"].map(total);
-    while total("quorate") + total("client-") < before[0] + before[1] + 50 {
-        client.put("agent/service/register", &service).await;
-    }
-    let (main, others) = (total("quorate") - before[0], total("client-") - before[1]);
-    assert!(2 * main > others, "{main} ticks on the main thread, {others} on the others");
     assert_eq!(client.get("health/service/web?passing").await, json!([]));
 }
