@@ -38,14 +38,15 @@ impl MemoryBudget {
         (self.bytes / 16).min(64 << 20)
     }
 
-    /// Bytes for applied entries of the log, which serve slow followers.
+    /// Bytes for applied entries of the log, which serve slow followers. Slower ones get theirs
+    /// from the log's files.
     pub fn log_bytes(self) -> usize {
-        (self.bytes / 32).min(32 << 20)
+        (self.bytes / 128).min(32 << 20)
     }
 
-    /// Bytes for pages of the store's file.
+    /// Bytes for pages of the store's file. Few suffice, because the system caches that file too.
     pub fn page_bytes(self) -> usize {
-        (self.bytes / 16).min(32 << 20)
+        (self.bytes / 64).min(32 << 20)
     }
 
     /// Bytes for the latest values: all that is left while there are no keys and connections.
