@@ -62,16 +62,18 @@ impl Reads {
         reads.filter(|read| self.deadlines.remove(read).is_some()).collect()
     }
 
-    /// The earliest deadline. It may belong to a read that has ended, since waking early is
-    /// harmless.
+    /// The earliest deadline of a read that was pending at the last `take_overdue`, or began later.
     pub(crate) fn next_deadline(&self) -> Option<Millis> {
         self.order.front().map(|&(deadline, _)| deadline)
     }
 
     pub(crate) fn take_overdue(&mut self, now: Millis) -> Vec<ReadId> {
         let mut overdue = Vec::new();
-        while self.order.front().is_some_and(|&(deadline, _)| deadline <= now) {
-            let (_, read) = self.order.pop_front().expect("just seen");
+        // Also drops reads that have ended, or each of them would wake the host at its deadline.
+        while let Some((_, read)) = self
+            .order
+            .pop_front_if(|(deadline, read)| *deadline <= now || !self.deadlines.contains_key(read))
+        {
             if self.deadlines.remove(&read).is_some() {
                 overdue.push(read);
             }
@@ -81,4 +83,16 @@ impl Reads {
         }
         overdue
     }
+}
+
+#[test]
+fn only_pending_reads_keep_their_deadlines() {
+    let mut reads = Reads::default();
+    reads.insert(ReadId(1), Millis(10));
+    reads.request(ReadId(9));
+    reads.insert(ReadId(2), Millis(20));
+    reads.confirm(ReadId(9), LogIndex(1));
+    assert_eq!(reads.take_servable(LogIndex(1)), [ReadId(1)]);
+    assert_eq!((reads.take_overdue(Millis(0)), reads.next_deadline()), (vec![], Some(Millis(20))));
+    assert_eq!((reads.take_overdue(Millis(20)), reads.next_deadline()), (vec![ReadId(2)], None));
 }
