@@ -24,7 +24,7 @@ fn leases_last_as_promised_under_all_leaders() {
 fn late_requests_and_answers_after_a_restart_are_harmless() {
     let workload = KvWorkload::default().with_leases();
     let tally = workload.lease_tally();
-    let report = run_seed_of(13, Length::default(), TraceMode::Off, workload);
+    let report = run_seed_of(23, Length::default(), TraceMode::Off, workload);
     assert_eq!(report.violation, None);
     let LeaseTally { of_other_terms, of_other_lives, .. } = tally();
     assert!(of_other_terms > 0 && of_other_lives > 0, "{of_other_terms}, {of_other_lives}");
