@@ -90,7 +90,7 @@ fn run(world: &mut World, seed: u64, mut rng: Rng) -> Checked {
         world.lose(lost)?;
         world.heal()?;
         world.force_recovery()?;
-        // Without losses, a recovery excludes nobody. The checks no longer follow those nodes.
+        // Without losses, a recovery excludes no node. The checks no longer follow those nodes.
         if world.roster().recovered > 0 {
             rng.subset(lost, 300).into_iter().try_for_each(|node| world.revive(node))?;
         }
