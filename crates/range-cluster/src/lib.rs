@@ -46,6 +46,7 @@ mod steps;
 mod survey;
 mod system;
 mod timestamps;
+mod unnested;
 
 pub use quorate_range_host::{Done, HostError, Idle, Job, Lane, News, Setup, Worker, found};
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
-use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, MutexGuard, RwLockWriteGuard};
 
 use futures_channel::oneshot;
 use futures_util::FutureExt;
@@ -24,6 +24,7 @@ use crate::placement::Planned;
 use crate::report::Report;
 use crate::steps::PlacementCounts;
 use crate::timestamps::Timestamps;
+use crate::unnested::{ReadGuard, UnnestedLock};
 
 /// Work for the core. Each order has a task that waits for it, which limits their number.
 pub(crate) enum Order {
@@ -147,7 +148,7 @@ pub(crate) struct Shared {
     pub(crate) figures: Mutex<(Stats, Traffic)>,
     /// `None` once the core has stopped.
     pub(crate) orders: Mutex<Option<Vec<Order>>>,
-    knowledge: RwLock<Knowledge>,
+    knowledge: UnnestedLock<Knowledge>,
 }
 
 impl Shared {
@@ -188,16 +189,18 @@ impl Shared {
             timestamps: Timestamps::default(),
             figures: Mutex::default(),
             orders: Mutex::new(Some(Vec::new())),
-            knowledge: RwLock::new(knowledge),
+            knowledge: UnnestedLock::new(knowledge),
         }
     }
 
-    pub(crate) fn known(&self) -> RwLockReadGuard<'_, Knowledge> {
-        self.knowledge.read().expect("no holder panics")
+    /// A temporary guard lasts to the end of its statement, which must not call this again.
+    #[track_caller]
+    pub(crate) fn known(&self) -> ReadGuard<'_, Knowledge> {
+        self.knowledge.read()
     }
 
     pub(crate) fn learn(&self) -> RwLockWriteGuard<'_, Knowledge> {
-        self.knowledge.write().expect("no holder panics")
+        self.knowledge.write()
     }
 
     pub(crate) fn transactions(&self) -> Option<Transactions> {

@@ -33,14 +33,15 @@ pub(crate) struct Page {
 
 impl Shared {
     pub(crate) async fn survey(self: &Arc<Self>) -> Survey {
+        // Read first, so that a step which ends meanwhile shows here or in its range.
+        let steps = self.known().steps.clone();
         let mut survey = Survey {
             roster: self.roster(),
             policy: Arc::default(),
             nodes: BTreeMap::new(),
             ranges: Vec::new(),
             gaps: Vec::new(),
-            // Read first, so that a step which ends meanwhile shows here or in its range.
-            steps: self.known().steps.clone(),
+            steps,
             range_bytes_max: self.range_bytes_max(),
         };
         let nodes = Vec::from_iter(survey.roster.nodes.iter().map(|node| node.number));
