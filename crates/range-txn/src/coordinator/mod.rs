@@ -6,6 +6,7 @@ mod commit;
 mod deadlock;
 mod lock_all;
 mod read;
+mod read_ahead;
 mod registry;
 mod savepoint;
 mod scan;

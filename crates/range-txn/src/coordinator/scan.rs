@@ -6,6 +6,7 @@ use bytes::Bytes;
 use quorate_range_mvcc::{Direction, Filter, KEY_BYTES_MAX, Query, Row, Selection};
 use quorate_range_placement::{Route, Span, Timestamp};
 
+use super::read_ahead::ReadAhead;
 use super::{Isolation, Savepoint, Transaction};
 use crate::Error;
 use crate::call::Call;
@@ -60,6 +61,7 @@ pub struct Cursor {
     at: Option<Timestamp>,
     opened: Savepoint,
     output: Output,
+    pub(super) ahead: ReadAhead,
 }
 
 /// How much a scan expects its program to return.
@@ -98,6 +100,45 @@ impl Cursor {
         (self.snapshot, self.at, self.opened) = (other.snapshot, other.at, other.opened.clone());
     }
 
+    /// Whether the program has made little of many pages.
+    pub(super) fn is_long_and_reduced(&self) -> bool {
+        self.output.pages() == REDUCED_PAGES_MAX
+    }
+
+    /// The same scan between two borders, for the transaction of `opened`.
+    pub(super) fn between(&self, entry: &Bytes, exit: &Bytes, opened: Savepoint) -> Self {
+        let (_, after) = self.divide(entry);
+        let rest = self.until(exit).filter_map(|span| span.intersection(&after)).collect();
+        Self { rest, options: self.options.clone(), opened, ahead: ReadAhead::default(), ..*self }
+    }
+
+    /// The border at which the remaining keys begin.
+    pub(super) fn entry(&self) -> Option<Bytes> {
+        self.rest.front().map(|span| self.entry_of(span).clone())
+    }
+
+    /// The same for the keys after a border.
+    pub(super) fn entry_after(&self, border: &Bytes) -> Option<Bytes> {
+        let (_, after) = self.divide(border);
+        let next = self.rest.partition_point(|span| !span.overlaps(&after));
+        Some(self.entry_of(&self.rest.get(next)?.intersection(&after)?).clone())
+    }
+
+    fn entry_of<'a>(&self, span: &'a Span) -> &'a Bytes {
+        match self.options.direction {
+            Direction::Forward => &span.start,
+            Direction::Backward => &span.end,
+        }
+    }
+
+    /// The route to the keys that follow a border in this scan.
+    pub(super) async fn route(&self, call: &Call<'_>, border: &[u8]) -> Result<Route, Error> {
+        match self.options.direction {
+            Direction::Forward => call.route(border).await,
+            Direction::Backward => call.route_before(border).await,
+        }
+    }
+
     fn rows_left(&self) -> usize {
         if self.rest.is_empty() { 0 } else { self.options.limit.unwrap_or(usize::MAX) }
     }
@@ -123,7 +164,7 @@ impl Cursor {
     }
 
     /// The border at which this scan leaves a span.
-    fn exit(&self, span: &Span) -> Bytes {
+    pub(super) fn exit(&self, span: &Span) -> Bytes {
         match self.options.direction {
             Direction::Forward => span.end.clone(),
             Direction::Backward => span.start.clone(),
@@ -180,6 +221,7 @@ impl Transaction {
             at: None,
             opened,
             output: Output::Unknown,
+            ahead: ReadAhead::default(),
         })
     }
 
@@ -202,12 +244,31 @@ impl Transaction {
     ///
     /// The leader may pass the page through the program, unless the cursor has a limit or
     /// the buffer has writes among these keys. So the caller must be able to run the program too.
+    ///
+    /// With a `rows_max` of `usize::MAX`, a long scan runs the program on the next ranges in advance.
+    /// All later calls must then pass the same arguments.
     pub async fn next_batch(
         &mut self,
         cursor: &mut Cursor,
         rows_max: usize,
         program: Option<&Bytes>,
     ) -> Result<Option<Batch>, Error> {
+        if let Some(program) = program.filter(|_| rows_max == usize::MAX)
+            && ReadAhead::is_worthwhile(cursor)
+            && let Some(batch) = Box::pin(self.take_read_ahead(cursor, program)).await?
+        {
+            return Ok(Some(batch));
+        }
+        self.read_batch(cursor, rows_max, program).await
+    }
+
+    pub(super) async fn read_batch(
+        &mut self,
+        cursor: &mut Cursor,
+        rows_max: usize,
+        program: Option<&Bytes>,
+    ) -> Result<Option<Batch>, Error> {
+        assert!(cursor.ahead.is_idle(), "a scan keeps its program");
         let node = self.node.clone();
         let mut call = Call::reading(&node, self.source);
         let direction = cursor.options.direction;
@@ -215,10 +276,7 @@ impl Transaction {
             if self.fix_snapshot(cursor).await? {
                 call = Call::reading(&node, self.source);
             }
-            let route = match direction {
-                Direction::Forward => call.route(&cursor.rest[0].start).await?,
-                Direction::Backward => call.route_before(&cursor.rest[0].end).await?,
-            };
+            let route = cursor.route(&call, cursor.entry_of(&cursor.rest[0])).await?;
             let mut query = self.scan_query(cursor, &route, rows_max);
             let exit = cursor.exit(query.spans.last().unwrap_or(&route.descriptor.span));
             if cursor.at.is_none() && !cursor.ends_by(&exit) {
@@ -252,8 +310,8 @@ impl Transaction {
                 Batch::Reduced(_) => 0,
             };
             if cursor.at.is_some() || cursor.ends_by(&border) || count == cursor.rows_left() {
-                cursor.output = cursor.output.after(&batch, node.config.page_bytes_max);
-                self.advance(cursor, count, &border);
+                cursor.options.limit = cursor.options.limit.map(|limit| limit - count);
+                self.advance(cursor, &batch, &border);
                 return Ok(Some(batch));
             }
             // A second page would show another moment.
@@ -302,6 +360,13 @@ impl Transaction {
             && query.spans.iter().all(|span| self.buffer.writes(span, before).next().is_none())
     }
 
+    pub(super) fn has_writes_ahead(&self, cursor: &Cursor) -> bool {
+        let before = cursor.opened.sequence(self.id);
+        cursor.rest.iter().any(|span| {
+            self.spilled.overlaps(span) || self.buffer.writes(span, before).next().is_some()
+        })
+    }
+
     /// Lays the buffer over the stored rows up to a border, and cuts both at the cursor's limit.
     /// Returns the number of rows.
     fn overlay(&self, cursor: &Cursor, rows: &mut Vec<Row>, border: &mut Bytes) -> usize {
@@ -323,8 +388,8 @@ impl Transaction {
         rows.len()
     }
 
-    /// Moves the cursor past a number of rows, to a border.
-    fn advance(&mut self, cursor: &mut Cursor, rows: usize, border: &Bytes) {
+    /// Moves the cursor past a batch, to a border.
+    pub(super) fn advance(&mut self, cursor: &mut Cursor, batch: &Batch, border: &Bytes) {
         if cursor.snapshot != Snapshot::Newest {
             cursor.until(border).for_each(|passed| self.note_read(passed));
         }
@@ -335,6 +400,6 @@ impl Transaction {
                 break;
             }
         }
-        cursor.options.limit = cursor.options.limit.map(|limit| limit - rows);
+        cursor.output = cursor.output.after(batch, self.node.config.page_bytes_max);
     }
 }

@@ -14,4 +14,5 @@ mod locks;
 mod passes;
 mod queues;
 mod random;
+mod read_ahead;
 mod reads;
