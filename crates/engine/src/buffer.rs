@@ -96,7 +96,22 @@ impl Buffer {
     }
 
     pub(crate) fn insert(&mut self, key: &[u8], value: Option<&[u8]>) {
-        let slot = Slot::new(key, value);
+        self.insert_slot(Slot::new(key, value));
+    }
+
+    /// Takes over the entries of a newer buffer, without copying their bytes.
+    pub(crate) fn append(&mut self, newer: Self) {
+        newer.root.into_iter().for_each(|root| self.append_node(root));
+    }
+
+    fn append_node(&mut self, node: Arc<Node>) {
+        match Arc::unwrap_or_clone(node) {
+            Node::Leaf(slots) => slots.into_iter().for_each(|slot| self.insert_slot(slot)),
+            Node::Branch(children) => children.into_iter().for_each(|it| self.append_node(it.node)),
+        }
+    }
+
+    fn insert_slot(&mut self, slot: Slot) {
         self.bytes += slot.memory_bytes();
         let root = self.root.get_or_insert_with(|| Arc::new(Node::Leaf(Vec::new())));
         let node = Arc::make_mut(root);

@@ -77,6 +77,14 @@ impl Reader {
         Arc::clone(&lock(&self.published).base)
     }
 
+    /// A separate reader, whose views have this buffer above the present base.
+    pub(crate) fn fork(&self, buffer: Buffer) -> Self {
+        let mut base = self.base();
+        Arc::make_mut(&mut base).sealed.push_front(buffer);
+        let published = Arc::new(Mutex::new(View { buffer: Buffer::default(), base }));
+        Self { published, directory: Arc::clone(&self.directory) }
+    }
+
     /// Changes what later views see, atomically.
     pub(crate) fn publish(&self, change: impl FnOnce(&mut View)) {
         let mut published = lock(&self.published);

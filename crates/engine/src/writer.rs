@@ -55,6 +55,22 @@ impl Writer {
         self.buffer.insert(key, value);
     }
 
+    /// A writer for another thread. It sees all writes so far, and keeps its own to itself until
+    /// [`join`](Self::join).
+    #[must_use]
+    pub fn fork(&self) -> Self {
+        Self::new(self.reader.fork(self.buffer.clone()))
+    }
+
+    /// Adds the writes of a fork, as if they were made now.
+    ///
+    /// # Panics
+    /// If the fork was sealed.
+    pub fn join(&mut self, fork: Self) {
+        assert_eq!(fork.seals, 0, "a fork has no flusher");
+        self.buffer.append(fork.buffer);
+    }
+
     /// Shows all writes so far to later views, atomically.
     pub fn publish(&mut self) {
         self.reader.publish(|view| view.buffer = self.buffer.clone());

@@ -37,6 +37,10 @@ pub struct Config {
     pub journal_bytes: usize,
     /// Bytes that one step reads, sends or applies for one range.
     pub slice_bytes: usize,
+    /// Threads that may apply entries at a time, including the lane's own.
+    pub apply_threads: usize,
+    /// Bytes of entries, above zero, that are worth waking one more of these threads.
+    pub share_bytes_min: usize,
     /// Bytes of log that always stay, so that a new leader can serve a follower that lags a little.
     pub log_bytes_min: u64,
     /// Bytes of log that stay for a node that lags or is away. Beyond them it needs snapshots.
@@ -64,6 +68,8 @@ impl Config {
             backlog_bytes_max: (memory_bytes / 16).min(64 << 20),
             journal_bytes: memory_bytes / 64,
             slice_bytes: 512 << 10,
+            apply_threads: 1,
+            share_bytes_min: 32 << 10,
             log_bytes_min: 64 << 20,
             // With the smallest entries, the log's index takes a tenth of the log's size.
             log_bytes_max: (memory_bytes as u64).clamp(64 << 20, 1 << 30),
@@ -82,6 +88,8 @@ impl Config {
             backlog_bytes_max: 64 << 10,
             journal_bytes: 2 << 10,
             slice_bytes: 512,
+            apply_threads: 2,
+            share_bytes_min: 1,
             log_bytes_min: 2 * segment_bytes,
             log_bytes_max: 8 * segment_bytes,
             scrub_interval_ms: 1000,

@@ -46,7 +46,7 @@ pub use request::{Change, News, Notice, RangeStatus, Refusal, Reply, Request, Sp
 pub use start::{Setup, Started, found, start};
 pub use states::{Applied, States};
 pub use tombstone::Proof;
-pub use workers::{Done, Idle, Job, Lane, Worker};
+pub use workers::{Done, Idle, InTurn, Job, Lane, Pool, PoolTask, Worker};
 
 #[cfg(test)]
 #[global_allocator]

@@ -98,7 +98,7 @@ pub fn start(setup: &Setup, now_ms: impl FnOnce() -> u64) -> Result<Started, Hos
     let states = States::new(reader, Journal::new(config.journal_bytes));
     let snapshots = SnapshotFiles::open(Arc::clone(disk), directory)?;
     let mut applier =
-        Applier::open(process.node, writer, states.clone(), snapshots.clone(), config.slice_bytes)?;
+        Applier::open(process.node, writer, states.clone(), snapshots.clone(), config.clone())?;
 
     let flushed = applier.records().map(|record| (GroupId(record.id().0), record.applied.clone()));
     let (log, flushed) = (directory.join("log"), flushed.collect());

@@ -126,7 +126,9 @@ fn a_log_that_has_lost_its_end_is_refused_at_every_start() {
     started.host.request(Request::Flush(reply));
     while flushed.try_recv().unwrap().is_none() {
         for job in started.host.take_outputs().unwrap().jobs {
-            started.host.done(started.workers[job.lane() as usize].work(vec![job]).unwrap());
+            started.host.done(
+                started.workers[job.lane() as usize].work(vec![job], &crate::InTurn).unwrap(),
+            );
         }
     }
     drop(started);

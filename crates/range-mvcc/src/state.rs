@@ -29,6 +29,11 @@ impl RangeState {
         self.bytes
     }
 
+    /// Whether it holds intents of a bulk load.
+    pub fn has_batches(&self) -> bool {
+        self.has_batches
+    }
+
     /// Adds the bytes that the estimate has missed.
     pub fn correct_size(&mut self, missed_bytes: i64) {
         self.bytes = self.bytes.saturating_add_signed(missed_bytes);

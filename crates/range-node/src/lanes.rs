@@ -1,11 +1,14 @@
-//! One thread for each of the host's workers.
+//! One thread for each of the host's workers, and a pool that helps to apply entries.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use quorate_range_cluster::{HostError, Idle, Input, Job, Lane, Worker};
+use quorate_range_host::{Pool, PoolTask};
+use rayon_core::{ThreadPool, ThreadPoolBuilder};
 
 use crate::driver::{Event, Events};
 
@@ -13,6 +16,35 @@ use crate::driver::{Event, Events};
 const IDLE_PAUSE: Duration = Duration::from_millis(250);
 /// Work that takes longer delays transactions noticeably.
 const SLOW_WORK: Duration = Duration::from_secs(1);
+/// The lane alone joins the results of these threads, so more of them would gain little.
+const APPLY_THREADS_MAX: usize = 8;
+
+/// One for each core, including the lane's own.
+pub(crate) fn apply_threads() -> usize {
+    thread::available_parallelism().map_or(1, usize::from).min(APPLY_THREADS_MAX)
+}
+
+struct ApplyPool(ThreadPool);
+
+impl ApplyPool {
+    fn start() -> io::Result<Self> {
+        let builder = ThreadPoolBuilder::new()
+            .num_threads((apply_threads() - 1).max(1))
+            .thread_name(|index| format!("apply-{}", index + 1));
+        builder.build().map(Self).map_err(io::Error::other)
+    }
+}
+
+impl Pool for ApplyPool {
+    fn run(&self, tasks: Vec<PoolTask<'_>>) {
+        let mut tasks = tasks.into_iter();
+        let Some(own) = tasks.next() else { return };
+        self.0.in_place_scope(|scope| {
+            tasks.for_each(|task| scope.spawn(|_| task()));
+            own();
+        });
+    }
+}
 
 /// The host bounds the jobs that are under way, so the queues need no limit of their own.
 #[derive(Default)]
@@ -23,13 +55,14 @@ pub(crate) struct Lanes {
 
 impl Lanes {
     pub(crate) fn start(workers: [Worker; 4], events: &Events) -> io::Result<Self> {
-        let mut lanes = Self::default();
+        let (mut lanes, pool) = (Self::default(), Arc::new(ApplyPool::start()?));
         for (lane, worker) in Lane::ALL.into_iter().zip(workers) {
-            let ((queue, jobs), events) = (mpsc::channel(), events.clone());
+            let ((queue, jobs), events, pool) =
+                (mpsc::channel(), events.clone(), Arc::clone(&pool));
             let thread = thread::Builder::new().name(format!("{lane:?}").to_lowercase());
             lanes.queues.push(queue);
             lanes.threads.push(thread.spawn(move || {
-                if let Err(error) = work(worker, &jobs, &events) {
+                if let Err(error) = work(worker, &jobs, &pool, &events) {
                     events.send(Event::Failed(error));
                 }
             })?);
@@ -57,7 +90,12 @@ impl Lanes {
 }
 
 /// Jobs go before background work. A worker that falls behind with that catches up in its jobs.
-fn work(mut worker: Worker, queue: &Receiver<Vec<Job>>, events: &Events) -> Result<(), HostError> {
+fn work(
+    mut worker: Worker,
+    queue: &Receiver<Vec<Job>>,
+    pool: &ApplyPool,
+    events: &Events,
+) -> Result<(), HostError> {
     let mut idle_due = Some(Instant::now());
     loop {
         let received = match idle_due {
@@ -67,7 +105,7 @@ fn work(mut worker: Worker, queue: &Receiver<Vec<Job>>, events: &Events) -> Resu
         match received {
             Ok(mut jobs) => {
                 jobs.extend(queue.try_iter().flatten());
-                events.send(Event::Input(Input::Done(timed(|| worker.work(jobs))?)));
+                events.send(Event::Input(Input::Done(timed(|| worker.work(jobs, pool))?)));
                 idle_due.get_or_insert_with(Instant::now);
             }
             Err(RecvTimeoutError::Timeout) => {

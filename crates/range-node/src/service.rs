@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::directory::RANGES;
 use crate::driver::{Driver, Event, Events};
 use crate::error::NodeError;
-use crate::lanes::Lanes;
+use crate::lanes::{Lanes, apply_threads};
 use crate::node_file::{NodeFile, Seat};
 use crate::shared::{Data, Shared};
 use crate::tasks::{self, Tasks, in_pool, unix_ms};
@@ -156,7 +156,10 @@ fn open(shared: &Shared, file: &NodeFile) -> Result<Opened, NodeError> {
         directory: flags.data_dir.join(RANGES),
         process: Process { node: number, boot: random_u64() },
         roster: Roster::clone(&roster),
-        config: quorate_range_host::Config::new(flags.memory),
+        config: quorate_range_host::Config {
+            apply_threads: apply_threads(),
+            ..quorate_range_host::Config::new(flags.memory)
+        },
     };
     directory.furnish(file, &setup)?;
 

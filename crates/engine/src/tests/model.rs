@@ -44,7 +44,19 @@ fn run(seed: u64) {
     let mut old = (engine.reader.view(), Model::new());
     for _ in 0..800 {
         match random.below(100) {
-            0..30 => {
+            0..3 => {
+                let (fork, before) = (engine.writer.fork(), written.clone());
+                let parent = std::mem::replace(&mut engine.writer, fork);
+                for _ in 0..random.below(300) {
+                    let key = key(random.below(keys));
+                    write(&mut engine, &mut written, random, key);
+                }
+                let fork = std::mem::replace(&mut engine.writer, parent);
+                compare(&fork, &written, random, keys);
+                compare(&engine.writer, &before, random, keys);
+                engine.writer.join(fork);
+            }
+            3..30 => {
                 let (first, stride) = (random.below(keys), *random.choose(&[1, 1, 37]));
                 for step in 0..*random.choose(&[1, 1, 1, 2, 5, 5, 20, 150]) {
                     write(&mut engine, &mut written, random, key((first + step * stride) % keys));

@@ -67,7 +67,7 @@ impl Host {
             Action::Load(load) => self.loads.push_back((range, load)),
             Action::Apply(entries) => {
                 let bytes = entries.iter().map(|(entry, _)| entry.size_bytes()).sum();
-                let job = ApplyJob::Entries { range, entries, bytes };
+                let job = ApplyJob::Entries { range, entries: entries.into(), bytes };
                 match &mut self.groups.running(range).after_installation {
                     Some(waiting) => waiting.push(job),
                     None => self.queue_apply(job),

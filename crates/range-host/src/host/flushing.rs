@@ -82,7 +82,8 @@ impl Host {
         }
         while !is_full
             && self.pipeline.applying_jobs < APPLYING_JOBS_MAX
-            && self.pipeline.applying_bytes < 2 * self.config.slice_bytes
+            && self.pipeline.applying_bytes
+                < self.config.apply_threads.max(2) * self.config.slice_bytes
             && let Some(job) = self.pipeline.queue.pop_front()
         {
             self.begin_apply(job);

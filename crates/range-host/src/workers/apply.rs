@@ -2,14 +2,15 @@
 
 mod installation;
 mod lifecycle;
+mod shares;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_engine::{Sealed, View, Writer};
-use quorate_raft::{Entry, LogIndex, NodeId, Payload};
+use quorate_raft::{Entry, EntryId, LogIndex, NodeId, Payload};
 use quorate_range_mvcc as mvcc;
 use quorate_range_placement::system::{self, Recovery};
 use quorate_range_placement::{Descriptor, MergeRole, NodeNumber, RangeId, ReplicaId};
@@ -17,8 +18,10 @@ use quorate_range_placement::{Descriptor, MergeRole, NodeNumber, RangeId, Replic
 pub(crate) use self::installation::Copying;
 use self::installation::Installation;
 use self::lifecycle::Rows;
+use super::Pool;
 use crate::checkpoint::Checkpoint;
 use crate::command::{Command, Guarded, Outcome};
+use crate::config::Config;
 use crate::error::HostError;
 use crate::flush_count::FlushCount;
 use crate::record::Record;
@@ -27,10 +30,15 @@ use crate::snapshot_file::{SnapshotFiles, SnapshotName};
 use crate::states::{Applied, States};
 use crate::tombstone::Tombstone;
 
+/// Entries of one range, each with its proposer if that is on this node.
+type Committed = VecDeque<(Entry, Option<Reply<Outcome>>)>;
+/// A proposer, and its outcome unless the entry was refused.
+type Answer = (Reply<Outcome>, Option<Outcome>);
+
 pub(crate) enum ApplyJob {
     Entries {
         range: RangeId,
-        entries: Vec<(Entry, Option<Reply<Outcome>>)>,
+        entries: Committed,
         bytes: usize,
     },
     /// Begins to install a snapshot, unless this replica was removed meanwhile.
@@ -116,7 +124,7 @@ pub(crate) struct Applier {
     states: States,
     snapshots: SnapshotFiles,
     installation: Option<Installation>,
-    slice_bytes: usize,
+    config: Config,
     pub(crate) done: Vec<ApplyDone>,
 }
 
@@ -126,7 +134,7 @@ impl Applier {
         mut writer: Writer,
         states: States,
         snapshots: SnapshotFiles,
-        slice_bytes: usize,
+        config: Config,
     ) -> Result<Self, HostError> {
         let records =
             BTreeMap::from_iter(Record::load_all(&writer)?.into_iter().map(|it| (it.id(), it)));
@@ -145,7 +153,7 @@ impl Applier {
             states,
             snapshots,
             installation: None,
-            slice_bytes,
+            config,
             done: Vec::new(),
         })
     }
@@ -176,9 +184,10 @@ impl Applier {
 
     pub(super) fn work(
         &mut self,
-        jobs: impl Iterator<Item = ApplyJob>,
+        mut jobs: Vec<ApplyJob>,
+        pool: &dyn Pool,
     ) -> Result<Vec<ApplyDone>, HostError> {
-        let mut answers = Vec::new();
+        let mut answers = self.apply_in_shares(&mut jobs, pool)?;
         for job in jobs {
             let result = match job {
                 ApplyJob::Entries { range, entries, bytes } => {
@@ -231,10 +240,8 @@ impl Applier {
     /// Returns `None` if the entry is empty, or if it is refused.
     fn apply(&mut self, range: RangeId, entry: &Entry) -> Result<Option<Outcome>, HostError> {
         let record = self.records.get_mut(&range).expect("a running replica has a record");
-        assert_eq!(entry.id.index, record.applied.last.index.next(), "range {range} skips entries");
-        assert!(record.replacing.is_none(), "range {range} applies an entry to half a snapshot");
-        record.applied.last = entry.id;
-        let Guarded { term, generation, command } = match &entry.payload {
+        record.advance_to(entry.id);
+        let guarded = match &entry.payload {
             Payload::Command { data, .. } => Guarded::decode(data)?,
             Payload::Configuration { configuration, .. } => {
                 if configuration.members.contains_key(&NodeId(record.replica_on(self.node).into()))
@@ -247,21 +254,15 @@ impl Applier {
             }
             Payload::Empty => return Ok(None),
         };
-        record.is_suspended |= matches!(command, Command::Suspend);
-        if term != entry.id.term || generation != record.descriptor.generation {
-            return Ok(None);
-        }
-        self.run(range, command)
+        record.is_suspended |= matches!(guarded.command, Command::Suspend);
+        if record.admits(&guarded) { self.run(range, guarded.command) } else { Ok(None) }
     }
 
     fn run(&mut self, range: RangeId, command: Command) -> Result<Option<Outcome>, HostError> {
         let record = self.records.get_mut(&range).expect("a running replica has a record");
         Ok(Some(match command {
-            Command::Data(_) if record.merge == Some(MergeRole::Frozen) => return Ok(None),
             Command::Data(command) => {
-                let (span, journal) = (&record.descriptor.span, self.states.journal());
-                let state = &mut record.state;
-                Outcome::Data(mvcc::apply(&mut self.writer, span, state, journal, &command)?)
+                return record.change_keys(&mut self.writer, self.states.journal(), &command);
             }
             Command::System(command) => Outcome::System(system::apply(&mut self.writer, &command)?),
             Command::Split { .. } if record.merge.is_some() => return Ok(None),
@@ -330,5 +331,34 @@ impl Applier {
         self.publish();
         let (_, rows) = self.states.view(range)?;
         Some(Arc::new(Export { record: self.records[&range].clone(), rows }))
+    }
+}
+
+impl Record {
+    fn advance_to(&mut self, entry: EntryId) {
+        let range = self.id();
+        assert_eq!(entry.index, self.applied.last.index.next(), "range {range} skips entries");
+        assert!(self.replacing.is_none(), "range {range} applies an entry to half a snapshot");
+        self.applied.last = entry;
+    }
+
+    /// Whether the last entry has the term and generation that its proposer assumed.
+    fn admits(&self, guarded: &Guarded) -> bool {
+        guarded.term == self.applied.last.term && guarded.generation == self.descriptor.generation
+    }
+
+    /// Returns `None` if the range is frozen.
+    fn change_keys(
+        &mut self,
+        writer: &mut Writer,
+        journal: &mvcc::Journal,
+        command: &mvcc::Command,
+    ) -> Result<Option<Outcome>, HostError> {
+        if self.merge == Some(MergeRole::Frozen) {
+            return Ok(None);
+        }
+        let outcome =
+            mvcc::apply(writer, &self.descriptor.span, &mut self.state, journal, command)?;
+        Ok(Some(Outcome::Data(outcome)))
     }
 }

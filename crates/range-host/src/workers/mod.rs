@@ -77,6 +77,24 @@ pub enum Idle {
     Later,
 }
 
+/// The threads among which a lane can divide its work.
+pub trait Pool {
+    /// Runs the tasks in any order, and returns when all have ended.
+    fn run(&self, tasks: Vec<PoolTask<'_>>);
+}
+
+/// Work for a [`Pool`].
+pub type PoolTask<'a> = Box<dyn FnOnce() + Send + 'a>;
+
+/// A [`Pool`] of only the caller's thread.
+pub struct InTurn;
+
+impl Pool for InTurn {
+    fn run(&self, tasks: Vec<PoolTask<'_>>) {
+        tasks.into_iter().for_each(|task| task());
+    }
+}
+
 /// Runs the jobs of one lane.
 pub struct Worker(Box<Kind>);
 
@@ -116,7 +134,7 @@ impl Worker {
     ///
     /// # Panics
     /// If a job belongs to another lane.
-    pub fn work(&mut self, jobs: Vec<Job>) -> Result<Done, HostError> {
+    pub fn work(&mut self, jobs: Vec<Job>, pool: &dyn Pool) -> Result<Done, HostError> {
         assert!(!jobs.is_empty(), "the host takes every result for finished work");
         Ok(Done(match &mut *self.0 {
             Kind::Log(log) => {
@@ -124,7 +142,7 @@ impl Worker {
                 Results::Log { done, log_bytes: log.bytes() }
             }
             Kind::Apply(applier) => {
-                let done = applier.work(of_lane!(jobs, Work::Apply))?;
+                let done = applier.work(of_lane!(jobs, Work::Apply).collect(), pool)?;
                 Results::Apply { done, buffered_bytes: applier.buffered_bytes() }
             }
             Kind::Flush(flusher) => {

@@ -1,18 +1,35 @@
 //! The host refuses the requests of an earlier term or generation. Transactions check much of that
 //! too, so these tests drive a host without them.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use futures_channel::oneshot;
 use quorate_disk::MemoryDisk;
 use quorate_range_host::{
-    Command, Config, Pressure, Proposal, Refusal, Reply, Request, Setup, Started, found, start,
+    Command, Config, Job, Lane, Pool, PoolTask, Pressure, Proposal, Refusal, Reply, Request, Setup,
+    Started, found, start,
 };
-use quorate_range_placement::{Descriptor, NodeRecord, NodeState, Process, Roster};
+use quorate_range_mvcc as mvcc;
+use quorate_range_placement::{Descriptor, NodeRecord, NodeState, Process, Roster, Timestamp};
 
 use super::*;
 
-struct Alone(Started);
+struct Alone {
+    started: Started,
+    pool: Threads,
+}
+
+/// Starts a thread for each task, and counts them.
+#[derive(Default)]
+struct Threads(Cell<usize>);
+
+impl Pool for Threads {
+    fn run(&self, tasks: Vec<PoolTask<'_>>) {
+        self.0.set(self.0.get() + tasks.len());
+        std::thread::scope(|scope| tasks.into_iter().for_each(|task| drop(scope.spawn(task))));
+    }
+}
 
 impl Alone {
     fn setup() -> Setup {
@@ -35,14 +52,14 @@ impl Alone {
     }
 
     fn start(setup: &Setup) -> Self {
-        let mut alone = Self(start(setup, || 0).unwrap());
+        let mut alone = Self { started: start(setup, || 0).unwrap(), pool: Threads::default() };
         alone.work(0);
         alone.work(3000);
         alone
     }
 
     fn work(&mut self, now_ms: u64) {
-        let Started { host, workers, .. } = &mut self.0;
+        let Started { host, workers, .. } = &mut self.started;
         loop {
             host.begin(now_ms, Pressure::default());
             let outputs = host.take_outputs().unwrap();
@@ -50,19 +67,21 @@ impl Alone {
             if outputs.jobs.is_empty() {
                 return;
             }
-            for job in outputs.jobs {
-                host.done(workers[job.lane() as usize].work(vec![job]).unwrap());
+            let mut lanes = Lane::ALL.map(|_| Vec::<Job>::new());
+            outputs.jobs.into_iter().for_each(|job| lanes[job.lane() as usize].push(job));
+            for (worker, jobs) in workers.iter_mut().zip(lanes).filter(|(_, it)| !it.is_empty()) {
+                host.done(worker.work(jobs, &self.pool).unwrap());
             }
         }
     }
 
     fn term(&self) -> u64 {
-        self.0.states.view(FIRST).unwrap().0.last.term.0
+        self.started.states.view(FIRST).unwrap().0.last.term.0
     }
 
     fn request<T>(&mut self, request: impl FnOnce(Reply<T>) -> Request) -> Result<(), Refusal> {
         let (reply, mut result) = oneshot::channel();
-        self.0.host.request(request(reply));
+        self.started.host.request(request(reply));
         self.work(3000);
         result.try_recv().unwrap().unwrap().map(drop)
     }
@@ -95,4 +114,45 @@ fn an_entry_of_an_earlier_generation_is_refused() {
     let (mut alone, whole) = (Alone::start(&setup), setup.roster.first_range());
     assert_eq!(alone.split(&whole, alone.term(), b'm'), Ok(()));
     assert_eq!(alone.split(&whole, alone.term(), b'c'), Err(Refusal::Moved));
+}
+
+#[test]
+fn ranges_on_several_threads_keep_their_order_and_their_guards() {
+    let setup = Alone::setup();
+    let (mut alone, whole) = (Alone::start(&setup), setup.roster.first_range());
+    alone.split(&whole, alone.term(), b'm').unwrap();
+    let states = alone.started.states.clone();
+    let [left, right] = [FIRST, RangeId(b'm'.into())].map(|it| states.get(it).unwrap().descriptor);
+    let meta = |home: &'static str| mvcc::TransactionMeta {
+        id: mvcc::TransactionId { coordinator: setup.process, number: 1 },
+        start: Timestamp(1),
+        home: home.into(),
+        epoch: None,
+    };
+    let abort = |home| Command::Data(mvcc::Command::Abort(meta(home)));
+    let split = Command::Split { key: "y".into(), right: RangeId(9), left_bytes: 0 };
+    let proposals = [
+        (&whole, abort("a"), Err(Refusal::Moved)),
+        (&left, abort("b"), Ok(())),
+        (&right, abort("n"), Ok(())),
+        (&right, split, Ok(())),
+        (&right, abort("o"), Err(Refusal::Moved)),
+    ];
+    let results = proposals.map(|(range, command, expected)| {
+        let proposal = Proposal::new(range, states.get(range.id).unwrap().last.term.0, command);
+        let (reply, result) = oneshot::channel();
+        alone.started.host.request(Request::Propose { proposal, reply });
+        (result, expected)
+    });
+    alone.pool = Threads::default();
+    alone.work(3000);
+    assert_eq!(alone.pool.0.get(), 2);
+    for (mut result, expected) in results {
+        assert_eq!(result.try_recv().unwrap().unwrap().map(drop), expected);
+    }
+    let (applied, view) = states.view(FIRST).unwrap();
+    assert!(applied.state.bytes() > 0);
+    let store = mvcc::Store::new(&view, &whole.span, &applied.state);
+    let is_aborted = |home| matches!(store.record(&meta(home)), Ok(mvcc::Record::Decided(_)));
+    assert_eq!(["a", "b", "n", "o"].map(is_aborted), [false, true, true, false]);
 }

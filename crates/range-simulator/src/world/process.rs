@@ -7,6 +7,7 @@ use std::sync::Arc;
 use quorate_range_cluster::{
     Config, Core, Done, HostError, Idle, Input, Job, Lane, Node, Outputs, Setup, Started, Worker,
 };
+use quorate_range_host::InTurn;
 use quorate_range_placement::{self as placement, Roster};
 
 use super::Pending;
@@ -210,7 +211,7 @@ impl Process {
             let all = thread.jobs.len() as u64;
             let taken = if self.rng.chance(100) { 1 + self.rng.below(all) } else { all };
             let rest = thread.jobs.split_off(taken as usize);
-            thread.done = Some(thread.worker.work(mem::replace(&mut thread.jobs, rest))?);
+            thread.done = Some(thread.worker.work(mem::replace(&mut thread.jobs, rest), &InTurn)?);
             if lane == Lane::Apply {
                 return Ok(Effect::Applied);
             }

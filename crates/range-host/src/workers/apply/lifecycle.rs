@@ -136,9 +136,9 @@ impl Applier {
         span: &Span,
         from: &[u8],
     ) -> Result<Option<Bytes>, HostError> {
-        let rows = read_rows(&self.writer, range, span, from, self.slice_bytes)?;
+        let rows = read_rows(&self.writer, range, span, from, self.config.slice_bytes)?;
         let bytes: usize = rows.iter().map(|(key, value)| key.len() + value.len()).sum();
-        let last = rows.last().filter(|_| bytes >= self.slice_bytes);
+        let last = rows.last().filter(|_| bytes >= self.config.slice_bytes);
         let rest = last.map(|(key, _)| Span::of_key(key).end);
         rows.into_iter().for_each(|(key, _)| self.writer.delete(Bytes::copy_from_slice(&key)));
         Ok(rest)
