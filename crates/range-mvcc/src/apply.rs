@@ -252,6 +252,7 @@ impl Store<'_, &mut Writer> {
         let state = KeyState { head: self.load_head(&claim.key)?.1, intents };
         state.check(id, claim, &steps, prepare.snapshot)?;
 
+        steps.reserve_exact(added.len());
         steps.extend(added.iter().map(|step| Step { expect: Expect::Nothing, ..step.clone() }));
         prune(&mut steps, &prepare.boundaries);
         let claim = Claim { key: claim.key.clone(), steps };

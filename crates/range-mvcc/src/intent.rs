@@ -132,6 +132,9 @@ impl Intent {
 /// `boundaries` are the ascending sequences at which savepoints, statements and cursors began. They
 /// still need the state from before them. No step may be void.
 pub fn prune(steps: &mut Vec<Step>, boundaries: &[Sequence]) {
+    if steps.len() < 2 {
+        return;
+    }
     let section = |step: &Step| boundaries.partition_point(|boundary| *boundary <= step.sequence);
     let mut kept: Vec<Step> = Vec::with_capacity(steps.len());
     for mut step in steps.drain(..) {

@@ -1,5 +1,7 @@
 //! Turns intents into versions and stamps, or removes them.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use quorate_engine::Writer;
 use quorate_range_placement::Span;
@@ -69,19 +71,23 @@ impl Store<'_, &mut Writer> {
         verdict: &Verdict,
         keys: &[Bytes],
     ) -> Result<(), StorageError> {
-        let mut has_removed_batch = false;
+        let mut removed: Option<Arc<Batch>> = None;
         for key in keys {
+            // A sweep names all keys of a batch.
+            if removed.as_ref().is_some_and(|batch| batch.claim(key).is_some()) {
+                continue;
+            }
             if let Some(batch) = self.batch_from(key)?
                 && batch.owner.id == id
                 && batch.first_key() <= &key[..]
                 && changes_batch(verdict, &batch)
             {
                 self.resolve_batch(verdict, &batch)?;
-                has_removed_batch = true;
+                removed = Some(batch);
             }
             self.resolve_key(id, verdict, key, None)?;
         }
-        if has_removed_batch { self.recheck_batches() } else { Ok(()) }
+        if removed.is_some() { self.recheck_batches() } else { Ok(()) }
     }
 
     fn resolve_batch(&mut self, verdict: &Verdict, batch: &Batch) -> Result<(), StorageError> {

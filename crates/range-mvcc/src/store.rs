@@ -59,6 +59,10 @@ impl Batch {
         self.claims.last().map_or(&[], |claim| &claim.key)
     }
 
+    pub(crate) fn claim(&self, key: &Bytes) -> Option<&Claim> {
+        self.claims.get(self.claims.binary_search_by(|claim| claim.key.cmp(key)).ok()?)
+    }
+
     pub(crate) fn intent(&self, claim: &Claim) -> Intent {
         Intent { owner: self.owner.clone(), steps: claim.steps.clone() }
     }
@@ -177,9 +181,9 @@ impl<'a, D: Deref<Target: Read>> Store<'a, D> {
     ) -> Result<(Slot, Vec<Intent>), StorageError> {
         let (slot, mut intents) = self.load_separate(key)?;
         if let Some(batch) = self.batch_from(key)?
-            && let Ok(index) = batch.claims.binary_search_by(|claim| claim.key.cmp(key))
+            && let Some(claim) = batch.claim(key)
         {
-            add_batched(&mut intents, batch.intent(&batch.claims[index]));
+            add_batched(&mut intents, batch.intent(claim));
         }
         Ok((slot, intents))
     }
