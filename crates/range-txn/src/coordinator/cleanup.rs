@@ -20,6 +20,12 @@ use crate::call::Call;
 use crate::message::Operation;
 use crate::node::Node;
 
+/// A large transaction resolves this many parts of its spans at a time, so that nodes can apply them
+/// on several threads.
+const SPAN_PARTS_MAX: usize = 4;
+/// A span is a slice of a spill, so this is about one range. Parts within a range would gain nothing.
+const PART_SPANS_MIN: usize = 128;
+
 /// What leaders may hold. Each list ascends.
 #[derive(Default)]
 pub(super) struct Leftovers {
@@ -126,8 +132,9 @@ impl Node {
         for keys in self.slices(&leftovers.intents).await.unwrap_or_default() {
             jobs.push(Box::pin(async move { Call::new(self).send_each(keys, resolve).await }));
         }
-        if !leftovers.spans.is_empty() {
-            jobs.push(Box::pin(self.resolve_spans(id, verdict, &leftovers.spans)));
+        let part_spans = leftovers.spans.len().div_ceil(SPAN_PARTS_MAX).max(PART_SPANS_MIN);
+        for spans in leftovers.spans.chunks(part_spans) {
+            jobs.push(Box::pin(self.resolve_spans(id, verdict, spans)));
         }
         // A range that fails must not stop the others.
         let jobs = Vec::from_iter(jobs.into_iter().map(|job| job.map(Ok::<_, Infallible>).boxed()));

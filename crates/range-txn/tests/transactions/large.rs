@@ -39,6 +39,22 @@ fn a_bulk_load_stores_batches_and_leaves_no_locks_in_memory() {
 }
 
 #[test]
+fn a_large_load_resolves_its_ranges_independently() {
+    run_with(&Config { slice_keys_max: 2, ..Config::default() }, async |cluster| {
+        cluster.split("k00256", 3);
+        let mut transaction = cluster.begin(1);
+        transaction.write_sorted(numbered(0..300), Existing::Refuse).await.unwrap();
+        let first_range = cluster.hold("1>2 Resolve");
+        transaction.commit().await.unwrap();
+        cluster.sleep(500).await;
+        assert_eq!(cluster.stored(), "heads=44 batches=128 records=1");
+        drop(first_range);
+        cluster.sleep(1000).await;
+        cluster.assert_clean();
+    });
+}
+
+#[test]
 fn a_savepoint_recovers_from_a_failed_bulk_load() {
     run_with(&Config::tiny(), async |cluster| {
         cluster.write("k00020=old").await;
