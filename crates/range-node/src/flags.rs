@@ -41,7 +41,7 @@ pub struct StartFlags {
     /// Memory budget of the node, at least 128MiB.
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = memory)]
     pub(crate) memory: usize,
-    /// Threads that run statements, up to 256 (0: one fewer than there are cores).
+    /// Threads that run statements, up to 256 (0: one for each core).
     #[arg(long, value_name = "COUNT", default_value_t = 0)]
     #[arg(value_parser = value_parser!(u16).range(..=THREADS_MAX as i64))]
     pub(crate) client_threads: u16,

@@ -11,6 +11,7 @@ use quorate_range_host::{Pool, PoolTask};
 use rayon_core::{ThreadPool, ThreadPoolBuilder};
 
 use crate::driver::{Event, Events};
+use crate::tasks::cores;
 
 /// The pause that [`Idle::Later`] asks for.
 const IDLE_PAUSE: Duration = Duration::from_millis(250);
@@ -21,7 +22,7 @@ const APPLY_THREADS_MAX: usize = 8;
 
 /// One for each core, including the lane's own.
 pub(crate) fn apply_threads() -> usize {
-    thread::available_parallelism().map_or(1, usize::from).min(APPLY_THREADS_MAX)
+    cores().min(APPLY_THREADS_MAX)
 }
 
 struct ApplyPool(ThreadPool);

@@ -21,10 +21,14 @@ pub(crate) struct Tasks {
     pub(crate) events: Events,
 }
 
-/// By default, leaves one processor to the main thread and the lanes.
+/// The cores that the machine and the cgroup allow.
+pub(crate) fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// By default, starts one for each core.
 pub(crate) fn start_threads(count: Option<NonZeroU16>) -> io::Result<Runtime> {
-    let processors = std::thread::available_parallelism().map_or(1, usize::from);
-    let threads = count.map_or((processors - 1).clamp(1, THREADS_MAX), |it| it.get().into());
+    let threads = count.map_or(cores().min(THREADS_MAX), |it| it.get().into());
     Builder::new_multi_thread()
         .worker_threads(threads)
         .thread_name("tasks")

@@ -66,7 +66,6 @@ async fn a_session_survives_its_limits() {
     }
 }
 
-/// On two cores, all other tests have one such thread.
 #[tokio::test]
 async fn statements_on_several_threads_lose_no_update() {
     let mut cluster = start(3, &["--client-threads=4"]).await;
