@@ -5,7 +5,7 @@
 //! ```text
 //!   main    the core, all sockets and signals; never waits for the disk
 //!   lanes   log, apply, flush, files
-//!   tasks   coordinators, reads and the guest; one thread fewer than the machine has cores
+//!   tasks   coordinators, reads and the guest; one thread for each core
 //! ```
 //!
 //! A small pool opens files, looks up host names and renders HTTP pages. Lanes and tasks end when
