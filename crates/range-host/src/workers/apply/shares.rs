@@ -94,7 +94,7 @@ impl Applier {
     fn backlogs<'a>(&self, jobs: &'a mut [ApplyJob]) -> BTreeMap<RangeId, Backlog<'a>> {
         let mut backlogs = BTreeMap::<RangeId, Backlog<'a>>::new();
         for job in jobs {
-            // Entries must not overtake a seal, a snapshot or a removal.
+            // Keep the order that the host has chosen for seals, snapshots and removals.
             let ApplyJob::Entries { range, entries, bytes } = job else { break };
             let Some(record) = self.records.get(range) else { continue };
             // During a bulk load, a small entry may resolve a whole slice of intents.
