@@ -22,6 +22,7 @@ impl ThreadCount {
     pub(super) fn from_flags(flags: &Flags) -> Result<Self, ConfigError> {
         match flags.number(FLAG) {
             None | Some(0) => Ok(Self::PerCore),
+            Some(value @ ..0) => Err(ConfigError::Negative { flag: FLAG, value }),
             Some(_) => flags.positive_up_to(FLAG, THREADS_MAX as u64).map(Self::Fixed),
         }
     }
@@ -56,6 +57,6 @@ mod tests {
         assert_eq!(count("0", 100), Ok(1));
         assert_eq!(count("256", 100), Ok(256));
         assert!(matches!(count("257", 100), Err(ConfigError::TooLarge { flag: FLAG, .. })));
-        assert!(matches!(count("-1", 100), Err(ConfigError::NotPositive { flag: FLAG, .. })));
+        assert!(matches!(count("-1", 100), Err(ConfigError::Negative { flag: FLAG, .. })));
     }
 }

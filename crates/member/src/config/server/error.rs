@@ -245,6 +245,14 @@ pub enum ConfigError {
         /// The accepted values.
         expected: &'static str,
     },
+    /// A negative number for a flag that chooses its value at 0.
+    #[error("--{flag}[{value}] must be positive, or 0 for the default")]
+    Negative {
+        /// The flag.
+        flag: &'static str,
+        /// Its value.
+        value: i64,
+    },
 }
 
 /// Why a file cannot be read. The standard library calls a missing file an "entity".
