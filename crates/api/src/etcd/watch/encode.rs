@@ -1,22 +1,29 @@
 //! Encodes watch responses. An event is encoded once, with and without its previous value, and the
-//! bytes are kept beside it until every watcher has received them. A message consists of a head of
-//! its own and these bytes. Events are the last field of a response, so the result is what prost
-//! would write.
+//! bytes are kept beside it until every watcher has received them. The header is encoded once for
+//! the watchers of a stream. It is the first field of a response, and events are the last, so the result
+//! is what prost would write.
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use bytes::{BufMut, Bytes};
 use prost::Message as _;
 use quorate_kv as kv;
 use quorate_kv::{KvEvent, WatchContent, WatchEvent, WatchRefusal};
 use tonic::Status;
-use tonic::codec::{Codec, EncodeBuf, Encoder};
+use tonic::codec::{BufferSettings, Codec, EncodeBuf, Encoder};
 use tonic_prost::ProstDecoder;
 
 use crate::etcd::convert;
 use crate::etcd::error::etcd_text;
 use crate::proto::mvccpb::event::EventType;
 use crate::proto::{etcdserverpb as wire, mvccpb};
+
+/// The other fields of a message with events fit into this.
+const HEAD_BYTES_MAX: usize = 64;
+/// The first size of a stream's buffer, as by default.
+const BUFFER_BYTES: usize = 8 << 10;
+/// Waiting messages go to the connection together, until they reach this size.
+const CHUNK_BYTES: usize = 64 << 10;
 
 /// A response whose events can keep their encoding.
 pub(super) type WatchResponse = kv::WatchResponse<Encoded>;
@@ -28,40 +35,15 @@ pub(in crate::etcd) struct Encoded {
     with_previous: OnceLock<Bytes>,
 }
 
-/// A message for the client: everything except the events, and the encoded events.
+/// A message for the client.
 #[derive(Debug)]
 pub(super) struct Message {
+    /// Everything except the events.
     head: wire::WatchResponse,
-    events: Vec<Bytes>,
-}
-
-/// Converts a response to messages. It is split only if the client allows it and it would be longer
-/// than `fragment_bytes_max`.
-pub(super) fn messages(
-    response: &WatchResponse,
-    header: Option<wire::ResponseHeader>,
-    fragment_bytes_max: usize,
-) -> Vec<Message> {
-    let mut head = wire::WatchResponse { header, watch_id: response.id.0, ..Default::default() };
-    match &response.content {
-        WatchContent::Created => head.created = true,
-        WatchContent::Refused(refusal) => {
-            (head.created, head.canceled) = (true, true);
-            head.cancel_reason = refusal_text(*refusal).to_owned();
-        }
-        WatchContent::Cancelled => head.canceled = true,
-        WatchContent::Compacted(revision) => {
-            head.canceled = true;
-            head.compact_revision = revision.0;
-        }
-        WatchContent::Progress => {}
-        WatchContent::Events { events, with_previous, fragment } => {
-            let events = events.iter().map(|event| event_field(event, *with_previous)).collect();
-            let message = Message { head, events };
-            return if *fragment { message.fragments(fragment_bytes_max) } else { vec![message] };
-        }
-    }
-    vec![Message { head, events: Vec::new() }]
+    events: Vec<Arc<WatchEvent<Encoded>>>,
+    with_previous: bool,
+    /// The client accepts fragments.
+    may_split: bool,
 }
 
 fn refusal_text(refusal: WatchRefusal) -> &'static str {
@@ -74,34 +56,69 @@ fn refusal_text(refusal: WatchRefusal) -> &'static str {
 }
 
 impl Message {
+    /// The revision of the response replaces the revision in `header`.
+    pub(super) fn new(response: WatchResponse, header: wire::ResponseHeader) -> Self {
+        let header = Some(wire::ResponseHeader { revision: response.revision.0, ..header });
+        let mut head =
+            wire::WatchResponse { header, watch_id: response.id.0, ..Default::default() };
+        match response.content {
+            WatchContent::Created => head.created = true,
+            WatchContent::Refused(refusal) => {
+                (head.created, head.canceled) = (true, true);
+                head.cancel_reason = refusal_text(refusal).to_owned();
+            }
+            WatchContent::Cancelled => head.canceled = true,
+            WatchContent::Compacted(revision) => {
+                head.canceled = true;
+                head.compact_revision = revision.0;
+            }
+            WatchContent::Progress => {}
+            WatchContent::Events { events, with_previous, fragment } => {
+                return Self { head, events, with_previous, may_split: fragment };
+            }
+        }
+        Self { head, events: Vec::new(), with_previous: false, may_split: false }
+    }
+
     /// Sets why the client may not watch. Without an ID, the watcher was never created.
     pub(super) fn set_reason(&mut self, reason: String) {
         self.head.created = self.head.watch_id == kv::WatchId::NONE.0;
         self.head.cancel_reason = reason;
     }
 
+    fn event_fields(&self) -> impl Iterator<Item = &Bytes> {
+        self.events.iter().map(|event| event_field(event, self.with_previous))
+    }
+
+    fn event_bytes(&self) -> usize {
+        self.event_fields().map(Bytes::len).sum()
+    }
+
     fn encoded_len(&self) -> usize {
-        self.head.encoded_len() + self.events.iter().map(Bytes::len).sum::<usize>()
+        self.head.encoded_len() + self.event_bytes()
+    }
+
+    /// Whether the message reaches the limit, and can be split.
+    pub(super) fn needs_fragments(&self, bytes_max: usize) -> bool {
+        self.may_split && self.events.len() > 1 && self.encoded_len() >= bytes_max
     }
 
     /// Splits the message as etcd does: each part is shorter than the limit, or has a single event.
-    fn fragments(self, bytes_max: usize) -> Vec<Message> {
-        if self.encoded_len() < bytes_max || self.events.len() < 2 {
-            return vec![self];
-        }
+    pub(super) fn fragments(self, bytes_max: usize) -> Vec<Message> {
         let head = wire::WatchResponse { fragment: true, ..self.head };
         let head_bytes = head.encoded_len();
         let mut parts: Vec<Message> = Vec::new();
         let mut part_bytes = 0;
         for event in self.events {
+            let event_bytes = event_field(&event, self.with_previous).len();
             match parts.last_mut() {
-                Some(part) if part_bytes + event.len() < bytes_max => {
-                    part_bytes += event.len();
+                Some(part) if part_bytes + event_bytes < bytes_max => {
+                    part_bytes += event_bytes;
                     part.events.push(event);
                 }
                 _ => {
-                    part_bytes = head_bytes + event.len();
-                    parts.push(Message { head: head.clone(), events: vec![event] });
+                    part_bytes = head_bytes + event_bytes;
+                    parts.push(Message { head: head.clone(), events: vec![event], ..self });
                 }
             }
         }
@@ -113,10 +130,10 @@ impl Message {
 }
 
 /// The event as a field of a response.
-fn event_field(event: &WatchEvent<Encoded>, with_previous: bool) -> Bytes {
+fn event_field(event: &WatchEvent<Encoded>, with_previous: bool) -> &Bytes {
     let previous = event.previous.as_deref().filter(|_| with_previous);
     let place = if previous.is_some() { &event.form.with_previous } else { &event.form.plain };
-    place.get_or_init(|| encode_event(&event.event, previous)).clone()
+    place.get_or_init(|| encode_event(&event.event, previous))
 }
 
 fn encode_event(event: &KvEvent, previous: Option<&kv::KeyValue>) -> Bytes {
@@ -140,11 +157,11 @@ pub(super) struct WatchCodec;
 impl Codec for WatchCodec {
     type Encode = Message;
     type Decode = wire::WatchRequest;
-    type Encoder = Self;
+    type Encoder = WatchEncoder;
     type Decoder = ProstDecoder<wire::WatchRequest>;
 
-    fn encoder(&mut self) -> Self {
-        *self
+    fn encoder(&mut self) -> WatchEncoder {
+        WatchEncoder::default()
     }
 
     fn decoder(&mut self) -> Self::Decoder {
@@ -152,32 +169,52 @@ impl Codec for WatchCodec {
     }
 }
 
-impl Encoder for WatchCodec {
+/// Writes the messages of one stream.
+#[derive(Debug, Default)]
+pub(super) struct WatchEncoder {
+    /// The header of the previous message.
+    header: Option<wire::ResponseHeader>,
+    /// That header as a field of a response.
+    header_field: Vec<u8>,
+}
+
+impl WatchEncoder {
+    fn write(&mut self, mut message: Message, buffer: &mut impl BufMut) {
+        let header = message.head.header.take();
+        if header != self.header {
+            self.header = header;
+            self.header_field.clear();
+            wire::WatchResponse { header, ..Default::default() }.encode_raw(&mut self.header_field);
+        }
+        buffer.put_slice(&self.header_field);
+        message.head.encode_raw(buffer);
+        message.event_fields().for_each(|event| buffer.put_slice(event));
+    }
+}
+
+impl Encoder for WatchEncoder {
     type Item = Message;
     type Error = Status;
 
     fn encode(&mut self, message: Message, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.reserve(message.encoded_len());
-        message.head.encode_raw(buffer);
-        message.events.iter().for_each(|event| buffer.put_slice(event));
+        buffer.reserve(HEAD_BYTES_MAX + message.event_bytes());
+        self.write(message, buffer);
         Ok(())
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        BufferSettings::new(BUFFER_BYTES, CHUNK_BYTES)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use quorate_kv::{LeaseId, Revision, WatchId};
 
     use super::*;
 
-    const HEADER: Option<wire::ResponseHeader> = Some(wire::ResponseHeader {
-        cluster_id: u64::MAX,
-        member_id: 2,
-        revision: 9,
-        raft_term: 4,
-    });
+    const HEADER: wire::ResponseHeader =
+        wire::ResponseHeader { cluster_id: u64::MAX, member_id: 2, revision: 9, raft_term: 4 };
 
     fn record(key: &str, value: usize, lease: i64) -> kv::KeyValue {
         kv::KeyValue {
@@ -198,10 +235,10 @@ mod tests {
         WatchResponse { id: WatchId(-1), revision: Revision(9), content }
     }
 
-    fn bytes(message: &Message) -> Vec<u8> {
-        let mut bytes = message.head.encode_to_vec();
-        message.events.iter().for_each(|event| bytes.extend_from_slice(event));
-        assert_eq!(bytes.len(), message.encoded_len());
+    fn bytes(encoder: &mut WatchEncoder, message: Message) -> Vec<u8> {
+        let (mut bytes, length) = (Vec::new(), message.encoded_len());
+        encoder.write(message, &mut bytes);
+        assert_eq!(bytes.len(), length);
         bytes
     }
 
@@ -241,16 +278,28 @@ mod tests {
                 prev_kv: event.previous.as_deref().filter(|_| with_previous).map(on_the_wire),
             });
             let expected = wire::WatchResponse {
-                header: HEADER,
+                header: Some(HEADER),
                 watch_id: -1,
                 events: expected.collect(),
                 ..Default::default()
             };
             let content =
                 WatchContent::Events { events: events.clone(), with_previous, fragment: false };
-            let messages = messages(&response(content), HEADER, 1);
-            assert_eq!(messages.len(), 1, "it was not to be split");
-            assert_eq!(bytes(&messages[0]), expected.encode_to_vec());
+            let message = Message::new(response(content), HEADER);
+            assert_eq!(bytes(&mut WatchEncoder::default(), message), expected.encode_to_vec());
+        }
+    }
+
+    #[test]
+    fn a_header_is_reused_only_while_it_stays_the_same() {
+        let mut encoder = WatchEncoder::default();
+        for (revision, raft_term) in [(9, 4), (9, 4), (300, 4), (300, 5), (0, 5)] {
+            let header = wire::ResponseHeader { raft_term, ..HEADER };
+            let progress =
+                WatchResponse { revision: Revision(revision), ..response(WatchContent::Progress) };
+            let sent = bytes(&mut encoder, Message::new(progress, header));
+            let received = wire::WatchResponse::decode(&*sent).unwrap();
+            assert_eq!(received.header, Some(wire::ResponseHeader { revision, ..header }));
         }
     }
 
@@ -266,18 +315,16 @@ mod tests {
         let events: Vec<_> =
             (0..5).map(|_| event(KvEvent::Put(Arc::new(record("key", 100, 0))), None)).collect();
         let whole = |fragment| {
-            response(WatchContent::Events {
-                events: events.clone(),
-                with_previous: false,
-                fragment,
-            })
+            let content =
+                WatchContent::Events { events: events.clone(), with_previous: false, fragment };
+            Message::new(response(content), HEADER)
         };
-        let parts = |limit| messages(&whole(true), HEADER, limit);
-        assert_eq!(messages(&whole(false), HEADER, 1).len(), 1);
-        assert_eq!(parts(10_000).len(), 1);
-        assert!(!parts(10_000)[0].head.fragment);
+        assert!(!whole(false).needs_fragments(1));
+        assert!(!whole(true).needs_fragments(10_000));
+        assert!(!whole(true).head.fragment);
         for (limit, counts) in [(1, vec![1; 5]), (300, vec![2, 2, 1]), (500, vec![3, 2])] {
-            let parts = parts(limit);
+            assert!(whole(true).needs_fragments(limit));
+            let parts = whole(true).fragments(limit);
             let found: Vec<usize> = parts.iter().map(|part| part.events.len()).collect();
             assert_eq!(found, counts, "with a limit of {limit}");
             let (last, first) = parts.split_last().unwrap();
@@ -289,8 +336,9 @@ mod tests {
 
     #[test]
     fn responses_without_events_have_etcds_fields() {
-        let of = |content| messages(&response(content), HEADER, 1).remove(0).head;
-        let plain = wire::WatchResponse { header: HEADER, watch_id: -1, ..Default::default() };
+        let of = |content| Message::new(response(content), HEADER).head;
+        let plain =
+            wire::WatchResponse { header: Some(HEADER), watch_id: -1, ..Default::default() };
         assert_eq!(of(WatchContent::Progress), plain);
         let created = wire::WatchResponse { created: true, ..plain.clone() };
         assert_eq!(of(WatchContent::Created), created);

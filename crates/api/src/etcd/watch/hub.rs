@@ -44,8 +44,10 @@ pub(super) enum Note {
     Count(oneshot::Sender<WatchCounts>),
 }
 
-/// Sends responses to a stream, and finally the error that ends it. Bounded by the outbox.
-pub(super) type Sender = mpsc::UnboundedSender<Result<Answer, ServiceError>>;
+/// Sends batches of responses to a stream, and finally the error that ends it. Bounded by the
+/// outbox.
+pub(super) type Sender = mpsc::UnboundedSender<Result<Vec<Answer>, ServiceError>>;
+pub(super) type Receiver = mpsc::UnboundedReceiver<Result<Vec<Answer>, ServiceError>>;
 
 /// Counts the bytes and events of responses that wait for a client.
 #[derive(Debug, Default)]
@@ -56,9 +58,10 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    fn put(&self, response: &WatchResponse<Encoded>) {
-        self.bytes.fetch_add(response.weight_bytes(), Ordering::Relaxed);
-        self.events.fetch_add(event_count(response), Ordering::Relaxed);
+    fn put(&self, answers: &[Answer]) {
+        let responses = || answers.iter().map(|answer| &answer.response);
+        self.bytes.fetch_add(responses().map(WatchResponse::weight_bytes).sum(), Ordering::Relaxed);
+        self.events.fetch_add(responses().map(event_count).sum(), Ordering::Relaxed);
     }
 
     /// Returns the number of events that leave.
@@ -274,7 +277,7 @@ impl Task {
         if request.start >= Revision(0)
             && let Err(error) = self.permissions.create(stream, caller, &request.range)
         {
-            return self.send(stream, Answer::denied(error, revision));
+            return self.send(stream, vec![Answer::denied(error, revision)]);
         }
         self.hub.create(stream, request, revision);
     }
@@ -286,15 +289,21 @@ impl Task {
         }
         self.start_pulls();
         let mut withheld = false;
-        for (stream, response) in self.hub.take_responses() {
-            let weight_bytes = response.weight_bytes();
-            match self.permissions.judge(stream, response) {
-                Some(answer) => self.send(stream, answer),
-                None => {
-                    self.hub.sent(stream, weight_bytes);
-                    withheld = true;
+        let mut responses = self.hub.take_responses().into_iter();
+        while let Some(&(stream, _)) = responses.as_slice().first() {
+            let count = responses.as_slice().iter().take_while(|(of, _)| *of == stream).count();
+            let mut answers = Vec::with_capacity(count);
+            for (_, response) in responses.by_ref().take(count) {
+                let weight_bytes = response.weight_bytes();
+                match self.permissions.judge(stream, response) {
+                    Some(answer) => answers.push(answer),
+                    None => {
+                        self.hub.sent(stream, weight_bytes);
+                        withheld = true;
+                    }
                 }
             }
+            self.send(stream, answers);
         }
         if withheld {
             // There may be room for others now.
@@ -308,11 +317,11 @@ impl Task {
         }
     }
 
-    fn send(&self, stream: StreamId, answer: Answer) {
+    fn send(&self, stream: StreamId, answers: Vec<Answer>) {
         if let Some(OpenStream { responses, outbox, .. }) = self.streams.get(&stream) {
-            outbox.put(&answer.response);
+            outbox.put(&answers);
             // A stream that is gone closes itself.
-            let _ = responses.send(Ok(answer));
+            let _ = responses.send(Ok(answers));
         }
     }
 

@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 
 use super::StreamRequest;
 use super::encode::Encoded;
-use super::hub::{Hub, Note, Outbox};
+use super::hub::{Hub, Note, Outbox, Receiver};
 use super::permissions::Answer;
 use crate::machine::Author;
 
@@ -17,7 +17,8 @@ use crate::machine::Author;
 pub(in crate::etcd) struct OwnWatch {
     id: StreamId,
     hub: Hub,
-    receiver: mpsc::UnboundedReceiver<Result<Answer, ServiceError>>,
+    receiver: Receiver,
+    batch: std::vec::IntoIter<Answer>,
     outbox: Arc<Outbox>,
 }
 
@@ -34,7 +35,8 @@ impl Hub {
         let (sender, receiver) = mpsc::unbounded_channel();
         let outbox = Arc::new(Outbox::default());
         let id = self.open(sender, Arc::clone(&outbox)).await?;
-        let watch = OwnWatch { id, hub: self.clone(), receiver, outbox };
+        let watch =
+            OwnWatch { id, hub: self.clone(), receiver, batch: Vec::new().into_iter(), outbox };
         let create = StreamRequest::Create(author.clone().into(), request);
         if !self.request(id, create).await {
             return Err(ServiceError::Stopped);
@@ -52,8 +54,10 @@ impl OwnWatch {
         &mut self,
     ) -> Result<Option<Vec<Arc<WatchEvent<Encoded>>>>, ServiceError> {
         loop {
-            let answer = self.receiver.recv().await.ok_or(ServiceError::Stopped)??;
-            let Answer { response, denied } = answer;
+            let Some(Answer { response, denied }) = self.batch.next() else {
+                self.batch = self.receiver.recv().await.ok_or(ServiceError::Stopped)??.into_iter();
+                continue;
+            };
             let weight_bytes = response.weight_bytes();
             self.outbox.take(&response);
             self.hub.note(Note::Sent(self.id, weight_bytes));

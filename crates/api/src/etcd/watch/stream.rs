@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use quorate_kv::StreamId;
+use quorate_kv::{Revision, StreamId};
 use quorate_service::{Gate, ServiceError};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
@@ -15,8 +15,8 @@ use tokio_stream::Stream;
 use tonic::{Status, Streaming};
 
 use super::StreamRequest;
-use super::encode::{Message, messages};
-use super::hub::{Hub, Note, Outbox, Sender};
+use super::encode::Message;
+use super::hub::{Hub, Note, Outbox, Receiver, Sender};
 use super::permissions::{Answer, reason};
 use crate::etcd::callers::Caller;
 use crate::etcd::error::to_status;
@@ -41,7 +41,11 @@ pub(super) struct Responses {
     id: StreamId,
     hub: Hub,
     gate: Arc<Gate>,
-    receiver: mpsc::UnboundedReceiver<Result<Answer, ServiceError>>,
+    receiver: Receiver,
+    /// The rest of the last batch. It still counts in the outbox.
+    batch: std::vec::IntoIter<Answer>,
+    /// The header for that batch, except for the revision.
+    header: wire::ResponseHeader,
     outbox: Arc<Outbox>,
     /// Sent bytes that the hub does not know of yet.
     unreported_bytes: usize,
@@ -90,6 +94,8 @@ impl Responses {
             hub: hub.clone(),
             gate,
             receiver,
+            batch: Vec::new().into_iter(),
+            header: wire::ResponseHeader::default(),
             outbox,
             unreported_bytes: 0,
             parts: VecDeque::new(),
@@ -99,10 +105,11 @@ impl Responses {
         })
     }
 
-    fn take(&mut self, Answer { response, denied }: &Answer) {
+    /// Returns the message for an answer, or its first part.
+    fn take(&mut self, Answer { response, denied }: Answer) -> Message {
         let limits = &self.gate.info().limits;
         let weight_bytes = response.weight_bytes();
-        let events = self.outbox.take(response);
+        let events = self.outbox.take(&response);
         self.gate.known_activity().inspect(|activity| activity.events.add(events));
         self.unreported_bytes += weight_bytes;
         if self.unreported_bytes >= limits.watch.hub.outbox_bytes_max / NOTES_PER_OUTBOX {
@@ -110,11 +117,15 @@ impl Responses {
         }
         let fragment_bytes_max =
             limits.request_bytes_max.saturating_add(limits.message_overhead_bytes);
-        let header = self.gate.header(response.revision);
-        self.parts = messages(response, header, fragment_bytes_max).into();
-        if let (Some(error), Some(part)) = (denied, self.parts.front_mut()) {
-            part.set_reason(reason(*error));
+        let mut message = Message::new(response, self.header);
+        if let Some(error) = denied {
+            message.set_reason(reason(error));
         }
+        if !message.needs_fragments(fragment_bytes_max) {
+            return message;
+        }
+        self.parts = message.fragments(fragment_bytes_max).into();
+        self.parts.pop_front().expect("a long message has events")
     }
 }
 
@@ -126,6 +137,11 @@ impl Stream for Responses {
             if let Some(part) = self.parts.pop_front() {
                 return Poll::Ready(Some(Ok(part)));
             }
+            if let Some(answer) = self.batch.next() {
+                return Poll::Ready(Some(Ok(self.take(answer))));
+            }
+            // An idle stream must not keep the memory of a large batch.
+            self.batch = Vec::new().into_iter();
             if self.ended {
                 return Poll::Ready(None);
             }
@@ -138,7 +154,10 @@ impl Stream for Responses {
                 return Poll::Ready(Some(Err(status)));
             };
             match received {
-                Some(Ok(response)) => self.take(&response),
+                Some(Ok(batch)) => {
+                    self.batch = batch.into_iter();
+                    self.header = self.gate.header(Revision(0)).unwrap_or_default();
+                }
                 Some(Err(error)) => {
                     self.ended = true;
                     return Poll::Ready(Some(Err(to_status(error))));
