@@ -10,7 +10,7 @@ use super::ranges::RangeMap;
 use super::read::{Change, Found, Pulled, Slice};
 use super::shares::Shares;
 use super::stream::{State, Watcher};
-use super::{WatchConfig, WatchContent, WatchEvent, WatchId, WatchResponse};
+use super::{WatchConfig, WatchId, WatchResponse};
 use crate::pins::Pin;
 use crate::revision::Revision;
 
@@ -250,9 +250,9 @@ impl<F: Default> WatchHub<F> {
         let revision = |change: &Change| change.event.mod_revision();
         for changes in slice.changes.chunk_by(|a, b| revision(a) == revision(b)) {
             let (revision, with_previous) = (revision(&changes[0]), slice.with_previous);
-            let mut shares = Shares::new(&self.streams, &self.tail.synced, changes);
+            let shares = Shares::new(&self.streams, &self.tail.synced, changes);
             for key in shares.watchers(&self.streams) {
-                self.report_to_one_synced(key, revision, &mut shares, with_previous);
+                self.report_to_one_synced(key, revision, &shares, with_previous);
             }
         }
         self.tail.next = self.tail.next.max(slice.next);
@@ -262,7 +262,7 @@ impl<F: Default> WatchHub<F> {
         &mut self,
         key: WatcherKey,
         revision: Revision,
-        shares: &mut Shares<F>,
+        shares: &Shares<F>,
         slice_with_previous: bool,
     ) {
         let room = self.has_room(key.0);
@@ -270,8 +270,8 @@ impl<F: Default> WatchHub<F> {
         // The watcher may want previous values, but have joined after the read began without them.
         let is_served = slice_with_previous || !watcher.request.previous;
         if room && is_served {
-            let events = shares.take(key, watcher);
-            return self.send_events(key, revision, events);
+            let content = watcher.report(shares.events(key, watcher));
+            return self.respond(key.0, WatchResponse { id: key.1, revision, content });
         }
         watcher.cursor = revision;
         self.tail.remove(watcher, key);
@@ -308,7 +308,7 @@ impl<F: Default> WatchHub<F> {
                 interest.insert(&watcher.request.range, key);
             }
         }
-        let mut shares = Shares::new(&self.streams, &interest, &slice.changes);
+        let shares = Shares::new(&self.streams, &interest, &slice.changes);
         for key in group {
             let room = self.has_room(key.0);
             let Some(watcher) = self.watcher(key) else { continue };
@@ -316,25 +316,13 @@ impl<F: Default> WatchHub<F> {
                 self.block(key);
                 continue;
             }
-            let events = shares.take(key, watcher);
+            let events = shares.events(key, watcher);
             watcher.cursor = watcher.cursor.max(slice.next);
             if !events.is_empty() {
-                self.send_events(key, slice.revision, events);
+                let (revision, content) = (slice.revision, watcher.report(events));
+                self.respond(key.0, WatchResponse { id: key.1, revision, content });
             }
             self.place(key);
         }
-    }
-
-    fn send_events(
-        &mut self,
-        key: WatcherKey,
-        revision: Revision,
-        events: Vec<Arc<WatchEvent<F>>>,
-    ) {
-        let Some(watcher) = self.watcher(key) else { return };
-        watcher.quiet = false;
-        let (with_previous, fragment) = (watcher.request.previous, watcher.request.fragment);
-        let content = WatchContent::Events { events, with_previous, fragment };
-        self.respond(key.0, WatchResponse { id: key.1, revision, content });
     }
 }

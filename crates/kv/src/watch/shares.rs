@@ -19,9 +19,11 @@ use crate::response::KvEvent;
 const PAIRS_MAX: usize = 1 << 17;
 
 type Events<F> = Vec<Arc<WatchEvent<F>>>;
+type Pair<F> = (WatcherKey, Arc<WatchEvent<F>>);
 
 pub(super) enum Shares<F> {
-    Listed(BTreeMap<WatcherKey, Events<F>>),
+    /// Ordered by watcher, and then as the changes are.
+    Listed(Vec<Pair<F>>),
     Sorted(Sorted<F>),
 }
 
@@ -38,7 +40,7 @@ impl<F: Default> Shares<F> {
         interest: &Interest,
         changes: &[Change],
     ) -> Self {
-        let (mut events, mut pairs) = (BTreeMap::<WatcherKey, Events<F>>::new(), 0);
+        let (mut events, mut pairs) = (Vec::new(), 0);
         for event in changes.iter().map(shared) {
             if pairs > PAIRS_MAX {
                 return Self::Sorted(Sorted::new(changes));
@@ -47,17 +49,20 @@ impl<F: Default> Shares<F> {
                 pairs += 1;
                 let watcher = streams.get(&key.0).and_then(|stream| stream.watchers.get(&key.1));
                 if watcher.is_some_and(|watcher| watcher.takes(&event.event)) {
-                    events.entry(*key).or_default().push(Arc::clone(&event));
+                    events.push((*key, Arc::clone(&event)));
                 }
             });
         }
+        events.sort_by_key(|(key, _)| *key);
         Self::Listed(events)
     }
 
     /// For a slice of the tail: the synced watchers that want an event, in order.
     pub(super) fn watchers(&self, streams: &BTreeMap<StreamId, Stream>) -> Vec<WatcherKey> {
         let sorted = match self {
-            Self::Listed(events) => return events.keys().copied().collect(),
+            Self::Listed(events) => {
+                return events.chunk_by(|a, b| a.0 == b.0).map(|pairs| pairs[0].0).collect();
+            }
             Self::Sorted(sorted) => sorted,
         };
         let of_streams = streams.iter().flat_map(|(&id, stream)| {
@@ -71,21 +76,28 @@ impl<F: Default> Shares<F> {
 
     pub(super) fn has_any(&self, key: WatcherKey, watcher: &Watcher) -> bool {
         match self {
-            Self::Listed(events) => events.contains_key(&key),
+            Self::Listed(events) => !pairs_of(events, key).is_empty(),
             Self::Sorted(sorted) => sorted.places(watcher).next().is_some(),
         }
     }
 
     /// The events for a watcher, in the order of the changes.
-    pub(super) fn take(&mut self, key: WatcherKey, watcher: &Watcher) -> Events<F> {
+    pub(super) fn events(&self, key: WatcherKey, watcher: &Watcher) -> Events<F> {
         let sorted = match self {
-            Self::Listed(events) => return events.remove(&key).unwrap_or_default(),
+            Self::Listed(events) => {
+                return pairs_of(events, key).iter().map(|(_, event)| Arc::clone(event)).collect();
+            }
             Self::Sorted(sorted) => sorted,
         };
         let mut places: Vec<usize> = sorted.places(watcher).collect();
         places.sort_unstable();
         places.into_iter().map(|place| Arc::clone(&sorted.events[place])).collect()
     }
+}
+
+fn pairs_of<F>(pairs: &[Pair<F>], key: WatcherKey) -> &[Pair<F>] {
+    let later = &pairs[pairs.partition_point(|(of, _)| *of < key)..];
+    &later[..later.iter().take_while(|(of, _)| *of == key).count()]
 }
 
 fn shared<F: Default>(change: &Change) -> Arc<WatchEvent<F>> {

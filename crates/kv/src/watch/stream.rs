@@ -1,9 +1,10 @@
 //! A client's stream and its watchers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::pulls::PullId;
-use super::{WatchId, WatchRequest};
+use super::{WatchContent, WatchEvent, WatchId, WatchRequest};
 use crate::response::KvEvent;
 use crate::revision::Revision;
 
@@ -61,6 +62,13 @@ pub(super) struct Stream {
 }
 
 impl Watcher {
+    /// Notes that the watcher gets these events, and returns the content of its response.
+    pub(super) fn report<F>(&mut self, events: Vec<Arc<WatchEvent<F>>>) -> WatchContent<F> {
+        self.quiet = false;
+        let (with_previous, fragment) = (self.request.previous, self.request.fragment);
+        WatchContent::Events { events, with_previous, fragment }
+    }
+
     /// Whether the watcher wants a change of a key in its range.
     pub(super) fn takes(&self, event: &KvEvent) -> bool {
         let filtered = match event {
