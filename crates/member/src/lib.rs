@@ -50,7 +50,7 @@ use quorate_api::etcd::{ApiLimits, ClusterInfo, WatchLimits, until_outvoted};
 use quorate_api::machine::KvMachine;
 use quorate_api::metrics::{Facts, Metrics};
 use quorate_kv::KvLimits;
-use quorate_net::threads::{ClientThreads, Spawner};
+use quorate_net::threads::ClientThreads;
 use quorate_node::description::Description;
 use quorate_node::identity::ClusterId;
 use quorate_node::random_u64;
@@ -103,8 +103,7 @@ use traces::Traces;
 pub fn run(config: MemberConfig) -> Result<StopReason, StartError> {
     survive_file_size_limit();
     // Must come before the log, which keeps its segments open.
-    let files_max = quorate_process::limits::raise_file_limit();
-    let thread_count = config.client_threads.resolve(files_max);
+    quorate_process::limits::raise_file_limit();
     // One listener for all runs and repairs, so that no signal is lost between them.
     let (runtime, is_asked) = (new_runtime()?, Cell::new(false));
     let signal = {
@@ -118,7 +117,7 @@ pub fn run(config: MemberConfig) -> Result<StopReason, StartError> {
     });
     let mut healer = Healer::new(config);
     loop {
-        let ended = run_once(&mut healer, thread_count, &mut stop);
+        let ended = run_once(&mut healer, &mut stop);
         if is_asked.get() {
             return ended;
         }
@@ -144,12 +143,11 @@ fn new_runtime() -> io::Result<tokio::runtime::Runtime> {
 /// background tasks.
 fn run_once(
     healer: &mut Healer,
-    thread_count: usize,
     signal: impl Future<Output = &'static str>,
 ) -> Result<StopReason, StartError> {
     let runtime = new_runtime()?;
-    let threads = ClientThreads::start(thread_count)?;
-    let (running, damage) = runtime.block_on(start_and_serve(healer, threads.spawner(), signal))?;
+    let mut threads = None;
+    let (running, damage) = runtime.block_on(start_and_serve(healer, &mut threads, signal))?;
     // Closes the clients' connections, so that no new requests arrive while the threads end.
     drop(threads);
     drop(runtime);
@@ -159,10 +157,10 @@ fn run_once(
 }
 
 /// Returns the member once it serves no longer, with the reason if its data is unusable. Leaves the
-/// certificates for peers in `links`.
+/// certificates for peers in `links`, and the threads for clients in `threads`.
 async fn start_and_serve(
     Healer { config, links, ports, damage, repairs, trust, has_started, .. }: &mut Healer,
-    spawner: &Spawner,
+    threads: &mut Option<ClientThreads>,
     signal: impl Future<Output = &'static str>,
 ) -> Result<(Running<KvMachine>, Option<StopReason>), StartError> {
     let config = &*config;
@@ -185,12 +183,14 @@ async fn start_and_serve(
     let (opened, known) = open_data(config, &peers, links, std::mem::take(trust)).await?;
     etcd_layout::create_folder(&config.data_directory);
     warn_if_not_listening(config);
+    let peer_urls = Vec::from_iter(known.members.values().map(|it| Description::of(it).peer_urls));
     if let Some(links) = &config.consul_links {
-        links.note_peer_urls(
-            Vec::from_iter(known.members.values().flat_map(|it| Description::of(it).peer_urls))
-                .iter(),
-        );
+        links.note_peer_urls(peer_urls.iter().flatten());
     }
+    let count = config.client_threads.resolve(config::Resources::find(&peer_urls));
+    // A failed start drops a runtime, which a task must not do.
+    let started = tokio::task::spawn_blocking(move || ClientThreads::start(count)).await;
+    let spawner = threads.insert(started.map_err(io::Error::other)??).spawner();
     let info = Arc::new(cluster_info(config, &opened.data));
     let metrics = metrics(config, &info);
     links.metrics = metrics.peers.clone();

@@ -72,6 +72,18 @@ async fn the_number_of_threads_follows_the_cores_or_the_environment() {
 }
 
 #[tokio::test]
+async fn members_on_one_machine_divide_its_cores() {
+    let mut cluster = Cluster::prepare(3, &[]);
+    (0..3).for_each(|member| cluster.start_member_with(member, &[]));
+    cluster.wait_until_it_serves(0).await;
+    // SAFETY: the call takes a number and has no conditions.
+    let cores = usize::try_from(unsafe { libc::sysconf(libc::_SC_NPROCESSORS_ONLN) }).unwrap();
+    let share = cores.div_ceil(3).min(std::thread::available_parallelism().unwrap().get());
+    let process = &*cluster.process(0);
+    until("the threads", async || ticks(process, "client-").len() == share).await;
+}
+
+#[tokio::test]
 async fn lists_use_all_client_threads_and_not_the_apply_thread() {
     let mut cluster = Cluster::start_with(1, FOUR_THREADS).await;
     fill(&cluster).await;

@@ -146,10 +146,16 @@ impl Cluster {
 
     /// Starts a member with its existing data, if any.
     pub fn start_member(&mut self, index: usize) {
-        self.start_member_with(index, &[]);
+        // Members on one machine divide its cores, so a small machine would test only one thread.
+        let needs_threads = self.count() > 1
+            && self.members[index].program.is_none()
+            && !self.flags.iter().any(|flag| flag.starts_with("--client-threads"));
+        let threads = needs_threads.then(|| "--client-threads=2".to_owned());
+        self.start_member_with(index, threads.as_slice());
     }
 
-    /// Like [`Cluster::start_member`], with flags that override the usual ones.
+    /// Like [`Cluster::start_member`], with the default number of threads, and with flags that override
+    /// the usual ones.
     pub fn start_member_with(&mut self, index: usize, flags: &[String]) {
         let log = std::fs::OpenOptions::new()
             .create(true)

@@ -18,5 +18,6 @@ pub use server::{
     LeaseMode, LogFormat, LogOptions, LogOutput, MemoryBudget, RegistryDiscovery, ServerConfig,
     SlowLimits, TlsOptions, TlsSide, TlsVersion, TokenOptions, TraceOptions, own_address,
 };
+pub(crate) use threads::Resources;
 
 pub use quorate_node::url::{Url, UrlError};

@@ -168,7 +168,7 @@ const FLAGS: &[Flag] = &[
     ),
     switch("enable-grpc-gateway", "true", "serve the JSON API under /v3/"),
     switch("enable-console", "true", "serve the web console under /console"),
-    number("client-threads", "0", "threads for clients, up to 256 (0: one for each core)"),
+    number("client-threads", "0", "threads for clients, up to 256 (0: automatic)"),
     number("max-concurrent-streams", "4294967295", "maximum concurrent requests per connection"),
     duration("grpc-keepalive-interval", "2h", "idle time before a client is pinged"),
     duration("grpc-keepalive-timeout", "20s", "time to wait for the ping's answer"),
