@@ -98,7 +98,6 @@ impl Pool for InTurn {
 /// Runs the jobs of one lane.
 pub struct Worker(Box<Kind>);
 
-#[expect(clippy::large_enum_variant, reason = "a node has one of each")]
 enum Kind {
     Log(SharedWal),
     Apply(Applier),
