@@ -37,6 +37,8 @@ struct Page {
     batch: Batch,
     /// Where the next page begins. `None` at the end of the part.
     next: Option<Bytes>,
+    /// Whether its task has ended with this page.
+    is_last: bool,
 }
 
 impl ReadAhead {
@@ -66,31 +68,28 @@ impl Transaction {
             return Ok(None);
         }
         self.add_parts(cursor, program).await?;
-        while let Some(part) = cursor.ahead.parts.front_mut() {
-            let received = match part.pages.next().now_or_never() {
-                // The range may have recovered since.
-                Some(Some(Err(_))) => break,
-                Some(received) => received,
-                None => part.pages.next().await,
-            };
-            let exit = part.exit.clone();
-            let Some(page) = received else {
-                // The task has reached its limit, and the queue is empty again.
-                let entry = cursor.entry().expect("the part has more keys");
-                cursor.ahead.parts[0] = self.start_part(cursor, &entry, exit, program)?;
-                continue;
-            };
-            let Page { batch, next } = page.inspect_err(|_| cursor.ahead.end())?;
-            cursor.ahead.parts.pop_front_if(|_| next.is_none());
-            self.round_trips += 1;
-            self.advance(cursor, &batch, &next.unwrap_or(exit));
-            if !cursor.is_long_and_reduced() {
-                cursor.ahead.end();
+        let Some(part) = cursor.ahead.parts.front_mut() else { return Ok(None) };
+        let received = match part.pages.next().now_or_never() {
+            // After an earlier error, the range may have recovered.
+            Some(queued) => queued.filter(Result::is_ok),
+            None => part.pages.next().await,
+        };
+        let exit = part.exit.clone();
+        let Some(Ok(Page { batch, next, is_last })) = received else {
+            cursor.ahead.end();
+            return received.transpose().map(|_| None);
+        };
+        self.round_trips += 1;
+        self.advance(cursor, &batch, next.as_ref().unwrap_or(&exit));
+        match next {
+            _ if !cursor.is_long_and_reduced() => cursor.ahead.end(),
+            None => drop(cursor.ahead.parts.pop_front()),
+            Some(entry) if is_last => {
+                cursor.ahead.parts[0] = self.start_part(cursor, &entry, exit, program);
             }
-            return Ok(Some(batch));
+            Some(_) => {}
         }
-        cursor.ahead.end();
-        Ok(None)
+        Ok(Some(batch))
     }
 
     async fn add_parts(&self, cursor: &mut Cursor, program: &Bytes) -> Result<(), Error> {
@@ -102,25 +101,20 @@ impl Transaction {
             }
         {
             let exit = cursor.exit(&cursor.route(&call, &entry).await?.descriptor.span);
-            let part = self.start_part(cursor, &entry, exit, program)?;
+            let part = self.start_part(cursor, &entry, exit, program);
             cursor.ahead.parts.push_back(part);
         }
         Ok(())
     }
 
-    fn start_part(
-        &self,
-        cursor: &Cursor,
-        entry: &Bytes,
-        exit: Bytes,
-        program: &Bytes,
-    ) -> Result<Part, Error> {
+    fn start_part(&self, cursor: &Cursor, entry: &Bytes, exit: Bytes, program: &Bytes) -> Part {
         let mut reader = Self::new(self.node.clone(), Isolation::RepeatableRead);
         (reader.source, reader.epoch) = (self.source, self.epoch);
-        let cursor = cursor.between(entry, &exit, reader.freeze_now()?);
+        let opened = reader.freeze_now().expect("a new transaction has room for a cursor");
+        let cursor = cursor.between(entry, &exit, opened);
         let (sender, pages) = mpsc::unbounded();
         self.node.environment.spawn(Box::pin(reader.read_part(cursor, program.clone(), sender)));
-        Ok(Part { exit, pages })
+        Part { exit, pages }
     }
 
     async fn read_part(
@@ -130,18 +124,17 @@ impl Transaction {
         pages: UnboundedSender<Result<Page, Error>>,
     ) {
         let mut bytes = 0;
-        while bytes < self.node.config.page_bytes_max
-            && let Some(read) =
-                self.read_batch(&mut cursor, usize::MAX, Some(&program)).await.transpose()
+        while let Some(read) =
+            self.read_batch(&mut cursor, usize::MAX, Some(&program)).await.transpose()
         {
-            bytes = match &read {
-                Ok(Batch::Reduced(output)) if cursor.is_long_and_reduced() => {
-                    bytes + size_of::<Page>() + output.len()
-                }
-                _ => usize::MAX,
-            };
-            if pages.unbounded_send(read.map(|batch| Page { batch, next: cursor.entry() })).is_err()
-            {
+            if let Ok(Batch::Reduced(output)) = &read {
+                bytes += size_of::<Page>() + output.len();
+            }
+            let is_last = read.is_err()
+                || !cursor.is_long_and_reduced()
+                || bytes >= self.node.config.page_bytes_max;
+            let page = read.map(|batch| Page { batch, next: cursor.entry(), is_last });
+            if pages.unbounded_send(page).is_err() || is_last {
                 return;
             }
         }

@@ -125,7 +125,10 @@ fn a_paused_scan_reads_only_a_part_of_four_ranges() {
         let requests =
             [4, 5, 6, 7].map(|range| events.matches(&format!("r{range} barrier")).count());
         assert!(matches!(requests, [2..10, 2..10, 2..10, 0]), "{requests:?}");
+        // The scan continues where a task has stopped, and so reads no page twice.
         assert_eq!(scan.finish().await, all_values());
+        let pages = (events + &cluster.take_events()).matches("r4 barrier").count();
+        assert!(pages <= ROWS_PER_RANGE / 8 + 1, "{pages}");
     });
 }
 
@@ -139,6 +142,16 @@ fn a_dropped_scan_sends_no_further_request() {
         cluster.sleep(500).await;
         assert!(!cluster.take_events().contains("Reduce"));
         cluster.assert_clean();
+    });
+}
+
+/// A stopping node drops each new task at once, so the scan would never end.
+#[test]
+fn a_scan_does_not_replace_tasks_that_its_node_has_dropped() {
+    run(async |cluster| {
+        let mut scan = Scan::begun(cluster.begin(4)).await;
+        cluster.kill(4);
+        assert!(matches!(scan.read(usize::MAX).await, Err(Error::Unavailable(_))));
     });
 }
 
