@@ -7,6 +7,7 @@ use testkit::cluster::Cluster;
 use testkit::process::{quorate, run, until};
 
 use crate::bad_input::QUICK;
+use crate::membership::members;
 use crate::routes::Page;
 
 /// The doctor with the flags of a member. The flags in `changed` override them.
@@ -119,6 +120,9 @@ async fn a_running_member_reports_its_quota_and_its_certificate_for_peers() {
 async fn after_most_disks_are_lost_its_command_recovers_the_cluster() {
     let mut cluster = Cluster::start_with(3, QUICK).await;
     cluster.put(1, "key", "value").await;
+    // The doctor finds the emptied members by the URLs that they have published before.
+    let has_urls = async || members(&cluster, 1).await.iter().all(|it| !it.client_urls.is_empty());
+    until("all members to publish their URLs", has_urls).await;
     for index in [0, 2] {
         cluster.kill(index);
         fs::remove_dir_all(cluster.data_directory(index)).expect("it is ours");

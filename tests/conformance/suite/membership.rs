@@ -23,7 +23,7 @@ const QUICK: &[&str] = &["--heartbeat-interval=20", "--election-timeout=200"];
 const QUICK_AND_NOT_STRICT: &[&str] =
     &["--heartbeat-interval=20", "--election-timeout=200", "--strict-reconfig-check=false"];
 
-async fn members(cluster: &Cluster, at: usize) -> Vec<Member> {
+pub(crate) async fn members(cluster: &Cluster, at: usize) -> Vec<Member> {
     let request = MemberListRequest { linearizable: true };
     let answer = cluster.cluster(at).member_list(request).await.expect("it serves");
     answer.into_inner().members
