@@ -75,6 +75,11 @@ impl Applier {
 
     /// Returns at least two shares, or none.
     fn divide<'a>(&self, jobs: &'a mut [ApplyJob]) -> Vec<Share<'a>> {
+        // Most batches are small, and should not pay for the allocations below.
+        let total: usize = jobs.iter().filter_map(|job| self.work_bytes(job)).sum();
+        if total < self.config.share_bytes_min {
+            return Vec::new();
+        }
         let mut backlogs = Vec::from_iter(self.backlogs(jobs));
         backlogs.sort_by_key(|(_, backlog)| Reverse(backlog.work_bytes));
         // The batch takes at least as long as its largest backlog.
@@ -94,16 +99,24 @@ impl Applier {
     fn backlogs<'a>(&self, jobs: &'a mut [ApplyJob]) -> BTreeMap<RangeId, Backlog<'a>> {
         let mut backlogs = BTreeMap::<RangeId, Backlog<'a>>::new();
         for job in jobs {
+            let work_bytes = self.work_bytes(job);
             // Keep the order that the host has chosen for seals, snapshots and removals.
-            let ApplyJob::Entries { range, entries, bytes } = job else { break };
-            let Some(record) = self.records.get(range) else { continue };
-            // During a bulk load, a small entry may resolve a whole slice of intents.
-            let least = if record.state.has_batches() { self.config.slice_bytes / 2 } else { 0 };
+            let ApplyJob::Entries { range, entries, .. } = job else { break };
+            let Some(work_bytes) = work_bytes else { continue };
             let backlog = backlogs.entry(*range).or_default();
-            backlog.work_bytes += least.max(*bytes + entries.len() * ENTRY_WORK_BYTES);
+            backlog.work_bytes += work_bytes;
             backlog.jobs.push(entries);
         }
         backlogs
+    }
+
+    /// Estimates the cost of a job. Returns `None` unless it has entries for a running replica.
+    fn work_bytes(&self, job: &ApplyJob) -> Option<usize> {
+        let ApplyJob::Entries { range, entries, bytes } = job else { return None };
+        // During a bulk load, a small entry may resolve a whole slice of intents.
+        let is_loading = self.records.get(range)?.state.has_batches();
+        let least = if is_loading { self.config.slice_bytes / 2 } else { 0 };
+        Some(least.max(bytes + entries.len() * ENTRY_WORK_BYTES))
     }
 }
 
