@@ -136,3 +136,27 @@ fn timed<T>(work: impl FnOnce() -> T) -> T {
     }
     result
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pool_runs_tasks_beside_its_caller_and_waits_for_all() {
+        let mut threads = vec![String::new(); 2 * APPLY_THREADS_MAX];
+        let (begun, has_begun) = mpsc::channel();
+        let waiting: PoolTask<'_> = Box::new(move || {
+            has_begun.recv_timeout(Duration::from_secs(60)).expect("another task runs meanwhile");
+        });
+        let others = threads.iter_mut().map(|name| -> PoolTask<'_> {
+            Box::new(|| {
+                let _ = begun.send(());
+                name.extend(thread::current().name());
+            })
+        });
+
+        ApplyPool::start().expect("started").run([waiting].into_iter().chain(others).collect());
+
+        assert!(threads.iter().all(|name| name.starts_with("apply-")), "{threads:?}");
+    }
+}

@@ -15,6 +15,8 @@ use super::{MEMBERS, Plan};
 
 /// Small, so that caches and log reach their limits within minutes.
 const LIMITS: [&str; 2] = ["--memory-budget=16MiB", "--log-retained-bytes=1048576"];
+/// By default, three members on a small machine would each have one.
+const THREADS: &str = "--client-threads=2";
 const SCRUB: &str = "--scrub-interval=500ms";
 /// Lines of each member's log that a failure prints.
 const LOG_LINES: usize = 40;
@@ -86,7 +88,7 @@ impl Testbed {
         self.scrubs[member] = more.contains(&SCRUB);
         let mut flags = self.timers();
         if !self.plan.is_etcd {
-            flags.extend(LIMITS.iter().chain(more).map(ToString::to_string));
+            flags.extend(LIMITS.iter().chain(&[THREADS]).chain(more).map(ToString::to_string));
         }
         self.cluster.install(member, Some(&self.program));
         self.cluster.start_member_with(member, &flags);
