@@ -33,12 +33,14 @@ pub(super) type WatcherKey = (StreamId, WatchId);
 /// - If a change was compacted before it was reported, the watcher ends with the compact revision.
 ///   Changes are never skipped silently.
 /// - A progress response at revision R follows every change up to R, and precedes every later one.
+/// - As long as a client reads, all watchers of its stream advance.
 ///
 /// Invariants:
 /// - Exactly the synced watchers are in the tail's map. They have received all events before the
 ///   tail and before their own cursor.
 /// - The cursor of a lagging watcher is before the tail.
-/// - The outbox of a blocked watcher's stream has not been half empty since it was blocked.
+/// - If a watcher is blocked, its outbox is more than half full, or another watcher of the stream is
+///   about to get the slice that it is due in this round.
 #[derive(Debug)]
 pub struct WatchHub<F> {
     pub(super) config: WatchConfig,
@@ -177,8 +179,8 @@ impl<F: Default> WatchHub<F> {
         self.announce(revision);
         let Some(of) = self.streams.get_mut(&stream) else { return };
         let Some(watcher) = of.watchers.remove(&id) else { return };
-        of.blocked.remove(&id);
         self.leave(&watcher, (stream, id));
+        self.end_turn((stream, id));
         let (revision, content) = (self.tail.revision, WatchContent::Cancelled);
         self.respond(stream, WatchResponse { id, revision, content });
         // A progress request may have waited for this watcher.
@@ -189,9 +191,22 @@ impl<F: Default> WatchHub<F> {
     pub fn sent(&mut self, id: StreamId, bytes: usize) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         stream.outbox_bytes = stream.outbox_bytes.saturating_sub(bytes);
+        self.unblock(id);
+    }
+
+    /// Takes a watcher out of its stream's round.
+    pub(super) fn end_turn(&mut self, (id, watch): WatcherKey) {
+        // The outbox may be empty already, and then no call of `sent` would begin the next round.
+        if self.streams.get_mut(&id).is_some_and(|stream| stream.rounds.remove(watch)) {
+            self.unblock(id);
+        }
+    }
+
+    fn unblock(&mut self, id: StreamId) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
         // Waiting until the outbox is half empty allows larger slices.
         if stream.outbox_bytes <= self.config.outbox_bytes_max / 2 {
-            for watch in std::mem::take(&mut stream.blocked) {
+            for watch in stream.rounds.release() {
                 self.place((id, watch));
             }
         }
@@ -229,6 +244,9 @@ impl<F: Default> WatchHub<F> {
         } else {
             State::Ready { turn: self.lagging.line_up(watcher.cursor, key) }
         };
+        if watcher.state == State::Synced {
+            self.end_turn(key);
+        }
     }
 
     /// Lets a watcher wait until its stream has room.
@@ -237,7 +255,7 @@ impl<F: Default> WatchHub<F> {
             && let Some(watcher) = stream.watchers.get_mut(&key.1)
         {
             watcher.state = State::Blocked;
-            stream.blocked.insert(key.1);
+            stream.rounds.block(key.1);
         }
     }
 
@@ -258,6 +276,7 @@ impl<F: Default> WatchHub<F> {
     pub(super) fn end_compacted(&mut self, key: WatcherKey, compact_revision: Revision) {
         let Some(watcher) = self.watcher(key) else { return };
         watcher.state = State::Ended;
+        self.end_turn(key);
         let content = WatchContent::Compacted(compact_revision);
         // etcd sends no revision here.
         self.respond(key.0, WatchResponse { id: key.1, revision: Revision(0), content });

@@ -43,6 +43,7 @@ mod progress;
 mod pulls;
 mod ranges;
 mod read;
+mod rounds;
 mod shares;
 mod stream;
 

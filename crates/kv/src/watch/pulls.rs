@@ -318,11 +318,18 @@ impl<F: Default> WatchHub<F> {
             }
             let events = shares.events(key, watcher);
             watcher.cursor = watcher.cursor.max(slice.next);
+            let cursor = watcher.cursor;
             if !events.is_empty() {
                 let (revision, content) = (slice.revision, watcher.report(events));
                 self.respond(key.0, WatchResponse { id: key.1, revision, content });
             }
-            self.place(key);
+            self.end_turn(key);
+            // In the queue, it would be ahead of the watchers that its response keeps blocked.
+            if cursor < self.tail.next && !self.has_room(key.0) {
+                self.block(key);
+            } else {
+                self.place(key);
+            }
         }
     }
 }

@@ -1,9 +1,10 @@
 //! A client's stream and its watchers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::pulls::PullId;
+use super::rounds::Rounds;
 use super::{WatchContent, WatchEvent, WatchId, WatchRequest};
 use crate::response::KvEvent;
 use crate::revision::Revision;
@@ -56,7 +57,7 @@ pub(super) struct Stream {
     /// The size of the responses that were handed out, but not sent.
     pub(super) outbox_bytes: usize,
     /// The watchers that wait for room.
-    pub(super) blocked: BTreeSet<WatchId>,
+    pub(super) rounds: Rounds,
     pub(super) tick_interval_ms: u64,
     pub(super) next_tick_ms: u64,
 }
@@ -85,7 +86,7 @@ impl Stream {
             watchers: BTreeMap::new(),
             next_id: 0,
             outbox_bytes: 0,
-            blocked: BTreeSet::new(),
+            rounds: Rounds::default(),
             tick_interval_ms,
             next_tick_ms: now_ms.saturating_add(tick_interval_ms),
         }

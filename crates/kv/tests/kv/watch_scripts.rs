@@ -68,6 +68,7 @@ scripts! {
     a_lagging_watcher_joins_the_tail
     a_pull_that_has_begun_sees_no_compaction
     a_revision_is_never_split
+    a_round_ends_without_events
     a_snapshot_does_not_go_back
     a_tombstone_at_the_compact_revision_is_seen
     filters_drop_what_is_not_wanted
@@ -138,6 +139,47 @@ fn watchers_share_one_previous_value() {
     };
     let values: Vec<_> = runner.hub.take_responses().into_iter().filter_map(previous).collect();
     assert!(matches!(&values[..], [first, second] if Arc::ptr_eq(first, second)), "{values:?}");
+}
+
+/// The first watchers of a stream took all the room, for as long as the writes lasted.
+#[test]
+fn all_watchers_of_a_slow_client_advance() {
+    const WATCHERS: i64 = 4;
+    const ROUNDS: i64 = 10;
+    let put = Command::Put(PutRequest { key: b"a".to_vec(), ..PutRequest::default() });
+    // With a group for each watcher, two reads compete, and the later one ends first.
+    for (group_watchers_max, catch_up_pulls_max) in [(512, 1), (1, 1), (1, 2)] {
+        let config = WatchConfig {
+            outbox_bytes_max: 1,
+            slice_revisions_max: 1,
+            group_watchers_max,
+            catch_up_pulls_max,
+            ..WatchConfig::default()
+        };
+        let mut runner = Runner::with(KvConfig::default(), config);
+        let stream = runner.hub.open_stream(0, 1000).unwrap();
+        for _ in 0..WATCHERS {
+            let range = KeyRange { key: b"a".to_vec(), ..KeyRange::default() };
+            let request = WatchRequest { range, ..WatchRequest::default() };
+            runner.hub.create(stream, request, runner.kv.revision());
+        }
+        let mut output = String::new();
+        for _ in 0..=WATCHERS * ROUNDS {
+            (0..2).for_each(|_| drop(runner.command(&put).unwrap()));
+            while runner.begin().unwrap() {}
+            runner.begun.make_contiguous().reverse();
+            while !runner.begun.is_empty() {
+                runner.end().unwrap();
+            }
+            output += &runner.responses();
+            runner.hub.sent(stream, runner.unsent.remove(&stream).unwrap_or(0));
+        }
+        for watch in 0..WATCHERS {
+            // The first response confirms the watcher.
+            let slices = output.matches(&format!("-> 0/{watch} ")).count() as i64 - 1;
+            assert_eq!(slices, ROUNDS, "watcher {watch} with {config:?}:\n{output}");
+        }
+    }
 }
 
 fn store(config: KvConfig) -> (Kv, Arc<MemoryHistory>) {
