@@ -3,6 +3,8 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
+use quorate_process::limits::raise_file_limit;
+
 use super::ServerConfig;
 use super::threads::ThreadCount;
 use super::{BackupOptions, ConfigError, Flags};
@@ -25,7 +27,8 @@ pub struct MemberConfig {
 }
 
 impl MemberConfig {
-    /// Adds the settings that `released` has no fields for. `variables` is the environment.
+    /// Adds the settings that `released` has no fields for. `variables` is the environment. Raises the
+    /// limit of open files, which bounds the client threads.
     ///
     /// # Errors
     /// The first invalid flag.
@@ -36,7 +39,7 @@ impl MemberConfig {
     ) -> Result<Self, ConfigError> {
         Ok(Self {
             backups: BackupOptions::from_flags(flags, variables)?,
-            client_threads: ThreadCount::from_flags(flags)?,
+            client_threads: ThreadCount::from_flags(flags, raise_file_limit())?,
             ..released.into()
         })
     }

@@ -12,6 +12,8 @@ const FLAG: &str = "client-threads";
 const THREADS_MAX: usize = 256;
 /// By default, the threads take at most this part of the files that the process may open.
 const FILES_DIVISOR: usize = 32;
+/// The same for a number that the operator has set.
+const FIXED_FILES_DIVISOR: usize = 8;
 
 /// How many threads serve clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,11 +23,19 @@ pub(crate) enum ThreadCount {
 }
 
 impl ThreadCount {
-    pub(super) fn from_flags(flags: &Flags) -> Result<Self, ConfigError> {
+    /// Reads the flag for a process that may open `files_max` files.
+    pub(super) fn from_flags(flags: &Flags, files_max: u64) -> Result<Self, ConfigError> {
         match flags.number(FLAG) {
             None | Some(0) => Ok(Self::PerCore),
             Some(value @ ..0) => Err(ConfigError::Negative { flag: FLAG, value }),
-            Some(_) => flags.positive_up_to(FLAG, THREADS_MAX as u64).map(Self::Fixed),
+            Some(_) => {
+                let threads: usize = flags.positive_up_to(FLAG, THREADS_MAX as u64)?;
+                let files_min = (threads * FILES_PER_THREAD * FIXED_FILES_DIVISOR) as u64;
+                if files_max < files_min {
+                    return Err(ConfigError::TooFewFiles { threads, files_min, files_max });
+                }
+                Ok(Self::Fixed(threads))
+            }
         }
     }
 
@@ -87,7 +97,7 @@ mod tests {
 
     fn count(text: &str, files_max: u64) -> Result<usize, ConfigError> {
         let flags = Flags::parse([format!("--{FLAG}={text}")], []).unwrap();
-        Ok(ThreadCount::from_flags(&flags)?
+        Ok(ThreadCount::from_flags(&flags, files_max)?
             .resolve(Resources { files_max, ..Resources::find(&[]) }))
     }
 
@@ -118,7 +128,8 @@ mod tests {
         let cores = std::thread::available_parallelism().unwrap().get();
         assert_eq!(count("0", u64::MAX), Ok(cores.min(THREADS_MAX)));
         assert_eq!(count("0", 100), Ok(1));
-        assert_eq!(count("256", 100), Ok(256));
+        assert_eq!(count("256", 8192), Ok(256));
+        assert!(matches!(count("256", 8191), Err(ConfigError::TooFewFiles { .. })));
         assert!(matches!(count("257", 100), Err(ConfigError::TooLarge { flag: FLAG, .. })));
         assert!(matches!(count("-1", 100), Err(ConfigError::Negative { flag: FLAG, .. })));
     }

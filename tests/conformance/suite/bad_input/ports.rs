@@ -180,6 +180,16 @@ async fn clients_beyond_the_limit_of_open_files_are_rejected() {
     assert!(!cluster.log(0).contains("cannot accept"), "{}", cluster.log(0));
 }
 
+/// The threads took the descriptors of the log, and the member stopped under load.
+#[tokio::test]
+async fn more_client_threads_than_the_open_files_permit_are_refused() {
+    let cluster = Cluster::prepare(1, &["--client-threads=40"]);
+    let mut command = cluster.command(0);
+    limit_files(&mut command);
+    refused(command, REFUSED, &["--client-threads[40]", "1280", "is 200", "ulimit -n"]).await;
+    assert!(!cluster.data_directory(0).exists());
+}
+
 /// The peer URLs of two clusters were mixed up. They must not affect each other.
 #[tokio::test]
 async fn a_peer_of_another_cluster_is_refused_with_the_reason() {

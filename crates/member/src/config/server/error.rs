@@ -253,6 +253,19 @@ pub enum ConfigError {
         /// Its value.
         value: i64,
     },
+    /// The client threads would take file descriptors that the log and the clients need.
+    #[error(
+        "--client-threads[{threads}] needs a limit of {files_min} open files, but the limit is \
+         {files_max}: use fewer threads, or raise `ulimit -n`"
+    )]
+    TooFewFiles {
+        /// The value of the flag.
+        threads: usize,
+        /// The lowest limit that permits so many threads.
+        files_min: u64,
+        /// The limit of the process.
+        files_max: u64,
+    },
 }
 
 /// Why a file cannot be read. The standard library calls a missing file an "entity".
