@@ -18,6 +18,10 @@ const SAMPLED_ONE_IN: u64 = 8;
 const KEYS_MAX: u64 = 64;
 /// A range is calm below this part of the load of a hot one. So a merged range is far from splitting.
 const CALM_DIVISOR: u64 = 8;
+/// A split is costly if more than this part of the requests are commits that it would divide.
+const CROSSING_DIVISOR: u64 = 16;
+/// A costly split needs this many times the load of a hot range.
+const COSTLY_SPLIT_FACTOR: u64 = 4;
 
 #[derive(Default)]
 pub(crate) struct Loads {
@@ -41,13 +45,15 @@ struct Meter {
     keys: Vec<Span>,
     /// The median key of the last window, if that was hot.
     median: Option<Bytes>,
+    /// The samples that commit keys on both sides of `median`.
+    crossing: u64,
 }
 
 impl Meter {
     /// Returns where to split. The last window's median must divide this one too: a hot spot that
     /// moves, such as the end of a table, would gain nothing.
     fn end_window(&mut self, range: &Descriptor, window_ms: u64, hot: u64) -> Option<Bytes> {
-        let Self { load, is_window_whole, samples, keys, median } = std::mem::take(self);
+        let Self { load, is_window_whole, samples, keys, median, crossing } = std::mem::take(self);
         (self.load, self.is_window_whole) = (load, true);
         if !is_window_whole {
             return None;
@@ -64,6 +70,11 @@ impl Meter {
         }
         keys.sort();
         self.median = Some(keys[keys.len() / 2].clone());
+        // A divided commit takes more entries and rounds, and holds its locks for longer. That pays
+        // only when one leader is near its limit.
+        if crossing > samples / CROSSING_DIVISOR && rate / COSTLY_SPLIT_FACTOR <= hot {
+            return None;
+        }
         median.filter(|median| {
             let left = keys.partition_point(|key| key < median);
             4 * left.min(keys.len() - left) >= keys.len()
@@ -83,6 +94,9 @@ impl Loads {
         let mut ranges = lock(&self.ranges);
         let Some(meter) = ranges.get_mut(&range) else { return };
         meter.samples += 1;
+        if meter.median.as_ref().is_some_and(|median| request.commits_across(median)) {
+            meter.crossing += 1;
+        }
         if meter.samples <= KEYS_MAX {
             meter.keys.push(keys);
         } else if let Some(kept) = meter.keys.get_mut((draw % meter.samples) as usize) {

@@ -36,6 +36,19 @@ impl Request {
         };
         Some((header.range, Span::of_key(key)))
     }
+
+    /// Whether it is a part of a commit, which a split at this key would divide.
+    pub fn commits_across(&self, key: &[u8]) -> bool {
+        let Question::Range { operation, .. } = &self.0 else { return false };
+        match operation {
+            Operation::CommitOne(CommitOne { claims, .. })
+            | Operation::CommitLast(CommitOne { claims, .. })
+            | Operation::Prepare { prepare: Prepare { claims, .. }, .. } => {
+                matches!(&claims[..], [first, .., last] if first.key < key && last.key >= key)
+            }
+            _ => false,
+        }
+    }
 }
 
 /// The answer to a [`Request`].

@@ -166,6 +166,22 @@ fn a_hot_range_splits_in_the_middle_of_its_load() -> Checked {
 }
 
 #[test]
+fn a_split_that_would_divide_the_commits_needs_more_load() -> Checked {
+    for (second_table, hot, splits) in [("a", 500, true), ("b", 500, false), ("b", 100, true)] {
+        let (mut scene, mut rng) = (planned(3, &[""])?, Rng::new(1));
+        scene.set_policy(|policy| policy.settings.hot_requests_per_second = hot)?;
+        for _ in 0..800 {
+            let row = rng.below(10_000);
+            let script = Script::put([format!("a{row:04}"), format!("{second_table}{row:04}+")]);
+            scene.spawn(N2, async |client| client.run(script).await);
+            scene.run_for(MS)?;
+        }
+        assert_eq!(scene.range_count() > 1, splits, "{second_table} with a limit of {hot}");
+    }
+    Ok(())
+}
+
+#[test]
 fn a_hot_spot_that_moves_on_causes_no_split() -> Checked {
     let mut scene = planned(3, &[""])?;
     scene.read_hotly(|number| number)?;
