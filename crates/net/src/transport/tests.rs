@@ -100,20 +100,13 @@ pub(super) fn members_at(own: NodeId, peers: &[(NodeId, u16)]) -> Configuration 
 
 /// A member `id` on `listener` whose only peer is `peer` at `peer_port`.
 fn member_on(listener: TcpListener, id: NodeId, peer: NodeId, peer_port: u16) -> TestMember {
+    member_started_with(listener, id, &members_at(id, &[(peer, peer_port)]))
+}
+
+fn member_started_with(listener: TcpListener, id: NodeId, known: &Configuration) -> TestMember {
     let port = listener.local_addr().expect("its address").port();
-    let (sender, arrived) = mpsc::unbounded_channel();
-    let inbox: Arc<dyn Inbox> = Arc::new(Channel(sender));
-    let identity = PeerIdentity { cluster: CLUSTER, member: id, incarnation: Incarnation(id.0) };
-    let config = TransportConfig { reconnect_ms_min: 1, ..TransportConfig::default() };
-    let members = members_at(id, &[(peer, peer_port)]);
-    let transport = PeerTransport::start(
-        &config,
-        &Links::default(),
-        identity,
-        &members,
-        vec![PeerListener { listener: listener.into(), tls: None }],
-        &inbox,
-    );
+    let listener = PeerListener { listener: listener.into(), tls: None };
+    let (transport, arrived) = start(listener, &Links::default(), id, known);
     TestMember { port, arrived, transport }
 }
 
@@ -125,7 +118,19 @@ async fn lone_member() -> TestMember {
     member_on(listener, US, PEER, closed_port)
 }
 
+/// A member whose log holds the configuration.
 fn member_linked(
+    listener: PeerListener,
+    links: &Links,
+    id: NodeId,
+    logged: &Configuration,
+) -> (PeerTransport, mpsc::UnboundedReceiver<Arrived>) {
+    let (transport, arrived) = start(listener, links, id, logged);
+    transport.configure(logged);
+    (transport, arrived)
+}
+
+fn start(
     listener: PeerListener,
     links: &Links,
     id: NodeId,
@@ -136,7 +141,6 @@ fn member_linked(
     let identity = PeerIdentity { cluster: CLUSTER, member: id, incarnation: Incarnation(id.0) };
     let config = TransportConfig { reconnect_ms_min: 1, ..TransportConfig::default() };
     let transport = PeerTransport::start(&config, links, identity, known, vec![listener], &inbox);
-    transport.configure(known);
     (transport, arrived)
 }
 

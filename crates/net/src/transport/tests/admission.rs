@@ -8,31 +8,15 @@ fn reborn(number: u64) -> Hello {
 }
 
 /// A member of a cluster of this size, whose peers do not exist.
-async fn member_of(members: u64) -> (u16, mpsc::UnboundedReceiver<Arrived>, PeerTransport) {
-    let (listener, port) = listener().await;
-    let (sender, arrived) = mpsc::unbounded_channel();
-    let inbox: Arc<dyn Inbox> = Arc::new(Channel(sender));
-    let identity = PeerIdentity { cluster: CLUSTER, member: US, incarnation: Incarnation(1) };
+async fn member_of(members: u64) -> TestMember {
+    let (listener, _) = listener().await;
     let nowhere: Vec<_> = (2..=members).map(|id| (NodeId(id), 1)).collect();
-    let members = members_at(US, &nowhere);
-    let config = TransportConfig::default();
-    (
-        port,
-        arrived,
-        PeerTransport::start(
-            &config,
-            &Links::default(),
-            identity,
-            &members,
-            vec![PeerListener { listener: listener.into(), tls: None }],
-            &inbox,
-        ),
-    )
+    member_started_with(listener, US, &members_at(US, &nowhere))
 }
 
 #[tokio::test]
 async fn a_member_that_knows_of_its_data_loss_is_admitted_and_its_earlier_incarnation_is_not() {
-    let (port, mut arrived, _transport) = member_of(3).await;
+    let TestMember { port, mut arrived, transport: _transport } = member_of(3).await;
     let (mut before, verdict) = greet(port, &hello()).await;
     assert_eq!(verdict, Ok(()));
     before.write_all(&framed(&envelope(PEER, US, 1))).await.expect("open");
@@ -55,7 +39,7 @@ async fn a_member_that_knows_of_its_data_loss_is_admitted_and_its_earlier_incarn
 #[tokio::test]
 async fn only_a_minority_may_return_without_its_data() {
     // Of five members two are a minority.
-    let (port, mut arrived, _transport) = member_of(5).await;
+    let TestMember { port, mut arrived, transport: _transport } = member_of(5).await;
     for (peer, expected) in [(2, Ok(())), (3, Ok(())), (4, Err(Refusal::TooManyReborn))] {
         let hello = Hello { sender: NodeId(peer), ..reborn(peer) };
         let (_stream, verdict) = greet(port, &hello).await;
@@ -146,19 +130,9 @@ async fn a_member_sends_its_list_on_request() {
 async fn members_of_a_received_list_are_admitted_until_the_log_reaches_its_version() {
     let third = NodeId(3);
     let received = Configuration { version: 5, ..members_at(US, &[(third, 1)]) };
-    let (listener, port) = listener().await;
-    let (sender, _arrived) = mpsc::unbounded_channel();
-    let inbox: Arc<dyn Inbox> = Arc::new(Channel(sender));
-    let identity = PeerIdentity { cluster: CLUSTER, member: US, incarnation: Incarnation(1) };
+    let (listener, _) = listener().await;
+    let TestMember { port, transport, .. } = member_started_with(listener, US, &received);
     let config = TransportConfig::default();
-    let transport = PeerTransport::start(
-        &config,
-        &Links::default(),
-        identity,
-        &received,
-        vec![PeerListener { listener: listener.into(), tls: None }],
-        &inbox,
-    );
     let from_third = Hello { sender: third, ..hello() };
     transport.configure(&members_at(US, &[(PEER, 1)]));
     assert_eq!(greet(port, &from_third).await.1, Ok(()));
