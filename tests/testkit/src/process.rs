@@ -68,6 +68,14 @@ impl Process {
         self.0.id()
     }
 
+    /// A size in `proc_pid_status(5)`, such as `VmRSS`.
+    pub fn memory_bytes(&self, field: &str) -> usize {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.id())).expect("Linux");
+        let size = status.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
+        let kibibytes = size.expect("it runs").trim().trim_end_matches(" kB");
+        1024 * kibibytes.parse::<usize>().expect("a number")
+    }
+
     /// Waits until it has ended, and returns its exit status; `None` if a signal ended it.
     pub async fn ended(&mut self) -> Option<i32> {
         let mut status = None;

@@ -170,10 +170,7 @@ impl Bench {
     }
 
     fn peak_bytes(&self) -> usize {
-        let status = std::fs::read_to_string(self.process_file("status")).expect("the member runs");
-        let line =
-            status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("the member runs");
-        1024 * line.trim().trim_end_matches(" kB").parse::<usize>().expect("a number")
+        self.member.as_ref().expect("it runs").memory_bytes("VmHWM")
     }
 
     /// Sends the request, checks its outcome and its memory, and returns its last answer.

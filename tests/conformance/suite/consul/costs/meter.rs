@@ -54,12 +54,6 @@ impl Meter {
         Self { agents, member, root, costs: Vec::new(), surprises: Vec::new() }
     }
 
-    fn memory(&self, field: &str) -> usize {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.member.id())).unwrap();
-        let line = status.lines().find_map(|line| line.strip_prefix(field)).expect("it runs");
-        line.trim().trim_end_matches(" kB").parse::<usize>().unwrap() << 10
-    }
-
     async fn stored_bytes(&self) -> usize {
         self.metric("quorate_quota_used_bytes ").await
     }
@@ -75,12 +69,13 @@ impl Meter {
         let stored = self.stored_bytes().await;
         // Resets the peak.
         std::fs::write(format!("/proc/{}/clear_refs", self.member.id()), "5").unwrap();
-        let (before, is_done) = (self.memory("VmRSS:"), Arc::new(AtomicBool::new(false)));
+        let (before, is_done) =
+            (self.member.memory_bytes("VmRSS"), Arc::new(AtomicBool::new(false)));
         let other = tokio::spawn(longest_delay(self.root.clone(), Arc::clone(&is_done)));
         let bytes = request.await;
         is_done.store(true, Ordering::Relaxed);
         let delay = other.await.unwrap();
-        let memory = self.memory("VmHWM:").saturating_sub(before);
+        let memory = self.member.memory_bytes("VmHWM").saturating_sub(before);
         // A restore replaces all data.
         let changed = if route == "PUT snapshot" {
             stored
@@ -123,7 +118,7 @@ impl Meter {
             pace.tick().await;
         }
         is_done.store(true, Ordering::Relaxed);
-        let (stored, peak) = (self.stored_bytes().await, self.memory("VmHWM:"));
+        let (stored, peak) = (self.stored_bytes().await, self.member.memory_bytes("VmHWM"));
         let cost = self.costs.last_mut().expect("a request");
         cost.set_changed(stored.abs_diff(cost.stored_before));
         cost.memory = cost.memory.max(peak.saturating_sub(cost.memory_before));
