@@ -11,12 +11,14 @@
 mod bench;
 
 use std::net::TcpListener;
+use std::process::Stdio;
 
 use prost::Message as _;
 use quorate_api::proto::etcdserverpb as wire;
 use quorate_api::proto::v3electionpb::CampaignResponse;
 use serde_json::{Value, json};
 use testkit::cluster::{Cluster, put};
+use testkit::process::{Process, until};
 use tonic::transport::Channel;
 use wire::kv_client::KvClient;
 
@@ -407,6 +409,19 @@ async fn no_request_takes_more_memory_than_its_size_allows() {
 }
 
 /// A member reads so many keys in pieces.
+#[tokio::test]
+async fn an_idle_member_returns_the_memory_of_its_start() {
+    // A start reads whole segments of the log.
+    const SEGMENT_BYTES: usize = 16 * MIB;
+    let cluster = Cluster::prepare(1, &[]);
+    let mut command = cluster.command(0);
+    // Huge pages, which some systems use by default, would count unused memory.
+    let member = Process::start(command.env("MIMALLOC_ALLOW_THP", "0").stderr(Stdio::null()));
+    cluster.wait_until_it_serves(0).await;
+    until("less memory than a segment", async || member.memory_bytes("RssAnon") < SEGMENT_BYTES)
+        .await;
+}
+
 #[tokio::test]
 async fn a_long_range_has_the_keys_of_one_revision_up_to_its_limit() {
     const KEYS: usize = 20_000;
