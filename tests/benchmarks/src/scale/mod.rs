@@ -57,6 +57,8 @@ impl Member {
 
     /// As `time`, and notes the anonymous memory of each item.
     async fn create<T>(&self, items: u64, work: impl Future<Output = Result<T>>) -> Result<T> {
+        // Memory that the start has freed, but not yet returned, would hide some of the growth.
+        machine::until_quiet(&[self.process], &self.cluster.data_directory(0)).await?;
         let before = machine::memory(self.process)?.anonymous_bytes;
         let result = self.time("creating one", items, work).await?;
         let bytes = machine::memory(self.process)?.anonymous_bytes.saturating_sub(before);

@@ -29,6 +29,7 @@ pub(super) async fn measure(options: &Options) -> Result<Vec<[Figures; 2]>> {
 
 async fn block(program: &Program, options: &Options) -> Result<Figures> {
     let mut member = Members::start(program, 1).await?;
+    machine::until_quiet(&member.process_ids(), &member.cluster.data_directory(0)).await?;
     let (empty, _) = member.memory()?;
     let clients = options.width.connect(&member.cluster, &[0]).await?;
     load::fill(&clients, options.width, CONTENT, options.keys).await?;
