@@ -92,7 +92,8 @@ pub(crate) async fn run(arguments: &mut Arguments) -> Result<Bars> {
         anyhow::ensure!(*size >= 100, "--{part} must be at least 100");
     }
     let width = Width::from_arguments(arguments)?;
-    let flags = arguments.words("server-flags", "");
+    // A scrub begins after ten minutes, and the member would then not become quiet.
+    let flags = arguments.words("server-flags", "--scrub-interval=0");
     arguments.finish()?;
     machine::print_surroundings(&std::env::temp_dir())?;
     let mut bars = Bars::default();
