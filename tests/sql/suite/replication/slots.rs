@@ -36,7 +36,9 @@ async fn another_node_takes_over_from_a_silent_one() {
     })
     .await;
     assert_eq!(second.unwrap().transaction().await[1..], ["I N(2)"]);
-    assert_eq!(rows(session, "SELECT slot_name FROM pg_replication_slots").await, ["s"]);
+    // Each node notices the silence by itself.
+    let slots = "SELECT slot_name FROM pg_replication_slots";
+    eventually("the temporary slot to end", async || rows(session, slots).await == ["s"]).await;
     cluster.nodes[2].running().resume();
     // The pause may also have timed out one of its requests.
     let error = code(first.connection.answer().await);
