@@ -94,7 +94,8 @@ many-groups    puts over 64 ranges, beside puts in the one group of `quorate ser
   --pairs N (12)      --puts N (100000)   in a block; a single client sends a hundredth
   --program PATH (quorate-range-tested of this build)       --against PATH (this build)
 check-perf     `etcdctl check perf` with each load, on both sides; takes --program and --against
-scale          the cost of one item at these sizes, and at a tenth of them
+scale          the cost of one item at these sizes, and at a tenth of them; without
+               --server-flags, the member does not scrub
   --keys N (10000000) --watchers N (100000)  --leases N (100000)
   --clients N (10000) connections; needs that `ulimit -n`   --value-bytes N (1048576)
 console-load   processor time of a put, with the console open on all three members and on none
