@@ -1,4 +1,4 @@
-//! Checks the dependencies of each crate. ARCHITECTURE.md has a table of all permitted ones,
+//! Checks the dependencies of each crate. The manual has a table of all permitted ones,
 //! because crates exist to make other imports impossible.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,6 +7,8 @@ use anyhow::{Context, Result, ensure};
 
 use super::{Finding, Source};
 
+/// The page with the table of crates.
+const PAGE: &str = "docs/internals/crates.md";
 const PREFIX: &str = "quorate-";
 /// Crates that run tasks and threads.
 const RUNNING: &[&str] = &[
@@ -75,11 +77,11 @@ const RESERVED: [(&str, &[&str]); 6] = [
 ];
 
 pub(crate) fn check(sources: &[Source], findings: &mut Vec<Finding>) -> Result<()> {
-    let architecture = sources
+    let page = sources
         .iter()
-        .find(|source| source.path == "ARCHITECTURE.md")
-        .context("there is no ARCHITECTURE.md")?;
-    let allowed = allowed_arrows(&architecture.text)?;
+        .find(|source| source.path == PAGE)
+        .with_context(|| format!("there is no {PAGE}"))?;
+    let allowed = allowed_arrows(&page.text)?;
     for source in sources {
         let Some(name) =
             source.path.strip_prefix("crates/").and_then(|p| p.strip_suffix("/Cargo.toml"))
@@ -89,7 +91,7 @@ pub(crate) fn check(sources: &[Source], findings: &mut Vec<Finding>) -> Result<(
         let Some(may_know) = allowed.get(name) else {
             findings.push(Finding {
                 place: source.path.clone(),
-                what: format!("crate `{name}` is not in ARCHITECTURE.md's table"),
+                what: format!("crate `{name}` is not in the table of {PAGE}"),
             });
             continue;
         };
@@ -97,7 +99,7 @@ pub(crate) fn check(sources: &[Source], findings: &mut Vec<Finding>) -> Result<(
             let place = source.path.clone();
             if let Some(ours) = dependency.strip_prefix(PREFIX) {
                 if !may_know.contains(ours) {
-                    let what = format!("`{name}` must not depend on `{ours}` (ARCHITECTURE.md)");
+                    let what = format!("`{name}` must not depend on `{ours}` ({PAGE})");
                     findings.push(Finding { place, what });
                 }
                 continue;
@@ -114,8 +116,8 @@ pub(crate) fn check(sources: &[Source], findings: &mut Vec<Finding>) -> Result<(
 
 /// Reads the rows of the table whose header begins with `| crate`: the first cell names the crate,
 /// and the third its permitted dependencies, each in backquotes.
-fn allowed_arrows(architecture: &str) -> Result<BTreeMap<String, BTreeSet<String>>> {
-    let rows = architecture
+fn allowed_arrows(page: &str) -> Result<BTreeMap<String, BTreeSet<String>>> {
+    let rows = page
         .lines()
         .skip_while(|line| !line.starts_with("| crate"))
         .skip(2)
@@ -123,12 +125,12 @@ fn allowed_arrows(architecture: &str) -> Result<BTreeMap<String, BTreeSet<String
     let mut allowed = BTreeMap::new();
     for row in rows {
         let cells: Vec<&str> = row.split('|').map(str::trim).collect();
-        ensure!(cells.len() >= 4, "ARCHITECTURE.md: a row of the table of crates is short: {row}");
+        ensure!(cells.len() >= 4, "{PAGE}: a row of the table of crates is short: {row}");
         let name = cells[1].trim_matches('`').to_owned();
         let names = cells[3].split('`').skip(1).step_by(2).map(str::to_owned).collect();
         allowed.insert(name, names);
     }
-    ensure!(!allowed.is_empty(), "ARCHITECTURE.md has no table of crates");
+    ensure!(!allowed.is_empty(), "{PAGE} has no table of crates");
     Ok(allowed)
 }
 
@@ -153,7 +155,7 @@ mod tests {
             "| crate | is | depends on |\n|---|---|---|\n| `wal` | a log | `raft`, `disk` |\n";
         let source = |path: &str, text: &str| Source { path: path.into(), text: text.into() };
         let sources = [
-            source("ARCHITECTURE.md", table),
+            source(PAGE, table),
             source(
                 "crates/wal/Cargo.toml",
                 "[dependencies]\nquorate-raft.workspace = true\nquorate-kv.workspace = true\ntokio = \"1\"\n",
@@ -165,7 +167,7 @@ mod tests {
         assert_eq!(
             what,
             [
-                "`wal` must not depend on `kv` (ARCHITECTURE.md)",
+                "`wal` must not depend on `kv` (docs/internals/crates.md)",
                 "only process, range-node, sql-wire, sql-backup, sql-console, sql-client, sql-node, \
                  net, runtime, quorate, node, service, api, console, link, catalog, agent, \
                  consul, raft-node, client, migration, archive, member, server may depend on `tokio`"
