@@ -155,7 +155,7 @@ pub(super) enum ClientCommand {
     /// Forget all changes before a revision.
     #[command(after_help = EXIT_HELP, visible_alias = "compact")]
     Compaction(Arguments<maintenance::CompactionArguments>),
-    /// Do nothing: members reuse free space by themselves. For scripts written for etcdctl.
+    /// Give free space back to the disk: the member copies its store while it serves.
     #[command(after_help = EXIT_HELP)]
     Defrag(Arguments<maintenance::DefragArguments>),
     /// Make another member the leader.
