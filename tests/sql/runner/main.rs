@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use sql_tests::logic::{self, Mode};
+use sql_cases::logic::{self, Mode};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
@@ -18,7 +18,7 @@ async fn main() -> ExitCode {
         }
     };
     let (server, mut count) = (url.parse().expect("a URL"), 0);
-    for path in paths.iter().flat_map(|path| logic::files(Path::new(path))) {
+    for path in paths.iter().flat_map(|path| sql_cases::files(Path::new(path))) {
         for difference in logic::run(&server, &path, mode).await {
             println!("{difference}\n");
             count += 1;

@@ -1,8 +1,6 @@
-//! Servers and scripts for the tests and benchmarks of SQL. Its functions panic instead of
+//! Servers and programs for the tests and benchmarks of SQL. Its functions panic instead of
 //! returning errors.
 
 pub mod cluster;
-mod exchange;
-pub mod logic;
 pub mod postgres;
 pub mod programs;

@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use sql_tests::logic::{Mode, files, run};
+use sql_cases::files;
+use sql_cases::logic::{Mode, run};
 
 /// One test would run the files one after the other.
 const SHARES: usize = 3;

@@ -17,6 +17,7 @@ mod replication;
 mod resources;
 #[cfg(target_os = "linux")]
 mod scale;
+mod scripts;
 mod tools;
 
 use std::path::Path;

@@ -5,9 +5,9 @@ use quorate_range_cluster::{Config, Node};
 use quorate_range_placement::{NodeNumber, Span};
 use quorate_range_simulator::MS;
 use quorate_range_txn::ScanOptions;
+use sql_cases::script::Server;
 
 use super::scene::{ONE_WAY, Scene, play};
-use super::script::Server;
 
 const PGBENCH: &str = "
     CREATE TABLE accounts (aid int, bid int, abalance int);

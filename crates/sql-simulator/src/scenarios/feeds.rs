@@ -10,9 +10,9 @@ use quorate_sql::{Login, Session};
 use quorate_sql_feed::{Event, Feeds, Options, Start};
 use quorate_sql_store::Notification;
 use quorate_sql_types::{SqlError, SqlState};
+use sql_cases::script::Server as _;
 
 use super::scene::{ONE_WAY, Scene, play};
-use super::script::Server as _;
 
 fn short_history(config: &mut Config) {
     (config.history_ms, config.collection_interval_ms) = (1000, 400);

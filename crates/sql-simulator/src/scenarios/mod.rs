@@ -2,7 +2,6 @@
 
 mod costs;
 mod feeds;
-mod postgres;
 mod scene;
-mod script;
+mod scripts;
 mod seeds;

@@ -7,8 +7,8 @@ use quorate_range_placement::NodeNumber;
 use quorate_range_simulator::{Cluster, Conditions, Detail, MS, Micros, Pending};
 use quorate_sql::{Answer, Login, Session};
 use quorate_sql_types::{Result, SqlError, SqlState};
+use sql_cases::script::{Server, outcome};
 
-use super::script::{Server, outcome};
 use crate::audit::check_indexes;
 use crate::services::Services;
 

@@ -9,7 +9,7 @@ use std::os::unix::net::UnixStream;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use super::script::{Server, difference, files, outcome, record_on_request, run};
+use sql_cases::script::{Server, difference, files, outcome, record_on_request, run};
 
 const PATIENCE: Duration = Duration::from_millis(400);
 /// With this timeout, the transaction that closes a cycle is its victim.

@@ -15,11 +15,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-use super::scene::play;
-
 const ARROW: &str = "  => ";
 
-pub(super) trait Server {
+/// A database that runs a script.
+pub trait Server {
     /// Starts a statement.
     fn send(&mut self, session: char, statement: &str);
     /// The outcome of that statement, unless it waits.
@@ -29,20 +28,20 @@ pub(super) trait Server {
 }
 
 /// Joins rows and a tag. Values are in lower case, and only the tags of changes matter.
-pub(super) fn outcome(lines: impl Iterator<Item = String>) -> String {
+pub fn outcome(lines: impl Iterator<Item = String>) -> String {
     let is_change =
-        |line: &str| ["INSERT", "UPDATE", "DELETE"].iter().any(|it| line.starts_with(it));
-    Vec::from_iter(lines.filter(|it| is_change(it) || !it.starts_with(char::is_uppercase)))
+        |line: &str| ["INSERT", "UPDATE", "DELETE"].iter().any(|verb| line.starts_with(verb));
+    Vec::from_iter(lines.filter(|line| is_change(line) || !line.starts_with(char::is_uppercase)))
         .join(", ")
 }
 
-pub(super) fn files(folder: &str) -> BTreeSet<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts").join(folder);
-    fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect()
+/// The scripts in `shared` or `own`.
+pub fn files(folder: &str) -> Vec<PathBuf> {
+    crate::files(&crate::in_repository("crates/sql-simulator/scripts").join(folder))
 }
 
 /// Returns the script with this server's outcomes.
-pub(super) fn run(server: &mut dyn Server, path: &Path) -> String {
+pub fn run(server: &mut dyn Server, path: &Path) -> String {
     let (mut output, mut waiting) = (String::new(), BTreeSet::new());
     let mut print = |line: &str, outcome: &str| {
         output.extend([line, if outcome.is_empty() { "" } else { ARROW }, outcome, "\n"]);
@@ -77,42 +76,17 @@ pub(super) fn run(server: &mut dyn Server, path: &Path) -> String {
     output
 }
 
-pub(super) fn record_on_request(path: &Path, found: &str) {
+/// Replaces the script, if `RECORD` is set.
+pub fn record_on_request(path: &Path, found: &str) {
     if env::var("RECORD").is_ok() {
         fs::write(path, found).unwrap();
     }
 }
 
 /// Describes the first line that differs.
-pub(super) fn difference(path: &Path, found: &str) -> Option<String> {
+pub fn difference(path: &Path, found: &str) -> Option<String> {
     let script = fs::read_to_string(path).unwrap();
     let mut pairs = script.split('\n').zip(found.split('\n')).zip(1..);
     let ((expected, found), number) = pairs.find(|((expected, found), _)| expected != found)?;
     Some(format!("{}:{number}\nexpected {expected}\n   found {found}\n", path.display()))
-}
-
-fn simulate(folder: &str, record: fn(&Path, &str)) {
-    let mut differences = String::new();
-    for path in files(folder) {
-        println!("{}", path.display());
-        play(
-            |_| {},
-            |scene| {
-                let found = run(scene, &path);
-                record(&path, &found);
-                differences.extend(difference(&path, &found));
-            },
-        );
-    }
-    assert!(differences.is_empty(), "{differences}");
-}
-
-#[test]
-fn shared_scripts_end_as_on_postgresql() {
-    simulate("shared", |_, _| {});
-}
-
-#[test]
-fn own_scripts_end_as_recorded() {
-    simulate("own", record_on_request);
 }

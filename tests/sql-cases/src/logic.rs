@@ -121,12 +121,9 @@ fn line<'a>(fields: impl IntoIterator<Item = Option<&'a str>>) -> String {
     if fields.is_empty() { "()".into() } else { fields.join(" | ") }
 }
 
-/// The files at or below a path, in order.
-pub fn files(path: &Path) -> Vec<PathBuf> {
-    let Ok(entries) = fs::read_dir(path) else { return vec![path.to_owned()] };
-    let mut found = Vec::from_iter(entries.flatten().flat_map(|entry| files(&entry.path())));
-    found.sort();
-    found
+/// The folder with all logic files.
+pub fn folder() -> PathBuf {
+    crate::in_repository("tests/sql/logic")
 }
 
 /// Runs a file, and describes each answer that differs.
