@@ -1,5 +1,5 @@
 //! Measures growth, the loss of a zone, feeds and idle ranges. The tests print times and sizes, and fail
-//! only for wrong data or without progress. `docs/sql/sizing.md` has their commands.
+//! only for wrong data or without progress. See `docs/internals/benchmarks.md`.
 
 mod backup;
 mod feeds;
