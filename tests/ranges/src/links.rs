@@ -18,15 +18,15 @@ pub(crate) struct Links {
     pub(crate) cut: BTreeSet<(usize, usize)>,
 }
 
-/// Passes all connections on to the port of node `to`.
+/// Passes all connections on to the address of node `to`.
 pub(crate) async fn proxy(
     listener: TcpListener,
     to: usize,
-    port: u16,
+    address: String,
     links: watch::Receiver<Links>,
 ) {
     while let Ok((near, dialer)) = listener.accept().await {
-        let Ok(far) = TcpStream::connect(("127.0.0.1", port)).await else { continue };
+        let Ok(far) = TcpStream::connect(&address).await else { continue };
         let own_port = listener.local_addr().expect("it is bound").port();
         // No link of another program, such as `init`, is ever cut.
         let from = owner(dialer.port(), own_port, &links.borrow().processes).unwrap_or(to);

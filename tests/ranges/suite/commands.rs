@@ -8,27 +8,28 @@ use std::time::Duration;
 use ranges::protocol::{ADDRESS_VARIABLE, Request};
 use tempfile::TempDir;
 use testkit::http_client::{get, try_ask};
-use testkit::process::{self, until};
+use testkit::process::{self, free_address, until};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-use crate::operator::{Node, assert_ended, free_address};
+use crate::operator::{Node, assert_ended};
 
 #[tokio::test]
 async fn a_single_node_keeps_its_data_and_guards_its_directory() {
     let mut node = Node::new();
-    fs::create_dir_all(node.data().join("member")).unwrap();
+    fs::create_dir_all(node.data_directory().join("member")).unwrap();
     node.refuses("holds the data of a member").await;
-    fs::remove_dir(node.data().join("member")).unwrap();
+    fs::remove_dir(node.data_directory().join("member")).unwrap();
     node.start();
     node.put("kept").await;
     assert_ended(&node.init(&[]).await, 0, "was already founded");
-    assert_eq!(node.metric("quorate_sql_leaders").await, 2);
+    assert_eq!(node.metric("leaders").await, 2);
     assert_eq!(get(&node.http, "/").await.status, 404);
     node.refuses("another process uses").await;
     node.kill();
 
-    let [file, copy, aside] = ["node", "node.copy", "aside"].map(|name| node.data().join(name));
+    let [file, copy, aside] =
+        ["node", "node.copy", "aside"].map(|name| node.data_directory().join(name));
     fs::remove_file(file).unwrap();
     fs::rename(&copy, &aside).unwrap();
     node.refuses("are missing or outdated").await;
@@ -37,7 +38,7 @@ async fn a_single_node_keeps_its_data_and_guards_its_directory() {
     assert!(node.has("kept").await);
     node.kill();
 
-    for entry in fs::read_dir(node.data().join("ranges/data")).unwrap() {
+    for entry in fs::read_dir(node.data_directory().join("ranges/data")).unwrap() {
         fs::write(entry.unwrap().path(), [7; 4096]).unwrap();
     }
     assert_ended(&process::run(node.command()).await, 3, "check the disk");
@@ -81,16 +82,14 @@ async fn a_stop_hands_over_and_a_lost_quorum_is_reported() {
         nodes.reverse();
     }
     let [leader, other] = &mut nodes;
-    let process = leader.process.as_mut().unwrap();
-    process.terminate();
-    assert_eq!(process.ended().await, Some(0));
+    assert_eq!(leader.stop().await, Some(0));
     assert!(other.status().await["ranges"][1]["term"].as_u64() > before["term"].as_u64());
 
     let reason =
         format!("no quorum: cannot reach node {} (2 ranges are affected)", before["leader"]);
     other.until_health(503, &reason).await;
     other.until_logged(&reason).await;
-    assert_eq!(other.metric("quorate_sql_ranges_without_quorum").await, 2);
+    assert_eq!(other.metric("ranges_without_quorum").await, 2);
     let logged = other.log().len();
     leader.flags.clear();
     leader.start();
@@ -195,7 +194,14 @@ async fn a_silent_connection_is_replaced_but_not_by_a_copy() {
     stalls.send_replace(());
     a.until_health(503, "cannot reach node 2").await;
     original.pause();
-    assert!(Command::new("cp").arg("-R").args([b.data(), copy.data()]).status().unwrap().success());
+    assert!(
+        Command::new("cp")
+            .arg("-R")
+            .args([b.data_directory(), copy.data_directory()])
+            .status()
+            .unwrap()
+            .success()
+    );
     original.resume();
     a.put("after").await;
 
@@ -203,7 +209,7 @@ async fn a_silent_connection_is_replaced_but_not_by_a_copy() {
     copy.refuses("on a copy of this directory").await;
     let mut elsewhere = process::program(crate::program());
     elsewhere.args(["start", "--peer-address", &copy.peer, "--http-address", &copy.http]);
-    elsewhere.arg("--data-dir").arg(copy.data());
+    elsewhere.arg("--data-dir").arg(copy.data_directory());
     assert_ended(&process::run(elsewhere).await, 1, "on a copy of this directory");
     // Now the copy cannot see the original, which keeps the connection that it has dialled.
     proxies[1].abort();
@@ -218,23 +224,26 @@ async fn a_full_disk_refuses_writes_and_the_node_recovers_by_itself() {
     use std::io::Write as _;
 
     let mut node = Node::new();
-    fs::create_dir(node.data()).unwrap();
+    fs::create_dir(node.data_directory()).unwrap();
     let on_small_disk = |inner: Command| {
         let mut command = Command::new("unshare");
         command.args(["-rm", "sh", "-c", r#"mount -t tmpfs -o size=160m tmpfs "$0" && exec "$@""#]);
-        command.arg(node.data()).arg(inner.get_program()).args(inner.get_args());
+        command.arg(node.data_directory()).arg(inner.get_program()).args(inner.get_args());
         command
     };
     if !on_small_disk(Command::new("true")).status().is_ok_and(|status| status.success()) {
         return eprintln!("skipped: this system offers no mount namespaces");
     }
-    node.spawn(on_small_disk(node.command()));
+    let mut command = on_small_disk(node.command());
+    command.env(ADDRESS_VARIABLE, node.client_address());
+    node.spawn(&mut command);
     node.put("kept").await;
     let id = node.process.as_ref().unwrap().id();
     let mut ballast =
-        fs::File::create(format!("/proc/{id}/root{}/ballast", node.data().display())).unwrap();
+        fs::File::create(format!("/proc/{id}/root{}/ballast", node.data_directory().display()))
+            .unwrap();
     let chunk = vec![1; 8 << 20];
-    while node.metric("quorate_sql_disk_free_bytes").await >= 60 << 20 {
+    while node.metric("disk_free_bytes").await >= 60 << 20 {
         ballast.write_all(&chunk).unwrap();
     }
     node.until_health(503, "the disk is nearly full").await;
@@ -250,5 +259,5 @@ async fn a_full_disk_refuses_writes_and_the_node_recovers_by_itself() {
     ballast.set_len(0).unwrap();
     node.put("later").await;
     assert!(node.has("kept").await && !node.has("refused").await);
-    assert!(node.metric("quorate_sql_reopenings_total").await > 0);
+    assert!(node.metric("reopenings_total").await > 0);
 }

@@ -2,12 +2,11 @@
 
 use std::fs;
 use std::process::Command;
-use std::time::Duration;
 
 use serde_json::{Value, json};
-use testkit::process::until;
+use testkit::process::{free_address, until};
 
-use crate::operator::{Node, assert_ended, free_address};
+use crate::operator::{Node, assert_ended};
 
 const REMOVED: &str = "is no longer part of its cluster";
 
@@ -40,7 +39,6 @@ fn column(rows: &Value, name: &str) -> Value {
 /// Waits until the cluster has exactly these nodes, and both ranges have voters on all of them.
 async fn until_held_by(witness: &Node, nodes: [u32; 3]) {
     until(&format!("replicas on {nodes:?}"), async || {
-        tokio::time::sleep(Duration::from_millis(50)).await;
         let status = witness.status().await;
         let is_full = |range: &Value| range["replicas"].as_array().unwrap().len() == 3;
         column(&status["nodes"], "id") == json!(nodes)
@@ -56,12 +54,12 @@ async fn until_diagnosed(witness: &Node, finding: &str) {
 
 fn wipe(node: &mut Node) {
     node.kill();
-    fs::remove_dir_all(node.data()).unwrap();
+    fs::remove_dir_all(node.data_directory()).unwrap();
 }
 
 fn damage(node: &mut Node) {
     node.kill();
-    for entry in fs::read_dir(node.data().join("ranges/data")).unwrap() {
+    for entry in fs::read_dir(node.data_directory().join("ranges/data")).unwrap() {
         fs::write(entry.unwrap().path(), [7; 4096]).unwrap();
     }
 }
@@ -133,14 +131,14 @@ async fn damaged_data_stays_until_the_other_nodes_can_replace_it() {
     until_diagnosed(&c, "does not serve: the data is damaged").await;
     c.until_logged("the damaged data stays").await;
     c.until_health(503, "does not admit this node yet").await;
-    for entry in fs::read_dir(c.data().join("ranges/data")).unwrap() {
+    for entry in fs::read_dir(c.data_directory().join("ranges/data")).unwrap() {
         assert_eq!(fs::read(entry.unwrap().path()).unwrap(), [7; 4096]);
     }
     c.start();
     b.start();
     until_held_by(&a, [1, 2, 4]).await;
     c.until_logged("no range needs it any more").await;
-    assert!(!c.data().join("damaged-3").exists());
+    assert!(!c.data_directory().join("damaged-3").exists());
     b.kill();
     assert!(c.has("kept").await);
 }
@@ -150,7 +148,7 @@ async fn a_damaged_node_serves_while_it_is_needed_and_is_replaced_later() {
     let [a, mut b, mut c] = three().await;
     b.kill();
     c.kill();
-    let path = c.data().join("ranges/data/manifest");
+    let path = c.data_directory().join("ranges/data/manifest");
     let manifest = fs::read(&path).unwrap();
     fs::write(&path, [7; 4096]).unwrap();
     c.start();
@@ -159,7 +157,7 @@ async fn a_damaged_node_serves_while_it_is_needed_and_is_replaced_later() {
     fs::write(&path, manifest).unwrap();
     until_diagnosed(&a, "serves only because some range needs it").await;
     a.put("later").await;
-    assert_eq!(c.metric("quorate_sql_damaged").await, 1);
+    assert_eq!(c.metric("damaged").await, 1);
     b.start();
     c.until_logged("serving as node 4").await;
     until_held_by(&a, [1, 2, 4]).await;
@@ -185,7 +183,12 @@ async fn all_nodes_change_address_and_zone_at_once() {
     old.iter_mut().for_each(Node::kill);
     for ((old, new), zone) in old.iter().zip(&mut new).zip(["x", "y", "z"]) {
         assert!(
-            Command::new("cp").arg("-R").args([old.data(), new.data()]).status().unwrap().success()
+            Command::new("cp")
+                .arg("-R")
+                .args([old.data_directory(), new.data_directory()])
+                .status()
+                .unwrap()
+                .success()
         );
         new.flags.push(format!("--zone={zone}"));
         new.start();
@@ -221,7 +224,7 @@ async fn a_survivor_recovers_and_the_lost_nodes_never_serve_again() {
     b.start();
     for lost in [&mut a, &mut b] {
         lost.until_stopped_for_good(REMOVED).await;
-        assert!(!lost.log().contains("serving as"));
+        assert!(!lost.latest_log().contains("serving as"));
     }
     let _late = join(&c);
     until_held_by(&c, [3, 4, 5]).await;

@@ -1,34 +1,21 @@
 //! A node that a test starts, inspects and commands as an operator would.
 
-use std::fs;
-use std::path::PathBuf;
-use std::process::Command;
+use std::ops::{Deref, DerefMut};
 
 use ranges::client::Client;
-use ranges::protocol::{ADDRESS_VARIABLE, Request, Step};
+use ranges::cluster::{connect, workload_program};
+use ranges::protocol::{Request, Step};
 use serde_json::Value;
-use tempfile::TempDir;
-use testkit::http_client::{get, try_ask};
-use testkit::process::{self, Ended, Process, free_port, until};
+use testkit::database;
+use testkit::http_client::get;
+use testkit::process::{self, Ended};
+use testkit::server::Server;
 
-pub(crate) struct Node {
-    pub(crate) process: Option<Process>,
-    pub(crate) peer: String,
-    pub(crate) http: String,
-    workload: String,
-    pub(crate) flags: Vec<String>,
-    directory: TempDir,
-}
-
-pub(crate) fn free_address() -> String {
-    format!("127.0.0.1:{}", free_port())
-}
+pub(crate) struct Node(database::Node);
 
 impl Node {
     pub(crate) fn new() -> Self {
-        let [peer, http, workload] = [(); 3].map(|()| free_address());
-        let directory = tempfile::tempdir().unwrap();
-        Self { process: None, peer, http, workload, flags: Vec::new(), directory }
+        Self(database::Node::prepare(workload_program(crate::program()), Server::new("node")))
     }
 
     /// Nodes with the same `--join`.
@@ -39,29 +26,9 @@ impl Node {
         nodes
     }
 
-    pub(crate) fn data(&self) -> PathBuf {
-        self.directory.path().join("data")
-    }
-
-    pub(crate) fn command(&self) -> Command {
-        let mut command = process::program(crate::program());
-        command.args(["start", "--peer-address", &self.peer, "--http-address", &self.http]);
-        command.arg("--data-dir").arg(self.data()).args(&self.flags);
-        command
-    }
-
     pub(crate) fn start(&mut self) {
-        self.spawn(self.command());
-    }
-
-    pub(crate) fn spawn(&mut self, mut command: Command) {
-        self.kill();
-        command.stderr(fs::File::create(self.directory.path().join("log")).unwrap());
-        self.process = Some(Process::start(command.env(ADDRESS_VARIABLE, &self.workload)));
-    }
-
-    pub(crate) fn kill(&mut self) {
-        self.process = None;
+        let mut command = self.command();
+        self.spawn(&mut command);
     }
 
     pub(crate) async fn refuses(&self, expected: &str) {
@@ -69,38 +36,24 @@ impl Node {
     }
 
     pub(crate) async fn init(&self, flags: &[String]) -> Ended {
-        let mut command = process::program(crate::program());
-        command.args(["init", "--peer-address", &self.peer]).args(flags);
+        let mut command = self.admin("init");
+        command.args(flags);
         process::run(command).await
     }
 
     /// Runs a command against this node.
     pub(crate) async fn run(&self, line: &str) -> Ended {
-        let mut command = process::program(crate::program());
-        command.args(line.split(' ')).args(["--peer-address", &self.peer]);
-        process::run(command).await
+        process::run(self.admin(line)).await
     }
 
     /// Waits for the exit status on which a service manager does not restart it.
     pub(crate) async fn until_stopped_for_good(&mut self, reason: &str) {
-        assert_eq!(self.process.as_mut().unwrap().ended().await, Some(4));
-        assert!(self.log().contains(reason));
-    }
-
-    pub(crate) fn log(&self) -> String {
-        fs::read_to_string(self.directory.path().join("log")).unwrap_or_default()
-    }
-
-    pub(crate) async fn until_logged(&self, text: &str) {
-        until(text, async || self.log().contains(text)).await;
+        assert_eq!(self.ended().await, Some(4));
+        assert!(self.latest_log().contains(reason));
     }
 
     pub(crate) async fn until_health(&self, status: u16, text: &str) {
-        until(text, async || {
-            let answer = try_ask(&self.http, "GET", "/health", &[], "").await;
-            answer.iter().any(|answer| answer.status == status && answer.body.contains(text))
-        })
-        .await;
+        self.until_page("/health", status, text).await;
     }
 
     pub(crate) async fn until_ready(&self) {
@@ -111,15 +64,8 @@ impl Node {
         serde_json::from_str(&get(&self.http, "/status").await.body).unwrap()
     }
 
-    pub(crate) async fn metric(&self, name: &str) -> u64 {
-        let page = get(&self.http, "/metrics").await.body;
-        page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).expect(name)
-    }
-
     pub(crate) async fn client(&self) -> Client {
-        until("the workloads' port", async || Client::connect(&self.workload).await.is_some())
-            .await;
-        Client::connect(&self.workload).await.unwrap()
+        connect(self).await
     }
 
     pub(crate) async fn put(&self, key: &str) {
@@ -132,11 +78,17 @@ impl Node {
     }
 }
 
-impl Drop for Node {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            eprintln!("--- {}\n{}", self.peer, self.log());
-        }
+impl Deref for Node {
+    type Target = database::Node;
+
+    fn deref(&self) -> &database::Node {
+        &self.0
+    }
+}
+
+impl DerefMut for Node {
+    fn deref_mut(&mut self) -> &mut database::Node {
+        &mut self.0
     }
 }
 

@@ -34,7 +34,7 @@ async fn nodes_and_ranges_show_the_cluster() {
     assert_eq!(rows(session, "SHOW quorate.range_max_bytes").await, ["64kB"]);
     rows(session, "CREATE TABLE wide AS SELECT repeat('x', 1000) FROM generate_series(1, 300)")
         .await;
-    cluster.nodes[0].process = None;
+    cluster.nodes[0].kill();
     let [down, up] = [0, 2].map(|index| cluster.nodes[index].port);
     let url = format!("--url=postgres://:{down},:{up}");
     let list = async |name| run(cluster.command(&[name, "--csv", &url])).await.stdout;
@@ -43,7 +43,7 @@ async fn nodes_and_ranges_show_the_cluster() {
     let states =
         |table: String| Vec::from_iter(table.lines().flat_map(|it| it.split(',').nth(3))).join(" ");
     until("states", async || states(list("nodes").await) == "state unreachable live live").await;
-    cluster.nodes[1].process = None;
+    cluster.nodes[1].kill();
     let ended = run(cluster.command(&["nodes", &format!("--url=postgres://:{up},:{down}")])).await;
     assert!(ended.stderr.contains("cannot reach nodes 1, 2 (57P03)"), "{}", ended.stderr);
 

@@ -207,7 +207,7 @@ async fn follow_the_bank(kind: Faults) {
         insist(&target, "ALTER SYSTEM SET quorate.range_max_bytes = '64kB'").await;
         until_ranges(&target, "count(*) > 2").await;
         for victim in 0..if kind == Faults::All { 3 } else { 1 } {
-            cluster.nodes[victim].process = None;
+            cluster.nodes[victim].kill();
             more_transfers().await;
             cluster.start_node(victim);
             cluster.until_ready().await;

@@ -82,13 +82,13 @@ async fn a_stopping_node_lets_a_transaction_commit() {
 #[tokio::test]
 async fn schema_and_rows_outlast_all_nodes() {
     let mut cluster = with_table(3).await;
-    cluster.nodes[2].process = None;
+    cluster.nodes[2].kill();
     let session = &mut cluster.connect(0).await;
     rows(session, "CREATE UNIQUE INDEX ON t (n); CREATE VIEW v AS SELECT n + 7 FROM t").await;
-    cluster.nodes[1].process = None;
+    cluster.nodes[1].kill();
     let error = session.query("TABLE v").await.unwrap_err().to_string();
     assert!(error.contains("cannot reach nodes 2, 3"), "{error}");
-    cluster.nodes[0].process = None;
+    cluster.nodes[0].kill();
     (0..3).for_each(|index| cluster.start_node(index));
     cluster.until_ready().await;
     let session = &mut cluster.connect(2).await;

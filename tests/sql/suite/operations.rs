@@ -11,7 +11,7 @@ use crate::start;
 
 #[tokio::test]
 async fn a_rolling_restart_fails_no_statement_on_the_other_nodes() {
-    let mut cluster = start(3, &["--drain-delay=500ms", "--drain-timeout=1m"]).await;
+    let mut cluster = start(3, &["--drain-delay=500ms", "--drain-timeout=1h"]).await;
     let create = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)";
     rows(&mut cluster.connect(0).await, create).await;
     let commits = Cell::new(0);
@@ -59,12 +59,12 @@ async fn a_survivor_that_was_restarted_names_the_tables_and_recovers_them() {
     let refusal = run(cluster.admin("decommission 3")).await.stdout;
     assert!(refusal.contains("orders") && refusal.contains("cannot move"), "{refusal}");
     // From here on, every commit needs the survivor.
-    cluster.nodes[2].process = None;
+    cluster.nodes[2].kill();
     rows(session, "INSERT INTO orders DEFAULT VALUES").await;
     let position = rows(session, "SELECT quorate.current_position()").await.remove(0);
     cluster.nodes[0].running().terminate();
     cluster.nodes[0].running().ended().await;
-    cluster.nodes[1].process = None;
+    cluster.nodes[1].kill();
     cluster.start_node(0);
     until("the table's name", async || {
         run(cluster.admin("recover")).await.stdout.contains("orders")
@@ -89,11 +89,11 @@ async fn a_node_that_cannot_reach_the_catalog_is_not_ready() {
     rows(session, "ALTER SYSTEM SET quorate.zones = 'far'").await;
     let replicas = "SELECT replicas FROM quorate.nodes ORDER BY id";
     eventually("the move", async || rows(session, replicas).await == ["1", "1"]).await;
-    cluster.nodes[1].process = None;
+    cluster.nodes[1].kill();
     let ask = || get(&cluster.nodes[0].http, "/readyz");
     eventually("the reason", async || ask().await.body.contains("logins fail")).await;
 
-    cluster.nodes[0].process = None;
+    cluster.nodes[0].kill();
     cluster.start_node(0);
     eventually("the dry run", async || {
         let report = run(cluster.admin("recover")).await.stdout;

@@ -24,7 +24,7 @@ async fn warnings(session: &mut Connection, sql: &str) -> Vec<String> {
 /// Node 1 in the zone a, which it has entered with a restart, and node 2 in the zone b.
 async fn two_zones() -> Cluster {
     let mut cluster = start(1, &[]).await;
-    cluster.nodes[0].process = None;
+    cluster.nodes[0].kill();
     cluster.nodes[0].flags = vec!["--zone=a".into()];
     cluster.start_node(0);
     cluster.add_node(&["--zone=b"]).await;
@@ -32,7 +32,7 @@ async fn two_zones() -> Cluster {
 }
 
 async fn lose_second_node(cluster: &mut Cluster) -> Connection {
-    cluster.nodes[1].process = None;
+    cluster.nodes[1].kill();
     let recover =
         async || run(cluster.admin("recover 2 --accept-data-loss")).await.status == Some(0);
     until("the recovery", recover).await;
@@ -102,7 +102,7 @@ async fn a_node_that_has_left_loses_its_locks_and_temporary_tables() {
     let (session, leaving) = (&mut cluster.connect(0).await, &mut cluster.connect(3).await);
     rows(leaving, "CREATE TEMP TABLE gone (); SELECT pg_advisory_lock(1)").await;
     rows(session, "CREATE TEMP TABLE kept ()").await;
-    cluster.nodes[3].process = None;
+    cluster.nodes[3].kill();
     let ended = run(cluster.admin("decommission 4")).await;
     assert_eq!(ended.status, Some(0), "{}", ended.stderr);
     assert_eq!(rows(session, "SELECT pg_try_advisory_lock(1)").await, ["t"]);

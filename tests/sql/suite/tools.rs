@@ -122,7 +122,7 @@ async fn disturb(cluster: &mut Cluster, victim: usize, range_kib: u64) {
     let setting = format!("ALTER SYSTEM SET quorate.range_max_bytes = '{range_kib}kB'");
     rows(&mut cluster.connect(victim).await, &setting).await;
     eventually("pgbench to work", async || statements().await > before + 20).await;
-    cluster.nodes[victim].process = None;
+    cluster.nodes[victim].kill();
     tokio::time::sleep(std::time::Duration::from_secs(2)).await;
     cluster.start_node(victim);
 }

@@ -67,7 +67,7 @@ async fn kill_a_leader(cluster: &mut Cluster, round: u32) -> Duration {
     let leader = rows(session, &format!("SELECT leader FROM quorate.ranges {range}")).await;
     let index = leader[0].parse::<usize>().expect("a healthy range has a leader") - 1;
     let ports = [0, 1, 2].map(|index| cluster.nodes[index].port);
-    let silence = silence(ports, index, round, async { cluster.nodes[index].process = None }).await;
+    let silence = silence(ports, index, round, async { cluster.nodes[index].kill() }).await;
     cluster.start_node(index);
     cluster.until_ready().await;
     silence

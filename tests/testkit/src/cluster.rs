@@ -1,14 +1,13 @@
 //! A cluster of real `quorate server` processes on loopback, and clients of etcd's API.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
-use tempfile::TempDir;
-use tokio::time::interval;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::process::{Process, free_port, program, quorate, until};
+use crate::process::{PATIENCE, Process, free_port, program, quorate, until};
+use crate::server::{Directory, Server};
 
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::kv_client::KvClient;
@@ -18,46 +17,47 @@ use proto::etcdserverpb::{PutRequest, RangeRequest, StatusRequest, StatusRespons
 use proto::mvccpb::KeyValue;
 pub use quorate_api::proto;
 
-/// How long a call may take before it counts as unanswered. Longer than the timeout of a member with
-/// the default timers, so that the member's answer decides, however busy the machine is.
-const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout of a status request. They are repeated, also to paused members.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
-/// Interval between status requests.
-const POLL: Duration = Duration::from_millis(20);
 /// Keys in one page of a full read.
 const PAGE: i64 = 10_000;
 /// Maximum size of an answer in bytes.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
+/// Flags for short timers. With still shorter ones, a busy machine causes elections.
+pub mod quick {
+    /// The interval between heartbeats.
+    pub const HEARTBEAT: &str = "--heartbeat-interval=60";
+    /// The election timeout.
+    pub const ELECTION: &str = "--election-timeout=600";
+}
+
 struct Member {
-    name: String,
+    server: Server,
     client_port: u16,
     peer_port: u16,
     /// The port on which it listens for peers, if a proxy has `peer_port`.
     hidden_port: Option<u16>,
     channel: Channel,
-    process: Option<Process>,
     /// The program that it runs; `None` for this build.
     program: Option<PathBuf>,
 }
 
 impl Member {
     /// Chooses a name and ports, but starts no process.
-    fn prepare(index: usize) -> Self {
+    fn prepare(directory: &Directory, index: usize) -> Self {
         let client_port = free_port();
         let endpoint = Endpoint::from_shared(format!("http://127.0.0.1:{client_port}"))
             .expect("an address is a URI")
-            .connect_timeout(CALL_TIMEOUT)
-            .timeout(CALL_TIMEOUT)
+            .connect_timeout(PATIENCE)
+            .timeout(PATIENCE)
             .tcp_nodelay(true);
         Self {
-            name: format!("m{index}"),
+            server: directory.server(&format!("m{index}")),
             client_port,
             peer_port: free_port(),
             hidden_port: None,
             channel: endpoint.connect_lazy(),
-            process: None,
             program: None,
         }
     }
@@ -68,7 +68,7 @@ pub struct Cluster {
     members: Vec<Member>,
     /// Number of initial members; the others join later.
     initial: usize,
-    directory: TempDir,
+    directory: Directory,
     flags: Vec<&'static str>,
 }
 
@@ -90,8 +90,8 @@ impl Cluster {
 
     /// Prepares members without starting them.
     pub fn prepare(count: usize, flags: &[&'static str]) -> Self {
-        let directory = tempfile::tempdir().expect("a temporary directory");
-        let members = (0..count).map(Member::prepare).collect();
+        let directory = Directory::create();
+        let members = (0..count).map(|index| Member::prepare(&directory, index)).collect();
         Self { members, initial: count, directory, flags: flags.to_vec() }
     }
 
@@ -99,7 +99,7 @@ impl Cluster {
     /// started.
     pub fn prepare_another(&mut self) -> usize {
         let index = self.members.len();
-        self.members.push(Member::prepare(index));
+        self.members.push(Member::prepare(&self.directory, index));
         index
     }
 
@@ -157,24 +157,18 @@ impl Cluster {
     /// Like [`Cluster::start_member`], with the default number of threads, and with flags that override
     /// the usual ones.
     pub fn start_member_with(&mut self, index: usize, flags: &[String]) {
-        let log = std::fs::OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(self.log_path(index))
-            .expect("a log file");
         let mut command = self.command(index);
-        command.args(flags).stdout(Stdio::null()).stderr(log);
-        self.members[index].process = Some(Process::start(&mut command));
+        self.server(index).spawn(command.args(flags));
     }
 
     /// The command that starts a member.
     pub fn command(&self, index: usize) -> Command {
-        let peer = |m: &Member| format!("{}=http://127.0.0.1:{}", m.name, m.peer_port);
+        let peer = |m: &Member| format!("{}=http://127.0.0.1:{}", m.server.name(), m.peer_port);
         let joins = index >= self.initial;
         let known = if joins { self.count() } else { self.initial };
         let all: Vec<String> = self.members[..known].iter().map(peer).collect();
         let member = &self.members[index];
-        let Member { name, client_port, peer_port, .. } = member;
+        let Member { server, client_port, peer_port, .. } = member;
         let client_url = format!("http://127.0.0.1:{client_port}");
         let peer_url = format!("http://127.0.0.1:{peer_port}");
         let mut command = member.program.as_deref().map_or_else(quorate, program);
@@ -183,7 +177,7 @@ impl Cluster {
             command.arg("server");
         }
         command
-            .args(["--name", name])
+            .args(["--name", server.name()])
             .arg("--data-dir")
             .arg(self.data_directory(index))
             .args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url])
@@ -198,17 +192,17 @@ impl Cluster {
 
     /// The data directory of a member.
     pub fn data_directory(&self, index: usize) -> PathBuf {
-        self.directory.path().join(&self.members[index].name)
+        self.members[index].server.data_directory()
     }
 
-    fn log_path(&self, index: usize) -> PathBuf {
-        self.directory.path().join(format!("{}.log", self.members[index].name))
+    /// The server of a member, for example to start it with a changed command.
+    pub fn server(&mut self, index: usize) -> &mut Server {
+        &mut self.members[index].server
     }
 
     /// The log of a member; empty if it was never started.
     pub fn log(&self, index: usize) -> String {
-        let bytes = std::fs::read(self.log_path(index)).unwrap_or_default();
-        String::from_utf8_lossy(&bytes).into_owned()
+        self.members[index].server.log()
     }
 
     /// The client address of a member.
@@ -223,20 +217,17 @@ impl Cluster {
 
     /// The process of a running member.
     pub fn process(&mut self, index: usize) -> &mut Process {
-        self.members[index].process.as_mut().expect("it was started")
+        self.server(index).running()
     }
 
     /// Asks a member to stop, and returns its exit status.
     pub async fn stop(&mut self, index: usize) -> Option<i32> {
-        self.process(index).terminate();
-        self.ended(index).await
+        self.server(index).stop().await
     }
 
     /// Waits until a member has ended, and returns its exit status.
     pub async fn ended(&mut self, index: usize) -> Option<i32> {
-        let status = self.process(index).ended().await;
-        self.members[index].process = None;
-        status
+        self.server(index).ended().await
     }
 
     /// Waits until a member answers a linearizable read.
@@ -284,32 +275,36 @@ impl Cluster {
 
     /// kill -9.
     pub fn kill(&mut self, index: usize) {
-        self.members[index].process = None;
+        self.server(index).kill();
     }
 
     /// Waits until most members agree on a leader, and returns its index.
     pub async fn leader(&self) -> usize {
-        let mut pace = interval(POLL);
-        loop {
-            pace.tick().await;
-            let mut ids = Vec::new();
-            for index in 0..self.count() {
-                ids.push(
-                    self.status(index)
-                        .await
-                        .ok()
-                        .and_then(|s| s.header.map(|h| (h.member_id, s.leader))),
-                );
-            }
-            let leaders: Vec<u64> = ids.iter().flatten().map(|&(_, leader)| leader).collect();
-            let first = leaders.first().copied().unwrap_or(0);
-            let running = self.members.iter().filter(|member| member.process.is_some()).count();
-            let agreed = leaders.len() > running / 2 && leaders.iter().all(|&l| l == first);
-            let found = ids.iter().position(|id| id.is_some_and(|(id, _)| id == first));
-            if let (true, Some(index)) = (agreed && first != 0, found) {
-                return index;
-            }
+        let mut leader = None;
+        until("a leader", async || {
+            leader = self.agreed_leader().await;
+            leader.is_some()
+        })
+        .await;
+        leader.expect("it was found")
+    }
+
+    async fn agreed_leader(&self) -> Option<usize> {
+        let mut ids = Vec::new();
+        for index in 0..self.count() {
+            ids.push(
+                self.status(index)
+                    .await
+                    .ok()
+                    .and_then(|s| s.header.map(|h| (h.member_id, s.leader))),
+            );
         }
+        let leaders: Vec<u64> = ids.iter().flatten().map(|&(_, leader)| leader).collect();
+        let first = leaders.first().copied().unwrap_or(0);
+        let running = self.members.iter().filter(|member| member.server.process.is_some()).count();
+        let agreed = leaders.len() > running / 2 && leaders.iter().all(|&l| l == first);
+        let found = ids.iter().position(|id| id.is_some_and(|(id, _)| id == first));
+        found.filter(|_| agreed && first != 0)
     }
 
     /// Asks a member for its status, with a short timeout.
@@ -350,10 +345,10 @@ impl Cluster {
                 break status.raft_applied_index;
             }
         };
-        let mut pace = interval(POLL);
-        while self.status(index).await.map_or(0, |status| status.raft_applied_index) < target {
-            pace.tick().await;
-        }
+        until(&format!("m{index} to catch up"), async || {
+            self.status(index).await.map_or(0, |status| status.raft_applied_index) >= target
+        })
+        .await;
     }
 
     /// All keys with this prefix in the member's own state, at one revision.

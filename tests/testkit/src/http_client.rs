@@ -1,18 +1,15 @@
 //! Makes HTTP/1.1 requests, each on a connection of its own.
 
 use std::io;
-use std::time::Duration;
 
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper::{HeaderMap, Request, Response};
 use hyper_util::rt::TokioIo;
+use testkit_core::PATIENCE;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-
-/// Timeout for an answer.
-const PATIENCE: Duration = Duration::from_secs(20);
 
 /// An answer.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,9 +1,13 @@
 //! Runs the real program for tests and benchmarks: processes, clusters on loopback, and clients.
 //! Its functions panic instead of returning errors.
+//!
+//! Every cluster consists of [`server::Server`]s. `cluster` runs members of the store on them, and
+//! [`database`] runs database nodes.
 
 pub mod bars;
 #[cfg(feature = "members")]
 pub mod cluster;
+pub mod database;
 pub mod etcd_programs;
 pub mod http_client;
 #[cfg(feature = "members")]
@@ -11,6 +15,7 @@ pub mod origin;
 pub mod process;
 pub mod processor;
 pub mod s3;
+pub mod server;
 pub mod statistics;
 pub mod time_limit;
 pub mod unprivileged;

@@ -1,19 +1,18 @@
 //! The program under test as a child process that cannot outlive its test.
 
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use tokio::time::{interval, timeout};
+pub use testkit_core::{FixedPorts, PATIENCE, free_address, free_port};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::time_limit::limit_this_test;
 
-/// Timeout for a program to end, or for a condition to become true.
-pub const PATIENCE: Duration = Duration::from_secs(20);
-/// Interval between checks.
-const POLL: Duration = Duration::from_millis(5);
+/// The first pause between two checks of a condition.
+const POLL_MIN: Duration = Duration::from_millis(5);
+/// Pauses grow to this length, so that waiting tests leave the processor to the others.
+const POLL_MAX: Duration = Duration::from_millis(50);
 
 /// A running `quorate`, killed when dropped.
 pub struct Process(Child);
@@ -101,11 +100,6 @@ impl Drop for Process {
     }
 }
 
-/// Below the range that systems use for outgoing connections. A port in that range could be taken
-/// between the check and its use.
-const PORT_MIN: u32 = 10_000;
-const PORTS: u32 = 20_000;
-
 /// The exit status and the output of a program.
 pub struct Ended {
     /// `None` if a signal ended it.
@@ -142,24 +136,10 @@ pub async fn run_with_input(command: Command, input: &[u8]) -> Ended {
 /// Waits until the condition holds.
 pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let waited = timeout(PATIENCE, async {
-        let mut pace = interval(POLL);
+        let began = Instant::now();
         while !holds().await {
-            pace.tick().await;
+            sleep((began.elapsed() / 10).clamp(POLL_MIN, POLL_MAX)).await;
         }
     });
     assert!(waited.await.is_ok(), "waited in vain for {what}");
-}
-
-/// A free port that this process returns only once.
-pub fn free_port() -> u16 {
-    static GIVEN: AtomicU32 = AtomicU32::new(0);
-    // Concurrent test processes start at different ports.
-    let begin = std::process::id().wrapping_mul(997);
-    loop {
-        let next = begin.wrapping_add(GIVEN.fetch_add(1, Ordering::Relaxed)) % PORTS;
-        let port = u16::try_from(PORT_MIN + next).expect("the range fits");
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            return port;
-        }
-    }
 }

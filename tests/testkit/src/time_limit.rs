@@ -6,8 +6,10 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::Duration;
 
-/// Much longer than the slowest test takes on a busy machine.
-const LIMIT: Duration = Duration::from_secs(300);
+use testkit_core::PATIENCE;
+
+/// Leaves a slow test the time to fail in a wait of its own, which says more and spares the others.
+const LIMIT: Duration = PATIENCE.saturating_mul(3);
 /// Exit status of a test program whose tests failed.
 const FAILED: i32 = 101;
 

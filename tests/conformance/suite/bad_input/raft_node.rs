@@ -1,14 +1,12 @@
 //! The numbers of the RaftNode API are signed and have 32 bits, so messages can contain values that
 //! Raft does not have. A node rejects or ignores them, and keeps running.
 
-use std::fs::File;
-use std::process::Stdio;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use tempfile::TempDir;
-use testkit::process::{Process, free_port, quorate, run, until};
-use tonic::transport::{Channel, Endpoint, Server};
+use testkit::process::{PATIENCE, free_port, quorate, run, until};
+use testkit::server::Server;
+use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Response};
 
 use super::REFUSED;
@@ -22,26 +20,27 @@ use crate::raft_node::proto::{
     SetHeartBeatIntervalReply, Status,
 };
 
-const QUIET_MS: &str = "100000";
-const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+const QUIET_MS: &str = "3600000";
+/// A proposal without a majority gets no answer, so the tests repeat it.
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 type Client = RaftNodeClient<Channel>;
 
 /// The nodes of a cluster, with their logs on disk.
 struct Nodes {
-    directory: TempDir,
     ports: Vec<u16>,
     election_timeouts_ms: Vec<&'static str>,
-    processes: Vec<Option<Process>>,
+    servers: Vec<Server>,
 }
 
 impl Nodes {
     fn start(election_timeouts_ms: &[&'static str], running: usize) -> Self {
         let mut nodes = Self {
-            directory: tempfile::tempdir().expect("a directory"),
             ports: election_timeouts_ms.iter().map(|_| free_port()).collect(),
             election_timeouts_ms: election_timeouts_ms.to_vec(),
-            processes: Vec::new(),
+            servers: (0..election_timeouts_ms.len())
+                .map(|node| Server::new(&format!("n{node}")))
+                .collect(),
         };
         (0..running).for_each(|node| nodes.start_node(node));
         nodes
@@ -49,33 +48,29 @@ impl Nodes {
 
     fn start_node(&mut self, node: usize) {
         let ports: Vec<String> = self.ports.iter().map(ToString::to_string).collect();
-        let mut log = File::options();
-        let log = log.create(true).append(true).open(self.directory.path().join("log"));
         let mut command = quorate();
         command
             .args(["raft-node", &ports[node], &ports.join(","), &node.to_string(), "30"])
             .arg(self.election_timeouts_ms[node])
             .arg("--data-dir")
-            .arg(self.directory.path().join(format!("n{node}")))
-            .stdout(Stdio::null())
-            .stderr(log.expect("a file"));
-        self.processes.push(Some(Process::start(&mut command)));
+            .arg(self.servers[node].data_directory());
+        self.servers[node].spawn(&mut command);
     }
 
     /// kill -9.
     fn kill_all(&mut self) {
-        self.processes.clear();
+        self.servers.iter_mut().for_each(Server::kill);
     }
 
     fn client(&self, node: usize) -> Client {
         let endpoint = Endpoint::from_shared(format!("http://127.0.0.1:{}", self.ports[node]))
             .expect("an address is a URI")
-            .timeout(CALL_TIMEOUT);
+            .timeout(PATIENCE);
         RaftNodeClient::new(endpoint.connect_lazy())
     }
 
     fn assert_no_panic(&self) {
-        let log = std::fs::read_to_string(self.directory.path().join("log")).expect("a file");
+        let log = String::from_iter(self.servers.iter().map(Server::log));
         assert!(!log.contains("panicked"), "{log}");
         assert!(!log.contains("stopped:"), "{log}");
     }
@@ -88,7 +83,8 @@ async fn value(mut client: Client, key: &str) -> Option<(Status, i32)> {
 
 async fn propose(mut client: Client, key: &str, v: i32) -> Option<Status> {
     let args = ProposeArgs { op: Operation::Put.into(), key: key.to_owned(), v };
-    Some(client.propose(args).await.ok()?.into_inner().status())
+    let reply = tokio::time::timeout(PROPOSAL_TIMEOUT, client.propose(args)).await.ok()?;
+    Some(reply.ok()?.into_inner().status())
 }
 
 /// A message of node 1 as the leader of term 1.
@@ -328,7 +324,8 @@ async fn invalid_answers_do_not_harm_a_leader() {
     let address = ([127, 0, 0, 1], nodes.ports[1]).into();
     let follower = std::sync::Arc::new(InvalidFollower::default());
     let service = RaftNodeServer::from_arc(std::sync::Arc::clone(&follower));
-    let served = tokio::spawn(Server::builder().add_service(service).serve(address));
+    let served =
+        tokio::spawn(tonic::transport::Server::builder().add_service(service).serve(address));
     until("the leader to receive every invalid answer", async || {
         follower.appends.load(Ordering::Relaxed) > INVALID_ANSWERS
     })
@@ -362,17 +359,17 @@ async fn a_short_election_timeout_causes_a_warning() {
 #[tokio::test]
 async fn connections_beyond_the_limit_of_open_files_are_rejected() {
     let mut nodes = Nodes::start(&[QUIET_MS], 0);
-    let (port, log) = (nodes.ports[0].to_string(), nodes.directory.path().join("log"));
+    let port = nodes.ports[0].to_string();
     let mut command = quorate();
     command.args(["raft-node", &port, &port, "0", "30", QUIET_MS]);
-    limit_files(command.stderr(File::create(&log).expect("a file")));
-    nodes.processes.push(Some(Process::start(&mut command)));
+    limit_files(&mut command);
+    nodes.servers[0].spawn(&mut command);
     let client = nodes.client(0);
     until("the node to answer", async || value(client.clone(), "k").await.is_some()).await;
     let silent = connect_until_rejected(&format!("127.0.0.1:{port}")).await;
     until("the old client's answer", async || value(client.clone(), "k").await.is_some()).await;
     drop(silent);
     until("a new client's answer", async || value(nodes.client(0), "k").await.is_some()).await;
-    let log = std::fs::read_to_string(log).expect("a file");
+    let log = nodes.servers[0].log();
     assert!(log.contains("too many connections"), "{log}");
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::process::Stdio;
 use std::time::Duration;
 
-use testkit::process::{Process, free_port, quorate};
+use testkit::process::{free_port, quorate};
+use testkit::server::Server;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::{JoinHandle, JoinSet};
@@ -25,7 +25,7 @@ const QUIET_MS: &str = "10000";
 /// Time between the start of the nodes and the scenario.
 const SETTLING: Duration = Duration::from_secs(2);
 /// Timeout for the expected messages.
-const PATIENCE: Duration = Duration::from_secs(20);
+const SCENARIO_MAX: Duration = Duration::from_secs(20);
 
 type Client = RaftNodeClient<Channel>;
 
@@ -33,7 +33,7 @@ struct Cluster {
     clients: Vec<Client>,
     events: UnboundedReceiver<String>,
     proxies: Vec<JoinHandle<()>>,
-    nodes: Vec<Process>,
+    nodes: Vec<Server>,
 }
 
 impl Drop for Cluster {
@@ -60,7 +60,9 @@ impl Cluster {
             let id = id.to_string();
             let mut command = quorate();
             command.args(["raft-node", &port, &ports, &id, QUIET_MS, QUIET_MS]);
-            nodes.push(Process::start(command.stdout(Stdio::null()).stderr(Stdio::null())));
+            let mut node = Server::new(&format!("n{id}"));
+            node.spawn(&mut command);
+            nodes.push(node);
             let endpoint = Endpoint::from_shared(format!("http://127.0.0.1:{port}"))
                 .expect("an address is a URI")
                 .tcp_nodelay(true);
@@ -122,7 +124,7 @@ pub(crate) async fn play(scenario: Scenario) -> (&'static str, Result<(), String
 }
 
 async fn decide(cluster: &mut Cluster, scenario: Scenario) -> Result<(), String> {
-    if let Some(dead) = cluster.nodes.iter_mut().position(|node| !node.is_running()) {
+    if let Some(dead) = cluster.nodes.iter_mut().position(|node| !node.running().is_running()) {
         return Err(format!("node {dead} has ended before anything happened"));
     }
     cluster.begin(&scenario).await?;
@@ -133,13 +135,13 @@ async fn decide(cluster: &mut Cluster, scenario: Scenario) -> Result<(), String>
         perform(cluster, step, &mut answers).await?;
     }
     let expected = scenario.expected;
-    let seen = gather(cluster, expected.len(), began + PATIENCE).await;
+    let seen = gather(cluster, expected.len(), began + SCENARIO_MAX).await;
     compare(&expected, &seen)?;
     for answer in answers.join_all().await {
         answer?;
     }
     for (key, values) in scenario.finally {
-        expect_values(cluster, key, &values, began + PATIENCE).await?;
+        expect_values(cluster, key, &values, began + SCENARIO_MAX).await?;
     }
     Ok(())
 }

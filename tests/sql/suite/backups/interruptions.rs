@@ -31,7 +31,7 @@ async fn begin_slowly(
 }
 
 async fn restart(cluster: &mut Cluster) -> Connection {
-    cluster.nodes[0].process = None;
+    cluster.nodes[0].kill();
     cluster.start_node(0);
     cluster.until_ready().await;
     cluster.connect(0).await
@@ -76,7 +76,7 @@ async fn the_work_outlasts_other_nodes_and_a_backup_includes_a_running_restore()
     let copying = "SELECT bool_or(phase ~ 'copying') FROM quorate.backup_progress";
     let mut backup =
         begin_slowly(&cluster, session, &format!("backup {to} --full --url {url}"), copying).await;
-    cluster.nodes[victim].process = None;
+    cluster.nodes[victim].kill();
     eventually("a new rate", async || {
         session.query("ALTER SYSTEM RESET quorate.backup_rate").await.is_ok()
     })

@@ -24,7 +24,7 @@ async fn the_schedule_outlasts_a_node_that_is_killed_during_its_backup() {
         .parse::<usize>()
         .unwrap();
     let session = &mut cluster.connect((victim + 1) % 3).await;
-    cluster.nodes[victim].process = None;
+    cluster.nodes[victim].kill();
     eventually("a new rate", async || {
         session.query("ALTER SYSTEM RESET quorate.backup_rate").await.is_ok()
     })

@@ -39,7 +39,7 @@ async fn streams_on(session: &mut Connection, node: u32) -> bool {
 async fn fail_over(cluster: &mut Cluster) {
     let session = &mut cluster.connect(2).await;
     eventually("a stream", async || streams_on(session, 1).await).await;
-    cluster.nodes[0].process = None;
+    cluster.nodes[0].kill();
     let killed = Instant::now();
     eventually("the takeover", async || streams_on(session, 2).await).await;
     println!("the stream was current again {:.1?} after the kill", killed.elapsed());

@@ -128,7 +128,7 @@ async fn begin(cluster: &mut Cluster, phase: Phase) {
                 cluster.add_node(&[]).await;
             }
         }
-        Phase::Destroy => cluster.nodes[1].process = None,
+        Phase::Destroy => cluster.nodes[1].kill(),
         Phase::Decommission => {
             print!("{}", output(cluster.admin("decommission 3 --no-wait")).await);
         }

@@ -49,7 +49,7 @@ async fn idle_replicas_cost_little() {
     let (replicas, led) =
         (cluster.nodes[0].metric("replicas").await, cluster.nodes[2].metric("leaders").await);
     let began = Instant::now();
-    cluster.nodes[2].process = None;
+    cluster.nodes[2].kill();
     until_total(&cluster, "leaders", replicas).await;
     println!("== all led again {:.1?} after the kill of the leader of {led}", began.elapsed());
     let began = Instant::now();
@@ -57,7 +57,7 @@ async fn idle_replicas_cost_little() {
     cluster.until_ready().await;
     println!("== that node was ready {:.1?} after its start", began.elapsed());
 
-    cluster.nodes.iter_mut().for_each(|node| node.process = None);
+    cluster.nodes.iter_mut().for_each(|node| node.kill());
     let began = Instant::now();
     (0..3).for_each(|index| cluster.start_node(index));
     cluster.until_ready().await;

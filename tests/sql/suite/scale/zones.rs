@@ -33,7 +33,7 @@ struct Writes {
 async fn every_table_outlasts_the_loss_of_each_zone() {
     let mut cluster = crate::waiting(ZONES * number("QUORATE_NODES_PER_ZONE", 2) as usize, &[]);
     for index in 0..cluster.nodes.len() {
-        cluster.nodes[index].process = None;
+        cluster.nodes[index].kill();
         cluster.nodes[index].flags.push(format!("--zone=z{}", index % ZONES));
         cluster.start_node(index);
     }
@@ -67,7 +67,7 @@ async fn lose(cluster: &mut Cluster, zone: usize, fault: Fault, tables: usize) {
         pause_ms(1000).await;
         for &index in &lost {
             match fault {
-                Fault::Kill => cluster.nodes[index].process = None,
+                Fault::Kill => cluster.nodes[index].kill(),
                 Fault::Pause => cluster.nodes[index].running().pause(),
             }
         }

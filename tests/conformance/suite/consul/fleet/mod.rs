@@ -4,24 +4,21 @@ mod agents;
 mod protection;
 mod servers;
 
-use std::fs::File;
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
-use tempfile::TempDir;
 use testkit::process::{Ended, Process, free_port, quorate, run, until};
+use testkit::server::Server;
 
 use super::Client;
 use super::dns::look_up;
 
 /// One `consul agent`. It keeps its ports and its directory from start to start.
 pub(super) struct Host {
-    name: String,
-    directory: TempDir,
+    server: Server,
     pub(super) client: Client,
     pub(super) dns: u16,
     peer_port: u16,
-    process: Option<Process>,
 }
 
 impl Host {
@@ -40,20 +37,16 @@ impl Host {
     }
 
     fn prepare(name: &str) -> Self {
-        let (directory, client) =
-            (tempfile::tempdir().unwrap(), Client::at(free_port()).with("root"));
         Self {
-            name: name.to_owned(),
-            directory,
-            client,
+            server: Server::new(name),
+            client: Client::at(free_port()).with("root"),
             dns: free_port(),
             peer_port: free_port(),
-            process: None,
         }
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {
-        self.directory.path().join(name)
+        self.server.directory().join(name)
     }
 
     fn start_with(&mut self, settings: &str) {
@@ -63,30 +56,29 @@ impl Host {
 
     /// Kills it if it runs.
     pub(super) fn restart(&mut self) {
-        self.kill();
         let http = self.client.address.rsplit(':').next().unwrap();
         let flags = format!(
             "consul agent -node {} -data-dir data -bind 127.0.0.1 -config-file settings.hcl -serf-lan-port -1 \
              -http-port {http} -dns-port {} -server-port {}",
-            self.name, self.dns, self.peer_port
+            self.server.name(),
+            self.dns,
+            self.peer_port
         );
-        let log = File::options().create(true).append(true).open(self.path("log")).unwrap();
-        self.process = Some(Process::start(
-            quorate().args(flags.split(' ')).current_dir(&self.directory).stderr(log),
-        ));
+        let mut command = quorate();
+        command.args(flags.split(' ')).current_dir(self.server.directory());
+        self.server.spawn(&mut command);
     }
 
     fn kill(&mut self) {
-        self.process = None;
+        self.server.kill();
     }
 
     fn process(&mut self) -> &mut Process {
-        self.process.as_mut().expect("it runs")
+        self.server.running()
     }
 
     async fn stop(&mut self) {
-        self.process().terminate();
-        assert_eq!(self.process().ended().await, Some(0));
+        assert_eq!(self.server.stop().await, Some(0));
     }
 
     fn address(&self) -> String {
@@ -99,12 +91,11 @@ impl Host {
     }
 
     fn log(&self) -> String {
-        std::fs::read_to_string(self.path("log")).unwrap_or_default()
+        self.server.log()
     }
 
     async fn until_logged(&self, text: &str) {
-        until(&format!("{text:?} in the log of {}", self.name), async || self.log().contains(text))
-            .await;
+        self.server.until_logged(text).await;
     }
 
     async fn until_node_is(&self, node: &str, status: &str) {
@@ -121,7 +112,7 @@ impl Host {
     async fn until_voters(&self, servers: &[&Host]) {
         let mut expected = Vec::from_iter(servers.iter().map(|it| json!([it.address(), true])));
         expected.sort_by_key(Value::to_string);
-        self.until_healthy(&self.name).await;
+        self.until_healthy(self.server.name()).await;
         until(&format!("the voters {expected:?}"), async || {
             let answer = self.client.ask("GET", "operator/raft/configuration", "").await;
             let listed: Value = serde_json::from_str(&answer.body).unwrap_or_default();
@@ -136,24 +127,16 @@ impl Host {
     /// The number of SRV records of a service. Panics unless DNS answers.
     async fn instances(&self, service: &str) -> usize {
         let lines = look_up(self.dns, &format!("{service}.service.consul SRV 4096")).await;
-        assert!(["NOERROR", "NXDOMAIN"].contains(&&*lines[0]), "{}: {lines:?}", self.name);
+        assert!(["NOERROR", "NXDOMAIN"].contains(&&*lines[0]), "{}: {lines:?}", self.server.name());
         lines.iter().filter(|line| line.contains(" SRV ")).count()
     }
 
     /// Runs a command of `consul` against it.
     pub(super) async fn command(&self, line: &str) -> Ended {
         let mut command = quorate();
-        command.arg("consul").args(line.split(' ')).current_dir(&self.directory);
+        command.arg("consul").args(line.split(' ')).current_dir(self.server.directory());
         command.env("CONSUL_HTTP_ADDR", &self.client.address).env("CONSUL_HTTP_TOKEN", "root");
         run(command).await
-    }
-}
-
-impl Drop for Host {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            eprintln!("the log of {}:\n{}", self.name, self.log());
-        }
     }
 }
 

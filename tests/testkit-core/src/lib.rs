@@ -1,0 +1,11 @@
+//! The part of `testkit` that has no dependencies, so that the tests of any crate can use it.
+
+mod ports;
+
+use std::time::Duration;
+
+pub use ports::{FixedPorts, free_address, free_port};
+
+/// The limit for everything that must eventually happen. Only a failing test waits this long, so
+/// it is far more than a debug build needs on a busy machine.
+pub const PATIENCE: Duration = Duration::from_secs(240);
