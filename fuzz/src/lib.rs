@@ -6,13 +6,14 @@
 
 mod memory;
 mod mutation;
+mod random;
 
 use std::cell::Cell;
 use std::panic::{self, AssertUnwindSafe, catch_unwind};
 use std::sync::Once;
 
 pub use memory::Counting;
-pub use mutation::Random;
+pub use random::Random;
 
 /// Inputs of each test, unless `QUORATE_INPUTS` sets another number.
 const INPUTS: u64 = 5000;

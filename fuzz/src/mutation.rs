@@ -1,5 +1,7 @@
 //! Random changes to valid inputs.
 
+use crate::Random;
+
 const INPUT_BYTES_MAX: usize = 32 << 10;
 /// Limits of integers, in little-endian order of any width.
 const NUMBERS: [u64; 9] =
@@ -23,34 +25,6 @@ const WORDS: [&[u8]; 16] = [
     b"\n",
     "\u{20AC}".as_bytes(),
 ];
-
-/// Numbers that depend only on a seed (SplitMix64).
-pub struct Random(u64);
-
-impl Random {
-    /// Begins a sequence.
-    pub fn new(seed: u64) -> Self {
-        Self(seed)
-    }
-
-    /// Any number.
-    pub fn number(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94D0_49BB_1331_11EB);
-        mixed ^ mixed >> 31
-    }
-
-    /// A number below `end`; 0 if there is none.
-    pub fn below(&mut self, end: usize) -> usize {
-        (self.number() % end.max(1) as u64) as usize
-    }
-
-    /// One of the items, which must not be empty.
-    pub fn choose<'a, T>(&mut self, items: &'a [T]) -> &'a T {
-        &items[self.below(items.len())]
-    }
-}
 
 /// One of the inputs, after a few changes.
 pub(crate) fn mutated(random: &mut Random, inputs: &[Vec<u8>]) -> Vec<u8> {

@@ -82,10 +82,7 @@ fn stream(seed: u64, bytes: usize) -> Vec<u8> {
     std::iter::once(first).chain(words).flat_map(u64::to_be_bytes).take(bytes).collect()
 }
 
-/// SplitMix64 (Steele, Lea, Flood 2014): pseudorandom, with distinct results for distinct numbers.
+/// Pseudorandom, with distinct results for distinct numbers.
 pub(crate) fn mixed(number: u64) -> u64 {
-    let mut z = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
+    quorate_fuzz::Random::new(number).number()
 }

@@ -215,6 +215,7 @@ fn replace<T: Serialize>(
 #[cfg(test)]
 mod tests {
     use quorate_catalog::definitions::Scripts;
+    use quorate_fuzz::Random;
     use serde_json::json;
 
     use super::*;
@@ -222,12 +223,9 @@ mod tests {
     /// IDs are few and differ in letter case, so that changes replace and move each other's items.
     #[test]
     fn a_change_of_an_excerpt_equals_the_change_of_the_whole() {
-        let (mut whole, mut holdings, mut seed) =
-            (Registrations::default(), Holdings::default(), 1_u64);
-        let mut pick = |choices: &[&'static str]| {
-            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            choices[(seed >> 33) as usize % choices.len()]
-        };
+        let (mut whole, mut holdings) = (Registrations::default(), Holdings::default());
+        let mut random = Random::new(1);
+        let mut pick = |choices: &[&'static str]| random.pick(choices);
         for _ in 0..3000 {
             let owner = pick(&["a", "A", "b", "a:1"]);
             let mut check = || json!({"CheckID": pick(&["", "", "c", "C", "service:a", "service:a:1"]), "TTL": "1s", "Name": "n"});

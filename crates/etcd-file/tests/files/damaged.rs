@@ -6,20 +6,9 @@ use std::io::{Cursor, Read};
 use std::path::{Path, PathBuf};
 
 use quorate_etcd_file::{Damage, DataDirectory, Database, Error, verify_snapshot, write_database};
+use quorate_fuzz::Random;
 
 use crate::real::{Keys, apply, database_keys, expected_keys, unpack};
-
-/// A sequence of numbers that depends on the seed only (SplitMix64).
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, limit: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((mixed ^ (mixed >> 31)) % limit as u64) as usize
-    }
-}
 
 fn seeds() -> std::ops::Range<u64> {
     let seeds = std::env::var("QUORATE_SEEDS").ok().and_then(|text| text.parse().ok());
@@ -84,7 +73,7 @@ fn databases() {
 
     let mut errors = 0;
     for seed in seeds() {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         for original in [&snapshot, &large] {
             let mut file = original.clone();
             damage(&mut file, original.len() / 4096 * 4096, &mut random);
@@ -111,7 +100,7 @@ fn logs() {
     let mut errors = 0;
     for seed in seeds() {
         let mut file = log.clone();
-        damage(&mut file, used.next_multiple_of(4096), &mut Random(seed));
+        damage(&mut file, used.next_multiple_of(4096), &mut Random::new(seed));
         fs::write(segment(&data), &file).expect("there is room");
         // Without its end, a log can look as if it had ended earlier.
         let has_end = file.get(used - 1) == log.get(used - 1);

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use quorate_fuzz::Random;
 use quorate_range_placement::{Span, Timestamp};
 use quorate_range_txn::Isolation::Serializable;
 use quorate_range_txn::{
     Config, Direction, Error, Existing, Filter, LockMode, Row, ScanOptions, Transaction, Wait,
 };
 
-use crate::cluster::{Cluster, Random, Succession, code, run_with};
+use crate::cluster::{Cluster, Succession, code, run_with};
 
 type Model = BTreeMap<Bytes, Bytes>;
 
@@ -33,16 +34,20 @@ fn histories_are_serializable_and_leave_nothing_behind() {
             if seed % 2 == 0 {
                 cluster.report_quorums();
             }
-            cluster.set_chaos(Some(Random(seed)));
+            cluster.set_chaos(Some(Random::new(seed)));
             let mut clients = Vec::new();
             for node in 1..=4 {
                 clients.push(
                     cluster
-                        .start(client(cluster.clone(), node, Random(seed * 8 + u64::from(node))))
+                        .start(client(
+                            cluster.clone(),
+                            node,
+                            Random::new(seed * 8 + u64::from(node)),
+                        ))
                         .await,
                 );
             }
-            disturb(cluster, Random(!seed)).await;
+            disturb(cluster, Random::new(!seed)).await;
             let mut history = BTreeMap::new();
             for client in clients {
                 history.extend(client.end().await);
@@ -63,15 +68,15 @@ fn histories_are_serializable_and_leave_nothing_behind() {
 }
 
 fn any_key(random: &mut Random) -> Bytes {
-    KEYS[random.below(KEYS.len() as u64) as usize].into()
+    KEYS[random.below(KEYS.len())].into()
 }
 
 async fn disturb(cluster: &Cluster, mut random: Random) {
     let mut last_range = 3;
     for _ in 0..16 {
-        cluster.sleep(random.below(200)).await;
+        cluster.sleep(random.below_u64(200)).await;
         cluster.suspect(None);
-        let (range, node) = (2 + random.below(last_range - 1), 1 + random.below(4) as u32);
+        let (range, node) = (2 + random.below_u64(last_range - 1), 1 + random.below(4) as u32);
         match random.below(7) {
             0 => last_range = cluster.split(any_key(&mut random), node),
             1 => cluster.elect(range, node, Succession::Transfer),
@@ -113,8 +118,8 @@ async fn client(
 async fn act(transaction: &mut Transaction, random: &mut Random) -> Result<Vec<Action>, Error> {
     let (mut actions, mut savepoints) = (Vec::new(), Vec::new());
     let length_max = if random.below(3) == 0 { 12 } else { 3 };
-    for _ in 0..=random.below(length_max) {
-        let (key, value) = (any_key(random), Bytes::from(random.below(1 << 30).to_string()));
+    for _ in 0..=random.below_u64(length_max) {
+        let (key, value) = (any_key(random), Bytes::from(random.below_u64(1 << 30).to_string()));
         let put = |key: &Bytes| Action::Write { key: key.clone(), value: Some(value.clone()) };
         let read = |row: Option<Row>| Action::Read {
             span: Span::of_key(&key),
@@ -124,7 +129,7 @@ async fn act(transaction: &mut Transaction, random: &mut Random) -> Result<Vec<A
         match random.below(12) {
             0 | 1 => actions.push(read(transaction.get(key.clone()).await?)),
             2 => {
-                let mode = LockMode::ALL[random.below(4) as usize];
+                let mode = LockMode::ALL[random.below(4)];
                 actions
                     .push(read(transaction.lock(key.clone(), mode, Wait::Block).await?.into_row()));
             }
@@ -164,12 +169,9 @@ async fn act(transaction: &mut Transaction, random: &mut Random) -> Result<Vec<A
             },
             _ => {
                 let span = Span::new(key, any_key(random));
-                let direction = [Direction::Forward, Direction::Backward][random.below(2) as usize];
-                let options = ScanOptions {
-                    direction,
-                    limit: Some(random.below(8) as usize),
-                    filter: Filter::All,
-                };
+                let direction = [Direction::Forward, Direction::Backward][random.below(2)];
+                let options =
+                    ScanOptions { direction, limit: Some(random.below(8)), filter: Filter::All };
                 let rows = transaction.scan(span.clone(), options.clone()).await?;
                 actions.push(Action::Read { span, options, rows });
             }

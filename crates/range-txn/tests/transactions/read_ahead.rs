@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_fuzz::Random;
 use quorate_range_mvcc::{RowRef, TransactionId};
 use quorate_range_placement::Span;
 use quorate_range_txn::{
@@ -10,7 +11,7 @@ use quorate_range_txn::{
     Snapshot, Task, Transaction,
 };
 
-use crate::cluster::{Cluster, NO_NODE, Random, Succession, code, run_with};
+use crate::cluster::{Cluster, NO_NODE, Succession, code, run_with};
 
 /// The first letters of the keys in the ranges 2 and 4 to 8.
 const LETTERS: &str = "abcdef";
@@ -164,7 +165,7 @@ fn spans_keep_their_order_through_splits_and_lost_messages() {
             let mut expected = Vec::from_iter(keys());
             expected.retain(|key| spans.iter().any(|span| span.contains(key.as_bytes())));
             expected.sort_by(|left, right| direction.compare(left.as_bytes(), right.as_bytes()));
-            cluster.set_chaos(Some(Random(1)));
+            cluster.set_chaos(Some(Random::new(1)));
             let mut scan = Scan::of(cluster.begin(4), spans, direction);
             for key in ["d060", "c055", "e003", "a100", "f020"] {
                 scan.read(4).await.unwrap();

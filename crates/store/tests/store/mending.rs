@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use quorate_disk::{Disk, MemoryDisk};
+use quorate_fuzz::Random;
 use quorate_kv::{
     Command, CompactionRequest, DeleteRangeRequest, History, KeyRange, Kv, KvConfig, KvEvent,
     MemoryHistory, PutRequest, RangeRequest, RecordId, Revision,
@@ -15,7 +16,7 @@ use quorate_store::{Mended, StoreConfig};
 use crate::patient::{
     Network, PAGE, Patient, damage, damage_pages_with, items, pages, remove_checkpoints,
 };
-use crate::support::{Model, Random, TERM, everything_at, root, store_config};
+use crate::support::{Model, TERM, everything_at, random_command, root, store_config};
 
 fn key(number: u64) -> Vec<u8> {
     format!("key {number:03}").into_bytes()
@@ -62,13 +63,13 @@ impl Script {
 
     /// Records on many pages, of which compactions remove some. Ends with a full compaction.
     fn random(seed: u64, count: u64) -> Self {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         Self::new(count, |index, revision| match random.below(20) {
             _ if index + 1 == count => compact(revision),
-            0 => compact(revision - random.below(30).cast_signed()),
-            1..=4 => delete(random.below(40)),
-            5..=8 => random.command(revision - 20),
-            _ => put(random.below(40), 100 + random.below(1200)),
+            0 => compact(revision - random.below_u64(30).cast_signed()),
+            1..=4 => delete(random.below_u64(40)),
+            5..=8 => random_command(&mut random, revision - 20),
+            _ => put(random.below_u64(40), 100 + random.below_u64(1200)),
         })
     }
 
@@ -141,11 +142,11 @@ struct Run {
 
 impl Run {
     fn new(seed: u64) -> Self {
-        let (network, mut random) = (Arc::default(), Random(!seed));
+        let (network, mut random) = (Arc::default(), Random::new(!seed));
         let mut start = |number| {
             let config = StoreConfig {
-                cache_bytes: [0, 0, 32 << 10, 1 << 20][random.below(4) as usize],
-                checkpoint_bytes_min: [2000, 20_000, u64::MAX][random.below(3) as usize],
+                cache_bytes: [0, 0, 32 << 10, 1 << 20][random.below(4)],
+                checkpoint_bytes_min: [2000, 20_000, u64::MAX][random.below(3)],
                 checkpoint_slice_keys: 20,
                 checkpoint_waiting_bytes_max: 1000,
                 ..uncached()
@@ -161,8 +162,8 @@ impl Run {
     }
 
     fn step(&mut self) {
-        let number = self.random.below(3) as usize;
-        let (patient, count) = (&mut self.patients[number], 1 + self.random.below(20));
+        let number = self.random.below(3);
+        let (patient, count) = (&mut self.patients[number], 1 + self.random.below_u64(20));
         match self.random.below(28) {
             _ if patient.mender().lacks_state() => self.mend(number, count),
             0..=6 => self.apply(number, count),
@@ -205,7 +206,7 @@ impl Run {
             pages.retain(|_, page| page.windows(7).take(600).any(|part| part == b"<value "));
         }
         for _ in 0..3 {
-            let place = self.random.below(pages.len().max(1) as u64) as usize;
+            let place = self.random.below(pages.len().max(1));
             pages.keys().nth(place).into_iter().for_each(|offset| damage(disk, *offset));
         }
         match self.random.below(4) {

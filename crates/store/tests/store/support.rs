@@ -3,6 +3,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_disk::{Disk, MemoryDisk};
+use quorate_fuzz::Random;
 use quorate_kv::{
     Command, CompactionRequest, DeleteRangeRequest, KeyRange, KeyValue, Kv, KvConfig, KvEvent,
     LeaseExpireRequest, LeaseGrantRequest, LeaseId, MemoryHistory, PutRequest, RangeRequest,
@@ -132,74 +133,70 @@ pub(crate) fn everything_at(revision: i64) -> RangeRequest {
     RangeRequest { range, revision: Revision(revision), ..RangeRequest::default() }
 }
 
-/// A small generator, so that a log is the same everywhere.
-pub(crate) struct Random(pub(crate) u64);
-
-impl Random {
-    pub(crate) fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        (self.0 >> 33) % bound
-    }
-
-    pub(crate) fn command(&mut self, revision_guess: i64) -> Command {
-        match self.below(15) {
-            0 | 1 => Command::DeleteRange(DeleteRangeRequest {
-                range: KeyRange { key: self.key(), range_end: Vec::new() },
-                previous: true,
-            }),
-            2 => Command::DeleteRange(DeleteRangeRequest {
-                range: KeyRange { key: b"key 03".to_vec(), range_end: b"key 05".to_vec() },
-                previous: self.below(2) == 0,
-            }),
-            3 => {
-                let back = i64::try_from(self.below(9)).unwrap();
-                let revision = Revision((revision_guess - back).max(1));
-                Command::Compact(CompactionRequest { revision, physical: false })
-            }
-            4 | 5 => {
-                let puts = (0..self.below(4)).map(|place| {
-                    let key = format!("key {place:02}").into_bytes();
-                    RequestOp::Put(PutRequest { key, value: self.value(), ..Default::default() })
-                });
-                Command::Txn(TxnRequest { success: puts.collect(), ..TxnRequest::default() })
-            }
-            6 | 7 => Command::LeaseGrant(LeaseGrantRequest {
-                lease: self.lease(),
-                ttl_seconds: i64::try_from(self.below(200)).unwrap(),
-            }),
-            8 => Command::LeaseExpire(LeaseExpireRequest {
-                term: TERM - self.below(2),
-                last_grant: if self.below(4) == 0 { 10 } else { u64::MAX },
-                leases: vec![self.lease(), self.lease()],
-            }),
-            9 | 10 => {
-                let (key, value, lease) = (self.key(), self.value(), self.lease());
-                Command::Put(PutRequest { key, value, lease, ..PutRequest::default() })
-            }
-            _ => {
-                let (key, value, previous) = (self.key(), self.value(), self.below(2) == 0);
-                Command::Put(PutRequest { key, value, previous, ..PutRequest::default() })
-            }
+pub(crate) fn random_command(random: &mut Random, revision_guess: i64) -> Command {
+    match random.below(15) {
+        0 | 1 => Command::DeleteRange(DeleteRangeRequest {
+            range: KeyRange { key: random_key(random), range_end: Vec::new() },
+            previous: true,
+        }),
+        2 => Command::DeleteRange(DeleteRangeRequest {
+            range: KeyRange { key: b"key 03".to_vec(), range_end: b"key 05".to_vec() },
+            previous: random.below(2) == 0,
+        }),
+        3 => {
+            let back = i64::try_from(random.below_u64(9)).unwrap();
+            let revision = Revision((revision_guess - back).max(1));
+            Command::Compact(CompactionRequest { revision, physical: false })
         }
-    }
-
-    fn lease(&mut self) -> LeaseId {
-        LeaseId(1 + i64::try_from(self.below(6)).unwrap())
-    }
-
-    fn key(&mut self) -> Vec<u8> {
-        format!("key {:02}", self.below(14)).into_bytes()
-    }
-
-    fn value(&mut self) -> Vec<u8> {
-        let length = if self.below(12) == 0 { 5000 } else { self.below(60) };
-        vec![b'a' + self.below(26).to_le_bytes()[0]; usize::try_from(length).unwrap()]
+        4 | 5 => {
+            let puts = (0..random.below_u64(4)).map(|place| {
+                let key = format!("key {place:02}").into_bytes();
+                RequestOp::Put(PutRequest {
+                    key,
+                    value: random_value(random),
+                    ..Default::default()
+                })
+            });
+            Command::Txn(TxnRequest { success: puts.collect(), ..TxnRequest::default() })
+        }
+        6 | 7 => Command::LeaseGrant(LeaseGrantRequest {
+            lease: random_lease(random),
+            ttl_seconds: i64::try_from(random.below_u64(200)).unwrap(),
+        }),
+        8 => Command::LeaseExpire(LeaseExpireRequest {
+            term: TERM - random.below_u64(2),
+            last_grant: if random.below(4) == 0 { 10 } else { u64::MAX },
+            leases: vec![random_lease(random), random_lease(random)],
+        }),
+        9 | 10 => {
+            let (key, value, lease) =
+                (random_key(random), random_value(random), random_lease(random));
+            Command::Put(PutRequest { key, value, lease, ..PutRequest::default() })
+        }
+        _ => {
+            let (key, value, previous) =
+                (random_key(random), random_value(random), random.below(2) == 0);
+            Command::Put(PutRequest { key, value, previous, ..PutRequest::default() })
+        }
     }
 }
 
+fn random_lease(random: &mut Random) -> LeaseId {
+    LeaseId(1 + i64::try_from(random.below_u64(6)).unwrap())
+}
+
+fn random_key(random: &mut Random) -> Vec<u8> {
+    format!("key {:02}", random.below_u64(14)).into_bytes()
+}
+
+fn random_value(random: &mut Random) -> Vec<u8> {
+    let length = if random.below(12) == 0 { 5000 } else { random.below_u64(60) };
+    vec![b'a' + random.below_u64(26).to_le_bytes()[0]; usize::try_from(length).unwrap()]
+}
+
 pub(crate) fn log(seed: u64, count: i64) -> Vec<Command> {
-    let mut random = Random(seed);
-    (1..=count).map(|number| random.command(number * 2 / 3)).collect()
+    let mut random = Random::new(seed);
+    (1..=count).map(|number| random_command(&mut random, number * 2 / 3)).collect()
 }
 
 /// One member: a log, whose entries are all durable and of one term, and a store.

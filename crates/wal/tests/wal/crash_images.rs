@@ -158,11 +158,8 @@ fn each_image(trace: &Trace, count: usize, mut boot: impl FnMut(MemoryDisk)) {
         image(&mut |unit| unit != chosen);
     }
     for sample in 0..SAMPLES_PER_PREFIX {
-        let mut draw = sample;
-        image(&mut |_| {
-            draw = draw.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963);
-            (draw >> 33) % SAMPLES_PER_PREFIX <= sample
-        });
+        let mut random = Random::new(sample);
+        image(&mut |_| random.below_u64(SAMPLES_PER_PREFIX) <= sample);
     }
 }
 

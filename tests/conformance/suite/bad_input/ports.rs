@@ -4,16 +4,17 @@
 use std::os::unix::process::CommandExt;
 use std::time::Duration;
 
+use quorate_fuzz::Random;
 use testkit::cluster::Cluster;
-use testkit::process::{Process, free_port, quorate, run, until};
+use testkit::process::{PATIENCE, free_port, quorate, run, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 use super::{QUICK, REFUSED, assert_contains, assert_no_panic, refused};
 
-/// Longer than the timeout of a handshake.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// After this time, the rest of the garbage stays unwritten.
+const WRITING_MAX: Duration = Duration::from_secs(10);
 /// Maximum growth of a member's memory during the test.
 const GROWTH_KB_MAX: u64 = 64 << 10;
 
@@ -37,14 +38,7 @@ async fn a_port_in_use_is_reported_and_nothing_is_created() {
 
 /// Pseudorandom bytes, the same in every run.
 fn garbage(length: usize) -> Vec<u8> {
-    let mut state = 0x9E37_79B9_7F4A_7C15_u64;
-    let next = || {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        state.to_le_bytes()
-    };
-    std::iter::repeat_with(next).flatten().take(length).collect()
+    Random::new(0).bytes(length)
 }
 
 /// Input that no peer sends, or valid first bytes followed by garbage.
@@ -82,7 +76,7 @@ async fn garbage_on_a_port_does_not_disturb_the_cluster() {
             for _ in 0..8 {
                 let mut stream = TcpStream::connect(&address).await.expect("it listens");
                 // The member may close the connection before everything is written.
-                let _ = timeout(PATIENCE, stream.write_all(&words)).await;
+                let _ = timeout(WRITING_MAX, stream.write_all(&words)).await;
                 open.push(stream);
             }
         }
@@ -159,12 +153,10 @@ pub(super) async fn connect_until_rejected(address: &str) -> Vec<TcpStream> {
 /// its next segment nor a connection to a peer.
 #[tokio::test]
 async fn clients_beyond_the_limit_of_open_files_are_rejected() {
-    let cluster = Cluster::prepare(1, QUICK);
-    let log = cluster.directory().join("m0.log");
+    let mut cluster = Cluster::prepare(1, QUICK);
     let mut command = cluster.command(0);
-    command.stderr(std::fs::File::create(log).expect("a log file"));
     limit_files(&mut command);
-    let _member = Process::start(&mut command);
+    cluster.server(0).spawn(&mut command);
     cluster.wait_until_it_serves(0).await;
     let clients = connect_until_rejected(&cluster.client_address(0)).await;
     // Existing clients are served, and new ones as soon as others disconnect.

@@ -3,11 +3,11 @@
 
 use std::process::Command;
 
+use quorate_fuzz::Random;
 use testkit::cluster::Cluster;
 use testkit::etcd_programs;
 use testkit::process::{Ended, run_with_input};
 
-use super::generate::Rng;
 use super::pair::Etcd;
 use crate::number;
 
@@ -23,14 +23,14 @@ const KEYS: [&str; 12] =
 const VALUES: [&str; 8] = ["", "1", "2", "two words", "li\nnes", "{\"json\": 1}", "\u{1f600}", "0"];
 
 pub(super) struct Lines {
-    rng: Rng,
+    rng: Random,
     /// Approximate revision of the store, to choose realistic revisions.
     puts: usize,
 }
 
 impl Lines {
     pub(super) fn new(seed: u64) -> Self {
-        Self { rng: Rng::new(seed), puts: 0 }
+        Self { rng: Random::new(seed), puts: 0 }
     }
 
     pub(super) fn draw(&mut self) -> Line {

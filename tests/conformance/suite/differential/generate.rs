@@ -33,41 +33,9 @@ const LONG: usize = 4;
 /// With at least this many keys, a sequence starts with all of them present.
 const KEYS_MANY: usize = 20;
 
-/// Uniform random numbers from a seed (SplitMix64).
-pub(super) struct Rng(u64);
-
-impl Rng {
-    pub(super) fn new(seed: u64) -> Self {
-        Rng(seed)
-    }
-
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    /// A number below `bound`, which must be small.
-    pub(super) fn below(&mut self, bound: usize) -> usize {
-        let bound = u64::try_from(bound).expect("small");
-        usize::try_from(self.next() % bound).expect("less than a usize")
-    }
-
-    /// True with this probability, in thousandths.
-    pub(super) fn chance(&mut self, per_mille: usize) -> bool {
-        self.below(1000) < per_mille
-    }
-
-    pub(super) fn pick<T: Clone>(&mut self, of: &[T]) -> T {
-        of[self.below(of.len())].clone()
-    }
-}
-
 /// Generates the sequence of a seed. Without `compactions`, it has no compaction.
 pub(super) fn sequence(seed: u64, members: usize, compactions: bool) -> Vec<Step> {
-    let mut rng = Rng::new(seed);
+    let mut rng = Random::new(seed);
     let style = Style::draw(&mut rng);
     let has_users = style.has_users();
     let mut generator = Generator { style, rng, compactions, users: auth::Users::default() };
@@ -153,7 +121,7 @@ impl Style {
         self.weights[7] > 0
     }
 
-    fn draw(rng: &mut Rng) -> Self {
+    fn draw(rng: &mut Random) -> Self {
         let families = [plain_keys(), odd_keys(), paths(), many_keys(), long_keys()];
         let mut keys = match rng.below(12) {
             0..=2 => families[0].clone(),
@@ -174,7 +142,7 @@ impl Style {
         if rng.chance(30) {
             values.push(Bytes::from(vec![b'v'; 100_000]));
         }
-        let weight = |rng: &mut Rng, typical: usize| match rng.below(4) {
+        let weight = |rng: &mut Random, typical: usize| match rng.below(4) {
             0 => 0,
             1 => typical * 4,
             _ => typical,
@@ -256,7 +224,7 @@ fn prefix_end(key: &[u8]) -> Bytes {
 }
 
 struct Generator {
-    rng: Rng,
+    rng: Random,
     style: Style,
     /// Whether the sequence has compactions.
     compactions: bool,
@@ -499,6 +467,8 @@ impl Generator {
 
 #[cfg(test)]
 mod tests {
+    use quorate_fuzz::Random;
+
     use super::*;
 
     #[test]

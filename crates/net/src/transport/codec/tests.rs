@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use quorate_fuzz::Random;
 use quorate_raft::{
     AppendResult, ChangeRefusal, Configuration, ConfigurationChange, DropReason, Entry, EntryId,
     LogIndex, Member, MemberChange, Message, Payload, Proposal, ReadId, RequestId, SnapshotMeta,
@@ -176,14 +177,8 @@ fn notices_have_these_bytes() {
     }
 }
 
-/// Draws a configuration with SplitMix64.
-fn drawn_configuration(state: &mut u64) -> Configuration {
-    let mut number = |below: u64| {
-        *state = state.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mixed = (*state ^ (*state >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        (mixed ^ (mixed >> 31)) % below
-    };
+fn drawn_configuration(random: &mut Random) -> Configuration {
+    let mut number = |end| random.below_u64(end);
     let mut configuration = Configuration::default();
     for _ in 0..number(8) {
         // Numbers of every length, and 0.
@@ -241,9 +236,9 @@ fn from_protobuf(bytes: &[u8]) -> Result<Configuration, CodecError> {
 /// `quorate-replica` declares these messages a second time.
 #[test]
 fn configurations_are_encoded_as_peer_proto_defines() {
-    let state = &mut 7;
+    let random = &mut Random::new(7);
     for _ in 0..500 {
-        let configuration = drawn_configuration(state);
+        let configuration = drawn_configuration(random);
         let bytes = configuration_to_wire(&configuration).to_vec();
         assert_eq!(bytes, as_protobuf(&configuration));
         assert_eq!(configuration_from_wire(&bytes), Ok(configuration));

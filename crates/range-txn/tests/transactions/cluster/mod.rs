@@ -15,6 +15,7 @@ use futures_channel::oneshot::{self, Receiver, Sender};
 use futures_util::FutureExt;
 use quorate_disk::MemoryDisk;
 use quorate_engine::{Engine, Read};
+use quorate_fuzz::Random;
 use quorate_range_mvcc::{Journal, RangeState, split};
 use quorate_range_placement::{Descriptor, NodeNumber, RangeId, Span, Timestamp};
 use quorate_range_txn::{
@@ -271,16 +272,6 @@ impl<T> Job<T> {
 
     pub(crate) async fn end(self) -> T {
         self.0.await.unwrap()
-    }
-}
-
-pub(crate) struct Random(pub(crate) u64);
-
-impl Random {
-    pub(crate) fn below(&mut self, bound: u64) -> u64 {
-        self.0 =
-            self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % bound
     }
 }
 

@@ -8,6 +8,7 @@ use futures_channel::oneshot::{self, Receiver, Sender};
 use futures_util::FutureExt;
 use futures_util::future::ready;
 use quorate_engine::Engine;
+use quorate_fuzz::Random;
 use quorate_range_mvcc::{
     COMMAND_BYTES_MAX, Command, Journal, Outcome, RangeState, StorageError, apply,
 };
@@ -20,8 +21,8 @@ use quorate_range_txn::{
     Transactions, Unreachable, Urgency,
 };
 
+use super::NO_NODE;
 use super::executor::Executor;
-use super::{NO_NODE, Random};
 
 pub(super) struct World {
     pub(super) executor: Executor,
@@ -98,7 +99,7 @@ impl World {
             return Passage { passed: self.executor.sleep(1), fails_call: false };
         };
         let is_late = random.below(25) == 0;
-        let passed = self.executor.sleep(random.below(if is_late { 150 } else { 4 }));
+        let passed = self.executor.sleep(random.below_u64(if is_late { 150 } else { 4 }));
         Passage { passed, fails_call: is_late && random.below(2) == 0 }
     }
 

@@ -2,12 +2,12 @@
 
 use quorate_api::proto::v3electionpb::CampaignRequest;
 use quorate_api::proto::v3electionpb::election_client::ElectionClient;
+use quorate_fuzz::Random;
 use testkit::cluster::proto::etcdserverpb as wire;
 
 use super::super::auth::{AuthCall, PASSWORDS, ROOT, signed};
 use super::super::call::Call;
 use super::super::clients::Clients;
-use super::super::generate::Rng;
 use super::questions::log_in;
 use super::requests::{KEYS, LEASES, ROLES, Requests, USERS, add_user, grant_role};
 
@@ -23,7 +23,7 @@ pub(super) struct Token {
 
 pub(super) struct History {
     etcd: Clients,
-    rng: Rng,
+    rng: Random,
     revision: i64,
     tokens: Vec<Token>,
     /// The chance of a request about an alarm, in thousandths.
@@ -34,7 +34,7 @@ pub(super) struct History {
 
 impl History {
     /// Most histories begin with users, roles and authentication.
-    pub(super) async fn begin(etcd: Clients, mut rng: Rng) -> Self {
+    pub(super) async fn begin(etcd: Clients, mut rng: Random) -> Self {
         let alarms = rng.pick(&[0, 0, 50, 120]);
         let mut calls = vec![add_user(ROOT, Some(PASSWORDS[0])), grant_role(ROOT, ROOT)];
         for (user, role) in USERS.into_iter().zip(ROLES) {

@@ -16,6 +16,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
+use quorate_fuzz::Random;
 use testkit::cluster::Cluster;
 use testkit::cluster::proto::etcdserverpb as wire;
 use testkit::etcd_programs::{earlier_etcd, etcd};
@@ -25,7 +26,6 @@ use tonic::Code;
 use super::auth::signed;
 use super::call::everything;
 use super::clients::Clients;
-use super::generate::Rng;
 use crate::number;
 use history::{History, QUOTA_BYTES, Token};
 use questions::{ask_everything, root_token};
@@ -128,7 +128,7 @@ async fn import(from: &Path, options: &[&str], tokens: &str) -> (Cluster, Ended)
 async fn leave_files(
     source: &Source,
     place: &Cluster,
-    mut rng: Rng,
+    mut rng: Random,
     ending: Ending,
     tokens: &str,
 ) -> (PathBuf, Vec<Token>) {
@@ -165,7 +165,7 @@ async fn leave_files(
 /// Returns the answers that differ.
 async fn differences(source: &Source, seed: u64, tally: &mut Tally) -> Vec<String> {
     use Ending::{Killed, KilledAndBackedUp, KilledFarBehind, Snapshot, Stopped};
-    let mut rng = Rng::new(seed);
+    let mut rng = Random::new(seed);
     let endings = [[Killed; 3], [KilledFarBehind; 3], [KilledFarBehind; 3]];
     let ending =
         rng.pick(&[endings.as_flattened(), &[Stopped, Snapshot, KilledAndBackedUp]].concat());

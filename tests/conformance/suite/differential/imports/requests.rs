@@ -1,11 +1,11 @@
 //! Random requests over few keys, leases, users and roles, so that they often meet.
 
 use bytes::Bytes;
+use quorate_fuzz::Random;
 use testkit::cluster::proto::{authpb, etcdserverpb as wire};
 
 use super::super::auth::{AuthCall, PASSWORDS, ROOT};
 use super::super::call::Call;
-use super::super::generate::Rng;
 use wire::compare::TargetUnion;
 use wire::request_op::Request;
 
@@ -19,7 +19,7 @@ pub(super) const LEASES: [i64; 3] = [1, 2, 3];
 
 /// Draws requests for a store at a revision.
 pub(super) struct Requests<'a> {
-    pub(super) rng: &'a mut Rng,
+    pub(super) rng: &'a mut Random,
     pub(super) revision: i64,
 }
 
