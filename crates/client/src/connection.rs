@@ -487,6 +487,7 @@ pub(super) fn describe(status: &Status) -> String {
 #[cfg(test)]
 mod tests {
     use quorate_api::proto::etcdserverpb::{PutRequest, RangeRequest};
+    use testkit_core::{PATIENCE, free_address};
     use tokio::net::TcpListener;
 
     use super::*;
@@ -514,9 +515,7 @@ mod tests {
     /// One port refuses connections, the other accepts them and never answers.
     #[tokio::test]
     async fn the_error_lists_every_member_that_did_not_answer() {
-        let free = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let closed = free.local_addr().unwrap();
-        drop(free);
+        let closed = free_address().parse().unwrap();
         let mute = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let silent = mute.local_addr().unwrap();
         let endpoints: Vec<Endpoint> = [closed, silent]
@@ -540,21 +539,21 @@ mod tests {
     /// Three members never answer, and each alone could use up the whole timeout.
     #[tokio::test]
     async fn one_deadline_bounds_all_attempts_together() {
+        const HOUR_MS: u64 = 3_600_000;
         let mute = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = Endpoint::parse(&mute.local_addr().unwrap().to_string(), false).unwrap();
         let config = ClientConfig {
-            connect_timeout_ms: 5000,
-            probe_timeout_ms: 5000,
+            connect_timeout_ms: HOUR_MS,
+            probe_timeout_ms: HOUR_MS,
             request_timeout_ms: 100,
             ..ClientConfig::default()
         };
         let client = Client::new(config, vec![endpoint; 3], &ClientTlsOptions::default()).unwrap();
-        let started = Instant::now();
-        let error = client.range(&RangeRequest::default()).await.unwrap_err();
+        let answer = tokio::time::timeout(PATIENCE, client.range(&RangeRequest::default())).await;
+        let error = answer.unwrap().unwrap_err();
         let ClientError::Unavailable { attempts } = &error else { panic!("unexpected {error}") };
         assert_eq!(attempts.len(), 3);
         assert_eq!(attempts[2].text, "not tried, because the timeout had expired");
-        assert_eq!(client.status().await.len(), 3);
-        assert!(started.elapsed() < Duration::from_millis(4000), "{:?}", started.elapsed());
+        assert_eq!(tokio::time::timeout(PATIENCE, client.status()).await.unwrap().len(), 3);
     }
 }

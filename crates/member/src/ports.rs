@@ -218,11 +218,13 @@ fn server_tls(options: &TlsOptions, urls: &[Url]) -> Result<Option<TlsServer>, S
 
 #[cfg(test)]
 mod tests {
+    use testkit_core::{PATIENCE, free_port};
+
     use super::*;
 
     #[tokio::test]
     async fn only_a_long_repair_closes_the_ports() {
-        let (mut ports, url) = (KeptPorts::default(), Url::new("127.0.0.1", 0));
+        let (mut ports, url) = (KeptPorts::default(), Url::new("127.0.0.1", free_port()));
         let address = ports.bind(&mut Vec::new(), &url).await.unwrap().address().unwrap();
         let is_open = || std::net::TcpStream::connect(address.to_string()).is_ok();
         ports.during(Duration::MAX, tokio::task::yield_now()).await;
@@ -233,6 +235,6 @@ mod tests {
             }
         };
         let closed = ports.during(Duration::ZERO, until_closed);
-        tokio::time::timeout(Duration::from_secs(30), closed).await.expect("the port closes");
+        tokio::time::timeout(PATIENCE, closed).await.expect("the port closes");
     }
 }

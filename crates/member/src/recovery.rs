@@ -403,17 +403,16 @@ async fn ask(member: NodeId, addresses: Vec<Url>, cluster: ClusterId) -> Answer 
 
 #[cfg(test)]
 mod tests {
+    use testkit_core::free_port;
+
     use super::*;
 
     /// A paused member may have more data, so a failure at its next URL must not hide it.
     #[tokio::test]
     async fn a_timeout_at_one_url_takes_precedence() {
         let url = |port| Url::new("127.0.0.1", port);
-        let port = |listener: &std::net::TcpListener| listener.local_addr().expect("bound").port();
-        let [silent, closed] = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0"));
-        let (silent, closed) = (silent.expect("a free port"), closed.expect("a free port"));
-        let addresses = vec![url(port(&silent)), url(port(&closed))];
-        drop(closed);
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let addresses = vec![url(silent.local_addr().expect("bound").port()), url(free_port())];
         assert_eq!(ask(NodeId(1), addresses, ClusterId(1)).await, Answer::Silence);
     }
 }

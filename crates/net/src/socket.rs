@@ -172,6 +172,7 @@ fn set(
 
 #[cfg(test)]
 mod tests {
+    use testkit_core::PATIENCE;
     use tokio::net::TcpStream;
 
     use super::*;
@@ -184,9 +185,8 @@ mod tests {
         let count = system_max.trim().parse::<usize>().expect("a number").min(200);
         let listener = listen((Ipv4Addr::LOCALHOST.into(), 0)).expect("a free port");
         let address = listener.local_addr().expect("bound");
-        let patience = std::time::Duration::from_secs(10);
         for _ in 0..count {
-            std::net::TcpStream::connect_timeout(&address, patience).expect("it is queued");
+            std::net::TcpStream::connect_timeout(&address, PATIENCE).expect("it is queued");
         }
     }
 

@@ -103,6 +103,7 @@ async fn closed(channel: oneshot::Receiver<()>) {
 mod tests {
     use std::future::pending;
 
+    use testkit_core::PATIENCE;
     use tokio::sync::mpsc;
     use tokio::time::timeout;
 
@@ -138,8 +139,8 @@ mod tests {
         }
 
         async fn next(&mut self) -> u32 {
-            let next = timeout(Duration::from_secs(10), self.starts.recv()).await;
-            next.expect("a call starts within seconds").unwrap()
+            let next = timeout(PATIENCE, self.starts.recv()).await;
+            next.expect("a call starts").unwrap()
         }
 
         /// Lets all tasks run as far as they can without time passing.

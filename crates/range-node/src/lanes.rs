@@ -139,6 +139,8 @@ fn timed<T>(work: impl FnOnce() -> T) -> T {
 
 #[cfg(test)]
 mod tests {
+    use testkit_core::PATIENCE;
+
     use super::*;
 
     #[test]
@@ -146,7 +148,7 @@ mod tests {
         let mut threads = vec![String::new(); 2 * APPLY_THREADS_MAX];
         let (begun, has_begun) = mpsc::channel();
         let waiting: PoolTask<'_> = Box::new(move || {
-            has_begun.recv_timeout(Duration::from_secs(60)).expect("another task runs meanwhile");
+            has_begun.recv_timeout(PATIENCE).expect("another task runs meanwhile");
         });
         let others = threads.iter_mut().map(|name| -> PoolTask<'_> {
             Box::new(|| {

@@ -16,11 +16,10 @@ use quorate_raft::{
 };
 use quorate_replica::{Query, ReplicaConfig, StateMachine, Step};
 use quorate_wal::Prepared;
+use testkit_core::PATIENCE;
 
 use super::*;
 
-/// Only a failing test waits this long.
-const PATIENCE: Duration = Duration::from_secs(20);
 const BAD_COMMAND: &[u8] = b"from the future";
 
 #[derive(Debug, PartialEq, thiserror::Error)]

@@ -131,21 +131,19 @@ fn send_sigterm(target: libc::pid_t) {
 #[cfg(test)]
 mod tests {
     use std::process::Stdio;
-    use std::time::Duration;
 
+    use testkit_core::PATIENCE;
     use tokio::io::{AsyncBufReadExt as _, BufReader};
     use tokio::time::timeout;
 
     use super::*;
 
-    /// Much longer than a busy machine takes, and shorter than the `sleep` in the test.
-    const PATIENCE: Duration = Duration::from_secs(60);
-
     #[tokio::test]
     async fn a_shell_ends_with_its_children() {
         for reach in [Reach::Group, Reach::Descendants] {
             let mut command = Command::new("sh");
-            command.args(["-c", "sleep 100 & echo begun; wait"]).stdout(Stdio::piped());
+            // The sleep outlasts the limit of the test.
+            command.args(["-c", "sleep 1000 & echo begun; wait"]).stdout(Stdio::piped());
             let mut family = Family::with(reach, &mut command).expect("a pipe");
             let mut shell = command.spawn().expect("a shell");
             drop(command);

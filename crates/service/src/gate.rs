@@ -376,6 +376,7 @@ async fn pause_after(error: ServiceError, deadline: Instant) -> Result<(), Servi
 #[cfg(test)]
 mod tests {
     use quorate_raft::Term;
+    use testkit_core::PATIENCE;
 
     use super::*;
 
@@ -385,7 +386,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_errors_that_had_no_effect_and_pass_are_retried() {
-        let deadline = Instant::now() + Duration::from_secs(60);
+        let deadline = Instant::now() + PATIENCE;
         for error in [ServiceError::TimedOut, ServiceError::TooManyRequests, ServiceError::Stopped]
         {
             assert_eq!(pause_after(error, deadline).await, Err(error));
@@ -404,7 +405,7 @@ mod tests {
         let refused = leader_within(Duration::ZERO, status.clone()).await;
         assert_eq!(refused, Err(ServiceError::NoLeader));
         let elect = async { changes.send_replace(self::status(Some(NodeId(1)))) };
-        let (admitted, _) = tokio::join!(leader_within(Duration::from_secs(60), status), elect);
+        let (admitted, _) = tokio::join!(leader_within(PATIENCE, status), elect);
         assert_eq!(admitted, Ok(()));
     }
 

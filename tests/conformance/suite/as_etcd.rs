@@ -7,13 +7,12 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use tempfile::TempDir;
 use testkit::cluster::proto::etcdserverpb::MemberAddRequest;
 use testkit::cluster::{Cluster, put};
 use testkit::http_client::get;
-use testkit::process::{Process, free_port, quorate, run, until};
+use testkit::process::{PATIENCE, Process, free_port, quorate, run, until};
 
 /// A directory that contains the program under the name `etcd`.
 struct Installed {
@@ -110,7 +109,7 @@ async fn the_environment_as_a_compose_file_sets_it() {
     }
     let directory = installed.path().join("notify");
     let manager = UnixDatagram::bind(&directory).expect("a socket");
-    manager.set_read_timeout(Some(Duration::from_secs(20))).expect("a limit");
+    manager.set_read_timeout(Some(PATIENCE)).expect("a limit");
     etcd.env("ETCD_VERIFY", "all").env("NOTIFY_SOCKET", &directory);
     let _process = installed.start(etcd);
     installed.until_ready().await;

@@ -66,7 +66,7 @@ fn check(ended: &Ended, status: i32, stdout: &str, last_error: &str) {
 async fn scripts_for_etcds_tools_work() {
     let (tools, mut cluster) = (Tools::new(), Cluster::prepare(1, QUICK));
     // Scripts start etcd in the background, and go on at once.
-    let mut early = tools.command(&cluster, "etcdctl put k/a 1 --command-timeout=15s");
+    let mut early = tools.command(&cluster, "etcdctl put k/a 1 --command-timeout=4m");
     let mut early = Process::start(early.stdout(std::process::Stdio::null()));
     cluster.start_member(0);
     assert_eq!(early.ended().await, Some(0));

@@ -26,6 +26,7 @@ use std::path::Path;
 use std::process::Command;
 
 use testkit::cluster::Cluster;
+use testkit::cluster::quick::{ELECTION, HEARTBEAT};
 use testkit::process::{Ended, run};
 
 /// Exit statuses, as documented in `docs/reference/configuration.md`.
@@ -34,8 +35,7 @@ const USAGE: i32 = 2;
 const FAULT: i32 = 3;
 
 /// Short timers, but long enough for a busy machine.
-pub(crate) const QUICK: &[&str] =
-    &["--heartbeat-interval=60", "--election-timeout=300", "--log-format=console"];
+pub(crate) const QUICK: &[&str] = &[HEARTBEAT, ELECTION, "--log-format=console"];
 
 /// Runs the command. It must end with this status, and print one line with these words.
 pub(crate) async fn refused(command: Command, status: i32, words: &[&str]) -> Ended {

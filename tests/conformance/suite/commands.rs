@@ -115,7 +115,8 @@ async fn keys(stage: &mut Stage) {
     assert_eq!(stage.keys("k/").await, ["k/a=3", "k/b=2", "k/c=1"]);
     assert_eq!(stage.ok("get k/b").await, "2\n");
     assert_eq!(stage.ok("get k/ --prefix --sort-by value --limit 1").await, "k/c\t1\n");
-    let line = "get k/ --prefix --print-value-only --hex --command-timeout 5s --dial-timeout 0.5s";
+    let line =
+        "get k/ --prefix --print-value-only --hex --command-timeout 240s --dial-timeout 239.5s";
     assert_eq!(stage.ok(line).await, "\\x33\n\\x32\n\\x31\n");
     stage.prints("get k/b -w fields --timeout 1m", "\"Value\" : \"2\"\n").await;
     watch.prints("PUT\nk/d\n0\nDELETE\nk/d\n").await;

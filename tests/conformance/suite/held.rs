@@ -1,18 +1,17 @@
 //! `quorate lock` and `quorate elect` as real processes, also while members fail.
 
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use testkit::cluster::Cluster;
-use testkit::process::{quorate, run, until};
+use testkit::process::{PATIENCE, quorate, run, until};
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdout};
 use tokio::time::timeout;
 
 use crate::bad_input::QUICK;
 
-/// Timeout for a line of output or an exit. Longer than the leases that expire in these tests.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Neither the expiry nor a renewal of this lease can end a wait of a test.
+const LONG_TTL: &str = "--ttl=3600";
 
 /// A client that is killed when dropped.
 struct Holder {
@@ -85,13 +84,13 @@ async fn waiting(cluster: &Cluster, prefix: &str, count: usize) {
 #[tokio::test]
 async fn one_at_a_time_holds_a_lock() {
     let cluster = Cluster::start_with(3, QUICK).await;
-    let mut first = Holder::start(client(&cluster, 0), &["lock", "name"]);
+    let mut first = Holder::start(client(&cluster, 0), &["lock", "name", LONG_TTL]);
     let key = first.line().await;
     assert!(key.starts_with("name/"), "{key}");
     let mut second = Holder::start(client(&cluster, 1), &["lock", "name", "--ttl=5"]);
     waiting(&cluster, "name/", 2).await;
     // A client that stops waiting leaves no key behind.
-    let mut third = Holder::start(client(&cluster, 2), &["lock", "name"]);
+    let mut third = Holder::start(client(&cluster, 2), &["lock", "name", LONG_TTL]);
     waiting(&cluster, "name/", 3).await;
     third.terminate();
     assert_eq!(third.ended().await, Some(1));
@@ -134,7 +133,7 @@ async fn a_command_runs_under_a_lock_and_its_status_is_passed_on() {
     assert_eq!(holder.line().await, "stopped");
     assert_eq!(holder.ended().await, Some(1));
     // The same happens at once if the key is deleted.
-    let words = ["lock", "--ttl=600", "name", "sh", "-c", script];
+    let words = ["lock", LONG_TTL, "name", "sh", "-c", script];
     let mut holder = Holder::start(client(&cluster, 0), &words);
     assert_eq!(holder.line().await, "begun");
     output(client(&cluster, 0), &["del", "--prefix", "name/"]);
@@ -165,7 +164,7 @@ async fn a_command_runs_under_a_lock_and_its_status_is_passed_on() {
 #[tokio::test]
 async fn a_shell_under_a_lock_ends_with_its_children() {
     let cluster = Cluster::start_with(1, QUICK).await;
-    let words = ["lock", "name", "sh", "-c", "sleep 100 & echo begun; wait"];
+    let words = ["lock", "name", "sh", "-c", "sleep 1000 & echo begun; wait"];
     let mut holder = Holder::start(client(&cluster, 0), &words);
     assert_eq!(holder.line().await, "begun");
     holder.terminate();
@@ -238,7 +237,7 @@ async fn an_election_continues_when_a_member_fails() {
     let mut cluster = Cluster::start_with(3, QUICK).await;
     let member = cluster.leader().await;
     let mut listener = Holder::start(client(&cluster, member), &["elect", "--listen", "office"]);
-    let mut first = Holder::start(client(&cluster, member), &["elect", "office", "anne"]);
+    let mut first = Holder::start(client(&cluster, member), &["elect", "office", "anne", LONG_TTL]);
     let line = first.line().await;
     assert!(line.starts_with("office/") && line.ends_with("\tanne"), "{line}");
     assert_eq!(listener.line().await, line);

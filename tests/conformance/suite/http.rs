@@ -6,7 +6,7 @@ use testkit::cluster::proto::etcdserverpb::RangeRequest;
 use testkit::cluster::proto::etcdserverpb::kv_client::KvClient;
 use testkit::cluster::{Cluster, put};
 use testkit::http_client::{ask, get};
-use testkit::process::{free_port, until};
+use testkit::process::{PATIENCE, free_port, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -157,7 +157,7 @@ async fn the_number_of_concurrent_calls_is_limited() {
     let waited = timeout(Duration::from_millis(200), second.as_mut()).await;
     assert!(waited.is_err(), "a second call must wait for the first to end");
     drop(watch);
-    timeout(Duration::from_secs(20), second).await.expect("its turn comes").expect("it answers");
+    timeout(PATIENCE, second).await.expect("its turn comes").expect("it answers");
 }
 
 /// Tokens in the headers can be long. gRPC's library in Go accepts 16 MiB.
@@ -233,8 +233,7 @@ async fn a_client_that_pings_too_often_is_disconnected_with_a_reason() {
     stream.write_all(&begin).await.expect("it is read");
     let mut received = Vec::new();
     // Closing a connection that still has unread data can reset it.
-    let _ =
-        timeout(Duration::from_secs(20), stream.read_to_end(&mut received)).await.expect("it ends");
+    let _ = timeout(PATIENCE, stream.read_to_end(&mut received)).await.expect("it ends");
     let received = String::from_utf8_lossy(&received);
     assert!(received.ends_with("too_many_pings"), "{received:?}");
 }

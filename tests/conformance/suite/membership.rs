@@ -10,18 +10,17 @@ use testkit::cluster::proto::etcdserverpb::{
     Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
     MemberUpdateRequest, MoveLeaderRequest,
 };
-use testkit::process::{free_port, run, until};
+use testkit::cluster::quick::{ELECTION, HEARTBEAT};
+use testkit::process::{free_port, until};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use crate::load::{Record, load, longest_silence, verify};
 
-/// Elections within a quarter of a second.
-const QUICK: &[&str] = &["--heartbeat-interval=20", "--election-timeout=200"];
+const QUICK: &[&str] = &[HEARTBEAT, ELECTION];
 
 /// Also allows member changes while members are down.
-const QUICK_AND_NOT_STRICT: &[&str] =
-    &["--heartbeat-interval=20", "--election-timeout=200", "--strict-reconfig-check=false"];
+const QUICK_AND_NOT_STRICT: &[&str] = &[HEARTBEAT, ELECTION, "--strict-reconfig-check=false"];
 
 pub(crate) async fn members(cluster: &Cluster, at: usize) -> Vec<Member> {
     let request = MemberListRequest { linearizable: true };
@@ -392,8 +391,7 @@ async fn leadership_is_transferred_to_the_requested_member() {
 /// Reads succeed with leases, and after the leader that held one has failed.
 #[tokio::test]
 async fn reads_with_leases_see_every_write() {
-    const LEASES: &[&str] =
-        &["--heartbeat-interval=20", "--election-timeout=200", "--lease-reads=serve"];
+    const LEASES: &[&str] = &[HEARTBEAT, ELECTION, "--lease-reads=serve"];
     let mut cluster = Cluster::start_with(3, LEASES).await;
     for round in 0..3 {
         for number in 0..30 {
@@ -486,10 +484,10 @@ async fn a_wrong_initial_state_is_reported() {
 async fn a_member_that_was_not_added_cannot_join() {
     let mut cluster = Cluster::start_with(1, QUICK).await;
     let joining = cluster.prepare_another();
-    let ended = run(cluster.command(joining));
+    cluster.start_member(joining);
     // The member gives up only after 30 seconds. That it does not join is enough for this test.
-    let waited = tokio::time::timeout(std::time::Duration::from_secs(2), ended).await;
-    assert!(waited.is_err(), "it is still asking");
+    cluster.server(joining).until_logged("cannot join yet").await;
+    assert!(cluster.process(joining).is_running(), "it is still asking");
     assert!(!cluster.data_directory(joining).exists());
     cluster.put(0, "key", "value").await;
 }

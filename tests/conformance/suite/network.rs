@@ -2,32 +2,34 @@
 
 use std::net::TcpListener;
 
-use tokio::sync::{Mutex, MutexGuard};
-
-/// Tests with default ports take turns if they share the machine's network.
-pub(crate) static DEFAULT_PORTS: Mutex<()> = Mutex::const_new(());
+use testkit::process::FixedPorts;
 
 /// A network where the ports of a test are free.
 pub(crate) struct Network {
     /// Held while the test uses the machine's network.
-    _shared: Option<MutexGuard<'static, ()>>,
+    _turn: Option<FixedPorts>,
 }
 
 impl Network {
     /// Moves this thread and its child processes to a new network, if the system allows it.
-    /// Otherwise uses the machine's network if the ports are free. Returns `None` if they are not:
-    /// then the test must be skipped.
-    pub(crate) async fn with_ports(ports: &[u16]) -> Option<Self> {
+    /// Otherwise waits until no other test uses fixed ports of the machine's network.
+    pub(crate) async fn enter() -> Self {
         if is_isolated() {
-            return Some(Self { _shared: None });
+            return Self { _turn: None };
         }
-        let shared = DEFAULT_PORTS.lock().await;
+        let turn = tokio::task::spawn_blocking(FixedPorts::lock).await;
+        Self { _turn: Some(turn.expect("the lock can be taken")) }
+    }
+
+    /// Like [`Self::enter`]. Returns `None` if a port is in use: then the test must be skipped.
+    pub(crate) async fn with_ports(ports: &[u16]) -> Option<Self> {
+        let network = Self::enter().await;
         let taken = ports.iter().find(|&&port| TcpListener::bind(("127.0.0.1", port)).is_err());
         if let Some(port) = taken {
             eprintln!("SKIPPED: port {port} is in use, and only root has a network of its own");
             return None;
         }
-        Some(Self { _shared: Some(shared) })
+        Some(network)
     }
 }
 

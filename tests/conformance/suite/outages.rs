@@ -87,7 +87,7 @@ async fn commands_outlast_a_lost_quorum_and_a_restart() {
         "mirror",
         &format!("--user root:root make-mirror {} --prefix k/", copy.endpoints()),
     );
-    let mut leader = Running::start(&source, "leader", "--user root:root elect e first");
+    let mut leader = Running::start(&source, "leader", "--user root:root elect e first --ttl 1h");
     leader.prints("\tfirst").await;
     let mut waiting =
         Running::start(&source, "waiting", "--user root:root elect e second --ttl 2s");

@@ -9,9 +9,10 @@ use std::process::Command;
 
 use testkit::cluster::Cluster;
 use testkit::cluster::proto::etcdserverpb::{MemberAddRequest, MemberListRequest};
+use testkit::cluster::quick::{ELECTION, HEARTBEAT};
 use testkit::process::{quorate, run, until};
 
-const QUICK: &[&str] = &["--heartbeat-interval=20", "--election-timeout=200"];
+const QUICK: &[&str] = &[HEARTBEAT, ELECTION];
 
 fn recover(directory: &Path, flags: &[&str]) -> Command {
     let mut command = quorate();

@@ -16,20 +16,17 @@ const CREDENTIALS: [(&str, &str); 2] =
     [("AWS_ACCESS_KEY_ID", "test"), ("AWS_SECRET_ACCESS_KEY", "secret")];
 
 /// Members that back up every two seconds, and keep two backups.
-async fn start(count: usize, target: &str) -> (Cluster, Vec<Option<Process>>) {
-    let cluster = Cluster::prepare(count, QUICK);
-    let members = (0..count).map(|index| {
+async fn start(count: usize, target: &str) -> Cluster {
+    let mut cluster = Cluster::prepare(count, QUICK);
+    for index in 0..count {
         let mut member = cluster.command(index);
         member
             .args(["--backup-to", target, "--backup-interval=2s", "--backup-keep=2"])
             .envs(CREDENTIALS);
-        let log = std::fs::File::create(cluster.directory().join(format!("m{index}.log")))
-            .expect("a log");
-        Some(Process::start(member.stderr(log)))
-    });
-    let members = members.collect();
+        cluster.server(index).spawn(&mut member);
+    }
     cluster.wait_until_it_serves(0).await;
-    (cluster, members)
+    cluster
 }
 
 async fn metric(cluster: &Cluster, index: usize, name: &str) -> u64 {
@@ -49,7 +46,7 @@ async fn outlasts_the_leader(
     names: impl AsyncFn() -> BTreeSet<String>,
     fetch: impl AsyncFn(&str) -> Option<Vec<u8>>,
 ) {
-    let (cluster, mut members) = start(3, target).await;
+    let mut cluster = start(3, target).await;
     // More than one part of an upload.
     cluster.put_all((0..9).map(|number| format!("k/{number}")), &"x".repeat(1_000_000)).await;
     let mut seen = BTreeSet::new();
@@ -64,7 +61,7 @@ async fn outlasts_the_leader(
     wait_for_more(1).await;
     let leader = cluster.leader().await;
     let other = (leader + 1) % 3;
-    members[leader] = None;
+    cluster.kill(leader);
     until("a new leader", async || {
         cluster.kv(other).put(testkit::cluster::put("k/new".into(), "1".into())).await.is_ok()
     })
@@ -96,7 +93,7 @@ async fn outlasts_the_leader(
     .await;
     let (expected, file) =
         (cluster.everything(other, "k/").await, cluster.directory().join("fetched.db"));
-    drop(members);
+    (0..3).for_each(|index| cluster.kill(index));
     std::fs::write(&file, content.expect("it was read")).expect("a file");
     let mut restored = Cluster::prepare(1, QUICK);
     assert_eq!(run(restore(&restored, 0, file.to_str().expect("UTF-8"))).await.status, Some(0));
@@ -147,7 +144,7 @@ async fn a_cluster_that_lost_all_disks_deletes_no_earlier_backup() {
 #[tokio::test]
 async fn a_bad_target_raises_the_metric_and_harms_nothing() {
     let bucket = testkit::s3::Bucket::start().await;
-    let (cluster, _members) = start(1, &bucket.location()).await;
+    let cluster = start(1, &bucket.location()).await;
     cluster.put_all((0..9).map(|number| format!("k/{number}")), &"x".repeat(1_000_000)).await;
     let is_failing = async || metric(&cluster, 0, "quorate_backup_failing").await == 1;
     until("an upload in parts", async || {

@@ -7,6 +7,7 @@ use testkit::cluster::proto::etcdserverpb::{
     CompactionRequest, DefragmentRequest, DeleteRangeRequest, HashKvRequest, HashKvResponse,
     RangeRequest, StatusResponse,
 };
+use testkit::cluster::quick::{ELECTION, HEARTBEAT};
 use testkit::cluster::{Cluster, put};
 use testkit::process::until;
 use tokio::task::JoinSet;
@@ -15,12 +16,8 @@ use tonic::Response;
 use crate::bad_input::{QUICK, REFUSED, assert_no_panic, refused};
 
 /// Short timers, and a log so short that members soon need a snapshot.
-const SHORT_LOG: &[&str] = &[
-    "--heartbeat-interval=20",
-    "--election-timeout=200",
-    "--log-retained-bytes=65536",
-    "--catch-up-bytes-per-second=1000000000",
-];
+const SHORT_LOG: &[&str] =
+    &[HEARTBEAT, ELECTION, "--log-retained-bytes=65536", "--catch-up-bytes-per-second=1000000000"];
 
 /// The value of a key at a revision, or the error message.
 async fn at(cluster: &Cluster, member: usize, key: &str, revision: i64) -> String {

@@ -9,8 +9,9 @@ use testkit::cluster::proto::etcdserverpb::lease_client::LeaseClient;
 use testkit::cluster::proto::etcdserverpb::watch_client::WatchClient;
 use testkit::cluster::proto::etcdserverpb::watch_request::RequestUnion;
 use testkit::cluster::proto::mvccpb::Event;
+use testkit::cluster::quick::{ELECTION, HEARTBEAT};
 use testkit::cluster::{Cluster, prefix_end, put};
-use testkit::process::{quorate, run, until};
+use testkit::process::{PATIENCE, quorate, run, until};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -21,19 +22,13 @@ use tonic::{Code, Request, Status, Streaming};
 
 use crate::bad_input::QUICK;
 
-/// Timeout for an answer.
-const PATIENCE: Duration = Duration::from_secs(20);
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 /// Longer than it takes to flush the store and to truncate the log.
 const LOG_IS_TRUNCATED: Duration = Duration::from_secs(10);
 
 /// Short timers, and a log so short that members soon need a snapshot.
-const SHORT_LOG: &[&str] = &[
-    "--heartbeat-interval=20",
-    "--election-timeout=200",
-    "--log-retained-bytes=65536",
-    "--catch-up-bytes-per-second=1000000000",
-];
+const SHORT_LOG: &[&str] =
+    &[HEARTBEAT, ELECTION, "--log-retained-bytes=65536", "--catch-up-bytes-per-second=1000000000"];
 
 /// A watch stream.
 pub(crate) struct Watch {

@@ -111,12 +111,10 @@ fn published(publication: &Publication) -> impl FnOnce(&KvMachine) -> Published 
 mod tests {
     use quorate_service::Proposable;
     use quorate_service::test_member::{OTHER, OWN, cluster_info, start_member};
+    use testkit_core::PATIENCE;
 
     use super::*;
     use crate::machine::Applied;
-
-    /// Longer than anything here takes; only a test that fails waits for it.
-    const PATIENCE: Duration = Duration::from_secs(20);
 
     fn publication(member_id: u64, format_level: u8) -> Publication {
         let attributes = MemberAttributes { member_id, ..MemberAttributes::default() };

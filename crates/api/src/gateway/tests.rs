@@ -5,7 +5,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use axum::body::{HttpBody, to_bytes};
 use axum::http::HeaderMap;
@@ -13,6 +12,7 @@ use axum::routing::post;
 use http_body::Frame;
 use prost::Message as _;
 use quorate_raft::NodeId;
+use testkit_core::PATIENCE;
 use tokio::time::timeout;
 use tonic::codegen::Service;
 
@@ -20,8 +20,6 @@ use super::*;
 use crate::metrics::{Facts, Metrics};
 use crate::proto::etcdserverpb as wire;
 
-/// How long an answer is waited for that may never come.
-const PATIENCE: Duration = Duration::from_secs(20);
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
 /// Answers as a service would: messages, and at the end how it went.

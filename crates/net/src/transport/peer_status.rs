@@ -71,9 +71,9 @@ pub(super) async fn answer(mut stream: Stream, inbox: &dyn Inbox) {
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
-    use std::time::Duration;
 
     use quorate_raft::{Envelope, NodeId};
+    use testkit_core::PATIENCE;
     use tokio::net::TcpListener;
     use tokio::time::timeout;
 
@@ -123,7 +123,7 @@ mod tests {
             own.ask_status(NodeId(2), respond);
             answer.await.ok()
         };
-        timeout(Duration::from_secs(20), exchange).await.expect("an answer or an end")
+        timeout(PATIENCE, exchange).await.expect("an answer or an end")
     }
 
     #[tokio::test]

@@ -5,9 +5,9 @@ mod large;
 mod tls;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use quorate_raft::{Configuration, Envelope, GroupId, LogIndex, Member, Message, NodeId, Term};
+use testkit_core::{PATIENCE, free_port};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -24,8 +24,6 @@ const US: NodeId = NodeId(1);
 const PEER: NodeId = NodeId(2);
 /// The answer of commit a857804, which supports one connection for messages.
 pub(super) const EARLIER: Accepted = Accepted { latest: 0, purposes: 0 };
-/// Only a failing test waits this long.
-const PATIENCE: Duration = Duration::from_secs(20);
 
 #[derive(Debug, PartialEq)]
 enum Arrived {
@@ -80,10 +78,10 @@ struct TestMember {
     transport: PeerTransport,
 }
 
+/// Peers still dial the port after a test has closed it, so no other test may get it.
 async fn listener() -> (TcpListener, u16) {
-    let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
-    let port = listener.local_addr().expect("its address").port();
-    (listener, port)
+    let port = free_port();
+    (TcpListener::bind(("127.0.0.1", port)).await.expect("a free port"), port)
 }
 
 /// A configuration of the member itself and its peers, each at a port of this machine.
@@ -112,8 +110,7 @@ fn member_started_with(listener: TcpListener, id: NodeId, known: &Configuration)
 
 /// A member whose peer does not exist.
 async fn lone_member() -> TestMember {
-    let (closed, closed_port) = listener().await;
-    drop(closed);
+    let closed_port = free_port();
     let (listener, _) = listener().await;
     member_on(listener, US, PEER, closed_port)
 }

@@ -12,14 +12,13 @@ use quorate_raft::{
     SnapshotMeta,
 };
 use quorate_replica::{ReplicaConfig, StateMachine};
+use testkit_core::PATIENCE;
 
 use super::*;
 use crate::identity::Incarnation;
 use crate::metrics::RuntimeMetrics;
 use crate::transport::Transport;
 
-/// Only a failing test waits this long.
-const PATIENCE: Duration = Duration::from_secs(20);
 const BAD_COMMAND: &[u8] = b"from the future";
 
 /// Stores every command. The response is their number.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_database::Fingerprint;
 use quorate_kv::{KeyValue, LeaseId, RecordId, Revision};
 use quorate_raft::{Configuration, Envelope, LogIndex, Member, NodeId};
+use testkit_core::{PATIENCE, free_port};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
@@ -17,8 +18,6 @@ use crate::url::Url;
 
 const US: NodeId = NodeId(1);
 const PEER: NodeId = NodeId(2);
-/// Only a failing test waits this long.
-const PATIENCE: Duration = Duration::from_secs(20);
 
 /// What has reached the peer, except the questions that it answers at once.
 #[derive(Debug)]
@@ -73,7 +72,7 @@ struct Pair {
 }
 
 async fn pair() -> Pair {
-    let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
+    let listener = TcpListener::bind(("127.0.0.1", free_port())).await.expect("a free port");
     let peer_urls = vec![Url::new("127.0.0.1", listener.local_addr().expect("bound").port())];
     let context = Description { peer_urls, ..Description::default() }.encode();
     let mut known = Configuration::of_voters([US, PEER]);

@@ -13,9 +13,7 @@ use std::time::{Duration, Instant};
 
 use quorate::blocking::Member;
 use quorate::{Snapshot, StateMachine};
-
-/// Much longer than anything here takes, even on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+use testkit_core::{PATIENCE, free_address};
 
 #[derive(Default, PartialEq)]
 struct Counter(u64);
@@ -74,14 +72,6 @@ fn snapshots(directory: &std::path::Path) -> Vec<String> {
     entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
 }
 
-/// Addresses with ports that were free a moment ago. Each call has a host of its own, so that other
-/// tests do not take them.
 fn free_addresses<const COUNT: usize>() -> [String; COUNT] {
-    use std::hash::BuildHasher as _;
-    let [a, b, c, ..] = std::hash::RandomState::new().hash_one(0).to_le_bytes();
-    let host =
-        if cfg!(target_os = "linux") { [127, a | 1, b, c % 254 + 1] } else { [127, 0, 0, 1] };
-    let listeners =
-        [(); COUNT].map(|()| std::net::TcpListener::bind((std::net::Ipv4Addr::from(host), 0)));
-    listeners.map(|listener| listener.unwrap().local_addr().unwrap().to_string())
+    [(); COUNT].map(|()| free_address())
 }

@@ -2,6 +2,7 @@ use std::sync::Mutex as StdMutex;
 
 use quorate_node::transport::Admission;
 use quorate_raft::{AppendResult, EntryId, GroupId, LogIndex, Term};
+use testkit_core::PATIENCE;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tonic::transport::Server;
@@ -133,7 +134,7 @@ fn append(term: u64, sequence: u64) -> Envelope {
 
 /// Fails a test that would wait for ever.
 async fn soon<F: Future>(future: F) -> F::Output {
-    tokio::time::timeout(Duration::from_secs(10), future).await.expect("it comes within seconds")
+    tokio::time::timeout(PATIENCE, future).await.expect("in time")
 }
 
 struct Scene {

@@ -4,15 +4,13 @@
 #![expect(clippy::disallowed_methods, reason = "real processes take real time")]
 
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread::spawn;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-/// Much longer than anything here takes, even on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+use testkit_core::{PATIENCE, free_address};
 
 /// `cargo test` builds the examples beside the tests.
 fn program() -> PathBuf {
@@ -98,9 +96,7 @@ struct Group {
 
 impl Group {
     fn start() -> Self {
-        let taken: Vec<_> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        let addresses = taken.iter().map(|it| it.local_addr().unwrap().to_string()).collect();
-        drop(taken);
+        let addresses = (0..3).map(|_| free_address()).collect();
         let directory = tempfile::tempdir().unwrap();
         let mut group =
             Self { directory, addresses, processes: Vec::new(), certain: 0, unknown: 0 };

@@ -292,10 +292,13 @@ pub(super) fn listen(port: u16) -> std::io::Result<TcpListener> {
 
 #[cfg(test)]
 mod tests {
+    use testkit_core::FixedPorts;
+
     use super::*;
 
     #[test]
     fn ports_are_chosen_once_and_stored() {
+        let _turn = FixedPorts::lock();
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path();
         let chosen = Layout::load_or_create(path, Some(2)).expect("chosen");

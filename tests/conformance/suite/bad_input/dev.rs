@@ -7,20 +7,19 @@ use std::process::{Command, Stdio};
 use tempfile::TempDir;
 use testkit::process::{Process, quorate, run, until};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::MutexGuard;
 
 use super::{REFUSED, assert_contains, refused};
-use crate::network::DEFAULT_PORTS;
+use crate::network::Network;
 
 /// A development cluster with its own state directory.
 struct Dev {
     home: TempDir,
-    _ports: MutexGuard<'static, ()>,
+    _network: Network,
 }
 
 impl Dev {
     async fn new() -> Self {
-        Self { home: tempfile::tempdir().expect("a directory"), _ports: DEFAULT_PORTS.lock().await }
+        Self { home: tempfile::tempdir().expect("a directory"), _network: Network::enter().await }
     }
 
     fn data_directory(&self) -> std::path::PathBuf {

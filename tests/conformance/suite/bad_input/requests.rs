@@ -1,8 +1,6 @@
 //! Invalid requests of etcd's API. They must fail with etcd's codes and messages, because clients
 //! compare both, and must not change anything.
 
-use std::time::Duration;
-
 use testkit::cluster::proto::etcdserverpb::compare::{CompareResult, CompareTarget};
 use testkit::cluster::proto::etcdserverpb::kv_client::KvClient;
 use testkit::cluster::proto::etcdserverpb::request_op::Request;
@@ -11,7 +9,7 @@ use testkit::cluster::proto::etcdserverpb::{
     RequestOp, TxnRequest,
 };
 use testkit::cluster::{Cluster, put};
-use testkit::process::until;
+use testkit::process::{PATIENCE, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -248,7 +246,7 @@ async fn put_within(address: &str, patience_ms: u64) -> String {
     let mut stream = TcpStream::connect(address).await.expect("it listens");
     stream.write_all(&[head.as_bytes(), PUT].concat()).await.expect("it reads");
     let mut answer = Vec::new();
-    let read = timeout(Duration::from_secs(20), stream.read_to_end(&mut answer)).await;
+    let read = timeout(PATIENCE, stream.read_to_end(&mut answer)).await;
     read.expect("it answers").expect("it writes");
     String::from_utf8_lossy(&answer).into_owned()
 }

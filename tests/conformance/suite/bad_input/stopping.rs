@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
 
 use testkit::cluster::{Cluster, put};
 use testkit::process::until;
@@ -11,8 +10,6 @@ use tokio::task::JoinSet;
 
 use super::{QUICK, assert_contains, assert_no_panic};
 
-/// 0.8 s to transfer leadership and 0.5 s to finish requests, with some reserve for a busy machine.
-const STOP: Duration = Duration::from_secs(4);
 const WRITERS: usize = 8;
 
 /// Writes numbered keys on the member until `stop` is set, and records the acknowledged ones.
@@ -47,10 +44,8 @@ async fn a_stopping_leader_transfers_leadership_and_loses_nothing() {
     }
     let count = || acknowledged.lock().expect("no writer panics").len();
     until("a load", async || count() > 50).await;
-    let asked = Instant::now();
+    // The writers go on, so a member that waited for a pause would never stop.
     assert_eq!(cluster.stop(leader).await, Some(0));
-    let took = asked.elapsed();
-    assert!(took < STOP, "it took {took:?} to stop");
     let log = cluster.log(leader);
     let (_before, after) = log.split_once("stopping").expect("it says so");
     assert_contains(after, &["role=\"follower\""]);

@@ -306,7 +306,7 @@ async fn dns_shows_only_what_the_default_token_may_read() {
 }
 
 /// Sends the head of a request whose body has this length.
-async fn begin(client: &Client, request: &str, length: usize) -> TcpStream {
+pub(super) async fn begin(client: &Client, request: &str, length: usize) -> TcpStream {
     let (method, path) = request.split_once(' ').unwrap();
     let head = format!(
         "{method} /v1/{path} HTTP/1.0\r\nX-Consul-Token: {}\r\nContent-Length: {length}\r\n\r\n",
@@ -317,7 +317,7 @@ async fn begin(client: &Client, request: &str, length: usize) -> TcpStream {
     stream
 }
 
-async fn rest_of(mut stream: TcpStream) -> String {
+pub(super) async fn rest_of(mut stream: TcpStream) -> String {
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.unwrap();
     answer

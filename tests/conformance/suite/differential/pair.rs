@@ -4,13 +4,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use tempfile::TempDir;
 use testkit::cluster::Cluster;
 use testkit::cluster::proto::etcdserverpb as wire;
 use testkit::etcd_programs;
-use testkit::process::{Process, free_port, until};
+use testkit::process::{PATIENCE, Process, free_port, until};
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
@@ -21,8 +20,6 @@ use super::leases::Chosen;
 use super::watch::WatchRequest::{Cancel, Create, Progress, Unknown};
 use super::watch::{Comparison, Settled, Stream, WatchCall};
 
-/// How long a call may take before it counts as unanswered.
-const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// Passwords would otherwise take most of the time.
 const QUICK_HASHES: &str = "--bcrypt-cost=4";
 /// The version in `tools/etcd`.
@@ -68,7 +65,7 @@ impl Etcd {
     fn channel(&self) -> Channel {
         Endpoint::from_shared(self.endpoint.clone())
             .expect("an address is a URI")
-            .timeout(CALL_TIMEOUT)
+            .timeout(PATIENCE)
             .tcp_nodelay(true)
             .connect_lazy()
     }

@@ -8,6 +8,7 @@ use std::fmt::Debug;
 
 use quorate_api::proto::etcdserverpb as wire;
 use quorate_api::proto::mvccpb::{Event, KeyValue};
+use testkit::process::PATIENCE;
 use tokio_stream::StreamExt as _;
 use wire::auth_client::AuthClient;
 use wire::lease_client::LeaseClient;
@@ -98,7 +99,7 @@ async fn events(root: &Session, start_revision: i64, last: i64) -> Vec<Event> {
     let mut answers = client.watch(root.signed(requests)).await.expect("a watch").into_inner();
     let mut events = Vec::new();
     while events.last().is_none_or(|event| kv(event).mod_revision < last) {
-        let answer = tokio::time::timeout(super::round_trip::PATIENCE, answers.message()).await;
+        let answer = tokio::time::timeout(PATIENCE, answers.message()).await;
         let answer = answer.expect("the last event comes").expect("it runs").expect("it goes on");
         assert!(!answer.canceled, "{answer:?}");
         events.extend(answer.events);

@@ -6,13 +6,12 @@ use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::time::Duration;
 
 use quorate_api::proto::etcdserverpb as wire;
 use quorate_etcd_file::DataDirectory;
 use testkit::cluster::Cluster;
 use testkit::etcd_programs::{etcd, etcdctl, etcdutl};
-use testkit::process::{Process, program, until};
+use testkit::process::{PATIENCE, Process, program, until};
 use wire::lease_client::LeaseClient;
 use wire::request_op::Request as Operation;
 
@@ -21,8 +20,6 @@ use super::output;
 use super::session::Session;
 use crate::number;
 
-/// Timeout for the next events of a watch.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 /// Keys that a transaction writes.
 const BATCH: usize = 50;
 /// Leases have the IDs from 1 to this.

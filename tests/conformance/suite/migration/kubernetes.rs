@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use testkit::process::{free_port, program};
+use testkit::process::{PATIENCE, free_port, program};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::{interval, timeout};
@@ -13,9 +13,6 @@ use tokio::time::{interval, timeout};
 use super::*;
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
-
-/// For the start of kube-apiserver, and for the copy.
-const LONG: Duration = Duration::from_secs(200);
 
 /// Forwards each connection to the current address, and closes all when that changes.
 async fn forward(listener: TcpListener, address: watch::Receiver<Option<String>>) {
@@ -122,7 +119,7 @@ async fn patiently(mut holds: impl AsyncFnMut() -> bool) {
             pace.tick().await;
         }
     };
-    timeout(LONG, wait).await.expect("it happens in time");
+    timeout(PATIENCE, wait).await.expect("it happens in time");
 }
 
 /// Kills a member of each side, and the importer, during the copy.

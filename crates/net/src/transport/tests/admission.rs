@@ -224,8 +224,7 @@ async fn a_later_committed_configuration_ends_a_membership() {
 async fn a_refusal_at_one_url_of_a_peer_counts() {
     let (staying, staying_port) = listener().await;
     let (removed, _) = listener().await;
-    let (closed, closed_port) = listener().await;
-    drop(closed);
+    let closed_port = free_port();
     let mut before = Configuration { version: 3, ..members_at(PEER, &[(US, staying_port)]) };
     let peer_urls =
         [closed_port, staying_port, closed_port].map(|port| Url::new("127.0.0.1", port));

@@ -8,13 +8,12 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use testkit::http_client::get;
-use testkit::process::Process;
+use testkit::process::{PATIENCE, Process};
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::{IS_QUICK, MIB};
 use crate::consul::{Agents, Cap, Client, DENY, route_of, routes};
 
-const CATALOG_PATIENCE: Duration = Duration::from_secs(120);
 const FLUSHES: &str = "etcd_disk_backend_commit_duration_seconds_count ";
 
 struct Cost {
@@ -109,7 +108,7 @@ impl Meter {
         self.root.put("agent/service/register", json!({"Name": "last"})).await;
         let began = Instant::now();
         while self.root.get("catalog/service/last").await == json!([]) {
-            assert!(began.elapsed() < CATALOG_PATIENCE, "the catalog does not follow the agent");
+            assert!(began.elapsed() < PATIENCE, "the catalog does not follow the agent");
             pace.tick().await;
         }
         // A flush may have begun before that.

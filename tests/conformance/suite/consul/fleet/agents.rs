@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use testkit::process::until;
 
 use super::{Host, leader_among, three_servers};
+use crate::consul::rights::{begin, rest_of};
 
 fn with_web(server: &Host, port: u16) -> String {
     format!(
@@ -112,14 +113,16 @@ async fn equal_blocking_queries_share_one_request() {
     let agent = Host::start("a", &server.join());
     server.until_healthy("a").await;
     let index = agent.client.index("kv/k").await;
-    let queries = Vec::from_iter((0..20).map(|_| {
-        let client = agent.client.clone();
-        tokio::spawn(async move { client.get(&format!("kv/k?index={index}")).await })
-    }));
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    let mut queries = Vec::new();
+    for _ in 0..20 {
+        queries.push(begin(&agent.client, &format!("GET kv/k?index={index}"), 0).await);
+    }
+    // When this query has waited, so have the earlier ones.
+    agent.client.index(&format!("kv/other?index={}&wait=500ms", u64::MAX)).await;
     server.client.put("kv/k", "v").await;
     for query in queries {
-        assert_eq!(query.await.unwrap()[0]["Value"], "dg==");
+        let answer = rest_of(query).await;
+        assert!(answer.contains(r#""Value":"dg==""#), "{answer}");
     }
     let metrics = agent.client.ask("GET", "agent/metrics?format=prometheus", "").await.body;
     let sent: u64 = metrics

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use quorate_raft::{
     Configuration, EntryId, Envelope, GroupId, Message, NodeId, SnapshotMeta, Term,
 };
+use testkit_core::free_port;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -195,6 +196,9 @@ pub(super) fn config() -> TransportConfig {
     TransportConfig {
         reconnect_ms_min: 1,
         reconnect_ms_max: 1,
+        // No timeout may end a wait of a test.
+        snapshot_stall_ms_max: 3_600_000,
+        snapshot_resume_ms_max: 3_600_000,
         snapshot_bytes_per_second_max: u64::MAX,
         snapshot_attempts_max: 3,
         ..TransportConfig::default()
@@ -209,7 +213,7 @@ pub(super) struct TestMember {
 }
 
 pub(super) async fn listener() -> (TcpListener, u16) {
-    let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
+    let listener = TcpListener::bind(("127.0.0.1", free_port())).await.expect("a free port");
     let port = listener.local_addr().expect("its address").port();
     (listener, port)
 }
