@@ -2,17 +2,17 @@
 //! This test compiles and runs each: a change that breaks one of them breaks embedders.
 #![warn(clippy::all, deprecated, unused)]
 
+mod library_counter;
 /// A program under test, with what it prints.
 mod program;
 
-use std::net::TcpListener;
 use std::path::Path;
 
 use program::{Program, run};
+use testkit_core::free_address;
 
 fn free_addresses(count: usize) -> Vec<String> {
-    let held: Vec<_> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-    held.iter().map(|listener| listener.local_addr().unwrap().to_string()).collect()
+    (0..count).map(|_| free_address()).collect()
 }
 
 /// Three members of an embedder's own state machine, over TCP, one of which is killed.
@@ -23,7 +23,7 @@ fn a_replicated_counter() {
     let start = |number: usize| {
         let own = directory.path().join(number.to_string());
         let arguments = [&[number.to_string(), text(&own)], &addresses[..]].concat();
-        Program::start(env!("CARGO_BIN_EXE_a857804-counter"), &arguments)
+        Program::start("a857804-counter", &arguments)
     };
     let mut members: Vec<Program> = (1..=3).map(start).collect();
     let mut acknowledged = 0;
@@ -61,7 +61,7 @@ fn count(member: &mut Program) -> u64 {
 /// A state machine of an embedder's own, under the simulator's faults.
 #[test]
 fn a_state_machine_in_the_simulator() {
-    let program = env!("CARGO_BIN_EXE_a857804-simulate-your-machine");
+    let program = "a857804-simulate_your_machine";
     let sound = run(program, &["--count", "2"]);
     assert!(sound.success && sound.output.contains("2 seeds: no promise was broken"), "{sound:?}");
     let buggy = run(program, &["--buggy"]);
@@ -74,7 +74,7 @@ fn a_store_on_disk() {
     let directory = tempfile::tempdir().unwrap();
     let (first, second) = (directory.path().join("first"), directory.path().join("second"));
     let (first, second) = (text(&first), text(&second));
-    let program = env!("CARGO_BIN_EXE_a857804-scale");
+    let program = "a857804-scale";
     for (arguments, expected) in [
         (["fill", &first, "3000"], "fill: "),
         (["copy", &first, &second], "install: "),
@@ -94,7 +94,7 @@ fn a_checkpoint_of_keys() {
     let directory = tempfile::tempdir().unwrap();
     let file = text(&directory.path().join("checkpoint"));
     for expected in ["2000 puts of new keys", "load of 2000 keys"] {
-        let ended = run(env!("CARGO_BIN_EXE_a857804-load"), &[&file, "2000"]);
+        let ended = run("a857804-load", &[&file, "2000"]);
         assert!(ended.success && ended.output.contains(expected), "{ended:?}");
     }
 }
@@ -102,7 +102,7 @@ fn a_checkpoint_of_keys() {
 /// A binary that wraps the server and its client.
 #[test]
 fn a_binary_around_the_server() {
-    let program = env!("CARGO_BIN_EXE_a857804-own-binary");
+    let program = "a857804-own_binary";
     let directory = tempfile::tempdir().unwrap();
     let addresses = free_addresses(2);
     let [client, peer] = [0, 1].map(|place| format!("http://{}", addresses[place]));
@@ -125,11 +125,12 @@ fn a_binary_around_the_server() {
     assert!(got.success && got.output.contains("hello"), "{got:?}");
 }
 
-/// The program names every public item, and every field and variant of the types that cannot grow.
+/// Each program names every public item, and every field and variant of the types that cannot grow.
 /// A change that breaks one of them fails its build.
 #[test]
 fn every_released_item_exists() {
-    assert!(run(env!("CARGO_BIN_EXE_9dd7da5-surface"), &[]).success);
+    assert!(run("9dd7da5-surface", &[]).success);
+    assert!(run("46c79a4-surface", &[]).success);
 }
 
 fn text(path: &Path) -> String {

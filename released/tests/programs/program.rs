@@ -1,12 +1,12 @@
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Read, Write};
+use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::spawn;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-/// Far longer than any run here takes, even on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
+use testkit_core::PATIENCE;
 
 /// A program that runs, killed when dropped.
 pub(crate) struct Program {
@@ -22,10 +22,22 @@ pub(crate) struct Ended {
     pub(crate) output: String,
 }
 
+/// The released program with this name: its release, a hyphen, and the stem of its file.
+pub(crate) fn command(program: &str) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_released"));
+    command.arg0(program);
+    command
+}
+
 impl Program {
     pub(crate) fn start(program: &str, arguments: &[impl AsRef<OsStr>]) -> Self {
-        let mut command = Command::new(program);
-        command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut command = command(program);
+        command.args(arguments);
+        Self::spawn(command)
+    }
+
+    pub(crate) fn spawn(mut command: Command) -> Self {
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().expect("the program was built with this test");
         let (sender, lines) = channel();
         pass_on(child.stdout.take().expect("it is piped"), sender.clone());
