@@ -3,6 +3,7 @@
 
 mod with_users;
 
+use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -10,7 +11,7 @@ use flate2::read::GzDecoder;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use testkit::http_client::{Answer, ask};
-use testkit::process::{Process, quorate, until};
+use testkit::process::{Process, free_address, quorate, until};
 
 use crate::network::Network;
 
@@ -18,6 +19,19 @@ const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../released");
 /// The client addresses of the three members. They are stored in the directory of `quorate dev`.
 const CLIENTS: [&str; 3] = ["127.0.0.1:2379", "127.0.0.1:2381", "127.0.0.1:2383"];
 const YEAR_S: u64 = 365 * 24 * 3600;
+
+/// A network with the ports that a sample has stored. Reports the test as skipped if there is none.
+async fn network_or_skip(ports: &[u16]) -> Option<Network> {
+    let network = Network::with_ports(ports).await;
+    if network.is_none() {
+        let thread = std::thread::current();
+        let test = thread.name().unwrap_or_default();
+        let line = format!("SKIPPED {test}: another program uses one of the ports {ports:?}\n");
+        // libtest would hide the output of `eprintln`, since the test passes.
+        std::io::stderr().write_all(line.as_bytes()).expect("standard error is open");
+    }
+    network
+}
 
 /// Unpacks a copy of a released directory.
 fn unpack(name: &str) -> TempDir {
@@ -96,7 +110,7 @@ async fn check_three(address: &str) {
 
 #[tokio::test]
 async fn three_members_that_were_stopped_go_on() {
-    let Some(_network) = Network::with_ports(&[2379, 2380, 2381, 2382, 2383, 2384]).await else {
+    let Some(_network) = network_or_skip(&[2379, 2380, 2381, 2382, 2383, 2384]).await else {
         return;
     };
     let home = unpack("a857804/three-members-stopped.tar.gz");
@@ -116,11 +130,10 @@ async fn three_members_that_were_stopped_go_on() {
 
 #[tokio::test]
 async fn a_member_that_was_killed_goes_on() {
-    let Some(_network) = Network::with_ports(&[24379, 24380]).await else { return };
-    let (client, peer) = ("127.0.0.1:24379", "http://127.0.0.1:24380");
+    let client = &free_address();
     let directory = unpack("a857804/one-member-killed.tar.gz");
     for start in 0..2_u64 {
-        let mut process = Process::start(&mut member(directory.path(), client, peer));
+        let mut process = Process::start(&mut member(directory.path(), client));
         until("the released member to serve", async || {
             tokio::net::TcpStream::connect(client).await.is_ok()
                 && keys_at(client, 0).await.status == 200
@@ -138,12 +151,14 @@ async fn a_member_that_was_killed_goes_on() {
     }
 }
 
-fn member(directory: &Path, client: &str, peer: &str) -> Command {
+fn member(directory: &Path, client: &str) -> Command {
+    // No peer dials the stored URL, so the member can listen elsewhere.
+    let peer = "http://127.0.0.1:24380";
     let mut command = quorate();
     command.args(["server", "--name=only", "--data-dir"]).arg(directory.join("data")).args([
         format!("--listen-client-urls=http://{client}"),
         format!("--advertise-client-urls=http://{client}"),
-        format!("--listen-peer-urls={peer}"),
+        format!("--listen-peer-urls=http://{}", free_address()),
         format!("--initial-advertise-peer-urls={peer}"),
         format!("--initial-cluster=only={peer}"),
     ]);

@@ -1,5 +1,5 @@
-//! The data of `released/9dd7da5`: three killed members with users and Consul's API, a backup and a
-//! snapshot of the registry.
+//! The data of each release since `9dd7da5`: three killed members with users and Consul's API, a
+//! backup and a snapshot of the registry.
 
 use std::path::Path;
 
@@ -11,10 +11,9 @@ use testkit::process::{Process, quorate, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::{RELEASED, object, unpack};
+use super::{RELEASED, network_or_skip, object, unpack};
 use crate::network::Network;
 
-const ARCHIVE: &str = "9dd7da5/three-members-killed.tar.gz";
 const MEMBERS: [u16; 3] = [1, 2, 3];
 const CLUSTER: &str = "--initial-cluster=m1=http://127.0.0.1:24481,m2=http://127.0.0.1:24482,m3=http://127.0.0.1:24483";
 /// Each member adds its number to these.
@@ -29,12 +28,16 @@ fn address(port: u16, member: u16) -> String {
 
 async fn network() -> Option<Network> {
     let ports = [ETCD_PORT, PEER_PORT, CONSUL_PORT].map(|port| MEMBERS.map(|member| port + member));
-    Network::with_ports(ports.as_flattened()).await
+    network_or_skip(ports.as_flattened()).await
+}
+
+fn unpack_members(release: &str) -> TempDir {
+    unpack(&format!("{release}/three-members-killed.tar.gz"))
 }
 
 /// What the released build answered.
-fn answers() -> Value {
-    let file = Path::new(RELEASED).join("9dd7da5/answers.json");
+fn answers(release: &str) -> Value {
+    let file = Path::new(RELEASED).join(release).join("answers.json");
     serde_json::from_str(&std::fs::read_to_string(file).expect("it is tracked")).expect("JSON")
 }
 
@@ -65,8 +68,8 @@ async fn start(home: &TempDir) -> [Process; 3] {
     processes
 }
 
-async fn check_etcd(member: u16) {
-    let (address, expected) = (address(ETCD_PORT, member), &answers()["etcd"]);
+async fn check_etcd(release: &str, member: u16) {
+    let (address, expected) = (address(ETCD_PORT, member), &answers(release)["etcd"]);
     let call = async |token: &Value, path: &str, body: Value| {
         let token = Vec::from_iter(token.as_str().map(|token| ("Authorization", token)));
         object(&ask(&address, "POST", &format!("/v3/{path}"), &token, &body.to_string()).await)
@@ -91,8 +94,8 @@ async fn check_etcd(member: u16) {
     assert_eq!(call(&app, "kv/range", all("0")).await["message"], "etcdserver: permission denied");
 }
 
-async fn check_consul(member: u16) {
-    let (address, expected) = (address(CONSUL_PORT, member), &answers()["consul"]);
+async fn check_consul(release: &str, member: u16) {
+    let (address, expected) = (address(CONSUL_PORT, member), &answers(release)["consul"]);
     for (name, path, fields) in [
         ("keys", "kv/?recurse", &["Key", "Value", "Flags", "Session", "LockIndex"][..]),
         ("sessions", "session/list", &["ID", "Name"]),
@@ -105,12 +108,12 @@ async fn check_consul(member: u16) {
     ] {
         let answer = object(&ask(&address, "GET", &format!("/v1/{path}"), &[MANAGEMENT], "").await);
         let row = |item: &Value| Value::from_iter(fields.iter().map(|field| item[field].clone()));
-        // A member adds this policy to the data of earlier releases.
+        // The answers omit this policy, which every member adds.
         let stored = answer
             .as_array()
             .expect("a list")
             .iter()
-            .filter(|it| it["Name"] != "builtin/global-read-only");
+            .filter(|item| item["Name"] != "builtin/global-read-only");
         let rows = Value::from_iter(stored.map(row));
         assert_eq!(rows, expected[name], "{name}");
     }
@@ -122,16 +125,15 @@ fn remove_members(home: &TempDir) {
     }
 }
 
-#[tokio::test]
-async fn three_members_that_were_killed_go_on() {
+async fn three_members_that_were_killed_go_on(release: &str) {
     let Some(_network) = network().await else { return };
-    let home = unpack(ARCHIVE);
+    let home = unpack_members(release);
     // The first start replays the logs, and the second reads what that stored.
     for _ in 0..2 {
         let processes = start(&home).await;
-        check_etcd(2).await;
+        check_etcd(release, 2).await;
         for member in MEMBERS {
-            check_consul(member).await;
+            check_consul(release, member).await;
         }
         for mut process in processes {
             process.terminate();
@@ -140,10 +142,9 @@ async fn three_members_that_were_killed_go_on() {
     }
 }
 
-#[tokio::test]
-async fn the_backup_is_restored() {
+async fn the_backup_is_restored(release: &str) {
     let Some(_network) = network().await else { return };
-    let home = unpack(ARCHIVE);
+    let home = unpack_members(release);
     remove_members(&home);
     for member in MEMBERS {
         let mut restore = quorate();
@@ -152,14 +153,13 @@ async fn the_backup_is_restored() {
         succeed(restore).await;
     }
     let _processes = start(&home).await;
-    check_etcd(1).await;
-    check_consul(3).await;
+    check_etcd(release, 1).await;
+    check_consul(release, 3).await;
 }
 
-#[tokio::test]
-async fn the_snapshot_of_the_registry_is_restored() {
+async fn the_snapshot_of_the_registry_is_restored(release: &str) {
     let Some(_network) = network().await else { return };
-    let home = unpack(ARCHIVE);
+    let home = unpack_members(release);
     remove_members(&home);
     let _processes = start(&home).await;
     let snapshot = std::fs::read(home.path().join("consul.snap")).expect("it was unpacked");
@@ -174,5 +174,29 @@ async fn the_snapshot_of_the_registry_is_restored() {
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.expect("text");
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
-    check_consul(2).await;
+    check_consul(release, 2).await;
 }
+
+macro_rules! test_release {
+    ($module:ident, $release:literal) => {
+        mod $module {
+            #[tokio::test]
+            async fn three_members_that_were_killed_go_on() {
+                super::three_members_that_were_killed_go_on($release).await;
+            }
+
+            #[tokio::test]
+            async fn the_backup_is_restored() {
+                super::the_backup_is_restored($release).await;
+            }
+
+            #[tokio::test]
+            async fn the_snapshot_of_the_registry_is_restored() {
+                super::the_snapshot_of_the_registry_is_restored($release).await;
+            }
+        }
+    };
+}
+
+test_release!(of_9dd7da5, "9dd7da5");
+test_release!(of_46c79a4, "46c79a4");
