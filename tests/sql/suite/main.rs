@@ -13,6 +13,7 @@ mod logic;
 mod operations;
 mod placement;
 mod reads;
+mod released;
 mod replication;
 mod resources;
 #[cfg(target_os = "linux")]

@@ -1,0 +1,157 @@
+//! The database nodes and the backups of an earlier build (`released/46c79a4/database`). This build
+//! must give the same answers from them, and accept writes.
+
+use std::fs::{self, File};
+use std::path::Path;
+
+use flate2::read::GzDecoder;
+use quorate_sql_client::{Answer, Connection, Target};
+use testkit::database::sql::rows;
+use testkit::database::{Cluster, Node, Program};
+
+use crate::{code, start};
+
+const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../released/46c79a4/database");
+const NODES: usize = 3;
+
+fn unpack(name: &str, directory: &Path) {
+    let archive = File::open(format!("{SAMPLE}/{name}.tar.gz")).unwrap();
+    tar::Archive::new(GzDecoder::new(archive)).unpack(directory).unwrap();
+}
+
+fn shop(node: &Node, login: &str) -> Target {
+    format!("postgres://{login}@{}/shop", node.client_address()).parse().unwrap()
+}
+
+async fn open_shop(node: &Node) -> Connection {
+    Connection::open(&shop(node, "postgres")).await.unwrap()
+}
+
+/// What `psql -Aq` prints.
+fn unaligned(answer: &Answer) -> String {
+    if answer.columns.is_empty() {
+        return String::new();
+    }
+    let names = Vec::from_iter(answer.columns.iter().map(|column| column.name.as_str()));
+    let mut lines = vec![names.join("|")];
+    for row in &answer.rows {
+        let fields = row.iter().map(|field| field.as_deref().unwrap_or_default());
+        lines.push(Vec::from_iter(fields).join("|"));
+    }
+    let count = answer.rows.len();
+    format!("{}\n({count} {})\n", lines.join("\n"), if count == 1 { "row" } else { "rows" })
+}
+
+async fn check_answers(node: &Node) {
+    let read = |name| fs::read_to_string(Path::new(SAMPLE).join(name)).unwrap();
+    let mut session = open_shop(node).await;
+    rows(&mut session, "set time zone 'UTC'").await;
+    let mut output = String::new();
+    for statement in read("ask.sql").lines().filter(|line| !line.starts_with("--")) {
+        output += &match session.query(statement).await {
+            Ok(answer) => unaligned(&answer),
+            failed => format!("ERROR:  {}\n", code(failed)),
+        };
+    }
+    assert!(output == read("ask.out"), "the answers differ from ask.out:\n{output}");
+    assert_eq!(rows(&mut session, "show quorate.slot_max_lag").await, ["20d"]);
+}
+
+async fn check_user(node: &Node) {
+    assert_eq!(code(Connection::open(&shop(node, "app:wrong")).await), "28P01");
+    let mut session = Connection::open(&shop(node, "app:sample-password")).await.unwrap();
+    // The user's own limit is too short for a busy machine.
+    rows(&mut session, "set statement_timeout = 0").await;
+    assert_eq!(rows(&mut session, "select count(*) from orders").await, ["5400"]);
+    assert_eq!(code(session.query("select * from customers").await), "42501");
+}
+
+/// Omits `wal_status`, because the slot becomes `lost` with age.
+async fn check_slot(node: &Node) {
+    let slots = "select slot_name, plugin, database from pg_replication_slots";
+    assert_eq!(rows(&mut open_shop(node).await, slots).await, ["sample|pgoutput|shop"]);
+}
+
+/// The nodes were killed while a transaction inserted into this table. Its locks must be gone too.
+async fn check_open_transaction_is_gone(node: &Node) {
+    let update = "update stock.heap set blob = null where item <> 'large' returning item";
+    assert_eq!(rows(&mut open_shop(node).await, update).await, ["same", "same"]);
+}
+
+async fn write(node: &Node) {
+    let mut session = open_shop(node).await;
+    for statement in [
+        "update orders set note = 'later' where id % 100 = 2",
+        "insert into orders (customer, note) values (2, 'later')",
+        "create table later (id int primary key references orders)",
+        "insert into later select id from orders where note = 'later'",
+    ] {
+        rows(&mut session, statement).await;
+    }
+}
+
+async fn check_written(node: &Node) {
+    let counts = "select count(*), count(later.id) from orders left join later using (id)";
+    assert_eq!(rows(&mut open_shop(node).await, counts).await, ["5401|61"]);
+}
+
+async fn start_nodes(cluster: &mut Cluster) {
+    (0..NODES).for_each(|index| cluster.start_node(index));
+    cluster.until_ready().await;
+}
+
+/// The nodes move to free ports, and find each other through `--join`.
+#[tokio::test]
+async fn three_nodes_that_were_killed_go_on() {
+    let program = Program::sql(Path::new(env!("CARGO_BIN_EXE_quorate-sql-tested")));
+    let mut cluster = Cluster::prepare(program, NODES, &[]);
+    for node in &cluster.nodes {
+        unpack(&format!("{}-killed", node.name()), node.directory());
+    }
+    start_nodes(&mut cluster).await;
+    check_open_transaction_is_gone(&cluster.nodes[1]).await;
+    check_answers(&cluster.nodes[0]).await;
+    check_user(&cluster.nodes[1]).await;
+    check_slot(&cluster.nodes[2]).await;
+    write(&cluster.nodes[2]).await;
+
+    // The second start reads files of both builds.
+    cluster.nodes.iter_mut().for_each(|node| node.kill());
+    start_nodes(&mut cluster).await;
+    check_written(&cluster.nodes[1]).await;
+    check_slot(&cluster.nodes[0]).await;
+    // A repair from the other nodes would hide a file that this build cannot read.
+    for node in &cluster.nodes {
+        assert_eq!(node.metric("damaged").await, 0);
+        assert_eq!(node.metric("recent_healings").await, 0);
+    }
+}
+
+/// Restores the backups into a new node, with these further arguments of `quorate.restore`.
+async fn restore(arguments: &str) -> Cluster {
+    let cluster = start(1, &[]).await;
+    let directory = cluster.nodes[0].directory();
+    unpack("backups", directory);
+    let restore = format!("select quorate.restore('{}/backups'{arguments})", directory.display());
+    rows(&mut cluster.connect(0).await, &restore).await;
+    cluster
+}
+
+#[tokio::test]
+async fn the_incremental_backup_is_restored() {
+    let cluster = restore("").await;
+    let node = &cluster.nodes[0];
+    check_answers(node).await;
+    check_user(node).await;
+    write(node).await;
+    check_written(node).await;
+}
+
+/// It has the orders as `fill.sql` inserted them. Its position is part of its files' names.
+#[tokio::test]
+async fn the_full_backup_is_restored() {
+    let cluster = restore(", at => '471490935113646080'").await;
+    let orders = "select count(*), bool_and(customer = 1 + id % 6 and state = 'new' \
+                  and total = round(id / 7.0, 2) and note = repeat('n', 400)) from orders";
+    assert_eq!(rows(&mut open_shop(&cluster.nodes[0]).await, orders).await, ["6000|t"]);
+}
