@@ -1,26 +1,54 @@
-//! `SEEDS=100..200` runs whole seeds, which are slow in a debug build. `TRACE=1` explains them.
+//! `SEEDS=100..200` runs 100 whole seeds on all cores. `TRACE=1` prints their events.
 
-use std::env;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::{Mutex, mpsc};
+use std::{env, thread};
 
-use quorate_range_simulator::{Counters, Detail, MS};
+use quorate_range_simulator::{Counters, Detail, MS, Report};
 
 use crate::run_seed;
+
+const COMMAND: &str = "cargo test -p quorate-sql-simulator --lib -- --ignored seeds_pass";
+
+fn parse_seeds(text: &str) -> Option<Range<u64>> {
+    let (first, end) = text.split_once("..")?;
+    Some(first.parse().ok()?..end.parse().ok()?).filter(|seeds| !seeds.is_empty())
+}
+
+fn run_on_all_cores(seeds: Range<u64>, detail: Detail, mut judge: impl FnMut(u64, Report)) {
+    let remaining = Mutex::new(seeds);
+    let next_seed = || remaining.lock().unwrap().next();
+    thread::scope(|scope| {
+        let (sender, reports) = mpsc::channel();
+        for sender in vec![sender; thread::available_parallelism().map_or(1, usize::from)] {
+            scope.spawn(move || {
+                while let Some(seed) = next_seed() {
+                    sender.send((seed, run_seed(seed, 9000 * MS, detail))).unwrap();
+                }
+            });
+        }
+        reports.iter().for_each(|(seed, report)| judge(seed, report));
+    });
+}
 
 #[test]
 #[ignore = "takes seconds for each seed"]
 fn seeds_pass() {
-    let seeds = env::var("SEEDS").unwrap_or_else(|_| "0..20".into());
-    let (first, end) = seeds.split_once("..").expect("FIRST..END");
+    let seeds = env::var("SEEDS").map_or(Some(0..20), |text| parse_seeds(&text));
+    let seeds = seeds.expect("SEEDS must be FIRST..END, such as 7..8 for seed 7");
     let detail = if env::var("TRACE").is_ok() { Detail::Events } else { Detail::Off };
-    let (mut counters, mut failed) = (Counters::default(), Vec::new());
-    for seed in first.parse().unwrap()..end.parse().unwrap() {
-        let report = run_seed(seed, 9000 * MS, detail);
+    let (mut counters, mut violations) = (Counters::default(), BTreeMap::new());
+    run_on_all_cores(seeds, detail, |seed, report| {
         report.trace.iter().for_each(|line| println!("{line}"));
         counters.merge(&report.counters);
-        failed.extend(report.violation.map(|violation| format!("seed {seed}: {violation}")));
-    }
+        violations.extend(report.violation.map(|violation| (seed, violation)));
+    });
     println!("{counters}");
-    assert!(failed.is_empty(), "{}", failed.join("\n"));
+    let failures = Vec::from_iter(violations.iter().map(|(seed, violation)| {
+        format!("seed {seed}: {violation}\n  repeat: SEEDS={seed}..{} TRACE=1 {COMMAND}", seed + 1)
+    }));
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 #[test]
