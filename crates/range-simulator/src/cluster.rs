@@ -21,6 +21,8 @@ pub enum Conditions {
     Seeded(u64),
     /// Three nodes. Every frame takes this time, and nothing else takes any.
     Steady(Micros),
+    /// One node, on which nothing takes any time.
+    Alone,
 }
 
 /// Running nodes. Each step checks their replicas.
@@ -43,7 +45,8 @@ impl Cluster<'_> {
                 let mut rng = Rng::new(seed);
                 (seed::settings(seed::few_nodes(&mut rng), &mut rng), rng)
             }
-            Conditions::Steady(one_way) => (steady(one_way), Rng::new(0)),
+            Conditions::Steady(one_way) => (steady(3, one_way), Rng::new(0)),
+            Conditions::Alone => (steady(1, 0), Rng::new(0)),
         };
         configure(&mut settings.cluster);
         seed::report(World::new(settings, rng.split(), detail), |world| {
@@ -134,6 +137,12 @@ impl Cluster<'_> {
         self.world.heal()
     }
 
+    /// Whether a node is the leader of any range.
+    pub fn leads_any(&self, node: NodeNumber) -> bool {
+        let ranges = self.world.replicas.ranges().map(|range| range.id);
+        ranges.chain([RangeId::SYSTEM]).any(|range| self.world.leader(range) == Some(node))
+    }
+
     /// Makes a node the leader of all ranges.
     pub fn lead_all(&mut self, node: NodeNumber) -> Result<(), Violation> {
         self.world.lead(RangeId::SYSTEM, node)?;
@@ -142,8 +151,8 @@ impl Cluster<'_> {
     }
 }
 
-fn steady(one_way: Micros) -> Settings {
-    let (mut settings, instant) = (Settings::full_size(3), Pace::steady(1));
+fn steady(nodes: usize, one_way: Micros) -> Settings {
+    let (mut settings, instant) = (Settings::full_size(nodes), Pace::steady(1));
     settings.paces.fill(Paces { core: instant, tasks: instant, lanes: [instant; 4] });
     settings.latency = Pace { least: one_way, ..instant };
     settings

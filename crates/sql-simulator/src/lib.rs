@@ -12,3 +12,4 @@ mod seed;
 mod services;
 
 pub use seed::run_seed;
+pub use services::Services;

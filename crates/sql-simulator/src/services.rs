@@ -17,10 +17,11 @@ const LIMITS: Limits = Limits { work_bytes: 64 << 20, cache_bytes: 1 << 20, conn
 pub(crate) type Checked<T = ()> = Result<T, Violation>;
 
 /// The service of each node's latest process.
-pub(crate) struct Services(Rc<RefCell<BTreeMap<NodeNumber, Arc<Service>>>>);
+pub struct Services(Rc<RefCell<BTreeMap<NodeNumber, Arc<Service>>>>);
 
 impl Services {
-    pub(crate) fn start(cluster: &mut Cluster<'_>) -> Checked<Self> {
+    /// Starts SQL on all nodes, and again after each restart. Call it before any time passes.
+    pub fn start(cluster: &mut Cluster<'_>) -> Checked<Self> {
         let services = Self(Rc::default());
         let latest = Rc::clone(&services.0);
         cluster.on_start(move |node| {
@@ -33,7 +34,8 @@ impl Services {
         cluster.run_for(0).map(|()| services)
     }
 
-    pub(crate) fn on(&self, node: NodeNumber) -> Arc<Service> {
+    /// The service of a node.
+    pub fn on(&self, node: NodeNumber) -> Arc<Service> {
         self.0.borrow()[&node].clone()
     }
 }

@@ -49,8 +49,10 @@ fn message(line: &str) -> Frontend {
             values.iter().map(|&value| (value != "NULL").then(|| bytes(value))).collect(),
             format.split(',').map(number).collect(),
         )),
-        ["Describe", kind, it] => Frontend::Describe(Describe::new(kind.as_bytes()[0], name(it))),
-        ["Close", kind, it] => Frontend::Close(Close::new(kind.as_bytes()[0], name(it))),
+        ["Describe", kind, object] => {
+            Frontend::Describe(Describe::new(kind.as_bytes()[0], name(object)))
+        }
+        ["Close", kind, object] => Frontend::Close(Close::new(kind.as_bytes()[0], name(object))),
         ["Execute", portal, rows] => {
             Frontend::Execute(Execute::new(name(portal), number(rows).into()))
         }
@@ -64,7 +66,8 @@ fn message(line: &str) -> Frontend {
 }
 
 fn describe(answer: Backend) -> String {
-    let report = |report: Report| b"SC".map(|it| report.field(it).unwrap_or_default()).join(" ");
+    let report =
+        |report: Report| b"SC".map(|letter| report.field(letter).unwrap_or_default()).join(" ");
     match answer {
         Backend::RowDescription(description) => {
             let fields = description.fields.iter().map(|field| {
@@ -78,12 +81,18 @@ fn describe(answer: Backend) -> String {
         Backend::ParameterDescription(description) => format!("Parameters {:?}", description.types),
         Backend::DataRow(row) => format!("Row {}", row.data.escape_ascii()).replace("\\x00", "."),
         Backend::CopyData(copied) => format!("Data {}", copied.data.escape_ascii()),
-        Backend::CopyInResponse(it) => format!("CopyIn {} {:?}", it.format, it.column_formats),
-        Backend::CopyOutResponse(it) => format!("CopyOut {} {:?}", it.format, it.column_formats),
+        Backend::CopyInResponse(copy) => {
+            format!("CopyIn {} {:?}", copy.format, copy.column_formats)
+        }
+        Backend::CopyOutResponse(copy) => {
+            format!("CopyOut {} {:?}", copy.format, copy.column_formats)
+        }
         Backend::CommandComplete(done) => done.tag,
         Backend::ErrorResponse(error) => report(Report(error.fields)),
         Backend::NoticeResponse(notice) => report(Report(notice.fields)),
-        Backend::NotificationResponse(it) => format!("Notification {} {}", it.channel, it.payload),
+        Backend::NotificationResponse(event) => {
+            format!("Notification {} {}", event.channel, event.payload)
+        }
         Backend::ParameterStatus(setting) => format!("{} = {}", setting.name, setting.value),
         Backend::ReadyForQuery(ready) => format!("Ready {:?}", ready.status),
         other => format!("{other:?}").split('(').take(1).collect(),

@@ -67,7 +67,8 @@ impl<'a> Record<'a> {
             }
             Err(error) => panic!("{error}: {}", self.sql),
             Ok(answer) if self.kind == "query" => {
-                let types = Vec::from_iter(answer.columns.iter().map(|it| it.type_id.to_string()));
+                let types =
+                    Vec::from_iter(answer.columns.iter().map(|column| column.type_id.to_string()));
                 let rows = self.rows(&answer);
                 (types.join(","), answer.notices, rows)
             }
@@ -121,6 +122,20 @@ fn line<'a>(fields: impl IntoIterator<Item = Option<&'a str>>) -> String {
     if fields.is_empty() { "()".into() } else { fields.join(" | ") }
 }
 
+/// Names the current record if the client or a simulated node panics.
+struct PanicNote<'a> {
+    place: &'a str,
+    block: &'a str,
+}
+
+impl Drop for PanicNote<'_> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("{}: the panic interrupted\n{}", self.place, self.block);
+        }
+    }
+}
+
 /// The folder with all logic files.
 pub fn folder() -> PathBuf {
     crate::in_repository("tests/sql/logic")
@@ -140,6 +155,7 @@ pub async fn run(server: &Target, path: &Path, mode: Mode) -> Vec<String> {
     for block in script.trim_end().split("\n\n") {
         let place = format!("{}:{next_line}", path.display());
         next_line += block.lines().count() + 1;
+        let _note = PanicNote { place: &place, block };
         let written = blocks.push_mut(block.to_owned());
         let Some(record) = Record::parse(block) else { continue };
         let is_own = record.preface.contains(&"onlyif quorate");
@@ -157,7 +173,8 @@ pub async fn run(server: &Target, path: &Path, mode: Mode) -> Vec<String> {
         let found = if record.kind == "exchange" {
             record.assemble(record.kind, &crate::exchange::run(session, &record.sql).await)
         } else {
-            record.render(session.query(&record.sql).await.inspect_err(|it| error = it.to_string()))
+            let result = session.query(&record.sql).await;
+            record.render(result.inspect_err(|cause| error = cause.to_string()))
         };
         if mode == Mode::Record || (is_own && mode == Mode::RecordOwn) {
             *written = found;

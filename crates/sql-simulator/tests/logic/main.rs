@@ -1,0 +1,63 @@
+//! Runs each file in `tests/sql/logic` on one and on three simulated nodes.
+
+mod port;
+
+use std::path::Path;
+use std::process::ExitCode;
+use std::thread;
+
+use libtest_mimic::{Arguments, Failed, Trial};
+use quorate_range_placement::NodeNumber;
+use quorate_range_simulator::{Cluster, Conditions, Detail, MS};
+use quorate_sql_simulator::Services;
+use sql_cases::logic::{self, Mode};
+
+use crate::port::Port;
+
+/// As on a real node, whose limits on nesting count on it.
+const STACK_BYTES: usize = 256 << 20;
+const LEADER: NodeNumber = NodeNumber(1);
+const SETUPS: [Setup; 2] = [
+    Setup { name: "one_node", conditions: Conditions::Alone, gateway: LEADER },
+    // The sessions are on a follower, so their reads and writes cross the network.
+    Setup { name: "three_nodes", conditions: Conditions::Steady(MS / 10), gateway: NodeNumber(2) },
+];
+
+#[derive(Clone, Copy)]
+struct Setup {
+    name: &'static str,
+    conditions: Conditions,
+    /// The node that has the sessions.
+    gateway: NodeNumber,
+}
+
+fn main() -> ExitCode {
+    let files = sql_cases::files(&logic::folder());
+    let trials = SETUPS.iter().flat_map(|setup| files.iter().map(|path| setup.trial(path)));
+    libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit_code()
+}
+
+impl Setup {
+    fn trial(self, path: &Path) -> Trial {
+        let stem = path.strip_prefix(logic::folder()).unwrap().with_extension("");
+        let name = format!("{}::{}", self.name, stem.to_string_lossy().replace('/', "::"));
+        let thread = thread::Builder::new().name(name.clone()).stack_size(STACK_BYTES);
+        let path = path.to_owned();
+        Trial::test(name, move || thread.spawn(move || self.check(&path))?.join().unwrap())
+    }
+
+    fn check(self, path: &Path) -> Result<(), Failed> {
+        let mut failures = Vec::new();
+        let story = |mut cluster: Cluster<'_>| {
+            let service = Services::start(&mut cluster)?.on(self.gateway);
+            cluster.lead_all(LEADER)?;
+            let port = Port::open(self.gateway, service);
+            failures = port.serve(&mut cluster, logic::run(&port.target(), path, Mode::Check));
+            assert_eq!(cluster.leads_any(self.gateway), self.gateway == LEADER, "a leader moved");
+            Ok(())
+        };
+        let report = Cluster::run(self.conditions, Detail::Off, |_| {}, story);
+        failures.extend(report.violation.map(|broken| format!("{}: {broken}", path.display())));
+        if failures.is_empty() { Ok(()) } else { Err(failures.join("\n\n").into()) }
+    }
+}
