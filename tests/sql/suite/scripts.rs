@@ -1,8 +1,6 @@
-//! Runs the shared scripts on PostgreSQL, with one `psql` for each session. It needs `psql` in the
-//! path and a server in `POSTGRES_URL`, and replaces that server's schema `scripts`.
+//! Runs the shared scripts of `sql-simulator` on PostgreSQL, with one `psql` for each session.
 
 use std::collections::BTreeMap;
-use std::env;
 use std::io::{BufRead, BufReader, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -10,13 +8,17 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use sql_cases::script::{Server, difference, files, outcome, record_on_request, run};
+use sql_tests::cluster::url;
+use sql_tests::postgres::Postgres;
 
 const PATIENCE: Duration = Duration::from_millis(400);
 /// With this timeout, the transaction that closes a cycle is its victim.
 const OPTIONS: &str = "-c search_path=scripts -c deadlock_timeout=50ms";
 
-#[derive(Default)]
-struct Postgres(BTreeMap<char, Psql>);
+struct Sessions {
+    url: String,
+    open: BTreeMap<char, Psql>,
+}
 
 struct Psql {
     child: Child,
@@ -25,16 +27,12 @@ struct Psql {
 }
 
 impl Psql {
-    fn start() -> Self {
+    fn start(url: &str) -> Self {
         // Unlike a pipe, a socket has a timeout.
         let (ours, theirs) = UnixStream::pair().unwrap();
         ours.set_read_timeout(Some(PATIENCE)).unwrap();
         let child = Command::new("psql")
-            .args([
-                "-XAt",
-                "-vSHOW_ALL_RESULTS=off",
-                &env::var("POSTGRES_URL").expect("POSTGRES_URL"),
-            ])
+            .args(["-XAt", "-vSHOW_ALL_RESULTS=off", url])
             .env("PGOPTIONS", OPTIONS)
             .stdin(Stdio::piped())
             .stdout(OwnedFd::from(theirs))
@@ -51,14 +49,15 @@ impl Drop for Psql {
     }
 }
 
-impl Server for Postgres {
+impl Server for Sessions {
     fn send(&mut self, session: char, statement: &str) {
-        let input = self.0.entry(session).or_insert_with(Psql::start).child.stdin.as_mut().unwrap();
+        let psql = self.open.entry(session).or_insert_with(|| Psql::start(&self.url));
+        let input = psql.child.stdin.as_mut().unwrap();
         writeln!(input, "{};\n\\echo @ :SQLSTATE", statement.replace(';', "\\;")).unwrap();
     }
 
     fn receive(&mut self, session: char) -> Option<String> {
-        let Psql { output, lines, .. } = self.0.get_mut(&session)?;
+        let Psql { output, lines, .. } = self.open.get_mut(&session)?;
         loop {
             let line = output.lines().next().expect("psql runs").ok()?;
             match line.strip_prefix("@ ") {
@@ -76,11 +75,12 @@ impl Server for Postgres {
     }
 }
 
-#[test]
-#[ignore = "needs a PostgreSQL server"]
-fn postgresql_confirms_the_shared_scripts() {
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18"]
+async fn postgresql_confirms_the_shared_scripts() {
+    let postgres = Postgres::start(0, "--fsync=off").await;
     for path in files("shared") {
-        let mut server = Postgres::default();
+        let mut server = Sessions { url: url(postgres.port), open: BTreeMap::new() };
         server.send('a', "DROP SCHEMA IF EXISTS scripts CASCADE; CREATE SCHEMA scripts");
         assert_eq!((0..10).find_map(|_| server.receive('a')), Some(String::new()));
         let found = run(&mut server, &path);
