@@ -180,7 +180,7 @@ async fn a_disk_that_keeps_failing_stops_its_node() {
 #[tokio::test]
 async fn all_nodes_change_address_and_zone_at_once() {
     let (mut old, mut new) = (three().await, Node::group::<3>());
-    old.iter_mut().for_each(Node::kill);
+    old.iter_mut().for_each(|node| node.kill());
     for ((old, new), zone) in old.iter().zip(&mut new).zip(["x", "y", "z"]) {
         assert!(
             Command::new("cp")

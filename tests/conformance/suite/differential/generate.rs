@@ -18,6 +18,7 @@ mod transactions;
 mod watch;
 
 use bytes::Bytes;
+use quorate_fuzz::Random;
 use testkit::cluster::proto::etcdserverpb as wire;
 
 use super::auth::{AuthCall, Caller, ROOT};
@@ -467,7 +468,6 @@ impl Generator {
 
 #[cfg(test)]
 mod tests {
-    use quorate_fuzz::Random;
 
     use super::*;
 

@@ -11,7 +11,7 @@ use quorate_api::proto::etcdserverpb as wire;
 use quorate_etcd_file::DataDirectory;
 use testkit::cluster::Cluster;
 use testkit::etcd_programs::{etcd, etcdctl, etcdutl};
-use testkit::process::{PATIENCE, Process, program, until};
+use testkit::process::{Process, program, until};
 use wire::lease_client::LeaseClient;
 use wire::request_op::Request as Operation;
 

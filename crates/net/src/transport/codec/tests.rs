@@ -244,7 +244,7 @@ fn configurations_are_encoded_as_peer_proto_defines() {
         assert_eq!(configuration_from_wire(&bytes), Ok(configuration));
         for at in 0..bytes.len().min(100) {
             let mut damaged = bytes.clone();
-            damaged[at] ^= 1 << ((*state >> (at % 64)) & 7);
+            damaged[at] ^= 1 << random.below(8);
             let expected = from_protobuf(&damaged);
             assert_eq!(configuration_from_wire(&damaged), expected, "{damaged:?}");
         }
