@@ -52,7 +52,8 @@ pub(crate) fn run(program: Program<'_>) -> Result<()> {
     let folder = program::target_directory().join("archives");
     let file = format!("{name}.tar.gz");
     // The format of `sha256sum --check`.
-    let checksum = format!("{:x}  {file}\n", Sha256::digest(&archive));
+    let digits = Sha256::digest(&archive).into_iter().map(|byte| format!("{byte:02x}"));
+    let checksum = format!("{}  {file}\n", String::from_iter(digits));
     fs::create_dir_all(&folder)?;
     fs::write(folder.join(&file), archive)?;
     fs::write(folder.join(format!("{file}.sha256")), checksum)?;

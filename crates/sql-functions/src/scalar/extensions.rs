@@ -39,8 +39,8 @@ pub(super) fn find(name: &str) -> Option<Scalar> {
 
 pub(super) fn digest(algorithm: &str, bytes: &[u8]) -> Result<Vec<u8>> {
     Ok(match &*algorithm.to_ascii_lowercase().replace("sha-", "sha") {
-        "md5" => <md5::Md5 as md5::Digest>::digest(bytes).to_vec(),
-        "sha1" => sha1::Sha1::digest(bytes).to_vec(),
+        "md5" => md5::Md5::digest(bytes).to_vec(),
+        "sha1" => <sha1::Sha1 as sha1::Digest>::digest(bytes).to_vec(),
         "sha224" => Sha224::digest(bytes).to_vec(),
         "sha256" => Sha256::digest(bytes).to_vec(),
         "sha384" => Sha384::digest(bytes).to_vec(),
