@@ -1,6 +1,6 @@
 //! Measures the engine on the real disk, in a temporary directory. One thread does all the work.
 //!
-//! `cargo run --release -p quorate-engine --example engine_speed [MEBIBYTES [SECONDS]]`
+//! `cargo run --release -p quorate-engine -F benchmarks --example engine_speed [MEBIBYTES [SECONDS]]`
 
 use std::error::Error;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! Times the planner on 200 nodes in four zones, with a million ranges.
 //!
-//! `cargo run --release -p quorate-range-placement --example large_plan [RANGES]`
+//! `cargo run --release -p quorate-range-placement -F benchmarks --example large_plan [RANGES]`
 
 use std::num::ParseIntError;
 use std::sync::Arc;
