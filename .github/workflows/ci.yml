@@ -19,13 +19,11 @@ concurrency:
 env:
   # The `rust-version` of Cargo.toml. A later clippy would bring new warnings.
   RUSTUP_TOOLCHAIN: "1.95"
-  # Saves disk space; no later run uses this build.
-  CARGO_INCREMENTAL: "0"
 
 jobs:
   gate:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 240
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -36,10 +34,10 @@ jobs:
         with:
           go-version: "1.26"
           cache-dependency-path: tools/*/go.sum
-      # Without micromamba, the gate compiles cargo-deny.
+      # PostgreSQL, cargo-deny, and the programs of earlier releases.
       - uses: actions/cache@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
         with:
-          path: target/tools/cargo-deny
-          key: cargo-deny-${{ runner.os }}-${{ runner.arch }}-${{ hashFiles('.ci/install-deny') }}
+          path: ~/.cache/quorate-tests
+          key: tools-${{ runner.os }}-${{ runner.arch }}-${{ github.event_name }}-${{ hashFiles('.ci/install', 'xtask/src/released.rs') }}
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       - run: .ci/run ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--full' || '' }}

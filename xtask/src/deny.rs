@@ -7,11 +7,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::processes;
-use crate::run::{self, command, root};
+use crate::run::{self, command};
+use crate::{processes, tools};
 
-/// Where `.ci/install-deny` puts the program.
-const INSTALLED: &str = "target/tools/cargo-deny/bin/cargo-deny";
 /// The database that cargo-deny fetches by default.
 const ADVISORIES: &str = "https://github.com/RustSec/advisory-db";
 /// Some firewalls drop packets instead of refusing the connection.
@@ -19,24 +17,17 @@ const PROBE_LIMIT: Duration = Duration::from_secs(20);
 
 /// Checks licences, duplicates and sources, and advisories if their database is reachable.
 pub(crate) fn run() -> Result<()> {
-    let program = find_program()?;
-    run::run(&program, &["--locked", "check", "licenses", "bans", "sources"])?;
+    tools::require(&["cargo-deny"])?;
+    run::run("cargo-deny", &["--locked", "check", "licenses", "bans", "sources"])?;
     // `cargo deny fetch` would not do as a probe: it also fails for a database that it cannot
     // parse, and that must not pass for a missing network.
     match probe(ADVISORIES) {
-        Ok(()) => run::run(&program, &["--locked", "check", "advisories"]),
+        Ok(()) => run::run("cargo-deny", &["--locked", "check", "advisories"]),
         Err(error) => {
             println!("==> NOT CHECKED: advisories: cannot reach {ADVISORIES}: {error:#}");
             Ok(())
         }
     }
-}
-
-/// Prefers the pinned version to the one in `PATH`.
-fn find_program() -> Result<String> {
-    let candidates = [root().join(INSTALLED).to_string_lossy().into_owned(), "cargo-deny".into()];
-    let found = candidates.into_iter().find(|program| run::exists(program, "--version"));
-    found.context("cargo-deny is missing: run `.ci/install-deny` to install it below target/tools")
 }
 
 /// Fails if git cannot read the repository.

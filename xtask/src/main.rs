@@ -2,9 +2,10 @@
 //! hand and in CI.
 
 mod check;
-mod ci;
 mod deny;
 mod dist;
+mod family;
+mod gate;
 mod long;
 mod measure;
 mod mutants;
@@ -14,9 +15,11 @@ mod program;
 mod reference;
 mod released;
 mod run;
+mod seeds;
 mod sql;
 mod suites;
 mod tidy;
+mod tools;
 mod tutorials;
 mod versus_hashicorp;
 mod web;
@@ -25,6 +28,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 
+use family::Family;
 use mutants::Finder;
 use program::Program;
 use suites::Profile;
@@ -32,11 +36,11 @@ use suites::Profile;
 const USAGE: &str = "\
 Usage: cargo xtask COMMAND
 
-  check [--no-tests]         check formatting, tidy and clippy, and run the tests without processes
+  check [raft|store|sql | --no-tests]
+                             check formatting, tidy and clippy, and run the tests without processes
   tidy                       check the sources: dependencies, lengths, phrases, links
   lines                      print the lines of each crate that are not for tests
-  ci [compute|suites] [--full]
-                             run what .ci/run runs besides the tests, or one of its two parts
+  ci [...]                   the gate; .ci/run starts it, and lists its options
   web build|test|screenshots build the pages of console and playground; check them and test them in
                              Chromium; take the pictures in docs/images from an optimised build
   deny                       check the dependencies: licences, duplicates, sources, advisories
@@ -47,7 +51,7 @@ Usage: cargo xtask COMMAND
   mutants [--check | NAME...]
                              break the code on purpose, and check that the simulator notices. With
                              names, only the variants whose names contain one of them; with --check,
-                             only test that the patches apply and are in the manual
+                             only test that the patches apply
   explorer-mutants [--check | NAME...]
                              the same for the explorer
   test-mutants [--check | NAME...]
@@ -70,9 +74,14 @@ Usage: cargo xtask COMMAND
   ranges [--rounds N]        check transactions on real nodes under N faults, and memory under large loads
   sql-tools                  run psql and pgbench on three nodes, also through kills and splits
   sql-drivers                run a program with each of five drivers for PostgreSQL
-  sql-replication            replicate to the PostgreSQL 18 in PATH, and to Debezium
-  sql-dumps                  move a database from the PostgreSQL 18 in PATH to Quorate, and back
-  sql-compare [--help]       compare generated queries with the PostgreSQL 18 in PATH
+  sql-replication            replicate to PostgreSQL 18, and to Debezium
+  sql-dumps                  move a database from PostgreSQL 18 to Quorate, and back
+  sql-compare [--help]       compare generated queries with PostgreSQL 18
+  sql-record PATH...         write the answers of PostgreSQL 18 into these logic files
+  sql-recordings             check the scripts with several sessions against PostgreSQL 18
+  sql-seeds [--count N]      run SQL sessions on simulated nodes with faults, for N seeds
+  sql-scale                  test and measure growth, zones, feeds, backups and idle ranges
+  large-state                send a state of 1 GB to a new member of the library
   versus-postgres [--help]   measure three nodes beside PostgreSQL with two standbys
   restored                   test membership, repair and users on restored and imported clusters
   replace-members            replace three members under load, one after the other
@@ -137,14 +146,10 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
     Some(match (name, options) {
         ("tidy", []) => tidy::run(),
         ("lines", []) => tidy::lines(),
-        ("check", []) => check::run(),
-        ("check", ["--no-tests"]) => check::lints(),
-        ("ci", ["compute", rest @ ..]) => ci::compute(ci::Depth::parse(rest)?),
-        ("ci", ["suites", rest @ ..]) => ci::run_suites(ci::Depth::parse(rest)?),
-        ("ci", _) => {
-            let depth = ci::Depth::parse(options)?;
-            check::lints().and_then(|()| ci::compute(depth)).and_then(|()| ci::run_suites(depth))
-        }
+        ("check", []) => check::run(None),
+        ("check", ["--no-tests"]) => check::lints(None),
+        ("check", [family]) => check::run(Some(Family::parse(family)?)),
+        ("ci", _) => gate::run(options),
         ("compile-mutants", [commit]) => mutants::compile_changed(commit),
         ("web", ["build"]) => web::build(),
         ("web", ["test"]) => web::test(),
@@ -158,7 +163,10 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("sql-drivers", []) => sql::drivers(),
         ("sql-dumps", []) => sql::dumps(),
         ("sql-replication", []) => sql::replication(),
-        ("sql-compare", _) => sql::program("quorate-sql-compare", "release", options),
+        ("sql-compare", _) => sql::compare(Profile::Release, options),
+        ("sql-record", [_, ..]) => sql::record(options),
+        ("sql-recordings", []) => sql::recordings(),
+        ("sql-scale", []) => sql::scale(),
         ("versus-postgres", _) => sql::versus(options),
         ("mutants", ["--check"]) => mutants::check(Finder::Simulator),
         ("mutants", names) => mutants::run(Finder::Simulator, names),
@@ -199,6 +207,8 @@ fn execute_suite(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("upgrade", _) => suites::upgrade(PROFILE, value("--rounds", "5")?),
         ("restored", []) => suites::restored(PROFILE).and_then(|()| suites::imported(PROFILE)),
         ("replace-members", []) => suites::replace_members(PROFILE),
+        ("sql-seeds", _) => seeds::sql(PROFILE, value("--count", "200")?),
+        ("large-state", []) => suites::large_state(),
         ("large-repair", []) => suites::large_repair(PROFILE),
         ("many-leases", _) => suites::many_leases(PROFILE, value("--leases", "100000")?),
         ("versus-hashicorp", _) => versus_hashicorp::run(value("--pairs", "10")?),

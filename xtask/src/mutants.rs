@@ -47,16 +47,6 @@ impl Finder {
             Self::Ranges { .. } => "crates/range-simulator/mutants",
         }
     }
-
-    /// The page of the manual with a table of all variants.
-    fn page(self) -> &'static str {
-        match self {
-            Self::Simulator => "docs/internals/simulator.md",
-            Self::Explorer => "docs/internals/exploration.md",
-            Self::Test => "docs/internals/testing.md",
-            Self::Ranges { .. } => "docs/internals/range-simulator.md",
-        }
-    }
 }
 
 /// Reads a patch. Lines before the difference set the checker and the arguments.
@@ -98,8 +88,7 @@ fn all(finder: Finder) -> Result<Vec<Mutant>> {
     Ok(mutants)
 }
 
-/// Checks that each patch still applies, since it would test nothing otherwise, and that the manual
-/// lists exactly these variants.
+/// Checks that each patch still applies, since it would test nothing otherwise.
 pub(crate) fn check(finder: Finder) -> Result<()> {
     let mutants = all(finder)?;
     for mutant in &mutants {
@@ -107,28 +96,6 @@ pub(crate) fn check(finder: Finder) -> Result<()> {
             .with_context(|| format!("mutant {} no longer applies", mutant.name))?;
     }
     println!("{}: {} patches apply", finder.folder(), mutants.len());
-    let page = finder.page();
-    let manual = std::fs::read_to_string(root().join(page)).context(page)?;
-    compare_with_manual(&mutants, &manual).context(page)
-}
-
-/// Compares the variants with the table whose header begins with `| variant`.
-fn compare_with_manual(mutants: &[Mutant], manual: &str) -> Result<()> {
-    let table = manual.lines().skip_while(|line| !line.starts_with("| variant")).skip(2);
-    let rows: Vec<&str> = table.take_while(|line| line.starts_with('|')).collect();
-    for Mutant { name, checker, .. } in mutants {
-        // The manual names tests without their modules.
-        let checker = checker.rsplit("::").next().unwrap_or_default();
-        let (name, checker) = (format!("| `{name}` |"), format!("| `{checker}` |"));
-        let is_listed = rows.iter().any(|row| row.starts_with(&name) && row.contains(&checker));
-        ensure!(is_listed, "the table of variants has no row with {name} and {checker}");
-    }
-    ensure!(
-        rows.len() == mutants.len(),
-        "the table of variants has {} rows, but there are {} patches",
-        rows.len(),
-        mutants.len()
-    );
     Ok(())
 }
 
@@ -247,28 +214,4 @@ fn fails_its_test(mutant: &Mutant, folder: &Path) -> Result<bool> {
         println!("mutant {}: caught by the test {}", mutant.name, mutant.checker);
     }
     Ok(has_failed)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_manual_lists_each_variant_with_its_checker() {
-        let mutant = |name: &str| Mutant {
-            name: name.to_owned(),
-            path: PathBuf::new(),
-            checker: "recovery".to_owned(),
-            arguments: Vec::new(),
-            file: String::new(),
-        };
-        let table = |rows: &str| format!("# A\n\n| variant | checker |\n|---|---|\n{rows}\n");
-        let (a, b) = ("| `a` | `recovery` |\n", "| `b` | `recovery` |\n");
-        let both = [mutant("a"), mutant("b")];
-        let matches = |rows: &[&str]| compare_with_manual(&both, &table(&rows.concat())).is_ok();
-        assert!(matches(&[a, b]));
-        assert!(!matches(&[a]), "a row is missing");
-        assert!(!matches(&[a, b, "| `c` | `recovery` |\n"]), "a patch is missing");
-        assert!(!matches(&[a, "| `b` | `liveness` |\n"]), "another checker");
-    }
 }

@@ -24,3 +24,19 @@ fn children(process: &str) -> Vec<String> {
         threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("children")).ok());
     lists.flat_map(|list| list.split_whitespace().map(str::to_owned).collect::<Vec<_>>()).collect()
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_command_is_killed_with_what_it_started() {
+    use std::io::Read;
+
+    let mut script = Command::new("sh");
+    script.args(["-c", "sleep 100000 & echo; wait"]).stdout(std::process::Stdio::piped());
+    let mut script = script.spawn().unwrap();
+    let mut pipe = script.stdout.take().unwrap();
+    pipe.read_exact(&mut [0]).unwrap();
+    kill_all(script.id());
+    assert!(!script.wait().unwrap().success());
+    // The pipe ends when no started process is left that could write to it.
+    assert_eq!(pipe.read(&mut [0]).unwrap(), 0);
+}

@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 
 use crate::run::{self, root};
+use crate::suites::Profile;
 
 /// Where the program comes from.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -29,27 +30,36 @@ impl<'a> Program<'a> {
 
     /// The absolute path of the program to test.
     pub(crate) fn for_tests(self) -> Result<PathBuf> {
-        // With a test, the dependencies get the features of `cargo test`, and are not built twice.
-        let build = ["build", "--quiet", "--workspace", "--bins", "--test", "conformance"];
-        self.path(&build, "debug")
+        self.or_built(|| build(Profile::Debug, "quorate"))
     }
 
     /// The absolute path of the program to release.
     pub(crate) fn for_release(self) -> Result<PathBuf> {
-        self.path(&["build", "--locked", "--profile", "dist", "--bin", "quorate"], "dist")
+        self.or_built(|| {
+            run::cargo("build --locked --profile dist --bin quorate")?;
+            Ok(target_directory().join("dist/quorate"))
+        })
     }
 
-    fn path(self, build: &[&str], profile: &str) -> Result<PathBuf> {
+    fn or_built(self, build: impl FnOnce() -> Result<PathBuf>) -> Result<PathBuf> {
         let path = match self {
             Self::Given(path) => std::path::absolute(path)?,
-            Self::Built => {
-                run::run("cargo", build)?;
-                target_directory().join(profile).join("quorate")
-            }
+            Self::Built => build()?,
         };
         ensure!(path.is_file(), "there is no program {}", path.display());
         Ok(path)
     }
+}
+
+/// Builds a program of the workspace, and returns its path.
+pub(crate) fn build(profile: Profile, name: &str) -> Result<PathBuf> {
+    let (options, folder) = match profile {
+        // With any test, the dependencies get the features of `cargo test`, and are not built twice.
+        Profile::Debug => ("--test interaction", "debug"),
+        Profile::Release => ("--release", "release"),
+    };
+    run::cargo(&format!("build --quiet --workspace {options} --bin {name}"))?;
+    Ok(target_directory().join(folder).join(name))
 }
 
 /// The directory in which cargo builds.

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, ensure};
 
 use crate::run::{command, output, root, run, run_command};
+use crate::tools;
 
 /// A release from which every later build can upgrade.
 #[derive(Clone, Copy)]
@@ -15,27 +16,26 @@ pub(crate) struct Release {
 }
 
 const FIRST: Release = Release { commit: "a857804", format_level: "0" };
-pub(crate) const LATEST: Release = Release { commit: "9dd7da5", format_level: "3" };
-pub(crate) const ALL: [Release; 2] = [FIRST, LATEST];
+const SECOND: Release = Release { commit: "9dd7da5", format_level: "3" };
+pub(crate) const LATEST: Release = Release { commit: "46c79a4", format_level: "4" };
+pub(crate) const ALL: [Release; 3] = [FIRST, SECOND, LATEST];
 
 /// Whether the history contains the release. A shallow clone may lack it.
 pub(crate) fn is_in_history(Release { commit, .. }: Release) -> bool {
     output("git", &["cat-file", "-e", &format!("{commit}^{{commit}}")]).is_ok()
 }
 
-/// Builds the released `quorate` in `target/released`, unless it exists. Returns the path of the
-/// program.
+/// Builds the released `quorate` in `target/released`, unless the cache has it. Returns the path
+/// of the program.
 pub(crate) fn program(release: Release) -> Result<PathBuf> {
     let (commit, folder) = (release.commit, root().join("target/released"));
     ensure!(
         is_in_history(release),
         "this clone has no commit {commit}, which upgrades begin with: run `git fetch --unshallow`"
     );
-    // Another part of the gate may be building it.
-    std::fs::create_dir_all(&folder)?;
-    let lock = std::fs::File::create(folder.join("lock"))?;
-    lock.lock()?;
-    let program = folder.join(format!("quorate-{commit}"));
+    // Another clone may be building it.
+    let _lock = tools::lock_cache("released")?;
+    let program = tools::cache()?.join(format!("quorate-{commit}"));
     if program.exists() {
         return Ok(program);
     }
@@ -56,7 +56,10 @@ pub(crate) fn program(release: Release) -> Result<PathBuf> {
     cargo.env("CARGO_PROFILE_DEV_DEBUG_ASSERTIONS", "false");
     cargo.env("CARGO_PROFILE_DEV_OVERFLOW_CHECKS", "false");
     run_command(cargo.env("CARGO_TARGET_DIR", &build))?;
-    let copied = std::fs::copy(build.join("debug/quorate"), &program);
+    // An interrupted copy must not pass for the program.
+    let partial = program.with_extension("partial");
+    let copied = std::fs::copy(build.join("debug/quorate"), &partial);
     copied.with_context(|| format!("the build of {commit} created no program"))?;
+    std::fs::rename(partial, &program)?;
     Ok(program)
 }

@@ -1,23 +1,12 @@
 //! Runs other programs, and prints their command lines and durations.
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus};
-use std::sync::{OnceLock, mpsc};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Instant;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 
-use crate::processes;
-
-/// The time limit of each command. Only `cargo xtask ci` sets one, because suites that are run by
-/// hand may take hours.
-static LIMIT: OnceLock<Duration> = OnceLock::new();
-
-/// Limits the duration of every later command.
-pub(crate) fn limit_commands(limit: Duration) {
-    LIMIT.get_or_init(|| limit);
-}
+use crate::tools;
 
 /// The root of the repository.
 pub(crate) fn root() -> PathBuf {
@@ -27,7 +16,7 @@ pub(crate) fn root() -> PathBuf {
 /// Prepares a program to run at the root of the repository.
 pub(crate) fn command(program: &str, arguments: &[&str]) -> Command {
     let mut command = Command::new(program);
-    command.args(arguments).current_dir(root());
+    command.args(arguments).current_dir(root()).env("PATH", tools::search_path());
     // `cargo xtask` sets these for this program. Build scripts that watch them would run again, and
     // their crates would be built twice.
     for (name, _) in std::env::vars_os() {
@@ -42,7 +31,7 @@ pub(crate) fn command(program: &str, arguments: &[&str]) -> Command {
 /// Runs a program at the root of the repository.
 ///
 /// # Errors
-/// It cannot start, fails, or exceeds the time limit.
+/// It cannot start, or fails.
 pub(crate) fn run(program: &str, arguments: &[&str]) -> Result<()> {
     run_command(&mut command(program, arguments))
 }
@@ -53,25 +42,28 @@ pub(crate) fn run_command(command: &mut Command) -> Result<()> {
     let name = format!("{} {}", command.get_program().to_string_lossy(), arguments.join(" "));
     println!("==> {name}");
     let began = Instant::now();
-    let child = command.spawn().with_context(|| format!("cannot run `{name}`"))?;
-    let status = wait(child, LIMIT.get().copied()).with_context(|| format!("`{name}` failed"))?;
+    let status = command.status().with_context(|| format!("cannot run `{name}`"))?;
     ensure!(status.success(), "`{name}` failed: {status}");
     println!("    {:.1} s", began.elapsed().as_secs_f64());
     Ok(())
 }
 
-fn wait(mut child: Child, limit: Option<Duration>) -> Result<ExitStatus> {
-    let Some(limit) = limit else { return Ok(child.wait()?) };
-    let process = child.id();
-    let (sender, ended) = mpsc::channel();
-    thread::spawn(move || sender.send(child.wait()));
-    match ended.recv_timeout(limit) {
-        Ok(status) => Ok(status?),
-        Err(_) => {
-            processes::kill_all(process);
-            bail!("it took longer than {} s and was killed", limit.as_secs());
-        }
-    }
+/// Prepares cargo with arguments that contain no space.
+pub(crate) fn cargo_command(arguments: &str) -> Command {
+    command("cargo", &Vec::from_iter(arguments.split_whitespace()))
+}
+
+/// Runs [`cargo_command`]. Fails like [`run`].
+pub(crate) fn cargo(arguments: &str) -> Result<()> {
+    run_command(&mut cargo_command(arguments))
+}
+
+/// Joins the results of independent commands, so that one failure does not hide the others.
+pub(crate) fn all(results: impl IntoIterator<Item = Result<()>>) -> Result<()> {
+    let errors = results.into_iter().filter_map(Result::err);
+    let errors = Vec::from_iter(errors.map(|error| format!("{error:#}")));
+    ensure!(errors.is_empty(), "{}", errors.join("\n"));
+    Ok(())
 }
 
 /// Runs a program at the root of the repository, and returns its standard output.
@@ -93,15 +85,4 @@ pub(crate) fn output(program: &str, arguments: &[&str]) -> Result<String> {
 /// Whether a program is installed.
 pub(crate) fn exists(program: &str, version_argument: &str) -> bool {
     command(program, &[version_argument]).output().is_ok_and(|output| output.status.success())
-}
-
-#[test]
-fn a_command_that_takes_too_long_is_killed_with_what_it_started() {
-    let mut script = command("sh", &["-c", "sleep 1000 & wait"]);
-    let mut output = script.stdout(std::process::Stdio::piped()).spawn().unwrap();
-    let mut pipe = output.stdout.take().unwrap();
-    let error = wait(output, Some(Duration::from_millis(300))).unwrap_err();
-    assert!(error.to_string().contains("longer than"), "{error}");
-    // The pipe ends when no started process is left that could write to it.
-    std::io::copy(&mut pipe, &mut std::io::sink()).unwrap();
 }

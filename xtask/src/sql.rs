@@ -2,10 +2,13 @@
 
 use anyhow::Result;
 
-use crate::measure;
-use crate::program::target_directory;
-use crate::run::{self, command, run_command};
+use crate::program::{self, target_directory};
+use crate::run::{self, cargo_command, run_command};
 use crate::suites::Profile;
+use crate::{measure, tools};
+
+/// `quorate sql` alone.
+const NODE: &str = "quorate-sql-tested";
 
 /// Runs psql and pgbench. A debug build gets the smallest scale, and one kill.
 pub(crate) fn tools(profile: Profile) -> Result<()> {
@@ -15,45 +18,63 @@ pub(crate) fn tools(profile: Profile) -> Result<()> {
 
 /// Runs a small program with each of five drivers.
 pub(crate) fn drivers() -> Result<()> {
+    tools::require(&["go", "java", "node", "python"])?;
     ignored_tests(Profile::Debug, "drivers::", &[])
 }
 
 /// Replicates to PostgreSQL and to Debezium.
 pub(crate) fn replication() -> Result<()> {
+    tools::require(&["java"])?;
     ignored_tests(Profile::Debug, "replication::", &[])
 }
 
-/// Moves a database from PostgreSQL and back.
+/// Moves a database from PostgreSQL and back, and restores a single table with pg_dump.
 pub(crate) fn dumps() -> Result<()> {
-    ignored_tests(Profile::Debug, "dumps::", &[])
+    ignored_tests(Profile::Debug, "dumps:: backups::manual::", &[])
+}
+
+/// Checks that PostgreSQL gives the answers that the shared scripts have recorded.
+pub(crate) fn recordings() -> Result<()> {
+    ignored_tests(Profile::Debug, "scripts::", &[])
+}
+
+/// Runs the tests of growth, zones, feeds and backups. They measure, so one runs at a time.
+pub(crate) fn scale() -> Result<()> {
+    ignored_tests(Profile::Release, "scale:: --test-threads=1", &[])
+}
+
+/// Writes PostgreSQL's answers into these logic files.
+pub(crate) fn record(paths: &[&str]) -> Result<()> {
+    tools::require(&["postgresql"])?;
+    let recorder = program::build(Profile::Debug, "quorate-sql-logic")?;
+    run::run(&recorder.to_string_lossy(), &[&["record"], paths].concat())
+}
+
+/// Compares the answers to generated statements with PostgreSQL's.
+pub(crate) fn compare(profile: Profile, options: &[&str]) -> Result<()> {
+    tools::require(&["postgresql"])?;
+    program::build(profile, NODE)?;
+    run::run(&program::build(profile, "quorate-sql-compare")?.to_string_lossy(), options)
 }
 
 /// Measures three nodes beside PostgreSQL.
 pub(crate) fn versus(options: &[&str]) -> Result<()> {
     const NAME: &str = "quorate-sql-versus";
+    tools::require(&["postgresql"])?;
     if measure::names_a_program(options) {
-        measure::run_alone(NAME, options)
-    } else {
-        program(NAME, "dist", options)
+        return measure::run_alone(NAME, options);
     }
+    run::cargo(&format!("build --quiet --profile dist --bin {NODE} --bin {NAME}"))?;
+    run::run(&target_directory().join("dist").join(NAME).to_string_lossy(), options)
 }
 
-/// Builds the node and a program of `tests/sql` with this profile, and runs the program.
-pub(crate) fn program(name: &str, profile: &str, options: &[&str]) -> Result<()> {
-    let build = format!(
-        "build --quiet --profile {profile} -p sql-tests --bin quorate-sql-tested --bin {name}"
-    );
-    run::run("cargo", &Vec::from_iter(build.split(' ')))?;
-    run::run(&target_directory().join(profile).join(name).to_string_lossy(), options)
-}
-
-fn ignored_tests(profile: Profile, module: &str, variables: &[(&str, &str)]) -> Result<()> {
-    let mut cargo = command("cargo", &["test", "--quiet"]);
-    match profile {
-        // The same packages as in `cargo test` get the same features, and are not built again.
-        Profile::Debug => cargo.arg("--workspace"),
-        Profile::Release => cargo.args(["--release", "--package", "sql-tests"]),
-    };
-    cargo.args(["--test", "sql", "--", "--ignored", "--nocapture", module]);
+/// Only the nodes have this profile. The tests are those that `cargo test` has built.
+fn ignored_tests(profile: Profile, filters: &str, variables: &[(&str, &str)]) -> Result<()> {
+    tools::require(&["postgresql"])?;
+    let test = format!("test --quiet --workspace --test sql -- --ignored --nocapture {filters}");
+    let mut cargo = cargo_command(&test);
+    if std::env::var_os("QUORATE_PROGRAM").is_none() {
+        cargo.env("QUORATE_PROGRAM", program::build(profile, NODE)?);
+    }
     run_command(cargo.envs(variables.iter().copied()))
 }

@@ -3,9 +3,9 @@
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::program::target_directory;
 use crate::released::{self, Release};
-use crate::run::{command, exists, root, run_command};
+use crate::run::{self, cargo_command, command, exists, run_command};
+use crate::{program, tools};
 
 /// The build profile of the tested program.
 #[derive(Clone, Copy)]
@@ -107,7 +107,7 @@ pub(crate) fn upgrade(profile: Profile, rounds: &str) -> Result<()> {
 /// limit it, because a busy machine may be slow for other reasons.
 pub(crate) fn upgrade_once(profile: Profile, releases: &[Release]) -> Result<()> {
     let once = |release| upgrade_from(profile, release, &[("QUORATE_ROUNDS", "1")]);
-    releases.iter().copied().try_for_each(once)
+    run::all(releases.iter().copied().map(once))
 }
 
 fn upgrade_from(profile: Profile, release: Release, variables: &[(&str, &str)]) -> Result<()> {
@@ -124,7 +124,7 @@ pub(crate) fn restored(profile: Profile) -> Result<()> {
 
 /// The same on clusters that were imported from etcd.
 pub(crate) fn imported(profile: Profile) -> Result<()> {
-    with_go("imported clusters", || from_origin(profile, "imported"))
+    with_go(|| from_origin(profile, "imported"))
 }
 
 fn from_origin(profile: Profile, origin: &str) -> Result<()> {
@@ -152,9 +152,17 @@ pub(crate) fn many_leases(profile: Profile, leases: &str) -> Result<()> {
 
 /// Runs the long tests of the ranges on real nodes, one after the other.
 pub(crate) fn ranges(rounds: &str) -> Result<()> {
-    let mut cargo = command("cargo", &["test", "--release", "--package", "ranges", "--"]);
+    let mut cargo = cargo_command("test --quiet --workspace --test ranges --");
+    cargo.env("QUORATE_PROGRAM", program::build(Profile::Release, "quorate-range-tested")?);
     cargo.args(["--ignored", "--nocapture", "--test-threads=1"]);
     run_command(cargo.env("QUORATE_ROUNDS", count(rounds)?))
+}
+
+/// Sends a state of 1 GB to a new member of the library.
+pub(crate) fn large_state() -> Result<()> {
+    run::cargo(
+        "test --quiet --release -p quorate --test library -- --ignored --nocapture large_state::",
+    )
 }
 
 /// Compares the core's speed with two other libraries, which are built only for this.
@@ -167,21 +175,19 @@ pub(crate) fn core_benchmark(rounds: &str) -> Result<()> {
 
 /// Tests a cluster with the real etcdctl.
 pub(crate) fn etcdctl(profile: Profile) -> Result<()> {
-    with_go("etcdctl against quorate", || conformance(profile, &["etcdctl::"], &[]))
+    with_go(|| conformance(profile, &["etcdctl::"], &[]))
 }
 
 /// Tests databases for etcd with the real etcd and etcdutl.
 pub(crate) fn etcd_file(profile: Profile) -> Result<()> {
-    with_go("etcd's files", || conformance(profile, &["etcd_file::"], &[]))
+    with_go(|| conformance(profile, &["etcd_file::"], &[]))
 }
 
 /// Tests a cluster with each of the published clients in Go, Node and Rust.
 pub(crate) fn clients(profile: Profile) -> Result<()> {
     conformance(profile, &["--exact", "clients::rust"], &[])?;
-    with_go("etcd's Go client against quorate", || {
-        conformance(profile, &["--exact", "clients::go"], &[])
-    })?;
-    ensure!(exists("npm", "--version"), "the Node client against quorate: install Node");
+    with_go(|| conformance(profile, &["--exact", "clients::go"], &[]))?;
+    tools::require(&["node"])?;
     conformance(profile, &["--exact", "clients::node"], &[])
 }
 
@@ -189,7 +195,7 @@ pub(crate) fn clients(profile: Profile) -> Result<()> {
 /// seed on, then runs the same command lines of etcdctl. All answers must be equal.
 pub(crate) fn differential(profile: Profile, sequences: &str, seed: &str) -> Result<()> {
     let variables = [("QUORATE_SEQUENCES", count(sequences)?), ("QUORATE_SEED", count(seed)?)];
-    with_go("quorate against etcd", || {
+    with_go(|| {
         conformance(
             profile,
             &["differential::", "--skip", "consul::", "--skip", "imports::"],
@@ -210,24 +216,20 @@ pub(crate) fn imports(profile: Profile, options: &[&str]) -> Result<()> {
             _ => bail!("`{}` is no option of imports: see `cargo xtask`", option.join(" ")),
         });
     }
-    with_go("imports against etcd", || {
-        conformance(profile, &["differential::imports::"], &variables)
-    })
+    with_go(|| conformance(profile, &["differential::imports::"], &variables))
 }
 
 /// Moves in from a running etcd of each of these series, and starts on the result of etcdutl.
 pub(crate) fn migration(profile: Profile, series: &str) -> Result<()> {
     let tests = ["migration::from_a_real_etcd", "made_for_etcd::members_start_on"];
-    with_go("migration from etcd", || conformance(profile, &tests, &[("QUORATE_ETCD", series)]))
+    with_go(|| conformance(profile, &tests, &[("QUORATE_ETCD", series)]))
 }
 
 /// Moves a real kube-apiserver, and this much other data, from etcd while it serves.
 pub(crate) fn kubernetes_migration(megabytes: &str) -> Result<()> {
     ensure!(exists("kube-apiserver", "--version"), "put kube-apiserver into PATH");
     let size = [("QUORATE_MEGABYTES", count(megabytes)?)];
-    with_go("migration from etcd", || {
-        conformance(Profile::Release, &["migration::kubernetes::"], &size)
-    })
+    with_go(|| conformance(Profile::Release, &["migration::kubernetes::"], &size))
 }
 
 /// Makes scheduled backups in a real server with S3's API.
@@ -243,36 +245,8 @@ pub(crate) fn consul_differential(profile: Profile, sequences: &str) -> Result<(
     conformance(profile, &test, &[("QUORATE_SEQUENCES", count(sequences)?)])
 }
 
-/// A command in a folder of `tools`.
-fn within(folder: &str, program: &str, arguments: &str) -> std::process::Command {
-    let mut command = command(program, &Vec::from_iter(arguments.split(' ')));
-    command.current_dir(root().join("tools").join(folder));
-    command
-}
-
-/// Compiles etcd's programs, so that the suites find them in Go's cache.
-pub(crate) fn build_etcd() -> Result<()> {
-    let programs = ["server", "etcdctl", "etcdutl"].map(|it| format!("go.etcd.io/etcd/{it}/v3"));
-    // With several packages, Go links nothing.
-    let mut build = within("etcd", "go", &format!("build {}", programs.join(" ")));
-    with_go("etcd's programs", || run_command(&mut build))
-}
-
-/// The same for the clients in Go and Rust.
-pub(crate) fn build_clients() -> Result<()> {
-    run_command(&mut within("go-client", "go", "test -run ^$ ./..."))?;
-    // The same directory as in the test `clients::rust`.
-    let target = target_directory().join("tmp/rust-client");
-    for arguments in ["build --quiet --package protoc", "test --quiet --no-run --package client"] {
-        let mut cargo = within("rust-client", "cargo", arguments);
-        cargo.env("CARGO_TARGET_DIR", &target);
-        run_command(cargo.env("PROTOC", target.join("debug/protoc")))?;
-    }
-    Ok(())
-}
-
 /// Runs a suite with programs of etcd, which are Go modules.
-fn with_go(name: &str, suite: impl FnOnce() -> Result<()>) -> Result<()> {
-    ensure!(exists("go", "version"), "{name}: install Go 1.21 or later, which builds etcd");
+fn with_go(suite: impl FnOnce() -> Result<()>) -> Result<()> {
+    tools::require(&["go"])?;
     suite()
 }

@@ -2,7 +2,6 @@
 //! they take turns in short blocks, because the speed of a machine drifts.
 
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -34,9 +33,7 @@ struct Group {
 
 impl Group {
     fn start(program: &Path) -> Result<Self> {
-        let ports = [(); MEMBERS].map(|()| TcpListener::bind("127.0.0.1:0"));
-        let address = |port: std::io::Result<TcpListener>| Ok(port?.local_addr()?.to_string());
-        let addresses: Vec<String> = ports.into_iter().map(address).collect::<Result<_>>()?;
+        let addresses = [(); MEMBERS].map(|()| testkit_core::free_address());
         let mut group = Self { members: Vec::new(), directory: tempfile::tempdir()? };
         for (number, address) in addresses.iter().enumerate() {
             let mut member = Command::new(program);
@@ -82,8 +79,7 @@ impl Drop for Group {
 pub(crate) fn run(pairs: &str) -> Result<()> {
     let pairs =
         pairs.parse().ok().filter(|&it| it > 0).context("--pairs needs a number above 0")?;
-    let build = "build --quiet --profile dist --package quorate --example benchmark_member";
-    run::run("cargo", &Vec::from_iter(build.split(' ')))?;
+    run::cargo("build --quiet --profile dist -p quorate -F benchmarks --example benchmark_member")?;
     let theirs = target_directory().join("dist/hashicorp-member");
     let mut go = command("go", &["build", "-o"]);
     run_command(go.arg(&theirs).current_dir(root().join("tools/hashicorp-raft")))?;

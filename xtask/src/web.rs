@@ -2,8 +2,9 @@
 
 use anyhow::Result;
 
-use crate::program::Program;
 use crate::run::{self, command, root, run_command};
+use crate::suites::Profile;
+use crate::{program, tools};
 
 /// Writes the files that `crates/console` embeds.
 pub(crate) fn build() -> Result<()> {
@@ -11,12 +12,18 @@ pub(crate) fn build() -> Result<()> {
     npm(&["run", "build"], "debug")
 }
 
-/// Checks types, lints and that the embedded files match their sources, then runs the browser tests.
-pub(crate) fn test() -> Result<()> {
+/// Checks types, lints, and that the embedded files match their sources.
+pub(crate) fn lints() -> Result<()> {
     install()?;
-    npm(&["run", "check"], "debug")?;
-    // This builds the simulator too.
-    Program::Built.for_tests()?;
+    npm(&["run", "check"], "debug")
+}
+
+/// Runs [`lints`], and then the browser tests.
+pub(crate) fn test() -> Result<()> {
+    lints()?;
+    tools::require(&["chromium"])?;
+    program::build(Profile::Debug, "quorate")?;
+    program::build(Profile::Debug, "quorate-simulate")?;
     npm(&["test"], "debug")
 }
 
@@ -33,6 +40,7 @@ pub(crate) fn screenshots() -> Result<()> {
 const PROGRAMS: &str = "QUORATE_PROGRAMS";
 
 fn install() -> Result<()> {
+    tools::require(&["node"])?;
     npm(&["ci", "--ignore-scripts", "--no-audit", "--no-fund"], "debug")
 }
 

@@ -57,7 +57,7 @@ async fn histories_are_serializable_under_each_fault() {
 }
 
 #[tokio::test]
-#[ignore = "takes minutes"]
+#[ignore = "takes minutes: cargo xtask ranges"]
 async fn histories_are_serializable_for_many_rounds() {
     let rounds = number("QUORATE_ROUNDS", 200) as usize;
     run(Plan { rounds, ranges: 2 * SLOTS, pace: Duration::from_millis(10) }).await;

@@ -164,7 +164,7 @@ async fn a_damaged_node_serves_while_it_is_needed_and_is_replaced_later() {
 }
 
 #[tokio::test]
-#[ignore = "takes half a minute"]
+#[ignore = "takes half a minute: cargo xtask ranges"]
 async fn a_disk_that_keeps_failing_stops_its_node() {
     let [a, _b, mut c] = three().await;
     for number in 4..=6 {

@@ -23,7 +23,7 @@ fn peak_mib(cluster: &mut Cluster, index: usize) -> u64 {
 
 /// The fourth node has no replica, so its memory is the coordinator's.
 #[tokio::test]
-#[ignore = "takes minutes"]
+#[ignore = "takes minutes: cargo xtask ranges"]
 async fn a_million_rows_commit_in_one_transaction() {
     for is_sorted in [true, false] {
         let mut cluster = start(4).await;
@@ -42,7 +42,7 @@ async fn a_million_rows_commit_in_one_transaction() {
 
 /// One node is away meanwhile, and then needs snapshots.
 #[tokio::test]
-#[ignore = "takes minutes"]
+#[ignore = "takes minutes: cargo xtask ranges"]
 async fn data_of_ten_times_the_budget_stays_within_it() {
     const ROWS_PER_MIB: u64 = 1024;
     let mut cluster = start(3).await;

@@ -28,33 +28,33 @@ async fn run(folder: &str, lines: &[&str]) {
 }
 
 #[tokio::test]
-#[ignore = "needs Python"]
+#[ignore = "needs Python: cargo xtask sql-drivers"]
 async fn psycopg() {
     let install = "BUILD/bin/pip install -q -r requirements.txt";
     run("python", &["python3 -m venv BUILD", install, "BUILD/bin/python check.py"]).await;
 }
 
 #[tokio::test]
-#[ignore = "needs Node"]
+#[ignore = "needs Node: cargo xtask sql-drivers"]
 async fn node_pg() {
     run("node", &["npm ci", "node check.mjs"]).await;
 }
 
 #[tokio::test]
-#[ignore = "needs Go"]
+#[ignore = "needs Go: cargo xtask sql-drivers"]
 async fn pgx() {
     run("go", &["go run ."]).await;
 }
 
 #[tokio::test]
-#[ignore = "needs Java and Maven"]
+#[ignore = "needs Java and Maven: cargo xtask sql-drivers"]
 async fn jdbc() {
     let install = "mvn -q dependency:copy -Dartifact=org.postgresql:postgresql:42.7.15 -DoutputDirectory=BUILD";
     run("java", &[install, "java -ea -cp BUILD/* Check.java"]).await;
 }
 
 #[tokio::test]
-#[ignore = "builds another workspace"]
+#[ignore = "builds another workspace: cargo xtask sql-drivers"]
 async fn tokio_postgres() {
     run("rust", &["cargo run --quiet --target-dir BUILD"]).await;
 }

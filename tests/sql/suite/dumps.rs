@@ -56,7 +56,7 @@ fn assert_same(expected: &str, found: &str) {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL 18"]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-dumps"]
 async fn a_database_returns_to_postgresql_unchanged() {
     let (postgres, cluster) = (Postgres::start(0, "--fsync=off").await, start(3, &[]).await);
     let directory = &tempfile::tempdir().unwrap();

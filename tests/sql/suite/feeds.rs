@@ -176,7 +176,7 @@ async fn a_reader_rebuilds_the_bank_through_splits_and_a_kill() {
 }
 
 #[tokio::test]
-#[ignore = "takes a minute"]
+#[ignore = "slow"]
 async fn a_reader_rebuilds_the_bank_through_splits_merges_moves_and_kills() {
     follow_the_bank(Faults::All).await;
 }

@@ -1,5 +1,4 @@
-//! Tests of real nodes. The ignored ones need other projects' programs: `cargo xtask sql-tools`,
-//! `sql-drivers`, `sql-replication` and `sql-dumps` run them.
+//! Tests of real nodes. Each ignored one names the command that runs it.
 
 mod access;
 mod backups;

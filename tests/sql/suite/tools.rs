@@ -13,7 +13,7 @@ pub(crate) const BALANCES: &str = "SELECT count(*), sum(delta) = ALL (\
     UNION ALL SELECT sum(bbalance) FROM pgbench_branches) FROM pgbench_history";
 
 #[tokio::test]
-#[ignore = "needs psql"]
+#[ignore = "needs psql: cargo xtask sql-tools"]
 async fn psql_logs_in_with_channel_binding_and_lists_tables() {
     let (cluster, files) = crate::access::secured(1).await;
     let url = url(cluster.nodes[0].port)
@@ -33,7 +33,7 @@ async fn psql_logs_in_with_channel_binding_and_lists_tables() {
 }
 
 #[tokio::test]
-#[ignore = "needs psql"]
+#[ignore = "needs psql: cargo xtask sql-tools"]
 async fn a_certificate_admits_only_the_user_that_it_names() {
     let ((cluster, ours), foreign) =
         (crate::access::secured(1).await, crate::access::certificates());
@@ -51,7 +51,7 @@ async fn a_certificate_admits_only_the_user_that_it_names() {
 }
 
 #[tokio::test]
-#[ignore = "needs pg_recvlogical"]
+#[ignore = "needs pg_recvlogical: cargo xtask sql-tools"]
 async fn pg_recvlogical_continues_where_it_has_stopped() {
     let cluster = start(1, &[]).await;
     let session = &mut cluster.connect(0).await;
@@ -81,7 +81,7 @@ async fn pgbench(port: u16, options: &str) -> f64 {
 }
 
 #[tokio::test]
-#[ignore = "needs pgbench"]
+#[ignore = "needs pgbench: cargo xtask sql-tools"]
 async fn pgbench_keeps_its_balances_through_kills_and_splits() {
     let mut cluster = start(3, &[]).await;
     let scale = number("QUORATE_SCALE", 1);

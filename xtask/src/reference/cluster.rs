@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::thread;
@@ -50,21 +50,11 @@ impl Drop for Member {
 
 impl Cluster {
     pub(super) fn start(program: &Path) -> Result<Self> {
-        // The listeners stay open until all ports are chosen, so that the ports differ.
-        let mut listeners = Vec::new();
-        let mut free = || -> Result<SocketAddr> {
-            let listener = TcpListener::bind("127.0.0.1:0")?;
-            let address = listener.local_addr()?;
-            listeners.push(listener);
-            Ok(address)
-        };
-        let mut choose = || -> Result<Addresses> {
-            let peer = free()?;
-            Ok(Addresses { peer, advertised: peer, client: free()?, consul: free()? })
-        };
-        let mut addresses = [choose()?, choose()?, choose()?];
+        let mut addresses = [(); 3].map(|()| {
+            let peer = free_address();
+            Addresses { peer, advertised: peer, client: free_address(), consul: free_address() }
+        });
         addresses[OBSERVED].advertised = relay::start(addresses[OBSERVED].peer)?;
-        drop(listeners);
         let folder = tempfile::tempdir()?;
         let mut cluster =
             Self { program: program.to_owned(), addresses, members: [None, None, None], folder };
@@ -147,12 +137,14 @@ impl Cluster {
     }
 }
 
+fn free_address() -> SocketAddr {
+    (Ipv4Addr::LOCALHOST, testkit_core::free_port()).into()
+}
+
 /// Runs a node of the database until it is ready, and returns its metrics.
 pub(super) fn scrape_sql_node(program: &Path) -> Result<String> {
     let folder = tempfile::tempdir()?;
-    let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0"));
-    let [peer, http, sql] = listeners.map(|listener| listener?.local_addr());
-    let (peer, http, sql) = (peer?, http?, sql?);
+    let [peer, http, sql] = [(); 3].map(|()| free_address());
     let mut command = program::command(program);
     command.args(["sql", "start", "--log-level=warn", "--disk-reserve=0", "--data-dir"]);
     command.arg(folder.path()).arg(format!("--sql-address={sql}"));

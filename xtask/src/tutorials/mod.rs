@@ -29,6 +29,7 @@ const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
 
 /// Runs all tested pages, also after one has failed.
 pub(crate) fn run(program: Program<'_>) -> Result<()> {
+    crate::tools::require(&["curl", "openssl", "postgresql"])?;
     let pages = FOLDERS.iter().map(|folder| tested_pages(&root().join(folder)));
     let pages = pages.collect::<Result<Vec<_>>>()?.concat();
     run::run("cargo", &["build", "--quiet", "--workspace", "--example", "http_service"])?;

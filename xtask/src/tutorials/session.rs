@@ -80,7 +80,7 @@ fn shell(folder: &Path) -> Result<Command> {
             bash.env_remove(name);
         }
     }
-    let path = std::env::var_os("PATH").unwrap_or_default();
+    let path = crate::tools::search_path();
     let path = [folder.join("bin"), target_directory().join("debug/examples")]
         .into_iter()
         .chain(std::env::split_paths(&path));

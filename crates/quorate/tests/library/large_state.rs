@@ -54,7 +54,7 @@ fn peak_mib() -> usize {
 }
 
 #[test]
-#[ignore = "takes 2 GiB and a minute: cargo test --release -p quorate -- --ignored --nocapture"]
+#[ignore = "takes 2 GiB and a minute: cargo xtask large-state"]
 fn a_gigabyte_reaches_a_new_member_while_commands_continue() {
     const STATE_MIB: usize = 1024;
     /// For both members together.

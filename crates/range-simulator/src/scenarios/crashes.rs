@@ -150,13 +150,13 @@ fn a_snapshot_survives_some_crashes() -> Checked {
 }
 
 #[test]
-#[ignore = "takes half a minute in a debug build"]
+#[ignore = "slow"]
 fn a_split_survives_every_crash() -> Checked {
     [&[N1][..], &[N2], &[N1, N2, N3]].into_iter().try_for_each(|nodes| crash_in(split, nodes, 1))
 }
 
 #[test]
-#[ignore = "takes a minute in a debug build"]
+#[ignore = "slow"]
 fn a_snapshot_survives_every_crash() -> Checked {
     crash_in(snapshots, &[N3], 1)
 }
@@ -170,7 +170,7 @@ fn moves_merges_and_recoveries_survive_some_crashes() -> Checked {
 }
 
 #[test]
-#[ignore = "takes minutes in a debug build"]
+#[ignore = "slow"]
 fn a_move_survives_every_crash() -> Checked {
     crash_in(late_split, &[N3], 1)?;
     crash_in(return_of_replica, &[N3], 1)?;
@@ -180,7 +180,7 @@ fn a_move_survives_every_crash() -> Checked {
 }
 
 #[test]
-#[ignore = "takes minutes in a debug build"]
+#[ignore = "slow"]
 fn a_merge_survives_every_crash() -> Checked {
     crash_in(snapshot_of_merge, &[N3], 1)?;
     crash_in(cancellation, &[N1, N2, N3], 1)?;
@@ -188,7 +188,7 @@ fn a_merge_survives_every_crash() -> Checked {
 }
 
 #[test]
-#[ignore = "takes a minute in a debug build"]
+#[ignore = "slow"]
 fn a_recovery_survives_every_crash() -> Checked {
     crash_in(recovery, &[N3], 1)
 }

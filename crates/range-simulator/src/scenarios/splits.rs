@@ -87,7 +87,7 @@ fn twenty_splits_cause_no_snapshot() -> Checked {
 }
 
 #[test]
-#[ignore = "takes minutes in a debug build"]
+#[ignore = "slow"]
 fn a_thousand_splits_cause_no_snapshot() -> Checked {
     split_in_a_row(1000)
 }

@@ -401,7 +401,7 @@ fn a_correct_machine_passes() {
 
 /// `SEEDS=1..2000 cargo test --release -p quorate-simulator -- --ignored --nocapture of_many`
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "slow"]
 fn a_correct_machine_passes_seeds_of_many() {
     let seeds = std::env::var("SEEDS").unwrap_or_else(|_| "1..500".to_owned());
     let (from, to) = seeds.split_once("..").expect("FROM..TO");

@@ -234,7 +234,7 @@ fn a_crash_leaves_the_last_batch_or_the_one_under_way() {
 }
 
 #[test]
-#[ignore = "takes a minute: every operation, several seeds"]
+#[ignore = "slow"]
 fn a_crash_at_any_operation_leaves_the_last_batch_or_the_one_under_way() {
     let run = Run::new(10, 12);
     let (trace, acknowledged) = recorded(&run);
@@ -341,7 +341,7 @@ fn a_flipped_bit_is_an_error_or_harmless() {
 }
 
 #[test]
-#[ignore = "takes minutes: every byte"]
+#[ignore = "slow"]
 fn a_bit_flipped_anywhere_is_an_error_or_harmless() {
     for seed in 0..3 {
         rot(1, seed);

@@ -73,7 +73,7 @@ async fn a_dropped_table_returns_as_of_the_second_before() {
 
 mod dumps {
     #[tokio::test]
-    #[ignore = "needs pg_dump and psql"]
+    #[ignore = "needs pg_dump and psql: cargo xtask sql-dumps"]
     async fn a_dropped_table_returns_with_its_definition() {
         super::bring_back(super::steps()[3]).await;
     }

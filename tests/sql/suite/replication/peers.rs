@@ -67,14 +67,14 @@ async fn under_writes(port: u16, sql: &str, work: impl Future<Output = ()>) {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL 18"]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-replication"]
 async fn postgresql_sends_the_same_messages() {
     let postgres = Postgres::start(0, "--fsync=off --wal-level=logical").await;
     super::messages::check_steps(postgres.port).await;
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL 18"]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-replication"]
 async fn a_subscriber_ends_with_equal_tables() {
     for options in ["binary = false", "binary = true, origin = none, two_phase, failover"] {
         subscribe(options).await;
@@ -135,7 +135,7 @@ async fn balancer(cluster: &Cluster) -> u16 {
 }
 
 #[tokio::test]
-#[ignore = "needs Java and Maven"]
+#[ignore = "needs Java and Maven: cargo xtask sql-replication"]
 async fn debezium_continues_within_a_transaction_and_on_another_node() {
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tools/sql-drivers/debezium");
     let jars = concat!(env!("CARGO_TARGET_TMPDIR"), "/sql-drivers/debezium");

@@ -18,7 +18,7 @@ const TABLES: [&str; 5] =
     ["pgbench_accounts", "pgbench_branches", "pgbench_tellers", "pgbench_history", "ballast"];
 
 #[tokio::test]
-#[ignore = "needs pgbench, and takes minutes"]
+#[ignore = "needs pgbench, and takes minutes: cargo xtask sql-scale"]
 async fn a_backup_under_load_equals_the_source_at_its_timestamp() {
     let memory = format!("--memory={}MiB", number("QUORATE_MEMORY_MIB", 512));
     let (source, directory) =

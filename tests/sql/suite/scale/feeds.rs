@@ -18,7 +18,7 @@ fn percentiles(mut ms: Vec<f64>) -> String {
 }
 
 #[tokio::test]
-#[ignore = "needs pgbench"]
+#[ignore = "needs pgbench: cargo xtask sql-scale"]
 async fn a_feed_keeps_up_with_pgbench() {
     let cluster = crate::start(3, &[]).await;
     output(command(&format!("pgbench -i {}", url(cluster.nodes[0].port)))).await;
@@ -60,7 +60,7 @@ async fn lag(cluster: &Cluster) -> String {
 }
 
 #[tokio::test]
-#[ignore = "a measurement"]
+#[ignore = "a measurement: cargo xtask sql-scale"]
 async fn idle_feeds_cost_little() {
     const TABLES: usize = 100;
     let mut cluster = crate::start(3, &["--max-connections=1100"]).await;
@@ -88,7 +88,7 @@ async fn idle_feeds_cost_little() {
 }
 
 #[tokio::test]
-#[ignore = "a measurement"]
+#[ignore = "a measurement: cargo xtask sql-scale"]
 async fn a_notification_arrives_quickly() {
     let cluster = crate::start(3, &[]).await;
     let (sender, listener) = (&mut cluster.connect(1).await, &mut cluster.connect(2).await);

@@ -24,7 +24,7 @@ enum Phase {
 }
 
 #[tokio::test]
-#[ignore = "needs pgbench, and takes minutes"]
+#[ignore = "needs pgbench, and takes minutes: cargo xtask sql-scale"]
 async fn three_nodes_grow_to_six_and_lose_two() {
     let range_size = format!("--range-max-bytes={}MiB", number("QUORATE_RANGE_MIB", 64));
     let memory = format!("--memory={}MiB", number("QUORATE_MEMORY_MIB", 512));

@@ -10,7 +10,7 @@ use sql_tests::programs::figure;
 use super::{pause_ms, total};
 
 #[tokio::test]
-#[ignore = "takes minutes"]
+#[ignore = "takes minutes: cargo xtask sql-scale"]
 async fn idle_replicas_cost_little() {
     let mut cluster = crate::start(3, &["--range-max-bytes=4KiB"]).await;
     let session = &mut cluster.connect(0).await;

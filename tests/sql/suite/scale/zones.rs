@@ -29,7 +29,7 @@ struct Writes {
 }
 
 #[tokio::test]
-#[ignore = "takes minutes"]
+#[ignore = "takes minutes: cargo xtask sql-scale"]
 async fn every_table_outlasts_the_loss_of_each_zone() {
     let mut cluster = crate::waiting(ZONES * number("QUORATE_NODES_PER_ZONE", 2) as usize, &[]);
     for index in 0..cluster.nodes.len() {

@@ -1,0 +1,215 @@
+//! The gate, which `.ci/run` starts. It changes no source file.
+//!
+//! Each step runs in a process of its own, with a time limit. A failure does not stop later steps:
+//! the summary lists all failures, each with the command that repeats it.
+
+mod ignored;
+mod steps;
+mod transcript;
+
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+
+use crate::family::Family;
+use crate::processes;
+use crate::run::command;
+pub(crate) use ignored::check_reasons;
+use steps::{Lane, STEPS, Step};
+use transcript::Transcript;
+
+/// Several times what the slowest step takes, with its build.
+const STEP_LIMIT: Duration = Duration::from_secs(60 * 60);
+/// How often a silent step is checked for its end.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Cargo locks its directory while it builds, but not while tests run. If clippy takes the lock
+/// first, the tests wait for it, and the gate takes longer.
+const HEAD_START: Duration = Duration::from_secs(5);
+const USAGE: &str = "usage: .ci/run [--full [raft|store|sql] | --only STEP... | --list]";
+
+/// What a step has done.
+struct Outcome {
+    step: &'static Step,
+    duration: Duration,
+    result: Result<()>,
+    transcript: Transcript,
+}
+
+pub(crate) fn run(options: &[&str]) -> Result<()> {
+    match options {
+        ["--list"] => {
+            STEPS.iter().for_each(|step| println!("{:<18} {}", step.name, step.scope));
+            Ok(())
+        }
+        // This is also how the gate starts the process of a step.
+        ["--only", name] => (find(name)?.run)(),
+        _ => {
+            let began = Instant::now();
+            let outcomes = run_steps(&select(options)?)?;
+            summarize(&outcomes, began.elapsed())
+        }
+    }
+}
+
+fn select(options: &[&str]) -> Result<Vec<&'static Step>> {
+    Ok(match options {
+        [] => STEPS.iter().filter(|step| step.scope.is_in_gate()).collect(),
+        ["--full"] => STEPS.iter().collect(),
+        ["--full", family] => {
+            let family = Family::parse(family).context(USAGE)?;
+            STEPS.iter().filter(|step| step.scope.covers(family)).collect()
+        }
+        ["--only", names @ ..] if !names.is_empty() => {
+            names.iter().copied().map(find).collect::<Result<_>>()?
+        }
+        _ => bail!(USAGE),
+    })
+}
+
+fn find(name: &str) -> Result<&'static Step> {
+    let found = STEPS.iter().find(|step| step.name == name);
+    found.with_context(|| format!("there is no step `{name}`: see `.ci/run --list`"))
+}
+
+fn run_steps(steps: &[&'static Step]) -> Result<Vec<Outcome>> {
+    let program = std::env::current_exe()?.to_string_lossy().into_owned();
+    let run_lane = |lane: Lane| -> Vec<Outcome> {
+        let steps = steps.iter().filter(|step| step.lane == lane);
+        steps.map(|step| run_step(&program, step)).collect()
+    };
+    let mut outcomes = run_lane(Lane::First);
+    thread::scope(|scope| {
+        let background = scope.spawn(|| {
+            thread::sleep(HEAD_START);
+            run_lane(Lane::Background)
+        });
+        outcomes.extend(run_lane(Lane::Foreground));
+        outcomes.extend(background.join().expect("running a step does not panic"));
+    });
+    Ok(outcomes)
+}
+
+fn run_step(program: &str, step: &'static Step) -> Outcome {
+    let began = Instant::now();
+    let mut transcript = Transcript::default();
+    let is_background = step.lane == Lane::Background;
+    let niceness = if is_background { "19" } else { "0" };
+    // Output from the background is printed in one piece, so that the two lanes do not mix.
+    let mut held_back = String::new();
+    let mut show = |line: &str| {
+        transcript.read(line);
+        if is_background {
+            held_back.extend([line, "\n"]);
+        } else {
+            println!("{line}");
+        }
+    };
+    show(&format!("\n### {}", step.name));
+    let arguments = ["-n", niceness, program, "ci", "--only", step.name];
+    let result = follow("nice", &arguments, STEP_LIMIT, show);
+    print!("{held_back}");
+    Outcome { step, duration: began.elapsed(), result, transcript }
+}
+
+/// Runs a program, and passes on each line that it prints. Kills it after `limit`.
+fn follow(
+    program: &str,
+    arguments: &[&str],
+    limit: Duration,
+    mut show: impl FnMut(&str),
+) -> Result<()> {
+    let (reader, writer) = std::io::pipe()?;
+    let mut child = command(program, arguments)
+        .stdin(Stdio::null())
+        .stdout(writer.try_clone()?)
+        .stderr(writer)
+        .spawn()?;
+    let (sender, lines) = mpsc::sync_channel(0);
+    thread::spawn(move || {
+        let mut lines = BufReader::new(reader).split(b'\n').map_while(Result::ok);
+        lines.try_for_each(|line| sender.send(line))
+    });
+
+    let deadline = Instant::now() + limit;
+    while Instant::now() < deadline {
+        let status = match lines.recv_timeout(POLL_INTERVAL) {
+            Ok(line) => {
+                show(&String::from_utf8_lossy(&line));
+                None
+            }
+            // A process that the step has left behind can keep the pipe open.
+            Err(RecvTimeoutError::Timeout) => child.try_wait()?,
+            Err(RecvTimeoutError::Disconnected) => Some(child.wait()?),
+        };
+        if let Some(status) = status {
+            ensure!(status.success(), "{status}");
+            return Ok(());
+        }
+    }
+    processes::kill_all(child.id());
+    child.wait()?;
+    bail!("not done within {} minutes", limit.as_secs() / 60)
+}
+
+fn summarize(outcomes: &[Outcome], duration: Duration) -> Result<()> {
+    println!("\n### Summary");
+    for Outcome { step, duration, result, .. } in outcomes {
+        let verdict = if result.is_ok() { "ok" } else { "FAILED" };
+        println!("{:<18} {:>5} s  {verdict}", step.name, duration.as_secs());
+    }
+    let mut failed = 0;
+    for Outcome { step, result, transcript, .. } in outcomes {
+        let Err(error) = result else { continue };
+        failed += 1;
+        println!("\n{0} failed ({error:#}). To repeat it: .ci/run --only {0}", step.name);
+        transcript.failures().for_each(|failure| println!("    {failure}"));
+    }
+    println!("\n{} s in all", duration.as_secs());
+    println!("steps: {} passed, {failed} failed", outcomes.len() - failed);
+    ensure!(failed == 0, "the gate has failed");
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(options: &[&str]) -> Vec<&'static str> {
+        select(options).unwrap().iter().map(|step| step.name).collect()
+    }
+
+    #[test]
+    fn a_family_adds_its_own_steps_to_the_gate() {
+        let sql = names(&["--full", "sql"]);
+        assert!(names(&[]).iter().all(|name| sql.contains(name)));
+        assert!(["clippy", "tests", "sql-drivers"].iter().all(|name| sql.contains(name)));
+        assert!(!sql.contains(&"etcdctl") && !names(&[]).contains(&"sql-drivers"));
+    }
+
+    #[test]
+    fn a_misspelt_option_is_refused() {
+        for options in [&["--ful"][..], &["--full", "SQL"], &["--only"], &["--only", "tests", "x"]]
+        {
+            assert!(select(options).is_err(), "{options:?}");
+        }
+    }
+
+    #[test]
+    fn a_step_reports_both_streams_and_its_status() {
+        let mut lines = Vec::new();
+        let script = ["-c", "echo out; echo error >&2; exit 3"];
+        let result = follow("sh", &script, STEP_LIMIT, |line| lines.push(line.to_owned()));
+        assert_eq!(result.unwrap_err().to_string(), "exit status: 3");
+        assert_eq!(lines, ["out", "error"]);
+    }
+
+    #[test]
+    fn a_step_that_takes_too_long_is_killed() {
+        let error = follow("sleep", &["100000"], Duration::ZERO, |_| {}).unwrap_err();
+        assert!(error.to_string().contains("not done within"), "{error}");
+    }
+}

@@ -1,0 +1,146 @@
+//! The steps of the gate, in their order.
+//!
+//! The gate has a budget of time (docs/internals/testing.md), so its own steps use only the build of
+//! `cargo test`. Whatever needs an optimised build, an earlier release or Go belongs to `--full`.
+
+use std::fmt;
+
+use anyhow::Result;
+
+use super::ignored::run_slow;
+use crate::family::Family::{self, Raft, Sql, Store};
+use crate::program::Program;
+use crate::suites::Profile::{Debug, Release};
+use crate::{check, deny, reference, released, run, seeds, sql, suites, tutorials, web};
+
+pub(super) const STEPS: &[Step] = &[
+    gate("style", check::style).in_lane(Lane::First),
+    gate("build", || run::cargo("test --workspace --no-run")).in_lane(Lane::First),
+    gate("clippy", || check::clippy(None)).in_lane(Lane::Background),
+    gate("tests", || run::cargo("test --workspace --no-fail-fast")),
+    gate("sql-compare", || sql::compare(Debug, &["--count", "2000"])),
+    gate("sql-tools", || sql::tools(Debug)),
+    gate("kill-leader", || suites::kill_leader(Debug, "3")),
+    gate("reference", || reference::run(reference::Options::parse(&["--check"]).expect("valid"))),
+    gate("web-lints", web::lints),
+    gate("sql-seeds", || seeds::sql(Debug, "6")).in_lane(Lane::Background),
+    gate("range-seeds", || seeds::ranges(Debug, 10)).in_lane(Lane::Background),
+    gate("store-seeds", || seeds::store(Debug, 1)).in_lane(Lane::Background),
+    full(&[Raft], "raft-slow", || run_slow(Raft)),
+    full(&[Raft], "large-state", suites::large_state),
+    full(&[Raft], "explorer", seeds::explore),
+    full(&[Raft], "raft-node", raft_node),
+    full(&[Raft, Store], "more-store-seeds", || seeds::store(Release, 50)),
+    full(&[Raft, Store], "chaos", || suites::chaos(Debug, &["--faults", FAULTS])),
+    full(&[Raft, Store], "upgrade", || suites::upgrade_once(Debug, &released::ALL)),
+    full(&[Store], "store-slow", || run_slow(Store)),
+    full(&[Store], "etcdctl", || suites::etcdctl(Debug)),
+    full(&[Store], "etcd-file", || suites::etcd_file(Debug)),
+    full(&[Store], "imports", || suites::imports(Debug, &["--histories", "12", "--etcd", "3.7"])),
+    full(&[Store], "migration", || suites::migration(Debug, "3.7")),
+    full(&[Store], "differential", || suites::differential(Debug, "300", "1")),
+    full(&[Store], "clients", || suites::clients(Debug)),
+    full(&[Store], "restored", || suites::restored(Debug)),
+    full(&[Store, Sql], "tutorials", || tutorials::run(Program::Built)),
+    full(&[Store, Sql], "web", web::test),
+    full(&[Sql], "sql-slow", || run_slow(Sql)),
+    full(&[Sql], "sql-drivers", sql::drivers),
+    full(&[Sql], "sql-dumps", sql::dumps),
+    full(&[Sql], "sql-replication", sql::replication),
+    full(&[Sql], "sql-recordings", sql::recordings),
+    full(&[Sql], "more-sql-compare", || sql::compare(Debug, &["--seed", "8"])),
+    full(&[Sql], "more-sql-seeds", || seeds::sql(Release, "200")),
+    full(&[Sql], "more-range-seeds", || seeds::ranges(Release, 1000)),
+    full(&[Sql], "ranges", || suites::ranges("20")),
+    full(&[Sql], "sql-scale", sql::scale),
+    full(&[Raft, Store, Sql], "examples", || run::cargo("test --workspace --doc --no-fail-fast")),
+    full(&[], "rustdoc", rustdoc),
+    full(&[], "packages", || run::cargo(PACKAGE)),
+    full(&[], "deny", deny::run),
+];
+
+const FAULTS: &str = "kill,partition,link-lose,data-wipe,data-old";
+
+/// Creates the packages as for publication, without building them again.
+const PACKAGE: &str = "package --workspace --no-verify --exclude-lockfile --allow-dirty --quiet \
+    --exclude benchmarks --exclude conformance --exclude ranges --exclude sql-cases \
+    --exclude sql-programs --exclude sql-tests --exclude testkit --exclude xtask";
+
+pub(super) struct Step {
+    pub(super) name: &'static str,
+    pub(super) scope: Scope,
+    pub(super) lane: Lane,
+    pub(super) run: fn() -> Result<()>,
+}
+
+impl Step {
+    const fn in_lane(self, lane: Lane) -> Self {
+        Self { lane, ..self }
+    }
+}
+
+const fn gate(name: &'static str, run: fn() -> Result<()>) -> Step {
+    Step { name, scope: Scope::Gate, lane: Lane::Foreground, run }
+}
+
+const fn full(families: &'static [Family], name: &'static str, run: fn() -> Result<()>) -> Step {
+    Step { name, scope: Scope::Full(families), lane: Lane::Foreground, run }
+}
+
+/// Which runs include a step.
+#[derive(Clone, Copy)]
+pub(super) enum Scope {
+    Gate,
+    /// `--full` alone, or with one of these families.
+    Full(&'static [Family]),
+}
+
+impl Scope {
+    pub(super) fn is_in_gate(self) -> bool {
+        matches!(self, Self::Gate)
+    }
+
+    pub(super) fn covers(self, family: Family) -> bool {
+        match self {
+            Self::Gate => true,
+            Self::Full(families) => families.contains(&family),
+        }
+    }
+}
+
+impl fmt::Display for Scope {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self::Full(families) = self else { return formatter.write_str("always") };
+        let names = Vec::from_iter(families.iter().map(|family| format!("{family:?}")));
+        write!(formatter, "--full {}", names.join("|").to_lowercase())
+    }
+}
+
+/// The steps of a lane run one after the other.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Lane {
+    /// Before the other lanes.
+    First,
+    /// Tests with processes, which mostly wait.
+    Foreground,
+    /// Steps that only compute. They get the processor time that the foreground leaves.
+    Background,
+}
+
+fn rustdoc() -> Result<()> {
+    // With an example, the dependencies get the features that clippy has checked them with.
+    let mut cargo = run::cargo_command(
+        "doc --workspace --no-deps --quiet --lib --example simulate_your_machine --bin measure \
+         --bin quorate-simulate --bin xtask",
+    );
+    run::run_command(cargo.env("RUSTDOCFLAGS", "-D warnings"))
+}
+
+/// This suite depends on tenths of a second, so it may fail on a busy machine. The same scenarios in
+/// simulated time, which are among the tests, are decisive.
+fn raft_node() -> Result<()> {
+    if let Err(error) = suites::raft_node(Debug, "1") {
+        println!("==> FAILED, but perhaps because the machine is busy: {error:#}");
+    }
+    Ok(())
+}

@@ -1,0 +1,88 @@
+//! Finds the failed and the unfinished tests in the output of `cargo test`.
+
+use std::collections::BTreeSet;
+
+/// What the output of a step has said about single tests.
+#[derive(Default)]
+pub(super) struct Transcript {
+    /// The option of cargo that selects the running test program. Suites do not print it: their
+    /// tests need tools and variables, so only the whole step repeats them.
+    target: Option<String>,
+    /// Whether the lines are the list of names that follows `failures:`.
+    is_in_list: bool,
+    failed: Vec<String>,
+    /// Tests that were reported as slow, and not yet as ended.
+    running: BTreeSet<String>,
+}
+
+impl Transcript {
+    pub(super) fn read(&mut self, line: &str) {
+        if let Some(test) = line.strip_prefix("    ").filter(|_| self.is_in_list) {
+            self.running.remove(test);
+            self.failed.push(self.command(test));
+            return;
+        }
+        self.is_in_list = line == "failures:";
+        match line.split_whitespace().collect::<Vec<_>>()[..] {
+            ["Doc-tests", _] => self.target = Some("--doc".to_owned()),
+            ["Running", "unittests", "src/lib.rs", ..] => self.target = Some("--lib".to_owned()),
+            ["Running", "unittests", ..] => self.target = Some("--bins".to_owned()),
+            ["Running", .., program] => {
+                let file = program.rsplit('/').next().unwrap_or_default();
+                self.target = file.rsplit_once('-').map(|(name, _hash)| format!("--test {name}"));
+            }
+            ["test", "result:", ..] => self.running.clear(),
+            ["test", test, "has", "been", "running", ..] => _ = self.running.insert(test.into()),
+            ["test", test, "hangs:", ..] => self.failed.push(self.command(test)),
+            ["test", test, "...", ..] => _ = self.running.remove(test),
+            _ => {}
+        }
+    }
+
+    /// One line for each test that has failed or not ended.
+    pub(super) fn failures(&self) -> impl Iterator<Item = String> {
+        let running = self.running.iter().map(|test| format!("still running: {test}"));
+        self.failed.iter().cloned().chain(running)
+    }
+
+    fn command(&self, test: &str) -> String {
+        // The name of an example begins with its file, and rustdoc splits a filter at spaces.
+        let filter = test.split(' ').next().unwrap_or_default();
+        match &self.target {
+            Some(target) => {
+                format!("cargo test --workspace {target} -- --include-ignored {filter}")
+            }
+            None => test.to_owned(),
+        }
+    }
+}
+
+#[test]
+fn each_failed_test_gets_its_command() {
+    let output = "     Running unittests src/lib.rs (target/debug/deps/quorate_kv-1f)
+test a::slow has been running for over 60 seconds
+test a::slow ... ok
+failures:
+
+---- a::wrong stdout ----
+    left: 1
+failures:
+    a::wrong
+
+   Doc-tests quorate
+failures:
+    crates/quorate/src/lib.rs - Member (line 3)
+
+     Running suite/main.rs (target/debug/deps/sql-2e)
+test b::endless has been running for over 60 seconds
+test b::stuck hangs: it has not ended within 300 s";
+    let mut transcript = Transcript::default();
+    output.lines().for_each(|line| transcript.read(line));
+    let expected = [
+        "cargo test --workspace --lib -- --include-ignored a::wrong",
+        "cargo test --workspace --doc -- --include-ignored crates/quorate/src/lib.rs",
+        "cargo test --workspace --test sql -- --include-ignored b::stuck",
+        "still running: b::endless",
+    ];
+    assert_eq!(Vec::from_iter(transcript.failures()), expected);
+}

@@ -1,0 +1,56 @@
+//! Runs the three simulators, and the explorer.
+
+use anyhow::Result;
+
+use crate::program;
+use crate::run::{self, cargo_command, run_command};
+use crate::suites::Profile;
+
+/// The workloads of the store's simulator, each with its number of seeds in one round.
+const WORKLOADS: [(&str, u32); 6] = [
+    ("--from 1", 12),
+    ("--from 601 --watch --leases", 6),
+    ("--from 901 --leases --users", 1),
+    ("--from 951 --focus repairs --seconds-min 8 --operations-min 60", 2),
+    ("--registry", 1),
+    ("--pilot", 4),
+];
+
+/// Bounds that the explorer covers completely within seconds.
+const EXPLORED: [&str; 5] = [
+    "--terms 1 --commands 1 --crashes 0",
+    "--terms 1 --commands 0 --crashes 1",
+    "--terms 3 --commands 0 --crashes 0 --fast-disks --start led",
+    "--terms 2 --commands 0 --crashes 0 --fast-disks --start led --change -3",
+    "--terms 2 --commands 0 --crashes 0 --fast-disks --start led --safeguards",
+];
+
+pub(crate) fn store(profile: Profile, rounds: u32) -> Result<()> {
+    let runs = WORKLOADS.map(|(options, seeds)| format!("{options} --count {}", seeds * rounds));
+    let twice = ["--seed 1 --twice --watch --leases".to_owned()];
+    simulate(profile, "quorate-simulate", &[&runs[..], &twice].concat())
+}
+
+pub(crate) fn explore() -> Result<()> {
+    let runs = EXPLORED.map(|bounds| format!("explore {bounds}"));
+    simulate(Profile::Release, "quorate-simulate", &runs)
+}
+
+pub(crate) fn ranges(profile: Profile, count: u32) -> Result<()> {
+    simulate(profile, "quorate-simulate-ranges", &[format!("--count {count}")])
+}
+
+pub(crate) fn sql(profile: Profile, count: &str) -> Result<()> {
+    let packages = match profile {
+        Profile::Debug => "--workspace",
+        Profile::Release => "--release --package quorate-sql-simulator",
+    };
+    let test = format!("test --quiet {packages} --lib -- --ignored ::seeds::seeds_pass");
+    run_command(cargo_command(&test).env("SEEDS", format!("0..{count}")))
+}
+
+fn simulate(profile: Profile, simulator: &str, runs: &[String]) -> Result<()> {
+    let program = program::build(profile, simulator)?;
+    let program = program.to_string_lossy();
+    run::all(runs.iter().map(|options| run::run(&program, &Vec::from_iter(options.split(' ')))))
+}
