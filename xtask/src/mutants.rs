@@ -205,7 +205,7 @@ fn fails_a_seed(mutant: &Mutant, seeds: u32, folder: &Path) -> Result<bool> {
 /// A variant that does not compile fails too, so this looks for the verdict of the test.
 fn fails_its_test(mutant: &Mutant, folder: &Path) -> Result<bool> {
     let mut test = cargo(folder, &["test"]);
-    test.args(&mutant.arguments).args(["--", "--exact", &mutant.checker]);
+    test.args(&mutant.arguments).args(["--", "--include-ignored", "--exact", &mutant.checker]);
     let ended = test.stderr(Stdio::inherit()).output().context("cannot run cargo")?;
     let text = String::from_utf8_lossy(&ended.stdout);
     print!("{text}");

@@ -76,7 +76,7 @@ impl Server for Sessions {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL 18"]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-recordings"]
 async fn postgresql_confirms_the_shared_scripts() {
     let postgres = Postgres::start(0, "--fsync=off").await;
     for path in files("shared") {

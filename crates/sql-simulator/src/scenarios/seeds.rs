@@ -33,7 +33,7 @@ fn run_on_all_cores(seeds: Range<u64>, detail: Detail, mut judge: impl FnMut(u64
 }
 
 #[test]
-#[ignore = "takes seconds for each seed"]
+#[ignore = "takes seconds for each seed: cargo xtask sql-seeds"]
 fn seeds_pass() {
     let seeds = env::var("SEEDS").map_or(Some(0..20), |text| parse_seeds(&text));
     let seeds = seeds.expect("SEEDS must be FIRST..END, such as 7..8 for seed 7");
