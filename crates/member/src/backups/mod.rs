@@ -220,7 +220,8 @@ impl Schedule {
             return Ok(false);
         }
         // The format of `sha256sum --check`.
-        archive.put(&[name, CHECKSUM].concat(), format!("{written:x}  {name}\n").into()).await?;
+        let digits = String::from_iter(written.iter().map(|byte| format!("{byte:02x}")));
+        archive.put(&[name, CHECKSUM].concat(), format!("{digits}  {name}\n").into()).await?;
         Ok(true)
     }
 }
