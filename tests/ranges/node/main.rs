@@ -16,9 +16,6 @@ use tokio::sync::mpsc;
 
 use self::workloads::Session;
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 #[derive(Parser)]
 enum Command {
     Start(Box<StartFlags>),
@@ -40,6 +37,7 @@ impl Guest for Workloads {
 }
 
 fn main() -> ExitCode {
+    quorate_allocator::start_purging();
     match Command::parse() {
         Command::Start(flags) => quorate_range_node::start(*flags, Arc::new(Workloads)),
         Command::Init(flags) => quorate_range_node::init(&flags),

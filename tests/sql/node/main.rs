@@ -2,9 +2,6 @@
 
 use clap::Parser;
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 #[derive(Parser)]
 struct Arguments {
     #[command(subcommand)]
@@ -12,5 +9,6 @@ struct Arguments {
 }
 
 fn main() -> std::process::ExitCode {
+    quorate_allocator::start_purging();
     quorate_sql_node::run(Arguments::parse().command)
 }
