@@ -14,12 +14,18 @@ const WITH_SERVERS: [&str; 2] = ["library", "own_host"];
 /// Runs [`lints`] and then the tests, for one family or for all.
 pub(crate) fn run(family: Option<Family>) -> Result<()> {
     lints(family)?;
-    let mut cargo = run::cargo_command("test --quiet --no-fail-fast --lib");
-    cargo.args(selection(family)?.split(' '));
-    for test in crates(family)?.iter().flat_map(|found| &found.tests) {
-        if !WITH_SERVERS.contains(&test.as_str()) {
-            cargo.args(["--test", test]);
-        }
+    let packages = selection(family)?;
+    let tests = Vec::from_iter(crates(family)?.into_iter().flat_map(|found| found.tests));
+    let starts_servers = |test: &String| WITH_SERVERS.contains(&test.as_str());
+    let mut cargo = run::cargo_command(&format!("test --quiet --no-fail-fast {packages}"));
+    if tests.iter().any(starts_servers) {
+        // A test of the simulator runs this example, which cargo does not build for named tests.
+        run::cargo(&format!("build --quiet {packages} --example simulate_your_machine"))?;
+        let others = tests.iter().filter(|test| !starts_servers(test));
+        cargo.args(["--lib", "--bins"]).args(others.flat_map(|test| ["--test", test]));
+    } else {
+        // Unlike `--lib`, this builds no test program for a library with `test = false`.
+        cargo.arg("--tests");
     }
     run::run_command(&mut cargo)
 }

@@ -114,7 +114,7 @@ impl Run {
             ),
             "fuzz" => (
                 "test --profile checked --lib --test types --test functions --test plan --test exec",
-                "--nocapture fuzz_",
+                "--nocapture --include-ignored fuzz_",
             ),
             _ => ("test --profile checked --test *", "--nocapture --ignored crash_images_of"),
         };

@@ -42,10 +42,10 @@ pub(crate) fn ranges(profile: Profile, count: u32) -> Result<()> {
 
 pub(crate) fn sql(profile: Profile, count: &str) -> Result<()> {
     let packages = match profile {
-        Profile::Debug => "--workspace",
-        Profile::Release => "--release --package quorate-sql-simulator",
+        Profile::Debug => "--workspace --tests",
+        Profile::Release => "--release --package quorate-sql-simulator --lib",
     };
-    let test = format!("test --quiet {packages} --lib -- --ignored ::seeds::seeds_pass");
+    let test = format!("test --quiet {packages} -- --ignored ::seeds::seeds_pass");
     run_command(cargo_command(&test).env("SEEDS", format!("0..{count}")))
 }
 

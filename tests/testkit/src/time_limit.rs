@@ -24,8 +24,9 @@ pub fn limit_this_test() {
 }
 
 fn begin() -> Option<Sender<()>> {
-    // Tests marked `ignored` may take hours.
-    if std::env::args().any(|argument| argument.ends_with("ignored")) {
+    // Ignored tests may take hours, except the slow ones of `.ci/run --full`, which sets this.
+    let is_ignored = std::env::args().any(|argument| argument.ends_with("ignored"));
+    if is_ignored && std::env::var_os("QUORATE_LIMIT_IGNORED").is_none() {
         return None;
     }
     // The thread of a test has its name. Other threads may run several tests, or none.

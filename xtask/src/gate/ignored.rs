@@ -1,7 +1,7 @@
 //! The tests that `cargo test` leaves out. The reason in `#[ignore]` says who runs each: it is either
 //! `slow`, for the slow tests of the family, or it ends with a command of `cargo xtask`.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use crate::family::Family;
 use crate::run::{self, output, root};
@@ -21,11 +21,12 @@ pub(super) fn run_slow(family: Family) -> Result<()> {
     let mut cargo = run::cargo_command("test --workspace --tests --no-fail-fast -- --ignored");
     // Without a filter, all ignored tests would run.
     assert!(!tests.is_empty(), "each family has slow tests");
+    cargo.env("QUORATE_LIMIT_IGNORED", "1");
     run::run_command(cargo.args(tests.iter().map(|test| &test.function)))
 }
 
 fn all() -> Result<Vec<Ignored>> {
-    let search = ["grep", "--untracked", "-lF", "#[ignore", "--", "crates/*.rs", "tests/*.rs"];
+    let search = ["grep", "--untracked", "-lF", "#[ignore", "--", "*.rs"];
     let mut tests = Vec::new();
     for path in output("git", &search)?.lines() {
         let source = std::fs::read_to_string(root().join(path))?;
@@ -44,11 +45,22 @@ fn all() -> Result<Vec<Ignored>> {
 
 /// Fails for a test whose reason does not say who runs it.
 pub(crate) fn check_reasons() -> Result<()> {
-    run::all(all()?.iter().map(|Ignored { path, function, reason }| {
-        anyhow::ensure!(
+    let tests = all()?;
+    run::all(tests.iter().map(|Ignored { path, function, reason }| {
+        ensure!(
             names_a_runner(reason),
             "{path}: nothing runs {function}: ignore it as \"{SLOW}\", or end the reason with its \
              command, as in \"needs Go: cargo xtask etcdctl\""
+        );
+        if reason != SLOW {
+            return Ok(());
+        }
+        ensure!(Family::of(path).is_some(), "{path}: no family runs the slow test {function}");
+        let is_matched =
+            |other: &Ignored| other.reason != SLOW && other.function.contains(function);
+        ensure!(
+            !tests.iter().any(is_matched),
+            "{path}: rename {function}: as a filter, it also selects a test of a suite"
         );
         Ok(())
     }))

@@ -110,7 +110,10 @@ fn run_step(program: &str, step: &'static Step) -> Outcome {
     };
     show(&format!("\n### {}", step.name));
     let arguments = ["-n", niceness, program, "ci", "--only", step.name];
-    let result = follow("nice", &arguments, STEP_LIMIT, show);
+    let result = follow("nice", &arguments, STEP_LIMIT, show).and_then(|()| {
+        ensure!(transcript.passed != Some(0), "its filter matches no test");
+        Ok(())
+    });
     print!("{held_back}");
     Outcome { step, duration: began.elapsed(), result, transcript }
 }
@@ -157,9 +160,10 @@ fn follow(
 
 fn summarize(outcomes: &[Outcome], duration: Duration) -> Result<()> {
     println!("\n### Summary");
-    for Outcome { step, duration, result, .. } in outcomes {
+    for Outcome { step, duration, result, transcript } in outcomes {
         let verdict = if result.is_ok() { "ok" } else { "FAILED" };
         println!("{:<18} {:>5} s  {verdict}", step.name, duration.as_secs());
+        transcript.warnings.iter().for_each(|warning| println!("    {warning}"));
     }
     let mut failed = 0;
     for Outcome { step, result, transcript, .. } in outcomes {

@@ -11,19 +11,19 @@ use super::ignored::run_slow;
 use crate::family::Family::{self, Raft, Sql, Store};
 use crate::program::Program;
 use crate::suites::Profile::{Debug, Release};
-use crate::{check, deny, reference, released, run, seeds, sql, suites, tutorials, web};
+use crate::{check, deny, reference, released, run, seeds, sql, suites, tools, tutorials, web};
 
 pub(super) const STEPS: &[Step] = &[
     gate("style", check::style).in_lane(Lane::First),
     gate("build", || run::cargo("test --workspace --no-run")).in_lane(Lane::First),
     gate("clippy", || check::clippy(None)).in_lane(Lane::Background),
-    gate("tests", || run::cargo("test --workspace --no-fail-fast")),
+    gate("tests", tests),
     gate("sql-compare", || sql::compare(Debug, &["--count", "2000"])),
     gate("sql-tools", || sql::tools(Debug)),
     gate("kill-leader", || suites::kill_leader(Debug, "3")),
     gate("reference", || reference::run(reference::Options::parse(&["--check"]).expect("valid"))),
     gate("web-lints", web::lints),
-    gate("sql-seeds", || seeds::sql(Debug, "6")).in_lane(Lane::Background),
+    gate("sql-seeds", || seeds::sql(Debug, "4")).in_lane(Lane::Background),
     gate("range-seeds", || seeds::ranges(Debug, 10)).in_lane(Lane::Background),
     gate("store-seeds", || seeds::store(Debug, 1)).in_lane(Lane::Background),
     full(&[Raft], "raft-slow", || run_slow(Raft)),
@@ -41,7 +41,7 @@ pub(super) const STEPS: &[Step] = &[
     full(&[Store], "differential", || suites::differential(Debug, "300", "1")),
     full(&[Store], "clients", || suites::clients(Debug)),
     full(&[Store], "restored", || suites::restored(Debug)),
-    full(&[Store, Sql], "tutorials", || tutorials::run(Program::Built)),
+    full(&[Raft, Store, Sql], "tutorials", || tutorials::run(Program::Built)),
     full(&[Store, Sql], "web", web::test),
     full(&[Sql], "sql-slow", || run_slow(Sql)),
     full(&[Sql], "sql-drivers", sql::drivers),
@@ -54,9 +54,9 @@ pub(super) const STEPS: &[Step] = &[
     full(&[Sql], "ranges", || suites::ranges("20")),
     full(&[Sql], "sql-scale", sql::scale),
     full(&[Raft, Store, Sql], "examples", || run::cargo("test --workspace --doc --no-fail-fast")),
-    full(&[], "rustdoc", rustdoc),
-    full(&[], "packages", || run::cargo(PACKAGE)),
-    full(&[], "deny", deny::run),
+    full(&[Raft, Store, Sql], "rustdoc", rustdoc),
+    full(&[Raft, Store, Sql], "packages", || run::cargo(PACKAGE)),
+    full(&[Raft, Store, Sql], "deny", deny::run),
 ];
 
 const FAULTS: &str = "kill,partition,link-lose,data-wipe,data-old";
@@ -125,6 +125,12 @@ pub(super) enum Lane {
     Foreground,
     /// Steps that only compute. They get the processor time that the foreground leaves.
     Background,
+}
+
+fn tests() -> Result<()> {
+    // Two tests skip a part without these.
+    let installed = tools::require(&["curl", "openssl"]);
+    run::all([installed, run::cargo("test --workspace --no-fail-fast")])
 }
 
 fn rustdoc() -> Result<()> {

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 
+/// Mark a check that did not run or pass, although its step succeeds.
+const WARNINGS: [&str; 3] = ["SKIPPED", "==> NOT CHECKED", "==> FAILED, but"];
+
 /// What the output of a step has said about single tests.
 #[derive(Default)]
 pub(super) struct Transcript {
@@ -13,6 +16,9 @@ pub(super) struct Transcript {
     failed: Vec<String>,
     /// Tests that were reported as slow, and not yet as ended.
     running: BTreeSet<String>,
+    /// `None` until a test program has ended.
+    pub(super) passed: Option<usize>,
+    pub(super) warnings: Vec<String>,
 }
 
 impl Transcript {
@@ -25,13 +31,16 @@ impl Transcript {
         self.is_in_list = line == "failures:";
         match line.split_whitespace().collect::<Vec<_>>()[..] {
             ["Doc-tests", _] => self.target = Some("--doc".to_owned()),
-            ["Running", "unittests", "src/lib.rs", ..] => self.target = Some("--lib".to_owned()),
-            ["Running", "unittests", ..] => self.target = Some("--bins".to_owned()),
+            ["Running", "unittests", ..] => self.target = Some("--tests".to_owned()),
             ["Running", .., program] => {
                 let file = program.rsplit('/').next().unwrap_or_default();
                 self.target = file.rsplit_once('-').map(|(name, _hash)| format!("--test {name}"));
             }
-            ["test", "result:", ..] => self.running.clear(),
+            ["test", "result:", _, passed, ..] => {
+                self.running.clear();
+                *self.passed.get_or_insert(0) += passed.parse().unwrap_or(0);
+            }
+            _ if WARNINGS.iter().any(|mark| line.contains(mark)) => self.warnings.push(line.into()),
             ["test", test, "has", "been", "running", ..] => _ = self.running.insert(test.into()),
             ["test", test, "hangs:", ..] => self.failed.push(self.command(test)),
             ["test", test, "...", ..] => _ = self.running.remove(test),
@@ -58,6 +67,15 @@ impl Transcript {
 }
 
 #[test]
+fn checks_that_did_not_run_are_noticed() {
+    let mut transcript = Transcript::default();
+    transcript.read("test result: ok. 0 passed; 0 failed");
+    transcript.read("==> NOT CHECKED: advisories");
+    assert_eq!(transcript.passed, Some(0));
+    assert_eq!(transcript.warnings, ["==> NOT CHECKED: advisories"]);
+}
+
+#[test]
 fn each_failed_test_gets_its_command() {
     let output = "     Running unittests src/lib.rs (target/debug/deps/quorate_kv-1f)
 test a::slow has been running for over 60 seconds
@@ -79,7 +97,7 @@ test b::stuck hangs: it has not ended within 300 s";
     let mut transcript = Transcript::default();
     output.lines().for_each(|line| transcript.read(line));
     let expected = [
-        "cargo test --workspace --lib -- --include-ignored a::wrong",
+        "cargo test --workspace --tests -- --include-ignored a::wrong",
         "cargo test --workspace --doc -- --include-ignored crates/quorate/src/lib.rs",
         "cargo test --workspace --test sql -- --include-ignored b::stuck",
         "still running: b::endless",
