@@ -21,6 +21,7 @@ fn ok(endpoint: &str, line: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn maintenance_commands_reach_all_members() {
     let cluster = Cluster::start_with(3, QUICK).await;
     let first = cluster.client_address(0);

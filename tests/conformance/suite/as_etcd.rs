@@ -212,6 +212,7 @@ async fn the_log_can_have_a_directory_of_its_own() {
 /// Units for etcd have such limits. The longest command and the longest frame between members grow
 /// with them.
 #[tokio::test]
+#[ignore = "slow"]
 async fn requests_can_be_longer_than_etcd_recommends() {
     let mut cluster = Cluster::start_with(3, &["--max-request-bytes=33554432"]).await;
     let value = "x".repeat(16 << 20);

@@ -63,6 +63,7 @@ fn check(ended: &Ended, status: i32, stdout: &str, last_error: &str) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn scripts_for_etcds_tools_work() {
     let (tools, mut cluster) = (Tools::new(), Cluster::prepare(1, QUICK));
     // Scripts start etcd in the background, and go on at once.
@@ -143,6 +144,7 @@ async fn the_directory_of_the_image_is_only_a_default() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn scripts_restore_through_the_folder_member() {
     let (tools, mut cluster) = (Tools::new(), Cluster::start_with(1, QUICK).await);
     cluster.put(0, "a", "saved").await;

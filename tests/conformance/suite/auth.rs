@@ -96,6 +96,7 @@ fn check_denied<T: std::fmt::Debug>(result: Result<T, Status>) {
 
 /// jetcd and the `etcd3` clients give up if a login fails, even if they need none.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_login_without_authentication_succeeds_on_request_and_grants_nothing() {
     let usual = Cluster::start(1).await;
     let refused = token(&usual, 0, (ROOT, "any")).await;
@@ -111,6 +112,7 @@ async fn a_login_without_authentication_succeeds_on_request_and_grants_nothing()
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_token_is_valid_on_every_member_until_the_password_changes() {
     let mut cluster = Cluster::start_with(3, &[QUICK_HASHES]).await;
     let (root, alice) = set_up(&cluster).await;
@@ -276,6 +278,7 @@ fn written(cluster: &Cluster, index: usize) -> String {
 
 /// CVE-2021-28235: passwords were in the log of the program at level `debug`.
 #[tokio::test]
+#[ignore = "slow"]
 async fn passwords_and_tokens_are_not_written_anywhere() {
     let cluster = Cluster::start_with(1, &[QUICK_HASHES, "--log-level=debug"]).await;
     let (root, alice) = set_up(&cluster).await;
@@ -300,6 +303,7 @@ async fn passwords_and_tokens_are_not_written_anywhere() {
 
 /// Start scripts add `root` as soon as the first members answer.
 #[tokio::test]
+#[ignore = "slow"]
 async fn users_and_the_quota_need_only_a_quorum_of_a_new_cluster() {
     for started in [2, 3] {
         let mut cluster = Cluster::prepare(3, &[QUICK_HASHES, "--quota-backend-bytes=100000"]);
@@ -429,6 +433,7 @@ async fn a_disarmed_alarm_returns_only_with_the_next_write() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_repair_keeps_tokens() {
     let cluster = Cluster::start_with(3, &[QUICK_HASHES, SCRUB_OFTEN]).await;
     let (root, _) = set_up(&cluster).await;

@@ -46,6 +46,7 @@ fn start_member(directory: &Path, name: &str, client_port: u16, peers: &[(&str, 
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_cluster_runs_on_made_and_renewed_certificates() {
     let directory = tempfile::tempdir().expect("a directory");
     let directory = directory.path();

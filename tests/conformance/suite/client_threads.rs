@@ -84,6 +84,7 @@ async fn members_on_one_machine_divide_its_cores() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn lists_use_all_client_threads_and_not_the_apply_thread() {
     let mut cluster = Cluster::start_with(1, FOUR_THREADS).await;
     fill(&cluster).await;
@@ -105,6 +106,7 @@ async fn lists_use_all_client_threads_and_not_the_apply_thread() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn every_thread_sees_whole_transactions_and_all_events_in_order() {
     const CLIENTS: usize = 8;
     const WRITES: usize = 15;

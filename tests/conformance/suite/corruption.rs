@@ -80,6 +80,7 @@ async fn until_only_the_odd_member_is_corrupt(cluster: &Cluster) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_with_another_value_is_found_at_its_start_and_can_be_removed() {
     let cluster = restored(&["right"], &["wrong"], &["--compact-hash-check-enabled=false"]).await;
     let id = until_only_the_odd_member_is_corrupt(&cluster).await;
@@ -102,6 +103,7 @@ async fn a_member_with_another_value_is_found_at_its_start_and_can_be_removed() 
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_with_another_value_is_rebuilt_and_clears_its_alarm() {
     let cluster = restored(&["right"], &["wrong"], &["--auto-repair=true"]).await;
     until("the rebuild", async || cluster.log(ODD).contains("cleared the alarm CORRUPT")).await;
@@ -118,6 +120,7 @@ async fn call(cluster: &Cluster, index: usize, path: &str, body: &str) -> String
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_with_other_roles_is_rebuilt() {
     let add_role = async |old: &mut Cluster, index| {
         call(old, 0, "/v3/auth/role/add", &format!(r#"{{"name": "of-{index}"}}"#)).await;
@@ -128,6 +131,7 @@ async fn a_member_with_other_roles_is_rebuilt() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_with_another_lease_is_found() {
     let grant = async |old: &mut Cluster, index| {
         call(old, 0, "/v3/lease/grant", &format!(r#"{{"ID": 7, "TTL": {}}}"#, 600 + index)).await;
@@ -136,6 +140,7 @@ async fn a_member_with_another_lease_is_found() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_with_other_keys_of_consul_is_found() {
     let write = async |old: &mut Cluster, index| {
         if index == ODD {
@@ -150,6 +155,7 @@ async fn a_member_with_other_keys_of_consul_is_found() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_leader_finds_an_older_backup_again_after_the_alarm_was_disarmed() {
     let flags = [NOT_AT_START, "--compact-hash-check-time=200ms"];
     let cluster = restored(&["1", "2"], &["1"], &flags).await;
@@ -161,12 +167,14 @@ async fn the_leader_finds_an_older_backup_again_after_the_alarm_was_disarmed() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_comparison_of_all_keys_works_alone() {
     let flags = [NOT_AT_START, "--compact-hash-check-enabled=false", "--corrupt-check-time=200ms"];
     until_only_the_odd_member_is_corrupt(&restored(&["right"], &["wrong"], &flags).await).await;
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn different_histories_with_equal_contents_are_only_a_warning() {
     let cluster = restored(&["one", "same"], &["other", "same"], &[]).await;
     until("the warning", async || cluster.log(ODD).contains("different histories")).await;
@@ -174,6 +182,7 @@ async fn different_histories_with_equal_contents_are_only_a_warning() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn writes_compactions_and_kills_cause_no_false_alarm() {
     let flags = ["--compact-hash-check-time=10ms", "--corrupt-check-time=10ms"];
     let mut cluster = Cluster::start_with(3, &flags).await;

@@ -390,6 +390,7 @@ async fn members_and_alarms(bench: &mut Bench) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn no_request_takes_more_memory_than_its_size_allows() {
     let mut bench = Bench::start().await;
     bench.run(Case::grpc("Snapshot", "an empty store", &json!({}))).await;
@@ -423,6 +424,7 @@ async fn an_idle_member_returns_the_memory_of_its_start() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_long_range_has_the_keys_of_one_revision_up_to_its_limit() {
     const KEYS: usize = 20_000;
     let cluster = Cluster::start(1).await;

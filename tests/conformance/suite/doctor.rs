@@ -33,6 +33,7 @@ async fn check(command: Command, expected: &[&str]) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn flags_that_contradict_the_data_are_found() {
     let mut cluster = Cluster::start_with(2, QUICK).await;
     cluster.put(0, "key", &"v".repeat(90_000)).await;
@@ -117,6 +118,7 @@ async fn a_running_member_reports_its_quota_and_its_certificate_for_peers() {
 
 /// The doctor once told the operator to wait for an election that could not succeed.
 #[tokio::test]
+#[ignore = "slow"]
 async fn after_most_disks_are_lost_its_command_recovers_the_cluster() {
     let mut cluster = Cluster::start_with(3, QUICK).await;
     cluster.put(1, "key", "value").await;

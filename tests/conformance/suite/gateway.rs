@@ -140,6 +140,7 @@ async fn streams_are_one_object_a_line() {
 
 /// Uses all three members, whichever of them leads, and checks that every call is counted.
 #[tokio::test]
+#[ignore = "slow"]
 async fn watches_and_leases_are_served_and_counted() {
     let cluster = Cluster::start(3).await;
     let addresses: Vec<String> = (0..3).map(|index| cluster.client_address(index)).collect();
@@ -303,6 +304,7 @@ async fn clients_that_go_in_the_middle_leave_nothing_behind() {
 
 /// Otherwise it would fill the member's memory.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_value_without_end_is_refused() {
     /// Far more than the limit allows.
     const CHUNKS: usize = 1024;

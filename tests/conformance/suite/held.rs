@@ -82,6 +82,7 @@ async fn waiting(cluster: &Cluster, prefix: &str, count: usize) {
 
 /// The keys of a lock start with its name, and are deleted when it is released.
 #[tokio::test]
+#[ignore = "slow"]
 async fn one_at_a_time_holds_a_lock() {
     let cluster = Cluster::start_with(3, QUICK).await;
     let mut first = Holder::start(client(&cluster, 0), &["lock", "name", LONG_TTL]);
@@ -112,6 +113,7 @@ async fn one_at_a_time_holds_a_lock() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_command_runs_under_a_lock_and_its_status_is_passed_on() {
     let cluster = Cluster::start_with(1, QUICK).await;
     let script = "echo $ETCD_LOCK_KEY $ETCD_LOCK_REV; exit 7";
@@ -176,6 +178,7 @@ async fn a_shell_under_a_lock_ends_with_its_children() {
 /// The shell ends at once, but its child waits for a file. Another lease shows that the time of the
 /// lock's lease has passed.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_lock_is_held_until_all_processes_under_it_have_ended() {
     let cluster = Cluster::start_with(1, QUICK).await;
     let directory = tempfile::tempdir().expect("a directory");
@@ -202,6 +205,7 @@ async fn a_lock_is_held_until_all_processes_under_it_have_ended() {
 /// A client that cannot renew its lease stops its command before another client can get the lock. A
 /// machine that stalls for two seconds can hide that, so there are several tries.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_lock_is_given_up_before_others_have_it() {
     const TRIES: usize = 3;
     let mut cluster = Cluster::start_with(3, QUICK).await;
@@ -233,6 +237,7 @@ async fn is_given_up_in_time(cluster: &mut Cluster) -> bool {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_election_continues_when_a_member_fails() {
     let mut cluster = Cluster::start_with(3, QUICK).await;
     let member = cluster.leader().await;

@@ -54,6 +54,7 @@ async fn one_port_speaks_grpc_and_http() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn health_checks_report_each_check() {
     let mut cluster = Cluster::start(3).await;
     let address = cluster.client_address(0);

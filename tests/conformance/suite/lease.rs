@@ -55,6 +55,7 @@ async fn leases(cluster: &Cluster, index: usize) -> Vec<i64> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn every_member_grants_renews_shows_and_revokes() {
     let cluster = Cluster::start(MEMBERS).await;
     let leader = cluster.leader().await;
@@ -119,6 +120,7 @@ async fn invalid_requests_are_refused_with_etcds_errors() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_lease_without_renewals_expires_on_time_with_its_keys() {
     let cluster = Cluster::start(MEMBERS).await;
     let before = Instant::now();

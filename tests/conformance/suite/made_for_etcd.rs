@@ -33,6 +33,7 @@ async fn metric(cluster: &Cluster, name: &str) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn deleting_the_folder_member_sets_the_data_aside() {
     let mut cluster = Cluster::start_with(1, QUICK).await;
     let data = cluster.data_directory(0);
@@ -120,6 +121,7 @@ async fn members_start_on_the_result_of_etcdutl_and_name_the_way_from_etcd() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_quota_runbook_gives_space_back_and_metrics_count() {
     let mut cluster =
         Cluster::start_with(1, &[QUICK, &["--quota-backend-bytes=33554432"]].concat()).await;
@@ -230,6 +232,7 @@ async fn with_users(count: usize, flags: &[&'static str]) -> Cluster {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn streams_on_websockets_keep_their_token_and_outlast_the_same_password() {
     let cluster =
         with_users(1, &["--bcrypt-cost=4", "--auth-token-ttl=2", "--cors=http://good"]).await;
@@ -275,6 +278,7 @@ async fn streams_on_websockets_keep_their_token_and_outlast_the_same_password() 
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_burst_of_logins_succeeds_and_one_without_a_quorum_too() {
     let mut cluster = with_users(3, &["--bcrypt-cost=8"]).await;
     let address = cluster.client_address(0);

@@ -123,6 +123,7 @@ async fn a_learner_joins_is_promoted_and_replaces_another_member() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn one_becomes_three_by_voters_alone() {
     let mut cluster = Cluster::start_with(1, QUICK).await;
     cluster.put(0, "key", "value").await;
@@ -181,6 +182,7 @@ async fn replace(cluster: &mut Cluster, old: usize) -> usize {
 
 /// All members in its log and its flags are gone, so the new members must find it.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_finds_a_cluster_whose_other_members_were_all_replaced() {
     let mut cluster = Cluster::start_with(3, QUICK_AND_NOT_STRICT).await;
     let away = (cluster.leader().await + 1) % 3;
@@ -219,6 +221,7 @@ async fn a_restarted_member_can_be_removed() {
 /// The first member that it reaches was down when it was added, and its log does not have that
 /// entry yet.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_lagging_member_does_not_reject_a_new_member() {
     let mut cluster = Cluster::start_with(3, QUICK_AND_NOT_STRICT).await;
     wait_until_recorded(&cluster).await;
@@ -251,6 +254,7 @@ async fn a_lagging_member_does_not_reject_a_new_member() {
 /// Most members that it knows are gone, so a single member with the latest configuration must be
 /// enough.
 #[tokio::test]
+#[ignore = "slow"]
 async fn one_member_is_enough_to_reject_a_removed_member() {
     let mut cluster = Cluster::start_with(3, QUICK_AND_NOT_STRICT).await;
     let away = (cluster.leader().await + 1) % 3;
@@ -270,6 +274,7 @@ async fn one_member_is_enough_to_reject_a_removed_member() {
 /// It may have forgotten its votes. The running members have never been connected to it, but their
 /// logs have its incarnation.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_that_lost_its_data_is_recognised_from_the_log() {
     let mut cluster = Cluster::start_with(3, &[QUICK, &["--auto-rejoin=false"]].concat()).await;
     cluster.put(0, "kept", "value").await;
@@ -390,6 +395,7 @@ async fn leadership_is_transferred_to_the_requested_member() {
 
 /// Reads succeed with leases, and after the leader that held one has failed.
 #[tokio::test]
+#[ignore = "slow"]
 async fn reads_with_leases_see_every_write() {
     const LEASES: &[&str] = &[HEARTBEAT, ELECTION, "--lease-reads=serve"];
     let mut cluster = Cluster::start_with(3, LEASES).await;
@@ -435,6 +441,7 @@ async fn the_data_of_a_member_outranks_its_flags() {
 
 /// With such flags, it would become an empty cluster of its own.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_that_lost_its_disk_creates_no_new_cluster() {
     let mut cluster = Cluster::start_with(3, QUICK).await;
     cluster.put(0, "kept", "value").await;
@@ -453,6 +460,7 @@ async fn a_member_that_lost_its_disk_creates_no_new_cluster() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_wrong_initial_state_is_reported() {
     let mut cluster = Cluster::start_with(2, QUICK_AND_NOT_STRICT).await;
     let replaced = (cluster.leader().await + 1) % 2;

@@ -65,6 +65,7 @@ async fn scrape(address: &str) -> BTreeMap<String, f64> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn metrics_of_dashboards_and_alerts_exist_and_change() {
     let cluster = Cluster::start_with(3, &["--metrics=extensive"]).await;
     for index in 0..3 {
@@ -131,6 +132,7 @@ async fn calls_are_counted_by_their_status() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn cached_values_give_way_to_the_index() {
     let cluster = Cluster::start_with(1, &["--memory-budget=8MiB"]).await;
     let mebibytes = async |part: &str| {

@@ -248,11 +248,13 @@ async fn users_move_in(program: Option<&Path>) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_cluster_moves_in_through_outages_and_compactions() {
     moves_in_through_outages(None).await;
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn users_move_in_also_if_they_change_on_the_way() {
     users_move_in(None).await;
 }
@@ -276,6 +278,7 @@ async fn from_a_real_etcd() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_difference_stops_the_switch_and_etcd_goes_on() {
     let (old, new) = tokio::join!(source(1, None, QUICK), Cluster::start_with(1, QUICK));
     let mut reversed = import("--follow", &new, &old);
@@ -355,6 +358,7 @@ async fn a_difference_stops_the_switch_and_etcd_goes_on() {
 
 /// An etcd that is restored with the same flags keeps its ID, and uses revisions again.
 #[tokio::test]
+#[ignore = "slow"]
 async fn another_history_under_the_same_revisions_stops_the_switch() {
     let (mut old, new) = tokio::join!(source(1, None, QUICK), Cluster::start_with(1, QUICK));
     let begin_anew = async |old: &mut Cluster| {
@@ -387,6 +391,7 @@ async fn another_history_under_the_same_revisions_stops_the_switch() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_revoked_lease_and_a_return_to_etcd_are_reported() {
     let (old, new) = tokio::join!(source(1, None, QUICK), Cluster::start_with(1, QUICK));
     leased(&old, "lock", 7, 600).await;

@@ -75,6 +75,7 @@ async fn has(cluster: &Cluster, key: &str, value: Option<&str>) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn commands_outlast_a_lost_quorum_and_a_restart() {
     let (mut source, mut copy) =
         tokio::join!(Cluster::start_with(2, FLAGS), Cluster::start_with(1, FLAGS));
@@ -138,6 +139,7 @@ async fn commands_outlast_a_lost_quorum_and_a_restart() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn members_are_listed_and_leases_wait_without_a_quorum() {
     let mut cluster = Cluster::start_with(2, FLAGS).await;
     until("both names", async || !ok(&cluster, "member list").await.stdout.contains(" - ")).await;

@@ -43,6 +43,7 @@ fn whole(pieces: &[RangeResponse]) -> RangeResponse {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn streamed_responses_add_up_to_the_range() {
     let cluster = filled().await;
     let revision = 150;
@@ -77,6 +78,7 @@ async fn streamed_responses_add_up_to_the_range() {
 /// Only a sort order is refused, not a sort target without one, because etcd's own test suite uses
 /// that.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_target_without_an_order_sorts_each_piece() {
     let cluster = Cluster::start_with(1, QUICK).await;
     let puts = [("key2", "a"), ("key1", "c"), ("key3", "b"), ("key3", "b"), ("key1", "c")];

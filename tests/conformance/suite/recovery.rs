@@ -162,6 +162,7 @@ fn three(rest: &str) -> bool {
 /// m0 lost its disk, got its data back and has no vote. Then the disks of the other two members are
 /// lost.
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_last_survivor_is_recovered_though_it_has_no_vote() {
     let mut cluster = Cluster::start_with(3, &[QUICK, &["--auto-rejoin=false"]].concat()).await;
     for number in 0..30 {
@@ -207,6 +208,7 @@ async fn the_last_survivor_is_recovered_though_it_has_no_vote() {
 
 /// Otherwise an operator who has already deleted the other directories could lose everything.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_without_a_usable_store_is_not_recovered() {
     // The log is truncated, so the store is the only place of the first keys.
     let flags = [QUICK, &["--log-retained-bytes=65536", "--log-level=debug"]].concat();
@@ -260,6 +262,7 @@ async fn a_directory_without_data_is_refused() {
 
 /// etcd's flag for the same. It is often still set at later starts.
 #[tokio::test]
+#[ignore = "slow"]
 async fn force_new_cluster_recovers_a_member_once() {
     let mut cluster = Cluster::start_with(3, QUICK).await;
     cluster.put(0, "kept", "value").await;

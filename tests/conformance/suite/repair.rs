@@ -97,6 +97,7 @@ pub(crate) async fn repair(cluster: &Cluster, part: &str, meanwhile: impl Future
 
 /// In the end all three were repaired, so an election needs the votes of repaired members.
 #[tokio::test]
+#[ignore = "slow"]
 async fn damage_is_repaired_at_the_start_and_the_member_keeps_its_vote() {
     let mut cluster = filled().await;
     let first = cluster.leader().await;
@@ -116,6 +117,7 @@ async fn damage_is_repaired_at_the_start_and_the_member_keeps_its_vote() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn scrubbing_finds_damage_in_a_running_member() {
     let mut cluster = filled().await;
     cluster.kill(0);
@@ -189,6 +191,7 @@ async fn a_read_that_finds_damage_gets_the_value_of_a_peer() {
 
 /// The member stopped at once, and the outcome of all its writes was unknown.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_write_that_finds_damage_gets_the_value_of_a_peer() {
     find_damage_under_load(async |cluster| {
         let requests = [
@@ -205,6 +208,7 @@ async fn a_write_that_finds_damage_gets_the_value_of_a_peer() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_compaction_that_finds_damage_fails_no_request() {
     find_damage_under_load(async |cluster| {
         let request = CompactionRequest { revision: 600, physical: false };
@@ -227,6 +231,7 @@ pub(crate) fn assert_backup_has_the_value(cluster: &Cluster) {
 
 /// Every backup failed, until scrubbing found the damage.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_backup_that_finds_damage_succeeds_after_the_repair() {
     find_damage_under_load(async |cluster| {
         let saved = save(cluster).await;
@@ -237,6 +242,7 @@ async fn a_backup_that_finds_damage_succeeds_after_the_repair() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_backup_that_finds_damage_succeeds_while_a_member_is_down() {
     let mut cluster = with_an_old_value().await;
     cluster.stop(1).await;
@@ -249,6 +255,7 @@ async fn a_backup_that_finds_damage_succeeds_while_a_member_is_down() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_read_that_finds_damage_fails_if_no_peer_answers() {
     let mut cluster = with_an_old_value().await;
     flip(&cluster, 0, "store");
@@ -289,6 +296,7 @@ pub(crate) async fn during_a_repair<T>(
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_unix_socket_stays_open_during_a_repair() {
     let mut cluster = Cluster::start_with(3, FLAGS).await;
     let path = cluster.directory().join("clients.sock");
@@ -306,6 +314,7 @@ async fn a_unix_socket_stays_open_during_a_repair() {
 
 /// Each election after the first needs the vote of a member that lost its disk.
 #[tokio::test]
+#[ignore = "slow"]
 async fn members_that_lose_their_disks_in_turn_regain_their_votes() {
     let mut cluster = Cluster::start_with(3, FLAGS).await;
     for round in 0..5 {

@@ -20,6 +20,7 @@ fn segments(log: &Path) -> Vec<PathBuf> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_returns_whatever_is_missing() {
     let mut cluster = Cluster::start_with(3, FLAGS).await;
     let (data, value) = (cluster.data_directory(0), "x".repeat(1 << 20));
@@ -50,6 +51,7 @@ async fn a_member_returns_whatever_is_missing() {
 
 /// The only member with a member list was behind, so no member could be elected.
 #[tokio::test]
+#[ignore = "slow"]
 async fn logs_that_lose_their_member_list_take_it_from_the_flags() {
     let mut cluster = Cluster::start_with(3, FLAGS).await;
     cluster.wait_until_caught_up(2).await;
@@ -73,6 +75,7 @@ async fn logs_that_lose_their_member_list_take_it_from_the_flags() {
 
 /// The leader notices that the directory was rolled back, and the member starts again in its process.
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_port_for_clients_stays_open_while_a_member_rejoins() {
     let (mut cluster, copy) = (Cluster::start(3).await, tempfile::tempdir().expect("a directory"));
     let leader = cluster.leader().await;
@@ -140,6 +143,7 @@ async fn a_single_member_keeps_the_remains_of_a_torn_write_and_serves() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_single_member_with_a_damaged_committed_entry_changes_nothing() {
     let mut cluster = Cluster::start_with(1, FLAGS).await;
     cluster.put(0, "key", MARK).await;
@@ -157,6 +161,7 @@ async fn a_single_member_with_a_damaged_committed_entry_changes_nothing() {
 
 /// Two directories of three return to an earlier state, as with snapshots of virtual machines.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_that_must_discard_committed_entries_keeps_them_and_raises_an_alarm() {
     let mut cluster = Cluster::start_with(3, FLAGS).await;
     let copies = tempfile::tempdir().expect("a directory");

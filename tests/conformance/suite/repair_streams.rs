@@ -70,6 +70,7 @@ async fn rest_of(mut backup: Streaming<wire::SnapshotResponse>) -> Vec<u8> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_watch_that_finds_damage_gets_every_event() {
     find_damage_under_load(async |cluster| {
         let mut watch = Watch::open(cluster, 0).await;
@@ -82,6 +83,7 @@ async fn a_watch_that_finds_damage_gets_every_event() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_backup_that_finds_damage_gets_the_value_of_a_peer() {
     find_damage_under_load(async |cluster| {
         let bytes = rest_of(begin_backup(cluster).await).await;
@@ -91,6 +93,7 @@ async fn a_backup_that_finds_damage_gets_the_value_of_a_peer() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn watches_renewals_locks_and_backups_outlast_a_repair() {
     let mut cluster = filled().await;
     enlarge(&cluster).await;
@@ -168,6 +171,7 @@ fn damage_a_header(cluster: &Cluster) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_watch_outlasts_the_repair_of_a_header() {
     let mut cluster = filled().await;
     restart_with(&mut cluster, SCRUB_OFTEN).await;

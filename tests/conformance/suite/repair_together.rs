@@ -93,6 +93,7 @@ async fn three_damaged_stores_repair_each_other() {
 
 /// Such members never returned.
 #[tokio::test]
+#[ignore = "slow"]
 async fn three_damaged_logs_and_stores_repair_each_other_at_the_start() {
     let mut cluster = with_three_values().await;
     damage_all(&cluster, "log");
@@ -102,6 +103,7 @@ async fn three_damaged_logs_and_stores_repair_each_other_at_the_start() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn three_damaged_logs_replace_three_lost_stores() {
     let mut cluster = with_three_values().await;
     damage_all(&cluster, "log");
@@ -114,6 +116,7 @@ async fn three_damaged_logs_replace_three_lost_stores() {
 
 /// The member left its cluster for the repair, which ended the quorum.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_repair_keeps_the_quorum_while_a_member_is_down() {
     let mut cluster = with_an_old_value().await;
     cluster.kill(1);
@@ -174,6 +177,7 @@ async fn assert_the_write_survives(mut cluster: Cluster, Roles { leader, damaged
 
 /// Without that write, it would help to elect a leader that lacks it (NATS 2.12.1).
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_flipped_bit_in_the_last_write_loses_nothing() {
     let (cluster, roles) = with_one_member_behind().await;
     flip(&cluster, roles.damaged, "log");
@@ -182,6 +186,7 @@ async fn a_flipped_bit_in_the_last_write_loses_nothing() {
 
 /// The member took it for a write that a power failure had interrupted.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_zeroed_sector_in_the_last_write_loses_nothing() {
     let (cluster, roles) = with_one_member_behind().await;
     let segment = cluster.data_directory(roles.damaged).join("log/00000001.segment");

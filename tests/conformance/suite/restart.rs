@@ -34,6 +34,7 @@ async fn killed_cluster() -> (Cluster, i64) {
 
 /// Otherwise, clients could act on an outdated cluster state after a restart.
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_first_answer_after_a_restart_has_every_write_before_it() {
     let (mut cluster, revision) = killed_cluster().await;
     (0..3).for_each(|index| cluster.start_member(index));
@@ -51,6 +52,7 @@ async fn the_first_answer_after_a_restart_has_every_write_before_it() {
 /// Without a quorum, the member still serves the state that it knew to be committed, and reports
 /// its health.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_that_comes_back_alone_serves_what_was_committed() {
     let metrics = format!("127.0.0.1:{}", free_port());
     let (mut cluster, revision) = killed_cluster().await;

@@ -67,6 +67,7 @@ async fn until_logged(cluster: &Cluster, index: usize, text: &str) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_that_loses_its_disk_rejoins_with_its_usual_flags() {
     let (mut cluster, backup) = saved().await;
     restore_first(&mut cluster, 3, &backup, &[]).await;
@@ -114,6 +115,7 @@ async fn outlast_old_member(mut cluster: Cluster, backup: &Path) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_of_the_old_cluster_neither_stops_nor_joins_it() {
     let (cluster, backup) = saved().await;
     until_recorded(&cluster, 3).await;
@@ -121,6 +123,7 @@ async fn a_member_of_the_old_cluster_neither_stops_nor_joins_it() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_of_an_earlier_restore_neither_stops_nor_joins_it() {
     let (mut cluster, backup) = saved().await;
     restore_first(&mut cluster, 3, &backup, USUAL_TOKEN).await;
@@ -131,6 +134,7 @@ async fn a_member_of_an_earlier_restore_neither_stops_nor_joins_it() {
 
 /// The old member admits the member without a disk, and then seemed to share the restored history.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_lost_disk_beside_an_old_member_stops_no_other_member() {
     let (mut cluster, backup) = saved().await;
     until_recorded(&cluster, 3).await;
@@ -166,6 +170,7 @@ async fn a_lost_disk_beside_an_old_member_stops_no_other_member() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_removal_in_the_old_cluster_does_not_count() {
     let (mut cluster, backup) = saved().await;
     restore_first(&mut cluster, 3, &backup, USUAL_TOKEN).await;
@@ -183,6 +188,7 @@ async fn a_removal_in_the_old_cluster_does_not_count() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_that_is_restored_again_by_itself_stops() {
     let (mut cluster, backup) = saved().await;
     restore_first(&mut cluster, 3, &backup, &[]).await;

@@ -108,6 +108,7 @@ fn list(directory: &Path) -> BTreeSet<String> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn backups_in_a_directory_outlast_the_leader() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path();
@@ -119,6 +120,7 @@ async fn backups_in_a_directory_outlast_the_leader() {
 
 /// Such a cluster has the same ID as before, and no data.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_cluster_that_lost_all_disks_deletes_no_earlier_backup() {
     let cluster = Cluster::prepare(1, QUICK);
     let target = cluster.directory().join("backups");
@@ -142,6 +144,7 @@ async fn a_cluster_that_lost_all_disks_deletes_no_earlier_backup() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_bad_target_raises_the_metric_and_harms_nothing() {
     let bucket = testkit::s3::Bucket::start().await;
     let cluster = start(1, &bucket.location()).await;

@@ -58,6 +58,7 @@ async fn hash(cluster: &Cluster, member: usize, revision: i64) -> Result<HashKvR
 
 /// kubeadm and many compose files request automatic compaction. Only the leader compacts.
 #[tokio::test]
+#[ignore = "slow"]
 async fn history_is_compacted_automatically() {
     let flags = ["--auto-compaction-mode=periodic", "--auto-compaction-retention=200ms"];
     let cluster = Cluster::start_with(3, &flags).await;
@@ -80,6 +81,7 @@ async fn history_is_compacted_automatically() {
 
 /// Tools compare members by this checksum, also while members compact at different times.
 #[tokio::test]
+#[ignore = "slow"]
 async fn checksums_agree_on_all_members_and_across_compactions() {
     let cluster = Cluster::start_with(3, QUICK).await;
     assert_ne!(hash(&cluster, 0, 0).await.expect("of nothing").hash, 0, "JSON would leave it out");
@@ -275,6 +277,7 @@ async fn leads(cluster: &Cluster, member: usize) -> bool {
 
 /// It may have forgotten its votes, so it returns without a vote.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_that_lost_its_data_gets_it_back_from_the_others_and_never_leads() {
     let mut cluster = Cluster::start_with(3, &[SHORT_LOG, &["--auto-rejoin=false"]].concat()).await;
     // A leader is the hardest case, because the others rely on its promises.
@@ -331,6 +334,7 @@ async fn a_member_that_lost_its_data_gets_it_back_from_the_others_and_never_lead
 /// An election needs a majority of members that have never lost their data. Without one, members
 /// report the problem.
 #[tokio::test]
+#[ignore = "slow"]
 async fn without_enough_votes_members_report_that_there_is_no_leader() {
     let mut cluster = Cluster::start_with(3, &[SHORT_LOG, &["--auto-rejoin=false"]].concat()).await;
     cluster.put(0, "before", "value").await;

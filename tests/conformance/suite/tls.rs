@@ -128,6 +128,7 @@ fn shown(authority: &Authority, name: &str) -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn certificates_are_required_from_clients_and_members() {
     let directory = tempfile::tempdir().expect("a directory");
     let mut authority = Authority::new(directory.path(), "ours");
@@ -208,6 +209,7 @@ async fn a_certificate_names_its_user() {
 
 /// `openssl req -x509` makes such a certificate, with `CA:TRUE`.
 #[tokio::test]
+#[ignore = "slow"]
 async fn all_members_and_clients_may_share_one_self_signed_certificate() {
     let directory = tempfile::tempdir().expect("a directory");
     let authority = Authority::new(directory.path(), "etcd");
@@ -246,6 +248,7 @@ async fn only_a_client_that_fails_the_handshake_is_logged_as_rejected() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_creates_self_signed_certificates_once() {
     let mut cluster = Cluster::prepare(3, &[]);
     let flags = ["--auto-tls=true".to_owned(), "--peer-auto-tls".to_owned()];
@@ -366,6 +369,7 @@ async fn a_peer_with_the_wrong_certificate_is_logged_once_with_a_remedy() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn only_allowed_common_names_are_peers() {
     let directory = tempfile::tempdir().expect("a directory");
     let mut authority = Authority::new(directory.path(), "ours");

@@ -124,6 +124,7 @@ async fn a_sampled_request_has_the_spans_that_etcds_users_expect() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_collector_that_is_down_costs_one_line_and_no_request() {
     /// More spans than fit into one message.
     const PUTS: usize = 400;

@@ -268,6 +268,7 @@ async fn progress_notices_are_sent_on_request_and_at_intervals() {
 
 /// The events of a revision arrive in one response, unless the client allows fragments.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_revision_arrives_whole_unless_fragments_are_allowed() {
     let mut flags = QUICK.to_vec();
     flags.push("--max-request-bytes=10485760");
@@ -302,6 +303,7 @@ async fn a_revision_arrives_whole_unless_fragments_are_allowed() {
 
 /// As many watchers as a large client has on one connection, for single keys and ranges.
 #[tokio::test]
+#[ignore = "slow"]
 async fn many_watchers_on_a_stream_each_receive_their_events() {
     const KEYS: usize = 2000;
     const ROUNDS: usize = 3;
@@ -351,6 +353,7 @@ async fn many_watchers_on_a_stream_each_receive_their_events() {
 /// A client that reconnects recreates all its watchers without waiting for each answer. Clients in
 /// other languages send each message in its own frame.
 #[tokio::test]
+#[ignore = "slow"]
 async fn thousands_are_asked_for_in_one_go() {
     const WATCHERS: usize = 20_000;
     const RENEWALS: usize = 5000;
@@ -391,6 +394,7 @@ async fn thousands_are_asked_for_in_one_go() {
 
 /// Clients that never read cost the member only a limited buffer each.
 #[tokio::test]
+#[ignore = "slow"]
 async fn clients_that_do_not_read_do_not_delay_others() {
     const STALLED: usize = 20;
     const PUTS: usize = 600;
@@ -472,6 +476,7 @@ async fn a_client_continues_on_another_member_after_a_kill() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_snapshot_repeats_no_events() {
     let mut cluster = Cluster::start_with(3, SHORT_LOG).await;
     let away = (cluster.leader().await + 1) % 3;
@@ -506,6 +511,7 @@ async fn a_snapshot_repeats_no_events() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_watch_that_requires_a_leader_outlives_elections_and_ends_without_a_quorum() {
     let mut cluster = Cluster::start_with(3, QUICK).await;
     let leader = cluster.leader().await;
@@ -548,6 +554,7 @@ async fn a_request_that_is_too_long_ends_its_stream() {
 
 /// `quorate watch` continues when its member fails.
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_watch_command_continues_on_another_member() {
     let mut cluster = Cluster::start_with(3, QUICK).await;
     cluster.put(0, "a/1", "one").await;

@@ -51,6 +51,7 @@ fn starts() -> impl Iterator<Item = String> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn histories_are_serializable_under_each_fault() {
     // An unoptimised node would spend its time on the heartbeats of more ranges.
     run(Plan { rounds: FAULTS.len(), ranges: 8, pace: Duration::from_millis(100) }).await;

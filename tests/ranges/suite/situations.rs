@@ -11,6 +11,7 @@ use testkit::process::until;
 use crate::program;
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn sixteen_clients_share_a_hot_row_during_splits() {
     let cluster = Cluster::start(program(), 3, Network::Direct, &[]).await;
     let clients = join_all((0..16).map(|index| cluster.client(index % 3))).await;

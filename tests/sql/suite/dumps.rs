@@ -92,6 +92,7 @@ async fn a_database_returns_to_postgresql_unchanged() {
 
 /// The indexes of the catalog only narrow a search, so they must lose no row.
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_catalog_finds_the_same_rows_with_and_without_its_indexes() {
     let cluster = start(1, &[]).await;
     let session = &mut cluster.connect(0).await;

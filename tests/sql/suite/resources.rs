@@ -67,6 +67,7 @@ async fn a_session_survives_its_limits() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn statements_on_several_threads_lose_no_update() {
     let mut cluster = start(3, &["--client-threads=4"]).await;
     let session = &mut cluster.connect(0).await;

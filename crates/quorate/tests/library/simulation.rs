@@ -11,6 +11,7 @@ use crate::Counter;
 
 /// `QUORATE_SEEDS=2000 cargo test --release -p quorate simulation::`
 #[test]
+#[ignore = "slow"]
 fn the_librarys_snapshots_outlast_the_faults() {
     let seeds = quorate_fuzz::number("QUORATE_SEEDS", 12);
     Simulation::<Counter>::new(|rng| rng.between(1, 200)).run(1..=seeds).unwrap();

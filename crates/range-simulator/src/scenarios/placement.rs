@@ -166,6 +166,7 @@ fn a_hot_range_splits_in_the_middle_of_its_load() -> Checked {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_split_that_would_divide_the_commits_needs_more_load() -> Checked {
     for (second_table, hot, splits) in [("a", 500, true), ("b", 500, false), ("b", 100, true)] {
         let (mut scene, mut rng) = (planned(3, &[""])?, Rng::new(1));

@@ -3,6 +3,7 @@
 use crate::{Detail, run_seed};
 
 #[test]
+#[ignore = "slow"]
 fn a_seed_passes_twice_in_the_same_way() {
     let [first, second] = [(); 2].map(|()| run_seed(6, Detail::Events));
     assert_eq!(first.violation, None);

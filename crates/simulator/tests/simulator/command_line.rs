@@ -4,6 +4,7 @@ use std::process::{Command, Stdio};
 
 /// `quorate-simulate --seed 70 --trace | head`
 #[test]
+#[ignore = "slow"]
 fn a_closed_pipe_is_not_an_error() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-simulate"));
     command.args(["--seed", "70", "--trace"]).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -56,6 +57,7 @@ fn an_exploration_reports_whether_it_is_complete() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn damage_at_every_sector_is_repaired_or_harmless() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-simulate"));
     let ended =

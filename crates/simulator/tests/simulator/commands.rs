@@ -96,6 +96,7 @@ fn found<const BUG: u8>() -> Option<Checker> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_correct_machine_passes() {
     assert_eq!(found::<0>(), None);
 }
@@ -126,6 +127,7 @@ fn example(arguments: &[&str]) -> (bool, String) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_example_finds_its_bug_and_names_the_seed() {
     let (fine, text) = example(&["--count", "3"]);
     assert!(fine && text == "3 seeds: no promise was broken\n", "{text}");

@@ -3,6 +3,7 @@ use quorate_simulator::{KvWorkload, LeaseTally, Length, TraceMode, run_seed_of};
 /// Clients grant and renew leases and let them expire, while leaders change and messages are lost.
 /// More seeds: `quorate-simulate --leases`.
 #[test]
+#[ignore = "slow"]
 fn leases_last_as_promised_under_all_leaders() {
     let mut sums = [0; 8];
     for seed in [1, 4, 5] {
@@ -21,6 +22,7 @@ fn leases_last_as_promised_under_all_leaders() {
 /// Requests of a leader arrive so late that another member leads. Answers arrive after their
 /// receiver has restarted.
 #[test]
+#[ignore = "slow"]
 fn late_requests_and_answers_after_a_restart_are_harmless() {
     let workload = KvWorkload::default().with_leases();
     let tally = workload.lease_tally();

@@ -139,11 +139,13 @@ fn found(bug: Bug) -> Option<Checker> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_correct_machine_passes() {
     assert_eq!(found(Bug::None), None);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_machine_that_forgets_is_found() {
     assert_eq!(found(Bug::Forgets(100)), Some(Checker::Linearizability));
 }

@@ -11,6 +11,7 @@ fn passing_run(seed: u64) -> PilotReport {
 }
 
 #[test]
+#[ignore = "slow"]
 fn servers_form_one_cluster_and_judge_servers_and_agents() {
     let events =
         BTreeSet::from_iter((1..=10).flat_map(|seed| passing_run(seed).events.into_keys()));

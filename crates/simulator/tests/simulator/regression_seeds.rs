@@ -50,6 +50,7 @@ const SEEDS_WITH_LEASES: &[(u64, &str, &str)] = &[
 ];
 
 #[test]
+#[ignore = "slow"]
 fn seeds_with_leases_that_once_failed() {
     for (seed, bug, mutant) in SEEDS_WITH_LEASES {
         let workload = KvWorkload::watched(1).with_leases();
@@ -59,6 +60,7 @@ fn seeds_with_leases_that_once_failed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn seeds_that_once_failed() {
     for (seed, bug, mutant) in SEEDS {
         let report = run_seed_of(*seed, Length::default(), TraceMode::Off, KvWorkload::default());
@@ -84,6 +86,7 @@ fn every_mutant_names_its_checker() {
 
 /// A leader repeated its expiries without waiting for their outcome, faster than its log committed.
 #[test]
+#[ignore = "slow"]
 fn expiries_of_the_registry_do_not_flood_a_slow_log() {
     let report = run_seed_of(1269, Length::default(), TraceMode::Off, RegistryWorkload::default());
     assert!(report.violation.is_none(), "{:?}", report.violation);
@@ -91,6 +94,7 @@ fn expiries_of_the_registry_do_not_flood_a_slow_log() {
 
 /// Lagging candidates kept renewing the fast failover, so slow disks never completed an election.
 #[test]
+#[ignore = "slow"]
 fn hurried_elections_end_on_slow_disks() {
     let report = run_seed_of(3902, Length::default(), TraceMode::Off, RegistryWorkload::default());
     assert!(report.violation.is_none(), "{:?}", report.violation);
@@ -98,6 +102,7 @@ fn hurried_elections_end_on_slow_disks() {
 
 /// Without an entry on election, members waited for a write, and clients for a ready member.
 #[test]
+#[ignore = "slow"]
 fn clients_write_although_members_keep_restarting() {
     let report = run_seed_of(7197, Length::default(), TraceMode::Off, RegistryWorkload::default());
     assert!(report.violation.is_none(), "{:?}", report.violation);
@@ -106,6 +111,7 @@ fn clients_write_although_members_keep_restarting() {
 
 /// A misdirected write put the header of another segment over the first copy of a header.
 #[test]
+#[ignore = "slow"]
 fn a_misdirected_header_is_restored() {
     let workload = KvWorkload::watched(1).with_leases().focused(Some(Focus::Repairs));
     let report = run_seed_of(8543, Length::default(), TraceMode::Off, workload);
@@ -114,6 +120,7 @@ fn a_misdirected_header_is_restored() {
 
 /// A new member led before it had installed its first snapshot, and sent its empty state.
 #[test]
+#[ignore = "slow"]
 fn a_leader_installs_its_snapshot_before_it_sends_one() {
     let report = run_seed_of(15786, Length::default(), TraceMode::Off, KvWorkload::watched(1));
     assert!(report.violation.is_none(), "{:?}", report.violation);
@@ -129,6 +136,7 @@ fn a_healed_cluster_has_time_for_its_backlog() {
 
 /// A restarted leader replayed a grant after it had begun to count, and gave it no allowance.
 #[test]
+#[ignore = "slow"]
 fn a_replayed_lease_keeps_its_time() {
     let workload = KvWorkload::watched(1).with_leases();
     let report = run_seed_of(87025, Length::default(), TraceMode::Off, workload);

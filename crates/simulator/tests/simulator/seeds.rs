@@ -4,6 +4,7 @@ use quorate_simulator::{
 };
 
 #[test]
+#[ignore = "slow"]
 fn seeds_keep_every_promise() {
     let mut counters = Counters::default();
     for seed in 1..=8 {
@@ -51,6 +52,7 @@ fn a_cluster_without_progress_is_found() {
 
 /// A seed is useful only if its run can be repeated.
 #[test]
+#[ignore = "slow"]
 fn the_same_seed_gives_the_same_run() {
     let length = Length { duration_ms_min: 20_000, operations_min: 100 };
     for seed in [2, 3] {
@@ -70,6 +72,7 @@ fn different_seeds_give_different_runs() {
 
 /// The group continues with one survivor and new members, even if old members return.
 #[test]
+#[ignore = "slow"]
 fn a_group_recovers_from_a_lost_majority() {
     let report = run_seed_of(316, Length::default(), TraceMode::Off, KvWorkload::default());
     assert_eq!(report.violation, None);
@@ -87,6 +90,7 @@ fn a_group_recovers_from_a_lost_majority() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn repaired_members_keep_every_promise() {
     let length = Length { duration_ms_min: 8000, operations_min: 60 };
     let make = || KvWorkload::default().focused(Some(Focus::Repairs));

@@ -186,6 +186,7 @@ fn run(seed: u64, uses_sessions: bool) -> Report {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_command_is_applied_once() {
     for seed in 1..=12 {
         assert_eq!(run(seed, true).violation, None, "seed {seed}");

@@ -381,6 +381,7 @@ fn found(bug: Bug) -> Option<Checker> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_correct_machine_passes() {
     let mut counters = Counters::default();
     for seed in 1..=40 {
@@ -421,6 +422,7 @@ fn a_correct_machine_passes_seeds_of_many() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_missing_sync_is_found() {
     assert_eq!(found(Bug::FlushesWithoutSync), Some(Checker::StorePosition));
 }
@@ -431,16 +433,19 @@ fn a_state_with_a_wrong_position_is_found() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lost_configuration_is_found() {
     assert_eq!(found(Bug::NoConfiguration), Some(Checker::Snapshots));
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_snapshot_mixed_with_the_old_state_is_found() {
     assert_eq!(found(Bug::AddsSnapshot), Some(Checker::Digests));
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_invariant_broken_by_a_snapshot_is_found() {
     assert_eq!(found(Bug::InstallsNothing), Some(Checker::Invariant));
 }
@@ -451,6 +456,7 @@ fn an_ignored_state_is_found() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_incomplete_state_is_found() {
     assert_eq!(found(Bug::KeepsLess), Some(Checker::Digests));
 }

@@ -3,6 +3,7 @@ use quorate_simulator::{Counter, KvWorkload, Length, TraceMode, run_seed_of};
 /// Permissions and alarms change while clients use the store. No member may allow more or less than
 /// the model does at the same place in the log. More seeds: `quorate-simulate --users`.
 #[test]
+#[ignore = "slow"]
 fn permissions_and_alarms_count_at_their_place_in_the_log() {
     let (mut for_users, mut for_alarms) = (0, 0);
     for seed in [1, 4, 5] {

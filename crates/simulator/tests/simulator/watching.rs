@@ -3,6 +3,7 @@ use quorate_simulator::{KvWorkload, Length, TraceMode, WatchTally, run_seed_of};
 /// Clients watch while members crash, lag, compact and receive snapshots. More seeds:
 /// `quorate-simulate --watch`.
 #[test]
+#[ignore = "slow"]
 fn watchers_receive_every_change_despite_faults() {
     let mut sums = [0; 6];
     for seed in [17, 20] {

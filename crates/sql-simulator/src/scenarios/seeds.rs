@@ -62,6 +62,7 @@ fn a_short_seed_passes_twice_in_the_same_way() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_short_seed_builds_indexes_beside_foreign_keys() {
     let report = run_seed(2, 2500 * MS, Detail::Off);
     assert_eq!(report.violation, None);

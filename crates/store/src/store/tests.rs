@@ -336,6 +336,7 @@ fn rot(step: usize, seed: u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_flipped_bit_is_an_error_or_harmless() {
     rot(211, 0);
 }

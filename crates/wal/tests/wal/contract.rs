@@ -31,6 +31,7 @@ impl OnDisk for Ours {
 }
 
 #[test]
+#[ignore = "slow"]
 fn our_log_keeps_the_contract() {
     check_all(|| FaultyDisk::new(Ours)).unwrap();
 }

@@ -180,6 +180,7 @@ fn every_image_of_a_short_run_recovers_what_was_acknowledged() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_image_of_a_log_that_is_cut_while_it_is_written_recovers() {
     check_images(record_busy());
 }

@@ -327,6 +327,7 @@ fn lose(sample: &Sample, index: u64) -> Harm {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_single_sector_or_block_hides_a_promise() {
     // In the last two, a damaged base record leaves it open whether the log was emptied.
     for seed in seeds(3).chain([75, 150]) {

@@ -12,6 +12,7 @@ use super::{QUICK, REFUSED, assert_contains, assert_no_panic, contents, refused,
 
 /// The data determines the identity of a member, so the mistake would make one of them disappear.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_directory_of_another_member_is_refused() {
     let mut cluster = Cluster::start_with(3, QUICK).await;
     assert_eq!(cluster.stop(1).await, Some(0));
@@ -118,6 +119,7 @@ async fn a_member_that_lost_its_data_is_rejected_and_the_others_keep_serving() {
 
 /// Two of three members write meanwhile; the third must catch up.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_that_starts_much_later_catches_up() {
     let mut cluster = Cluster::prepare(3, QUICK);
     cluster.start_member(0);

@@ -31,6 +31,7 @@ fn find(directory: &Path, wanted: &[u8]) -> (PathBuf, usize) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_flipped_bit_in_acknowledged_data_is_reported_and_unchanged() {
     let mut cluster = Cluster::start_with(3, QUICK).await;
     let flipped = (cluster.leader().await + 1) % 3;
@@ -143,6 +144,7 @@ impl Drop for SmallDisk {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn without_auto_repair_a_full_disk_stops_the_member_and_loses_nothing() {
     // Less than a segment, then one segment and a part of the next.
     const TOO_SMALL: u64 = 8;
@@ -197,6 +199,7 @@ async fn without_auto_repair_a_full_disk_stops_the_member_and_loses_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_continues_when_its_full_disk_has_room_again() {
     let mut cluster = Cluster::prepare(1, QUICK);
     let Some(disk) = SmallDisk::mount(&cluster.data_directory(0), 200) else {

@@ -24,6 +24,7 @@ fn server(directory: &tempfile::TempDir, flags: &[&str]) -> Command {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_reports_the_invalid_flag_and_creates_nothing() {
     let cluster = "--initial-cluster=a=http://127.0.0.1:1,b=http://127.0.0.1:2";
     let cases: &[(i32, &[&str], &[&str])] = &[

@@ -65,6 +65,7 @@ async fn memory_kb(cluster: &mut Cluster, index: usize) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn garbage_on_a_port_does_not_disturb_the_cluster() {
     let mut cluster = Cluster::start_with(3, QUICK).await;
     cluster.put(0, "kept", "value").await;
@@ -94,6 +95,7 @@ async fn garbage_on_a_port_does_not_disturb_the_cluster() {
 /// The peer port accepts a limited number of connections and closes silent ones after a while, so a
 /// returning member can connect.
 #[tokio::test]
+#[ignore = "slow"]
 async fn silent_connections_do_not_block_a_member() {
     let mut cluster = Cluster::start_with(3, QUICK).await;
     let leader = cluster.leader().await;

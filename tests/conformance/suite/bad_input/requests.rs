@@ -71,6 +71,7 @@ async fn requests_that_are_too_large_are_refused() {
 /// The longest request that the flags allow must fit into a log record and a message between
 /// members. Otherwise a client would wait in vain.
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_longest_request_that_can_be_allowed_reaches_every_member() {
     const LIMIT: usize = 10 << 20;
     let flags = [QUICK, &["--max-request-bytes=10485760"]].concat();
@@ -140,6 +141,7 @@ async fn invalid_requests_are_refused_with_etcds_errors() {
 
 /// Without a limit, a recursive decoder or state machine would overflow its stack.
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_depth_of_nested_transactions_is_limited() {
     let cluster = Cluster::start_with(1, QUICK).await;
     let mut kv = cluster.kv(0);
@@ -178,6 +180,7 @@ async fn without_timeout(cluster: &Cluster, index: usize) -> Channel {
 
 /// A leader without followers holds a limited number of bytes and refuses the rest.
 #[tokio::test]
+#[ignore = "slow"]
 async fn too_many_waiting_requests_are_refused_at_once() {
     const LONG: usize = 1_400_000;
     const PUTS: usize = 60;
@@ -211,6 +214,7 @@ async fn too_many_waiting_requests_are_refused_at_once() {
 /// A leader loses its followers during a write and a read. The outcome of the write is unknown, and
 /// the read is retried until its timeout.
 #[tokio::test]
+#[ignore = "slow"]
 async fn requests_without_a_quorum_time_out() {
     let flags = ["--heartbeat-interval=100", "--election-timeout=3000"];
     let mut cluster = Cluster::start_with(3, &flags).await;

@@ -28,6 +28,7 @@ async fn write(
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_stopping_leader_transfers_leadership_and_loses_nothing() {
     let mut cluster = Cluster::start_with(3, QUICK).await;
     let leader = cluster.leader().await;

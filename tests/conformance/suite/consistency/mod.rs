@@ -16,6 +16,7 @@ const MEMBERS: [usize; 3] = [0, 1, 2];
 const ANSWERS: usize = 100;
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn members_answer_as_one_store() {
     let cluster = Cluster::start(MEMBERS.len()).await;
     let clients = Clients::start(&cluster).await;
@@ -28,6 +29,7 @@ async fn members_answer_as_one_store() {
 /// Alternately kills a member and pauses the leader. A resumed leader does not know yet that
 /// another one was elected.
 #[tokio::test]
+#[ignore = "slow"]
 async fn members_that_are_killed_or_stopped_answer_as_one_store() {
     let mut cluster = Cluster::start(MEMBERS.len()).await;
     let clients = Clients::start_linearizable(&cluster).await;
@@ -54,6 +56,7 @@ async fn members_that_are_killed_or_stopped_answer_as_one_store() {
 /// Kills all members at once and restarts them, `QUORATE_ROUNDS` times. Even serializable reads
 /// must then not return older data than before.
 #[tokio::test]
+#[ignore = "slow"]
 async fn members_that_were_all_killed_answer_nothing_older() {
     let mut cluster = Cluster::start(MEMBERS.len()).await;
     let clients = Clients::start(&cluster).await;

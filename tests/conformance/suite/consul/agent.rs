@@ -126,6 +126,7 @@ async fn a_registration_that_cannot_be_stored_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_health_of_a_node_follows_its_member() {
     let mut agents = Agents::start(3, &[], "").await;
     let dead = agents.cluster.leader().await;

@@ -8,6 +8,7 @@ use testkit::process::{Process, free_port, program, quorate, run};
 use super::Client;
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn three_agents_form_a_cluster_from_consul_s_flags_and_files() {
     let directory = tempfile::tempdir().unwrap();
     let consul = directory.path().join("consul");

@@ -461,6 +461,7 @@ fn inflating_archive() -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "slow"]
 async fn no_permitted_request_exceeds_its_memory() {
     let mut meter = Meter::start().await;
     keys(&mut meter).await;

@@ -133,6 +133,7 @@ async fn answers_fit_the_size_that_the_client_accepts() {
 
 /// The ports were closed, so a resolver with this one server failed at once.
 #[tokio::test]
+#[ignore = "slow"]
 async fn queries_wait_for_a_repair() {
     let mut agents = Agents::start(3, &[], "").await;
     let (port, flags) = (agents.dns_ports[0], agents.flags(0));

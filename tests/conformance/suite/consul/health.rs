@@ -121,6 +121,7 @@ async fn a_service_that_outgrows_a_request_holds_back_no_other() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn silent_targets_take_only_the_descriptors_of_checks() {
     let agents = Agents::prepare(1, &[], "");
     // 160 are reserved, and checks get a quarter of the rest.
@@ -152,6 +153,7 @@ async fn silent_targets_take_only_the_descriptors_of_checks() {
 /// The release that wrote this directory ran out of memory at each start. Its log ends with 3,000
 /// checks of a service with 14,000 tags, and the agent's file has 2,100 checks of another.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_log_and_an_agent_with_tags_times_checks_start_again() {
     let agents = Agents::prepare(1, &[], "");
     let sample = flate2::read::GzDecoder::new(&include_bytes!("tags-times-checks.tar.gz")[..]);

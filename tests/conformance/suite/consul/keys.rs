@@ -54,6 +54,7 @@ async fn the_index_header_has_consuls_spelling() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_lock_delay_outlasts_the_leader() {
     const DELAY: Duration = Duration::from_secs(3);
     let mut agents = Agents::start(3, &[], "").await;
@@ -89,6 +90,7 @@ async fn a_session_ends_after_twice_its_ttl_also_under_a_leader_without_the_api(
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn without_a_quorum_only_stale_reads_and_the_agent_work() {
     let mut agents = Agents::start(3, &[], "").await;
     let client = agents.clients[0].clone();

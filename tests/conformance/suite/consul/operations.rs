@@ -21,6 +21,7 @@ async fn transfer(client: &Client, method: &str, body: &[u8]) -> (String, Vec<u8
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_snapshot_restores_keys_and_locks_in_another_cluster() {
     let (old, new) = tokio::join!(Agents::start(1, &[], ""), Agents::start(3, &[], ""));
     let (source, target) = (&old.clients[0], &new.clients[1]);

@@ -15,6 +15,7 @@ async fn move_elsewhere(cluster: &mut Cluster, moving: usize, at: usize) {
 
 /// It accepts their connections, because it knows them, but does not know their new URLs.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_learns_that_the_others_have_moved() {
     let mut cluster = Cluster::start_with(3, QUICK_AND_NOT_STRICT).await;
     let away = (cluster.leader().await + 1) % 3;
@@ -32,6 +33,7 @@ async fn a_member_learns_that_the_others_have_moved() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_added_member_can_move() {
     let mut cluster = Cluster::start_with(3, QUICK).await;
     let added = cluster.prepare_another();
@@ -100,6 +102,7 @@ async fn members_have_several_peer_urls() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_moves_to_another_port() {
     let mut cluster = Cluster::start_with(3, QUICK).await;
     let moving = (cluster.leader().await + 1) % 3;

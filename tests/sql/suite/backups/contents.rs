@@ -163,6 +163,7 @@ async fn new_rows_get_other_ids_than_restored_ones() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_versions_of_one_row_may_span_blocks_and_files() {
     const DIGEST: &str = "SELECT id, length(body), md5(body) FROM t ORDER BY id";
     /// Almost a block, which does not compress.

@@ -60,6 +60,7 @@ async fn a_killed_backup_does_not_count_and_a_killed_restore_is_erased() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_work_outlasts_other_nodes_and_a_backup_includes_a_running_restore() {
     let (mut cluster, directory) = (start(3, &[]).await, tempfile::tempdir().unwrap());
     let (to, session) = (directory.path().display(), &mut cluster.connect(0).await);

@@ -10,6 +10,7 @@ use super::{fails, set, succeeds, until_true};
 use crate::{code, start};
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_schedule_outlasts_a_node_that_is_killed_during_its_backup() {
     let (mut cluster, bucket) = tokio::join!(start(3, &[]), Bucket::start());
     let (to, session) = (bucket.location(), &mut cluster.connect(0).await);

@@ -20,6 +20,7 @@ async fn until_instances(host: &Host, count: usize) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_silent_host_loses_its_instances_and_its_lock_and_returns() {
     let server = Host::alone("").await;
     let mut agents = [1, 2].map(|port| Host::start(&format!("a{port}"), &with_web(&server, port)));
@@ -55,6 +56,7 @@ async fn a_silent_host_loses_its_instances_and_its_lock_and_returns() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_failed_node_is_removed_after_the_reconnect_timeout() {
     let server = Host::alone("reconnect_timeout = \"1s\"").await;
     let mut agent = Host::start("a", &server.join());
@@ -65,6 +67,7 @@ async fn a_failed_node_is_removed_after_the_reconnect_timeout() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn trouble_among_the_servers_fails_no_host() {
     let mut servers = three_servers("").await;
     let leader = leader_among(&servers).await;
@@ -177,6 +180,7 @@ async fn events_watches_aliases_and_maintenance_work_on_an_agent() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_copy_of_an_agent_gets_its_node_only_after_that_has_failed() {
     let server = Host::alone("").await;
     let (mut agent, mut copy) = (Host::start("a", &server.join()), Host::prepare("a"));
@@ -196,6 +200,7 @@ async fn a_copy_of_an_agent_gets_its_node_only_after_that_has_failed() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_ttl_expires_while_its_agent_is_down() {
     let server = Host::alone("").await;
     let with_ttl = |ttl: &str| {

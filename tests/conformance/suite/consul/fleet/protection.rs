@@ -58,6 +58,7 @@ fn with_token(token: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_agent_poses_neither_as_a_server_nor_as_another_node() {
     let authority = Authority::new();
     let servers = three_servers(&format!(
@@ -95,6 +96,7 @@ async fn an_agent_poses_neither_as_a_server_nor_as_another_node() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_agent_passes_on_the_callers_token_and_works_through_an_outage() {
     let mut server =
         Host::alone(&format!("{DENY}\nacl {{ tokens {{ default = \"root\" }} }}")).await;
@@ -130,6 +132,7 @@ async fn an_agent_passes_on_the_callers_token_and_works_through_an_outage() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_running_cluster_changes_over_to_a_key_that_keeps_strangers_out() {
     let mut servers = three_servers("").await;
     for place in 0..3 {

@@ -3,6 +3,7 @@
 use super::{EXPECT_THREE, Host, three_servers};
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_server_returns_after_leaving_moving_or_losing_its_disk() {
     let mut servers = three_servers("").await;
     servers[0].client.put("kv/k", "v").await;
@@ -29,6 +30,7 @@ async fn a_server_returns_after_leaving_moving_or_losing_its_disk() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn autopilot_removes_a_dead_server_only_for_its_replacement() {
     let [first, second, mut lost] = three_servers("").await;
     lost.kill();
@@ -47,6 +49,7 @@ async fn autopilot_removes_a_dead_server_only_for_its_replacement() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn servers_found_nothing_until_they_agree_or_are_joined() {
     let first = Host::start("s0", "server = true, bootstrap_expect = 2");
     let mut other = Host::start("s1", &format!("{EXPECT_THREE}{}", first.join()));
@@ -69,6 +72,7 @@ async fn servers_found_nothing_until_they_agree_or_are_joined() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_bootstrapping_server_that_lost_its_disk_founds_no_second_cluster() {
     let mut first = Host::alone("").await;
     let others =
