@@ -9,7 +9,7 @@ use quorate::{Snapshot, StateMachine};
 
 use crate::Counter;
 
-/// `QUORATE_SEEDS=2000 cargo test --release -p quorate simulation::`
+/// `QUORATE_SEEDS=2000 cargo test --release -p quorate -- --ignored simulation::`
 #[test]
 #[ignore = "slow"]
 fn the_librarys_snapshots_outlast_the_faults() {
