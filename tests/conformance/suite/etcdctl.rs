@@ -248,7 +248,7 @@ async fn a_backup_that_finds_damage_succeeds() {
 
 #[tokio::test]
 #[ignore = "needs Go: cargo xtask etcdctl"]
-async fn a_watch_that_finds_damage_gets_every_event() {
+async fn a_watch_that_finds_damage_prints_every_event() {
     let program = etcd_programs::etcdctl();
     find_damage_under_load(async |cluster| {
         let watch = |etcdctl: Etcdctl| etcdctl.first_lines("watch key --rev 2", 6);
