@@ -68,7 +68,7 @@ pub(crate) fn versus(options: &[&str]) -> Result<()> {
     run::run(&target_directory().join("dist").join(NAME).to_string_lossy(), options)
 }
 
-/// Only the nodes have this profile. The tests are those that `cargo test` has built.
+/// Only the nodes have this profile. The tests reuse the build of `cargo test`.
 fn ignored_tests(profile: Profile, filters: &str, variables: &[(&str, &str)]) -> Result<()> {
     tools::require(&["postgresql"])?;
     let test = format!("test --quiet --workspace --test sql -- --ignored --nocapture {filters}");
