@@ -15,12 +15,12 @@ use quorate_service::admission::{check_growth, check_hash};
 use quorate_service::{Callers, Consistency, Gate, ServiceError};
 use tonic::{Request, Response, Status};
 
+use super::delegate::delegate;
 use super::error::{ApiError, Reply, to_status};
 use super::gate::{EtcdGate, use_users_format};
 use crate::machine::{Author, Command, KvMachine, USERS_LEVEL};
 use crate::proto::authpb;
 use crate::proto::etcdserverpb as wire;
-use crate::proto::etcdserverpb::auth_server::Auth;
 
 type Header = Option<wire::ResponseHeader>;
 
@@ -155,8 +155,32 @@ fn permissions_of(auth: &Accounts, name: &str) -> Result<Vec<authpb::Permission>
     Ok(vec![permission_to_wire(Permission { kind: PermissionKind::ReadWrite, range })])
 }
 
-#[tonic::async_trait]
-impl Auth for AuthService {
+impl wire::auth_server::Auth for AuthService {
+    delegate! { AuthService:
+        auth_enable(wire::AuthEnableRequest) -> wire::AuthEnableResponse;
+        auth_disable(wire::AuthDisableRequest) -> wire::AuthDisableResponse;
+        auth_status(wire::AuthStatusRequest) -> wire::AuthStatusResponse;
+        authenticate(wire::AuthenticateRequest) -> wire::AuthenticateResponse;
+        user_add(wire::AuthUserAddRequest) -> wire::AuthUserAddResponse;
+        user_get(wire::AuthUserGetRequest) -> wire::AuthUserGetResponse;
+        user_list(wire::AuthUserListRequest) -> wire::AuthUserListResponse;
+        user_delete(wire::AuthUserDeleteRequest) -> wire::AuthUserDeleteResponse;
+        user_change_password(wire::AuthUserChangePasswordRequest)
+            -> wire::AuthUserChangePasswordResponse;
+        user_grant_role(wire::AuthUserGrantRoleRequest) -> wire::AuthUserGrantRoleResponse;
+        user_revoke_role(wire::AuthUserRevokeRoleRequest) -> wire::AuthUserRevokeRoleResponse;
+        role_add(wire::AuthRoleAddRequest) -> wire::AuthRoleAddResponse;
+        role_get(wire::AuthRoleGetRequest) -> wire::AuthRoleGetResponse;
+        role_list(wire::AuthRoleListRequest) -> wire::AuthRoleListResponse;
+        role_delete(wire::AuthRoleDeleteRequest) -> wire::AuthRoleDeleteResponse;
+        role_grant_permission(wire::AuthRoleGrantPermissionRequest)
+            -> wire::AuthRoleGrantPermissionResponse;
+        role_revoke_permission(wire::AuthRoleRevokePermissionRequest)
+            -> wire::AuthRoleRevokePermissionResponse;
+    }
+}
+
+impl AuthService {
     async fn auth_enable(
         &self,
         request: Request<wire::AuthEnableRequest>,

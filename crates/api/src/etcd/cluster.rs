@@ -11,10 +11,10 @@ use quorate_service::{Consistency, Gate, Limit, ServiceError};
 use tonic::{Request, Response};
 
 use super::access::Access;
+use super::delegate::delegate;
 use super::error::{ApiError, Reply, to_status};
 use super::gate::EtcdGate;
 use crate::proto::etcdserverpb as wire;
-use crate::proto::etcdserverpb::cluster_server::Cluster;
 
 /// The URLs of all members are in each change of members, and with each flush of the store.
 const PEER_URLS_MAX: usize = 16;
@@ -61,8 +61,17 @@ fn now_unix_s() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }
 
-#[tonic::async_trait]
-impl Cluster for ClusterService {
+impl wire::cluster_server::Cluster for ClusterService {
+    delegate! { ClusterService:
+        member_list(wire::MemberListRequest) -> wire::MemberListResponse;
+        member_add(wire::MemberAddRequest) -> wire::MemberAddResponse;
+        member_remove(wire::MemberRemoveRequest) -> wire::MemberRemoveResponse;
+        member_update(wire::MemberUpdateRequest) -> wire::MemberUpdateResponse;
+        member_promote(wire::MemberPromoteRequest) -> wire::MemberPromoteResponse;
+    }
+}
+
+impl ClusterService {
     async fn member_list(
         &self,
         request: Request<wire::MemberListRequest>,

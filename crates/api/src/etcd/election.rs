@@ -9,11 +9,11 @@ use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
 use super::convert;
+use super::delegate::delegate;
 use super::error::Reply;
 use super::gate::EtcdGate;
 use super::queue::{Entered, Place, Queue, QueueError, WaitingPlace};
 use crate::proto::v3electionpb as wire;
-use crate::proto::v3electionpb::election_server::Election;
 
 const NO_LEADER_FIELD: &str = "\"leader\" field must be provided";
 const NOT_LEADER: &str = "election: not leader";
@@ -43,8 +43,19 @@ fn place(leader: Option<wire::LeaderKey>) -> Result<Place, Status> {
     })
 }
 
-#[tonic::async_trait]
-impl Election for ElectionService {
+impl wire::election_server::Election for ElectionService {
+    type ObserveStream = BoxStream<wire::LeaderResponse>;
+
+    delegate! { ElectionService:
+        campaign(wire::CampaignRequest) -> wire::CampaignResponse;
+        proclaim(wire::ProclaimRequest) -> wire::ProclaimResponse;
+        leader(wire::LeaderRequest) -> wire::LeaderResponse;
+        observe(wire::LeaderRequest) -> BoxStream<wire::LeaderResponse>;
+        resign(wire::ResignRequest) -> wire::ResignResponse;
+    }
+}
+
+impl ElectionService {
     async fn campaign(
         &self,
         request: Request<wire::CampaignRequest>,
@@ -85,9 +96,10 @@ impl Election for ElectionService {
         Ok(Response::new(self.leader_response(revision, leader)))
     }
 
-    type ObserveStream = BoxStream<wire::LeaderResponse>;
-
-    async fn observe(&self, request: Request<wire::LeaderRequest>) -> Reply<Self::ObserveStream> {
+    async fn observe(
+        &self,
+        request: Request<wire::LeaderRequest>,
+    ) -> Reply<BoxStream<wire::LeaderResponse>> {
         let (author, request) = self.queue.gate().admit(request).await?;
         let (name, queue) = (request.name, self.queue.of(author));
         let (sender, receiver) = mpsc::channel(OBSERVED_WAITING_MAX);

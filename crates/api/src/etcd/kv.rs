@@ -13,12 +13,12 @@ use quorate_service::{Consistency, Gate, ServiceError};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response};
 
+use super::delegate::delegate;
 use super::error::{ApiError, Reply, to_status};
 use super::gate::EtcdGate;
 use super::{convert, long_range, range_stream};
 use crate::machine::Author;
 use crate::proto::etcdserverpb as wire;
-use crate::proto::etcdserverpb::kv_server::Kv;
 
 pub(super) struct KvService {
     pub(super) gate: Arc<Gate>,
@@ -168,18 +168,28 @@ impl KvService {
     }
 }
 
-#[tonic::async_trait]
-impl Kv for KvService {
+impl wire::kv_server::Kv for KvService {
+    type RangeStreamStream = BoxStream<wire::RangeStreamResponse>;
+
+    delegate! { KvService:
+        range(wire::RangeRequest) -> wire::RangeResponse;
+        range_stream(wire::RangeRequest) -> BoxStream<wire::RangeStreamResponse>;
+        put(wire::PutRequest) -> wire::PutResponse;
+        delete_range(wire::DeleteRangeRequest) -> wire::DeleteRangeResponse;
+        txn(wire::TxnRequest) -> wire::TxnResponse;
+        compact(wire::CompactionRequest) -> wire::CompactionResponse;
+    }
+}
+
+impl KvService {
     async fn range(&self, request: Request<wire::RangeRequest>) -> Reply<wire::RangeResponse> {
         Ok(Response::new(self.answer_range(request).await?))
     }
 
-    type RangeStreamStream = BoxStream<wire::RangeStreamResponse>;
-
     async fn range_stream(
         &self,
         request: Request<wire::RangeRequest>,
-    ) -> Reply<Self::RangeStreamStream> {
+    ) -> Reply<BoxStream<wire::RangeStreamResponse>> {
         let (author, request) = self.gate.admit(request).await?;
         self.gate.count_range();
         Ok(Response::new(range_stream::chunks(Arc::clone(&self.gate), author, &request)?))

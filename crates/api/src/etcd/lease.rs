@@ -14,13 +14,13 @@ use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::access::Access;
+use super::delegate::delegate;
 use super::error::{Reply, to_status};
 use super::gate::{EtcdGate, Leader};
 use super::transport_errors::in_etcd_words;
 use crate::lease::Lessor;
 use crate::machine::{Author, KvMachine};
 use crate::proto::etcdserverpb as wire;
-use crate::proto::etcdserverpb::lease_server::Lease;
 use quorate_service::TokenInUse;
 
 /// Responses of a keep-alive stream that may wait for the client. Beyond that its renewals wait
@@ -142,8 +142,20 @@ pub(super) async fn grant(
     }
 }
 
-#[tonic::async_trait]
-impl Lease for LeaseService {
+impl wire::lease_server::Lease for LeaseService {
+    type LeaseKeepAliveStream = BoxStream<wire::LeaseKeepAliveResponse>;
+
+    delegate! { LeaseService:
+        lease_grant(wire::LeaseGrantRequest) -> wire::LeaseGrantResponse;
+        lease_revoke(wire::LeaseRevokeRequest) -> wire::LeaseRevokeResponse;
+        lease_keep_alive(Streaming<wire::LeaseKeepAliveRequest>)
+            -> BoxStream<wire::LeaseKeepAliveResponse>;
+        lease_time_to_live(wire::LeaseTimeToLiveRequest) -> wire::LeaseTimeToLiveResponse;
+        lease_leases(wire::LeaseLeasesRequest) -> wire::LeaseLeasesResponse;
+    }
+}
+
+impl LeaseService {
     async fn lease_grant(
         &self,
         request: Request<wire::LeaseGrantRequest>,
@@ -167,12 +179,10 @@ impl Lease for LeaseService {
         Ok(Response::new(wire::LeaseRevokeResponse { header: self.gate.header(revision) }))
     }
 
-    type LeaseKeepAliveStream = BoxStream<wire::LeaseKeepAliveResponse>;
-
     async fn lease_keep_alive(
         &self,
         request: Request<Streaming<wire::LeaseKeepAliveRequest>>,
-    ) -> Reply<Self::LeaseKeepAliveStream> {
+    ) -> Reply<BoxStream<wire::LeaseKeepAliveResponse>> {
         let (leader, token) = (Leader::of(request.metadata()), request.extensions().get().cloned());
         let (author, requests) = self.gate.admit(request).await?;
         let requests = Renewals { requests, token };

@@ -2,11 +2,11 @@
 
 use tonic::{Request, Response, Status};
 
+use super::delegate::delegate;
 use super::error::Reply;
 use super::gate::EtcdGate;
 use super::queue::{Queue, WaitingPlace};
 use crate::proto::v3lockpb as wire;
-use crate::proto::v3lockpb::lock_server::Lock;
 
 /// etcd's error for a lock whose lease ended while the client waited for it.
 const SESSION_EXPIRED: &str = "mutex: session is expired";
@@ -15,8 +15,14 @@ pub(super) struct LockService {
     pub(super) queue: Queue,
 }
 
-#[tonic::async_trait]
-impl Lock for LockService {
+impl wire::lock_server::Lock for LockService {
+    delegate! { LockService:
+        lock(wire::LockRequest) -> wire::LockResponse;
+        unlock(wire::UnlockRequest) -> wire::UnlockResponse;
+    }
+}
+
+impl LockService {
     async fn lock(&self, request: Request<wire::LockRequest>) -> Reply<wire::LockResponse> {
         let (author, request) = self.queue.gate().admit(request).await?;
         let queue = self.queue.of(author);

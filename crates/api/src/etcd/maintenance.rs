@@ -16,6 +16,7 @@ use super::access::Access;
 use super::backup::Backups;
 use super::callers::Caller;
 use super::defragment::Defragmenter;
+use super::delegate::delegate;
 use super::downgrade;
 use super::error::{ApiError, Reply, etcd_text, to_status};
 use super::gate::{EtcdGate, use_users_format};
@@ -24,7 +25,6 @@ use crate::machine::{
     Alarm, AlarmAction, AlarmKind, Applied, Author, Command, KvMachine, USERS_LEVEL,
 };
 use crate::proto::etcdserverpb as wire;
-use crate::proto::etcdserverpb::maintenance_server::Maintenance;
 
 /// Smallest reported size of the database. etcd's is never empty, and etcdctl divides by it.
 const DB_SIZE_BYTES_MIN: i64 = 1;
@@ -144,8 +144,22 @@ pub(crate) fn storage_version(version: &str) -> String {
     }
 }
 
-#[tonic::async_trait]
-impl Maintenance for MaintenanceService {
+impl wire::maintenance_server::Maintenance for MaintenanceService {
+    type SnapshotStream = BoxStream<wire::SnapshotResponse>;
+
+    delegate! { MaintenanceService:
+        status(wire::StatusRequest) -> wire::StatusResponse;
+        alarm(wire::AlarmRequest) -> wire::AlarmResponse;
+        defragment(wire::DefragmentRequest) -> wire::DefragmentResponse;
+        hash(wire::HashRequest) -> wire::HashResponse;
+        hash_kv(wire::HashKvRequest) -> wire::HashKvResponse;
+        snapshot(wire::SnapshotRequest) -> BoxStream<wire::SnapshotResponse>;
+        move_leader(wire::MoveLeaderRequest) -> wire::MoveLeaderResponse;
+        downgrade(wire::DowngradeRequest) -> wire::DowngradeResponse;
+    }
+}
+
+impl MaintenanceService {
     /// Answers from this member alone, so that it works when no other member does.
     async fn status(&self, request: Request<wire::StatusRequest>) -> Reply<wire::StatusResponse> {
         let own = self.gate.info().member_id;
@@ -238,12 +252,10 @@ impl Maintenance for MaintenanceService {
         }))
     }
 
-    type SnapshotStream = BoxStream<wire::SnapshotResponse>;
-
     async fn snapshot(
         &self,
         request: Request<wire::SnapshotRequest>,
-    ) -> Reply<Self::SnapshotStream> {
+    ) -> Reply<BoxStream<wire::SnapshotResponse>> {
         let (author, _) = self.gate.admit(request).await?;
         if self.gate.is_following() {
             // Not `Unavailable`, because etcd's client would repeat the request without a limit.

@@ -11,10 +11,10 @@ use quorate_service::format_level::use_format;
 use quorate_service::{Consistency, Gate, Proposable, ServiceError};
 use tonic::{Request, Response, Status};
 
+use super::delegate::delegate;
 use super::error::{Reply, to_status};
 use super::gate::EtcdGate;
 use crate::machine::{Author, KvMachine};
-use crate::proto::quorate::migration_server::Migration;
 use crate::proto::quorate::{FollowRequest, FollowResponse, FollowedLease};
 
 /// With this metadata, a client can read and watch the incomplete copy, to compare it.
@@ -81,8 +81,13 @@ impl MigrationService {
     }
 }
 
-#[tonic::async_trait]
-impl Migration for MigrationService {
+impl crate::proto::quorate::migration_server::Migration for MigrationService {
+    delegate! { MigrationService:
+        follow(FollowRequest) -> FollowResponse;
+    }
+}
+
+impl MigrationService {
     async fn follow(&self, request: Request<FollowRequest>) -> Reply<FollowResponse> {
         let (author, FollowRequest { step, lists_leases }) = self.gate.admit(request).await?;
         if !step.is_empty() {

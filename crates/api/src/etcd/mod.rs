@@ -13,8 +13,8 @@ mod cluster;
 mod convert;
 mod corruption;
 mod counted;
-
 mod defragment;
+mod delegate;
 mod direct;
 mod downgrade;
 mod election;
