@@ -4,6 +4,7 @@
 //! not ended after `BRIEF`, it starts again on a thread of its own. Very long jobs have separate
 //! threads, so that they do not keep the others waiting.
 
+use std::any::Any;
 use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -71,6 +72,8 @@ impl Drop for Interest {
     }
 }
 
+type Job = Box<dyn Fn(&Work) -> Result<Box<dyn Any + Send>, Refusal> + Send>;
+
 /// The threads for jobs.
 pub struct Workers([Arc<Semaphore>; 2]);
 
@@ -85,13 +88,19 @@ impl Workers {
     pub async fn run<T: Send + 'static>(
         &self,
         steps: Steps,
-        mut job: impl Fn(&Work) -> Result<T, Refusal> + Send + 'static,
+        job: impl Fn(&Work) -> Result<T, Refusal> + Send + 'static,
     ) -> Result<T, Refusal> {
         if steps == Steps::Short
             && let Some(result) = Work::lasting(BRIEF).run(&job)
         {
             return result;
         }
+        let result = self.run_on_threads(Box::new(move |work| Ok(Box::new(job(work)?)))).await?;
+        Ok(*result.downcast().expect("the job returns this type"))
+    }
+
+    /// Not generic, so that tokio's code for a task is compiled once for all jobs.
+    async fn run_on_threads(&self, mut job: Job) -> Result<Box<dyn Any + Send>, Refusal> {
         for (threads, duration) in self.0.iter().zip(DURATIONS) {
             let permit = Arc::clone(threads).acquire_owned().await.map_err(Refusal::failed)?;
             let work = Work::lasting(duration);

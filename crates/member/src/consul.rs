@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use quorate_api::etcd::Backend;
 use quorate_api::http::Site;
 use quorate_consul::{Arrivals, Consul, DnsPort, Host, Links, Prepared, maintain};
@@ -110,7 +111,7 @@ impl ConsulApi {
         servers: &mut JoinSet<()>,
     ) -> Option<Arc<Consul>> {
         let silence_max = Duration::from_millis(config.election_timeout_ms * SILENCE_TIMEOUTS_MAX);
-        tasks.spawn(maintain(backend.clone(), silence_max));
+        tasks.spawn(maintain(backend.clone(), silence_max).boxed());
         let ((prepared, ports), options) = self.api.zip(config.consul.as_ref())?;
         let urls =
             config.peer_urls(config.member).into_iter().chain(config.listen_peer_urls.clone());
@@ -124,9 +125,11 @@ impl ConsulApi {
             node,
             mirror: options.kv_prefix.clone(),
         });
-        tasks.spawn(Arc::clone(&consul).run());
+        tasks.spawn(Arc::clone(&consul).run().boxed());
         if let Some(doors) = self.doors {
-            servers.spawn(Arc::clone(&consul).serve_links(doors.start(tasks), limit.permits()));
+            servers.spawn(
+                Arc::clone(&consul).serve_links(doors.start(tasks), limit.permits()).boxed(),
+            );
         }
         serve(&consul, config, ports, tasks);
         Some(consul)
@@ -140,9 +143,9 @@ pub(super) fn serve(
     ports: Vec<DnsPort>,
     tasks: &mut JoinSet<()>,
 ) {
-    tasks.spawn(reload_on_hangup(Arc::clone(consul)));
+    tasks.spawn(reload_on_hangup(Arc::clone(consul)).boxed());
     for port in ports {
-        tasks.spawn(port.serve(Arc::clone(consul)));
+        tasks.spawn(port.serve(Arc::clone(consul)).boxed());
     }
     if let Some(on_reload) = config.on_consul_reload {
         let mut changes = consul.settings_changes();

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use quorate_consul::{Admission, Consul, Links};
 use quorate_runtime::{OldData, remove_directory};
 use tokio::sync::watch;
@@ -54,13 +55,16 @@ impl Lobby {
             (JoinSet::new(), JoinSet::new(), watch::Sender::new(false));
         consul::serve(&consul, &config, dns, &mut tasks);
         for port in ports.clients {
-            servers.spawn(serve_consul(
-                Arc::clone(&consul),
-                port,
-                limit.clone(),
-                (*config).clone(),
-                stopping.subscribe(),
-            ));
+            servers.spawn(
+                serve_consul(
+                    Arc::clone(&consul),
+                    port,
+                    limit.clone(),
+                    (*config).clone(),
+                    stopping.subscribe(),
+                )
+                .boxed(),
+            );
         }
         // A Unix socket's file lasts as long as these.
         tasks.spawn(async move {
@@ -100,7 +104,7 @@ pub fn run_agent(config: &MemberConfig, links: &Links) -> Result<(), StartError>
     new_runtime()?.block_on(async {
         let signal = stop_requested();
         let mut lobby = Lobby::open(config, links).await?;
-        lobby.tasks.spawn(Arc::clone(&lobby.consul).run());
+        lobby.tasks.spawn(Arc::clone(&lobby.consul).run().boxed());
         tokio::select! {
             signal = signal => {
                 tracing::info!(signal, "stopping");

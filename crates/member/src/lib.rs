@@ -46,6 +46,7 @@ use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 
+use futures_util::FutureExt as _;
 use quorate_api::etcd::{ApiLimits, ClusterInfo, WatchLimits, until_outvoted};
 use quorate_api::machine::KvMachine;
 use quorate_api::metrics::{Facts, Metrics};
@@ -203,10 +204,11 @@ async fn start_and_serve(
     let handle = running.handle();
     let apis = Apis::start(&run, handle, leases, authentication, consul, traces).await;
     let mut helpers = JoinSet::new();
-    helpers.spawn(lending::lend(handle.clone()));
+    helpers.spawn(lending::lend(handle.clone()).boxed());
     if let Some(options) = &config.backups {
         let gate = Gate::new(handle.clone(), Arc::clone(&run.info));
-        helpers.spawn(backups::run(options.clone(), gate, disk, run.metrics.backups.clone()));
+        helpers
+            .spawn(backups::run(options.clone(), gate, disk, run.metrics.backups.clone()).boxed());
     }
     let scrubber = Scrubber { handle: handle.clone(), log, news: run.news.clone() };
     let mut damage = None;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use quorate_api::auth::Authentication;
 use quorate_api::etcd::{
     ClusterInfo, Health, check_for_corruption, compact_by_itself, routes_with,
@@ -124,22 +125,27 @@ impl Apis {
         stopping: &watch::Sender<bool>,
     ) -> JoinSet<()> {
         for listener in clients {
-            self.servers.spawn(serve_clients(
-                listener,
-                self.limit.clone(),
-                config.connections,
-                self.services.clone(),
-                handle.readiness_changes(),
-                stopping.subscribe(),
-            ));
+            self.servers.spawn(
+                serve_clients(
+                    listener,
+                    self.limit.clone(),
+                    config.connections,
+                    self.services.clone(),
+                    handle.readiness_changes(),
+                    stopping.subscribe(),
+                )
+                .boxed(),
+            );
         }
         let (mut chores, info) = (JoinSet::new(), || Arc::clone(&self.info));
-        chores.spawn(compact_by_itself(handle.clone(), info(), config.auto_compaction));
-        chores.spawn(space::enforce(config.clone(), handle.clone(), info()));
-        chores.spawn(check_for_corruption(handle.clone(), info(), config.corruption_checks));
+        chores.spawn(compact_by_itself(handle.clone(), info(), config.auto_compaction).boxed());
+        chores.spawn(space::enforce(config.clone(), handle.clone(), info()).boxed());
+        chores
+            .spawn(check_for_corruption(handle.clone(), info(), config.corruption_checks).boxed());
         let (limit, used) = (self.limit.clone(), self.metrics.memory.clone());
-        chores.spawn(memory::keep_budget(handle.clone(), config.memory_budget, limit, used));
-        chores.spawn(announce(config.clone(), handle.clone(), info(), self.health.clone()));
+        chores
+            .spawn(memory::keep_budget(handle.clone(), config.memory_budget, limit, used).boxed());
+        chores.spawn(announce(config.clone(), handle.clone(), info(), self.health.clone()).boxed());
         chores
     }
 

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use quorate_net::rate_limit::RateLimit;
 use quorate_range_cluster::Node;
@@ -125,11 +126,11 @@ pub(crate) async fn greet(shared: &Shared) {
 /// Keeps in touch with all members of the current roster. Never returns.
 pub(crate) async fn follow_roster(shared: Arc<Shared>, node: Node) {
     let (mut tasks, mut known) = (JoinSet::new(), BTreeSet::from([node.process().node]));
-    tasks.spawn(search(Arc::clone(&shared), node.clone()));
+    tasks.spawn(search(Arc::clone(&shared), node.clone()).boxed());
     let mut roster = shared.roster();
     loop {
         for peer in roster.members().filter(|peer| known.insert(peer.number)) {
-            tasks.spawn(keep_in_touch(Arc::clone(&shared), node.clone(), peer.number));
+            tasks.spawn(keep_in_touch(Arc::clone(&shared), node.clone(), peer.number).boxed());
         }
         known.retain(|&number| !roster.excludes(number));
         while tasks.try_join_next().is_some() {}

@@ -5,6 +5,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use quorate_disk::RealDisk;
 use quorate_net::random_u64;
 use quorate_range_cluster::{Input, Node, Setup, Started};
@@ -110,13 +111,13 @@ async fn serve(shared: &Arc<Shared>) -> Result<(), NodeError> {
     tasks.events.send(Event::Input(Input::Roster(shared.roster())));
 
     let mut helpers = JoinSet::new();
-    helpers.spawn(space::watch(Arc::clone(shared), tasks.events.clone()));
-    helpers.spawn(peers::follow_roster(Arc::clone(shared), node.clone()));
-    helpers.spawn(membership::keep_stored(Arc::clone(shared), Arc::clone(&roster)));
-    helpers.spawn(healing::delete_obsolete_data(Arc::clone(shared)));
-    tasks.handle.spawn(membership::announce(Arc::clone(shared), node.clone()));
-    tasks.handle.spawn(health::log_quorums(node.clone()));
-    tasks.handle.spawn(Arc::clone(&shared.guest).run(node.clone()));
+    helpers.spawn(space::watch(Arc::clone(shared), tasks.events.clone()).boxed());
+    helpers.spawn(peers::follow_roster(Arc::clone(shared), node.clone()).boxed());
+    helpers.spawn(membership::keep_stored(Arc::clone(shared), Arc::clone(&roster)).boxed());
+    helpers.spawn(healing::delete_obsolete_data(Arc::clone(shared)).boxed());
+    tasks.handle.spawn(membership::announce(Arc::clone(shared), node.clone()).boxed());
+    tasks.handle.spawn(health::log_quorums(node.clone()).boxed());
+    tasks.handle.spawn(Arc::clone(&shared.guest).run(node.clone()).boxed());
     let mut is_replaceable = false;
     let result = tokio::select! {
         biased;
