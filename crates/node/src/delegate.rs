@@ -17,6 +17,7 @@ macro_rules! delegate_transport {
             fn configure(configuration: &Configuration);
             fn committed(version: u64);
             fn configuration_received(configuration: Configuration);
+            fn seek_at(peer: NodeId, url: Url);
             fn connected() -> Vec<NodeId>;
             fn peers_know_reinstatement() -> bool;
             fn send_snapshot(to: NodeId, snapshot: Box<dyn OutgoingSnapshot>) -> bool;

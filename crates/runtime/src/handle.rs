@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use quorate_net::transport::{PeerStatus, Transport};
+use quorate_net::url::Url;
 use quorate_raft::{
     Configuration, ConfigurationChange, DropReason, ElectionTimeout, Node, NodeId, ReadFailure,
     RoleStatus, Status,
@@ -212,6 +213,13 @@ impl<M: HostedMachine> Handle<M> {
     /// The other members with an open connection.
     pub fn connected_peers(&self) -> Vec<NodeId> {
         self.transport().map_or_else(Vec::new, |transport| transport.connected())
+    }
+
+    /// Also seeks a member at this URL: see [`Transport::seek_at`].
+    pub fn seek_peer_at(&self, peer: NodeId, url: Url) {
+        if let Some(transport) = self.transport() {
+            transport.seek_at(peer, url);
+        }
     }
 
     pub(super) fn transport(&self) -> Option<Arc<dyn Transport>> {

@@ -10,6 +10,7 @@ use quorate_raft::{Configuration, Member};
 use super::config::PeerIdentity;
 use super::history::is_restored;
 use crate::description::Description;
+use crate::url::Url;
 
 #[derive(Debug)]
 pub(super) struct Known {
@@ -81,6 +82,11 @@ impl Known {
     /// may have had the URLs of a new one.
     pub(super) fn latest_alone(&self) -> &Configuration {
         if self.log_has_latest() { &self.logged } else { &self.received }
+    }
+
+    /// The URLs of this member in the latest configuration.
+    pub(super) fn own_urls(&self) -> Option<Vec<Url>> {
+        self.latest_alone().members.get(&self.own.member).map(|own| Description::of(own).peer_urls)
     }
 
     pub(super) fn logged_version(&self) -> u64 {

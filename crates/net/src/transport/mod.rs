@@ -21,7 +21,8 @@
 //!
 //! The members are those of the configuration in force. A new member that does not know them
 //! requests the list (`roster`). A member that missed changes receives it (`known`). A restored
-//! cluster keeps the members of its predecessor out (`history`).
+//! cluster keeps the members of its predecessor out (`history`). A member that has moved is also
+//! sought where it says that it is (`addresses`).
 //!
 //! A state machine talks to its peers in bytes that this crate does not interpret. A [`Notice`] is
 //! short, travels between the heartbeats, and may be lost. A [`Request`] has a connection of its own.
@@ -30,6 +31,7 @@
 //! the Hello identifies the peer. With [`verifying_identity`](crate::tls::TlsServer::verifying_identity),
 //! the certificate must also be valid for one of that peer's URLs.
 
+mod addresses;
 mod codec;
 mod compat;
 mod config;

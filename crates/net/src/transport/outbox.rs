@@ -9,6 +9,7 @@ use super::copies::CopiesRequest;
 use super::peer_status::PeerStatus;
 use super::snapshot::state::OutgoingSnapshot;
 use super::snapshot::{PeerState, StateError};
+use crate::url::Url;
 
 /// Sends a member's messages to its peers.
 pub trait Transport: Send + Sync + 'static {
@@ -24,6 +25,10 @@ pub trait Transport: Send + Sync + 'static {
 
     /// A peer sent its member list, which may be newer than the log's.
     fn configuration_received(&self, _configuration: Configuration) {}
+
+    /// Also seeks a member at this URL, after those of the configuration. Has no effect while the
+    /// member is connected, and admits no caller. The URL must come from an authenticated peer.
+    fn seek_at(&self, _peer: NodeId, _url: Url) {}
 
     /// The members with an open connection.
     fn connected(&self) -> Vec<NodeId> {

@@ -20,6 +20,7 @@ use super::peers::Peers;
 use super::request::{self, Request};
 use super::snapshot::state::OutgoingSnapshot;
 use super::snapshot::{PeerState, SnapshotSender};
+use crate::url::Url;
 
 /// The connections of one member to its peers.
 pub struct PeerTransport {
@@ -89,9 +90,14 @@ impl Transport for PeerTransport {
 
     fn configure(&self, configuration: &Configuration) {
         let mut known = self.lock_known();
+        let former_urls = known.own_urls();
         known.set_logged(configuration.clone());
         self.inbound.history.learn(self.inbound.identity, configuration);
         self.apply(&known);
+        // A peer that cannot answer its leader gets no entries, so not the leader's new URL either.
+        if former_urls.zip(known.own_urls()).is_some_and(|(former, own)| former != own) {
+            self.peers.send_roster();
+        }
     }
 
     fn committed(&self, version: u64) {
@@ -105,6 +111,10 @@ impl Transport for PeerTransport {
             tracing::info!(version, "received a newer member list from a peer");
             self.apply(&known);
         }
+    }
+
+    fn seek_at(&self, peer: NodeId, url: Url) {
+        self.peers.seek_at(peer, url);
     }
 
     fn connected(&self) -> Vec<NodeId> {

@@ -10,6 +10,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
+use super::addresses::Addresses;
 use super::dial::Dialer;
 use super::handshake::{Accepted, Purpose};
 use super::inbound::Inbound;
@@ -17,8 +18,12 @@ use super::known::{Known, Standing};
 use super::notice::Notice;
 use super::outbound::Outbound;
 use super::queue::SendQueue;
+use super::roster;
 use crate::description::Description;
 use crate::url::Url;
+
+/// Attempts to send the member list to a connected peer.
+const ROSTER_ATTEMPTS_MAX: usize = 10;
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -30,6 +35,7 @@ pub(super) struct Peers {
 }
 
 struct Peer {
+    addresses: Addresses,
     dialer: Dialer,
     queue: Arc<SendQueue>,
     accepted: watch::Receiver<Option<Accepted>>,
@@ -58,7 +64,8 @@ impl Peers {
                 if let Some(leaving) = peer.leaving.take() {
                     leaving.abort();
                 }
-                peer.dialer.set_addresses(addresses);
+                peer.addresses.record(addresses);
+                peer.dialer.set_addresses(peer.addresses.all());
             } else {
                 peers.insert(id, self.connect(id, addresses));
             }
@@ -70,22 +77,46 @@ impl Peers {
         }
     }
 
+    /// Sends the member list to the connected peers. The others get it when they connect.
+    pub(super) fn send_roster(&self) {
+        for peer in self.lock().values().filter(|peer| peer.queue.is_connected()) {
+            let (dialer, inbound) = (peer.dialer.clone(), Arc::clone(&self.inbound));
+            self.runtime.spawn(async move {
+                for _ in 0..ROSTER_ATTEMPTS_MAX {
+                    if roster::tell(&dialer, &inbound.roster()).await.is_ok() {
+                        return;
+                    }
+                    tokio::time::sleep(Duration::from_millis(dialer.config.reconnect_ms_max)).await;
+                }
+            });
+        }
+    }
+
+    /// Adds the URL that a member without a connection has reported.
+    pub(super) fn seek_at(&self, id: NodeId, url: Url) {
+        if let Some(peer) = self.lock().get_mut(&id).filter(|peer| !peer.queue.is_connected()) {
+            peer.addresses.report(url);
+            peer.dialer.set_addresses(peer.addresses.all());
+        }
+    }
+
     fn connect(&self, peer: NodeId, addresses: Vec<Url>) -> Peer {
         let inbound = &self.inbound;
         inbound.links.metrics.know(peer);
+        let addresses = Addresses::new(addresses);
         let dialer = Dialer {
             config: inbound.config.clone(),
             links: inbound.links.clone(),
             identity: inbound.identity,
             peer,
-            addresses: Arc::new(Mutex::new(addresses)),
+            addresses: Arc::new(Mutex::new(addresses.all())),
             standing: Arc::clone(&self.standing),
         };
         let queue = Arc::new(SendQueue::new(&inbound.config));
         let outbound = Outbound::new(dialer.clone(), Arc::clone(&queue), Arc::clone(inbound));
         let accepted = outbound.accepted();
         let task = self.runtime.spawn(outbound.run()).abort_handle();
-        Peer { dialer, queue, accepted, task, leaving: None }
+        Peer { addresses, dialer, queue, accepted, task, leaving: None }
     }
 
     fn disconnect_later(&self, id: NodeId) -> AbortHandle {

@@ -138,6 +138,12 @@ fn decode(payload: &[u8]) -> Result<Roster, RosterError> {
     Ok(Roster { cluster: ClusterId(cluster), configuration })
 }
 
+/// Sends a member list to a peer that has not requested it.
+pub(super) async fn tell(dialer: &Dialer, roster: &Roster) -> Result<(), RosterError> {
+    let (mut stream, _) = dialer.dial(Purpose::Tell).await?;
+    send(&mut stream, roster, &dialer.config).await
+}
+
 /// Sends a member list, within the time of a handshake.
 pub(super) async fn send(
     stream: &mut Stream,

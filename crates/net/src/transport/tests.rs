@@ -327,3 +327,24 @@ async fn a_new_connection_of_a_peer_ends_its_old_one() {
     assert_eq!(verdict, Ok(()));
     assert!(rest(&mut old).await.is_empty());
 }
+
+#[tokio::test]
+async fn a_connected_peer_receives_the_new_url_of_a_member() {
+    let ((own_listener, own_port), (peer_listener, peer_port)) =
+        (listener().await, listener().await);
+    let before = members_at(US, &[(US, free_port()), (PEER, free_port())]);
+    let own = member_started_with(own_listener, US, &before);
+    let mut peer = member_started_with(peer_listener, PEER, &before);
+    own.transport.seek_at(PEER, Url::new("127.0.0.1", peer_port));
+    let connecting = async {
+        while own.transport.connected().is_empty() {
+            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, connecting).await.expect("it finds the peer");
+
+    let after =
+        Configuration { version: 1, ..members_at(US, &[(US, own_port), (PEER, peer_port)]) };
+    own.transport.configure(&after);
+    assert_eq!(next(&mut peer.arrived).await, Arrived::Configuration(after));
+}

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_net::url::Url;
 use quorate_raft::{
     Configuration, ConfigurationChange, DropReason, ElectionTimeout, Node, NodeId, RoleStatus,
     Status,
@@ -111,6 +112,7 @@ impl<M: HostedMachine> Handle<M> {
         fn consensus_runtime() -> &runtime::Handle;
         fn set_callers_runtime(runtime: runtime::Handle);
         fn connected_peers() -> Vec<NodeId>;
+        fn seek_peer_at(peer: NodeId, url: Url);
         fn ask_status(member: NodeId) -> oneshot::Receiver<PeerStatus>;
         fn campaign();
         fn is_quarantined() -> bool;

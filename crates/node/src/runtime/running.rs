@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use quorate_net::transport as net;
+use quorate_net::url::Url;
 use quorate_raft::{Configuration, Envelope, NodeId};
 use quorate_replica::StateMachine;
 use quorate_runtime::{LogReader, LogWriter, Options, Parts, Repairs};

@@ -8,6 +8,7 @@ use quorate_net::transport::{
     self as net, AskedState, CopiesRequest, Links, OutgoingSnapshot, PeerIdentity, PeerListener,
     PeerStatus, Request, Transport as _, TransportConfig,
 };
+use quorate_net::url::Url;
 use quorate_raft::{Configuration, Envelope, NodeId};
 use tokio::runtime;
 use tokio::sync::oneshot;
@@ -39,6 +40,10 @@ pub trait Transport: Send + Sync + 'static {
     /// The earlier name of [`Transport::configuration_received`].
     #[deprecated(note = "renamed to `configuration_received`")]
     fn told(&self, _configuration: Configuration) {}
+
+    /// Also seeks a member at this URL, after those of the configuration. Has no effect while the
+    /// member is connected, and admits no caller. The URL must come from an authenticated peer.
+    fn seek_at(&self, _peer: NodeId, _url: Url) {}
 
     /// The members with an open connection.
     fn connected(&self) -> Vec<NodeId> {

@@ -1,0 +1,71 @@
+//! Where a member seeks one peer. Members that have all moved need a leader to record their URLs,
+//! and the URLs to elect a leader. So a peer is also sought at the URL that it has reported.
+//!
+//! That URL is only dialled. The handshake still checks who answers there, and only the
+//! configuration says who is admitted, with which certificate, and who votes.
+
+use crate::url::Url;
+
+pub(super) struct Addresses {
+    /// From the configuration.
+    recorded: Vec<Url>,
+    /// Kept until the configuration has it: a log that catches up passes through older URLs.
+    reported: Option<Url>,
+}
+
+impl Addresses {
+    pub(super) fn new(recorded: Vec<Url>) -> Self {
+        Self { recorded, reported: None }
+    }
+
+    pub(super) fn record(&mut self, urls: Vec<Url>) {
+        self.recorded = urls;
+        if let Some(url) = self.reported.take() {
+            self.report(url);
+        }
+    }
+
+    /// Replaces the last report.
+    pub(super) fn report(&mut self, url: Url) {
+        let is_same = |known: &Url| (known.host(), known.port()) == (url.host(), url.port());
+        let is_recorded = self.recorded.iter().any(is_same);
+        let drops_tls = !url.is_secure() && self.recorded.iter().any(Url::is_secure);
+        self.reported = (!is_recorded && !drops_tls).then_some(url);
+    }
+
+    /// The recorded URLs come first, so that a copy of a member does not displace the original.
+    pub(super) fn all(&self) -> Vec<Url> {
+        self.recorded.iter().chain(&self.reported).cloned().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn url(text: &str) -> Url {
+        Url::parse(text).expect("a URL")
+    }
+
+    #[test]
+    fn the_last_report_counts_until_it_is_recorded() {
+        let mut addresses = Addresses::new(vec![url("http://a:1")]);
+        addresses.report(url("http://b:1"));
+        addresses.report(url("http://c:1"));
+        addresses.record(vec![url("http://d:1")]);
+        assert_eq!(addresses.all(), [url("http://d:1"), url("http://c:1")]);
+        addresses.record(vec![url("http://c:1")]);
+        addresses.record(vec![url("http://e:1")]);
+        assert_eq!(addresses.all(), [url("http://e:1")]);
+    }
+
+    #[test]
+    fn a_report_never_turns_tls_off() {
+        let mut addresses = Addresses::new(vec![url("http://a:1")]);
+        addresses.report(url("http://b:1"));
+        addresses.record(vec![url("https://a:1")]);
+        assert_eq!(addresses.all(), [url("https://a:1")]);
+        addresses.report(url("http://b:1"));
+        assert_eq!(addresses.all(), [url("https://a:1")]);
+    }
+}
