@@ -23,6 +23,7 @@ use crate::remote::client::Client;
 use crate::roll::Roll;
 use crate::settings::{Settings, Source};
 use crate::tallies::Tallies;
+use crate::whereabouts::Sightings;
 
 /// Consul's API on one member, or on an agent that is no member.
 pub struct Consul {
@@ -66,6 +67,7 @@ pub(crate) struct Server {
     pub(crate) snapshots: Semaphore,
     pub(crate) leaderless_since: ReadMostly<Option<Instant>>,
     pub(crate) roll: Roll,
+    pub(crate) sightings: Sightings,
     pub(crate) renderings: Renderings,
 }
 

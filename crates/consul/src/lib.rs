@@ -59,6 +59,7 @@ mod roll;
 mod settings;
 mod start;
 mod tallies;
+mod whereabouts;
 
 pub use commands::{CommandError, LocalAgent};
 pub use consul::Consul;

@@ -77,6 +77,12 @@ impl Links {
         self.peer_url(self.network.advertised)
     }
 
+    /// Whether this server advertises the address of this URL.
+    pub(crate) fn is_at(&self, url: &Url) -> bool {
+        let own = self.own_url();
+        (own.host(), own.port()) == (url.host(), url.port())
+    }
+
     /// The URL of a port for members.
     pub fn peer_url(&self, address: SocketAddr) -> Url {
         let scheme = if self.protects_peers() { "https" } else { "http" };

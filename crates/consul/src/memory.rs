@@ -19,6 +19,9 @@ pub(crate) struct Remembered {
     pub(crate) secret: String,
     /// The URLs of the servers when it last reached its cluster.
     pub(crate) servers: BTreeSet<String>,
+    /// The ID of that cluster, on an agent. Another cluster may take over the URLs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) cluster: Option<u64>,
     /// See `quorate_pilot::formation`.
     pub(crate) founders: BTreeSet<String>,
     pub(crate) earlier_founders: Vec<BTreeSet<String>>,
@@ -65,16 +68,25 @@ impl Memory {
         changed.map_err(|error| files::disk_error(&self.path)(error.into()))?
     }
 
+    pub(crate) fn has_servers(&self, servers: &BTreeSet<String>, cluster: Option<u64>) -> bool {
+        let remembered = self.get();
+        remembered.servers == *servers && remembered.cluster == cluster
+    }
+
     /// Remembers the servers, so that the next start finds them without its addresses to join.
-    pub(crate) async fn note_servers(self: &Arc<Self>, servers: &BTreeSet<String>) {
-        if servers.is_empty() || self.get().servers == *servers {
+    pub(crate) async fn note_servers(
+        self: &Arc<Self>,
+        servers: &BTreeSet<String>,
+        cluster: Option<u64>,
+    ) {
+        if servers.is_empty() || self.has_servers(servers, cluster) {
             return;
         }
         let servers = servers.clone();
         if let Err(error) = self
-            .change(|it| {
-                (it.servers, it.founders, it.earlier_founders) =
-                    (servers, BTreeSet::new(), Vec::new());
+            .change(move |remembered| {
+                (remembered.servers, remembered.cluster) = (servers, cluster);
+                (remembered.founders, remembered.earlier_founders) = (BTreeSet::new(), Vec::new());
             })
             .await
         {

@@ -25,7 +25,12 @@ pub(crate) enum Message {
     Move {
         member: u64,
         url: String,
+        /// Two clusters can have the same member ID. Release 0.3.0 sends none.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        cluster: Option<u64>,
     },
+    /// From a member that seeks its peers; answered in kind. Release 0.3.0 refuses it.
+    Meet(Whereabouts),
     /// From a follower at this URL to the leader: the hosts whose heartbeats it got.
     Heard {
         url: String,
@@ -74,6 +79,20 @@ pub(crate) enum Welcome {
     Member { cluster: u64, ids: Vec<u64>, servers: BTreeSet<String> },
 }
 
+/// Who a member is, and where it runs.
+#[derive(Deserialize, Serialize)]
+pub(crate) struct Whereabouts {
+    pub(crate) cluster: u64,
+    pub(crate) member: u64,
+    pub(crate) url: String,
+    /// The version of its configuration.
+    pub(crate) version: u64,
+    /// By member. They tell apart two clusters that were founded at the same addresses.
+    pub(crate) incarnations: BTreeMap<u64, u64>,
+    /// URLs at which other members may run.
+    pub(crate) others: BTreeSet<String>,
+}
+
 /// Proves that an agent is the one that registered a node.
 #[derive(Clone, Deserialize, Serialize)]
 pub(crate) struct Identity {
@@ -90,6 +109,8 @@ impl Identity {
 #[derive(Clone, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
 pub(crate) struct Pulse {
+    /// The ID of the server's cluster. Release 0.3.0 sends none.
+    pub(crate) cluster: Option<u64>,
     /// The URLs of all members.
     pub(crate) servers: BTreeSet<String>,
     /// Whether heartbeats reach the leader.
@@ -171,6 +192,8 @@ fn messages_of_version_1_keep_their_form() {
         r#"{"Hello":{"datacenter":"dc1","key_proof":"","node":"a","token":""}}"#,
         r#"{"Heartbeat":{"node":"a","secret":"s"}}"#,
         r#"{"Starting":{"node":"a","secret":"s"}}"#,
+        r#"{"Move":{"member":1,"url":"http://a:1"}}"#,
+        r#"{"Meet":{"cluster":7,"member":1,"url":"http://a:1","version":3,"incarnations":{"1":9},"others":["http://b:1"]}}"#,
         r#"{"Heard":{"url":"http://a:1","hosts":["b"]}}"#,
         r#"{"Write":{"identity":{"node":"a","secret":"s"},"operations":[{"Service":["Set",{"node":"a","id":"i","name":"n","tags":[],"address":"","port":1,"details":""}]}],"token":"","tokens":{}}}"#,
         r#"{"LookUp":{"question":{"Service":{"name":"n","tag":null}},"token":"","freshness":"CurrentIfLed","only_passing":false}}"#,

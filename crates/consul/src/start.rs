@@ -135,6 +135,7 @@ impl Prepared {
             snapshots: Semaphore::new(1),
             leaderless_since: ReadMostly::default(),
             roll: Default::default(),
+            sightings: Default::default(),
             renderings: Default::default(),
         })))
     }

@@ -1,6 +1,7 @@
 //! Opens a link, and sends requests on it.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -8,7 +9,7 @@ use axum::http::{Request, Response};
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use quorate_net::socket::Socket;
-use quorate_net::tls::{Stream, TlsClient, explain};
+use quorate_net::tls::{PeerCertificate, Stream, TlsClient, explain};
 use quorate_net::url::Url;
 use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -56,6 +57,7 @@ pub enum LinkError {
 pub struct Connection {
     sender: SendRequest<Body>,
     abandoned: watch::Sender<bool>,
+    certificate: Option<Arc<PeerCertificate>>,
 }
 
 impl Connection {
@@ -80,6 +82,7 @@ impl Connection {
             Some(tls) => tls.connect(url.host(), socket).await?,
             None => Stream::Plain(socket),
         };
+        let certificate = stream.peer_certificate().map(Arc::new);
         let (sender, connection) = Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .keep_alive_interval(SILENCE_MAX / 2)
@@ -89,7 +92,12 @@ impl Connection {
             .handshake(TokioIo::new(stream))
             .await?;
         tokio::spawn(connection);
-        Ok(Self { sender, abandoned: watch::Sender::new(false) })
+        Ok(Self { sender, abandoned: watch::Sender::new(false), certificate })
+    }
+
+    /// The verified certificate of the server.
+    pub fn certificate(&self) -> Option<&PeerCertificate> {
+        self.certificate.as_deref()
     }
 
     /// Sends a request whose URI has a scheme and an authority, and waits for the head of the answer.

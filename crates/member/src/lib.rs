@@ -261,7 +261,7 @@ fn metrics(config: &ServerConfig, info: &ClusterInfo) -> Arc<Metrics> {
 
 /// Opens the member's data. Also returns the member list to use until the log provides one.
 async fn open_data(
-    config: &ServerConfig,
+    config: &MemberConfig,
     listeners: &[PeerListener],
     links: &Links,
     trust: Trust,
@@ -282,7 +282,11 @@ async fn open_data(
     }
     let opened = opening::open(config, trust)?;
     let Opened { data, machine, .. } = &opened;
-    data.check_owner(config, |id| Some(machine.member(id)?.name.clone()))?;
+    // Such a server may start at any address, also at the former one of another member.
+    let records_own_url = config.consul_links.as_ref().is_some_and(|links| links.returns);
+    if !records_own_url {
+        data.check_owner(config, |id| Some(machine.member(id)?.name.clone()))?;
+    }
     let member = NodeId(data.log.identity().member);
     let mut known = data.recovered.configuration().clone();
     if !known.members.contains_key(&member) {
@@ -306,7 +310,9 @@ async fn open_data(
         // All members in the log may have been replaced while this one was down.
         known = latest;
     }
-    warn_if_moved(config, member, &known);
+    if !records_own_url {
+        warn_if_moved(config, member, &known);
+    }
     Ok((opened, known))
 }
 

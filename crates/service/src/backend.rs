@@ -259,6 +259,12 @@ impl Backend {
         Ok(self.gate().change_members(&Author::Member, update).await.map(drop)?)
     }
 
+    /// Records the peer URL of this member, even if another member had it before.
+    pub async fn claim_url(&self, url: &Url) -> Result<(), BackendError> {
+        let claim = |members: &Members, _: &_| members.claim(self.info().member_id, url);
+        Ok(self.gate().change_members(&Author::Member, claim).await.map(drop)?)
+    }
+
     /// Removes a member if the configuration still has this version. The caller has judged the quorum.
     pub async fn remove_dead_member(&self, id: NodeId, version: u64) -> Result<(), BackendError> {
         let steps = vec![MemberChange::Remove { id }];

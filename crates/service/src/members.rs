@@ -234,11 +234,25 @@ impl Members {
     /// # Errors
     /// As [`Members::add`].
     pub fn update(&self, id: NodeId, urls: &[Url]) -> Result<ConfigurationChange, ServiceError> {
-        let known = self.configuration.members.get(&id).cloned().unwrap_or_default();
         self.check_urls(id, urls)?;
-        let peer_urls = urls.to_vec();
+        Ok(self.change(self.record_urls(id, urls.to_vec())))
+    }
+
+    /// Plans to give a member the URL at which it runs. Another member with that URL gets the
+    /// former URLs of this one, until it claims its own. URLs must stay unique, because a member
+    /// without data finds its ID by them.
+    pub(crate) fn claim(&self, id: NodeId, url: &Url) -> Result<ConfigurationChange, ServiceError> {
+        let former = self.get(id).ok_or(ServiceError::Change(ChangeRefusal::NotMember(id)))?;
+        let displaced = self.iter().find(|other| other.id != id && other.peer_urls.contains(url));
+        let mut change = self.change(self.record_urls(id, vec![url.clone()]));
+        change.steps.extend(displaced.map(|other| self.record_urls(other.id, former.peer_urls)));
+        Ok(change)
+    }
+
+    fn record_urls(&self, id: NodeId, peer_urls: Vec<Url>) -> MemberChange {
+        let known = self.configuration.members.get(&id).cloned().unwrap_or_default();
         let context = Description { peer_urls, ..Description::of(&known) }.encode();
-        Ok(self.change(MemberChange::Record { id, member: Member { context, ..known } }))
+        MemberChange::Record { id, member: Member { context, ..known } }
     }
 
     /// Plans to promote a learner to a voter.

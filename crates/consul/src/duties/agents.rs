@@ -8,6 +8,7 @@ use quorate_catalog::definitions::{AgentMark, agent_check};
 use quorate_catalog::formats::{GoDuration, now};
 use quorate_catalog::refusal::Refusal;
 use quorate_link::Connection;
+use quorate_net::url::Url;
 use quorate_pilot::attachment::ANSWER_MS_MAX;
 use quorate_pilot::liveness::{Liveness, Shown, TICK_MS, Verdict};
 use quorate_raft::{NodeId, RoleStatus};
@@ -98,23 +99,30 @@ async fn report(consul: &Consul, leader: NodeId) {
     }
 }
 
+struct LeaderLink {
+    url: Url,
+    connection: Connection,
+}
+
 /// Leaves the link in place only after a success.
 async fn send(
     consul: &Consul,
     leader: NodeId,
-    link: &mut Option<Connection>,
+    link: &mut Option<LeaderLink>,
     message: &Message,
 ) -> Result<(), Refusal> {
-    let connection = match link.take() {
-        Some(connection) => connection,
-        None => {
-            let members = consul.store().backend.members().await?;
-            let url = members.iter().find(|it| it.id == leader).and_then(|it| it.peer_urls.first());
-            dial(consul, url.ok_or_else(|| Refusal::failed("the leader has no URL"))?).await?
-        }
+    let earlier = link.take();
+    let members = consul.store().backend.members().await?;
+    let leader = members.iter().find(|member| member.id == leader);
+    let url = leader.and_then(|leader| leader.peer_urls.first().cloned());
+    let url = url.ok_or_else(|| Refusal::failed("the leader has no URL"))?;
+    // The leader of another cluster may answer at a former URL.
+    let connection = match earlier.filter(|earlier| earlier.url == url) {
+        Some(earlier) => earlier.connection,
+        None => dial(consul, &url).await?,
     };
     ask::<()>(&connection, message).await?;
-    *link = Some(connection);
+    *link = Some(LeaderLink { url, connection });
     Ok(())
 }
 

@@ -1,6 +1,7 @@
 //! The tasks that run beside the requests.
 
 mod agents;
+mod moves;
 mod own_node;
 mod servers;
 mod watches;
@@ -59,7 +60,7 @@ impl Consul {
         let catalog = OwnCatalog(self);
         let with_links = async {
             if self.links.is_some() {
-                tokio::join!(agents::run(self), servers::run(self));
+                tokio::join!(agents::run(self), servers::run(self), moves::run(self));
             }
         };
         tokio::join!(

@@ -1,5 +1,5 @@
 //! Keeps the list of members in step with the servers that run: autopilot on the leader, and on each
-//! server its own URL.
+//! server the change to `encrypt`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,21 +15,16 @@ use quorate_registry::Registry;
 use quorate_service::Consistency;
 use quorate_service::members::ClusterMember;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::consul::Consul;
 use crate::endpoints::cluster::operator::Autopilot;
 use crate::entrance::{announce, peer_urls};
 use crate::links::resolve;
-use crate::messages::Message;
 use crate::node_health::{KEY_LABEL, LINK_LABEL};
-use crate::remote::calls::{ask, dial};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 const INVITATION_INTERVAL: Duration = Duration::from_secs(5);
-/// After so long without a leader, a server at a new address asks the others to seek it there.
-const MOVE_AFTER: Duration = Duration::from_secs(3);
-const MOVE_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The leader greets a member that has been silent for so many milliseconds.
 const GREETING_AFTER_MS: u64 = DEAD_MS / 5;
 
@@ -84,18 +79,11 @@ async fn look_once(consul: &Arc<Consul>, greetings: &mut JoinSet<()>) -> Result<
         return Ok(());
     };
     links.note_peer_urls(members.iter().flat_map(|it| &it.peer_urls));
-    consul.memory.note_servers(&peer_urls(&members)).await;
+    consul.memory.note_servers(&peer_urls(&members), None).await;
 
     let (url, role) = (links.own_url(), backend.handle().role());
-    let is_at = |known: &Url| (known.host(), known.port()) == (url.host(), url.port());
-    if links.returns
-        && !own.peer_urls.iter().any(is_at)
-        && consul.server().leaderless_for() > Some(MOVE_AFTER)
-    {
-        return ask_to_move(consul, own.id, &members).await;
-    }
     let changes_over = links.security.relies_on_key()
-        && own.peer_urls.iter().all(|it| is_at(it) && !it.is_secure());
+        && own.peer_urls.iter().all(|known| links.is_at(known) && !known.is_secure());
     if !changes_over && role.role != Role::Leader {
         return Ok(());
     }
@@ -110,23 +98,6 @@ async fn look_once(consul: &Arc<Consul>, greetings: &mut JoinSet<()>) -> Result<
         );
     }
     steer(consul, members, &labels, greetings).await
-}
-
-async fn ask_to_move(
-    consul: &Consul,
-    own: NodeId,
-    members: &[ClusterMember],
-) -> Result<(), Refusal> {
-    let message = Message::Move { member: own.0, url: consul.links().own_url().to_string() };
-    for url in members.iter().filter(|it| it.id != own).flat_map(|it| &it.peer_urls) {
-        let moved =
-            timeout(MOVE_WAIT_MAX, async { ask::<()>(&dial(consul, url).await?, &message).await });
-        if let Ok(Ok(())) = moved.await {
-            tracing::info!("the cluster has taken the new address of this server");
-            break;
-        }
-    }
-    Ok(())
 }
 
 /// On the leader: greets silent members, and removes a dead one.

@@ -3,6 +3,7 @@
 mod formation;
 mod hosts;
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -27,9 +28,11 @@ use crate::consul::{Consul, lock};
 use crate::dns;
 use crate::exchange::{Answer, Relayed, Reply};
 use crate::links::Links;
-use crate::messages::{Hello, Message, PATH, Welcome};
+use crate::messages::{Hello, Message, PATH, Pulse, Welcome};
+use crate::remote::calls::other_cluster;
 use crate::remote::relay::NODE_HEADER;
 use crate::settings::Security;
+use crate::whereabouts;
 pub use formation::Admission;
 pub(crate) use formation::{announce, peer_urls};
 
@@ -37,6 +40,8 @@ pub(crate) use formation::{announce, peer_urls};
 const HELLO_BYTES_MAX: usize = 16 << 10;
 const MESSAGE_BYTES_MAX: usize = 4 << 20;
 const MESSAGE_WAIT_MAX: Duration = Duration::from_secs(30);
+/// How long a member may take to show that it runs.
+const STATUS_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The state of a server that has no cluster yet.
 type Forming = Option<Arc<Mutex<Formation>>>;
@@ -119,6 +124,10 @@ impl Visit {
                 Refusal::bad("the server does not know this message: upgrade the servers first")
             })?;
         let leader = || self.consul.store().backend.handle().role().leader;
+        let reply_pulse = |pulse| {
+            let cluster = Some(self.consul.store().backend.info().cluster_id.0);
+            reply(&Pulse { cluster, ..pulse })
+        };
         match (message, &self.forming) {
             (Message::Hello(hello), _) => reply(&Box::pin(self.admit(hello)).await?),
             _ if !self.guest.is_admitted() => Err(Refusal::forbidden("the link is not admitted")),
@@ -130,10 +139,10 @@ impl Visit {
             }
             (_, Some(_)) => Err(no_cluster()),
             (Message::Heartbeat(identity), None) => {
-                reply(&self.consul.server().roll.hear(identity, leader()))
+                reply_pulse(self.consul.server().roll.hear(identity, leader()))
             }
             (Message::Starting(identity), None) => {
-                reply(&self.consul.server().roll.hear_starting(identity, leader()))
+                reply_pulse(self.consul.server().roll.hear_starting(identity, leader()))
             }
             (message, None) => Box::pin(self.serve(message)).await,
         }
@@ -155,21 +164,17 @@ impl Visit {
                     servers: formation::peer_urls(&members),
                 })
             }
-            Message::Enlist(url) => {
-                let url = self.require_server(&url)?;
-                let members = || async {
-                    Ok::<_, Refusal>(Vec::from_iter(backend.current_members().await?.iter()))
-                };
-                if !members().await?.iter().any(|member| member.peer_urls.contains(&url)) {
-                    tracing::info!(%url, "adding a server that asks to join");
-                    backend.add_running_member(url, now().unix_timestamp() as u64).await?;
-                }
-                reply(&formation::peer_urls(&members().await?))
+            Message::Enlist(url) => reply(&enlist(consul, self.require_server(&url)?).await?),
+            Message::Meet(theirs) => {
+                let url = self.require_server(&theirs.url)?;
+                reply(&whereabouts::answer(consul, &theirs, url).await?)
             }
-            Message::Move { member, url } => {
+            Message::Move { member, url, cluster } => {
                 let url = self.require_server(&url)?;
-                let statuses = backend.statuses(&[NodeId(member)], Duration::from_secs(1)).await;
-                if statuses.iter().any(Option::is_some) {
+                if cluster.is_some_and(|cluster| cluster != backend.info().cluster_id.0) {
+                    return Err(other_cluster());
+                }
+                if answers(consul, NodeId(member)).await {
                     return Err(Refusal::failed("that member answers at its known address"));
                 }
                 tracing::info!(%url, "a server has a new address");
@@ -250,16 +255,39 @@ impl Visit {
     }
 }
 
+async fn answers(consul: &Consul, member: NodeId) -> bool {
+    consul.store().backend.statuses(&[member], STATUS_WAIT_MAX).await.iter().any(Option::is_some)
+}
+
+/// Makes sure that the server without data at this URL is a member. Returns the URLs of all.
+async fn enlist(consul: &Consul, url: Url) -> Result<BTreeSet<String>, Refusal> {
+    let backend = &consul.store().backend;
+    let members = backend.current_members().await?;
+    let holder = members.iter().find(|member| member.peer_urls.contains(&url));
+    if let Some(holder) = holder {
+        // The server will take the ID of this member, which would lock out a member that has moved.
+        let has_moved = consul.server().sightings.is_elsewhere(holder.id, &url);
+        if has_moved || answers(consul, holder.id).await {
+            return Err(Refusal::failed("a running member is still listed at this address"));
+        }
+    } else {
+        tracing::info!(%url, "adding a server that asks to join");
+        backend.add_running_member(url, now().unix_timestamp() as u64).await?;
+    }
+    let (members, links) =
+        (Vec::from_iter(backend.current_members().await?.iter()), consul.links());
+    // The server asks for its ID at these URLs, and all may be outdated just after a move.
+    let is_listed = members.iter().flat_map(|member| &member.peer_urls).any(|url| links.is_at(url));
+    let mut urls = peer_urls(&members);
+    urls.extend((!is_listed).then(|| links.own_url().to_string()));
+    Ok(urls)
+}
+
 /// Whether a guest could also use the peer protocol.
 fn is_server(security: &Security, guest: &Guest, host: &str) -> bool {
     if !security.uses_certificates {
         return !security.relies_on_key() || guest.mode == Mode::SharedKey;
     }
     let certificate = guest.certificate.as_ref().filter(|_| guest.mode == Mode::Certificates);
-    certificate.is_some_and(|certificate| {
-        !security.verifies_members
-            || certificate.is_valid_for(&security.server_name)
-            // Where servers have their own name, an agent's certificate for its host must not do.
-            || (!security.is_named_server && certificate.is_valid_for(host))
-    })
+    security.certifies_server(certificate, host)
 }

@@ -21,6 +21,10 @@ pub(crate) fn unreachable(error: impl std::fmt::Display) -> Refusal {
     Refusal::new(UNREACHABLE, error)
 }
 
+pub(crate) fn other_cluster() -> Refusal {
+    Refusal::failed("that server belongs to another cluster")
+}
+
 /// Opens a link to a server, and is admitted. Has no timeout.
 pub(crate) async fn dial(consul: &Consul, url: &Url) -> Result<Connection, Refusal> {
     let links = consul.links();

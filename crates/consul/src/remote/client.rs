@@ -22,7 +22,7 @@ use crate::cache::Cache;
 use crate::consul::{Consul, lock};
 use crate::links::{resolve, urls};
 use crate::messages::{Entitlement, Identity, Inquiry, Message, Places, Pulse};
-use crate::remote::calls::{UNREACHABLE, ask, dial, unreachable};
+use crate::remote::calls::{UNREACHABLE, ask, dial, other_cluster, unreachable};
 
 /// How long a request waits for the agent to find another server.
 const SEARCH_PATIENCE: Duration = Duration::from_secs(5);
@@ -225,9 +225,9 @@ impl Client {
             consul.agent.compare_soon();
         }
         // A slow disk must not hold up heartbeats.
-        if consul.memory.get().servers != pulse.servers {
+        if !consul.memory.has_servers(&pulse.servers, pulse.cluster) {
             let memory = Arc::clone(&consul.memory);
-            tokio::spawn(async move { memory.note_servers(&pulse.servers).await });
+            tokio::spawn(async move { memory.note_servers(&pulse.servers, pulse.cluster).await });
         }
     }
 
@@ -245,7 +245,9 @@ impl Client {
                 .collect::<Vec<_>>(),
         );
         let others = known.iter().filter(|url| Some(*url) != answering);
-        let first = self.try_all(consul, others.cloned().collect()).await;
+        // Only the operator's addresses to join may lead an agent to another cluster.
+        let cluster = consul.memory.get().cluster.or(lock(&self.pulse).cluster);
+        let first = self.try_all(consul, others.cloned().collect(), cluster).await;
         if first.as_ref().is_ok_and(|(_, pulse)| pulse.is_led) {
             return first;
         }
@@ -253,7 +255,7 @@ impl Client {
         if first.is_ok() || answering.is_some() {
             seeds.retain(|seed| !known.iter().any(|url| url.host() == seed.host()));
         }
-        match (first, self.try_all(consul, Vec::from_iter(seeds)).await) {
+        match (first, self.try_all(consul, Vec::from_iter(seeds), None).await) {
             (Ok(found), Ok((_, pulse))) if !pulse.is_led => Ok(found),
             (_, Ok(found)) | (Ok(found), _) => Ok(found),
             (Err(of_known), Err(of_seeds)) => {
@@ -266,16 +268,18 @@ impl Client {
     }
 
     /// Returns the first server that reaches the leader, or else any. The random order spreads agents.
+    /// With a `cluster`, servers of other clusters do not count.
     async fn try_all(
         &self,
         consul: &Arc<Consul>,
         mut servers: Vec<Url>,
+        cluster: Option<u64>,
     ) -> Result<(Attached, Pulse), String> {
         servers.sort_by_cached_key(|_| random_u64());
         let (mut attempts, mut best, mut is_refused) = (JoinSet::new(), Err(String::new()), false);
         while !servers.is_empty() || !attempts.is_empty() {
             if let Some(url) = servers.pop() {
-                attempts.spawn(attempt(Arc::clone(consul), url, self.sign_of_life()));
+                attempts.spawn(attempt(Arc::clone(consul), url, self.sign_of_life(), cluster));
             }
             let ended = tokio::select! {
                 Some(Ok(ended)) = attempts.join_next() => ended,
@@ -315,10 +319,14 @@ async fn attempt(
     consul: Arc<Consul>,
     url: Url,
     sign_of_life: Message,
+    cluster: Option<u64>,
 ) -> Result<(Attached, Pulse), Refusal> {
     let attach = async {
         let connection = dial(&consul, &url).await?;
         let pulse = heartbeat(&connection, &sign_of_life).await?;
+        if cluster.zip(pulse.cluster).is_some_and(|(own, theirs)| own != theirs) {
+            return Err(other_cluster());
+        }
         Ok((Attached { url: url.clone(), connection }, pulse))
     };
     let ended = timeout(Duration::from_millis(ATTEMPT_MS_MAX), attach).await;

@@ -274,6 +274,20 @@ impl Security {
         }
     }
 
+    /// Whether a verified certificate proves a server at this host.
+    pub(crate) fn certifies_server(
+        &self,
+        certificate: Option<&PeerCertificate>,
+        host: &str,
+    ) -> bool {
+        certificate.is_some_and(|certificate| {
+            !self.verifies_members
+                || certificate.is_valid_for(&self.server_name)
+                // Where servers have their own name, an agent's certificate for its host must not do.
+                || (!self.is_named_server && certificate.is_valid_for(host))
+        })
+    }
+
     fn key_options(&self) -> Result<Option<TlsOptions>, TlsError> {
         let directory = &self.data_directory;
         self.key.as_ref().map(|key| with_shared_key(&key.derive("tls"), directory)).transpose()

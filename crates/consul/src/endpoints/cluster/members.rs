@@ -25,6 +25,7 @@ use crate::node_health::agents;
 use crate::remote::calls::{UNREACHABLE, dial, unreachable};
 use crate::roll::{Checked, Host};
 use crate::settings::{JOIN_PORT, Settings};
+use crate::whereabouts::meet;
 
 /// The states of a member in Consul's gossip.
 const ALIVE: u8 = 1;
@@ -220,7 +221,12 @@ async fn join_at(consul: &Consul, url: Url) -> Result<(), Refusal> {
                     "that server belongs to another cluster, and clusters cannot merge",
                 ))
             }
-            _ => Ok(()),
+            Welcome::Member { .. } => {
+                // One of the two may have moved. An earlier release refuses, but is joined already.
+                let _ = meet(consul, &url).await;
+                Ok(())
+            }
+            Welcome::Forming(_) => Ok(()),
         };
     };
     timeout(JOIN_WAIT_MAX, dial(consul, &url)).await.map_err(unreachable)??;

@@ -8,15 +8,15 @@ use testkit::process::until;
 use super::super::DENY;
 use super::{EXPECT_THREE, Host, three_servers};
 
-const KEY: &str = "encrypt = \"MDEyMzQ1Njc4OWFiY2RlZg==\"\n";
+pub(super) const KEY: &str = "encrypt = \"MDEyMzQ1Njc4OWFiY2RlZg==\"\n";
 
-struct Authority {
+pub(super) struct Authority {
     directory: TempDir,
     issuer: CertifiedIssuer<'static, KeyPair>,
 }
 
 impl Authority {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let mut own = CertificateParams::default();
         own.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         own.distinguished_name.push(rcgen::DnType::CommonName, "authority");
@@ -27,7 +27,7 @@ impl Authority {
     }
 
     /// The settings with a certificate as `consul tls cert create` makes it; none for an empty kind.
-    fn settings(&self, kind: &str) -> String {
+    pub(super) fn settings(&self, kind: &str) -> String {
         let path = |name: &str| self.directory.path().join(name);
         let mut files = format!("ca_file = {:?}", path("ca"));
         if !kind.is_empty() {

@@ -1,0 +1,134 @@
+//! Two members tell each other where they run. That needs no leader.
+//!
+//! A member speaks only for itself, and only on a link that proves it to be a server. The URLs that
+//! it names for others are merely further places to ask.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use quorate_catalog::refusal::Refusal;
+use quorate_net::description::Description;
+use quorate_net::identity::ClusterId;
+use quorate_net::transport::Roster;
+use quorate_net::url::Url;
+use quorate_pilot::formation::KNOWN_MAX;
+use quorate_raft::{Configuration, Member, NodeId};
+use tokio::time::timeout;
+
+use crate::consul::{Consul, lock};
+use crate::messages::{Message, Whereabouts};
+use crate::remote::calls::{ask, dial, other_cluster, unreachable};
+
+const MEETING_MAX: Duration = Duration::from_secs(3);
+/// Longer than a round of a member that seeks its peers, with its pause.
+const SIGHTING_AGE_MAX: Duration = Duration::from_secs(15);
+
+/// Where members have lately said that they run.
+#[derive(Default)]
+pub(crate) struct Sightings(Mutex<BTreeMap<NodeId, Sighting>>);
+
+struct Sighting {
+    url: Url,
+    at: Instant,
+}
+
+impl Sighting {
+    fn is_recent(&self) -> bool {
+        self.at.elapsed() <= SIGHTING_AGE_MAX
+    }
+}
+
+impl Sightings {
+    fn note(&self, member: NodeId, url: Url) {
+        let mut sightings = lock(&self.0);
+        sightings.retain(|&id, sighting| id != member && sighting.is_recent());
+        if sightings.len() < KNOWN_MAX {
+            sightings.insert(member, Sighting { url, at: Instant::now() });
+        }
+    }
+
+    pub(crate) fn is_elsewhere(&self, member: NodeId, url: &Url) -> bool {
+        lock(&self.0).get(&member).is_some_and(|seen| seen.is_recent() && seen.url != *url)
+    }
+}
+
+/// The latest configuration in the log. Without a leader, the store may have only an older one.
+pub(crate) async fn configuration(consul: &Consul) -> Result<Configuration, Refusal> {
+    let found = consul.store().backend.handle().inspect(|core| core.configuration().clone()).await;
+    found.ok_or_else(|| Refusal::failed("this server is overloaded, or stops"))
+}
+
+/// All URLs at which this server knows that a member may run.
+pub(crate) fn known_urls(consul: &Consul, configuration: &Configuration) -> Vec<Url> {
+    let sightings = lock(&consul.server().sightings.0);
+    let members = configuration.members.values();
+    let recorded = members.flat_map(|member| Description::of(member).peer_urls);
+    recorded.chain(sightings.values().map(|sighting| sighting.url.clone())).collect()
+}
+
+/// Calls the server at this address. Fails unless it belongs to this cluster.
+pub(crate) async fn meet(consul: &Consul, address: &Url) -> Result<Whereabouts, Refusal> {
+    let exchange = async {
+        let connection = dial(consul, address).await?;
+        let own = own_whereabouts(consul).await?;
+        let own_roster = roster(&own);
+        let theirs: Whereabouts = ask(&connection, &Message::Meet(own)).await?;
+        let (url, security) =
+            (Url::parse(&theirs.url).map_err(Refusal::bad)?, &consul.links().security);
+        // The link has accepted any certificate for the dialled host, also that of an agent.
+        if security.uses_certificates
+            && !security.certifies_server(connection.certificate(), url.host())
+        {
+            return Err(Refusal::forbidden("its certificate is not that of a server"));
+        }
+        learn(consul, &own_roster, &theirs, url).map(|()| theirs)
+    };
+    timeout(MEETING_MAX, exchange).await.unwrap_or_else(|_| Err(unreachable("timed out")))
+}
+
+/// Answers a caller that has proved to be a server at this URL.
+pub(crate) async fn answer(
+    consul: &Consul,
+    theirs: &Whereabouts,
+    url: Url,
+) -> Result<Whereabouts, Refusal> {
+    let own = own_whereabouts(consul).await?;
+    learn(consul, &roster(&own), theirs, url).map(|()| own)
+}
+
+fn learn(consul: &Consul, own: &Roster, theirs: &Whereabouts, url: Url) -> Result<(), Refusal> {
+    if own.contradicts(&roster(theirs)) {
+        return Err(other_cluster());
+    }
+    if url.socket_path().is_some() {
+        return Err(Refusal::bad("a server needs a host and a port"));
+    }
+    let (backend, member) = (&consul.store().backend, NodeId(theirs.member));
+    if member != backend.info().member_id {
+        consul.server().sightings.note(member, url.clone());
+        backend.handle().seek_peer_at(member, url);
+    }
+    Ok(())
+}
+
+async fn own_whereabouts(consul: &Consul) -> Result<Whereabouts, Refusal> {
+    let (configuration, info) = (configuration(consul).await?, consul.store().backend.info());
+    let members = configuration.members.iter();
+    Ok(Whereabouts {
+        cluster: info.cluster_id.0,
+        member: info.member_id.0,
+        url: consul.links().own_url().to_string(),
+        version: configuration.version,
+        incarnations: members.map(|(id, member)| (id.0, member.incarnation)).collect(),
+        others: known_urls(consul, &configuration).iter().map(Url::to_string).collect(),
+    })
+}
+
+/// As much of a member list as tells clusters apart.
+fn roster(Whereabouts { cluster, version, incarnations, .. }: &Whereabouts) -> Roster {
+    let member = |(&id, &incarnation)| (NodeId(id), Member { incarnation, ..Member::default() });
+    let members = incarnations.iter().map(member).collect();
+    let configuration = Configuration { version: *version, members, ..Configuration::default() };
+    Roster { cluster: ClusterId(*cluster), configuration }
+}
