@@ -234,6 +234,13 @@ impl Outbound {
             let address = Url::list(&self.dialer.addresses());
             let peer = hex(self.dialer.peer);
             tracing::warn!(%peer, address, %error, "peer connection failed");
+            if matches!(
+                error,
+                OutboundError::Dial(DialError::Refused(Refusal::WrongCluster { .. }))
+            ) {
+                // Scripts in images for etcd wait for exactly this field.
+                tracing::warn!(%peer, error = "cluster ID mismatch", "peer refused this member");
+            }
             self.reported = Some(text);
         }
     }

@@ -193,10 +193,16 @@ async fn a_peer_of_another_cluster_is_refused_with_the_reason() {
     let mut stranger = Cluster::prepare(1, QUICK);
     let own = stranger.peer_address(0);
     let mixed_up = format!("m0=http://{own},m1=http://{}", cluster.peer_address(0));
-    let flags = vec![format!("--initial-cluster={mixed_up}"), "--election-timeout=300".to_owned()];
+    let flags = vec![
+        format!("--initial-cluster={mixed_up}"),
+        "--election-timeout=300".to_owned(),
+        "--log-format=json".to_owned(),
+    ];
     stranger.start_member_with(0, &flags);
     until("both to say so", async || {
         stranger.log(0).contains("the peer belongs to another cluster")
+// Bitnami's image waits for this field.
+&& stranger.log(0).contains(r#""error":"cluster ID mismatch""#)
             && cluster.log(0).contains("refused a peer's connection")
     })
     .await;
@@ -205,6 +211,19 @@ async fn a_peer_of_another_cluster_is_refused_with_the_reason() {
     cluster.put(0, "ours", "still").await;
     assert_no_panic(&cluster);
     assert_no_panic(&stranger);
+}
+
+/// Bitnami's image waits for etcd's words.
+#[tokio::test]
+async fn a_member_at_the_address_of_another_logs_etcds_words() {
+    let mut cluster = Cluster::prepare(3, QUICK);
+    cluster.start_member(0);
+    cluster.start_member_with(1, &[format!("--listen-peer-urls={}", cluster.peer_url(2))]);
+    until("the message", async || {
+        cluster.log(1).contains("ignored streaming request; ID mismatch")
+    })
+    .await;
+    assert!(!cluster.log(0).contains("ID mismatch"), "{}", cluster.log(0));
 }
 
 /// A peer URL points to another kind of server.
