@@ -48,6 +48,26 @@ impl Endpoint {
         }
     }
 
+    /// Parses an endpoint of a command line as etcdctl does: a missing host is this machine, and
+    /// only the scheme, host and port of a URL count.
+    ///
+    /// # Errors
+    /// An unsupported scheme, or a missing port.
+    pub fn from_argument(text: &str, prefers_tls: bool) -> Result<Self, ClientError> {
+        Self::parse(text, prefers_tls).or_else(|error| {
+            let (scheme, address) = match text.split_once("://") {
+                _ if text.starts_with("unix") => return Err(error),
+                Some((scheme, rest)) => {
+                    (format!("{scheme}://"), rest.split(['/', '?', '#']).next().unwrap_or(rest))
+                }
+                None => (String::new(), text),
+            };
+            let host = if address.starts_with(':') { "localhost" } else { "" };
+            let url = format!("{}{host}{address}", scheme.to_ascii_lowercase());
+            Self::parse(&url, prefers_tls).or(Err(error))
+        })
+    }
+
     /// Whether it uses TLS.
     pub fn is_secure(&self) -> bool {
         self.0.starts_with("https://") || self.0.starts_with("unixs://")
@@ -129,7 +149,7 @@ pub fn find_endpoints(
 fn parse_list(text: &str, prefers_tls: bool) -> Result<Vec<Endpoint>, ClientError> {
     let mut endpoints = Vec::new();
     for part in text.split([',', ' ', '\t', '\r', '\n']).filter(|part| !part.is_empty()) {
-        let endpoint = Endpoint::parse(part, prefers_tls)?;
+        let endpoint = Endpoint::from_argument(part, prefers_tls)?;
         if !endpoints.contains(&endpoint) {
             endpoints.push(endpoint);
         }
@@ -233,5 +253,15 @@ mod tests {
         assert_eq!(Endpoint::parse("[::1]:2379", false).unwrap().as_str(), "http://[::1]:2379");
         let nowhere = Environment { variable: &|_| None, read: &|_| None, prefers_tls: false };
         assert!(matches!(find_endpoints(Some(" ,"), &nowhere), Err(ClientError::NoEndpoints)));
+    }
+
+    #[test]
+    fn endpoints_have_all_forms_of_etcdctl() {
+        let expected = ["http://localhost:1", "https://localhost:2", "http://a:3", "http://a:4"];
+        check(Some(":1,https://:2,HTTP://a:3,http://a:4/v3?b"), &[], "", &expected);
+        for text in [":", ":70000", "http://:/a", "tcp://:1", "a:1/b"] {
+            let error = Endpoint::from_argument(text, false).unwrap_err().to_string();
+            assert!(error.contains(&format!("{text:?}")), "{error}");
+        }
     }
 }

@@ -105,7 +105,8 @@ impl Output {
 
     fn spelling(&self, endpoint: &Endpoint) -> String {
         let is_it = |text: &&String| {
-            Endpoint::parse(text, endpoint.is_secure()).is_ok_and(|parsed| parsed == *endpoint)
+            Endpoint::from_argument(text, endpoint.is_secure())
+                .is_ok_and(|parsed| parsed == *endpoint)
         };
         self.spellings.iter().find(is_it).cloned().unwrap_or_else(|| endpoint.to_string())
     }
