@@ -9,6 +9,7 @@ use quorate_kv::{LEASE_TTL_SECONDS_MAX, LeaseId, RecordId, Revision};
 use quorate_store::Item;
 
 use super::commands::ETCD_LEASE_SECONDS_MIN;
+use super::consul::ConsulCounts;
 use super::credentials::CredentialRevisions;
 use super::import::ImportError;
 use super::report::Report;
@@ -27,6 +28,7 @@ pub struct Checked<'a, F> {
     pub(super) without_lease: BTreeSet<RecordId>,
     /// The rows of the registry.
     pub(super) items: Vec<Item>,
+    pub(super) consul: Option<ConsulCounts>,
     pub(super) keys: usize,
     pub(super) records: u64,
     pub(super) version: Option<EtcdVersion>,
@@ -46,6 +48,7 @@ impl<'a, F: Read + Seek> Checked<'a, F> {
         let metadata = file.metadata()?;
         let credentials = CredentialRevisions::read(file, &metadata)?;
         let (leases, items) = (leases(file)?, items(file)?);
+        let consul = ConsulCounts::of(items.iter().cloned())?;
         let (file_bytes, mut bytes, mut records) = (file.bytes(), 0, 0);
         let mut ids = RecordIds::default();
         let mut counts_empty_key = false;
@@ -79,6 +82,7 @@ impl<'a, F: Read + Seek> Checked<'a, F> {
             credentials,
             leases,
             items,
+            consul,
             records,
         })
     }
@@ -94,18 +98,24 @@ impl<'a, F: Read + Seek> Checked<'a, F> {
         self.report = Some(report);
     }
 
+    /// The data of Consul's API, if there is any.
+    pub fn consul_counts(&self) -> Option<ConsulCounts> {
+        self.consul
+    }
+
     /// A checksum of the content.
     pub fn hash(&self) -> u32 {
         self.status.hash
     }
 }
 
-fn items<F: Read + Seek>(file: &mut etcd::Database<F>) -> Result<Vec<Item>, ImportError> {
+pub(super) fn items<F: Read + Seek>(
+    file: &mut etcd::Database<F>,
+) -> Result<Vec<Item>, ImportError> {
     let (mut records, mut items) = (file.records(super::REGISTRY_BUCKET)?, Vec::new());
     while let Some(record) = records.next_record()? {
         items.push((record.key.to_vec(), record.value.to_vec()));
     }
-    crate::rows::registry(items.iter().cloned()).map_err(ImportError::Inconsistent)?;
     Ok(items)
 }
 

@@ -18,6 +18,7 @@ mod accounts;
 mod admission;
 mod check;
 mod commands;
+mod consul;
 mod credentials;
 mod export;
 mod import;
@@ -30,6 +31,7 @@ mod version;
 use quorate_kv::auth::Auth;
 
 pub use check::Checked;
+pub use consul::ConsulCounts;
 pub use export::{Backup, BackupError, ClusterInfo};
 pub use import::{ImportError, Imported, NewDatabase, import};
 pub use quorate_etcd_file::Member;

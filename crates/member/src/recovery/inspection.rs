@@ -25,6 +25,8 @@ pub struct Inspection {
     pub client_urls: Vec<String>,
     /// The number of keys.
     pub keys: usize,
+    /// The size of the data of Consul's API.
+    pub registry_bytes: u64,
     /// The revision of its keys.
     pub revision: i64,
     /// Bytes that count towards the quota.
@@ -42,14 +44,14 @@ impl Inspection {
         let owner = owner(directories)?;
         let (disk, config) = (Arc::new(DryDisk::with_locks()), WalConfig::default());
         let (log, recovered) = Wal::open(disk, &directory, owner.cluster, owner.member, config)?;
-        let Preview { keys, revision, mut names, client_urls, used_bytes, .. } =
+        let Preview { keys, revision, mut names, client_urls, used_bytes, registry_bytes } =
             Preview::of(&data.join(STORE_DIRECTORY), &log, &recovered)?;
         let members = recovered.configuration().members.iter().map(|(id, member)| {
             let described = Description::of(member);
             (*id, Description { name: names.remove(id).unwrap_or(described.name), ..described })
         });
         let (member, members) = (NodeId(owner.member), members.collect());
-        Ok(Self { member, members, client_urls, keys, revision, used_bytes })
+        Ok(Self { member, members, client_urls, keys, registry_bytes, revision, used_bytes })
     }
 }
 

@@ -235,6 +235,14 @@ fn complain(command: &str, error: impl Display) {
     let _ = writeln!(stderr(), "quorate {command}: {error}");
 }
 
+/// Follows a number of etcd's keys, so that a member of `consul agent` does not look empty.
+pub(crate) fn consul_data(bytes: u64) -> String {
+    match bytes {
+        0 => String::new(),
+        bytes => format!(", and {bytes} bytes of Consul's keys, services and ACLs"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -35,10 +35,7 @@ pub(super) fn run(arguments: &RecoverArguments) -> Result<(), RecoveryError> {
     let recovery = Recovery::open_in(directories, arguments.last_survivor)?;
     let (identity, last, (keys, revision)) =
         (recovery.identity(), recovery.last(), recovery.would_serve());
-    let consul = match recovery.consul_bytes() {
-        0 => String::new(),
-        bytes => format!(", and {bytes} bytes of Consul's keys, services and ACLs"),
-    };
+    let consul = super::consul_data(recovery.consul_bytes());
     say(format_args!(
         "Member {:x} of cluster {:x}\n\
          Last log entry: term {}, index {}\n\

@@ -10,7 +10,7 @@ use std::{panic, thread};
 
 use clap::{Args, Subcommand};
 use quorate_client::ClientError;
-use quorate_database::backup::{Checked, EtcdVersion, ImportError, Report};
+use quorate_database::backup::{Checked, ConsulCounts, EtcdVersion, ImportError, Report};
 use quorate_etcd_file::{DataDirectory, Database, Error, Status, verify_snapshot};
 use quorate_etcdctl::{Notation, Reply};
 use quorate_member::config::{ConfigError, Flags, ServerConfig};
@@ -150,14 +150,15 @@ impl FileCommand {
 
 fn status(path: &Path) -> Result<Status, SnapshotError> {
     let file = open(path, None)?;
-    let (status, has_checksum) = while_verifying(path, &file, || {
+    let ((status, consul), has_checksum) = while_verifying(path, &file, || {
         let mut database = database_in(&file)?;
         let (mut progress, mut bytes, total) = (Progress::new("Checking"), 0, database.bytes());
-        database.status_with(|record| {
+        let status = database.status_with(|record| {
             bytes += (record.kv.key.len() + record.kv.value.len()) as u64;
             progress.show(bytes, total);
-            Ok(())
-        })
+            Ok::<_, ImportError>(())
+        })?;
+        Ok((status, ConsulCounts::read(&mut database)?))
     })?;
     if !has_checksum && path == STANDARD_STREAM {
         return Err(SnapshotError::CutOff);
@@ -169,7 +170,20 @@ fn status(path: &Path) -> Result<Status, SnapshotError> {
             format_args!("{file} has no checksum, so its values were not checked"),
         );
     }
+    report_consul(consul);
     Ok(status)
+}
+
+/// Writes to standard error, because scripts read the output as that of etcdutl.
+fn report_consul(counts: Option<ConsulCounts>) {
+    let Some(ConsulCounts { keys, nodes, instances, .. }) = counts else { return };
+    let _ = writeln!(
+        io::stderr(),
+        "Consul's API: {}, {}, {}. The number of keys below counts only etcd's API.",
+        counted(keys, "key"),
+        counted(nodes, "node"),
+        counted(instances, "service instance")
+    );
 }
 
 fn print_status(status: &Status, format: OutputFormat) -> Result<(), ClientError> {
@@ -202,6 +216,7 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<(), SnapshotError>
         &mut database
     };
     let (mut checked, mut report) = (check(arguments, database, file.as_ref())?, Report::default());
+    report_consul(checked.consul_counts());
     checked.report_to(&mut report);
     if let Some(version) = arguments.source_version {
         checked.set_version(version);

@@ -47,7 +47,11 @@ pub(crate) fn examine_directory(settings: &Settings) -> (String, Vec<Finding>) {
         Ok(Some(data)) => {
             findings.extend(flags::examine(&given, &config, &data));
             let (id, keys) = (data.member.0, counted(data.keys, "key"));
-            format!("member {id:x} has usable data, {keys} at revision {}{holds}", data.revision)
+            let consul = crate::cli::consul_data(data.registry_bytes);
+            format!(
+                "member {id:x} has usable data, {keys} at revision {}{consul}{holds}",
+                data.revision
+            )
         }
         Ok(None) => "a running member uses this directory, so its data was neither read nor \
                      compared with the flags"
