@@ -2,6 +2,7 @@
 //! move would drop their services, and send traffic to a host that is in maintenance.
 
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 use std::{fs, io};
 
 use quorate_catalog::definitions::{CheckDefinition, Scripts, ServiceDefinition};
@@ -33,7 +34,9 @@ pub fn inherit(
         }
     }
     for file in files_in(&directory.join("checks"))? {
-        let stored = read(&file)?;
+        let mut stored = read(&file)?;
+        let state = directory.join("checks/state").join(file.file_name().unwrap_or_default());
+        keep_last_report(&mut stored, &read(&state)?);
         if let Err(error) = add_check(all, &stored, scripts) {
             // Without the check, the service would look healthier than it is.
             let service = text(&stored["Check"]["ServiceID"]);
@@ -47,6 +50,14 @@ pub fn inherit(
         }
     }
     Ok(())
+}
+
+/// Consul stores the last report of a TTL check apart, and starts with it until it expires.
+fn keep_last_report(check: &mut Value, state: &Value) {
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+    if state["Expires"].as_u64() > Some(now) && check["ChkType"].is_object() {
+        check["ChkType"]["Status"] = state["Status"].clone();
+    }
 }
 
 /// Consul names each file after a hash of its ID. Other names are folders or unfinished files.
@@ -151,5 +162,21 @@ mod tests {
 
         files::store(&directory.path().join("consul-agent"), &Registrations::default()).unwrap();
         assert_eq!(inherited(Scripts::Allowed).count(), 0);
+    }
+
+    #[test]
+    fn a_ttl_check_keeps_a_report_that_has_not_expired() {
+        let directory = tempfile::tempdir().unwrap();
+        let checks = directory.path().join("checks");
+        fs::create_dir_all(checks.join("state")).unwrap();
+        let check = r#"{"Check":{"CheckID":"c","Name":"n"},"ChkType":{"TTL":1000000000}}"#;
+        fs::write(checks.join("0a"), check).unwrap();
+        for (expires, status) in [(u32::MAX, "passing"), (1, "")] {
+            let state = format!(r#"{{"CheckID":"c","Status":"passing","Expires":{expires}}}"#);
+            fs::write(checks.join("state/0a"), state).unwrap();
+            let mut all = Registrations::default();
+            inherit(directory.path(), &mut all, Scripts::Refused).unwrap();
+            assert_eq!(all.checks["c"].status, status);
+        }
     }
 }

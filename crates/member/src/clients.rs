@@ -22,6 +22,7 @@ use quorate_consul::{Consul, Visitor};
 use quorate_net::threads::Spawner;
 use quorate_node::runtime::Handle;
 use quorate_node::socket::Listener;
+use quorate_process::keep_alive;
 use quorate_replica::Readiness;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
@@ -195,10 +196,15 @@ impl Front {
         let service = service_fn(|request: Request<Incoming>| {
             first_request.notify_one();
             let shared = Arc::clone(&shared);
+            let (request, remainder) = keep_alive::watch(request);
             // Boxed, because hyper and tokio move the future several times.
             Box::pin(async move {
                 let (front, info) = &*shared;
-                Ok::<_, Infallible>(front.answer(request.map(Body::new), info).await)
+                let response = front.answer(request.map(Body::new), info).await;
+                Ok::<_, Infallible>(match remainder {
+                    Some(remainder) => remainder.settle(response).await,
+                    None => response,
+                })
             })
         });
         let mut protocols = protocols(options);

@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 pub mod duration;
+pub mod keep_alive;
 pub mod limits;
 pub mod metrics;
 pub mod signals;

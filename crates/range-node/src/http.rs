@@ -7,10 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::FutureExt as _;
 use http_body_util::BodyExt as _;
-use http_body_util::combinators::UnsyncBoxBody;
-use hyper::body::Incoming;
+use http_body_util::combinators::{BoxBody, UnsyncBoxBody};
 use hyper::header::{ALLOW, CONTENT_TYPE};
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
@@ -18,6 +16,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use quorate_net::socket;
 use quorate_net::tls::Stream;
+use quorate_process::keep_alive::{self, RequestBody};
 use quorate_range_cluster::{Node, Status};
 use quorate_range_placement::NodeState;
 use serde_json::{Value, json};
@@ -37,7 +36,7 @@ const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset
 /// A request for the guest.
 pub struct HttpRequest {
     /// Its body is unread. The guest must limit its size.
-    pub request: Request<Incoming>,
+    pub request: Request<BoxBody<Bytes, hyper::Error>>,
     /// The client, or its proxy.
     pub from: socket::Address,
     /// Whether the connection has TLS.
@@ -55,8 +54,17 @@ pub(crate) async fn serve(shared: Arc<Shared>, visitor: Visitor) {
     let Ok(Ok(stream)) = timeout(TLS_TIMEOUT, visitor.into_stream()).await else { return };
     let is_encrypted = !matches!(stream, Stream::Plain(_));
     let service = service_fn(|request| {
+        let (request, remainder) = keep_alive::watch(request);
+        let request = request.map(RequestBody::boxed);
         let request = HttpRequest { request, from: from.clone(), is_encrypted };
-        respond(Arc::clone(&shared), request).map(Ok::<_, Infallible>)
+        let responding = respond(Arc::clone(&shared), request);
+        async move {
+            let response = responding.await;
+            Ok::<_, Infallible>(match remainder {
+                Some(remainder) => remainder.settle(response).await,
+                None => response,
+            })
+        }
     });
     let mut server = auto::Builder::new(TokioExecutor::new());
     server.http1().max_buf_size(HEAD_BYTES_MAX).http2().max_concurrent_streams(STREAMS_MAX);

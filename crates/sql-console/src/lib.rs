@@ -17,8 +17,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
+use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt as _, Limited};
-use hyper::body::Incoming;
+use hyper::body::Bytes;
 use hyper::{Method, Request};
 use quorate_sql::Service;
 use quorate_sql_wire::Authenticator;
@@ -41,6 +42,8 @@ const QUERY_BYTES_MAX: usize = 1 << 20;
 /// For the bodies of all other requests.
 const FORM_BYTES_MAX: usize = 4 << 10;
 const BODY_TIMEOUT: Duration = Duration::from_secs(20);
+
+type RequestBody = BoxBody<Bytes, hyper::Error>;
 
 /// The other end of a connection.
 #[derive(Clone, Copy, Debug)]
@@ -84,7 +87,7 @@ impl Console {
     /// where sessions do. Dropping the future rolls its query back, unless that is committing.
     pub async fn respond(
         &self,
-        request: Request<Incoming>,
+        request: Request<RequestBody>,
         peer: Peer,
         service: Option<Arc<Service>>,
     ) -> Reply {
@@ -99,7 +102,7 @@ impl Console {
 
     async fn route(
         &self,
-        request: Request<Incoming>,
+        request: Request<RequestBody>,
         peer: Peer,
         service: Option<Arc<Service>>,
     ) -> Result<Reply, Refusal> {
@@ -162,7 +165,7 @@ impl Console {
     }
 }
 
-async fn read<T: DeserializeOwned>(body: Incoming, bytes_max: usize) -> Result<T, Refusal> {
+async fn read<T: DeserializeOwned>(body: RequestBody, bytes_max: usize) -> Result<T, Refusal> {
     let Ok(Ok(body)) = timeout(BODY_TIMEOUT, Limited::new(body, bytes_max).collect()).await else {
         return Err(Refusal::Body { bytes_max });
     };

@@ -352,6 +352,7 @@ async fn the_program_runs_a_database_node() {
     assert_eq!(run(init).await.status, Some(0));
     until("readiness", async || testkit::http_client::get(&http, "/readyz").await.status == 200)
         .await;
+    crate::early_answers::check_early_answer(&http, "POST /status", 405).await;
     node.terminate();
     assert_eq!(node.ended().await, Some(0));
 }

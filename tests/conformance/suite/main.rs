@@ -40,6 +40,7 @@ mod deploy;
 mod differential;
 /// `quorate doctor`.
 mod doctor;
+mod early_answers;
 /// Databases for etcd.
 mod etcd_file;
 /// The real etcdctl.

@@ -1,6 +1,7 @@
 //! Runs a check once: over HTTP, TCP, UDP, gRPC or HTTP/2, or as a program.
 
 mod descriptors;
+mod http1;
 pub mod script;
 pub mod web;
 
@@ -18,6 +19,7 @@ use quorate_net::url::Url;
 use quorate_registry::Health;
 use thiserror::Error;
 use tokio::net::{UdpSocket, lookup_host};
+use tokio::time::{Instant, timeout};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
@@ -28,6 +30,8 @@ use self::web::{Caller, Protocol, while_driving};
 
 /// How long a check over UDP waits for an answer or a refusal, unless its timeout is shorter.
 const UDP_PATIENCE: Duration = Duration::from_secs(1);
+/// How long an HTTP check waits for the body, which only becomes its output.
+const BODY_PATIENCE: Duration = Duration::from_secs(1);
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 const SCRIPT_TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 const REDIRECTS_MAX: usize = 10;
@@ -77,6 +81,11 @@ fn http_request(definition: &CheckDefinition) -> Result<Request<Bytes>, ProbeErr
         request = values.iter().fold(request, |request, value| request.header(name, value));
     }
     let mut request = request.body(Bytes::from(body.clone()))?;
+    for name in [header::HOST, header::USER_AGENT, header::ACCEPT] {
+        if request.headers().get(&name).is_some_and(HeaderValue::is_empty) {
+            request.headers_mut().remove(name);
+        }
+    }
     for (name, value) in
         [(header::USER_AGENT, "Consul Health Check"), (header::ACCEPT, "text/plain, text/*, */*")]
     {
@@ -109,7 +118,7 @@ impl Probe {
                 )
             }
             "tcp" => {
-                let tls = definition.tcp_use_tls.then_some(Protocol::Http1);
+                let tls = definition.tcp_use_tls.then_some(Protocol::Unnamed);
                 let title = format!("TCP{} connect {tcp}", if tls.is_some() { "+TLS" } else { "" });
                 (title, Kind::Tcp { address: address(tcp)?, tls })
             }
@@ -169,7 +178,7 @@ impl Probe {
                 Kind::Script(arguments) => script::run(script::command(arguments), &[]).await,
             }
         };
-        match tokio::time::timeout(self.timeout, run).await {
+        match timeout(self.timeout, run).await {
             Ok(Ok(finding)) => finding,
             Ok(Err(error)) => (Health::Critical, format!("{}: {error}", self.title)),
             Err(_) => {
@@ -179,21 +188,30 @@ impl Probe {
     }
 
     async fn get(&self, mut request: Request<Bytes>, redirects_max: usize) -> io::Result<Finding> {
-        let mut response = self.caller.exchange(request.clone(), OUTPUT_BYTES_MAX).await?;
+        let began = Instant::now();
+        let mut answer = self.caller.send(request.clone()).await?;
         for _ in 0..redirects_max {
-            let location = response.headers().get(header::LOCATION).and_then(|it| it.to_str().ok());
-            let Some(location) = location.filter(|_| response.status().is_redirection()) else {
+            let Some(location) =
+                answer.location.as_ref().filter(|_| answer.status.is_redirection())
+            else {
                 break;
             };
-            redirect(&mut request, response.status(), location)?;
-            response = self.caller.exchange(request.clone(), OUTPUT_BYTES_MAX).await?;
+            redirect(&mut request, answer.status, location)?;
+            // A check has only one descriptor.
+            drop(answer);
+            answer = self.caller.send(request.clone()).await?;
         }
-        let health = match response.status() {
+        // As in Consul, the status decides, also if the body breaks off or never ends.
+        let patience = BODY_PATIENCE.min(self.timeout.saturating_sub(began.elapsed()) / 2);
+        let mut body = Vec::new();
+        let _ = timeout(patience, answer.read_body(&mut body, OUTPUT_BYTES_MAX)).await;
+        let output = String::from_utf8_lossy(&body);
+        let health = match answer.status {
             status if status.is_success() => Health::Passing,
             StatusCode::TOO_MANY_REQUESTS => Health::Warning,
             _ => Health::Critical,
         };
-        Ok((health, format!("{}: {} Output: {}", self.title, response.status(), response.body())))
+        Ok((health, format!("{}: {} Output: {output}", self.title, answer.status)))
     }
 
     fn success(&self) -> Finding {
@@ -208,8 +226,7 @@ impl Probe {
         socket.connect(target).await?;
         socket.send(b"0").await?;
         let interest = tokio::io::Interest::READABLE | tokio::io::Interest::ERROR;
-        let _ =
-            tokio::time::timeout(UDP_PATIENCE.min(self.timeout / 2), socket.ready(interest)).await;
+        let _ = timeout(UDP_PATIENCE.min(self.timeout / 2), socket.ready(interest)).await;
         socket.take_error()?.map_or_else(|| Ok(self.success()), Err)
     }
 
@@ -254,16 +271,7 @@ impl Probe {
 
 fn redirect(request: &mut Request<Bytes>, status: StatusCode, location: &str) -> io::Result<()> {
     let old = request.uri().clone();
-    let (scheme, authority) =
-        (old.scheme_str().unwrap_or_default(), old.authority().map_or("", |it| it.as_str()));
-    let folder = old.path().trim_end_matches(|c| c != '/');
-    let new = web::address(location).or_else(|| match location {
-        _ if location.starts_with("//") => web::address(&format!("{scheme}:{location}")),
-        _ if location.starts_with('/') => {
-            web::address(&format!("{scheme}://{authority}{location}"))
-        }
-        _ => web::address(&format!("{scheme}://{authority}{folder}{location}")),
-    });
+    let new = web::resolve(&old, location);
     *request.uri_mut() =
         new.ok_or_else(|| io::Error::other(ProbeError::Url(location.to_owned())))?;
     if request.uri().host() != old.host() {
@@ -272,7 +280,10 @@ fn redirect(request: &mut Request<Bytes>, status: StatusCode, location: &str) ->
         }
     }
     if ![StatusCode::TEMPORARY_REDIRECT, StatusCode::PERMANENT_REDIRECT].contains(&status) {
-        (*request.method_mut(), *request.body_mut()) = (Method::GET, Bytes::new());
+        request.body_mut().clear();
+        if request.method() != Method::HEAD {
+            *request.method_mut() = Method::GET;
+        }
     }
     Ok(())
 }

@@ -2,18 +2,19 @@
 
 use std::io;
 
-use axum::body::{Body, Bytes};
+use axum::body::Bytes;
 use axum::http::{HeaderMap, HeaderName, Request, Response, Uri, header};
-use http_body_util::BodyExt;
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use quorate_net::socket::Socket;
 use quorate_net::tls::{ClientTlsOptions, Stream, TlsClient};
 use quorate_net::url::Url;
+use tokio::io::AsyncWriteExt;
+
+use super::http1::{Answer, encode};
 
 /// What Go escapes in a URL that a person has written.
 const UNSAFE: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
+const UNSAFE_IN_PATH: &AsciiSet = &UNSAFE.add(b'{').add(b'}').add(b'|').add(b'^').add(b'\\');
 
 /// A URL with http or https.
 pub fn address(text: &str) -> Option<Uri> {
@@ -21,14 +22,45 @@ pub fn address(text: &str) -> Option<Uri> {
     // As in Go, a missing host is this machine.
     let (scheme, host) =
         (scheme.to_ascii_lowercase(), if rest.starts_with(':') { "localhost" } else { "" });
-    let uri: Uri =
-        format!("{scheme}://{host}{}", utf8_percent_encode(rest, UNSAFE)).parse().ok()?;
+    let (path, query) = rest.split_at(rest.find('?').unwrap_or(rest.len()));
+    let (path, query) =
+        (utf8_percent_encode(path, UNSAFE_IN_PATH), utf8_percent_encode(query, UNSAFE));
+    let uri: Uri = format!("{scheme}://{host}{path}{query}").parse().ok()?;
     (uri.host().is_some() && matches!(&*scheme, "http" | "https")).then_some(uri)
 }
 
-/// The version of HTTP that TLS offers.
+/// The target of a redirect, by section 5.2 of RFC 3986.
+pub(super) fn resolve(base: &Uri, location: &str) -> Option<Uri> {
+    let (scheme, authority, path) = (base.scheme_str()?, base.authority()?, base.path());
+    let folder = path.trim_end_matches(|letter| letter != '/');
+    let target = address(location).or_else(|| {
+        address(&match location.as_bytes() {
+            [b'/', b'/', ..] => format!("{scheme}:{location}"),
+            [b'/', ..] => format!("{scheme}://{authority}{location}"),
+            [b'?' | b'#', ..] => format!("{scheme}://{authority}{path}{location}"),
+            _ => format!("{scheme}://{authority}{folder}{location}"),
+        })
+    })?;
+    let mut segments = Vec::new();
+    for segment in target.path().split('/').skip(1) {
+        match segment {
+            "." => {}
+            ".." => _ = segments.pop(),
+            name => segments.push(name),
+        }
+    }
+    segments.extend(matches!(target.path().rsplit('/').next(), Some("." | "..")).then_some(""));
+    let query = target.query().map(|query| format!("?{query}")).unwrap_or_default();
+    format!("{}://{}/{}{query}", target.scheme()?, target.authority()?, segments.join("/"))
+        .parse()
+        .ok()
+}
+
+/// The protocol that TLS offers.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Protocol {
+    /// None, because a server may refuse a protocol that it does not speak.
+    Unnamed,
     Http1,
     Http2,
 }
@@ -51,11 +83,13 @@ impl Caller {
         let (Some(protocol), options) = (tls, self.tls.clone()) else {
             return Ok(Stream::Plain(socket));
         };
-        // Reads the system's certificates.
-        let open = move || match protocol {
-            Protocol::Http1 => TlsClient::for_http1(&options),
-            Protocol::Http2 => TlsClient::of_program(&options),
+        let name = match protocol {
+            Protocol::Unnamed => None,
+            Protocol::Http1 => Some("http/1.1"),
+            Protocol::Http2 => Some("h2"),
         };
+        // Reads the system's certificates.
+        let open = move || TlsClient::for_check(options, name);
         let tls = tokio::task::spawn_blocking(open).await?.map_err(io::Error::other)?;
         tls.connect(self.server_name.as_deref().unwrap_or(address.host()), socket).await
     }
@@ -66,31 +100,27 @@ impl Caller {
         request: Request<Bytes>,
         bytes_max: usize,
     ) -> io::Result<Response<String>> {
-        let (mut head, body) = request.into_parts();
-        let uri = std::mem::take(&mut head.uri);
+        let (mut answer, mut body) = (self.send(request).await?, Vec::new());
+        // The status counts, also if the body breaks off.
+        let _ = answer.read_body(&mut body, bytes_max).await;
+        let mut response = Response::new(String::from_utf8_lossy(&body).into_owned());
+        *response.status_mut() = answer.status;
+        Ok(response)
+    }
+
+    /// Sends a request with a whole URL, and waits for the head of the response.
+    pub(super) async fn send(&self, mut request: Request<Bytes>) -> io::Result<Answer<Stream>> {
+        let uri = request.uri().clone();
         let (host, is_secure) = (uri.host().unwrap_or_default(), uri.scheme_str() == Some("https"));
         let port = uri.port_u16().unwrap_or(if is_secure { 443 } else { 80 });
         let address = Url::new(host.trim_matches(['[', ']']), port);
-        add_authority(&mut head.headers, &uri)?;
-        let query = uri.query().map(|it| format!("?{it}")).unwrap_or_default();
-        head.uri = format!("{}{query}", uri.path()).parse().map_err(io::Error::other)?;
-        let stream = self.connect(&address, is_secure.then_some(Protocol::Http1)).await?;
-        let (mut sender, connection) =
-            http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-        let answer = async {
-            let response = sender.send_request(Request::from_parts(head, Body::from(body))).await?;
-            let ((head, mut body), mut bytes) = (response.into_parts(), Vec::new());
-            while bytes.len() < bytes_max
-                && let Some(Ok(frame)) = body.frame().await
-            {
-                bytes.extend_from_slice(&frame.into_data().unwrap_or_default());
-            }
-            Ok::<_, hyper::Error>(Response::from_parts(
-                head,
-                String::from_utf8_lossy(&bytes).into_owned(),
-            ))
-        };
-        while_driving(connection, answer).await.map_err(io::Error::other)
+        add_authority(request.headers_mut(), &uri)?;
+        let mut stream = self.connect(&address, is_secure.then_some(Protocol::Http1)).await?;
+        // A server may answer and close without reading. Any other failure also ends the read.
+        if stream.write_all(&encode(&request)).await.is_ok() {
+            let _ = stream.flush().await;
+        }
+        Answer::receive(stream, request.method()).await
     }
 }
 
@@ -120,7 +150,8 @@ fn add_authority(headers: &mut HeaderMap, uri: &Uri) -> io::Result<()> {
     let Some((user, host)) = authority.rsplit_once('@') else {
         return add(header::HOST, authority.to_owned());
     };
-    let credentials = Vec::from_iter(percent_encoding::percent_decode_str(user));
+    let mut credentials = Vec::from_iter(percent_encoding::percent_decode_str(user));
+    credentials.extend((!user.contains(':')).then_some(b':'));
     add(
         header::AUTHORIZATION,
         format!("Basic {}", base64::engine::general_purpose::STANDARD.encode(credentials)),

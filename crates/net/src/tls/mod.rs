@@ -11,6 +11,7 @@
 //!   compared with the peer's URLs ([`TlsServer::verifying_identity`]).
 //! - Revocation lists are not verified, and their dates are ignored, as in etcd.
 
+mod any_server;
 mod broken;
 mod certificate;
 mod error;
@@ -40,6 +41,7 @@ use tokio_rustls::rustls::{
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
+use any_server::AnyServer;
 pub use broken::{explain, is_closed};
 use certificate::Usage;
 pub use error::TlsError;
@@ -198,6 +200,27 @@ impl TlsClient {
         let load = move || {
             let mut config = program_config(&options)?;
             config.alpn_protocols = vec![protocol.into()];
+            Ok(config)
+        };
+        Ok(Self(Reloading::new("cert", Vec::new(), load)?))
+    }
+
+    /// For the targets of health checks, which need not know ALPN. If the options take any
+    /// certificate, its key can be of a kind that is otherwise refused.
+    ///
+    /// # Errors
+    /// As [`TlsServer::open`].
+    pub fn for_check(
+        options: ClientTlsOptions,
+        protocol: Option<&'static str>,
+    ) -> Result<Self, TlsError> {
+        let load = move || {
+            let mut config = program_config(&options)?;
+            config.alpn_protocols = Vec::from_iter(protocol.map(Vec::from));
+            if options.takes_any {
+                let verifier = AnyServer::new(config.crypto_provider());
+                config.dangerous().set_certificate_verifier(Arc::new(verifier));
+            }
             Ok(config)
         };
         Ok(Self(Reloading::new("cert", Vec::new(), load)?))

@@ -267,3 +267,32 @@ async fn every_certificate_of_a_client_is_compared_with_the_revocation_list() {
         assert_eq!(served, if is_revoked { Err(revoked) } else { Ok(()) }, "{serial}");
     }
 }
+
+#[tokio::test]
+async fn only_a_check_without_verification_accepts_an_unreadable_certificate() {
+    let mut extension = rcgen::CustomExtension::from_oid_content(&[1, 2, 3, 4], vec![5, 0]);
+    extension.set_criticality(true);
+    let (mut params, key) = (params("web", &["localhost"], false), KeyPair::generate().unwrap());
+    params.custom_extensions.push(extension);
+    let chain = vec![params.self_signed(&key).unwrap().der().clone()];
+    let provider = Arc::new(provider(&[]).unwrap());
+    let key = provider.key_provider.load_private_key(key.serialize_der().try_into().unwrap());
+    let certified = SingleCertAndKey::from(CertifiedKey::new(chain, key.unwrap()));
+    let builder =
+        ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+    let mut config = builder.unwrap().with_no_client_auth().with_cert_resolver(Arc::new(certified));
+    config.alpn_protocols = vec![b"postgresql".to_vec()];
+    let acceptor = TlsAcceptor::from(Arc::new(config));
+    let authority = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&authority, Made::self_signed("authority", &[]).pem).unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = crate::url::Url::new("127.0.0.1", listener.local_addr().unwrap().port());
+    for takes_any in [true, false] {
+        let trusted_ca_file = Some(authority.path().to_owned());
+        let options = ClientTlsOptions { takes_any, trusted_ca_file, ..Default::default() };
+        let client = TlsClient::for_check(options, None).unwrap();
+        let connecting = client.connect("localhost", Socket::connect(&url).await.unwrap());
+        let accepting = acceptor.accept(listener.accept().await.unwrap().0);
+        assert_eq!(tokio::join!(connecting, accepting).0.is_ok(), takes_any);
+    }
+}
