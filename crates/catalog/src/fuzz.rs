@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_fuzz::fuzz;
 use serde_json::json;
 
-use crate::acl::parse_rules;
+use crate::acl::{parse_rules, plain_form};
 use crate::formats::filter::Filter;
 use crate::formats::templates;
 use crate::work::Work;
@@ -17,6 +17,7 @@ fn fuzz_consul_rules() {
         r#"{"node": {"": [{"policy": "deny"}]}}"#,
     ];
     fuzz(1, &samples, |bytes| parse_rules(&String::from_utf8_lossy(bytes)).is_ok());
+    fuzz(2, &samples, |bytes| plain_form(&String::from_utf8_lossy(bytes)).is_ok());
 }
 
 #[test]

@@ -235,7 +235,7 @@ impl Imported {
 
     /// A policy that is left out might have denied something, so an invalid one ends the import.
     fn add_named<T: Named>(&mut self, record: &Packed) -> Result<(), Refusal> {
-        let object = T::of(decode(to_json(record))?);
+        let mut object = T::of(decode(to_json(record))?);
         if Policy::builtins().iter().any(|builtin| builtin.link().id == object.link().id) {
             return Ok(());
         }

@@ -91,6 +91,11 @@ pub struct Selector {
     node_meta: BTreeMap<String, String>,
     service_meta: BTreeMap<String, String>,
     connect: bool,
+    // Both are refused, because the instances of this cluster would be a wrong answer.
+    #[serde(skip_serializing)]
+    peer: String,
+    #[serde(skip_serializing)]
+    sameness_group: String,
     /// A tag from a name in DNS, in which `!` means nothing.
     #[serde(skip)]
     literal_tag: Option<String>,
@@ -212,6 +217,8 @@ impl Query {
             "Must provide a Service name to query".to_owned()
         } else if self.service.connect {
             return Err(Refusal::unsupported("the service mesh"));
+        } else if !self.service.peer.is_empty() || !self.service.sameness_group.is_empty() {
+            return Err(Refusal::unsupported("federation"));
         } else if is_uuid(&self.name) || self.name.len() > NAME_BYTES_MAX {
             format!("The Name must be no UUID, and have at most {NAME_BYTES_MAX} bytes")
         } else if !self.dns.ttl.is_empty()

@@ -3,6 +3,7 @@
 //! Tokens, policies and roles are documents in one collection, so a change can depend on all of them.
 
 pub mod directory;
+mod plain_form;
 pub mod policies;
 mod rights;
 mod rules;
@@ -17,6 +18,8 @@ use serde_json::{Value, json};
 
 pub use rights::{Rights, denied};
 
+#[cfg(test)]
+pub(crate) use plain_form::plain_form;
 #[cfg(test)]
 pub(crate) use rules::parse_rules;
 pub use rules::{Level, Resource};

@@ -8,10 +8,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::directory::Directory;
-use super::rules::{Level, Resource, Rule, parse_rules};
+use super::plain_form::plain_form;
+use super::rules::{Level, Resource, Rule};
 use super::templates::{Template, TemplatedPolicy};
 use super::{COLLECTION, MANAGEMENT, READ_ONLY, document_id, load, stamped};
-use crate::formats::{hcl, json};
+use crate::formats::json;
 use crate::limits::check_count;
 use crate::refusal::Refusal;
 use crate::store::document;
@@ -246,8 +247,8 @@ pub trait Named: Clone + Default + DeserializeOwned + Serialize + Send + 'static
     fn of(body: Body) -> Self;
     /// Its ID and name.
     fn link(&self) -> Link;
-    /// Checks the object alone. Can be slow.
-    fn check(&self) -> Result<(), Refusal>;
+    /// Checks the object alone, and gives it its stored form. Can be slow.
+    fn check(&mut self) -> Result<(), Refusal>;
     /// Checks and completes its links to other objects, while commands wait.
     fn bind(&mut self, registry: &Registry) -> Result<(), Refusal>;
     /// Its fields in an answer, without the indexes.
@@ -278,6 +279,9 @@ pub struct Policy {
     link: Link,
     description: String,
     rules: String,
+    /// The client's text, if `rules` is its plain form.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    written_rules: Option<String>,
     datacenters: Vec<String>,
 }
 
@@ -288,7 +292,7 @@ impl Policy {
             link: Link { id: MANAGEMENT.to_owned(), name: "global-management".to_owned() },
             description: "Builtin Policy that grants unlimited access".to_owned(),
             rules: MANAGEMENT_RULES.to_owned(),
-            datacenters: Vec::new(),
+            ..Self::default()
         }
     }
 
@@ -300,7 +304,7 @@ impl Policy {
                 .to_owned(),
             rules: MANAGEMENT_RULES.replace("write", "read")
                 + "query_prefix \"\" { policy = \"read\" }\n",
-            datacenters: Vec::new(),
+            ..Self::default()
         };
         [Self::management(), read_only]
     }
@@ -310,14 +314,14 @@ impl Named for Policy {
     const KIND: &str = "policy";
 
     fn of(Body { id, name, description, rules, datacenters, .. }: Body) -> Self {
-        Self { link: Link { id, name }, description, rules, datacenters }
+        Self { link: Link { id, name }, description, rules, written_rules: None, datacenters }
     }
 
     fn link(&self) -> Link {
         self.link.clone()
     }
 
-    fn check(&self) -> Result<(), Refusal> {
+    fn check(&mut self) -> Result<(), Refusal> {
         let builtin = Self::builtins().into_iter().find(|it| it.link.id == self.link.id);
         if let Some(builtin) =
             builtin.filter(|it| self.rules != it.rules || !self.datacenters.is_empty())
@@ -327,12 +331,12 @@ impl Named for Policy {
                 builtin.link.name
             )));
         }
-        let checked = hcl::check_size(&self.rules)
-            .map_err(Into::into)
-            .and_then(|()| parse_rules(&self.rules));
-        checked
-            .map(drop)
-            .map_err(|error| Refusal::failed(format!("Failed to parse ACL rules: {error}")))
+        let plain = plain_form(&self.rules)
+            .map_err(|error| Refusal::failed(format!("Failed to parse ACL rules: {error}")))?;
+        if let Some(plain) = plain {
+            self.written_rules = Some(std::mem::replace(&mut self.rules, plain));
+        }
+        Ok(())
     }
 
     fn bind(&mut self, _: &Registry) -> Result<(), Refusal> {
@@ -340,7 +344,8 @@ impl Named for Policy {
     }
 
     fn render(&self, _: &impl Directory) -> Value {
-        let Self { link: Link { id, name }, description, rules, datacenters } = self;
+        let Self { link: Link { id, name }, description, rules, written_rules, datacenters } = self;
+        let rules = written_rules.as_ref().unwrap_or(rules);
         let datacenters = Some(datacenters).filter(|it| !it.is_empty());
         json!({ "ID": id, "Name": name, "Description": description, "Rules": rules, "Datacenters": datacenters })
     }
@@ -384,7 +389,7 @@ impl Named for Role {
         self.link.clone()
     }
 
-    fn check(&self) -> Result<(), Refusal> {
+    fn check(&mut self) -> Result<(), Refusal> {
         check_holder(self)
     }
 

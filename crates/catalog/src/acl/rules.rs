@@ -42,7 +42,7 @@ pub enum Level {
     Deny,
 }
 
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(crate) struct Rule {
     pub(super) resource: Resource,
     pub(super) name: String,
@@ -75,8 +75,10 @@ pub(crate) enum RuleError {
 }
 
 /// Resources of features that do not exist here. Their rules have no effect.
-const WITHOUT_EFFECT: [&str; 5] = ["keyring", "mesh", "peering", "namespace", "identity"];
+pub(super) const WITHOUT_EFFECT: [&str; 5] =
+    ["keyring", "mesh", "peering", "namespace", "identity"];
 
+/// Parses stored rules, as every release does. `plain_form` rewrites other forms before they are stored.
 pub(crate) fn parse_rules(text: &str) -> Result<Vec<Rule>, RuleError> {
     let mut rules = Vec::new();
     for (word, value) in &hcl::parse(text)? {

@@ -135,8 +135,8 @@ impl Token {
         ]
     }
 
-    /// The operations that add it as a new token.
-    pub fn plan_addition(mut self, registry: &Registry) -> Result<Vec<Operation>, Refusal> {
+    /// Chooses the missing IDs of a new token, and checks the others.
+    fn complete_ids(&mut self, registry: &Registry) -> Result<(), Refusal> {
         for id in [&mut self.accessor, &mut self.secret] {
             if id.is_empty() {
                 *id = random_uuid();
@@ -153,6 +153,12 @@ impl Token {
         if self.accessor.eq_ignore_ascii_case(&self.secret) {
             return Err(Refusal::failed("Invalid Token: AccessorID and SecretID must differ"));
         }
+        Ok(())
+    }
+
+    /// The operations that add it as a new token.
+    pub fn plan_addition(mut self, registry: &Registry) -> Result<Vec<Operation>, Refusal> {
+        self.complete_ids(registry)?;
         if self.has_expired() {
             return Err(Refusal::failed("ExpirationTime cannot be before CreateTime"));
         }
@@ -255,17 +261,38 @@ pub async fn remove_expired(store: &Store, workers: &Workers) -> Result<(), Refu
     Ok(())
 }
 
+/// A request for the first management token.
+#[derive(Clone)]
+pub struct Bootstrap {
+    /// Empty for a random one.
+    pub secret: String,
+    /// The index of an earlier bootstrap, which an operator allows to be repeated.
+    pub reset_index: Option<u64>,
+}
+
 /// The operations that make the first management token, unless there has been one.
-pub fn plan_bootstrap(registry: &Registry) -> Result<Vec<Operation>, Refusal> {
-    if let Some(done) = registry.document(COLLECTION, &document_id(BOOTSTRAP, "")) {
+pub fn plan_bootstrap(registry: &Registry, request: Bootstrap) -> Result<Vec<Operation>, Refusal> {
+    let marker = document_id(BOOTSTRAP, "");
+    if let Some(done) = registry.document(COLLECTION, &marker)
+        && request.reset_index != Some(done.modify_index)
+    {
+        if let Some(given) = request.reset_index {
+            return Err(Refusal::failed(format!(
+                "Invalid bootstrap reset index (specified {given}, reset index: {})",
+                done.modify_index
+            )));
+        }
         return Err(Refusal::forbidden(format!(
             "{}: ACL bootstrap no longer allowed (reset index: {})",
             denied(),
             done.modify_index
         )));
     }
-    let token = Token::management(random_uuid(), "Bootstrap Token (Global Management)");
-    Ok([builtins(registry), vec![bootstrapped()], token.operations(Verb::Set)].concat())
+    let mut token = Token::management(request.secret, "Bootstrap Token (Global Management)");
+    token.complete_ids(registry)?;
+    // The marker gets a new index, so that a reset works only once.
+    let renewal = vec![document(Verb::Delete, COLLECTION, marker, &()), bootstrapped()];
+    Ok([builtins(registry), renewal, token.operations(Verb::Set)].concat())
 }
 
 /// The operations that change the token at `path`, or copy it if `/clone` follows its accessor.

@@ -41,11 +41,29 @@ pub fn parse_settings(text: &str) -> Result<Map<String, Value>, SyntaxError> {
     parse_within(text, usize::MAX, Repetition::Replaced)
 }
 
+/// Parses HCL or JSON, and keeps the order and repetitions of names: each block becomes a list of
+/// objects with one field. `None` if the text is malformed or too large.
+pub(crate) fn parse_in_order(text: &str) -> Option<Value> {
+    let rest = text.trim_start_matches('\u{feff}').trim_start();
+    let is_json = rest.starts_with('{');
+    let assignment = if is_json { ":" } else { "=" };
+    let mut parser = Parser {
+        rest,
+        parts: 0,
+        parts_max: PARTS_MAX,
+        repetition: Repetition::Ordered,
+        assignment,
+    };
+    let items = if is_json { parser.block(1) } else { parser.ordered_items(0) };
+    items.ok().filter(|_| parser.rest.trim().is_empty())
+}
+
 /// What happens to a simple value whose name is repeated.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Repetition {
     Listed,
     Replaced,
+    Ordered,
 }
 
 /// Refuses a text that takes too much memory to parse. Files and stored texts have no such limit.
@@ -65,7 +83,7 @@ fn parse_within(
         }
         return Ok(serde_json::from_str(text)?);
     }
-    let mut parser = Parser { rest: text, parts: 0, parts_max, repetition };
+    let mut parser = Parser { rest: text, parts: 0, parts_max, repetition, assignment: "=" };
     parser.items(0).map_err(|expected| {
         if parser.parts > parts_max {
             return SyntaxError::TooLarge(parts_max);
@@ -83,6 +101,8 @@ struct Parser<'a> {
     parts: usize,
     parts_max: usize,
     repetition: Repetition,
+    /// Stands between a name and its value.
+    assignment: &'static str,
 }
 
 impl<'a> Parser<'a> {
@@ -115,15 +135,7 @@ impl<'a> Parser<'a> {
     /// The items of the file, or of a block whose brace was taken.
     fn items(&mut self, depth: usize) -> Parsed<Map<String, Value>> {
         let (mut items, mut repeated) = (Map::new(), BTreeSet::new());
-        loop {
-            self.skip_comments();
-            let has_ended = if depth == 0 { self.rest.is_empty() } else { self.take("}") };
-            if has_ended {
-                return Ok(items);
-            }
-            let name = self.name().ok_or(if depth == 0 { "a name" } else { "a name or `}`" })?;
-            let value =
-                if self.take("=") { self.value(depth + 1)? } else { self.block(depth + 1)? };
+        while let Some((name, value)) = self.item(depth)? {
             let replaces =
                 self.repetition == Repetition::Replaced && !value.is_object() && !value.is_array();
             match items.get_mut(&name).filter(|_| !replaces) {
@@ -137,19 +149,50 @@ impl<'a> Parser<'a> {
                 }
                 None => _ = items.insert(name, value),
             }
-            self.take(",");
         }
+        Ok(items)
+    }
+
+    fn ordered_items(&mut self, depth: usize) -> Parsed<Value> {
+        let mut items = Vec::new();
+        while let Some(item) = self.item(depth)? {
+            items.push(Value::from_iter([item]));
+        }
+        Ok(Value::Array(items))
+    }
+
+    /// The next name with its value. `None` at the end of the file or block.
+    fn item(&mut self, depth: usize) -> Parsed<Option<(String, Value)>> {
+        self.skip_comments();
+        let has_ended = if depth == 0 { self.rest.is_empty() } else { self.take("}") };
+        if has_ended {
+            return Ok(None);
+        }
+        let name = self.name().ok_or(if depth == 0 { "a name" } else { "a name or `}`" })?;
+        let value = if self.take(self.assignment) {
+            self.value(depth + 1)?
+        } else {
+            self.block(depth + 1)?
+        };
+        self.take(",");
+        Ok(Some((name, value)))
     }
 
     fn block(&mut self, depth: usize) -> Parsed<Value> {
         if depth > DEPTH_MAX {
             return Err("fewer nested blocks");
         }
+        let is_ordered = self.repetition == Repetition::Ordered;
         if self.take("{") {
-            return self.items(depth).map(Value::Object);
+            return if is_ordered {
+                self.ordered_items(depth)
+            } else {
+                self.items(depth).map(Value::Object)
+            };
         }
         let label = self.name().ok_or("`=` or `{`")?;
-        Ok(Value::Object(Map::from_iter([(label, self.block(depth + 1)?)])))
+        let item = Value::from_iter([(label, self.block(depth + 1)?)]);
+        Ok(if is_ordered { Value::Array(vec![item]) } else { item })
     }
 
     fn value(&mut self, depth: usize) -> Parsed<Value> {

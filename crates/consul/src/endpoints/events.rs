@@ -11,7 +11,7 @@ use quorate_registry::{Registry, Row, Scope, Verb};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::exchange::{Answer, Call};
+use crate::exchange::{Answer, Call, with_leader_headers};
 
 const COLLECTION: &str = "events";
 /// The latest events are kept.
@@ -130,17 +130,24 @@ pub(crate) async fn list(call: &Call) -> Answer {
                 registrations.services.values().map(|it| offered(&it.name, &it.tags, 0)).collect()
             }
         };
+        let filter = own.filter(&Event::default().render())?;
         let events = Vec::from_iter(work.over(&stored).filter_map(|stored| {
             let event: Event = json::stored(&stored.body);
             let is_listed = ["", &event.name].contains(&own.value("name"))
                 && own.rights.reads(Resource::Event, &event.name)
-                && event.is_for(work, stored.create_index, own.node_name(), &services);
+                && event.is_for(work, stored.create_index, own.node_name(), &services)
+                && filter.accepts(work, &event.render());
             is_listed.then_some(event)
         }));
         let reply = own.json(&Vec::from_iter(events.iter().map(Event::render)));
         Ok((reply, events.last().map_or(1, |event| event.number)))
     };
     let (reply, index) = call.consul.workers.run(Steps::Long, job).await?;
+    // In Consul this index is a hash, so a query waits only while it is equal. A client that has
+    // moved here has a very high one, and would miss every event until its wait ends.
+    if call.value("index").parse().is_ok_and(|known: u64| known > index) {
+        return Ok(with_leader_headers(call, reply.header("x-consul-index", index)));
+    }
     origin.index = index;
     Ok(reply.read_at(origin))
 }

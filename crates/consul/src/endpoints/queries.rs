@@ -24,8 +24,9 @@ fn missing() -> Refusal {
     Refusal::missing("Query not found")
 }
 
-fn scope() -> Scope {
-    Scope::Collection(COLLECTION.to_owned())
+/// A query ends with its session, which does not change the collection.
+fn scopes() -> Vec<Scope> {
+    vec![Scope::Collection(COLLECTION.to_owned()), Scope::Sessions]
 }
 
 fn require(rights: &Rights, query: &Query, level: Level) -> Result<(), Refusal> {
@@ -134,7 +135,7 @@ pub(crate) async fn list(call: &Call) -> Answer {
                 .filter(|query| queries::is_current(it, query)),
         )
     };
-    let (all, origin) = call.read(scope(), current).await?;
+    let (all, origin) = call.read_all(scopes(), current).await?;
     let reply = call.render(move |call, work| {
         let shown = work.over(&all).filter_map(|document| {
             let query: Query = json::stored(&document.body);
@@ -154,7 +155,8 @@ pub(crate) async fn list(call: &Call) -> Answer {
 pub(crate) async fn read(call: &Call) -> Answer {
     let path = call.required("query ID")?;
     let Some((name, action @ ("execute" | "explain"))) = path.rsplit_once('/') else {
-        let (document, origin) = call.read(scope(), move |it| queries::with_id(it, &path)).await?;
+        let (document, origin) =
+            call.read_all(scopes(), move |it| queries::with_id(it, &path)).await?;
         let document = document.ok_or_else(missing)?;
         let query: Query = json::stored(&document.body);
         require(&call.rights, &query, Level::Read)?;
@@ -162,7 +164,7 @@ pub(crate) async fn read(call: &Call) -> Answer {
     };
     let name = name.to_owned();
     let found =
-        call.read(scope(), move |it| queries::find(it, &name)).await?.0.ok_or_else(missing)?;
+        call.read_all(scopes(), move |it| queries::find(it, &name)).await?.0.ok_or_else(missing)?;
     let query = found.expand(&call.consul.workers).await?;
     if action == "execute" {
         return Ok(with_leader_headers(call, execute(call, query).await?));
@@ -184,6 +186,9 @@ async fn execute(call: &Call, query: Query) -> Answer {
         dns: &'a queries::DnsOptions,
         datacenter: &'a str,
         failovers: u8,
+    }
+    if call.boolean("connect") == Some(true) {
+        return Err(Refusal::unsupported("the service mesh"));
     }
     let rights =
         access::of_query(&call.consul, &query, call.rights.clone(), call.consistency()).await?;

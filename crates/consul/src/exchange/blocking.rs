@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use futures_util::future::select_all;
 use quorate_catalog::formats::GoDuration;
 use quorate_catalog::refusal::Refusal;
 use quorate_net::random_u64;
 use quorate_node::duration::parse_duration;
-use quorate_registry::Registry;
+use quorate_registry::{Registry, Scope};
 use quorate_service::Consistency;
 use tokio::time::{Instant, sleep_until};
 
@@ -17,6 +18,10 @@ const WAIT_DEFAULT: Duration = Duration::from_secs(300);
 const WAIT_MAX: Duration = Duration::from_secs(600);
 /// Up to this part of the wait is added, so that clients do not return all at once.
 const JITTER_DIVISOR: u32 = 16;
+
+pub(super) fn latest_index(registry: &Registry, scopes: &[Scope]) -> u64 {
+    scopes.iter().map(|scope| registry.index_of(scope)).max().expect("a read has a scope")
+}
 
 /// The index that the client has, and how long it waits for a higher one.
 pub(crate) struct Blocking {
@@ -63,24 +68,26 @@ impl Blocking {
     /// Waits until the origin has changed, or the wait has ended.
     pub(crate) async fn wait(&self, call: &Call, origin: Origin) -> Result<(), Refusal> {
         let backend = &call.store().backend;
-        let mut changes = backend.subscribe(origin.scope.clone()).await?;
+        let mut subscriptions = Vec::with_capacity(origin.scopes.len());
+        for scope in &origin.scopes {
+            subscriptions.push(backend.subscribe(scope.clone()).await?);
+        }
         let mut roles = backend.handle().role_changes();
         loop {
             // A member without a leader learns of no change. The holder of a lock must not take that
             // silence as good news, so the query then fails as a new one would.
             let is_cut_off = roles.borrow_and_update().leader.is_none() && !call.is_stale();
-            let scope = origin.scope.clone();
-            if backend
-                .read_registry(Consistency::stale_if(!is_cut_off), move |it: &Registry| {
-                    it.index_of(&scope)
-                })
-                .await?
+            let scopes = origin.scopes.clone();
+            let index = move |registry: &Registry| latest_index(registry, &scopes);
+            if backend.read_registry(Consistency::stale_if(!is_cut_off), index).await?
                 != origin.seen
             {
                 return Ok(());
             }
+            let changes =
+                select_all(subscriptions.iter_mut().map(|scope| Box::pin(scope.changed())));
             tokio::select! {
-                () = changes.changed() => {}
+                _ = changes => {}
                 Ok(()) = roles.changed() => {}
                 () = self.ended(call) => return Ok(()),
             }

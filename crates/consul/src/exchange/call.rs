@@ -13,6 +13,7 @@ use quorate_catalog::formats::json;
 use quorate_catalog::limits::{BODY_BYTES_MAX, check_count};
 use quorate_catalog::refusal::Refusal;
 use quorate_catalog::store::Store;
+use quorate_node::duration::parse_duration;
 use quorate_registry::{Registry, Scope};
 use quorate_service::{CertificateName, Consistency};
 use serde::Serialize;
@@ -20,6 +21,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use serde_json::ser::{PrettyFormatter, Serializer};
 
+use super::blocking::latest_index;
 use super::reply::{Answer, Origin, Reply};
 use crate::access;
 use crate::consul::{Consul, TokenKind, lock};
@@ -122,6 +124,24 @@ impl Call {
         }
     }
 
+    /// Whether a switch is given, and not turned off by its value.
+    pub(crate) fn is_on(&self, name: &str) -> bool {
+        self.has(name) && self.boolean(name) != Some(false)
+    }
+
+    /// Whether `?near` names this node. Without gossip, no other node is known to be near it.
+    pub(crate) fn is_near(&self, node: &str) -> bool {
+        node.eq_ignore_ascii_case(match self.value("near") {
+            "_agent" => self.node_name(),
+            name => name,
+        })
+    }
+
+    /// The age of data that the client accepts, if it names one above zero.
+    pub(crate) fn max_stale(&self) -> Option<Duration> {
+        self.values("max_stale").next().and_then(parse_duration).filter(|age| !age.is_zero())
+    }
+
     /// Refuses a request with several of these parameters.
     pub(crate) fn check_exclusive(&self, names: &[&str]) -> Result<(), Refusal> {
         if names.iter().filter(|name| self.has(name)).count() < 2 {
@@ -143,7 +163,7 @@ impl Call {
     }
 
     pub(crate) fn is_stale(&self) -> bool {
-        self.has("stale") || self.has("max_stale")
+        self.has("stale") || self.max_stale().is_some()
     }
 
     pub(crate) fn consistency(&self) -> Consistency {
@@ -294,9 +314,18 @@ impl Call {
         scope: Scope,
         read: impl FnOnce(&Registry) -> T + Send + 'static,
     ) -> Result<(T, Origin), Refusal> {
+        self.read_all(vec![scope], read).await
+    }
+
+    /// Reads a result that depends on several scopes.
+    pub(crate) async fn read_all<T: Send + 'static>(
+        &self,
+        scopes: Vec<Scope>,
+        read: impl FnOnce(&Registry) -> T + Send + 'static,
+    ) -> Result<(T, Origin), Refusal> {
         let read = |registry: &Registry| {
-            let index = registry.index_of(&scope);
-            (read(registry), Origin { scope, seen: index, index })
+            let index = latest_index(registry, &scopes);
+            (read(registry), Origin { scopes, seen: index, index })
         };
         Ok(self.store().backend.read_registry(self.consistency(), read).await?)
     }

@@ -12,8 +12,8 @@ pub(crate) type Answer = Result<Reply, Refusal>;
 /// The part of the registry from which a reply was made.
 #[derive(Clone, Debug)]
 pub(crate) struct Origin {
-    pub(super) scope: Scope,
-    /// The index of the scope at that time.
+    pub(super) scopes: Vec<Scope>,
+    /// The latest index of the scopes at that time.
     pub(super) seen: u64,
     /// The index for the client, usually the same.
     pub(crate) index: u64,

@@ -1,5 +1,6 @@
 //! The rules that hold for every endpoint: paths, methods, tokens, consistency and headers.
 
+mod parameters;
 mod routes;
 mod visitors;
 
@@ -93,6 +94,7 @@ async fn route(consul: Arc<Consul>, request: Request<Body>) -> Answer {
     }
     let uri = (!consul.is_server() && route.needs_member()).then(|| request.uri().clone());
     let call = Call::new(consul, request, name, route.is_local())?;
+    parameters::check(&call, route)?;
     match uri {
         // Scripts poll these while the cluster forms.
         Some(_) if call.settings.server && route.path == "/v1/status/leader" => Ok(call.json(&"")),
@@ -145,6 +147,7 @@ async fn serve(mut call: Call, route: &Route) -> Answer {
     let (blocking, arrived) = (Blocking::of(&call)?, Instant::now());
     loop {
         let held = arrived.elapsed();
+        parameters::check_age(&call, route)?;
         // A token can be revoked while its query waits.
         call.rights = call.current_rights().await?;
         let mut reply = match (route.endpoint)(&call).await {
@@ -175,7 +178,7 @@ async fn serve(mut call: Call, route: &Route) -> Answer {
 
 fn with_read_headers(call: &Call, route: &Route, reply: Reply) -> Reply {
     let reply = with_leader_headers(call, reply);
-    if !route.path.starts_with("/v1/catalog/") && !route.path.starts_with("/v1/health/") {
+    if !route.is_discovery() {
         return reply;
     }
     let strong = if call.has("consistent") { "consistent" } else { "leader" };

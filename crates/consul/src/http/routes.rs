@@ -159,6 +159,11 @@ impl Route {
         self.path.starts_with("/v1/agent/")
     }
 
+    /// Whether the endpoint belongs to the catalog or its health.
+    pub(super) fn is_discovery(&self) -> bool {
+        self.path.starts_with("/v1/catalog/") || self.path.starts_with("/v1/health/")
+    }
+
     /// Whether an agent without a member passes the request to a server.
     pub(super) fn needs_member(&self) -> bool {
         !self.is_local() || ["/v1/agent/members", "/v1/agent/force-leave/"].contains(&self.path)

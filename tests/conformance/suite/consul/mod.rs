@@ -2,16 +2,21 @@
 
 mod acl;
 mod agent;
+mod backups;
+mod blocking;
 mod command_line;
+mod connections;
 #[cfg(target_os = "linux")]
 mod costs;
 mod differential;
 mod dns;
 mod fleet;
 mod health;
+mod http_checks;
 mod keys;
 mod later_versions;
 mod operations;
+mod parameters;
 mod rights;
 #[cfg(target_os = "linux")]
 mod threads;

@@ -1,5 +1,6 @@
 //! The endpoints that manage tokens, policies and roles.
 
+mod expanded;
 pub(crate) mod policies;
 pub(crate) mod templates;
 pub(crate) mod tokens;

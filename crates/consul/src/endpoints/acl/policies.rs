@@ -77,7 +77,10 @@ pub(crate) async fn write<T: Named>(call: &Call) -> Answer {
     }
     body.id = if is_new { random_uuid() } else { call.name.to_ascii_lowercase() };
     let (id, object) = (body.id.clone(), T::of(body));
-    let checked = move |_: &_| object.check().map(|()| object.clone());
+    let checked = move |_: &_| {
+        let mut object = object.clone();
+        object.check().map(|()| object)
+    };
     let mut object = call.consul.workers.run(Steps::Long, checked).await?;
     let plan = move |registry: &Registry| {
         let old: Option<T> = load(registry, T::KIND, &id);

@@ -1,8 +1,13 @@
 //! Lists, reads and changes tokens, and logs in etcd's users.
 
+use std::io;
+use std::path::Path;
+
 use quorate_catalog::acl::directory::Excerpt;
 use quorate_catalog::acl::policies::is_linked;
-use quorate_catalog::acl::tokens::{self, ANONYMOUS_ACCESSOR, Body, Secret, TOKEN, Token, render};
+use quorate_catalog::acl::tokens::{
+    self, ANONYMOUS_ACCESSOR, Body, Bootstrap, Secret, TOKEN, Token, render,
+};
 use quorate_catalog::acl::{COLLECTION, Level, Resource, denied, document_id, load, not_found};
 use quorate_catalog::formats::lazy::List;
 use quorate_catalog::refusal::Refusal;
@@ -11,9 +16,12 @@ use quorate_service::{BackendError, Consistency};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{require, require_enabled, written};
+use super::{expanded, require, require_enabled, written};
 use crate::consul::TokenKind;
 use crate::exchange::{Answer, Call, Reply};
+
+/// In the data directory. With the index of the last bootstrap, it allows one more.
+const RESET_FILE: &str = "acl-bootstrap-reset";
 
 /// Runs a plan that ends with the write of a token, and returns the token.
 async fn write<P>(call: &Call, plan: P) -> Result<Value, Refusal>
@@ -29,14 +37,35 @@ where
 }
 
 pub(crate) async fn bootstrap(call: &Call) -> Answer {
+    #[derive(Default, Deserialize)]
+    #[serde(default, rename_all = "PascalCase")]
+    struct Wish {
+        bootstrap_secret: String,
+    }
     require_enabled(call)?;
     // With users, the cluster has an administrator already.
     if call.store().backend.auth().await?.is_enabled() {
         require(call, Level::Write)?;
     }
-    let mut token = write(call, tokens::plan_bootstrap).await?;
+    let secret = call.decode::<Wish>().await?.bootstrap_secret;
+    let file = call.consul.memory.path.with_file_name(RESET_FILE);
+    let request = Bootstrap { secret, reset_index: reset_index(&file).await };
+    let mut token = write(call, move |registry| tokens::plan_bootstrap(registry, request)).await?;
+    // A file that stays has an outdated index, and allows nothing.
+    let _ = tokio::fs::remove_file(file).await;
     token["ID"] = token["SecretID"].clone();
     Ok(call.json(&token))
+}
+
+async fn reset_index(file: &Path) -> Option<u64> {
+    let index = match tokio::fs::read_to_string(file).await {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
+        text => text.and_then(|text| text.trim().parse().map_err(io::Error::other)),
+    };
+    if let Err(error) = &index {
+        tracing::warn!(file = %file.display(), %error, "cannot read the reset index");
+    }
+    index.ok()
 }
 
 /// Exchanges `user:password` for a token of etcd's API, which this API accepts too.
@@ -73,19 +102,37 @@ pub(crate) async fn replication(call: &Call) -> Answer {
 
 pub(crate) async fn list(call: &Call) -> Answer {
     require(call, Level::Read)?;
+    // Unlike in Consul, a policy and a role can be combined.
+    let filters = [&["policy", "role"][..], &["servicename"], &["authmethod"]];
+    let given = filters
+        .iter()
+        .filter(|names| names.iter().any(|name| !call.value(name).is_empty()))
+        .count();
+    if given > 1 {
+        return Err(Refusal::failed(
+            "can only filter by one of policy, role, serviceName, or methodName at a time",
+        ));
+    }
     let secret = secret_for(call);
     let read = |it: &Registry| (it.documents(COLLECTION, &document_id(TOKEN, "")), Excerpt::of(it));
     let ((all, directory), origin) =
         call.read(Scope::Collection(COLLECTION.to_owned()), read).await?;
     let reply = call.render(move |call, work| {
         let tokens = work.over(&all).filter_map(|token| render(&directory, token, secret));
-        let linked = tokens.filter(|it| {
-            is_linked(it, "Policies", call.value("policy"))
-                && is_linked(it, "Roles", call.value("role"))
-        });
-        call.long_json(work, &List::of(linked))
+        call.long_json(work, &List::of(tokens.filter(|token| is_selected(call, token))))
     });
     Ok(reply.await?.read_at(origin))
+}
+
+fn is_selected(call: &Call, token: &Value) -> bool {
+    let service = call.value("servicename");
+    let identities = token["ServiceIdentities"].as_array().into_iter().flatten();
+    let mut services = identities.filter_map(|identity| identity["ServiceName"].as_str());
+    is_linked(token, "Policies", call.value("policy"))
+&& is_linked(token, "Roles", call.value("role"))
+&& (service.is_empty() || services.any(|name| name.eq_ignore_ascii_case(service)))
+// A login stores no token.
+&& call.value("authmethod").is_empty()
 }
 
 /// Only callers that may write tokens see the secrets of others.
@@ -114,6 +161,9 @@ pub(crate) async fn own(call: &Call) -> Answer {
 pub(crate) async fn read(call: &Call) -> Answer {
     require(call, Level::Read)?;
     let accessor = call.required("token ID")?;
+    if call.is_on("expanded") {
+        return expanded::read(call, &accessor, secret_for(call)).await;
+    }
     answer(call, secret_for(call), move |it| Token::with_accessor(it, &accessor)).await
 }
 

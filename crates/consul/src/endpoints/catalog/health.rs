@@ -10,7 +10,7 @@ use quorate_catalog::work::{Steps, Work};
 use quorate_registry::{Check, Health, Indexed, Placement, Registry, Scope, Stored};
 use serde_json::{Value, json};
 
-use super::reads::{Selection, filtered, has_meta, is_shown};
+use super::reads::{Selection, filtered, is_shown, selects_node};
 use super::render;
 use crate::exchange::{Answer, Call, Origin, Reply};
 
@@ -36,17 +36,18 @@ async fn list_checks(
     call: &Call,
     read: impl FnOnce(&Registry) -> Vec<Stored<Check>> + Send + 'static,
 ) -> Answer {
-    // The labels of nodes are not in the scope of checks.
-    let scope = if call.has("node-meta") { Scope::Catalog } else { Scope::Checks };
     let with_nodes = |registry: &Registry| {
         let with_node = |check: Stored<Check>| Some((registry.node(&check.node)?.clone(), check));
         Vec::from_iter(read(registry).into_iter().filter_map(with_node))
     };
-    let (checks, origin) = call.read(scope, with_nodes).await?;
+    // In Consul, each registration writes its checks anew. Routers such as fabio rely on that: they
+    // wait here for a new port or address, although no check shows it.
+    let (mut checks, origin) = call.read(Scope::Catalog, with_nodes).await?;
+    checks.sort_by_key(|(node, _)| !call.is_near(&node.name));
     let reply = call.render(move |call, work| {
         let shown = work
             .over(&checks)
-            .filter(|(node, check)| has_meta(call, node) && call.rights.reads_check(check));
+            .filter(|(node, check)| selects_node(call, node) && call.rights.reads_check(check));
         let rendered = shown.map(|(_, check)| render::check(check));
         let sample = render::check(&Indexed::default());
         call.long_json(work, &List::of(filtered(call, work, &sample, rendered)?))
@@ -80,7 +81,9 @@ async fn from_rendering(call: &Call) -> Result<Option<Reply>, Refusal> {
         let shown = work
             .over(instances.iter().enumerate())
             .filter(|(_, it)| it.health() <= worst && is_shown(&own, it));
-        Ok(Vec::from_iter(shown.map(|(place, _)| place)))
+        let mut places = Vec::from_iter(shown.map(|(place, _)| place));
+        places.sort_by_key(|&place| !own.is_near(&instances[place].node.name));
+        Ok(places)
     };
     let places = call.consul.workers.run(Steps::Short, choose).await?;
     let list = call

@@ -16,12 +16,13 @@ use serde_json::Value;
 use super::render;
 use crate::exchange::{Answer, Call, Origin};
 
-/// Whether a node has the labels of `?node-meta=key:value`.
-pub(super) fn has_meta(call: &Call, node: &Node) -> bool {
-    call.values("node-meta").all(|pair| {
-        let (key, value) = pair.split_once(':').unwrap_or((pair, ""));
-        node.meta.get(key).is_some_and(|given| given == value)
-    })
+/// Whether a node has the labels of `?node-meta=key:value`. No node is imported from a `?peer`.
+pub(super) fn selects_node(call: &Call, node: &Node) -> bool {
+    call.value("peer").is_empty()
+        && call.values("node-meta").all(|pair| {
+            let (key, value) = pair.split_once(':').unwrap_or((pair, ""));
+            node.meta.get(key).is_some_and(|given| given == value)
+        })
 }
 
 /// The rendered values that pass `?filter`.
@@ -76,6 +77,7 @@ impl Selection {
         if self.destination.is_some() {
             shown.sort_by_key(|it| (&it.node.name, &it.service.id));
         }
+        shown.sort_by_key(|instance| !call.is_near(&instance.node.name));
         shown
     }
 }
@@ -84,11 +86,9 @@ impl Selection {
 pub(super) fn is_shown(call: &Call, Placement { node, service, .. }: &Placement) -> bool {
     let has_tag = |tag| service.tags.iter().any(|given| given.eq_ignore_ascii_case(tag));
     call.values("tag").all(has_tag)
-        && has_meta(call, node)
+        && selects_node(call, node)
         && call.rights.reads(Resource::Node, &node.name)
         && call.rights.reads_service(service)
-        // No instance is imported from a peer.
-        && call.value("peer").is_empty()
 }
 
 fn is_proxy_for(service: &Service, name: &str) -> bool {
@@ -103,12 +103,13 @@ pub(crate) async fn datacenters(call: &Call) -> Answer {
 }
 
 pub(crate) async fn nodes(call: &Call) -> Answer {
-    let (nodes, origin) = call.read(Scope::Nodes, Registry::nodes).await?;
+    let (mut nodes, origin) = call.read(Scope::Nodes, Registry::nodes).await?;
+    nodes.sort_by_key(|node| !call.is_near(&node.name));
     let reply = call.render(move |call, work| {
         let render = |node: &Indexed<Node>| render::node(node, &call.settings.datacenter);
         let shown = work
             .over(&nodes)
-            .filter(|it| has_meta(call, it) && call.rights.reads(Resource::Node, &it.name));
+            .filter(|it| selects_node(call, it) && call.rights.reads(Resource::Node, &it.name));
         let sample = render(&Indexed::default());
         call.long_json(work, &List::of(filtered(call, work, &sample, shown.map(|it| render(it)))?))
     });
@@ -143,9 +144,9 @@ async fn node_with(call: &Call, arrangement: Arrangement) -> Answer {
         Some((node.clone(), registry.services(Some(&node.name))))
     };
     let (found, origin) = call.read(Scope::Catalog, read).await?;
-    let Some((node, services)) =
-        found.filter(|(node, _)| call.rights.reads(Resource::Node, &node.name))
-    else {
+    let Some((node, services)) = found.filter(|(node, _)| {
+        call.value("peer").is_empty() && call.rights.reads(Resource::Node, &node.name)
+    }) else {
         return call.found(&Value::Null, origin);
     };
     let reply = call.render(move |call, work| {
@@ -167,7 +168,7 @@ async fn node_with(call: &Call, arrangement: Arrangement) -> Answer {
 }
 
 pub(crate) async fn services(call: &Call) -> Answer {
-    if !call.has("node-meta") && !call.has("filter") {
+    if !call.has("node-meta") && !call.has("filter") && !call.has("peer") {
         // Results of checks do not wake this query.
         let (services, origin) = call.read(Scope::Services, |it| it.services(None)).await?;
         let reply = call.render(move |call, work| {

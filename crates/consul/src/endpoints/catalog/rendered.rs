@@ -98,7 +98,7 @@ impl Text {
 }
 
 impl Renderings {
-    /// The list of some instances, in their order. `None` if all together are too long.
+    /// The list of some instances, in the given order. `None` if all together are too long.
     pub(super) async fn list(
         &self,
         rendering: &Arc<Rendering>,
@@ -120,7 +120,7 @@ impl Renderings {
         let Some(Text { list, items }) = rendering.text.get_or_try_init(render).await? else {
             return Ok(None);
         };
-        if places.len() == items.len() {
+        if places.len() == items.len() && places.is_sorted() {
             return Ok(Some(list.clone()));
         }
         let chosen = Vec::from_iter(places.iter().map(|&place| &list[items[place].clone()]));

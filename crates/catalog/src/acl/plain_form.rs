@@ -1,0 +1,106 @@
+//! Rewrites the rarer forms of rules that Consul accepts: keywords with capitals, empty levels, and
+//! repeated names.
+//!
+//! A member or agent of an earlier release drops a policy that it cannot parse, with all its denials.
+//! So rules are stored in a plain form that every release reads alike.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+use super::rules::{RuleError, WITHOUT_EFFECT, parse_rules};
+use crate::formats::hcl::{self, SyntaxError};
+
+/// Checks a client's rules. Returns the text to store, unless their own has Consul's meaning.
+pub(crate) fn plain_form(text: &str) -> Result<Option<String>, RuleError> {
+    if let Err(error @ SyntaxError::TooLarge(_)) = hcl::check_size(text) {
+        return Err(error.into());
+    }
+    let as_written = parse_rules(text).map(BTreeSet::from_iter);
+    let Some(plain) = rewrite(text) else { return as_written.map(|_| None) };
+    let meant = BTreeSet::from_iter(parse_rules(&plain)?);
+    Ok((as_written.ok() != Some(meant)).then_some(plain))
+}
+
+/// The rules in JSON. `None` if they are malformed.
+fn rewrite(text: &str) -> Option<String> {
+    let file = hcl::parse_in_order(text)?;
+    let mut levels = BTreeMap::new();
+    let mut named = BTreeMap::<String, Vec<String>>::new();
+    for (word, value) in items(&file)? {
+        let word = word.to_ascii_lowercase();
+        if word == "acl" || word == "operator" {
+            levels.insert(word, value);
+        } else if !WITHOUT_EFFECT.contains(&word.strip_suffix("_prefix").unwrap_or(&word)) {
+            let rules = named.entry(word).or_default();
+            for block in blocks(value) {
+                for (name, bodies) in items(block)? {
+                    let bodies: Option<Vec<_>> = blocks(bodies).iter().map(last_policy).collect();
+                    rules.push(format!("{{{}:[{}]}}", json!(name), bodies?.join(",")));
+                }
+            }
+        }
+    }
+    levels.retain(|_, level| !level.is_null() && level.as_str() != Some(""));
+    let levels = levels.iter().map(|(word, level)| format!("{}:{level}", json!(word)));
+    let named = named.iter().map(|(word, rules)| format!("{}:[{}]", json!(word), rules.join(",")));
+    Some(format!("{{{}}}", Vec::from_iter(levels.chain(named)).join(",")))
+}
+
+fn last_policy(block: &Value) -> Option<String> {
+    let (_, level) =
+        items(block)?.into_iter().rfind(|(word, _)| word.eq_ignore_ascii_case("policy"))?;
+    Some(json!({ "policy": level }).to_string())
+}
+
+fn items(block: &Value) -> Option<Vec<(&String, &Value)>> {
+    block.as_array()?.iter().map(|item| item.as_object()?.iter().next()).collect()
+}
+
+/// One block, or those of a list.
+fn blocks(value: &Value) -> &[Value] {
+    match value {
+        Value::Array(list) if list.first().is_some_and(Value::is_array) => list,
+        block => std::slice::from_ref(block),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The meanings are those of Consul 1.8.7.
+    #[test]
+    fn rare_forms_get_consuls_meaning() {
+        let denial = r#"key "a" { policy = "deny" }"#;
+        let both = r#"key "a" { policy = "deny" } key "b" { policy = "read" }"#;
+        for (text, meaning) in [
+            (r#"KEY "A" { Policy = "read" }"#, r#"key "A" { policy = "read" }"#),
+            (r#"acl = "" operator = "read" operator = """#, ""),
+            (r#"{"operator": null}"#, ""),
+            (r#"acl = "deny" acl = "read""#, r#"acl = "read""#),
+            (r#"operator = "read" Operator = "deny""#, r#"operator = "deny""#),
+            (r#"key "a" { policy = "write" Policy = "deny" }"#, denial),
+            (r#"{"Key": [{"a": [{"policy": "deny",}]}],}"#, denial),
+            (r#"{"key": {"a": {"policy": "deny"}}, "key": {"b": {"policy": "read"}}}"#, both),
+        ] {
+            let plain = plain_form(text).unwrap().expect(text);
+            assert_eq!(parse_rules(&plain).unwrap(), parse_rules(meaning).unwrap(), "{text}");
+            assert_eq!([&plain, meaning].map(|text| plain_form(text).unwrap()), [None, None]);
+        }
+    }
+
+    #[test]
+    fn mistakes_are_still_refused() {
+        for text in [
+            r#"operator = ["read"]"#,
+            r#"key "a" { Policy = "" }"#,
+            r#"key "a" {}"#,
+            r#"Kye "a" { policy = "deny" }"#,
+            r#"{"key": null}"#,
+            r#"{"acl": "read"} acl"#,
+        ] {
+            assert!(plain_form(text).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Refuses parameters that ask for something that no endpoint can give.
+
+use quorate_catalog::refusal::Refusal;
+use quorate_node::duration::parse_duration;
+
+use super::routes::Route;
+use crate::exchange::Call;
+
+/// The paths below `/v1/` whose data Consul Enterprise divides. Clients send their namespace with
+/// every request, and Consul ignores it elsewhere.
+const DIVIDED: [&str; 9] = [
+    "kv/",
+    "txn",
+    "session/",
+    "catalog/",
+    "health/",
+    "acl/",
+    "agent/service",
+    "agent/check",
+    "agent/health/",
+];
+
+/// Runs on the agent that got the request, because it does not relay all headers.
+pub(super) fn check(call: &Call, route: &Route) -> Result<(), Refusal> {
+    let path = route.path.trim_start_matches("/v1/");
+    if DIVIDED.iter().any(|prefix| path.starts_with(prefix)) {
+        check_division(call, "ns", "X-Consul-Namespace", "Namespaces")?;
+        check_division(call, "partition", "X-Consul-Partition", "Partitions")?;
+        if !call.value("sameness-group").is_empty() {
+            return Err(Refusal::unsupported("sameness groups"));
+        }
+    }
+    if path == "agent/members" && !["", "_all"].contains(&call.value("segment")) {
+        return Err(Refusal::unsupported("network segments"));
+    }
+    match call.value("max_stale") {
+        age if age.is_empty() || parse_duration(age.trim_start_matches('-')).is_some() => Ok(()),
+        age => Err(Refusal::bad(format!("Invalid max_stale value {age:?}"))),
+    }
+}
+
+/// All data is in `default`. To ignore another name would let two tenants overwrite each other.
+fn check_division(
+    call: &Call,
+    parameter: &str,
+    header: &str,
+    feature: &str,
+) -> Result<(), Refusal> {
+    let is_other = |name: &[u8]| !matches!(name, b"" | b"default" | b"*");
+    let place = if call.headers.get(header).is_some_and(|name| is_other(name.as_bytes())) {
+        format!("header: {header:?}")
+    } else if is_other(call.value(parameter).as_bytes()) {
+        format!("query parameter: {parameter:?}")
+    } else {
+        return Ok(());
+    };
+    Err(Refusal::bad(format!(
+        "Bad request: Invalid {place} - {feature} are a Consul Enterprise feature"
+    )))
+}
+
+/// As in Consul, `?max_stale` bounds the age of the catalog, but not that of keys.
+pub(super) fn check_age(call: &Call, route: &Route) -> Result<(), Refusal> {
+    match call.max_stale().filter(|_| route.is_discovery()) {
+        Some(age_max) if call.consul.server().leaderless_for() > Some(age_max) => {
+            Err(quorate_service::BackendError::NoLeader.into())
+        }
+        _ => Ok(()),
+    }
+}
