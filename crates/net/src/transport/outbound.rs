@@ -188,12 +188,9 @@ impl Outbound {
     /// Sends the member list to a peer that missed changes. It may be waiting for this member: the
     /// list lets it admit this member and find it.
     async fn send_roster(&self) {
-        if let Ok((mut stream, _)) = self.dialer.dial(Purpose::Tell).await {
-            let sent = roster::send(&mut stream, &self.inbound.roster(), &self.dialer.config).await;
-            if let Err(error) = sent {
-                let peer = hex(self.dialer.peer);
-                tracing::debug!(%peer, %error, "cannot send the member list to peer");
-            }
+        if let Err(error) = roster::tell(&self.dialer, &self.inbound.roster()).await {
+            let peer = hex(self.dialer.peer);
+            tracing::debug!(%peer, %error, "cannot send the member list to peer");
         }
     }
 
