@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::thread;
 
+use clap::Parser;
 use libtest_mimic::{Arguments, Failed, Trial};
 use quorate_range_placement::NodeNumber;
 use quorate_range_simulator::{Cluster, Conditions, Detail, MS};
@@ -31,10 +32,25 @@ struct Setup {
     gateway: NodeNumber,
 }
 
+// Cargo passes the same filters to all test programs, but `Arguments` accepts only one.
+#[derive(Parser)]
+struct Options {
+    #[command(flatten)]
+    arguments: Arguments,
+    more_filters: Vec<String>,
+}
+
 fn main() -> ExitCode {
+    let Options { mut arguments, more_filters } = Options::parse();
+    let filters = Vec::from_iter(arguments.filter.take().into_iter().chain(more_filters));
+    let is_selected = |trial: &Trial| {
+        let name = trial.name();
+        let matches = |filter| if arguments.exact { name == filter } else { name.contains(filter) };
+        filters.is_empty() || filters.iter().any(matches)
+    };
     let files = sql_cases::files(&logic::folder());
     let trials = SETUPS.iter().flat_map(|setup| files.iter().map(|path| setup.trial(path)));
-    libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit_code()
+    libtest_mimic::run(&arguments, trials.filter(is_selected).collect()).exit_code()
 }
 
 impl Setup {
