@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use quorate_disk::{Disk, MemoryDisk, OpenOptions};
-use quorate_fuzz::Random;
 use quorate_raft::{Entry, EntryId, LogIndex, Payload, Persist, SnapshotMeta};
 use quorate_wal::{LogStart, StartedLog, Wal, WalError};
 
@@ -46,6 +45,16 @@ enum Harm {
     Shorten(u32, usize),
 }
 
+/// Not the shared generator: two seeds below repeat a bug only with this one.
+struct Random(u64);
+
+impl Random {
+    fn below(&mut self, bound: u64) -> u64 {
+        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (self.0 >> 33) % bound
+    }
+}
+
 /// An entry whose bytes can be found in a segment.
 fn marked(term: u64, index: u64, bytes: u64) -> Entry {
     let mut data = format!("<{term}/{index}>").into_bytes();
@@ -65,7 +74,7 @@ impl Sample {
     /// What a follower of changing leaders writes.
     fn random(seed: u64, steps: usize) -> Self {
         let (mut sample, mut wal) = Self::begin(seed);
-        let mut random = Random::new(seed);
+        let mut random = Random(seed);
         sample.write(&mut wal, vote(1, 2));
         for _ in 0..steps {
             sample.step(&mut wal, &mut random);
@@ -84,14 +93,10 @@ impl Sample {
     fn step(&mut self, wal: &mut Wal, random: &mut Random) {
         let (term, last) = (self.model.hard_state.term.0, self.model.last().index.0);
         let uncommitted = last - self.commit.0;
-        let (kind, kept) =
-            (random.below_u64(12), self.commit.0 + random.below_u64(uncommitted + 1));
+        let (kind, kept) = (random.below(12), self.commit.0 + random.below(uncommitted + 1));
         let mut entries = |term, from| {
-            let (count, bytes_max) =
-                (1 + random.below_u64(3), [40, 40, 900, 3000][kind as usize % 4]);
-            (from..from + count)
-                .map(|index| marked(term, index, random.below_u64(bytes_max)))
-                .collect()
+            let (count, bytes_max) = (1 + random.below(3), [40, 40, 900, 3000][kind as usize % 4]);
+            (from..from + count).map(|index| marked(term, index, random.below(bytes_max))).collect()
         };
         match kind {
             0 => self.write(wal, vote(term + 1, 3)),
@@ -390,7 +395,7 @@ fn only_the_last_segment_is_needed_to_know_the_promises() {
 #[test]
 fn two_faults_hide_no_promise_unless_they_erase_the_last_batch_and_its_echo() {
     for seed in seeds(8) {
-        let (sample, mut random) = (Sample::random(100 + seed, 30), Random::new(seed));
+        let (sample, mut random) = (Sample::random(100 + seed, 30), Random(seed));
         let all = [sample.lost_sectors_and_blocks(), sample.lost_files()].concat();
         let blocks = all.iter().filter(|it| !matches!(it, Harm::Fill(it, _) if it.1.len() < BLOCK));
         let blocks: Vec<Harm> = blocks.cloned().collect();
@@ -398,8 +403,8 @@ fn two_faults_hide_no_promise_unless_they_erase_the_last_batch_and_its_echo() {
         let last: Vec<Harm> = all.iter().filter(at_end).cloned().collect();
         for _ in 0..50 {
             let harms = [(); 2].map(|()| {
-                let kind = [&all, &blocks, &last][random.below(3)];
-                kind[random.below(kind.len())].clone()
+                let kind = [&all, &blocks, &last][random.below(3) as usize];
+                kind[random.below(kind.len() as u64) as usize].clone()
             });
             let is_erased = sample.end.iter().all(|span| is_hit(span, &harms));
             let loses_mark = harms.iter().any(|harm| !matches!(harm, Harm::Fill(..)))
@@ -431,8 +436,8 @@ fn a_crash_at_any_step_of_a_start_loses_nothing() {
             let disk = sample.harmed(&harms);
             disk.cut_power_after(operations);
             let is_complete = start(&disk, state.as_ref()).is_ok();
-            let mut random = Random::new(operations);
-            disk.crash_keeping(&mut |_| random.below_u64(2) < keeps);
+            let mut random = Random(operations);
+            disk.crash_keeping(&mut |_| random.below(2) < keeps);
             let started = start(&disk, state.as_ref()).unwrap();
             sample.check_started(&started, state.as_ref(), &harms);
             assert_eq!(started.recovered, expected.recovered);
@@ -451,7 +456,7 @@ fn a_crash_at_any_step_of_a_start_loses_nothing() {
 fn a_power_failure_is_no_damage_and_loses_no_acknowledged_entry() {
     let (sample, mut doubts) = (five_entries(), 0);
     for seed in 0..60 {
-        let (disk, mut random) = (sample.disk.fork(), Random::new(seed));
+        let (disk, mut random) = (sample.disk.fork(), Random(seed));
         let (mut wal, _) = open(&disk).unwrap();
         disk.cut_power_after(0);
         wal.append(&[persist(vec![marked(1, 6, seed % 3 * 2000)])]).unwrap_err();
