@@ -19,8 +19,6 @@ pub(crate) fn run(family: Option<Family>) -> Result<()> {
     let starts_servers = |test: &String| WITH_SERVERS.contains(&test.as_str());
     let mut cargo = run::cargo_command(&format!("test --quiet --no-fail-fast {packages}"));
     if tests.iter().any(starts_servers) {
-        // A test of the simulator runs this example, which cargo does not build for named tests.
-        run::cargo(&format!("build --quiet {packages} --example simulate_your_machine"))?;
         let others = tests.iter().filter(|test| !starts_servers(test));
         cargo.args(["--lib", "--bins"]).args(others.flat_map(|test| ["--test", test]));
     } else {

@@ -81,6 +81,7 @@ Usage: cargo xtask COMMAND
   sql-recordings             check the scripts with several sessions against PostgreSQL 18
   sql-seeds [--count N]      run SQL sessions on simulated nodes with faults, for N seeds
   sql-scale                  test and measure growth, zones, feeds, backups and idle ranges
+  every-byte                 damage each byte of a store's files in turn
   large-state                send a state of 1 GB to a new member of the library
   versus-postgres [--help]   measure three nodes beside PostgreSQL with two standbys
   restored                   test membership, repair and users on restored and imported clusters
@@ -208,6 +209,7 @@ fn execute_suite(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("restored", []) => suites::restored(PROFILE).and_then(|()| suites::imported(PROFILE)),
         ("replace-members", []) => suites::replace_members(PROFILE),
         ("sql-seeds", _) => seeds::sql(PROFILE, value("--count", "200")?),
+        ("every-byte", []) => suites::every_byte(),
         ("large-state", []) => suites::large_state(),
         ("large-repair", []) => suites::large_repair(PROFILE),
         ("many-leases", _) => suites::many_leases(PROFILE, value("--leases", "100000")?),

@@ -158,6 +158,11 @@ pub(crate) fn ranges(rounds: &str) -> Result<()> {
     run_command(cargo.env("QUORATE_ROUNDS", count(rounds)?))
 }
 
+/// Damages each byte of a store's files in turn. A debug build would need hours.
+pub(crate) fn every_byte() -> Result<()> {
+    run::cargo("test --profile checked -p quorate-store -- --ignored anywhere_is_an_error")
+}
+
 /// Sends a state of 1 GB to a new member of the library.
 pub(crate) fn large_state() -> Result<()> {
     run::cargo(

@@ -18,6 +18,8 @@ struct Ignored {
 pub(super) fn run_slow(family: Family) -> Result<()> {
     let mut tests = all()?;
     tests.retain(|test| test.reason == SLOW && Family::of(&test.path) == Some(family));
+    // One test runs this example, which `--tests` does not build.
+    run::cargo("build --quiet --workspace --example simulate_your_machine")?;
     let mut cargo = run::cargo_command("test --workspace --tests --no-fail-fast -- --ignored");
     // Without a filter, all ignored tests would run.
     assert!(!tests.is_empty(), "each family has slow tests");

@@ -45,8 +45,8 @@ pub(crate) fn run(options: &[&str]) -> Result<()> {
             STEPS.iter().for_each(|step| println!("{:<18} {}", step.name, step.scope));
             Ok(())
         }
-        // This is also how the gate starts the process of a step.
-        ["--only", name] => (find(name)?.run)(),
+        // This is how the gate starts the process of a step.
+        ["--step", name] => (find(name)?.run)(),
         _ => {
             let began = Instant::now();
             let outcomes = run_steps(&select(options)?)?;
@@ -84,7 +84,9 @@ fn run_steps(steps: &[&'static Step]) -> Result<Vec<Outcome>> {
     let mut outcomes = run_lane(Lane::First);
     thread::scope(|scope| {
         let background = scope.spawn(|| {
-            thread::sleep(HEAD_START);
+            if steps.len() > 1 {
+                thread::sleep(HEAD_START);
+            }
             run_lane(Lane::Background)
         });
         outcomes.extend(run_lane(Lane::Foreground));
@@ -109,7 +111,7 @@ fn run_step(program: &str, step: &'static Step) -> Outcome {
         }
     };
     show(&format!("\n### {}", step.name));
-    let arguments = ["-n", niceness, program, "ci", "--only", step.name];
+    let arguments = ["-n", niceness, program, "ci", "--step", step.name];
     let result = follow("nice", &arguments, STEP_LIMIT, show).and_then(|()| {
         ensure!(transcript.passed != Some(0), "its filter matches no test");
         Ok(())

@@ -33,7 +33,7 @@ pub(super) const STEPS: &[Step] = &[
     full(&[Raft, Store], "more-store-seeds", || seeds::store(Release, 50)),
     full(&[Raft, Store], "chaos", || suites::chaos(Debug, &["--faults", FAULTS])),
     full(&[Raft, Store], "upgrade", || suites::upgrade_once(Debug, &released::ALL)),
-    full(&[Store], "store-slow", || run_slow(Store)),
+    full(&[Raft, Store], "store-slow", || run_slow(Store)),
     full(&[Store], "etcdctl", || suites::etcdctl(Debug)),
     full(&[Store], "etcd-file", || suites::etcd_file(Debug)),
     full(&[Store], "imports", || suites::imports(Debug, &["--histories", "12", "--etcd", "3.7"])),
@@ -142,11 +142,7 @@ fn rustdoc() -> Result<()> {
     run::run_command(cargo.env("RUSTDOCFLAGS", "-D warnings"))
 }
 
-/// This suite depends on tenths of a second, so it may fail on a busy machine. The same scenarios in
-/// simulated time, which are among the tests, are decisive.
+/// This suite depends on tenths of a second, so a busy machine gets a second attempt.
 fn raft_node() -> Result<()> {
-    if let Err(error) = suites::raft_node(Debug, "1") {
-        println!("==> FAILED, but perhaps because the machine is busy: {error:#}");
-    }
-    Ok(())
+    suites::raft_node(Debug, "1").or_else(|_| suites::raft_node(Debug, "1"))
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-/// Mark a check that did not run or pass, although its step succeeds.
-const WARNINGS: [&str; 3] = ["SKIPPED", "==> NOT CHECKED", "==> FAILED, but"];
+/// Mark a check that did not run, although its step succeeds.
+const WARNINGS: [&str; 2] = ["SKIPPED", "==> NOT CHECKED"];
 
 /// What the output of a step has said about single tests.
 #[derive(Default)]

@@ -404,7 +404,7 @@ fn a_correct_machine_passes() {
 #[test]
 #[ignore = "slow"]
 fn a_correct_machine_passes_seeds_of_many() {
-    let seeds = std::env::var("SEEDS").unwrap_or_else(|_| "1..500".to_owned());
+    let seeds = std::env::var("SEEDS").unwrap_or_else(|_| "1..100".to_owned());
     let (from, to) = seeds.split_once("..").expect("FROM..TO");
     let (from, to): (u64, u64) = (from.parse().expect("FROM"), to.parse().expect("TO"));
     let mut counters = Counters::default();

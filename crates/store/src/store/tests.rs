@@ -342,7 +342,7 @@ fn a_flipped_bit_is_an_error_or_harmless() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "takes long: cargo xtask every-byte"]
 fn a_bit_flipped_anywhere_is_an_error_or_harmless() {
     for seed in 0..3 {
         rot(1, seed);

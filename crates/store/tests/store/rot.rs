@@ -124,7 +124,7 @@ fn a_damaged_records_file_is_an_error_or_harmless() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "takes long: cargo xtask every-byte"]
 fn a_records_file_damaged_anywhere_is_an_error_or_harmless() {
     rot_records(1, 1);
 }
