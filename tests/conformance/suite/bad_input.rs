@@ -27,7 +27,7 @@ use std::process::Command;
 
 use testkit::cluster::Cluster;
 use testkit::cluster::quick::{ELECTION, HEARTBEAT};
-use testkit::process::{Ended, run};
+use testkit::process::{Ended, run, skipped};
 
 /// Exit statuses, as documented in `docs/reference/configuration.md`.
 pub(crate) const REFUSED: i32 = 1;
@@ -78,9 +78,4 @@ fn contents(directory: &Path) -> BTreeMap<std::path::PathBuf, Vec<u8>> {
         }
     }
     files
-}
-
-/// Reports that a test is skipped.
-fn skipped(why: &str) {
-    eprintln!("SKIPPED: {why}");
 }

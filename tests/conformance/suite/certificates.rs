@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use testkit::process::{Ended, Process, free_port, quorate, run, run_with_input, until};
+use testkit::process::{Ended, Process, free_port, quorate, run, run_with_input, skipped, until};
 
 use crate::as_etcdctl::words;
 
@@ -144,7 +144,7 @@ fn check_with_openssl(file: &Path, password: &str) {
         openssl.args(["pkcs12", "-nodes", "-passin", &format!("pass:{password}"), "-in"]);
         openssl.arg(file).output()
     };
-    let Ok(unpacked) = unpack(password.trim()) else { return println!("skipped: no openssl") };
+    let Ok(unpacked) = unpack(password.trim()) else { return skipped("no openssl") };
     let text = String::from_utf8_lossy(&unpacked.stdout);
     let certificate = fs::read_to_string(file.with_extension("pem")).expect("a file");
     assert!(text.contains(&certificate) && text.contains("BEGIN PRIVATE KEY"), "{unpacked:?}");

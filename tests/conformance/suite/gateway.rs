@@ -5,7 +5,7 @@ use std::process::Command;
 use serde_json::json;
 use testkit::cluster::Cluster;
 use testkit::http_client::{Answer, Objects, ask, get};
-use testkit::process::until;
+use testkit::process::{skipped, until};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -384,7 +384,7 @@ async fn curl_is_served() {
         .args(["-sS", "-L", &url, "-X", "POST", "-d", r#"{"key":"Zm9v","value":"YmFy"}"#])
         .output();
     let Ok(output) = curl else {
-        eprintln!("SKIPPED: there is no curl on this machine");
+        skipped("there is no curl on this machine");
         return;
     };
     let body = String::from_utf8_lossy(&output.stdout).into_owned();

@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 
-use testkit::process::FixedPorts;
+use testkit::process::{FixedPorts, skipped};
 
 /// A network where the ports of a test are free.
 pub(crate) struct Network {
@@ -26,7 +26,7 @@ impl Network {
         let network = Self::enter().await;
         let taken = ports.iter().find(|&&port| TcpListener::bind(("127.0.0.1", port)).is_err());
         if let Some(port) = taken {
-            eprintln!("SKIPPED: port {port} is in use, and only root has a network of its own");
+            skipped(&format!("port {port} is in use, and only root has a network of its own"));
             return None;
         }
         Some(network)

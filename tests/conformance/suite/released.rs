@@ -3,7 +3,6 @@
 
 mod with_users;
 
-use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -19,19 +18,6 @@ const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../released");
 /// The client addresses of the three members. They are stored in the directory of `quorate dev`.
 const CLIENTS: [&str; 3] = ["127.0.0.1:2379", "127.0.0.1:2381", "127.0.0.1:2383"];
 const YEAR_S: u64 = 365 * 24 * 3600;
-
-/// A network with the ports that a sample has stored. Reports the test as skipped if there is none.
-async fn network_or_skip(ports: &[u16]) -> Option<Network> {
-    let network = Network::with_ports(ports).await;
-    if network.is_none() {
-        let thread = std::thread::current();
-        let test = thread.name().unwrap_or_default();
-        let line = format!("SKIPPED {test}: another program uses one of the ports {ports:?}\n");
-        // libtest would hide the output of `eprintln`, since the test passes.
-        std::io::stderr().write_all(line.as_bytes()).expect("standard error is open");
-    }
-    network
-}
 
 /// Unpacks a copy of a released directory.
 fn unpack(name: &str) -> TempDir {
@@ -110,7 +96,7 @@ async fn check_three(address: &str) {
 
 #[tokio::test]
 async fn three_members_that_were_stopped_go_on() {
-    let Some(_network) = network_or_skip(&[2379, 2380, 2381, 2382, 2383, 2384]).await else {
+    let Some(_network) = Network::with_ports(&[2379, 2380, 2381, 2382, 2383, 2384]).await else {
         return;
     };
     let home = unpack("a857804/three-members-stopped.tar.gz");

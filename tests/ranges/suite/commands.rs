@@ -8,7 +8,7 @@ use std::time::Duration;
 use ranges::protocol::{ADDRESS_VARIABLE, Request};
 use tempfile::TempDir;
 use testkit::http_client::{get, try_ask};
-use testkit::process::{self, free_address, until};
+use testkit::process::{self, free_address, skipped, until};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
@@ -232,7 +232,7 @@ async fn a_full_disk_refuses_writes_and_the_node_recovers_by_itself() {
         command
     };
     if !on_small_disk(Command::new("true")).status().is_ok_and(|status| status.success()) {
-        return eprintln!("skipped: this system offers no mount namespaces");
+        return skipped("this system offers no mount namespaces");
     }
     let mut command = on_small_disk(node.command());
     command.env(ADDRESS_VARIABLE, node.client_address());

@@ -1,5 +1,6 @@
 //! The program under test as a child process that cannot outlive its test.
 
+use std::io::Write;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
@@ -142,4 +143,11 @@ pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
         }
     });
     assert!(waited.await.is_ok(), "waited in vain for {what}");
+}
+
+/// Reports that this machine cannot run the test. The gate's summary repeats the line.
+pub fn skipped(reason: &str) {
+    let line = format!("SKIPPED {}: {reason}\n", std::thread::current().name().unwrap_or_default());
+    // libtest would hide the output of `eprintln`, since the test passes.
+    std::io::stderr().write_all(line.as_bytes()).expect("standard error is open");
 }

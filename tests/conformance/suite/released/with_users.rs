@@ -11,7 +11,7 @@ use testkit::process::{Process, quorate, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::{RELEASED, network_or_skip, object, unpack};
+use super::{RELEASED, object, unpack};
 use crate::network::Network;
 
 const MEMBERS: [u16; 3] = [1, 2, 3];
@@ -28,7 +28,7 @@ fn address(port: u16, member: u16) -> String {
 
 async fn network() -> Option<Network> {
     let ports = [ETCD_PORT, PEER_PORT, CONSUL_PORT].map(|port| MEMBERS.map(|member| port + member));
-    network_or_skip(ports.as_flattened()).await
+    Network::with_ports(ports.as_flattened()).await
 }
 
 fn unpack_members(release: &str) -> TempDir {
