@@ -112,7 +112,6 @@ async fn a_login_without_authentication_succeeds_on_request_and_grants_nothing()
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn a_token_is_valid_on_every_member_until_the_password_changes() {
     let mut cluster = Cluster::start_with(3, &[QUICK_HASHES]).await;
     let (root, alice) = set_up(&cluster).await;

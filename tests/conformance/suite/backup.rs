@@ -10,7 +10,6 @@ use testkit::process::{quorate, run};
 use crate::bad_input::QUICK;
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn a_backup_becomes_a_new_cluster() {
     let old = Cluster::start_with(1, QUICK).await;
     for number in 0..20 {

@@ -103,7 +103,6 @@ async fn a_member_with_another_value_is_found_at_its_start_and_can_be_removed() 
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn a_member_with_another_value_is_rebuilt_and_clears_its_alarm() {
     let cluster = restored(&["right"], &["wrong"], &["--auto-repair=true"]).await;
     until("the rebuild", async || cluster.log(ODD).contains("cleared the alarm CORRUPT")).await;

@@ -34,7 +34,6 @@ async fn killed_cluster() -> (Cluster, i64) {
 
 /// Otherwise, clients could act on an outdated cluster state after a restart.
 #[tokio::test]
-#[ignore = "slow"]
 async fn the_first_answer_after_a_restart_has_every_write_before_it() {
     let (mut cluster, revision) = killed_cluster().await;
     (0..3).for_each(|index| cluster.start_member(index));

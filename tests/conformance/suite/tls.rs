@@ -128,7 +128,6 @@ fn shown(authority: &Authority, name: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn certificates_are_required_from_clients_and_members() {
     let directory = tempfile::tempdir().expect("a directory");
     let mut authority = Authority::new(directory.path(), "ours");

@@ -88,7 +88,6 @@ async fn all_gone(endpoints: &[String]) -> bool {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn a_cluster_keeps_its_data_after_a_stop_or_a_kill() {
     let dev = Dev::new().await;
     // Make sure that the default ports are in use, by this test or another program.
