@@ -1,4 +1,4 @@
-//! Tests of real nodes. Each ignored one names the command that runs it.
+//! Tests of real nodes. Each ignored one is `slow`, or names the command that runs it.
 
 mod access;
 mod backups;

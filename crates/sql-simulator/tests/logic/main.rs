@@ -38,10 +38,13 @@ struct Options {
     #[command(flatten)]
     arguments: Arguments,
     more_filters: Vec<String>,
+    /// The same as --nocapture
+    #[arg(long = "no-capture")]
+    _no_capture: bool,
 }
 
 fn main() -> ExitCode {
-    let Options { mut arguments, more_filters } = Options::parse();
+    let Options { mut arguments, more_filters, .. } = Options::parse();
     let filters = Vec::from_iter(arguments.filter.take().into_iter().chain(more_filters));
     let is_selected = |trial: &Trial| {
         let name = trial.name();
@@ -49,6 +52,7 @@ fn main() -> ExitCode {
         filters.is_empty() || filters.iter().any(matches)
     };
     let files = sql_cases::files(&logic::folder());
+    assert!(!files.is_empty(), "there are no logic files");
     let trials = SETUPS.iter().flat_map(|setup| files.iter().map(|path| setup.trial(path)));
     libtest_mimic::run(&arguments, trials.filter(is_selected).collect()).exit_code()
 }
