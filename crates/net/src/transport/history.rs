@@ -87,6 +87,14 @@ struct State {
     voters: BTreeSet<NodeId>,
     /// Voters of a restored cluster that refuse this member.
     refusing: BTreeSet<NodeId>,
+    /// Voters at whose URLs a cluster with another ID answers.
+    foreign: BTreeSet<NodeId>,
+}
+
+impl State {
+    fn lacks_quorum_without(&self, peers: &BTreeSet<NodeId>) -> bool {
+        !peers.is_empty() && self.voters.difference(peers).count() <= self.voters.len() / 2
+    }
 }
 
 impl History {
@@ -125,8 +133,19 @@ impl History {
         if roster.is_restored() {
             state.refusing.insert(peer);
         }
-        let others = state.voters.difference(&state.refusing).count();
-        !state.refusing.is_empty() && others <= state.voters.len() / 2
+        state.lacks_quorum_without(&state.refusing)
+    }
+
+    /// Another cluster answers in place of this peer. Returns whether that is new, and leaves no quorum.
+    pub(super) fn note_other_cluster(&self, peer: NodeId) -> bool {
+        let mut state = self.lock();
+        state.voters.contains(&peer)
+            && state.foreign.insert(peer)
+            && state.lacks_quorum_without(&state.foreign)
+    }
+
+    pub(super) fn forget_other_cluster(&self, peer: NodeId) {
+        self.lock().foreign.remove(&peer);
     }
 
     /// The peer has answered in another way, or not at all.

@@ -467,14 +467,6 @@ impl Inbound {
                 reason,
                 "refused a peer's connection"
             );
-            if matches!(refusal, Refusal::WrongMember { .. })
-                && hello.sender != self.identity.member
-                && senders.admitted.members.contains_key(&hello.sender)
-            {
-                // Scripts in images for etcd wait for this message, and then replace the data.
-                // So, as in etcd, only a known peer can cause it.
-                tracing::warn!(peer = %hex(hello.sender), "ignored streaming request; ID mismatch");
-            }
         }
     }
 

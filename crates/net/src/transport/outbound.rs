@@ -90,6 +90,7 @@ impl Outbound {
                     pause_ms = self.dialer.config.reconnect_ms_min;
                     self.reported = None;
                     self.inbound.history.forget_refusal(self.dialer.peer);
+                    self.inbound.history.forget_other_cluster(self.dialer.peer);
                     // Scripts in images for etcd wait for its message, which is the second half.
                     tracing::info!(
                         peer = %hex(self.dialer.peer),
@@ -231,14 +232,14 @@ impl Outbound {
             let address = Url::list(&self.dialer.addresses());
             let peer = hex(self.dialer.peer);
             tracing::warn!(%peer, address, %error, "peer connection failed");
-            if matches!(
-                error,
-                OutboundError::Dial(DialError::Refused(Refusal::WrongCluster { .. }))
-            ) {
-                // Scripts in images for etcd wait for exactly this field.
-                tracing::warn!(%peer, error = "cluster ID mismatch", "peer refused this member");
-            }
             self.reported = Some(text);
+        }
+        let (history, peer) = (&self.inbound.history, self.dialer.peer);
+        if !matches!(error, OutboundError::Dial(DialError::Refused(Refusal::WrongCluster { .. }))) {
+            history.forget_other_cluster(peer);
+        } else if history.note_other_cluster(peer) {
+            // Scripts in images for etcd delete the member's data when they see exactly this field.
+            tracing::warn!(error = "cluster ID mismatch", "too few peers are left for a quorum");
         }
     }
 }

@@ -201,8 +201,8 @@ async fn a_peer_of_another_cluster_is_refused_with_the_reason() {
     stranger.start_member_with(0, &flags);
     until("both to say so", async || {
         stranger.log(0).contains("the peer belongs to another cluster")
-// Bitnami's image waits for this field.
-&& stranger.log(0).contains(r#""error":"cluster ID mismatch""#)
+            // Bitnami's image waits for this field.
+            && stranger.log(0).contains(r#""error":"cluster ID mismatch""#)
             && cluster.log(0).contains("refused a peer's connection")
     })
     .await;
@@ -213,16 +213,39 @@ async fn a_peer_of_another_cluster_is_refused_with_the_reason() {
     assert_no_panic(&stranger);
 }
 
-/// Bitnami's image waits for etcd's words.
+/// Bitnami's image deletes the data of a member that logs an `ID mismatch`. An outdated DNS record
+/// must not cause that.
 #[tokio::test]
-async fn a_member_at_the_address_of_another_logs_etcds_words() {
+async fn a_member_at_the_address_of_another_logs_no_mismatch() {
     let mut cluster = Cluster::prepare(3, QUICK);
     cluster.start_member(0);
     cluster.start_member_with(1, &[format!("--listen-peer-urls={}", cluster.peer_url(2))]);
-    until("the message", async || {
-        cluster.log(1).contains("ignored streaming request; ID mismatch")
+    // The start script ends its wait at the second text.
+    for text in ["refused a peer's connection", "established TCP streaming connection"] {
+        until(text, async || cluster.log(1).contains(text)).await;
+    }
+    for index in 0..2 {
+        cluster.stop(index).await;
+        assert!(!cluster.log(index).contains("ID mismatch"), "{}", cluster.log(index));
+    }
+}
+
+#[tokio::test]
+async fn only_the_member_without_a_quorum_logs_a_mismatch_of_clusters() {
+    let mut cluster = Cluster::prepare(3, QUICK);
+    cluster.start_member_with(2, &["--initial-cluster-token=other".to_owned()]);
+    until("its log", async || cluster.log(2).contains("peer connection failed")).await;
+    cluster.kill(2);
+    cluster.start_member(0);
+    cluster.start_member(1);
+    until("a cluster", async || cluster.log(0).contains("connected to peer")).await;
+    cluster.start_member(2);
+    until("the refusals", async || {
+        cluster.log(2).contains("cluster ID mismatch")
+            && cluster.log(0).contains("the peer belongs to another cluster")
     })
     .await;
+    cluster.stop(0).await;
     assert!(!cluster.log(0).contains("ID mismatch"), "{}", cluster.log(0));
 }
 
