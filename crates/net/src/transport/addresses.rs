@@ -11,11 +11,13 @@ pub(super) struct Addresses {
     recorded: Vec<Url>,
     /// Kept until the configuration has it: a log that catches up passes through older URLs.
     reported: Option<Url>,
+    /// Where the peer last answered.
+    answering: Option<Url>,
 }
 
 impl Addresses {
     pub(super) fn new(recorded: Vec<Url>) -> Self {
-        Self { recorded, reported: None }
+        Self { recorded, reported: None, answering: None }
     }
 
     pub(super) fn record(&mut self, urls: Vec<Url>) {
@@ -33,9 +35,19 @@ impl Addresses {
         self.reported = (!is_recorded && !drops_tls).then_some(url);
     }
 
-    /// The recorded URLs come first, so that a copy of a member does not displace the original.
+    /// An answer at a recorded URL shows that the report is outdated, or came from a copy of the peer.
+    pub(super) fn answered_at(&mut self, url: Url) {
+        if self.recorded.contains(&url) {
+            self.reported = None;
+        }
+        self.answering = Some(url);
+    }
+
+    /// In the order to try: the last URL that worked, the recorded ones, the reported one.
     pub(super) fn all(&self) -> Vec<Url> {
-        self.recorded.iter().chain(&self.reported).cloned().collect()
+        let mut urls = Vec::from_iter(self.recorded.iter().chain(&self.reported).cloned());
+        urls.sort_by_key(|url| Some(url) != self.answering.as_ref());
+        urls
     }
 }
 
@@ -67,5 +79,15 @@ mod tests {
         assert_eq!(addresses.all(), [url("https://a:1")]);
         addresses.report(url("http://b:1"));
         assert_eq!(addresses.all(), [url("https://a:1")]);
+    }
+
+    #[test]
+    fn an_answer_at_a_recorded_url_ends_the_report() {
+        let mut addresses = Addresses::new(vec![url("http://a:1")]);
+        addresses.report(url("http://b:1"));
+        addresses.answered_at(url("http://b:1"));
+        assert_eq!(addresses.all(), [url("http://b:1"), url("http://a:1")]);
+        addresses.answered_at(url("http://a:1"));
+        assert_eq!(addresses.all(), [url("http://a:1")]);
     }
 }

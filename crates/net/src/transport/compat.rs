@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use quorate_raft::NodeId;
 
+use super::addresses::Addresses;
 use super::config::{Links, PeerIdentity, TransportConfig};
 use super::dial::Dialer;
 use super::snapshot::{PeerState, StateError};
@@ -23,7 +24,7 @@ impl PeerState {
         identity: PeerIdentity,
         (peer, addresses): (NodeId, &[Url]),
     ) -> Result<Self, StateError> {
-        let addresses = Arc::new(Mutex::new(addresses.to_vec()));
+        let addresses = Arc::new(Mutex::new(Addresses::new(addresses.to_vec())));
         let (config, links) = (config.clone(), links.clone());
         let dialer = Dialer { config, links, identity, peer, addresses, standing: Arc::default() };
         Self::ask_with(dialer).await

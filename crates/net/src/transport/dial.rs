@@ -9,6 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use super::addresses::Addresses;
 use super::config::{Links, PeerIdentity, TransportConfig};
 use super::handshake::{
     ANSWER_BYTES, Accepted, HandshakeError, Hello, Purpose, Refusal, VERSION, decode_answer,
@@ -32,7 +33,7 @@ pub(super) struct Dialer {
     pub(super) peer: NodeId,
     /// Tried in turn, the last one that worked first. At least one. A change applies to the next
     /// connection.
-    pub(super) addresses: Arc<Mutex<Vec<Url>>>,
+    pub(super) addresses: Arc<Mutex<Addresses>>,
     pub(super) standing: Arc<Standing>,
 }
 
@@ -83,7 +84,7 @@ impl Dialer {
         for address in self.addresses() {
             result = self.dial_at(&address, purpose).await;
             if is_from_peer(&result) {
-                put_first(&mut self.lock(), &address);
+                self.lock_addresses().answered_at(address);
                 break;
             }
         }
@@ -114,18 +115,10 @@ impl Dialer {
     }
 
     pub(super) fn addresses(&self) -> Vec<Url> {
-        self.lock().clone()
+        self.lock_addresses().all()
     }
 
-    pub(super) fn set_addresses(&self, mut addresses: Vec<Url>) {
-        let mut known = self.lock();
-        if let Some(first) = known.first() {
-            put_first(&mut addresses, first);
-        }
-        *known = addresses;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<Url>> {
+    pub(super) fn lock_addresses(&self) -> MutexGuard<'_, Addresses> {
         self.addresses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -198,8 +191,4 @@ fn is_from_peer<T>(result: &Result<T, DialError>) -> bool {
         }
         Err(_) => false,
     }
-}
-
-fn put_first(urls: &mut [Url], first: &Url) {
-    urls.sort_by_key(|url| url != first);
 }

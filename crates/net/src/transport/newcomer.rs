@@ -125,6 +125,7 @@ mod tests {
     use super::super::{Links, PeerIdentity, RosterError, ask_roster};
     use super::*;
     use crate::identity::Incarnation;
+    use crate::transport::addresses::Addresses;
     use crate::url::Url;
 
     #[tokio::test]
@@ -143,7 +144,7 @@ mod tests {
             links,
             identity,
             peer: NodeId(2),
-            addresses: Arc::new(Mutex::new(vec![url])),
+            addresses: Arc::new(Mutex::new(Addresses::new(vec![url]))),
             standing: Arc::default(),
         };
         let (caller, dialed) =

@@ -35,7 +35,6 @@ pub(super) struct Peers {
 }
 
 struct Peer {
-    addresses: Addresses,
     dialer: Dialer,
     queue: Arc<SendQueue>,
     accepted: watch::Receiver<Option<Accepted>>,
@@ -64,8 +63,7 @@ impl Peers {
                 if let Some(leaving) = peer.leaving.take() {
                     leaving.abort();
                 }
-                peer.addresses.record(addresses);
-                peer.dialer.set_addresses(peer.addresses.all());
+                peer.dialer.lock_addresses().record(addresses);
             } else {
                 peers.insert(id, self.connect(id, addresses));
             }
@@ -94,29 +92,27 @@ impl Peers {
 
     /// Adds the URL that a member without a connection has reported.
     pub(super) fn seek_at(&self, id: NodeId, url: Url) {
-        if let Some(peer) = self.lock().get_mut(&id).filter(|peer| !peer.queue.is_connected()) {
-            peer.addresses.report(url);
-            peer.dialer.set_addresses(peer.addresses.all());
+        if let Some(peer) = self.lock().get(&id).filter(|peer| !peer.queue.is_connected()) {
+            peer.dialer.lock_addresses().report(url);
         }
     }
 
     fn connect(&self, peer: NodeId, addresses: Vec<Url>) -> Peer {
         let inbound = &self.inbound;
         inbound.links.metrics.know(peer);
-        let addresses = Addresses::new(addresses);
         let dialer = Dialer {
             config: inbound.config.clone(),
             links: inbound.links.clone(),
             identity: inbound.identity,
             peer,
-            addresses: Arc::new(Mutex::new(addresses.all())),
+            addresses: Arc::new(Mutex::new(Addresses::new(addresses))),
             standing: Arc::clone(&self.standing),
         };
         let queue = Arc::new(SendQueue::new(&inbound.config));
         let outbound = Outbound::new(dialer.clone(), Arc::clone(&queue), Arc::clone(inbound));
         let accepted = outbound.accepted();
         let task = self.runtime.spawn(outbound.run()).abort_handle();
-        Peer { addresses, dialer, queue, accepted, task, leaving: None }
+        Peer { dialer, queue, accepted, task, leaving: None }
     }
 
     fn disconnect_later(&self, id: NodeId) -> AbortHandle {

@@ -13,6 +13,7 @@ use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
+use super::addresses::Addresses;
 use super::codec::{configuration_from_wire, configuration_to_wire};
 use super::config::{Links, PeerIdentity, TransportConfig};
 use super::dial::{DialError, Dialer};
@@ -84,7 +85,7 @@ pub async fn ask_roster(
         links: links.clone(),
         identity: PeerIdentity { cluster: 0, member: unknown, incarnation: Incarnation::default() },
         peer: unknown,
-        addresses: Arc::new(Mutex::new(vec![address.clone()])),
+        addresses: Arc::new(Mutex::new(Addresses::new(vec![address.clone()]))),
         standing: Arc::default(),
     };
     let (mut stream, _) = dialer.dial(Purpose::Roster).await?;
