@@ -8,11 +8,14 @@ use std::sync::{Arc, Mutex};
 use quorate_agent::files::{self, StateError};
 use quorate_agent::probes::Descriptors;
 use quorate_agent::{self as agent, Agent, Options};
+use quorate_catalog::definitions::member_of;
 use quorate_catalog::formats::{is_uuid, json, random_uuid};
 use quorate_catalog::refusal::Refusal;
 use quorate_catalog::store::Store;
 use quorate_catalog::work::Workers;
 use quorate_net::threads::{ReadMostly, Spawner};
+use quorate_raft::NodeId;
+use quorate_registry::Registry;
 use quorate_service::{Backend, Site};
 use thiserror::Error;
 use tokio::sync::{Semaphore, watch};
@@ -104,6 +107,11 @@ impl Prepared {
     #[must_use]
     pub fn with_spawner(self, spawner: Spawner) -> Self {
         Self { spawner, ..self }
+    }
+
+    /// The member that has registered the node name of these settings.
+    pub fn member_with_own_name(&self, registry: &Registry) -> Option<NodeId> {
+        registry.checks(Some(&self.settings.node_name)).iter().find_map(|check| member_of(check))
     }
 
     /// Gives a Unix socket for HTTP the mode and the owner of `unix_sockets`.

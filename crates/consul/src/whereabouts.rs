@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate_catalog::refusal::Refusal;
@@ -26,7 +27,11 @@ const SIGHTING_AGE_MAX: Duration = Duration::from_secs(15);
 
 /// Where members have lately said that they run.
 #[derive(Default)]
-pub(crate) struct Sightings(Mutex<BTreeMap<NodeId, Sighting>>);
+pub(crate) struct Sightings {
+    peers: Mutex<BTreeMap<NodeId, Sighting>>,
+    /// Never reset, because a copy that has gone silent may still serve beyond a partition.
+    has_met_copy: AtomicBool,
+}
 
 struct Sighting {
     url: Url,
@@ -41,15 +46,20 @@ impl Sighting {
 
 impl Sightings {
     fn note(&self, member: NodeId, url: Url) {
-        let mut sightings = lock(&self.0);
+        let mut sightings = lock(&self.peers);
         sightings.retain(|&id, sighting| id != member && sighting.is_recent());
         if sightings.len() < KNOWN_MAX {
             sightings.insert(member, Sighting { url, at: Instant::now() });
         }
     }
 
+    /// Whether another process has claimed to be this member.
+    pub(crate) fn has_met_copy(&self) -> bool {
+        self.has_met_copy.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn is_elsewhere(&self, member: NodeId, url: &Url) -> bool {
-        lock(&self.0).get(&member).is_some_and(|seen| seen.is_recent() && seen.url != *url)
+        lock(&self.peers).get(&member).is_some_and(|seen| seen.is_recent() && seen.url != *url)
     }
 }
 
@@ -59,9 +69,16 @@ pub(crate) async fn configuration(consul: &Consul) -> Result<Configuration, Refu
     found.ok_or_else(|| Refusal::failed("this server is overloaded, or stops"))
 }
 
+pub(crate) fn has_moved(consul: &Consul, configuration: &Configuration) -> bool {
+    let own = configuration.members.get(&consul.store().backend.info().member_id);
+    own.is_some_and(|own| {
+        !Description::of(own).peer_urls.iter().any(|url| consul.links().is_at(url))
+    })
+}
+
 /// All URLs at which this server knows that a member may run.
 pub(crate) fn known_urls(consul: &Consul, configuration: &Configuration) -> Vec<Url> {
-    let sightings = lock(&consul.server().sightings.0);
+    let sightings = lock(&consul.server().sightings.peers);
     let members = configuration.members.values();
     let recorded = members.flat_map(|member| Description::of(member).peer_urls);
     recorded.chain(sightings.values().map(|sighting| sighting.url.clone())).collect()
@@ -108,12 +125,20 @@ fn learn(consul: &Consul, own: &Roster, theirs: &Whereabouts, url: Url) -> Resul
     if member != backend.info().member_id {
         consul.server().sightings.note(member, url.clone());
         backend.handle().seek_peer_at(member, url);
+    } else if !consul.links().is_at(&url)
+        && !consul.server().sightings.has_met_copy.swap(true, Ordering::Relaxed)
+    {
+        tracing::error!(%url, "another process runs as this server: stop one of the two");
     }
     Ok(())
 }
 
 async fn own_whereabouts(consul: &Consul) -> Result<Whereabouts, Refusal> {
     let (configuration, info) = (configuration(consul).await?, consul.store().backend.info());
+    // Peers that reach different copies could form two majorities. So only a leader may move this one.
+    if consul.server().sightings.has_met_copy() && has_moved(consul, &configuration) {
+        return Err(Refusal::failed("a copy of a running server does not report its address"));
+    }
     let members = configuration.members.iter();
     Ok(Whereabouts {
         cluster: info.cluster_id.0,

@@ -181,7 +181,8 @@ async fn start_and_serve(
     if !std::mem::replace(has_started, true) {
         etcd_layout::prepare(config)?;
     }
-    let (opened, known) = open_data(config, &peers, links, std::mem::take(trust)).await?;
+    let prepared = consul.api.as_ref().map(|(prepared, _)| prepared);
+    let (opened, known) = open_data(config, prepared, &peers, links, std::mem::take(trust)).await?;
     etcd_layout::create_folder(&config.data_directory);
     warn_if_not_listening(config);
     let peer_urls = Vec::from_iter(known.members.values().map(|it| Description::of(it).peer_urls));
@@ -262,6 +263,7 @@ fn metrics(config: &ServerConfig, info: &ClusterInfo) -> Arc<Metrics> {
 /// Opens the member's data. Also returns the member list to use until the log provides one.
 async fn open_data(
     config: &MemberConfig,
+    consul: Option<&quorate_consul::Prepared>,
     listeners: &[PeerListener],
     links: &Links,
     trust: Trust,
@@ -284,10 +286,12 @@ async fn open_data(
     let Opened { data, machine, .. } = &opened;
     // Such a server may start at any address, also at the former one of another member.
     let records_own_url = config.consul_links.as_ref().is_some_and(|links| links.returns);
-    if !records_own_url {
+    let member = NodeId(data.log.identity().member);
+    // With that member's node name too, it has not moved, but has the wrong directory.
+    let named = consul.and_then(|consul| consul.member_with_own_name(machine.registry()));
+    if !records_own_url || named.is_some_and(|named| named != member) {
         data.check_owner(config, |id| Some(machine.member(id)?.name.clone()))?;
     }
-    let member = NodeId(data.log.identity().member);
     let mut known = data.recovered.configuration().clone();
     if !known.members.contains_key(&member) {
         known = match load_joined(&config.data_directory) {

@@ -17,7 +17,7 @@ use crate::consul::Consul;
 use crate::links::{resolve, urls};
 use crate::messages::Message;
 use crate::remote::calls::{ask, dial};
-use crate::whereabouts::{configuration, known_urls, meet};
+use crate::whereabouts::{configuration, has_moved, known_urls, meet};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Between two searches of a server that has a leader. A peer may be down for days.
@@ -52,13 +52,6 @@ fn misses_peer(consul: &Consul, configuration: &Configuration) -> bool {
     let backend = &consul.store().backend;
     let (own, connected) = (backend.info().member_id, backend.handle().connected_peers());
     configuration.members.keys().any(|id| *id != own && !connected.contains(id))
-}
-
-fn has_moved(consul: &Consul, configuration: &Configuration) -> bool {
-    let own = configuration.members.get(&consul.store().backend.info().member_id);
-    own.is_some_and(|own| {
-        !Description::of(own).peer_urls.iter().any(|url| consul.links().is_at(url))
-    })
 }
 
 /// Returns the URLs that the answers suggest for the next round.
@@ -111,6 +104,9 @@ async fn record_own_url(consul: &Consul) -> Result<(), Refusal> {
         if meet(consul, url).await.is_ok_and(|found| found.member == own.id.0) {
             return Ok(());
         }
+    }
+    if consul.server().sightings.has_met_copy() {
+        return Ok(());
     }
     backend.claim_url(&links.own_url()).await?;
     report_move();

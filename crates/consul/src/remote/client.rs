@@ -245,7 +245,7 @@ impl Client {
                 .collect::<Vec<_>>(),
         );
         let others = known.iter().filter(|url| Some(*url) != answering);
-        // Only the operator's addresses to join may lead an agent to another cluster.
+        // Only the operator's addresses to join may lead an agent to an unrelated cluster.
         let cluster = consul.memory.get().cluster.or(lock(&self.pulse).cluster);
         let first = self.try_all(consul, others.cloned().collect(), cluster).await;
         if first.as_ref().is_ok_and(|(_, pulse)| pulse.is_led) {
@@ -324,7 +324,9 @@ async fn attempt(
     let attach = async {
         let connection = dial(&consul, &url).await?;
         let pulse = heartbeat(&connection, &sign_of_life).await?;
-        if cluster.zip(pulse.cluster).is_some_and(|(own, theirs)| own != theirs) {
+        // A cluster that was rebuilt at the same addresses can have a new ID.
+        let is_successor = pulse.servers == consul.memory.get().servers;
+        if !is_successor && cluster.zip(pulse.cluster).is_some_and(|(own, theirs)| own != theirs) {
             return Err(other_cluster());
         }
         Ok((Attached { url: url.clone(), connection }, pulse))

@@ -128,11 +128,11 @@ fn is_selected(call: &Call, token: &Value) -> bool {
     let service = call.value("servicename");
     let identities = token["ServiceIdentities"].as_array().into_iter().flatten();
     let mut services = identities.filter_map(|identity| identity["ServiceName"].as_str());
-    is_linked(token, "Policies", call.value("policy"))
-&& is_linked(token, "Roles", call.value("role"))
-&& (service.is_empty() || services.any(|name| name.eq_ignore_ascii_case(service)))
-// A login stores no token.
-&& call.value("authmethod").is_empty()
+    // A login stores no token.
+    call.value("authmethod").is_empty()
+        && is_linked(token, "Policies", call.value("policy"))
+        && is_linked(token, "Roles", call.value("role"))
+        && (service.is_empty() || services.any(|name| name.eq_ignore_ascii_case(service)))
 }
 
 /// Only callers that may write tokens see the secrets of others.

@@ -1,6 +1,8 @@
 //! Servers that return with their data at other addresses.
 
 use std::mem::{replace, swap};
+use std::process::Command;
+use std::time::Duration;
 
 use serde_json::Value;
 use testkit::process::{free_port, quorate, run, until};
@@ -148,6 +150,67 @@ async fn a_lone_server_moves_and_its_agent_follows() {
     until_remembered(&agent, &server).await;
     agent.start_with("");
     agent.until_healthy("a").await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn an_agent_follows_a_cluster_that_is_rebuilt_at_the_same_addresses() {
+    let mut server = Host::alone("").await;
+    // After a move, a new founding gives another ID.
+    server.peer_port = free_port();
+    server.restart();
+    let mut agent = Host::start("a", &server.join());
+    until_remembered(&agent, &server).await;
+    server.kill();
+    agent.start_with("");
+    std::fs::remove_dir_all(server.path("data")).unwrap();
+    server.restart();
+    server.until_healthy("a").await;
+}
+
+async fn copy_of(server: &Host, name: &str) -> Host {
+    let (copy, mut command) = (Host::prepare(name), Command::new("cp"));
+    command.arg("-Rp").args([server.path("data"), copy.path("data")]);
+    assert_eq!(run(command).await.status, Some(0));
+    copy
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_server_refuses_the_directory_of_another() {
+    /// The node names must have reached the store, which is flushed every 2 s.
+    const FLUSH_WAIT: Duration = Duration::from_secs(4);
+    until("a refusal", async || {
+        let mut servers = three_servers("").await;
+        tokio::time::sleep(FLUSH_WAIT).await;
+        servers.iter_mut().for_each(Host::kill);
+        let mut mistaken = copy_of(&servers[0], servers[1].server.name()).await;
+        mistaken.peer_port = servers[1].peer_port;
+        mistaken.start_with(EXPECT_THREE);
+        let is_refused = || mistaken.log().contains("contains the data of member");
+        until("the start", async || is_refused() || mistaken.log().contains("role changed")).await;
+        is_refused()
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_copy_that_has_met_its_original_moves_only_through_a_leader() {
+    let [mut first, mut second, mut original] = killed_servers("").await;
+    let mut copy = copy_of(&original, original.server.name()).await;
+    original.restart();
+    copy.start_with(EXPECT_THREE);
+    copy.until_logged("another process runs as this server").await;
+
+    // To the rest, this looks like a partition behind which the original and the second serve.
+    original.kill();
+    first.start_with(&format!("{EXPECT_THREE}{DEBUG}{}", copy.join()));
+    first.until_logged("does not report its address").await;
+    assert_eq!(first.client.status("PUT", "kv/split", "v").await, 500);
+
+    second.restart();
+    until_settled(&[first, second, copy]).await;
 }
 
 async fn until_remembered(agent: &Host, server: &Host) {
