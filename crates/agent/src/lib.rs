@@ -11,3 +11,7 @@ pub use agent::{
     Space, Subject, load, removed, synchronize,
 };
 pub use inheritance::inherit;
+
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

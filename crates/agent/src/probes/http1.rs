@@ -158,6 +158,7 @@ impl<S: AsyncRead + Unpin> Answer<S> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::probes::web::resolve;
 
     async fn body_of(response: &str) -> io::Result<String> {
         let mut answer = Answer::receive(response.as_bytes(), &Method::GET).await?;
@@ -186,5 +187,27 @@ mod tests {
     async fn an_endless_head_is_refused() {
         let error = Answer::receive(tokio::io::repeat(b'a'), &Method::GET).await.err().unwrap();
         assert!(error.to_string().contains("too large"), "{error}");
+    }
+
+    #[test]
+    fn fuzz_responses_to_checks() {
+        let samples = [
+            "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 2, 2\r\n\r\nok",
+            "HTTP/1.0 200\nA: b\n c\nTransfer-Encoding: chunked\n\n1;x\r\na\r\n0\r\n\r\n",
+            "HTTP/1.1 302 Found\r\nLocation: ./../c|?d#e\r\n\r\n",
+            "HTTP/1.1 307\r\nLocation: https://u:p@[::1]:2/a/..\r\n\r\n",
+        ];
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let base = "http://a/b/c".parse().unwrap();
+        let read = async |bytes: &[u8]| {
+            let (mut answer, mut body) = (Answer::receive(bytes, &Method::GET).await?, Vec::new());
+            if let Some(target) = answer.location.as_ref().and_then(|text| resolve(&base, text)) {
+                assert!(!target.to_string().contains([' ', '\r', '\n']), "{target}");
+            }
+            let outcome = answer.read_body(&mut body, 4).await;
+            assert!(body.len() <= 4);
+            outcome
+        };
+        quorate_fuzz::fuzz(2, &samples, |bytes| runtime.block_on(read(bytes)).is_ok());
     }
 }
