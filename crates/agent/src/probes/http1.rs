@@ -96,7 +96,7 @@ impl<S: AsyncRead + Unpin> Answer<S> {
         match name {
             "location" if self.location.is_none() => self.location = Some(value.to_owned()),
             "transfer-encoding" => {
-                self.is_chunked = value.to_ascii_lowercase().ends_with("chunked")
+                self.is_chunked = value.to_ascii_lowercase().ends_with("chunked");
             }
             "content-length" if !value.is_empty() => {
                 // A proxy may have joined a repeated header.
