@@ -167,9 +167,7 @@ fn log_stop(reason: &StopReason) {
     match reason {
         StopReason::Asked => tracing::info!(%reason, "member stopped"),
         StopReason::Removed => tracing::info!(%reason, "{STOPPED_AS_REMOVED}"),
-        StopReason::Disowned | StopReason::Fenced => {
-            tracing::error!(%reason, "{STOPPED_AS_REMOVED}");
-        }
+        StopReason::Disowned => tracing::error!(%reason, "{STOPPED_AS_REMOVED}"),
         _ => tracing::error!(%reason, "member stopped"),
     }
 }

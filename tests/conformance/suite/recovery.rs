@@ -106,8 +106,8 @@ async fn the_last_disk_restores_the_data_and_lost_members_are_rejected() {
         let log = cluster.log(index);
         assert!(log.contains(reason), "{log}");
     }
-    // Bitnami's image waits for these words.
-    assert!(cluster.log(dead[0]).contains("the member has been permanently removed"));
+    // Bitnami's image would delete the data, which can have writes that the recovery lacks.
+    assert!(!cluster.log(dead[0]).contains("the member has been permanently removed"));
     // They are also rejected when both run.
     for index in dead {
         cluster.start_member(index);
