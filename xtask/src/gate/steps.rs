@@ -63,8 +63,9 @@ const FAULTS: &str = "kill,partition,link-lose,data-wipe,data-old";
 
 /// Creates the packages as for publication, without building them again.
 const PACKAGE: &str = "package --workspace --no-verify --exclude-lockfile --allow-dirty --quiet \
-    --exclude benchmarks --exclude conformance --exclude ranges --exclude sql-cases \
-    --exclude sql-programs --exclude sql-tests --exclude testkit --exclude xtask";
+    --exclude benchmarks --exclude conformance --exclude ranges --exclude released \
+    --exclude sql-cases --exclude sql-programs --exclude sql-tests --exclude testkit \
+    --exclude xtask";
 
 pub(super) struct Step {
     pub(super) name: &'static str,
