@@ -8,6 +8,7 @@ use quorate_node::transport::{
     AskedState, ChecksumRequest, ConsoleRequest, CopiesRequest, LeaseMessage, OutgoingSnapshot,
     PeerStatus, PeerTransport, RecordsRequest, StateDigestRequest, Transport,
 };
+use quorate_node::url::Url;
 use quorate_raft::{AppendResult, Configuration, Envelope, Message, NodeId};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
@@ -162,6 +163,10 @@ impl Transport for FaultyLinks {
 
     fn told(&self, configuration: Configuration) {
         self.configuration_received(configuration);
+    }
+
+    fn seek_at(&self, peer: NodeId, url: Url) {
+        self.peers.seek_at(peer, url);
     }
 
     fn connected(&self) -> Vec<NodeId> {
