@@ -42,7 +42,7 @@ pub(crate) async fn check_early_answer(address: &str, request: &str, status: u16
             stream = connect().await;
         }
     }
-    // A body that never arrives, and one that is too long to discard.
+    // The server can discard neither a missing body nor a very long body.
     for length in [2, 1 << 30] {
         let mut stream = connect().await;
         let head = format!("{head}Content-Length: {length}\r\n\r\n");
