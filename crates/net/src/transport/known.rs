@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use quorate_raft::{Configuration, Member};
 
 use super::config::PeerIdentity;
-use super::history::is_restored;
+use super::restores::is_restored;
 use crate::description::Description;
 use crate::url::Url;
 

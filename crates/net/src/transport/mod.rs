@@ -21,7 +21,7 @@
 //!
 //! The members are those of the configuration in force. A new member that does not know them
 //! requests the list (`roster`). A member that missed changes receives it (`known`). A restored
-//! cluster keeps the members of its predecessor out (`history`). A member that has moved is also
+//! cluster keeps the members of its predecessor out (`restores`). A member that has moved is also
 //! sought where it says that it is (`addresses`).
 //!
 //! A state machine talks to its peers in bytes that this crate does not interpret. A [`Notice`] is
@@ -39,8 +39,8 @@ mod copies;
 mod dial;
 mod exchange;
 mod frame;
+mod greeter;
 mod handshake;
-mod history;
 mod inbound;
 mod inbox;
 mod inquiry;
@@ -55,6 +55,7 @@ mod peer_transport;
 mod peers;
 mod queue;
 mod request;
+mod restores;
 mod roster;
 mod rosters;
 mod senders;
@@ -65,7 +66,6 @@ mod tests;
 pub use codec::{CodecError, for_each_part};
 pub use config::{Links, PeerIdentity, PeerListener, TransportConfig};
 pub use copies::CopiesRequest;
-pub use history::RESTORED_VERSION;
 pub use inbox::Inbox;
 pub use inquiry::{ASKING_ROUND_MS_MAX, Answers, Inquiry};
 pub use newcomer::{Caller, answer_during, wait_for_caller};
@@ -75,6 +75,7 @@ pub use peer_status::PeerStatus;
 pub use peer_transport::PeerTransport;
 pub use queue::entry_bytes;
 pub use request::{Answering, Request, RequestKind};
+pub use restores::RESTORED_VERSION;
 pub use roster::{Roster, RosterError, ask_roster};
 pub use rosters::Tie;
 pub use snapshot::state::{

@@ -18,12 +18,12 @@ use super::codec::{envelope_to_wire, notice_to_wire};
 use super::dial::{DialError, Dialed, Dialer};
 use super::frame::write_message;
 use super::handshake::{Accepted, Purpose, Refusal};
-use super::history::is_restored;
 use super::inbound::Inbound;
 use super::inbox::Inbox;
 use super::known::recoveries;
 use super::off_runtime::{self, SMALL_BYTES_MAX};
 use super::queue::{Batch, Lane, SendQueue};
+use super::restores::is_restored;
 use super::roster::{self, Roster};
 use crate::description::Description;
 use crate::identity::hex;
@@ -89,8 +89,8 @@ impl Outbound {
                     self.handshake = took;
                     pause_ms = self.dialer.config.reconnect_ms_min;
                     self.reported = None;
-                    self.inbound.history.forget_refusal(self.dialer.peer);
-                    self.inbound.history.forget_other_cluster(self.dialer.peer);
+                    self.inbound.restores.forget_refusal(self.dialer.peer);
+                    self.inbound.restores.forget_other_cluster(self.dialer.peer);
                     // Scripts in images for etcd wait for its message, which is the second half.
                     tracing::info!(
                         peer = %hex(self.dialer.peer),
@@ -151,7 +151,7 @@ impl Outbound {
             Some(stop) if self.believes_refusal().await => stop(&*self.inbound.inbox),
             // The text of the refusal would advise giving up this member's data.
             Some(_) => return OutboundError::OtherHistory,
-            None => self.inbound.history.forget_refusal(self.dialer.peer),
+            None => self.inbound.restores.forget_refusal(self.dialer.peer),
         }
         error.into()
     }
@@ -161,7 +161,7 @@ impl Outbound {
         if !is_restored(self.dialer.standing.latest()) {
             return true;
         }
-        let believes = |roster| self.inbound.history.believes_refusal(self.dialer.peer, &roster);
+        let believes = |roster| self.inbound.restores.believes_refusal(self.dialer.peer, &roster);
         self.ask_roster().await.is_some_and(believes)
     }
 
@@ -234,10 +234,10 @@ impl Outbound {
             tracing::warn!(%peer, address, %error, "peer connection failed");
             self.reported = Some(text);
         }
-        let (history, peer) = (&self.inbound.history, self.dialer.peer);
+        let (restores, peer) = (&self.inbound.restores, self.dialer.peer);
         if !matches!(error, OutboundError::Dial(DialError::Refused(Refusal::WrongCluster { .. }))) {
-            history.forget_other_cluster(peer);
-        } else if history.note_other_cluster(peer) {
+            restores.forget_other_cluster(peer);
+        } else if restores.note_other_cluster(peer) {
             // Scripts in images for etcd delete the member's data when they see exactly this field.
             tracing::warn!(error = "cluster ID mismatch", "too few peers are left for a quorum");
         }

@@ -42,7 +42,7 @@ impl PeerTransport {
         inbox: &Arc<dyn Inbox>,
     ) -> Self {
         let inbound = Inbound::new(config.clone(), links.clone(), identity, Arc::clone(inbox));
-        inbound.history.learn(identity, configuration);
+        inbound.restores.learn(identity, configuration);
         let transport = Self {
             peers: Peers::new(Arc::clone(&inbound)),
             inbound,
@@ -92,7 +92,7 @@ impl Transport for PeerTransport {
         let mut known = self.lock_known();
         let former_urls = known.own_urls();
         known.set_logged(configuration.clone());
-        self.inbound.history.learn(self.inbound.identity, configuration);
+        self.inbound.restores.learn(self.inbound.identity, configuration);
         self.apply(&known);
         // A peer that cannot answer its leader gets no entries, so not the leader's new URL either.
         if former_urls.zip(known.own_urls()).is_some_and(|(former, own)| former != own) {

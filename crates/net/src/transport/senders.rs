@@ -7,7 +7,7 @@ use tokio::task::AbortHandle;
 
 use super::config::PeerIdentity;
 use super::handshake::{Hello, Purpose, Refusal};
-use super::history::is_restored;
+use super::restores::is_restored;
 use crate::description::Description;
 use crate::identity::Incarnation;
 use crate::url::Url;

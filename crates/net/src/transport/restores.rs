@@ -78,7 +78,7 @@ impl Roster {
 
 /// What a member knows about the history of its cluster.
 #[derive(Debug, Default)]
-pub(super) struct History(Mutex<State>);
+pub(super) struct Restores(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -97,7 +97,7 @@ impl State {
     }
 }
 
-impl History {
+impl Restores {
     /// Learns the directories and voters of a configuration. One without members changes nothing.
     pub(super) fn learn(&self, own: PeerIdentity, configuration: &Configuration) {
         if configuration.members.is_empty() {
@@ -180,8 +180,8 @@ mod tests {
     }
 
     /// The history of member 1.
-    fn history(incarnation: Incarnation, logged: &[u64]) -> History {
-        let history = History::default();
+    fn history(incarnation: Incarnation, logged: &[u64]) -> Restores {
+        let history = Restores::default();
         let own = PeerIdentity { cluster: 1, member: NodeId(1), incarnation };
         history.learn(own, &restored(logged).configuration);
         history

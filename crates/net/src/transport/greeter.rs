@@ -1,0 +1,207 @@
+//! The receiver's side of a handshake: decides whether a caller is admitted.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use quorate_raft::NodeId;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::timeout;
+
+use super::config::PeerIdentity;
+use super::handshake::{
+    Accepted, HEAD_BYTES, HandshakeError, Hello, MAGIC, Purpose, Refusal, TAIL_BYTES, VERSION,
+    encode_answer,
+};
+use super::inbound::{Inbound, InboundError};
+use super::known::recoveries;
+use super::restores::is_restored;
+use super::roster;
+use crate::description::Description;
+use crate::identity::hex;
+use crate::tls::{Stream, TlsServer};
+use crate::url::Url;
+
+/// Senders whose last refusal is remembered, so that a retry is not logged again.
+const REPORTED_MAX: usize = 256;
+
+pub(super) struct Greeter<'a> {
+    pub(super) inbound: &'a Inbound,
+}
+
+impl Greeter<'_> {
+    /// Receives the peer's Hello, and accepts or refuses it.
+    pub(super) async fn greet(
+        &self,
+        stream: &mut Stream,
+        tls: Option<&TlsServer>,
+    ) -> Result<Hello, InboundError> {
+        let deadline = Duration::from_millis(self.inbound.config.handshake_timeout_ms);
+        let hello =
+            timeout(deadline, read_hello(stream)).await.map_err(|_| InboundError::Late)??;
+        let verifies_identity = tls.is_some_and(|tls| tls.needs_identity_of(stream));
+        let mut verdict = self.admit(&hello, verifies_identity.then_some(stream));
+        if verdict.is_ok() && !matches!(hello.purpose, Purpose::Roster | Purpose::Tell) {
+            // If the peer gives up during this check, its next attempt finds it admitted.
+            verdict = self
+                .admit_after_restore(&hello)
+                .await
+                .and_then(|()| self.admit_incarnation(&hello));
+        }
+        if let (Ok(()), Purpose::Unknown(number)) = (verdict, hello.purpose) {
+            return Err(HandshakeError::UnknownPurpose(number).into());
+        }
+        let latest = self.inbound.lock().admitted.version;
+        let accepted = Accepted { latest, purposes: Purpose::COUNT };
+        stream.write_all(&encode_answer(verdict.map(|()| accepted))).await?;
+        stream.flush().await?;
+        self.report(&hello, verdict);
+        verdict.map_err(InboundError::Refused)?;
+        Ok(hello)
+    }
+
+    /// With `certified`, the certificate of that connection must be the sender's.
+    fn admit(&self, hello: &Hello, certified: Option<&Stream>) -> Result<(), Refusal> {
+        let PeerIdentity { cluster, member, .. } = self.inbound.identity;
+        if hello.version > VERSION {
+            return Err(Refusal::NewerVersion { theirs: VERSION.into() });
+        }
+        if hello.version < VERSION {
+            return Err(Refusal::OlderVersion { theirs: VERSION.into() });
+        }
+        if hello.purpose == Purpose::Roster {
+            return Ok(());
+        }
+        if hello.cluster != cluster {
+            return Err(Refusal::WrongCluster { theirs: cluster });
+        }
+        if hello.receiver != member || hello.sender == member {
+            return Err(Refusal::WrongMember { theirs: member.0 });
+        }
+        if hello.purpose == Purpose::Tell {
+            // A list could give a member any URL, so it needs the proof too.
+            return self.admit_certificate(hello.sender, certified);
+        }
+        self.admit_member(hello)?;
+        self.admit_certificate(hello.sender, certified)
+    }
+
+    fn admit_certificate(&self, sender: NodeId, certified: Option<&Stream>) -> Result<(), Refusal> {
+        let Some(stream) = certified else { return Ok(()) };
+        let member = self.inbound.lock().admitted.members.get(&sender).map(Description::of);
+        let urls = member.unwrap_or_default().peer_urls;
+        let is_proven = urls.iter().any(|url| stream.is_certified_for(url.host()));
+        is_proven.then_some(()).ok_or(Refusal::WrongCertificate)
+    }
+
+    fn admit_member(&self, hello: &Hello) -> Result<(), Refusal> {
+        let senders = self.inbound.lock();
+        if senders.admitted.members.contains_key(&hello.sender) {
+            return Ok(());
+        }
+        // A sender that knows of fewer recoveries belongs to the cluster before the last one.
+        let theirs = senders.admitted.recoveries();
+        if recoveries(hello.configuration) < theirs {
+            return Err(Refusal::Recovered { theirs });
+        }
+        Err(Refusal::UnknownSender { committed: self.inbound.committed.load(Ordering::Relaxed) })
+    }
+
+    /// Refuses a member of the cluster that this one was restored from.
+    async fn admit_after_restore(&self, hello: &Hello) -> Result<(), Refusal> {
+        let Some(urls) = self.inbound.lock().urls_to_check(hello) else { return Ok(()) };
+        if !is_restored(hello.configuration) {
+            return Err(Refusal::OtherHistory);
+        }
+        match roster::ask_any(&self.inbound.config, &self.inbound.links, &urls).await {
+            Ok(roster) if self.inbound.is_of_this_cluster(&roster) => Ok(()),
+            Ok(_) => Err(Refusal::OtherHistory),
+            Err(error) => {
+                if let Some(unreported) = self.inbound.rejections.report() {
+                    let (peer, address) = (hex(hello.sender), Url::list(&urls));
+                    tracing::warn!(%peer, address, %error, unreported, "cannot reach a new peer to check its cluster");
+                }
+                // It may have moved. This refusal makes it send its member list.
+                Err(Refusal::UnknownSender { committed: 0 })
+            }
+        }
+    }
+
+    /// Admits one incarnation of a member: the recorded one, or else the first that connects. An
+    /// incarnation that knows of its loss of data replaces it, and the earlier one is refused from
+    /// then on.
+    fn admit_incarnation(&self, hello: &Hello) -> Result<(), Refusal> {
+        let (&Hello { sender, incarnation, .. }, mut senders) = (hello, self.inbound.lock());
+        if let Some(expected) = senders.expected(sender)
+            && expected != incarnation
+            && (!incarnation.is_reborn() || incarnation.is_replaced_by(expected))
+        {
+            return Err(Refusal::OtherIncarnation { theirs: expected.0 });
+        }
+        if incarnation.is_reborn() && senders.incarnations.get(&sender) != Some(&incarnation) {
+            // An older log does not show which members have their votes back.
+            let is_current = hello.configuration <= senders.logged;
+            if is_current && incarnation.is_quarantined(sender, &senders.admitted) {
+                if !senders.can_quarantine(self.inbound.identity, sender) {
+                    return Err(Refusal::TooManyReborn);
+                }
+                tracing::warn!(peer = %hex(sender), "peer rejoined after losing its data");
+            }
+            // Messages from before the loss must not be delivered any more.
+            senders.disconnect(sender);
+            self.inbound.inbox.reborn(sender);
+        }
+        senders.incarnations.insert(sender, incarnation);
+        self.inbound.inbox.peer_connected(sender, incarnation);
+        Ok(())
+    }
+
+    /// Logs a refusal, but not its repetitions.
+    fn report(&self, hello: &Hello, verdict: Result<(), Refusal>) {
+        let mut senders = self.inbound.lock();
+        let Err(refusal) = verdict else {
+            if hello.purpose != Purpose::Tell {
+                senders.reported.remove(&hello.sender);
+            }
+            return;
+        };
+        if senders.reported.len() >= REPORTED_MAX {
+            senders.reported.clear();
+        }
+        if senders.reported.insert(hello.sender, refusal) != Some(refusal) {
+            // The usual reasons would advise giving up the data of the restored peer.
+            let own = senders.latest.version;
+            let reason =
+                if is_restored(hello.configuration) && !is_restored(own) && recoveries(own) == 0 {
+                    Refusal::OtherHistory.to_string()
+                } else {
+                    refusal.for_refusing_member().to_owned()
+                };
+            tracing::warn!(
+                peer = %hex(hello.sender),
+                cluster = %format_args!("{:x}", hello.cluster),
+                protocol = hello.version,
+                own_protocol = VERSION,
+                meant_for = %hex(hello.receiver),
+                reason,
+                "refused a peer's connection"
+            );
+        }
+    }
+}
+
+async fn read_hello(stream: &mut Stream) -> Result<Hello, InboundError> {
+    let mut bytes = [0; HEAD_BYTES];
+    // A foreign program may send less than a Hello and wait for an answer.
+    stream.read_exact(&mut bytes[..MAGIC.len()]).await?;
+    if bytes[..MAGIC.len()] != MAGIC {
+        return Err(HandshakeError::NotAPeer.into());
+    }
+    stream.read_exact(&mut bytes[MAGIC.len()..]).await?;
+    let mut hello = Hello::decode_head(&bytes)?;
+    if hello.version == VERSION {
+        let mut tail = [0; TAIL_BYTES];
+        stream.read_exact(&mut tail).await?;
+        hello.decode_tail(&tail)?;
+    }
+    Ok(hello)
+}
