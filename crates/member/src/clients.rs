@@ -93,7 +93,7 @@ pub(super) struct ClientServices {
 
 impl ClientServices {
     pub(super) fn new(
-        Run { config, info, metrics, news, spawner }: &Run<'_>,
+        Run { config, info, metrics, damage, spawner, .. }: &Run<'_>,
         handle: &Handle<KvMachine>,
         routes: Routes,
         direct: DirectCalls,
@@ -101,7 +101,7 @@ impl ClientServices {
     ) -> Self {
         let probe = Probe::new(handle.clone(), Arc::clone(info));
         let site = Site { probe, metrics: Arc::clone(metrics), commit: COMMIT };
-        let console = console::pages(config, direct.backend(), site.clone(), news.damage.clone());
+        let console = console::pages(config, direct.backend(), site.clone(), damage.clone());
         let router = routes.into_axum_router();
         let router = router.fallback(async || {
             Status::unimplemented("unknown service or method").into_http::<Body>()

@@ -6,8 +6,11 @@ use axum::Router;
 use quorate_api::etcd::Backend;
 use quorate_api::http::Site;
 use quorate_console::{Console, Damage, now_ms};
+use quorate_runtime::RuntimeMetrics;
+use quorate_runtime::upkeep::RepairLog;
 
 use crate::config::ServerConfig;
+use crate::remedy::WORDING;
 
 /// The console shows only the latest damage.
 const DAMAGE_MAX: usize = 16;
@@ -17,6 +20,16 @@ const DAMAGE_MAX: usize = 16;
 pub(super) struct DamageHistory(Arc<Mutex<Vec<Damage>>>);
 
 impl DamageHistory {
+    /// A reporter of repairs that also notes the damage here.
+    pub(super) fn repair_log(&self, metrics: RuntimeMetrics) -> RepairLog {
+        let history = self.clone();
+        RepairLog {
+            metrics,
+            wording: &WORDING,
+            on_damage: Arc::new(move |cause| history.note(cause)),
+        }
+    }
+
     /// Remembers why the member repairs its data.
     pub(super) fn note(&self, cause: &str) {
         let mut found = self.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -13,8 +13,6 @@
 //! has every entry.
 
 use std::collections::BTreeMap;
-use std::fs::Permissions;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
@@ -25,17 +23,17 @@ use quorate_node::description::Description;
 use quorate_node::identity::Incarnation;
 use quorate_node::runtime::MachineError;
 use quorate_raft::{Configuration, Member, NodeId, Recovered, SnapshotMeta};
+pub(super) use quorate_runtime::upkeep::LOG_DIRECTORY;
+use quorate_runtime::upkeep::{DataPaths, finish_recovery};
 use quorate_store::StoreError;
 use quorate_wal::{self as wal, Wal, WalConfig, WalError};
 use thiserror::Error;
 
 use super::joining::Joined;
 use super::reachability::any_leads_to_same;
-use super::recovery::fresh_log;
 use crate::COMMIT;
 use crate::config::{Directories, ServerConfig, Url};
 
-pub(super) const LOG_DIRECTORY: &str = "log";
 pub(super) const STORE_DIRECTORY: &str = "store";
 /// Directories that etcd creates in its data directory.
 const ETCD_DIRECTORIES: [&str; 2] = ["member/wal", "member/snap"];
@@ -160,48 +158,21 @@ pub(super) fn first_configuration(config: &ServerConfig) -> Configuration {
     }
 }
 
-/// Whether the owner of this log has lost its data, and not regained its vote.
-pub(super) fn is_quarantined(owner: wal::Identity, log: &Recovered) -> bool {
-    Incarnation(owner.incarnation).is_quarantined(NodeId(owner.member), log.configuration())
-}
-
 /// A member that was added later has no name before its first start.
 fn name_and_urls(member: &Description) -> String {
     let urls = Url::list(&member.peer_urls);
     if member.name.is_empty() { urls } else { format!("{}={urls}", member.name) }
 }
 
-/// Takes the access to these directories from all but their owner. Earlier releases let every user
-/// read them.
-fn restrict_access(directories: &[&Path]) {
-    const OTHERS: u32 = 0o077;
-    for directory in directories {
-        let Ok(metadata) = std::fs::metadata(directory) else { continue };
-        let mode = metadata.permissions().mode();
-        if mode & OTHERS == 0 {
-            continue;
-        }
-        let restricted =
-            std::fs::set_permissions(directory, Permissions::from_mode(mode & !OTHERS));
-        if let Err(error) = restricted {
-            let directory = directory.display();
-            tracing::warn!(%directory, %error, "other users can read the data of this member");
+impl Directories<'_> {
+    /// Where the log and the store are.
+    pub(crate) fn paths(self) -> DataPaths {
+        DataPaths {
+            log_parent: self.log_parent.to_owned(),
+            state_parent: self.data.to_owned(),
+            state_name: STORE_DIRECTORY,
         }
     }
-}
-
-/// Makes the directories of log and store private, and their names durable. A process that was killed
-/// may have named them without a sync.
-pub(super) fn secure_names(
-    Directories { data, log_parent }: Directories<'_>,
-) -> Result<(), DiskError> {
-    restrict_access(&[&log_parent.join(LOG_DIRECTORY), &data.join(STORE_DIRECTORY)]);
-    for parent in [log_parent, data] {
-        if RealDisk.exists(parent)? {
-            RealDisk.sync_directory(parent)?;
-        }
-    }
-    Ok(())
 }
 
 /// Logs the start of a member whose store has the entries up to `recovered.applied`.
@@ -264,7 +235,7 @@ impl DataDirectory {
                 return Err(DataDirectoryError::Etcd { directory: directory.to_owned() });
             }
         }
-        fresh_log::finish(log_parent)?;
+        finish_recovery(log_parent)?;
         let log = log_parent.join(LOG_DIRECTORY);
         let has_log = Wal::exists(&RealDisk, &log)?;
         let beside_store = directory.join(LOG_DIRECTORY);
@@ -360,7 +331,7 @@ impl DataDirectory {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         let log_directory = directories.log_parent.join(LOG_DIRECTORY);
         if Self::find_log(directories)? {
-            secure_names(directories)?;
+            directories.paths().secure_names()?;
             let (log, recovered) =
                 Wal::open(disk, &log_directory, cluster, member, WalConfig::default())?;
             for repair in log.repairs() {

@@ -30,9 +30,7 @@ mod ports;
 mod reachability;
 mod readiness;
 mod recovery;
-mod rejoin;
 mod remedy;
-mod repair_news;
 mod restore;
 mod scrub;
 mod serving;
@@ -55,12 +53,13 @@ use quorate_net::threads::ClientThreads;
 use quorate_node::description::Description;
 use quorate_node::identity::ClusterId;
 use quorate_node::random_u64;
-use quorate_node::runtime::{Parts, Running, RuntimeConfig, StopReason, start_repairing};
+use quorate_node::runtime::{Handle, Parts, Running, RuntimeConfig, StopReason, start_repairing};
 use quorate_node::transport::{
     Inbox, Links, PeerIdentity, PeerListener, PeerTransport, TransportConfig,
 };
 use quorate_raft::{Config, Configuration, ElectionTimeout, LeaseReads, NodeId};
 use quorate_replica::{FlushConfig, ReplicaConfig};
+use quorate_runtime::upkeep::{Scrubber, is_quarantined};
 use quorate_service::Gate;
 use quorate_store::Trust;
 use tokio::task::JoinSet;
@@ -70,7 +69,6 @@ use authentication::authentication;
 pub use commit::COMMIT;
 use consul::{ConsulApi, Doors};
 pub use consul_agent::{discard_removed_member, find_cluster, run_agent};
-use data_directory::is_quarantined;
 pub use data_directory::{DataDirectory, DataDirectoryError};
 pub use discovery::{DiscoveryError, DnsError, discover};
 pub use etcd_layout::{directory_for_etcdutl, will_have_data};
@@ -88,9 +86,8 @@ use recovery::force_new_cluster;
 pub use recovery::{Answer, KnownMember, Recovery, RecoveryError, Up};
 pub use recovery::{Inspection, LogInspection, LogRange};
 pub use remedy::{after_refusal, after_stop};
-use repair_news::RepairLog;
 pub use restore::{RestoreError, restore};
-use scrub::Scrubber;
+use scrub::ScrubbedStore;
 use serving::{Apis, DRAIN_MS_MAX, Stop};
 use shared::Run;
 pub use start_error::StartError;
@@ -197,8 +194,8 @@ async fn start_and_serve(
     let metrics = metrics(config, &info);
     links.metrics = metrics.peers.clone();
     metrics.runtime.repairs.inc_by(*repairs);
-    let news = RepairLog { metrics: metrics.runtime.clone(), damage: damage.clone() };
-    let run = Run { config, info, metrics, news, spawner };
+    let news = damage.repair_log(metrics.runtime.clone());
+    let run = Run { config, info, metrics, news, damage: damage.clone(), spawner };
     let (log, leases) = (opened.data.log.reader(), opened.machine.hooks().lease_clock());
     let disk = opened.data.incarnation;
     let running = start_member(&run, opened, &known, peers, links)?;
@@ -211,9 +208,9 @@ async fn start_and_serve(
         helpers
             .spawn(backups::run(options.clone(), gate, disk, run.metrics.backups.clone()).boxed());
     }
-    let scrubber = Scrubber { handle: handle.clone(), log, news: run.news.clone() };
+    let scrubber = Scrubber::new(config.directories().paths(), log, run.news.clone());
     let mut damage = None;
-    let stop = until_stop(&run, scrubber, ports, signal, &mut damage);
+    let stop = until_stop(&run, handle, scrubber, ports, signal, &mut damage);
     apis.serve(config, &running, clients, stop).await;
     helpers.shutdown().await;
     Ok((running, damage))
@@ -222,12 +219,13 @@ async fn start_and_serve(
 /// Waits for the signal to stop, or for `damage` that the running member cannot repair.
 async fn until_stop(
     Run { config, info, .. }: &Run<'_>,
+    handle: &Handle<KvMachine>,
     scrubber: Scrubber,
     ports: &mut KeptPorts,
     signal: impl Future<Output = &'static str>,
     damage: &mut Option<StopReason>,
 ) -> Stop {
-    let handle = &scrubber.handle;
+    let store = ScrubbedStore { handle };
     let outvoted = async {
         // First, because a member that agrees with the others clears its own alarm.
         lost_writes::until_disarmed(config, handle, info).await;
@@ -240,7 +238,7 @@ async fn until_stop(
             return Stop::Asked;
         }
         reason = handle.failed_read() => reason,
-        reason = scrubber.run(config), if config.auto_repair => reason,
+        reason = scrubber.run(&store, config.scrub_interval), if config.auto_repair => reason,
         () = outvoted, if config.auto_repair => StopReason::Differs,
     };
     tracing::error!(%reason, "stopping, because the data of this member is unusable");
@@ -322,13 +320,18 @@ async fn open_data(
 
 fn start_member(
     Run { config, metrics, news, spawner, .. }: &Run<'_>,
-    mut opened: Opened,
+    Opened { data, machine, findings }: Opened,
     known: &Configuration,
     listeners: Vec<PeerListener>,
     links: &Links,
 ) -> Result<Running<KvMachine>, StartError> {
-    let repairs = repair_news::begin(config, &mut opened, known, news);
-    let Opened { data, machine, .. } = opened;
+    let name = |(&id, member)| {
+        let published = machine.member(id).map(|attributes| attributes.name.clone());
+        (id, published.unwrap_or_else(|| Description::of(member).name))
+    };
+    let names = known.members.iter().map(name).collect();
+    let mut repairs = news.begin(&data.log, data.recovered.last_id(), findings, names);
+    repairs.mends_entries = config.auto_repair;
     let quarantined = is_quarantined(data.log.identity(), &data.recovered);
     if quarantined {
         tracing::warn!(

@@ -1,5 +1,4 @@
-//! Opens the log and the store of a member together. Damage in either does not fail the start if
-//! peers could mend it: the member then runs with what is intact, and repairs the rest.
+//! Opens the store of a member together with its log.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -8,14 +7,12 @@ use quorate_api::machine::{DatabaseConfig, KvMachine};
 use quorate_disk::RealDisk;
 use quorate_node::identity::Incarnation;
 use quorate_raft::SnapshotMeta;
-use quorate_raft::repair::Remains;
 use quorate_replica::StateMachine as _;
+use quorate_runtime::upkeep::{Findings, FoundState, OpenError, OpenedLog, finish_log, read_log};
 use quorate_store::{MendingStart, StoreError, Trust};
-use quorate_wal::{LogStart, StartedLog, Wal, WalConfig, WalError};
+use quorate_wal::{LogStart, WalConfig};
 
-use super::data_directory::{
-    LOG_DIRECTORY, STORE_DIRECTORY, first_configuration, log_opened_store, secure_names,
-};
+use super::data_directory::{STORE_DIRECTORY, first_configuration, log_opened_store};
 use super::{DataDirectory, DataDirectoryError};
 use crate::config::ServerConfig;
 
@@ -23,11 +20,7 @@ use crate::config::ServerConfig;
 pub(super) struct Opened {
     pub(super) data: DataDirectory,
     pub(super) machine: KvMachine,
-    pub(super) remains: Option<Remains>,
-    /// What was wrong with the log, unless a power failure explains it.
-    pub(super) log_damage: Option<String>,
-    /// What was wrong with the store, if the log replaces it.
-    pub(super) replayed_after: Option<StoreError>,
+    pub(super) findings: Findings,
 }
 
 /// The store of a member that starts.
@@ -40,49 +33,33 @@ struct Store {
 
 /// Opens the data of a member that has a log.
 pub(super) fn open(config: &ServerConfig, trust: Trust) -> Result<Opened, DataDirectoryError> {
-    let directory = config.directories().log_parent.join(LOG_DIRECTORY);
-    secure_names(config.directories())?;
-    let no_log = || WalError::NoLog { directory: directory.clone() };
-    let owner = Wal::owner(&RealDisk, &directory)?.ok_or_else(no_log)?;
-    let disk = Arc::new(RealDisk);
-    let start =
-        LogStart::read(disk, &directory, owner.cluster, owner.member, WalConfig::default())?;
+    let start = read_log(&config.directories().paths(), WalConfig::default())?;
     if start.is_damaged() && !config.auto_repair {
         return Err(start.into_problem().expect("a damaged log has a problem").into());
     }
     let began = Instant::now();
     let Store { machine, state, warnings, replayed_after } = open_store(config, &start, trust)?;
-    let lists = [start.recovered().configuration(), machine.configuration()];
-    if lists.iter().all(|list| list.members.len() == 1) {
-        // No peer can help.
-        if start.is_damaged() && start.lacks_committed(state.as_ref()) {
-            return Err(start.into_problem().expect("a damaged log has a problem").into());
-        }
-        if let Some(damage) =
-            machine.mender().filter(|it| it.lacks_state()).and_then(|it| it.damage())
-        {
-            return Err(damage.into());
-        }
-    }
-    let log_damage = start.problem().filter(|_| start.is_damaged()).map(describe);
-    let founders = founders(config, &start);
-    let StartedLog { log, mut recovered, remains, .. } =
-        start.finish(state.as_ref().or(founders.as_ref()))?;
-    recovered.applied = state.map_or(recovered.snapshot.last.index, |state| state.last.index);
+    let found = FoundState {
+        meta: state.as_ref(),
+        lost_by: machine
+            .mender()
+            .filter(|mender| mender.lacks_state())
+            .and_then(|mender| mender.damage()),
+        replayed_after: replayed_after.as_ref().map(ToString::to_string),
+    };
+    let founders = |owner: quorate_wal::Identity| {
+        let is_founder = (owner.cluster, owner.member) == (config.cluster.0, config.member.0);
+        is_founder.then(|| first_configuration(config))
+    };
+    let OpenedLog { log, recovered, findings } =
+        finish_log(start, found, founders).map_err(|error| match error {
+            OpenError::Log(error) => DataDirectoryError::Log(error),
+            OpenError::State(error) => DataDirectoryError::Store(error),
+        })?;
     log_opened_store(&machine, &recovered, &warnings, began);
     let data =
         DataDirectory { incarnation: Incarnation(log.identity().incarnation), log, recovered };
-    Ok(Opened { data, machine, remains, log_damage, replayed_after })
-}
-
-/// The first snapshot of a log that has lost it, if the flags are those that founded its cluster.
-/// Without it and without a store, the member would know no peers, and could not be elected.
-fn founders(config: &ServerConfig, log: &LogStart) -> Option<SnapshotMeta> {
-    let quorate_wal::Identity { cluster, member, .. } = log.identity();
-    let is_founder = (cluster, member) == (config.cluster.0, config.member.0);
-    let is_lost = log.is_damaged() && log.recovered().snapshot == SnapshotMeta::default();
-    (is_founder && is_lost)
-        .then(|| SnapshotMeta { configuration: first_configuration(config), ..Default::default() })
+    Ok(Opened { data, machine, findings })
 }
 
 fn open_store(
@@ -110,14 +87,4 @@ fn open_store(
     let opened = KvMachine::open_mending(disk, &root, identity, log.recovered(), start, limits)?;
     let (machine, state) = (opened.database, opened.state);
     Ok(Store { machine, state, warnings: opened.warnings, replayed_after: opened.replayed_after })
-}
-
-/// Describes damage that is being repaired. The error's own text is for a start that fails.
-pub(super) fn describe(error: &WalError) -> String {
-    match error {
-        WalError::Corrupt { file, offset, why } => {
-            format!("{} is damaged at byte {offset}: {why}", file.display())
-        }
-        other => other.to_string(),
-    }
 }

@@ -13,74 +13,30 @@
 //! `quorate recover` does not support certificates yet. Members with only https peer URLs always
 //! count as down.
 
-mod dry_disk;
-pub(super) mod fresh_log;
 mod inspection;
 mod preview;
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use quorate_disk::{DiskError, RealDisk};
-use quorate_node::description::Description;
-use quorate_node::identity::{ClusterId, Incarnation};
+use quorate_disk::DiskError;
 use quorate_node::runtime::MachineError;
-use quorate_node::transport::{Links, RosterError, TransportConfig, ask_roster};
-use quorate_raft::{Configuration, Entry, EntryId, NodeId, Payload, Persist, Recovered};
-use quorate_wal::{self as wal, Wal, WalConfig, WalError};
+use quorate_node::transport::Links;
+use quorate_raft::EntryId;
+use quorate_runtime::upkeep::{Refusal, Survivor};
+use quorate_wal::{self as wal, WalConfig, WalError};
 use thiserror::Error;
 
-use super::data_directory::{LOG_DIRECTORY, STORE_DIRECTORY, is_quarantined};
+use super::data_directory::{LOG_DIRECTORY, STORE_DIRECTORY};
 use crate::config::{Directories, Url};
 pub use inspection::{Inspection, LogInspection};
 use preview::Preview;
+pub use quorate_runtime::upkeep::{Answer, KnownMember, Up};
 pub use quorate_service::doctor::LogRange;
-
-/// Timeout for each member's answer.
-const ASKING_MS_MAX: u64 = 2000;
 
 /// The data of a stopped member. Its log is locked, so that the member cannot start meanwhile.
 pub struct Recovery {
-    /// Contains the directory of the log.
-    log_parent: PathBuf,
-    log: Wal,
-    recovered: Recovered,
+    survivor: Survivor,
     preview: Preview,
-}
-
-/// A member of the cluster, according to the log and its own answer.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KnownMember {
-    /// Its ID.
-    pub id: NodeId,
-    /// Its name; empty if it has never started.
-    pub name: String,
-    /// Its peer URLs.
-    pub peer_urls: Vec<Url>,
-    /// Whether it is a voter.
-    pub votes: bool,
-    /// Its answer.
-    pub answer: Answer,
-}
-
-/// The answer of a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
-    /// Unreachable, or a member of another cluster.
-    None,
-    /// Accepts connections but does not answer.
-    Silence,
-    /// Running.
-    Up(Up),
-}
-
-/// The state of a running member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Up {
-    /// How many times its cluster was recovered by force.
-    pub recoveries: u64,
-    /// Whether it has never lost its data, and so takes part in elections.
-    pub can_elect: bool,
 }
 
 /// Why a recovery is refused. No data was changed.
@@ -217,24 +173,18 @@ impl Recovery {
         directories: Directories<'_>,
         last_survivor: bool,
     ) -> Result<Self, RecoveryError> {
-        let Directories { data, log_parent } = directories;
-        fresh_log::finish(log_parent)?;
-        let log_directory = log_parent.join(LOG_DIRECTORY);
-        let Some(owner) = Wal::owner(&RealDisk, &log_directory)? else {
-            return Err(RecoveryError::NoLog { directory: log_parent.display().to_string() });
+        let paths = directories.paths();
+        let Some(survivor) = Survivor::open(&paths, WalConfig::default())? else {
+            return Err(RecoveryError::NoLog { directory: paths.log_parent.display().to_string() });
         };
-        let wal::Identity { cluster, member, .. } = owner;
-        let disk = Arc::new(RealDisk);
-        let config = WalConfig::default();
-        let (log, recovered) = Wal::open(disk, &log_directory, cluster, member, config)?;
-        if is_quarantined(owner, &recovered) && !last_survivor {
+        if survivor.is_reborn() && !last_survivor {
             return Err(RecoveryError::Reborn);
         }
-        if recovered.configuration().members.is_empty() {
+        if survivor.is_empty() {
             return Err(RecoveryError::Empty);
         }
-        let preview = Preview::of(&data.join(STORE_DIRECTORY), &log, &recovered)?;
-        Ok(Self { log_parent: log_parent.to_owned(), log, recovered, preview })
+        let preview = Preview::of(&paths.state(), &survivor.log, &survivor.recovered)?;
+        Ok(Self { survivor, preview })
     }
 
     /// The bytes of keys, services and ACLs of Consul's API that the member would serve.
@@ -249,32 +199,21 @@ impl Recovery {
 
     /// The IDs of the member and its cluster, and the incarnation of its data directory.
     pub fn identity(&self) -> wal::Identity {
-        self.log.identity()
+        self.survivor.log.identity()
     }
 
     /// The last entry of its log. If several members survive, recover the one with the latest.
     pub fn last(&self) -> EntryId {
-        self.recovered.last_id()
+        self.survivor.recovered.last_id()
     }
 
     /// Lists all members, and asks the others concurrently whether they are running.
     pub async fn members(&self) -> Vec<KnownMember> {
-        let configuration: &Configuration = self.recovered.configuration();
-        let identity = self.log.identity();
-        let mut asked = Vec::new();
-        for (&id, member) in &configuration.members {
-            let Description { name, peer_urls, .. } = Description::of(member);
-            let name = self.preview.names.get(&id).cloned().unwrap_or(name);
-            let urls = if id.0 == identity.member { Vec::new() } else { peer_urls.clone() };
-            let asking = tokio::spawn(ask(id, urls, ClusterId(identity.cluster)));
-            let votes = configuration.is_voter(id);
-            let answer = Answer::None;
-            asked.push((KnownMember { id, name, peer_urls, votes, answer }, asking));
-        }
-        let mut members = Vec::new();
-        for (mut member, asking) in asked {
-            member.answer = asking.await.unwrap_or(Answer::None);
-            members.push(member);
+        let mut members = self.survivor.members(&Links::default()).await;
+        for member in &mut members {
+            if let Some(published) = self.preview.names.get(&member.id) {
+                member.name.clone_from(published);
+            }
         }
         members
     }
@@ -284,64 +223,32 @@ impl Recovery {
     /// # Errors
     /// A recovery is unnecessary or unsafe.
     pub fn check(&self, members: &[KnownMember]) -> Result<(), RecoveryError> {
-        let configuration = self.recovered.configuration();
-        let recoveries = configuration.recoveries();
-        let lost_its_data = is_quarantined(self.log.identity(), &self.recovered);
-        // A member that lost its data has no vote.
-        let own = (!lost_its_data).then_some(NodeId(self.log.identity().member));
-        let mut up: Vec<NodeId> = own.into_iter().collect();
-        for member in members {
-            let address = Url::list(&member.peer_urls);
-            let state = match member.answer {
-                Answer::None => continue,
-                Answer::Silence => {
-                    return Err(RecoveryError::Silent { id: member.id.0, address });
-                }
-                Answer::Up(state) => state,
-            };
-            if state.recoveries > recoveries {
-                return Err(RecoveryError::RecoveredAlready { id: member.id.0, address });
+        self.survivor.check(members).map_err(|refusal| match refusal {
+            Refusal::Silent(member) => {
+                RecoveryError::Silent { id: member.id.0, address: Url::list(&member.peer_urls) }
             }
-            if state.can_elect && member.votes && lost_its_data {
-                return Err(RecoveryError::BetterSurvivor { id: member.id.0, address });
+            Refusal::RecoveredAlready(member) => RecoveryError::RecoveredAlready {
+                id: member.id.0,
+                address: Url::list(&member.peer_urls),
+            },
+            Refusal::BetterSurvivor(member) => RecoveryError::BetterSurvivor {
+                id: member.id.0,
+                address: Url::list(&member.peer_urls),
+            },
+
+            Refusal::MajorityIsThere { up, voters } => {
+                RecoveryError::MajorityIsThere { up, voters }
             }
-            if state.can_elect {
-                up.push(member.id);
-            }
-        }
-        // A joint configuration needs a majority of both halves.
-        let halves = [&configuration.voters, &configuration.outgoing];
-        let there =
-            halves.map(|half| (up.iter().filter(|id| half.contains(id)).count(), half.len()));
-        if there.iter().all(|&(up, voters)| voters == 0 || up > voters / 2) {
-            let [(up, voters), _] = there;
-            return Err(RecoveryError::MajorityIsThere { up, voters });
-        }
-        Ok(())
+        })
     }
 
     /// Makes this member the only one of its cluster. Durable when it returns.
     ///
     /// # Errors
     /// [`Recovery::check`] fails, or the log cannot be written.
-    pub fn force(mut self, members: &[KnownMember]) -> Result<EntryId, RecoveryError> {
+    pub fn force(self, members: &[KnownMember]) -> Result<EntryId, RecoveryError> {
         self.check(members)?;
-        // The forced entry ends the debt of a damaged log, and the next start would remove its remains.
-        self.log.reader().keep_remains(self.last())?;
-        let identity = self.log.identity();
-        let survivor = NodeId(identity.member);
-        let mut forced = self.recovered.force_sole_voter(survivor);
-        let written = forced.entries.last().expect("a recovery writes an entry").id;
-        if is_quarantined(identity, &self.recovered) {
-            // The member may vote again: in the recovered cluster, its forgotten votes do not
-            // matter.
-            let identity = wal::Identity { incarnation: Incarnation::fresh().0, ..identity };
-            record_incarnation(&mut forced, survivor, identity.incarnation);
-            fresh_log::replace(&self.log_parent, &self.log, &self.recovered, identity, forced)?;
-        } else {
-            self.log.append(&[forced])?;
-        }
-        Ok(written)
+        Ok(self.survivor.force()?)
     }
 }
 
@@ -366,53 +273,4 @@ pub(super) async fn force_new_cluster(directories: Directories<'_>) -> Result<()
          others again with empty data directories"
     );
     Ok(())
-}
-
-/// Records the survivor's incarnation in the forced configuration, because peers would reject
-/// another one.
-fn record_incarnation(forced: &mut Persist, survivor: NodeId, incarnation: u64) {
-    for Entry { payload, .. } in &mut forced.entries {
-        if let Payload::Configuration { configuration, .. } = payload {
-            let mut recorded = Configuration::clone(configuration);
-            recorded.members.entry(survivor).or_default().incarnation = incarnation;
-            *configuration = recorded.into();
-        }
-    }
-}
-
-/// Asks the member at these addresses whether it is running. A timeout at one address takes
-/// precedence over failures at others.
-async fn ask(member: NodeId, addresses: Vec<Url>, cluster: ClusterId) -> Answer {
-    let config =
-        TransportConfig { handshake_timeout_ms: ASKING_MS_MAX, ..TransportConfig::default() };
-    let mut answer = Answer::None;
-    for address in addresses {
-        match ask_roster(&config, &Links::default(), &address).await {
-            Ok(roster) if roster.cluster == cluster => {
-                let recoveries = roster.configuration.recoveries();
-                let known = roster.configuration.members.get(&member);
-                let lost = known.is_some_and(|known| Incarnation(known.incarnation).is_reborn());
-                return Answer::Up(Up { recoveries, can_elect: !lost });
-            }
-            Err(RosterError::Late) => answer = Answer::Silence,
-            Ok(_) | Err(_) => {}
-        }
-    }
-    answer
-}
-
-#[cfg(test)]
-mod tests {
-    use testkit_core::free_port;
-
-    use super::*;
-
-    /// A paused member may have more data, so a failure at its next URL must not hide it.
-    #[tokio::test]
-    async fn a_timeout_at_one_url_takes_precedence() {
-        let url = |port| Url::new("127.0.0.1", port);
-        let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let addresses = vec![url(silent.local_addr().expect("bound").port()), url(free_port())];
-        assert_eq!(ask(NodeId(1), addresses, ClusterId(1)).await, Answer::Silence);
-    }
 }

@@ -6,12 +6,23 @@ use std::io::{self, ErrorKind};
 use quorate_disk::DiskError;
 use quorate_node::runtime::{LogError, MachineError, StopReason};
 use quorate_raft::Fault;
+use quorate_runtime::upkeep::Wording;
 use quorate_store::StoreError;
 use quorate_wal::WalError;
 
 use super::StartError;
 use super::data_directory::DataDirectoryError;
 use crate::config::Url;
+
+/// The server's part of the messages about repairs.
+pub(super) const WORDING: Wording = Wording {
+    state: "store",
+    after_lost_majority: "recover the cluster (docs/operating/recovery.md)",
+    after_lost_entry: "restore a backup or run quorate recover",
+    state_waits: "no running peer has sent the damaged records, so reads of them fail; start the \
+         members that are down, and keep all data directories as they are. If all run, see \
+         docs/operating/repair.md",
+};
 
 const WITHOUT_ITS_DATA: &str = "; keep this directory: it may hold the last copy of a write. If \
      quorate doctor shows that the other members serve, move it away and start the member with an \

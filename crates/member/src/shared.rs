@@ -5,9 +5,10 @@ use std::sync::Arc;
 use quorate_api::etcd::ClusterInfo;
 use quorate_api::metrics::Metrics;
 use quorate_net::threads::Spawner;
+use quorate_runtime::upkeep::RepairLog;
 
 use crate::config::MemberConfig;
-use crate::repair_news::RepairLog;
+use crate::console::DamageHistory;
 
 /// What the parts of a member share from one start to the next stop.
 pub(crate) struct Run<'a> {
@@ -15,5 +16,6 @@ pub(crate) struct Run<'a> {
     pub(crate) info: Arc<ClusterInfo>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) news: RepairLog,
+    pub(crate) damage: DamageHistory,
     pub(crate) spawner: &'a Spawner,
 }

@@ -222,7 +222,9 @@ impl<M: HostedMachine, T: Transport> Consensus<M, T> {
                     waiting.into_iter().for_each(|read| read.fail(ReadError::Failed(failure)));
                 }
                 Action::ChangeRole { change, stepped_down } => {
-                    stepped_down.into_iter().for_each(log_step_down);
+                    stepped_down
+                        .into_iter()
+                        .for_each(|why| log_step_down(why, self.shared.disk_name));
                     log_role(self.member, &change);
                     // They announce an earlier term, so every receiver would ignore them.
                     self.transport.stop_snapshots();
@@ -383,11 +385,10 @@ fn log_configuration(configuration: &Configuration) {
     tracing::info!(version, voters, learners, joint, recorded, "using cluster configuration");
 }
 
-fn log_step_down(why: StepDown) {
+fn log_step_down(why: StepDown, disk_name: &str) {
+    let stalled = format!("{disk_name} has not completed a write for an election timeout");
     let (is_problem, reason) = match why {
-        StepDown::DiskStalled => {
-            (true, "the disk of --data-dir has not completed a write for an election timeout")
-        }
+        StepDown::DiskStalled => (true, stalled.as_str()),
         StepDown::QuorumLost => (true, "no contact with a quorum for an election timeout"),
         StepDown::Fault => (true, "this member has a fault, reported next"),
         StepDown::LaterTerm => (false, "another member has a higher term"),

@@ -32,7 +32,7 @@
 //!
 //! Every error after which the member must not continue stops it with one [`StopReason`]: a failed
 //! write to the log or store, a failed check in the replica, a command of a later version, or a
-//! panic.
+//! panic. [`upkeep`] decides whether the member starts again.
 
 mod apply;
 mod callers;
@@ -66,6 +66,7 @@ mod standing;
 mod store;
 #[cfg(test)]
 mod tests;
+pub mod upkeep;
 
 pub use clock::Clock;
 pub use config::{HostedMachine, Parts, RuntimeConfig};

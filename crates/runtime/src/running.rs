@@ -20,7 +20,7 @@ use super::handle::Handle;
 use super::log::{LogReader, LogWriter};
 use super::log_threads::{run_reader, run_writer};
 use super::repairer::{Repairer, Repairs};
-use super::shared::Shared;
+use super::shared::{DISK_NAME, Shared};
 use super::{history, repair, store};
 
 /// The optional parts of a member.
@@ -30,13 +30,15 @@ pub struct Options<M: StateMachine> {
     pub repairs: Option<Repairs>,
     /// Wraps an error of the state machine. The default is [`Failure::new`].
     pub failure: fn(M::Error) -> Failure,
+    /// What messages call the disk of the log.
+    pub disk_name: &'static str,
     /// A stopped member, whose receivers get this one's status, role and readiness.
     pub(super) predecessor: Option<Handle<M>>,
 }
 
 impl<M: StateMachine> Default for Options<M> {
     fn default() -> Self {
-        Self { repairs: None, failure: Failure::new, predecessor: None }
+        Self { repairs: None, failure: Failure::new, disk_name: DISK_NAME, predecessor: None }
     }
 }
 
@@ -58,7 +60,7 @@ pub fn start<M: HostedMachine, W: LogWriter, R: LogReader, T: Transport>(
     options: Options<M>,
     transport: impl FnOnce(&Handle<M>) -> Arc<T>,
 ) -> io::Result<Running<M>> {
-    let Options { mut repairs, failure, predecessor } = options;
+    let Options { mut repairs, failure, disk_name, predecessor } = options;
     let earlier = predecessor.as_ref().map(|handle| &*handle.shared);
     let Parts { machine, mut writer, reader, committed, config, metrics, .. } = parts;
     let clock = Clock::start();
@@ -76,6 +78,7 @@ pub fn start<M: HostedMachine, W: LogWriter, R: LogReader, T: Transport>(
         repairer: repairs.map(|repairs| Repairer::new(repairs, machine.mender())),
         source: Mutex::new(machine.snapshot_source()),
         failure,
+        disk_name,
         ..Shared::new(config, metrics, runtime.handle.clone(), &replica, earlier)
     });
     shared.watch_mender();

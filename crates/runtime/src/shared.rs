@@ -24,6 +24,9 @@ use super::repairer::{RepairNews, Repairer};
 use super::requests::Requests;
 use super::standing::StandingConfirmation;
 
+/// The default of `Options::disk_name`.
+pub(super) const DISK_NAME: &str = "the disk";
+
 /// Reads and receives the snapshots of a state machine.
 pub(super) type Source<M> = Arc<dyn SnapshotSource<M>>;
 
@@ -51,6 +54,8 @@ pub(super) struct Shared<M: StateMachine> {
     pub(super) repairer: Option<Repairer<M>>,
     /// See `Options::failure`.
     pub(super) failure: fn(M::Error) -> Failure,
+    /// See `Options::disk_name`.
+    pub(super) disk_name: &'static str,
     pub(super) status: watch::Sender<Status>,
     /// Unlike `role`, it is set before any other thread works for that term.
     pub(super) term: AtomicU64,
@@ -96,6 +101,7 @@ impl<M: StateMachine> Shared<M> {
             source: Mutex::new(None),
             repairer: None,
             failure: Failure::new,
+            disk_name: DISK_NAME,
             status: publish(earlier.map(|it| &it.status), replica.status()),
             term: replica.status().role.term.0.into(),
             role: publish(earlier.map(|it| &it.role), replica.status().role),

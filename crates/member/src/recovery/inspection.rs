@@ -6,10 +6,10 @@ use std::sync::Arc;
 use quorate_disk::RealDisk;
 use quorate_node::description::Description;
 use quorate_raft::{LogIndex, NodeId};
+use quorate_runtime::upkeep::DryDisk;
 use quorate_service::doctor::LogRange;
 use quorate_wal::{Identity, LogStart, Wal, WalConfig};
 
-use super::dry_disk::DryDisk;
 use super::{LOG_DIRECTORY, Preview, RecoveryError, STORE_DIRECTORY};
 use crate::config::Directories;
 

@@ -7,15 +7,11 @@ use std::sync::Arc;
 
 use quorate_api::machine::{DatabaseConfig, KvMachine};
 use quorate_node::runtime::MachineError;
-use quorate_raft::{NodeId, Payload, Recovered};
-use quorate_replica::StateMachine;
+use quorate_raft::{NodeId, Recovered};
+use quorate_runtime::upkeep::{DryDisk, OpenError, replay};
 use quorate_wal::{self as wal, Wal};
 
 use super::RecoveryError;
-use super::dry_disk::DryDisk;
-
-/// Bytes of entries to read at a time.
-const READ_BYTES: usize = 8 << 20;
 
 /// The state of a member after a recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,15 +46,10 @@ impl Preview {
         };
         let opened = KvMachine::open(disk, store, identity, recovered, config);
         let (mut machine, applied, _) = opened.map_err(refused)?;
-        let mut next = applied.next();
-        while next <= recovered.last {
-            for entry in log.read(next, recovered.last, READ_BYTES)? {
-                next = entry.id.index.next();
-                if let Payload::Command { request, data } = entry.payload {
-                    let _answer = machine.apply(entry.id, request, &data).map_err(refused)?;
-                }
-            }
-        }
+        replay(&mut machine, log, applied, recovered.last).map_err(|error| match error {
+            OpenError::Log(error) => RecoveryError::Log(error),
+            OpenError::State(error) => refused(error),
+        })?;
         let ids = recovered.configuration().members.keys();
         let names = ids.filter_map(|&id| Some((id, machine.member(id)?.name.clone())));
         let (keys, revision) = (machine.kv().key_count(), machine.kv().revision().0);

@@ -58,6 +58,7 @@ pub(crate) fn launch<M: HostedMachine, W: LogWriter, R: LogReader>(
 ) -> io::Result<Running<M>> {
     let mut options = Options::default();
     (options.repairs, options.failure) = (repairs, failure);
+    options.disk_name = "the disk of --data-dir";
     earlier.into_iter().for_each(|earlier| options.succeed(&earlier.group));
     let (config, mut made) = (parts.config.clone(), None);
     let threads = quorate_runtime::start(parts, options, |group| {

@@ -1,24 +1,27 @@
-//! Tells the operator what a member's repair finds and does: in the log, the metrics and the console.
+//! Reports what a member's repair finds and does: in the log, in the metrics, and to its host.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
+use std::sync::Arc;
 
-use quorate_node::description::Description;
-use quorate_node::metrics::RuntimeMetrics;
-use quorate_node::runtime::{RepairNews, Repairs};
-use quorate_raft::{Configuration, NodeId};
+use quorate_raft::{EntryId, NodeId};
 use quorate_replica::repair::Report;
-use quorate_wal::WalError;
+use quorate_wal::{Wal, WalError};
 
-use super::console::DamageHistory;
-use super::opening::{Opened, describe};
-use crate::config::ServerConfig;
+use super::opening::{Findings, describe};
+use super::wording::Wording;
+use crate::metrics::RuntimeMetrics;
+use crate::repairer::{RepairNews, Repairs};
 
 /// Reports the start and the end of repairs.
 #[derive(Clone)]
-pub(super) struct RepairLog {
-    pub(super) metrics: RuntimeMetrics,
-    pub(super) damage: DamageHistory,
+pub struct RepairLog {
+    /// They count the repairs.
+    pub metrics: RuntimeMetrics,
+    /// The host's terms.
+    pub wording: &'static Wording,
+    /// Receives the description of each damage. It must not wait.
+    pub on_damage: Arc<dyn Fn(&str) + Send + Sync>,
 }
 
 /// The reporter of one start of a member.
@@ -29,51 +32,49 @@ struct Reporter {
     was_log_damaged: bool,
 }
 
-/// Reports what the start has found, and returns the settings of the member's repair.
-pub(super) fn begin(
-    config: &ServerConfig,
-    opened: &mut Opened,
-    members: &Configuration,
-    news: &RepairLog,
-) -> Repairs {
-    let log = &opened.data.log;
-    log.repairs().iter().for_each(|copy| tracing::warn!("{copy}"));
-    news.metrics.repairs.inc_by(u64::from(!log.repairs().is_empty()));
-    if let Some(damage) = &opened.replayed_after {
-        news.found(&damage.to_string());
-        news.repaired("its log has every entry, and replaces the store");
-    }
-    opened.log_damage.iter().for_each(|damage| news.found(damage));
-    let last = opened.data.recovered.last_id();
-    if opened.remains.as_ref().is_some_and(|remains| remains.owed > last) {
-        tracing::warn!(
-            %last,
-            "the log has lost entries at its end, by a power failure or by damage; this member votes \
-             as if it had them, and asks its peers for copies"
-        );
-    }
-    let name = |(&id, member)| {
-        let published = opened.machine.member(id).map(|attributes| attributes.name.clone());
-        (id, published.unwrap_or_else(|| Description::of(member).name))
-    };
-    let names = members.members.iter().map(name).collect();
-    let was_log_damaged = opened.log_damage.is_some();
-    let reporter = Reporter { names, log: news.clone(), was_log_damaged };
-    let mut repairs = Repairs::new(log.reader());
-    (repairs.remains, repairs.mends_entries) = (opened.remains.take(), config.auto_repair);
-    repairs.tell = Box::new(move |news| reporter.tell(&news));
-    repairs
-}
-
 impl RepairLog {
+    /// Reports what the start has found, and returns the settings of the member's repair. `last` is
+    /// the last entry of the log. Messages use these `names` for members.
+    pub fn begin(
+        &self,
+        log: &Wal,
+        last: EntryId,
+        Findings { remains, log_damage, replayed_after }: Findings,
+        names: BTreeMap<NodeId, String>,
+    ) -> Repairs {
+        log.repairs().iter().for_each(|copy| tracing::warn!("{copy}"));
+        self.metrics.repairs.inc_by(u64::from(!log.repairs().is_empty()));
+        if let Some(damage) = &replayed_after {
+            self.found(damage);
+            self.repaired(&format!(
+                "its log has every entry, and replaces the {}",
+                self.wording.state
+            ));
+        }
+        log_damage.iter().for_each(|damage| self.found(damage));
+        if remains.as_ref().is_some_and(|remains| remains.owed > last) {
+            tracing::warn!(
+                %last,
+                "the log has lost entries at its end, by a power failure or by damage; this member \
+                 votes as if it had them, and asks its peers for copies"
+            );
+        }
+        let reporter = Reporter { names, log: self.clone(), was_log_damaged: log_damage.is_some() };
+        Repairs {
+            remains,
+            tell: Box::new(move |news| reporter.tell(&news)),
+            ..Repairs::new(log.reader())
+        }
+    }
+
     /// Reports damage that a repair will mend.
-    pub(super) fn found(&self, damage: &str) {
+    pub fn found(&self, damage: &str) {
         tracing::warn!(damage, "the data of this member is damaged; repairing it");
-        self.damage.note(damage);
+        (self.on_damage)(damage);
     }
 
     /// Reports the end of a repair.
-    pub(super) fn repaired(&self, how: &str) {
+    pub fn repaired(&self, how: &str) {
         self.metrics.repairs.inc();
         tracing::warn!(how, "repaired the data of this member; its disk may be failing");
     }
@@ -91,11 +92,11 @@ impl Reporter {
                  were never acknowledged; after damage to the disk, they may have been"
             ),
             RepairNews::Report(report) => self.report(report),
-            _ => {}
         }
     }
 
     fn report(&self, report: &Report) {
+        let Wording { state, after_lost_entry, state_waits, .. } = self.log.wording;
         let repaired = |how: &str| self.log.repaired(how);
         match report {
             Report::LogRestored if self.was_log_damaged => repaired("its log needs no more copies"),
@@ -105,10 +106,10 @@ impl Reporter {
             }
             Report::EntriesCovered(index) => {
                 repaired(&format!(
-                    "its store has the entries up to {index}, so its log drops them"
+                    "its {state} has the entries up to {index}, so its log drops them"
                 ));
             }
-            Report::StateMended => repaired("its store is intact again"),
+            Report::StateMended => repaired(&format!("its {state} is intact again")),
             Report::WaitsFor { index, members } => tracing::error!(
                 entry = index.0,
                 members = self.list(members),
@@ -118,13 +119,9 @@ impl Reporter {
             Report::CommittedEntryLost(index) => tracing::error!(
                 entry = index.0,
                 "no member has an intact copy of this committed entry, so the cluster cannot \
-                 continue; keep all data directories, and restore a backup or run quorate recover"
+                 continue; keep all data directories, and {after_lost_entry}"
             ),
-            Report::StateWaits => tracing::error!(
-                "no running peer has sent the damaged records, so reads of them fail; start the \
-                 members that are down, and keep all data directories as they are. If all run, \
-                 see docs/operating/repair.md"
-            ),
+            Report::StateWaits => tracing::error!("{state_waits}"),
             _ => {}
         }
     }

@@ -15,10 +15,10 @@ use std::sync::Arc;
 
 use quorate_disk::{Disk, DiskError, RealDisk};
 use quorate_raft::{Persist, Recovered, WriteId};
-use quorate_runtime::remove_directory;
 use quorate_wal::{Identity, Wal, WalConfig, WalError};
 
-use super::super::data_directory::LOG_DIRECTORY;
+use super::paths::LOG_DIRECTORY;
+use crate::old_data::remove_directory;
 
 const NEW_DIRECTORY: &str = "log.recovering";
 const OLD_DIRECTORY: &str = "log.replaced";
@@ -67,7 +67,7 @@ fn replace_with(
 }
 
 /// Finishes a replacement that a crash interrupted between the renames.
-pub(crate) fn finish(directory: &Path) -> Result<(), DiskError> {
+pub fn finish(directory: &Path) -> Result<(), DiskError> {
     let [log, new, old] =
         [LOG_DIRECTORY, NEW_DIRECTORY, OLD_DIRECTORY].map(|name| directory.join(name));
     if !RealDisk.exists(&log)? && RealDisk.exists(&new)? && RealDisk.exists(&old)? {

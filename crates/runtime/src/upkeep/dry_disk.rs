@@ -11,8 +11,9 @@ use quorate_disk::{Disk, DiskError, File, Lock, OpenOptions, Operation, RealDisk
 /// Maximum number of bytes that may be written to a file. Opening a store writes little.
 const WRITTEN_BYTES_MAX: usize = 256 << 20;
 
+/// Reads real files, and never changes them.
 #[derive(Default)]
-pub(super) struct DryDisk {
+pub struct DryDisk {
     /// All files that were opened, created or removed. Removed ones are `None`.
     files: Mutex<BTreeMap<PathBuf, Option<Arc<DryFile>>>>,
     takes_locks: bool,
@@ -41,7 +42,7 @@ impl Lock for NoLock {}
 
 impl DryDisk {
     /// For a caller that does not hold the lock of the member's log yet.
-    pub(super) fn with_locks() -> Self {
+    pub fn with_locks() -> Self {
         Self { takes_locks: true, ..Self::default() }
     }
 

@@ -1,0 +1,37 @@
+//! Looks after the files of a member, for the server and the library alike. Each of these hosts adds
+//! only the format of its state, and its [`Wording`].
+//!
+//! | when | what |
+//! |---|---|
+//! | at a start | [`read_log`] and [`finish_log`] accept the damage that peers can repair |
+//! | while it runs | a [`Scrubber`] looks for damage, and a [`RepairLog`] reports it |
+//! | after a stop | a [`Healer`] chooses the [`Remedy`], such as a [`Rejoin`] |
+//! | after the loss of a majority | an operator makes one [`Survivor`] the only member |
+
+mod dry_disk;
+mod fresh_log;
+mod healing;
+mod lost_writes;
+mod opening;
+mod paths;
+mod recovery;
+mod rejoin;
+mod repair_news;
+mod scrub;
+mod space;
+mod wording;
+
+pub use dry_disk::DryDisk;
+pub use fresh_log::finish as finish_recovery;
+pub use healing::{Healer, Problem, Remedy};
+pub use lost_writes::LostWrites;
+pub use opening::{
+    Findings, FoundState, OpenError, OpenedLog, finish_log, is_quarantined, read_log,
+};
+pub use paths::{DataPaths, LOG_DIRECTORY};
+pub use recovery::{Answer, KnownMember, Refusal, Survivor, Up, replay};
+pub use rejoin::Rejoin;
+pub use repair_news::RepairLog;
+pub use scrub::{Interrupted, Scrubbed, Scrubber, not_now, rest};
+pub use space::{ROOM_WAIT_DEFAULT, wait_for_room};
+pub use wording::Wording;

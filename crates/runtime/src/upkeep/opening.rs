@@ -1,0 +1,101 @@
+//! Opens the log and the state of a member together, because each decides how much of the other
+//! counts. Damage in either does not fail the start if peers could mend it: the member then runs with
+//! what is intact, and repairs the rest.
+
+use std::sync::Arc;
+
+use quorate_disk::RealDisk;
+use quorate_net::identity::Incarnation;
+use quorate_raft::repair::Remains;
+use quorate_raft::{Configuration, NodeId, Recovered, SnapshotMeta};
+use quorate_wal::{Identity, LogStart, StartedLog, Wal, WalConfig, WalError};
+
+use super::paths::DataPaths;
+
+/// The state that a host has opened beside a log.
+pub struct FoundState<'a, E> {
+    /// Its last entry and members. `None` for the initial state.
+    pub meta: Option<&'a SnapshotMeta>,
+    /// The damage, if only a peer can replace the state.
+    pub lost_by: Option<E>,
+    /// The damage, if the log replaces the state.
+    pub replayed_after: Option<String>,
+}
+
+/// A log from which a member can run.
+pub struct OpenedLog {
+    /// The log, which is intact.
+    pub log: Wal,
+    /// Its content, and how much of that the state has.
+    pub recovered: Recovered,
+    /// For [`RepairLog::begin`](super::RepairLog::begin).
+    pub findings: Findings,
+}
+
+/// The damage that a start has found.
+pub struct Findings {
+    pub(super) remains: Option<Remains>,
+    /// What was wrong with the log, unless a power failure explains it.
+    pub(super) log_damage: Option<String>,
+    /// What was wrong with the state, if the log replaces it.
+    pub(super) replayed_after: Option<String>,
+}
+
+/// Why a member cannot run with its data.
+#[derive(Debug)]
+pub enum OpenError<E> {
+    /// The log cannot be used, or has damage that no peer can repair.
+    Log(WalError),
+    /// The same for the state.
+    State(E),
+}
+
+/// Reads the log. The host then opens its state, and calls [`finish_log`].
+pub fn read_log(paths: &DataPaths, config: WalConfig) -> Result<LogStart, WalError> {
+    paths.secure_names()?;
+    let owner = paths.owner()?.ok_or_else(|| WalError::NoLog { directory: paths.log() })?;
+    LogStart::read(Arc::new(RealDisk), &paths.log(), owner.cluster, owner.member, config)
+}
+
+/// Continues the log with this state. `founders` returns the first configuration, if the host's
+/// settings are those with which the log's owner founded its group.
+pub fn finish_log<E>(
+    start: LogStart,
+    FoundState { meta, lost_by, replayed_after }: FoundState<'_, E>,
+    founders: impl FnOnce(Identity) -> Option<Configuration>,
+) -> Result<OpenedLog, OpenError<E>> {
+    let of_state = meta.map(|meta| &meta.configuration).into_iter();
+    if of_state.chain([start.recovered().configuration()]).all(|list| list.members.len() == 1) {
+        // No peer can help.
+        if start.is_damaged() && start.lacks_committed(meta) {
+            return Err(OpenError::Log(start.into_problem().expect("a damaged log has a problem")));
+        }
+        if let Some(damage) = lost_by {
+            return Err(OpenError::State(damage));
+        }
+    }
+    let log_damage = start.problem().filter(|_| start.is_damaged()).map(describe);
+    // Without its first configuration and without a state, a founder would know no peers.
+    let lacks_first = start.is_damaged() && start.recovered().snapshot == SnapshotMeta::default();
+    let first = lacks_first.then_some(start.identity()).and_then(founders);
+    let first = first.map(|configuration| SnapshotMeta { configuration, ..Default::default() });
+    let StartedLog { log, mut recovered, remains, .. } =
+        start.finish(meta.or(first.as_ref())).map_err(OpenError::Log)?;
+    recovered.applied = meta.unwrap_or(&recovered.snapshot).last.index;
+    Ok(OpenedLog { log, recovered, findings: Findings { remains, log_damage, replayed_after } })
+}
+
+/// Whether the owner of this log has lost its data, and not regained its vote.
+pub fn is_quarantined(owner: Identity, log: &Recovered) -> bool {
+    Incarnation(owner.incarnation).is_quarantined(NodeId(owner.member), log.configuration())
+}
+
+/// Describes damage that is being repaired. The error's own text is for a start that fails.
+pub(super) fn describe(error: &WalError) -> String {
+    match error {
+        WalError::Corrupt { file, offset, why } => {
+            format!("{} is damaged at byte {offset}: {why}", file.display())
+        }
+        other => other.to_string(),
+    }
+}

@@ -1,0 +1,70 @@
+//! Where a member keeps its log and its state.
+
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+use quorate_disk::{Disk as _, DiskError, RealDisk};
+use quorate_wal::{Identity, Wal, WalError};
+
+/// The name of the log's directory.
+pub const LOG_DIRECTORY: &str = "log";
+
+/// The directories of a member, which may be on two disks.
+#[derive(Clone, Debug)]
+pub struct DataPaths {
+    /// Contains the directory of the log.
+    pub log_parent: PathBuf,
+    /// Contains the directory of the state.
+    pub state_parent: PathBuf,
+    /// The name of the state's directory.
+    pub state_name: &'static str,
+}
+
+impl DataPaths {
+    /// The directory of the log.
+    pub fn log(&self) -> PathBuf {
+        self.log_parent.join(LOG_DIRECTORY)
+    }
+
+    /// The directory of the state.
+    pub fn state(&self) -> PathBuf {
+        self.state_parent.join(self.state_name)
+    }
+
+    /// The identity in the log. `None` if there is no log.
+    pub fn owner(&self) -> Result<Option<Identity>, WalError> {
+        Wal::owner(&RealDisk, &self.log())
+    }
+
+    /// Makes both directories private, and their names durable. A process that was killed may have
+    /// named them without a sync.
+    pub fn secure_names(&self) -> Result<(), DiskError> {
+        restrict_access(&[&self.log(), &self.state()]);
+        for parent in [&self.log_parent, &self.state_parent] {
+            if RealDisk.exists(parent)? {
+                RealDisk.sync_directory(parent)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Takes the access to these directories from all but their owner. Earlier releases let every user
+/// read them.
+fn restrict_access(directories: &[&Path]) {
+    const OTHERS: u32 = 0o077;
+    for directory in directories {
+        let Ok(metadata) = std::fs::metadata(directory) else { continue };
+        let mode = metadata.permissions().mode();
+        if mode & OTHERS == 0 {
+            continue;
+        }
+        let restricted =
+            std::fs::set_permissions(directory, Permissions::from_mode(mode & !OTHERS));
+        if let Err(error) = restricted {
+            let directory = directory.display();
+            tracing::warn!(%directory, %error, "other users can read the data of this member");
+        }
+    }
+}

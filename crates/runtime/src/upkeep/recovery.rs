@@ -1,0 +1,266 @@
+//! Recovers a group that has lost its majority for good. A write to the log of one stopped member
+//! makes it the only member; `Recovered::force_sole_voter` in `quorate-raft` describes what can be
+//! lost.
+//!
+//! The host must first check that the member could serve afterwards, by opening its state on a
+//! [`DryDisk`](super::DryDisk) and applying the log.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use quorate_disk::RealDisk;
+use quorate_net::description::Description;
+use quorate_net::identity::{ClusterId, Incarnation};
+use quorate_net::transport::{Links, RosterError, TransportConfig, ask_roster};
+use quorate_net::url::Url;
+use quorate_raft::{Configuration, Entry, EntryId, LogIndex, NodeId, Payload, Persist, Recovered};
+use quorate_replica::StateMachine;
+use quorate_wal::{Identity, Wal, WalConfig, WalError};
+
+use super::fresh_log;
+use super::opening::{OpenError, is_quarantined};
+use super::paths::DataPaths;
+
+/// Timeout for each member's answer.
+const ASKING_MS_MAX: u64 = 2000;
+/// Bytes of entries to read at a time.
+const READ_BYTES: usize = 8 << 20;
+
+/// The log of a stopped member. It is locked, so that the member cannot start meanwhile.
+pub struct Survivor {
+    log_parent: PathBuf,
+    /// The log.
+    pub log: Wal,
+    /// Its content.
+    pub recovered: Recovered,
+}
+
+/// A member of the cluster, according to the log and its own answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KnownMember {
+    /// Its ID.
+    pub id: NodeId,
+    /// Its name; empty if it has never started.
+    pub name: String,
+    /// Its peer URLs.
+    pub peer_urls: Vec<Url>,
+    /// Whether it is a voter.
+    pub votes: bool,
+    /// Its answer.
+    pub answer: Answer,
+}
+
+/// The answer of a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Answer {
+    /// Unreachable, or a member of another cluster.
+    None,
+    /// Accepts connections but does not answer.
+    Silence,
+    /// Running.
+    Up(Up),
+}
+
+/// The state of a running member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Up {
+    /// How many times its cluster was recovered by force.
+    pub recoveries: u64,
+    /// Whether it has never lost its data, and so takes part in elections.
+    pub can_elect: bool,
+}
+
+/// Why the answers of the members forbid a recovery.
+#[derive(Debug)]
+pub enum Refusal<'a> {
+    /// This member may be paused, and could continue later.
+    Silent(&'a KnownMember),
+    /// This member belongs to the group after another recovery.
+    RecoveredAlready(&'a KnownMember),
+    /// Unlike the survivor, this voter has never lost its data.
+    BetterSurvivor(&'a KnownMember),
+    /// Starting the survivor is enough.
+    MajorityIsThere {
+        /// Available voters, including the survivor.
+        up: usize,
+        /// All voters.
+        voters: usize,
+    },
+}
+
+impl Survivor {
+    /// Opens the log. `None` if there is none.
+    pub fn open(paths: &DataPaths, config: WalConfig) -> Result<Option<Self>, WalError> {
+        fresh_log::finish(&paths.log_parent)?;
+        let Some(Identity { cluster, member, .. }) = paths.owner()? else { return Ok(None) };
+        let (log, recovered) =
+            Wal::open(Arc::new(RealDisk), &paths.log(), cluster, member, config)?;
+        Ok(Some(Self { log_parent: paths.log_parent.clone(), log, recovered }))
+    }
+
+    /// Whether the member lost its data once, so that its log may lack acknowledged entries.
+    pub fn is_reborn(&self) -> bool {
+        is_quarantined(self.log.identity(), &self.recovered)
+    }
+
+    /// Whether the member has joined, but has received nothing yet.
+    pub fn is_empty(&self) -> bool {
+        self.recovered.configuration().members.is_empty()
+    }
+
+    /// Lists all members, and asks the others concurrently whether they are running.
+    pub async fn members(&self, links: &Links) -> Vec<KnownMember> {
+        let configuration: &Configuration = self.recovered.configuration();
+        let identity = self.log.identity();
+        let mut asked = Vec::new();
+        for (&id, member) in &configuration.members {
+            let Description { name, peer_urls, .. } = Description::of(member);
+            let urls = if id.0 == identity.member { Vec::new() } else { peer_urls.clone() };
+            let asking = tokio::spawn(ask(id, urls, ClusterId(identity.cluster), links.clone()));
+            let votes = configuration.is_voter(id);
+            let answer = Answer::None;
+            asked.push((KnownMember { id, name, peer_urls, votes, answer }, asking));
+        }
+        let mut members = Vec::new();
+        for (mut member, asking) in asked {
+            member.answer = asking.await.unwrap_or(Answer::None);
+            members.push(member);
+        }
+        members
+    }
+
+    /// Checks whether the answers of the members allow a recovery.
+    ///
+    /// # Errors
+    /// A recovery is unnecessary or unsafe.
+    pub fn check<'a>(&self, members: &'a [KnownMember]) -> Result<(), Refusal<'a>> {
+        let configuration = self.recovered.configuration();
+        let recoveries = configuration.recoveries();
+        let lost_its_data = self.is_reborn();
+        // A member that lost its data has no vote.
+        let own = (!lost_its_data).then_some(NodeId(self.log.identity().member));
+        let mut up: Vec<NodeId> = own.into_iter().collect();
+        for member in members {
+            let state = match member.answer {
+                Answer::None => continue,
+                Answer::Silence => {
+                    return Err(Refusal::Silent(member));
+                }
+                Answer::Up(state) => state,
+            };
+            if state.recoveries > recoveries {
+                return Err(Refusal::RecoveredAlready(member));
+            }
+            if state.can_elect && member.votes && lost_its_data {
+                return Err(Refusal::BetterSurvivor(member));
+            }
+            if state.can_elect {
+                up.push(member.id);
+            }
+        }
+        // A joint configuration needs a majority of both halves.
+        let halves = [&configuration.voters, &configuration.outgoing];
+        let there =
+            halves.map(|half| (up.iter().filter(|id| half.contains(id)).count(), half.len()));
+        if there.iter().all(|&(up, voters)| voters == 0 || up > voters / 2) {
+            let [(up, voters), _] = there;
+            return Err(Refusal::MajorityIsThere { up, voters });
+        }
+        Ok(())
+    }
+
+    /// Makes this member the only one of its cluster. Durable when it returns. Call
+    /// [`check`](Self::check) first.
+    ///
+    /// # Errors
+    /// The log cannot be written.
+    pub fn force(mut self) -> Result<EntryId, WalError> {
+        // The forced entry ends the debt of a damaged log, and the next start would remove its remains.
+        self.log.reader().keep_remains(self.recovered.last_id())?;
+        let identity = self.log.identity();
+        let survivor = NodeId(identity.member);
+        let mut forced = self.recovered.force_sole_voter(survivor);
+        let written = forced.entries.last().expect("a recovery writes an entry").id;
+        if self.is_reborn() {
+            // The member may vote again: in the recovered cluster, its forgotten votes do not
+            // matter.
+            let identity = Identity { incarnation: Incarnation::fresh().0, ..identity };
+            record_incarnation(&mut forced, survivor, identity.incarnation);
+            fresh_log::replace(&self.log_parent, &self.log, &self.recovered, identity, forced)?;
+        } else {
+            self.log.append(&[forced])?;
+        }
+        Ok(written)
+    }
+}
+
+/// Applies all commands after `applied` up to `last`, because a recovery commits every entry.
+pub fn replay<M: StateMachine>(
+    machine: &mut M,
+    log: &Wal,
+    applied: LogIndex,
+    last: LogIndex,
+) -> Result<(), OpenError<M::Error>> {
+    let mut next = applied.next();
+    while next <= last {
+        for entry in log.read(next, last, READ_BYTES).map_err(OpenError::Log)? {
+            next = entry.id.index.next();
+            if let Payload::Command { request, data } = entry.payload {
+                machine.apply(entry.id, request, &data).map_err(OpenError::State)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Records the survivor's incarnation in the forced configuration, because peers would reject
+/// another one.
+fn record_incarnation(forced: &mut Persist, survivor: NodeId, incarnation: u64) {
+    for Entry { payload, .. } in &mut forced.entries {
+        if let Payload::Configuration { configuration, .. } = payload {
+            let mut recorded = Configuration::clone(configuration);
+            recorded.members.entry(survivor).or_default().incarnation = incarnation;
+            *configuration = recorded.into();
+        }
+    }
+}
+
+/// Asks the member at these addresses whether it is running. A timeout at one address takes
+/// precedence over failures at others.
+async fn ask(member: NodeId, addresses: Vec<Url>, cluster: ClusterId, links: Links) -> Answer {
+    let config =
+        TransportConfig { handshake_timeout_ms: ASKING_MS_MAX, ..TransportConfig::default() };
+    let mut answer = Answer::None;
+    for address in addresses {
+        match ask_roster(&config, &links, &address).await {
+            Ok(roster) if roster.cluster == cluster => {
+                let recoveries = roster.configuration.recoveries();
+                let known = roster.configuration.members.get(&member);
+                let lost = known.is_some_and(|known| Incarnation(known.incarnation).is_reborn());
+                return Answer::Up(Up { recoveries, can_elect: !lost });
+            }
+            Err(RosterError::Late) => answer = Answer::Silence,
+            Ok(_) | Err(_) => {}
+        }
+    }
+    answer
+}
+
+#[cfg(test)]
+mod tests {
+    use testkit_core::free_port;
+
+    use super::*;
+
+    /// A paused member may have more data, so a failure at its next URL must not hide it.
+    #[tokio::test]
+    async fn a_timeout_at_one_url_takes_precedence() {
+        let url = |port| Url::new("127.0.0.1", port);
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let addresses = vec![url(silent.local_addr().expect("bound").port()), url(free_port())];
+        assert_eq!(
+            ask(NodeId(1), addresses, ClusterId(1), Links::default()).await,
+            Answer::Silence
+        );
+    }
+}
