@@ -7,10 +7,13 @@ use std::time::Duration;
 
 use quorate_net::tls::{TlsClient, TlsError, TlsOptions, TlsServer, TlsSide};
 use quorate_net::url::Url;
+use quorate_runtime::upkeep::{DataPaths, ROOM_WAIT_DEFAULT};
+use quorate_wal::WalConfig;
 
 use crate::error::{Cause, StartError};
 use crate::testing::Partition;
 
+const SNAPSHOT_DIRECTORY: &str = "snapshots";
 /// A request must fit into one record of the log and one frame between peers.
 const COMMAND_BYTES_LIMIT: usize = 48 << 20;
 const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(50);
@@ -32,6 +35,8 @@ pub struct Config {
     pub(crate) command_bytes_max: usize,
     pub(crate) snapshot_after_bytes: u64,
     pub(crate) catch_up_bytes_per_second: u64,
+    pub(crate) scrub_interval: Duration,
+    pub(crate) full_disk_timeout: Duration,
     /// Only in a [`Cluster`](crate::testing::Cluster).
     pub(crate) partition: Option<Arc<Partition>>,
 }
@@ -64,6 +69,8 @@ impl Config {
             command_bytes_max: 2 << 20,
             snapshot_after_bytes: 32 << 20,
             catch_up_bytes_per_second: 32 << 20,
+            scrub_interval: Duration::from_secs(24 * 60 * 60),
+            full_disk_timeout: ROOM_WAIT_DEFAULT,
             partition: None,
         }
     }
@@ -116,9 +123,41 @@ impl Config {
         Self { catch_up_bytes_per_second, ..self }
     }
 
+    /// Sets the pause between two readings of the whole log and snapshot, which find and repair damage
+    /// while other copies are intact: one day by default, and zero for never. The first reading begins
+    /// within ten minutes of the start. It reads 4 MiB a second.
+    pub fn scrub_interval(self, scrub_interval: Duration) -> Self {
+        Self { scrub_interval, ..self }
+    }
+
+    /// Sets how long a member with a full disk waits for room before it [fails](crate::Stopped::Failed):
+    /// one hour by default. It serves no calls meanwhile. With zero, it fails at once.
+    pub fn full_disk_timeout(self, full_disk_timeout: Duration) -> Self {
+        Self { full_disk_timeout, ..self }
+    }
+
+    pub(crate) fn paths(&self) -> DataPaths {
+        DataPaths {
+            log_parent: self.directory.clone(),
+            state_parent: self.directory.clone(),
+            state_name: SNAPSHOT_DIRECTORY,
+        }
+    }
+
+    pub(crate) fn wal_config(&self) -> WalConfig {
+        let default = WalConfig::default();
+        let segment_bytes = self.snapshot_after_bytes.clamp(1 << 20, default.segment_bytes);
+        WalConfig { segment_bytes, ..default }
+    }
+
     /// Checks all settings, and returns the addresses.
     pub(crate) fn check(&self) -> Result<Addresses, StartError> {
-        let timeouts = [self.election_timeout, self.request_timeout, self.join_timeout];
+        let timeouts = [
+            self.election_timeout,
+            self.request_timeout,
+            self.join_timeout,
+            self.full_disk_timeout,
+        ];
         let rules = [
             (self.directory.as_os_str().is_empty(), "the directory is an empty path"),
             (self.peers.is_empty(), "there are no peers; for a group of one, give its own address"),

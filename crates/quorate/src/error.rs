@@ -5,7 +5,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate_runtime::StopReason;
+use quorate_runtime::upkeep::OpenError;
 use thiserror::Error;
+
+use crate::snapshots::MachineError;
 
 /// An error of a lower layer. Its text is for people: it may change, and so may its type.
 #[derive(Clone, Debug, Error)]
@@ -171,6 +174,20 @@ pub enum StartError {
 impl StartError {
     pub(crate) fn storage(error: impl std::error::Error + Send + Sync + 'static) -> Self {
         Self::Storage(Cause::new(error))
+    }
+
+    pub(crate) fn of_state(error: MachineError) -> Self {
+        match error {
+            MachineError::Restore { file, error } => Self::Restore { file, error },
+            other => Self::storage(other),
+        }
+    }
+
+    pub(crate) fn of_data(error: OpenError<MachineError>) -> Self {
+        match error {
+            OpenError::Log(error) => Self::storage(error),
+            OpenError::State(error) => Self::of_state(error),
+        }
     }
 }
 

@@ -11,9 +11,9 @@
 //!                                 `----------> snapshots
 //! ```
 //!
-//! The server of Quorate runs on the same threads, log and connections. This crate adds what a state
-//! in memory needs: whole snapshots in files, and tickets. The supervisor starts the threads again
-//! after damage that they cannot repair while they run, so a [`Member`] outlasts them.
+//! The server of Quorate runs on the same threads, log, connections and repairs. This crate adds what
+//! a state in memory needs: whole snapshots in files, and tickets. The supervisor starts the threads
+//! again after damage that they cannot repair while they run, so a [`Member`] outlasts them.
 #![forbid(unsafe_code)]
 
 pub mod blocking;
@@ -21,19 +21,22 @@ mod config;
 mod entry;
 mod error;
 mod group;
+mod healing;
 mod joining;
 mod machine;
 mod member;
 mod membership;
 mod metrics;
 mod opening;
-mod repair_news;
+mod recovery;
 mod replicated;
+mod scrub;
 mod snapshots;
 mod supervisor;
 pub mod testing;
 mod ticket;
 mod timers;
+mod wording;
 
 pub use bytes::Bytes;
 pub use config::{Config, Tls};
@@ -41,6 +44,7 @@ pub use error::{Cause, Error, StartError, Stopped};
 pub use group::{Group, GroupMember, Role};
 pub use machine::{Snapshot, StateMachine};
 pub use member::Member;
+pub use recovery::{LogPosition, Recovery, RecoveryError};
 pub use ticket::{ParseTicketError, Ticket};
 
 #[cfg(test)]

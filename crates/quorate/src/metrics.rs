@@ -40,6 +40,7 @@ pub(crate) struct Metrics {
     registry: Registry,
     pub(crate) runtime: RuntimeMetrics,
     pub(crate) peers: PeerMetrics,
+    pub(crate) lost_writes: Gauge,
     gauges: [Gauge; GAUGES.len()],
 }
 
@@ -53,7 +54,10 @@ impl Metrics {
             registry.register(name, help, gauge.clone());
             gauge
         });
-        Self { registry, runtime, peers, gauges }
+        let lost_writes = Gauge::default();
+        let help = "Whether this member had to discard acknowledged commands";
+        registry.register("quorate_lost_writes", help, lost_writes.clone());
+        Self { registry, runtime, peers, lost_writes, gauges }
     }
 
     pub(crate) fn text(&self, status: &Status) -> String {

@@ -16,22 +16,24 @@ use quorate_net::transport::{
 use quorate_net::url::Url;
 use quorate_raft::{Configuration, ElectionTimeout, NodeId, SnapshotMeta};
 use quorate_replica::{FlushConfig, ReplicaConfig};
-use quorate_runtime::{Options, Parts, Repairs, Running, RuntimeConfig};
-use quorate_wal::{Identity, LogStart, StartedLog, Wal, WalConfig, WalError};
+use quorate_runtime::upkeep::{
+    FoundState, OpenedLog, RepairLog, Scrubber, finish_log, finish_recovery, is_quarantined,
+    read_log,
+};
+use quorate_runtime::{Options, Parts, Running, RuntimeConfig};
+use quorate_wal::{Identity, Wal, WalError};
 use tokio::sync::Notify;
 
 use crate::config::{Config, address_of};
 use crate::error::StartError;
-use crate::joining::{Joining, founder};
+use crate::joining::{Found, Joining, founder};
 use crate::machine::StateMachine;
 use crate::metrics::Metrics;
 use crate::replicated::{Replicated, Signals};
 use crate::snapshots::{Initial, Loaded, MachineError, Place, Snapshots};
 use crate::testing::Partitioned;
-use crate::{entry, group, repair_news};
-
-pub(crate) const LOG_DIRECTORY: &str = "log";
-pub(crate) const SNAPSHOT_DIRECTORY: &str = "snapshots";
+use crate::wording::WORDING;
+use crate::{entry, group};
 
 const HEARTBEATS_PER_ELECTION: u64 = 10;
 /// How long a proposal waits for a leader before the call tries again.
@@ -58,6 +60,8 @@ pub(crate) struct Started<M: StateMachine> {
     pub(crate) snapshots: Snapshots<M>,
     pub(crate) signals: Signals,
     pub(crate) metrics: Metrics,
+    pub(crate) scrubber: Scrubber,
+    pub(crate) news: RepairLog,
     /// The members, until the state machine has applied a later list.
     pub(crate) known: Configuration,
 }
@@ -77,7 +81,7 @@ impl<M: StateMachine> Opener<M> {
                 (found.identity, Some(found.known))
             }
         };
-        let (log, loaded) = self.open(owner)?;
+        let (log, loaded) = self.open()?;
         let logged = log.recovered.configuration();
         let known = match (joined, logged.members.get(&NodeId(owner.member))) {
             (Some(known), _) => known,
@@ -108,69 +112,43 @@ impl<M: StateMachine> Opener<M> {
     }
 
     /// The identity in the log. `None` if the member has no data.
-    pub(crate) fn owner(&self) -> Result<Option<Identity>, StartError> {
-        let directory = self.config.directory.join(LOG_DIRECTORY);
-        let has_snapshots = RealDisk.exists(&self.config.directory.join(SNAPSHOT_DIRECTORY));
-        match Wal::owner(&RealDisk, &directory).map_err(StartError::storage)? {
-            None if has_snapshots.map_err(StartError::storage)? => {
-                Err(StartError::storage(MachineError::NoLog { directory }))
+    fn owner(&self) -> Result<Option<Identity>, StartError> {
+        let paths = self.config.paths();
+        finish_recovery(&paths.log_parent).map_err(StartError::storage)?;
+        match paths.owner().map_err(StartError::storage)? {
+            None if RealDisk.exists(&paths.state()).map_err(StartError::storage)? => {
+                Err(StartError::storage(MachineError::NoLog { directory: paths.log() }))
             }
             owner => Ok(owner),
         }
     }
 
     fn create_log(&self, identity: Identity, first: Configuration) -> Result<(), WalError> {
-        let directory = self.config.directory.join(LOG_DIRECTORY);
+        let directory = self.config.paths().log();
         RealDisk.create_directory(&directory)?;
         let snapshot = SnapshotMeta { configuration: first, ..SnapshotMeta::default() };
-        Wal::create(Arc::new(RealDisk), &directory, identity, &snapshot, self.wal_config())
+        Wal::create(Arc::new(RealDisk), &directory, identity, &snapshot, self.config.wal_config())
             .map(drop)
     }
 
-    fn wal_config(&self) -> WalConfig {
-        let default = WalConfig::default();
-        let wanted = self.config.snapshot_after_bytes;
-        WalConfig { segment_bytes: wanted.clamp(1 << 20, default.segment_bytes), ..default }
-    }
-
-    /// Opens the log and the snapshot together, because each decides how much of the other counts.
-    fn open(&self, owner: Identity) -> Result<(StartedLog, Loaded<M>), StartError> {
-        let (disk, root) = (Arc::new(RealDisk), &self.config.directory);
-        let (Identity { cluster, member, .. }, directory) = (owner, root.join(LOG_DIRECTORY));
-        // A killed process may not have synced the names of the directories.
-        disk.sync_directory(root).map_err(StartError::storage)?;
-        let log = LogStart::read(disk.clone(), &directory, cluster, member, self.wal_config());
-        let log = log.map_err(StartError::storage)?;
-        let place = Place { disk, directory: root.join(SNAPSHOT_DIRECTORY), cluster };
+    /// Opens the log and the snapshot.
+    fn open(&self) -> Result<(OpenedLog, Loaded<M>), StartError> {
+        let paths = self.config.paths();
+        let log = read_log(&paths, self.config.wal_config()).map_err(StartError::storage)?;
+        let cluster = log.identity().cluster;
+        let place = Place { disk: Arc::new(RealDisk), directory: paths.state(), cluster };
         let loaded = place.load(Arc::clone(&self.initial), log.recovered(), log.lost_through());
-        let mut loaded = loaded.map_err(|error| match error {
-            MachineError::Restore { file, error } => StartError::Restore { file, error },
-            other => StartError::storage(other),
-        })?;
-        let state = loaded.meta.as_ref();
-        let lists = state.map(|it| &it.configuration).into_iter();
-        if lists.chain([log.recovered().configuration()]).all(|list| list.members.len() == 1) {
-            // No peer can help.
-            if log.is_damaged() && log.lacks_committed(state) {
-                return Err(StartError::storage(log.into_problem().expect("it is damaged")));
-            }
-            if let Some(damage) = loaded.damage.take_if(|_| loaded.snapshots.is_lost()) {
-                return Err(StartError::storage(damage));
-            }
-        }
-        loaded.damage.iter().for_each(|damage| repair_news::found(damage));
-        log.problem()
-            .filter(|_| log.is_damaged())
-            .into_iter()
-            .for_each(|it| repair_news::found(it));
-        // Without its first configuration, a founder would know no peers.
-        let founders = founder(&self.inquiry)
-            .filter(|it| (it.identity.cluster, it.identity.member) == (cluster, member))
-            .filter(|_| log.is_damaged() && log.recovered().snapshot == SnapshotMeta::default())
-            .map(|it| SnapshotMeta { configuration: it.first, ..SnapshotMeta::default() });
-        let mut log = log.finish(state.or(founders.as_ref())).map_err(StartError::storage)?;
-        log.recovered.applied = state.unwrap_or(&log.recovered.snapshot).last.index;
-        Ok((log, loaded))
+        let mut loaded = loaded.map_err(StartError::of_state)?;
+        let found = FoundState {
+            meta: loaded.meta.as_ref(),
+            lost_by: loaded.damage.take_if(|_| loaded.snapshots.is_lost()),
+            replayed_after: loaded.damage.as_ref().map(ToString::to_string),
+        };
+        let founders = |owner: Identity| {
+            let Found { identity, first, .. } = founder(&self.inquiry)?;
+            (identity.cluster == owner.cluster && identity.member == owner.member).then_some(first)
+        };
+        Ok((finish_log(log, found, founders).map_err(StartError::of_data)?, loaded))
     }
 
     /// All members in the log may have been replaced while this one was down.
@@ -183,7 +161,7 @@ impl<M: StateMachine> Opener<M> {
 
     fn start_threads(
         &self,
-        StartedLog { log, recovered, remains, .. }: StartedLog,
+        OpenedLog { log, recovered, findings }: OpenedLog,
         Loaded { snapshots, state, meta, .. }: Loaded<M>,
         known: Configuration,
         listeners: Vec<PeerListener>,
@@ -192,15 +170,21 @@ impl<M: StateMachine> Opener<M> {
         let (member, incarnation) = (NodeId(member), Incarnation(incarnation));
         let metrics = Metrics::new(member);
         let mut replica = replica_config(config, member);
-        replica.raft.quarantined = incarnation.is_quarantined(member, recovered.configuration());
+        replica.raft.quarantined = is_quarantined(log.identity(), &recovered);
         let machine = Replicated::new(state, snapshots.clone(), config.snapshot_after_bytes);
         let signals = machine.signals.clone();
         let committed = meta.unwrap_or_else(|| recovered.snapshot.clone()).configuration;
         signals.configuration.send_replace(committed.clone());
-        let mut repairs = Repairs::new(log.reader());
-        (repairs.remains, repairs.tell) = (remains, repair_news::teller(metrics.runtime.clone()));
+        let news = RepairLog {
+            metrics: metrics.runtime.clone(),
+            wording: &WORDING,
+            on_damage: Arc::new(|_| {}),
+        };
+        let names =
+            known.members.iter().map(|(&id, member)| (id, group::address(member))).collect();
         let mut options = Options::default();
-        options.repairs = Some(repairs);
+        options.repairs = Some(news.begin(&log, recovered.last_id(), findings, names));
+        let scrubber = Scrubber::new(config.paths(), log.reader(), news.clone());
         let parts = Parts {
             replica,
             recovered,
@@ -227,7 +211,7 @@ impl<M: StateMachine> Opener<M> {
         });
         let running = running.map_err(StartError::System)?;
         running.handle().set_reinstating(true);
-        Ok(Started { running, snapshots, signals, metrics, known })
+        Ok(Started { running, snapshots, signals, metrics, scrubber, news, known })
     }
 }
 

@@ -4,28 +4,23 @@
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
 
-use quorate_disk::DiskError;
-use quorate_net::identity::ClusterId;
-use quorate_raft::{Fault, NodeId};
-use quorate_runtime::{Handle, LogError, OldData, StopReason};
-use quorate_wal::WalError;
+use quorate_raft::Configuration;
+use quorate_runtime::{Handle, Running, StopReason};
 use tokio::sync::{Notify, oneshot, watch};
 
 use crate::error::{StartError, Stopped};
 use crate::group::Group;
+use crate::healing::{Ended, Healer, report_lost_writes};
 use crate::machine::StateMachine;
 use crate::metrics::Metrics;
-use crate::opening::{LOG_DIRECTORY, Opener, SNAPSHOT_DIRECTORY, Started};
+use crate::opening::{Opener, Started};
 use crate::replicated::{Replicated, Signals};
-use crate::snapshots::MachineError;
+use crate::scrub::ScrubbedSnapshot;
+use crate::snapshots::Snapshots;
 
-/// Restarts for damage. After that, the disk is not trusted any more.
-const RESTARTS_MAX: u32 = 3;
 /// How long a stopping leader waits until another member has taken over.
 const HAND_OVER_MS_MAX: u64 = 800;
-const ASKING_PAUSE: Duration = Duration::from_millis(250);
 
 /// What the handles of a member find.
 pub(crate) enum Phase<M: StateMachine> {
@@ -51,34 +46,20 @@ pub(crate) struct Supervisor<M: StateMachine> {
     pub(crate) started: Option<oneshot::Sender<Result<(), StartError>>>,
 }
 
-type Ended = Result<StopReason, StartError>;
-
-/// A problem that needs no operator.
-#[derive(Clone, Copy)]
-enum Problem {
-    /// The log has lost entries that only a start can give up.
-    DamagedLog,
-    /// The log is gone, or has lost its end without a trace, and with it the member's promises.
-    ShortLog,
-}
-
 impl<M: StateMachine> Supervisor<M> {
     pub(crate) async fn run(mut self) {
-        let mut restarts = 0;
+        let mut healer = Healer::default();
         let ended = loop {
-            let ended = self.run_once().await;
-            let Some(problem) = Problem::of(&ended).filter(|_| restarts < RESTARTS_MAX) else {
-                break ended;
-            };
-            restarts += 1;
-            let cause = ended.as_ref().map_or_else(ToString::to_string, ToString::to_string);
-            tracing::warn!(cause, "this member cannot continue with its data; repairing it");
+            let ended = self.run_once(&mut healer).await;
+            self.group.send_modify(|group| group.leader = None);
+            let Opener { config, inquiry, .. } = &self.opener;
             tokio::select! {
-                is_healed = self.heal(problem) => if !is_healed { break ended },
+                // A request to stop must not hide a failure that has no remedy.
+                biased;
+                is_healed = healer.heal(config, inquiry, &ended) => if !is_healed { break ended },
                 () = self.stop.notified() => break Ok(StopReason::Asked),
             }
         };
-        self.group.send_modify(|group| group.leader = None);
         match (ended, self.started.take()) {
             (Err(error), Some(started)) => _ = started.send(Err(error)),
             (ended, _) => {
@@ -92,10 +73,10 @@ impl<M: StateMachine> Supervisor<M> {
         }
     }
 
-    async fn run_once(&mut self) -> Ended {
+    async fn run_once(&mut self, healer: &mut Healer) -> Ended {
         let waits = Notify::new();
-        let mut starting = pin!(self.opener.start(&waits));
-        let Started { running, snapshots, signals, metrics, known } = loop {
+        let mut starting = Box::pin(self.opener.start(&waits));
+        let Started { running, snapshots, signals, metrics, scrubber, news, known } = loop {
             tokio::select! {
                 started = &mut starting => break started?,
                 () = self.stop.notified() => return Ok(StopReason::Asked),
@@ -103,23 +84,52 @@ impl<M: StateMachine> Supervisor<M> {
                 () = waits.notified() => drop(self.started.take().map(|it| it.send(Ok(())))),
             }
         };
+        drop(starting);
         self.id.store(running.handle().status().id.0, Ordering::Relaxed);
         let handle = &running.handle().clone();
+        metrics.runtime.repairs.inc_by(healer.repairs);
+        let config = Arc::clone(&self.opener.config);
+        let alarm = tokio::spawn(report_lost_writes(config.paths(), metrics.lost_writes.clone()));
+        let run = Run { handle: handle.clone(), signals, metrics };
+        let scrubbed = ScrubbedSnapshot { handle, snapshots: &snapshots, news };
+        let failed_disk = tokio::select! {
+            () = self.serve(&running, run, &snapshots, &known) => None,
+            reason = scrubber.run(&scrubbed, config.scrub_interval) => Some(reason),
+        };
+        self.phase.send_replace(Phase::Starting);
+        alarm.abort();
+        scrubber.finish().await;
+        let reason = running.stop();
+        healer.repairs = handle.metrics().repairs.get();
+        healer.snapshot_bytes = snapshots.latest_bytes();
+        Ok(failed_disk.unwrap_or(reason))
+    }
+
+    /// Offers a member to calls, and serves its signals until it stops, or is asked to.
+    async fn serve(
+        &mut self,
+        running: &Running<Replicated<M>>,
+        run: Run<M>,
+        snapshots: &Snapshots<M>,
+        known: &Configuration,
+    ) {
+        let (handle, signals) = (running.handle(), &run.signals);
         let (mut roles, mut members) = (handle.role_changes(), signals.configuration.subscribe());
         let mut transfers = signals.transfer.subscribe();
-        let run = Run { handle: handle.clone(), signals, metrics };
         self.phase.send_replace(Phase::Running(Arc::new(run)));
         let mut stopped = pin!(handle.stopped());
         loop {
             let (role, applied) = (*roles.borrow_and_update(), members.borrow_and_update().clone());
             let has_caught_up = applied.version >= known.version && !applied.members.is_empty();
-            let group = Group::new(if has_caught_up { &applied } else { &known }, role);
+            let group = Group::new(if has_caught_up { &applied } else { known }, role);
             self.group.send_if_modified(|held| std::mem::replace(held, group) != *held);
             // The caller may have given up, and then it has asked to stop.
             let _ = self.started.take().map(|started| started.send(Ok(())));
             tokio::select! {
                 _ = &mut stopped => break,
                 () = self.stop.notified() => {
+                    // Again for `run`, which must not heal a member that fails while it stops.
+                    self.stop.notify_one();
                     if !handle.connected_peers().is_empty() {
                         running.hand_over(HAND_OVER_MS_MAX).await;
                     }
@@ -140,65 +150,6 @@ impl<M: StateMachine> Supervisor<M> {
                     tokio::spawn(async move { handle.read_local(|_| ()).await });
                 }
             }
-        }
-        self.phase.send_replace(Phase::Starting);
-        Ok(running.stop())
-    }
-
-    /// Returns whether to start again.
-    async fn heal(&self, problem: Problem) -> bool {
-        let Opener { config, inquiry, .. } = &self.opener;
-        if matches!(problem, Problem::DamagedLog) {
-            return true;
-        }
-        if inquiry.peers.iter().all(|peer| inquiry.own.contains(peer)) {
-            return false;
-        }
-        let owner = self.opener.owner().ok().flatten();
-        let owner = owner.map(|owner| (ClusterId(owner.cluster), NodeId(owner.member)));
-        let deadline = Instant::now() + config.join_timeout;
-        while !inquiry.others_can_serve(owner).await {
-            if Instant::now() > deadline {
-                tracing::error!(
-                    "cannot replace the data of this member: the others are no majority"
-                );
-                return false;
-            }
-            tokio::time::sleep(ASKING_PAUSE).await;
-        }
-        // The snapshots go first, because snapshots without a log are refused.
-        let cleared = [SNAPSHOT_DIRECTORY, LOG_DIRECTORY]
-            .into_iter()
-            .try_for_each(|name| OldData::Keep.clear(&config.directory, name));
-        cleared
-            .inspect_err(|error| tracing::error!(%error, "cannot move the old data away"))
-            .is_ok()
-    }
-}
-
-impl Problem {
-    fn of(ended: &Ended) -> Option<Self> {
-        match ended {
-            Ok(StopReason::Log(error)) => matches!(
-                &**error,
-                LogError::Missing { .. }
-                    | LogError::Wal(
-                        WalError::Corrupt { .. } | WalError::Disk(DiskError::NotFound { .. })
-                    )
-            )
-            .then_some(Self::DamagedLog),
-            Ok(StopReason::Fault(Fault::AcknowledgedEntryLost { .. })) => Some(Self::ShortLog),
-            Err(StartError::Storage(cause)) => {
-                let is_short = matches!(
-                    cause.downcast_ref(),
-                    Some(WalError::EndUnknown { .. } | WalError::Corrupt { .. })
-                ) || matches!(
-                    cause.downcast_ref(),
-                    Some(MachineError::BeyondLog { .. } | MachineError::NoLog { .. })
-                );
-                is_short.then_some(Self::ShortLog)
-            }
-            _ => None,
         }
     }
 }

@@ -24,7 +24,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_disk::{Disk, DiskError, OpenOptions};
 use quorate_raft::{LogIndex, SnapshotMeta};
-use quorate_replica::Sessions;
+use quorate_replica::{Sessions, SnapshotSource as _};
 use thiserror::Error;
 use tokio::sync::Notify;
 
@@ -72,7 +72,7 @@ pub(crate) enum MachineError {
 
 impl MachineError {
     /// Whether a new snapshot would help: the file is wrong, gone, or on an unreadable sector.
-    fn is_damage(&self) -> bool {
+    pub(crate) fn is_damage(&self) -> bool {
         use quorate_disk::Operation::Read;
         matches!(
             self,
@@ -101,6 +101,7 @@ struct Directory<M> {
     /// Whether a snapshot should be taken although it is not due.
     is_wanted: AtomicBool,
     wanted: Notify,
+    replaced: Notify,
 }
 
 /// The snapshot from which a start would continue.
@@ -163,7 +164,28 @@ impl<M: StateMachine> Snapshots<M> {
         self.0.is_wanted.swap(false, Ordering::Relaxed)
     }
 
-    fn want(&self) {
+    /// Ends when another snapshot has become the latest, at any time after this call.
+    pub(crate) fn replaced(&self) -> impl Future<Output = ()> {
+        self.0.replaced.notified()
+    }
+
+    /// Opens the latest snapshot, if there is one. Each step verifies a block, and returns its size.
+    pub(crate) fn verify_blocks(
+        &self,
+    ) -> Result<
+        Option<impl Iterator<Item = Result<usize, MachineError>> + Send + use<M>>,
+        MachineError,
+    > {
+        if !matches!(*self.latest(), Latest::File { .. }) {
+            return Ok(None);
+        }
+        let mut reader = self.open()?;
+        let blocks = (0..).map_while(move |number| reader.chunk(number).transpose());
+        Ok(Some(blocks.map(|block| Ok(block?.len()))))
+    }
+
+    /// Asks for a snapshot although none is due.
+    pub(crate) fn want(&self) {
         self.0.is_wanted.store(true, Ordering::Relaxed);
         self.0.wanted.notify_one();
     }
@@ -195,6 +217,7 @@ impl<M: StateMachine> Snapshots<M> {
         {
             file.path = Some(old);
         }
+        self.0.replaced.notify_waiters();
         file
     }
 

@@ -82,6 +82,7 @@ impl Place {
             latest_bytes: 0.into(),
             is_wanted: false.into(),
             wanted: Default::default(),
+            replaced: Default::default(),
         }));
         let first = log.snapshot.last.index;
         let (mut chosen, mut damage) = (None, None);

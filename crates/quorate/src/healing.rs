@@ -1,0 +1,94 @@
+//! Names the problem of a member that has stopped, or failed to start, and applies its remedy.
+
+use std::time::Duration;
+
+use prometheus_client::metrics::gauge::Gauge;
+use quorate_disk::DiskError;
+use quorate_net::transport::Inquiry;
+use quorate_runtime::StopReason;
+use quorate_runtime::upkeep::{
+    self, DataPaths, LostWrites, Problem, Rejoin, Remedy, wait_for_room,
+};
+
+use crate::config::Config;
+use crate::error::StartError;
+use crate::snapshots::MachineError;
+use crate::wording::WORDING;
+
+const LOST_WRITES_POLL: Duration = Duration::from_millis(500);
+
+pub(crate) type Ended = Result<StopReason, StartError>;
+
+/// What lasts from one start of the member's threads to the next.
+#[derive(Default)]
+pub(crate) struct Healer {
+    remedies: upkeep::Healer,
+    /// Finished repairs.
+    pub(crate) repairs: u64,
+    /// The size of the latest snapshot. Without room for another, a restart would soon fail again.
+    pub(crate) snapshot_bytes: u64,
+}
+
+impl Healer {
+    /// Removes the reason for the end if it can. Returns whether to start again.
+    pub(crate) async fn heal(&mut self, config: &Config, inquiry: &Inquiry, ended: &Ended) -> bool {
+        let paths = &config.paths();
+        let problem = ended.as_ref().map_or_else(problem_of_start, problem_of_stop);
+        let Some(remedy) = problem.and_then(|problem| self.remedies.remedy(problem, paths)) else {
+            return false;
+        };
+        let cause = ended.as_ref().map_or_else(ToString::to_string, ToString::to_string);
+        tracing::warn!(cause, "this member cannot continue with its data; repairing it");
+        match remedy {
+            Remedy::Restart => true,
+            Remedy::WaitForRoom => {
+                wait_for_room(paths, self.snapshot_bytes, config.full_disk_timeout).await
+            }
+            Remedy::Rejoin(old) => {
+                self.repairs += 1;
+                let rejoin =
+                    Rejoin { paths, inquiry, patience: config.join_timeout, wording: &WORDING };
+                rejoin.give_up_data(&cause, old).await
+            }
+        }
+    }
+}
+
+fn problem_of_start(error: &StartError) -> Option<Problem> {
+    let StartError::Storage(cause) = error else { return None };
+    match cause.downcast_ref() {
+        Some(MachineError::NoLog { .. }) => Some(Problem::ShortLog),
+        Some(MachineError::BeyondLog { .. }) => Some(Problem::StateBeyondLog),
+        _ => cause.downcast_ref().and_then(Problem::of_refused_log),
+    }
+}
+
+fn problem_of_stop(reason: &StopReason) -> Option<Problem> {
+    match reason {
+        StopReason::Log(error) => Problem::of_failed_log(error),
+        StopReason::Machine(failure) => match failure.downcast_ref()? {
+            MachineError::Disk(DiskError::NoSpace { .. }) => Some(Problem::DiskFull),
+            _ => None,
+        },
+        StopReason::Fault(fault) => Problem::of_fault(fault),
+        StopReason::Forgotten => Some(Problem::Forgotten),
+        _ => None,
+    }
+}
+
+/// If this member has discarded committed commands, raises `alarm` until an operator has deleted the
+/// record of that.
+pub(crate) async fn report_lost_writes(paths: DataPaths, alarm: Gauge) {
+    let Some(LostWrites { file, kept_in }) = LostWrites::find(&paths) else { return };
+    tracing::error!(
+        kept_in,
+        file = %file.display(),
+        "the group has lost acknowledged commands, because directories were rolled back; this member \
+         has kept its old data. Check the state of the group, then delete this file"
+    );
+    alarm.set(1);
+    while tokio::fs::try_exists(&file).await.unwrap_or(true) {
+        tokio::time::sleep(LOST_WRITES_POLL).await;
+    }
+    alarm.set(0);
+}
