@@ -1,0 +1,8 @@
+#![doc = include_str!("../README.md")]
+#![forbid(unsafe_code)]
+
+pub mod first_start;
+pub mod history;
+pub mod meeting;
+#[cfg(test)]
+mod tests;

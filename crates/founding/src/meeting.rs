@@ -1,0 +1,159 @@
+//! Decides what follows when one member calls another: whether they share a history, and if not,
+//! which history gives way.
+//!
+//! No clock decides. The later history is the one whose member has another disk than the other
+//! history has on record. It gives way only to a caller whose cluster has a quorum, so one forgotten
+//! member stops nothing.
+
+use quorate_raft::NodeId;
+
+use crate::history::{Disk, Disks, History};
+
+/// What a member says about itself in a handshake.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Introduction {
+    /// The ID of its cluster.
+    pub cluster: u64,
+    /// Its own ID.
+    pub member: NodeId,
+    /// Its data directory.
+    pub disk: Disk,
+    /// The founding that it belongs to.
+    pub history: History,
+    /// The disks in its latest member list.
+    pub recorded: Disks,
+    /// Whether its log has an entry.
+    pub has_entries: bool,
+    /// Whether its cluster came from a restore, an import or a recovery.
+    pub is_rebuilt: bool,
+}
+
+/// How the history of a member relates to that of a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Order {
+    /// It was founded before.
+    Earlier,
+    /// It was founded afterwards.
+    Later,
+    /// The records do not show which came first.
+    Unknown,
+}
+
+/// Whether a member has just confirmed a read with a quorum of its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Quorum {
+    /// It has.
+    Confirmed,
+    /// It has not, or its word does not count.
+    Unconfirmed,
+}
+
+/// Who stops, and joins the caller's cluster unless it holds a client's write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GivesWay {
+    /// Only the receiver.
+    Member,
+    /// The receiver, and the other members of its history.
+    History,
+}
+
+/// One member's attempt to connect to another.
+#[derive(Clone, Copy, Debug)]
+pub struct Meeting<'a> {
+    /// The member that connects.
+    pub caller: &'a Introduction,
+    /// The member that the caller expects at the address.
+    pub expected: NodeId,
+    /// The member at the address.
+    pub receiver: &'a Introduction,
+}
+
+impl Introduction {
+    /// The order of this member's history, if the peer has another.
+    pub fn order(&self, peer: &Self) -> Order {
+        match (peer.knows_other_disk_of(self), self.knows_other_disk_of(peer)) {
+            (true, false) => Order::Later,
+            (false, true) => Order::Earlier,
+            _ => Order::Unknown,
+        }
+    }
+
+    /// Whether an operator has made or chosen this history. It then never gives way.
+    pub fn is_deliberate(&self) -> bool {
+        self.is_rebuilt || self.history.is_kept
+    }
+
+    fn disks_of(&self, member: NodeId) -> impl Iterator<Item = Disk> {
+        self.history.founders.get(&member).into_iter().chain(self.recorded.get(&member)).copied()
+    }
+
+    /// Whether the peer takes its disk for its first, although this member knows only others.
+    fn knows_other_disk_of(&self, peer: &Self) -> bool {
+        matches!(peer.disk, Disk::First(_))
+            && self.disks_of(peer.member).next().is_some()
+            && self.disks_of(peer.member).all(|disk| disk != peer.disk)
+    }
+
+    fn knows_a_disk_of(&self, peer: &Self) -> bool {
+        let known = peer.history.founders.iter().chain(&peer.recorded);
+        known
+            .chain([(&peer.member, &peer.disk)])
+            .any(|(&member, &disk)| self.disks_of(member).any(|own| own == disk))
+    }
+}
+
+impl Meeting<'_> {
+    /// Whether the two may exchange entries and votes.
+    pub fn is_one_history(&self) -> bool {
+        let Self { caller, receiver, .. } = *self;
+        if caller.cluster != receiver.cluster || caller.history.contradicts(&receiver.history) {
+            return false;
+        }
+        if caller.knows_a_disk_of(receiver) || receiver.knows_a_disk_of(caller) {
+            return true;
+        }
+        // They have nothing in common. Founders begin like that. But a cluster of an earlier release
+        // may have forgotten its founders, and then only the member lists show the difference.
+        let have_both_run = !caller.recorded.is_empty() && !receiver.recorded.is_empty();
+        !(have_both_run
+            || caller.knows_other_disk_of(receiver)
+            || receiver.knows_other_disk_of(caller))
+    }
+
+    /// Whether two clusters have run, and both count the receiver's address as their own. Operators
+    /// must learn of that.
+    pub fn is_split(&self) -> bool {
+        let Self { caller, expected, receiver } = *self;
+        // Otherwise it is merely a wrong address in the caller's settings.
+        let is_related =
+            caller.cluster == receiver.cluster || caller.disks_of(expected).next().is_some();
+        caller.has_entries && receiver.has_entries && is_related && !self.is_one_history()
+    }
+
+    /// Who gives way to the caller's history, if anyone.
+    pub fn gives_way(&self, of_caller: Quorum) -> Option<GivesWay> {
+        let Self { caller, expected, receiver } = *self;
+        if of_caller != Quorum::Confirmed || receiver.is_deliberate() || self.is_one_history() {
+            return None;
+        }
+        let is_same_cluster = caller.cluster == receiver.cluster;
+        if receiver.has_entries {
+            // An unrelated cluster may have taken over the address of the caller's member.
+            let is_meant = is_same_cluster || expected == receiver.member;
+            (is_meant && receiver.order(caller) == Order::Later).then_some(GivesWay::History)
+        } else {
+            // The receiver has met a disk of a founding that came to nothing. If its own disk is the
+            // unknown one, it has lost its data instead, and learns that from its own calls.
+            (is_same_cluster && !caller.knows_other_disk_of(receiver)).then_some(GivesWay::Member)
+        }
+    }
+
+    /// Whether the receiver's member list binds a caller of another history. A caller that the list
+    /// lacks, or has with another disk, then stops.
+    pub fn binds_caller(&self, of_receiver: Quorum) -> bool {
+        let Self { caller, receiver, .. } = *self;
+        let is_replaced =
+            receiver.is_rebuilt && of_receiver == Quorum::Confirmed && !caller.history.is_kept;
+        !caller.has_entries || is_replaced
+    }
+}
