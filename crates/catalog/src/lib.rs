@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 pub mod acl;
+pub mod authorship;
 pub mod definitions;
 pub mod formats;
 #[cfg(test)]

@@ -70,6 +70,7 @@ pub use http::Visitor;
 pub use links::Links;
 pub use node_health::maintain;
 pub use quorate_agent::files::StateError;
+pub use quorate_catalog::authorship::Authorship;
 pub use settings::{Addresses, Network, Ports, Security, Settings, SettingsError, Source};
 pub use start::{Host, Prepared, StartError};
 

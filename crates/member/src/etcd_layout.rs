@@ -23,6 +23,7 @@ use quorate_etcd_file as etcd;
 use quorate_node::identity::ClusterId;
 use quorate_node::url::Url;
 use quorate_raft::NodeId;
+use quorate_runtime::upkeep::HISTORY_FILE;
 use quorate_wal::Wal;
 
 use crate::config::{ClusterMember, Directories, ServerConfig};
@@ -143,7 +144,12 @@ fn is_wiped(data: &Path) -> bool {
 
 fn set_aside(Directories { data, log_parent }: Directories<'_>) -> Result<(), DiskError> {
     // The store goes first, because a store without a log is refused.
-    let parts = [(data, STORE_DIRECTORY), (data, JOINED_FILE), (log_parent, LOG_DIRECTORY)];
+    let parts = [
+        (data, STORE_DIRECTORY),
+        (data, JOINED_FILE),
+        (log_parent, LOG_DIRECTORY),
+        (log_parent, HISTORY_FILE),
+    ];
     let parts =
         Vec::from_iter(parts.into_iter().filter(|(parent, name)| parent.join(name).exists()));
     // Fails if a member still runs here.

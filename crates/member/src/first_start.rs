@@ -2,25 +2,23 @@
 //!
 //! A member that lost its disk is started with the same flags as a new one. If those list only this
 //! member, it would create an empty cluster, and clients would use that in place of their data. So
-//! it first waits for members that still know it. If the flags list others, it asks them.
+//! it first waits for members that still know it. If the flags list others, it asks them, and
+//! `quorate_founding::first_start` decides.
 
 use std::time::Duration;
 
-use quorate_node::description::Description;
+use quorate_founding::first_start::{LOOKING_MS, Step};
+use quorate_net::transport::{Answers, Founder, Surveyed};
 use quorate_node::transport::{
     Caller, Links, PeerListener, Roster, TransportConfig, answer_during, wait_for_caller,
 };
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::joining::{JoinError, inquiry};
-use crate::config::{ServerConfig, Url};
+use crate::config::{MemberConfig, ServerConfig, Url};
 use crate::etcd_peers;
 
-/// Timeout for the members in the flags.
-const ASKING_MS_MAX: u64 = 1000;
-/// A running member tries to connect more often than this.
-const CALLERS_MS: u64 = 1000;
-
+const ASKING_PAUSE: Duration = Duration::from_millis(100);
 /// With fewer members, the others are no quorum.
 const REJOINING_MEMBERS_MIN: usize = 3;
 
@@ -30,84 +28,78 @@ const REJOINING_MEMBERS_MIN: usize = 3;
 /// # Errors
 /// A running cluster knows this member, and it cannot return by itself.
 pub(super) async fn must_rejoin(
-    config: &ServerConfig,
+    config: &MemberConfig,
     listeners: &[PeerListener],
     links: &Links,
 ) -> Result<bool, JoinError> {
-    let Some(roster) = find_cluster(config, listeners, links).await? else { return Ok(false) };
-    let may_rejoin = config.auto_rejoin && config.members.len() >= REJOINING_MEMBERS_MIN;
-    // The flags do not give the ID of a restored cluster, so the URLs decide.
-    match check_roster(config, &roster) {
-        Err(JoinError::DataLost { .. }) if may_rejoin => Ok(true),
-        Err(JoinError::IsAdded { .. }) if is_missing_from_restore(config, &roster) => Ok(true),
-        checked => checked.map(|()| false),
-    }
-}
-
-/// Whether this is an initial member of a restored cluster. An added member has no name before its
-/// first start.
-fn is_missing_from_restore(config: &ServerConfig, roster: &Roster) -> bool {
-    let own = roster.find(&config.peer_urls(config.member));
-    roster.is_restored() && own.is_some_and(|(_, own)| !Description::of(own).name.is_empty())
-}
-
-/// The members of the cluster that runs at the URLs in the flags, if there is one.
-async fn find_cluster(
-    config: &ServerConfig,
-    listeners: &[PeerListener],
-    links: &Links,
-) -> Result<Option<Roster>, JoinError> {
     let transport = TransportConfig::default();
     if config.peers().next().is_none() {
         let called = wait_for_caller(&transport, listeners);
-        return match timeout(Duration::from_millis(CALLERS_MS), called).await {
-            Ok(caller) => Err(expected_by(caller)),
-            Err(_elapsed) => Ok(None),
+        return match timeout(Duration::from_millis(LOOKING_MS), called).await {
+            Ok(Caller { cluster, member, expects }) => {
+                Err(JoinError::Expected { cluster, by: member.0, member: expects.0 })
+            }
+            Err(_elapsed) => Ok(false),
         };
     }
     // The other members of a new cluster ask this one as well.
+    answer_during(&transport, listeners, ask_peers(config, links)).await
+}
+
+async fn ask_peers(config: &MemberConfig, links: &Links) -> Result<bool, JoinError> {
     let inquiry = inquiry(config, links);
-    let ask = async {
-        let answers = inquiry.ask(None, ASKING_MS_MAX).await;
-        let latest = answers.latest()?;
+    let mut reported = Vec::new();
+    loop {
+        let answers = inquiry.ask(None, LOOKING_MS).await;
+        let Surveyed { survey, latest, silent } = survey(config, &answers)?;
         if latest.is_none() {
             etcd_peers::check(&answers.failures, links).await?;
         }
-        Ok(latest)
-    };
-    answer_during(&transport, listeners, ask).await
+        match survey.decide(config.founders) {
+            Step::Wait if silent == reported => {}
+            Step::Wait => {
+                let peers = Url::list(&silent);
+                let failure = answers.failures.iter().find(|(url, _)| silent.contains(url));
+                let error = failure.map(|(_, error)| error.to_string());
+                tracing::warn!(
+                    peers,
+                    error,
+                    "this member has no data, and waits until these peers answer"
+                );
+                reported = silent;
+            }
+            step => return follow(config, step, &latest.unwrap_or_default()),
+        }
+        sleep(ASKING_PAUSE).await;
+    }
 }
 
-fn expected_by(Caller { cluster, member, expects }: Caller) -> JoinError {
-    JoinError::Expected { cluster, by: member.0, member: expects.0 }
+fn survey(config: &ServerConfig, answers: &Answers) -> Result<Surveyed, JoinError> {
+    let urls = &config.peer_urls(config.member);
+    Ok(Founder { cluster: config.cluster, member: config.member, urls }.survey(answers)?)
 }
 
-/// Checks the members of a running cluster.
-fn check_roster(config: &ServerConfig, roster: &Roster) -> Result<(), JoinError> {
-    let urls = Url::list(&config.peer_urls(config.member));
-    let Roster { cluster, configuration } = roster;
-    let is_own_cluster = *cluster == config.cluster;
-    match roster.find(&config.peer_urls(config.member)) {
-        Some((id, known)) if known.incarnation != 0 => {
-            Err(JoinError::DataLost { cluster: *cluster, member: id.0, urls })
-        }
-        // The others have created this cluster a moment ago.
-        Some((id, _)) if is_own_cluster && id == config.member && !roster.is_restored() => Ok(()),
-        Some((id, _)) => Err(JoinError::IsAdded { cluster: *cluster, member: id.0, urls }),
-        // The flags do not give its ID, so it counts as the cluster that they mean.
-        None if roster.is_restored() && !is_own_cluster => {
-            Err(JoinError::IsRemoved { cluster: *cluster, urls })
-        }
-        None if is_own_cluster && !configuration.members.contains_key(&config.member) => {
-            Err(JoinError::IsRemoved { cluster: *cluster, urls })
-        }
-        // The flags may list a member of another cluster by mistake.
-        None => Ok(()),
+/// Returns whether the step is to join the cluster of this list, as far as the flags allow that.
+fn follow(config: &ServerConfig, step: Step, roster: &Roster) -> Result<bool, JoinError> {
+    let own = config.peer_urls(config.member);
+    let member = roster.find(&own).map_or(config.member, |(id, _)| id).0;
+    let cluster = roster.cluster;
+    let urls = Url::list(&own);
+    let may_rejoin = config.auto_rejoin && config.members.len() >= REJOINING_MEMBERS_MIN;
+    match step {
+        Step::Found | Step::Wait => Ok(false),
+        Step::JoinRestored => Ok(true),
+        Step::DataLost if may_rejoin => Ok(true),
+        Step::DataLost => Err(JoinError::DataLost { cluster, member, urls }),
+        Step::Added => Err(JoinError::IsAdded { cluster, member, urls }),
+        Step::Removed => Err(JoinError::IsRemoved { cluster, urls }),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use quorate_founding::first_start::Founders;
+    use quorate_node::description::Description;
     use quorate_node::identity::ClusterId;
     use quorate_raft::{Configuration, Member, NodeId};
 
@@ -132,8 +124,11 @@ mod tests {
         let context = Description { peer_urls, ..Description::default() }.encode();
         let members = [(id, Member { incarnation, context })].into();
         let configuration = Configuration { members, ..Configuration::default() };
-        let checked = check_roster(&config(), &Roster { cluster, configuration });
-        checked.map_err(|error| error.to_string())
+        let answers =
+            Answers { rosters: vec![Roster { cluster, configuration }], failures: Vec::new() };
+        let step = survey(&config(), &answers).expect("one list").survey.decide(Founders::Majority);
+        let followed = follow(&config(), step, &answers.rosters[0]);
+        followed.map(|rejoins| assert!(!rejoins)).map_err(|error| error.to_string())
     }
 
     #[test]

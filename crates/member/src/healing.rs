@@ -15,6 +15,7 @@ use super::data_directory::{DataDirectoryError, STORE_DIRECTORY};
 use super::joining::inquiry;
 use super::ports::KeptPorts;
 use super::remedy::WORDING;
+use super::split::superseded;
 use crate::config::{InitialState, MemberConfig};
 
 /// The other members are asked again for this long, besides two election timeouts.
@@ -82,10 +83,16 @@ impl Healer {
 
     /// Removes the reason for the end if it can. Returns whether to start again.
     pub(super) async fn heal(&mut self, ended: &Result<StopReason, StartError>) -> bool {
-        let problem = ended.as_ref().map_or_else(problem_of_start, problem_of_stop);
-        let Some(problem) = problem.filter(|_| self.config.auto_repair) else { return false };
         // That flag was meant for the start by the operator only.
         self.config.force_new_cluster = false;
+        if matches!(ended, Ok(StopReason::Forgotten))
+            && superseded(self.config.directories()).is_ok()
+        {
+            // The start joins the earlier cluster, or asks the operator.
+            return true;
+        }
+        let problem = ended.as_ref().map_or_else(problem_of_start, problem_of_stop);
+        let Some(problem) = problem.filter(|_| self.config.auto_repair) else { return false };
         if problem == Problem::DamagedState {
             self.trust = Trust::Damaged;
         }

@@ -19,13 +19,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate_database::{decode_configuration, encode_configuration};
-use quorate_disk::{Disk, DiskError, OpenOptions, RealDisk};
+use quorate_disk::{Disk, DiskError, RealDisk};
 use quorate_net::transport::{ASKING_ROUND_MS_MAX, Inquiry, Tie};
 use quorate_node::identity::{ClusterId, Incarnation};
 use quorate_node::transport::{
     Links, PeerListener, Roster, RosterError, TransportConfig, answer_during,
 };
 use quorate_raft::{Configuration, NodeId};
+use quorate_runtime::upkeep::replace_file;
 use thiserror::Error;
 use tokio::time::Instant;
 
@@ -151,10 +152,10 @@ pub enum JoinError {
         /// Its peer URLs.
         urls: String,
     },
-    /// Members of a restored cluster and of its predecessor run at the URLs in the flags.
+    /// Equally many members of two clusters run at the URLs in the flags.
     #[error(
-        "the members in --initial-cluster belong to two clusters that were restored at different \
-         times: stop the members of the old one, and start this member again"
+        "the members in --initial-cluster belong to two clusters that were founded or restored at \
+         different times: stop the members of one, and start this member again"
     )]
     TwoClusters,
     /// The member belonged to a running cluster.
@@ -176,8 +177,8 @@ impl From<Tie> for JoinError {
     }
 }
 
-/// Asks the members in the flags until they know this one. Meanwhile, answers others that also
-/// join.
+/// Asks the members in the flags, and those at `further` URLs, until they know this one. Meanwhile,
+/// answers others that also join.
 ///
 /// # Errors
 /// They do not know it after 30 seconds, or none of them runs.
@@ -185,14 +186,16 @@ pub(super) async fn join(
     config: &ServerConfig,
     listeners: &[PeerListener],
     links: &Links,
+    further: Vec<Url>,
 ) -> Result<Joined, JoinError> {
-    answer_during(&TransportConfig::default(), listeners, find_self(config, links)).await
+    let mut inquiry = inquiry(config, links);
+    inquiry.peers.extend(further);
+    answer_during(&TransportConfig::default(), listeners, find_self(config, &inquiry)).await
 }
 
-async fn find_self(config: &ServerConfig, links: &Links) -> Result<Joined, JoinError> {
+async fn find_self(config: &ServerConfig, inquiry: &Inquiry) -> Result<Joined, JoinError> {
     let began = Instant::now();
     let (mut waiting, mut reported) = (BTreeSet::new(), None);
-    let inquiry = inquiry(config, links);
     tracing::info!(
         members = Url::list(&inquiry.peers),
         "asking the cluster for the ID of this member"
@@ -201,7 +204,7 @@ async fn find_self(config: &ServerConfig, links: &Links) -> Result<Joined, JoinE
         let answers = inquiry.ask(None, ASKING_ROUND_MS_MAX).await;
         let (latest, failures) = (answers.latest()?, answers.failures);
         if latest.is_none() {
-            etcd_peers::check(&failures, links).await?;
+            etcd_peers::check(&failures, &inquiry.links).await?;
         }
         let waited_ms = began.elapsed().as_millis() as u64;
         // A member that waited may have given up meanwhile.
@@ -259,7 +262,6 @@ pub(super) fn inquiry(config: &ServerConfig, links: &Links) -> Inquiry {
 }
 
 pub(super) const JOINED_FILE: &str = "joined";
-const JOINED_FILE_NEW: &str = "joined.new";
 const JOINED_VERSION: u8 = 1;
 
 /// Stores the member list that a joining member received.
@@ -270,16 +272,8 @@ pub(super) fn store_joined(
     let mut bytes = vec![JOINED_VERSION];
     bytes.extend(encode_configuration(configuration));
     bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
-    let (new, file) = (directory.join(JOINED_FILE_NEW), directory.join(JOINED_FILE));
     RealDisk.create_directory(directory)?;
-    if RealDisk.exists(&new)? {
-        RealDisk.remove(&new)?;
-    }
-    let written = RealDisk.open(&new, OpenOptions::CreateNew)?;
-    written.write_at(0, &bytes)?;
-    written.sync()?;
-    RealDisk.rename(&new, &file)?;
-    RealDisk.sync_directory(directory)
+    replace_file(directory, JOINED_FILE, &bytes)
 }
 
 /// The stored member list.
@@ -391,7 +385,7 @@ mod tests {
         ];
         let flags = Flags::parse(flags, []).expect("good flags");
         let config = ServerConfig::from_flags(&flags).expect("good flags");
-        let joined = join(&config, &[], &Links::default()).await.expect("it was added");
+        let joined = join(&config, &[], &Links::default(), Vec::new()).await.expect("it was added");
         assert_eq!((joined.member, joined.configuration.version), (NodeId(4), 7));
     }
 

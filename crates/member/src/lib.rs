@@ -36,6 +36,7 @@ mod scrub;
 mod serving;
 mod shared;
 mod space;
+mod split;
 mod start_error;
 mod traces;
 
@@ -59,7 +60,7 @@ use quorate_node::transport::{
 };
 use quorate_raft::{Config, Configuration, ElectionTimeout, LeaseReads, NodeId};
 use quorate_replica::{FlushConfig, ReplicaConfig};
-use quorate_runtime::upkeep::{Scrubber, is_quarantined};
+use quorate_runtime::upkeep::{HistoryFile, Scrubber, is_quarantined};
 use quorate_service::Gate;
 use quorate_store::Trust;
 use tokio::task::JoinSet;
@@ -80,6 +81,7 @@ use ports::{Bound, KeptPorts, Ports};
 pub use quorate_process::signals::{
     stop_or_hangup_requested, stop_requested, survive_file_size_limit,
 };
+pub use quorate_runtime::upkeep::SplitError;
 pub use reachability::{any_leads_to_same, is_served};
 use reachability::{warn_if_moved, warn_if_not_listening};
 use recovery::force_new_cluster;
@@ -90,6 +92,7 @@ pub use restore::{RestoreError, restore};
 use scrub::ScrubbedStore;
 use serving::{Apis, DRAIN_MS_MAX, Stop};
 use shared::Run;
+pub use split::superseded;
 pub use start_error::StartError;
 use traces::Traces;
 
@@ -145,7 +148,8 @@ fn run_once(
 ) -> Result<StopReason, StartError> {
     let runtime = new_runtime()?;
     let mut threads = None;
-    let (running, damage) = runtime.block_on(start_and_serve(healer, &mut threads, signal))?;
+    let served = runtime.block_on(start_and_serve(healer, &mut threads, signal))?;
+    let Some(Served { running, damage }) = served else { return Ok(StopReason::Asked) };
     // Closes the clients' connections, so that no new requests arrive while the threads end.
     drop(threads);
     drop(runtime);
@@ -154,13 +158,20 @@ fn run_once(
     Ok(damage.unwrap_or(reason))
 }
 
-/// Returns the member once it serves no longer, with the reason if its data is unusable. Leaves the
+/// A member that serves no longer.
+struct Served {
+    running: Running<KvMachine>,
+    /// Why its data is unusable, if it is.
+    damage: Option<StopReason>,
+}
+
+/// Returns `None` if the signal comes before the member has opened its data. Leaves the
 /// certificates for peers in `links`, and the threads for clients in `threads`.
 async fn start_and_serve(
     Healer { config, links, ports, damage, repairs, trust, has_started, .. }: &mut Healer,
     threads: &mut Option<ClientThreads>,
     signal: impl Future<Output = &'static str>,
-) -> Result<(Running<KvMachine>, Option<StopReason>), StartError> {
+) -> Result<Option<Served>, StartError> {
     let config = &*config;
     let authentication = authentication(&config.auth)?;
     // Bind before writing anything: a member that fails to start must not leave data behind.
@@ -179,7 +190,13 @@ async fn start_and_serve(
         etcd_layout::prepare(config)?;
     }
     let prepared = consul.api.as_ref().map(|(prepared, _)| prepared);
-    let (opened, known) = open_data(config, prepared, &peers, links, std::mem::take(trust)).await?;
+    let mut signal = pin!(signal);
+    let (opened, known) = tokio::select! {
+        biased;
+        opened = open_data(config, prepared, &peers, links, std::mem::take(trust)) => opened?,
+        // A founder may wait for the others without end.
+        _ = &mut signal => return Ok(None),
+    };
     etcd_layout::create_folder(&config.data_directory);
     warn_if_not_listening(config);
     let peer_urls = Vec::from_iter(known.members.values().map(|it| Description::of(it).peer_urls));
@@ -213,7 +230,7 @@ async fn start_and_serve(
     let stop = until_stop(&run, handle, scrubber, ports, signal, &mut damage);
     apis.serve(config, &running, clients, stop).await;
     helpers.shutdown().await;
-    Ok((running, damage))
+    Ok(Some(Served { running, damage }))
 }
 
 /// Waits for the signal to stop, or for `damage` that the running member cannot repair.
@@ -266,11 +283,13 @@ async fn open_data(
     links: &Links,
     trust: Trust,
 ) -> Result<(Opened, Configuration), StartError> {
+    let earlier = split::prepare_to_join(config)?;
     if !DataDirectory::has_log(config)? {
-        if config.initial_state == InitialState::Existing
+        if !earlier.is_empty()
+            || config.initial_state == InitialState::Existing
             || first_start::must_rejoin(config, listeners, links).await?
         {
-            let joined = join(config, listeners, links).await?;
+            let joined = join(config, listeners, links, earlier).await?;
             store_joined(&config.data_directory, &joined.configuration)
                 .map_err(DataDirectoryError::from)?;
             drop(DataDirectory::join(config, &joined)?);
@@ -297,7 +316,7 @@ async fn open_data(
             // removed.
             StoredList::Found(list) => list,
             StoredList::Missing if known.members.is_empty() => {
-                join(config, listeners, links).await?.configuration
+                join(config, listeners, links, earlier).await?.configuration
             }
             // Initial members are in the log from the start, so this one was removed.
             StoredList::Missing => Configuration::of_voters([member]),
@@ -367,7 +386,9 @@ fn start_member(
         metrics: metrics.runtime.clone(),
     };
     let identity = PeerIdentity { cluster, member, incarnation };
+    let history = HistoryFile::read(&config.directories().paths())?;
     let running = start_repairing(parts, repairs, |handle| {
+        handle.keep_history(history);
         let inbox: Arc<dyn Inbox> = Arc::new(handle.clone());
         let limits = TransportConfig {
             snapshot_bytes_per_second_max: config.catch_up_bytes_per_second,

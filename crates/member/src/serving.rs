@@ -20,7 +20,7 @@ use super::connections::ConnectionLimit;
 use super::consul::ConsulApi;
 use super::readiness::announce;
 use super::traces::Traces;
-use super::{Run, memory, space};
+use super::{Run, memory, space, superseded};
 use crate::config::ServerConfig;
 
 /// How long a stopping leader waits until another member has taken over.
@@ -97,7 +97,7 @@ impl Apis {
             why = stop => Some(why),
             // The current requests then fail with an unknown outcome.
             reason = running.stopped() => {
-                log_stop(&reason);
+                log_stop(config, &reason);
                 None
             }
         };
@@ -163,11 +163,14 @@ impl Apis {
     }
 }
 
-fn log_stop(reason: &StopReason) {
+fn log_stop(config: &ServerConfig, reason: &StopReason) {
     match reason {
         StopReason::Asked => tracing::info!(%reason, "member stopped"),
         StopReason::Removed => tracing::info!(%reason, "{STOPPED_AS_REMOVED}"),
         StopReason::Disowned => tracing::error!(%reason, "{STOPPED_AS_REMOVED}"),
+        StopReason::Forgotten if superseded(config.directories()).is_ok() => {
+            tracing::error!("member stopped, because its cluster gives way to an earlier one");
+        }
         _ => tracing::error!(%reason, "member stopped"),
     }
 }

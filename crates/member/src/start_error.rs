@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use quorate_api::auth::JwtError;
 use quorate_node::tls::TlsError;
+use quorate_runtime::upkeep::SplitError;
 use thiserror::Error;
 
 use crate::config::Url;
@@ -56,6 +57,24 @@ pub enum StartError {
     /// The member cannot join the cluster.
     #[error(transparent)]
     Join(#[from] JoinError),
+    /// The member has given way to an earlier founding of its cluster, and an operator must choose.
+    #[error(
+        "this member belongs to a second cluster, and has stopped because the first one runs at \
+         {earlier}. Its data is intact, and may have writes that the first lacks. To set the data \
+         aside and join the first cluster, run `quorate split join {flags}`. To serve this data \
+         again, run `quorate split continue {flags}`. Then start the member \
+         (docs/operating/two-clusters.md)"
+    )]
+    #[non_exhaustive]
+    Superseded {
+        /// The peer URLs of the earlier cluster.
+        earlier: String,
+        /// The flags that name the member's directories.
+        flags: String,
+    },
+    /// The file `history` cannot be used.
+    #[error("data directory: {0}")]
+    History(Box<dyn std::error::Error + Send + Sync>),
     /// The other members cannot be removed.
     #[error("--force-new-cluster: {0}")]
     Recovery(#[from] RecoveryError),
@@ -65,6 +84,16 @@ pub enum StartError {
     /// The runtime cannot be started.
     #[error("cannot start: {0}")]
     System(#[from] io::Error),
+}
+
+impl From<SplitError> for StartError {
+    fn from(error: SplitError) -> Self {
+        match error {
+            SplitError::Log(error) => Self::Data(error.into()),
+            SplitError::Disk(error) => Self::Data(error.into()),
+            other => Self::History(other.into()),
+        }
+    }
 }
 
 impl StartError {
@@ -80,6 +109,8 @@ impl StartError {
             | Self::TokenKey { .. }
             | Self::Tokens(_)
             | Self::Join(_)
+            | Self::Superseded { .. }
+            | Self::History(_)
             | Self::Recovery(_)
             | Self::Traces(_) => false,
         }

@@ -3,6 +3,7 @@
 
 use std::fmt;
 
+use quorate_founding::history::Disk;
 use quorate_raft::{Configuration, Member, NodeId};
 use sha1::{Digest, Sha1};
 
@@ -101,10 +102,14 @@ impl Incarnation {
         self.generation().is_none()
     }
 
+    /// The same before and after its member has regained its vote.
+    pub(crate) fn disk(self) -> Disk {
+        if self.is_first() { Disk::First(self.0) } else { Disk::Later(self.reinstated().0) }
+    }
+
     /// Whether both name one directory, before or after its member regained its vote.
     pub(crate) fn is_same_directory(self, other: Self) -> bool {
-        let are_later = !self.is_first() && !other.is_first();
-        self == other || (are_later && self.reinstated() == other.reinstated())
+        self.disk() == other.disk()
     }
 
     fn generation(self) -> Option<u64> {

@@ -24,6 +24,8 @@ pub struct PeerMetrics {
     known: Family<Labels, Gauge>,
     active: Family<Labels, Gauge>,
     disconnected: Family<Labels, Counter>,
+    pub(crate) of_other_history: Gauge,
+    pub(crate) other_history_meetings: Counter,
 }
 
 impl Default for PeerMetrics {
@@ -40,6 +42,8 @@ impl Default for PeerMetrics {
             known: Family::default(),
             active: Family::default(),
             disconnected: Family::default(),
+            of_other_history: Gauge::default(),
+            other_history_meetings: Counter::default(),
         }
     }
 }
@@ -67,6 +71,11 @@ impl PeerMetrics {
         let help = "Lost connections to each peer";
         let name = "etcd_network_disconnected_peers";
         registry.register(name, help, metrics.disconnected.clone());
+        let help = "Members of a second cluster that this member has met in the last 10 minutes";
+        registry.register("quorate_second_cluster_peers", help, metrics.of_other_history.clone());
+        let help = "Handshakes with members of a second cluster";
+        let name = "quorate_second_cluster_meetings";
+        registry.register(name, help, metrics.other_history_meetings.clone());
         metrics
     }
 

@@ -36,6 +36,7 @@ macro_rules! delegate_inbox {
             fn deliver(envelope: Envelope);
             fn copies_requested(request: CopiesRequest);
             fn status_requested() -> Option<PeerStatus>;
+            fn history_host() -> Option<Arc<dyn quorate_net::transport::HistoryHost>>;
             fn unreachable(peer: NodeId);
             fn reborn(peer: NodeId);
             fn peer_connected(peer: NodeId, incarnation: Incarnation);

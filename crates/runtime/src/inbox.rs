@@ -5,7 +5,8 @@ use std::sync::Arc;
 use quorate_net::identity::Incarnation;
 use quorate_net::transport::entry_bytes;
 use quorate_net::transport::{
-    Admission, CopiesRequest, Delivery, Inbox, OutgoingSnapshot, PeerStatus, SnapshotOffer,
+    Admission, CopiesRequest, Delivery, HistoryHost, Inbox, OutgoingSnapshot, PeerStatus,
+    SnapshotOffer,
 };
 use quorate_raft::{Configuration, Envelope, Message, NodeId};
 use quorate_replica::Event;
@@ -16,6 +17,7 @@ use super::error::StopReason;
 use super::handle::Handle;
 use super::input::Input;
 use super::snapshots::{Incoming, Outgoing};
+use super::upkeep::HistoryKeeper;
 
 impl<M: HostedMachine> Inbox for Handle<M> {
     /// Dropped beyond the limits, as on a network.
@@ -37,6 +39,11 @@ impl<M: HostedMachine> Inbox for Handle<M> {
 
     fn status_requested(&self) -> Option<PeerStatus> {
         Some(self.status().into())
+    }
+
+    fn history_host(&self) -> Option<Arc<dyn HistoryHost>> {
+        let file = self.shared.history_file.get()?.clone();
+        Some(Arc::new(HistoryKeeper { handle: self.clone(), file }))
     }
 
     fn unreachable(&self, peer: NodeId) {

@@ -23,6 +23,7 @@ use super::query::BoxedRead;
 use super::repairer::{RepairNews, Repairer};
 use super::requests::Requests;
 use super::standing::StandingConfirmation;
+use super::upkeep::HistoryFile;
 
 /// The default of `Options::disk_name`.
 pub(super) const DISK_NAME: &str = "the disk";
@@ -72,6 +73,7 @@ pub(super) struct Shared<M: StateMachine> {
     pub(super) standing: StandingConfirmation,
     /// Set after the start, because the transport is made from a handle, which it keeps.
     pub(super) transport: OnceLock<Weak<dyn Transport>>,
+    pub(super) history_file: OnceLock<HistoryFile>,
 }
 
 impl<M: StateMachine> Shared<M> {
@@ -114,6 +116,7 @@ impl<M: StateMachine> Shared<M> {
             holds_notices: false.into(),
             standing: StandingConfirmation::default(),
             transport: OnceLock::new(),
+            history_file: OnceLock::new(),
         }
     }
 

@@ -92,6 +92,7 @@ mod rights;
 mod routes;
 /// Data on disk, snapshots, and members that lost their data.
 mod scheduled_backups;
+mod second_cluster;
 mod store;
 /// TLS for clients and between members.
 mod tls;

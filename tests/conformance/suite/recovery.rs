@@ -144,7 +144,7 @@ async fn assert_refused(directory: &Path, why: &str) {
     }
 }
 
-async fn add_anew(cluster: &mut Cluster, at: usize, index: usize) {
+pub(crate) async fn add_anew(cluster: &mut Cluster, at: usize, index: usize) {
     // A member that was refused at its start has none.
     let _ = fs::remove_dir_all(cluster.data_directory(index));
     let request = MemberAddRequest { peer_urls: vec![cluster.peer_url(index)], is_learner: false };

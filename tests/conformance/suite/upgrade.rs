@@ -111,6 +111,18 @@ async fn members_are_upgraded_while_they_serve() {
     }
 }
 
+#[tokio::test]
+#[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
+async fn a_second_founding_gives_way_to_a_cluster_of_the_earlier_build() {
+    let mut cluster = Cluster::prepare(1, crate::bad_input::QUICK);
+    cluster.install(0, Some(&released()));
+    cluster.start_member(0);
+    crate::second_cluster::grow(&mut cluster).await;
+    cluster.install(0, None);
+    crate::second_cluster::found_again(&mut cluster).await;
+    crate::second_cluster::assert_rejoins(&mut cluster).await;
+}
+
 /// The clients send only linearizable requests: a released member serves immediately after its
 /// start, from a state that may be older than before.
 #[tokio::test]

@@ -33,6 +33,12 @@ fn life_check(node: String, owner: CheckDetails, health: Health) -> Check {
     }
 }
 
+/// Whether a server or an agent owns the check, and so its node.
+pub(crate) fn shows_life(check: &Check) -> bool {
+    let CheckDetails { member, agent, .. } = json::stored(&check.details);
+    check.id == NODE_CHECK && (member.is_some() || agent.is_some())
+}
+
 /// The member whose life a check shows.
 pub fn member_of(check: &Check) -> Option<NodeId> {
     (check.id == NODE_CHECK)

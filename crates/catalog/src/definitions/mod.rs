@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 pub use self::check::{CheckDefinition, Scripts};
+pub(crate) use self::life::shows_life;
 pub use self::life::{agent_check, member_of, node_check};
 use crate::formats::{GoDuration, is_uuid, json};
 use crate::limits::OUTPUT_BYTES_MAX;

@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use crate::consul::Consul;
 use crate::links::{resolve, urls};
 use crate::messages::Message;
-use crate::remote::calls::{ask, dial};
+use crate::remote::calls::{ask, dial, other_cluster};
 use crate::whereabouts::{configuration, has_moved, known_urls, meet};
 
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -129,6 +129,10 @@ async fn ask_to_move(consul: &Consul) -> Result<(), Refusal> {
     let others = members.members.iter().filter(|(id, _)| **id != info.member_id);
     let addresses = Vec::from_iter(others.flat_map(|(_, other)| Description::of(other).peer_urls));
     for url in &addresses {
+        // A cluster that was founded at the former addresses has the same IDs.
+        if meet(consul, url).await.is_err_and(|error| error.text == other_cluster().text) {
+            continue;
+        }
         let asking = async { ask::<()>(&dial(consul, url).await?, &message).await };
         if let Ok(Ok(())) = timeout(MOVE_WAIT_MAX, asking).await {
             report_move();

@@ -3,6 +3,7 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
+use quorate_founding::first_start::Founders;
 use quorate_process::limits::raise_file_limit;
 
 use super::ServerConfig;
@@ -24,6 +25,7 @@ pub struct MemberConfig {
     pub on_consul_reload: Option<fn(&quorate_consul::Settings)>,
     pub(crate) backups: Option<BackupOptions>,
     pub(crate) client_threads: ThreadCount,
+    pub(crate) founders: Founders,
 }
 
 impl MemberConfig {
@@ -40,6 +42,11 @@ impl MemberConfig {
         Ok(Self {
             backups: BackupOptions::from_flags(flags, variables)?,
             client_threads: ThreadCount::from_flags(flags, raise_file_limit())?,
+            founders: if flags.is_on("initial-cluster-wait") {
+                Founders::All
+            } else {
+                Founders::Majority
+            },
             ..released.into()
         })
     }
@@ -54,6 +61,7 @@ impl From<ServerConfig> for MemberConfig {
             on_consul_reload: None,
             backups: None,
             client_threads: ThreadCount::PerCore,
+            founders: Founders::Majority,
         }
     }
 }

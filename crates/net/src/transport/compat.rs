@@ -26,7 +26,15 @@ impl PeerState {
     ) -> Result<Self, StateError> {
         let addresses = Arc::new(Mutex::new(Addresses::new(addresses.to_vec())));
         let (config, links) = (config.clone(), links.clone());
-        let dialer = Dialer { config, links, identity, peer, addresses, standing: Arc::default() };
+        let dialer = Dialer {
+            config,
+            links,
+            identity,
+            peer,
+            addresses,
+            standing: Arc::default(),
+            history: None,
+        };
         Self::ask_with(dialer).await
     }
 }

@@ -13,7 +13,9 @@ use super::addresses::Addresses;
 use super::config::{Links, PeerIdentity, TransportConfig};
 use super::handshake::{
     ANSWER_BYTES, Accepted, HandshakeError, Hello, Purpose, Refusal, VERSION, decode_answer,
+    greeting_follows,
 };
+use super::history::{Greeting, MergeError, OwnHistory};
 use super::known::Standing;
 use crate::socket::Socket;
 use crate::tls::{Stream, explain};
@@ -35,6 +37,7 @@ pub(super) struct Dialer {
     /// connection.
     pub(super) addresses: Arc<Mutex<Addresses>>,
     pub(super) standing: Arc<Standing>,
+    pub(super) history: Option<Arc<OwnHistory>>,
 }
 
 /// An accepted connection.
@@ -56,6 +59,8 @@ pub(super) enum DialError {
     Handshake(#[from] HandshakeError),
     #[error(transparent)]
     Refused(#[from] Refusal),
+    #[error(transparent)]
+    History(#[from] MergeError),
     #[error(
         "TLS handshake failed: {}; check --peer-cert-file and --peer-trusted-ca-file on both \
          members, that the peer's --listen-peer-urls is https, and that its certificate is valid for \
@@ -134,6 +139,12 @@ impl Dialer {
         stream.limit_unacknowledged(unacknowledged_ms_max)?;
         let securing = timeout(deadline, self.secure(url, stream)).await;
         let mut stream = securing.map_err(|_elapsed| DialError::Silent)??;
+        let greeted = timeout(deadline, self.greet(&mut stream, purpose)).await;
+        let accepted = greeted.map_err(|_elapsed| DialError::Silent)??;
+        Ok((stream, accepted))
+    }
+
+    async fn greet(&self, stream: &mut Stream, purpose: Purpose) -> Result<Accepted, DialError> {
         let hello = Hello {
             version: VERSION,
             purpose,
@@ -142,19 +153,40 @@ impl Dialer {
             incarnation: self.identity.incarnation,
             receiver: self.peer,
             configuration: self.standing.latest(),
+            greets: self.history.is_some(),
         };
         let began = Instant::now();
-        let greeting = async {
-            stream.write_all(&hello.encode()).await?;
-            stream.flush().await?;
-            Ok::<_, DialError>(decode_answer(&read_answer(&mut stream).await?)??)
+        stream.write_all(&hello.encode()).await?;
+        stream.flush().await?;
+        let answer = read_answer(stream).await?;
+        let round_trip = began.elapsed();
+        let accepted = match &self.history {
+            Some(history) if answer == greeting_follows() => {
+                let theirs = Greeting::receive(stream).await?;
+                history.greeting_for(self.peer, &theirs).await.send(stream).await?;
+                let accepted = decode_answer(&read_answer(stream).await?)??;
+                // The receiver of a member list has not checked that the sender is a member.
+                if purpose != Purpose::Tell {
+                    history.merge(&theirs).await?;
+                }
+                accepted
+            }
+            _ => decode_answer(&answer)??,
         };
-        let greeted = timeout(deadline, greeting).await;
-        let accepted = greeted.map_err(|_elapsed| DialError::Silent)??;
         if purpose == Purpose::Messages {
-            self.links.metrics.connected(self.peer, began.elapsed());
+            self.links.metrics.connected(self.peer, round_trip);
         }
-        Ok((stream, accepted))
+        Ok(accepted)
+    }
+
+    /// See [`OwnHistory::growth`].
+    pub(super) fn history_growth(&self) -> u64 {
+        self.history.as_ref().map_or(0, |history| history.growth())
+    }
+
+    /// Shows this member's history to the peer. Any handshake does that, and this one costs least.
+    pub(super) async fn show_history(&self) -> Result<(), DialError> {
+        self.dial(Purpose::Status).await.map(drop)
     }
 
     async fn secure(&self, url: &Url, stream: Socket) -> Result<Stream, DialError> {
@@ -186,9 +218,10 @@ async fn read_answer(stream: &mut Stream) -> Result<[u8; ANSWER_BYTES], DialErro
 fn is_from_peer<T>(result: &Result<T, DialError>) -> bool {
     match result {
         Ok(_) => true,
-        Err(DialError::Refused(refusal)) => {
-            !matches!(refusal, Refusal::WrongCluster { .. } | Refusal::WrongMember { .. })
-        }
+        Err(DialError::Refused(refusal)) => !matches!(
+            refusal,
+            Refusal::WrongCluster { .. } | Refusal::WrongMember { .. } | Refusal::OtherFounding
+        ),
         Err(_) => false,
     }
 }

@@ -1,8 +1,10 @@
 //! The receiver's side of a handshake: decides whether a caller is admitted.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use quorate_founding::meeting::{Meeting, Order, Quorum};
 use quorate_raft::NodeId;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
@@ -10,8 +12,9 @@ use tokio::time::timeout;
 use super::config::PeerIdentity;
 use super::handshake::{
     Accepted, HEAD_BYTES, HandshakeError, Hello, MAGIC, Purpose, Refusal, TAIL_BYTES, VERSION,
-    encode_answer,
+    encode_answer, greeting_follows,
 };
+use super::history::{Greeting, OwnHistory};
 use super::inbound::{Inbound, InboundError};
 use super::known::recoveries;
 use super::restores::is_restored;
@@ -23,6 +26,8 @@ use crate::url::Url;
 
 /// Senders whose last refusal is remembered, so that a retry is not logged again.
 const REPORTED_MAX: usize = 256;
+
+type Verdict = Result<(), Refusal>;
 
 pub(super) struct Greeter<'a> {
     pub(super) inbound: &'a Inbound,
@@ -39,13 +44,15 @@ impl Greeter<'_> {
         let hello =
             timeout(deadline, read_hello(stream)).await.map_err(|_| InboundError::Late)??;
         let verifies_identity = tls.is_some_and(|tls| tls.needs_identity_of(stream));
-        let mut verdict = self.admit(&hello, verifies_identity.then_some(stream));
-        if verdict.is_ok() && !matches!(hello.purpose, Purpose::Roster | Purpose::Tell) {
-            // If the peer gives up during this check, its next attempt finds it admitted.
-            verdict = self
-                .admit_after_restore(&hello)
-                .await
-                .and_then(|()| self.admit_incarnation(&hello));
+        let certificate = self.admit_certificate(hello.sender, verifies_identity.then_some(stream));
+        let mut verdict = match &self.inbound.history {
+            Some(history) if hello.greets && hello.purpose != Purpose::Roster => {
+                self.compare(stream, &hello, certificate, history).await?
+            }
+            _ => self.check(&hello, certificate).await,
+        };
+        if verdict.is_ok() && is_from_member(&hello) {
+            verdict = self.admit_incarnation(&hello);
         }
         if let (Ok(()), Purpose::Unknown(number)) = (verdict, hello.purpose) {
             return Err(HandshakeError::UnknownPurpose(number).into());
@@ -59,8 +66,73 @@ impl Greeter<'_> {
         Ok(hello)
     }
 
-    /// With `certified`, the certificate of that connection must be the sender's.
-    fn admit(&self, hello: &Hello, certified: Option<&Stream>) -> Result<(), Refusal> {
+    /// Exchanges greetings with a caller, and then does the usual checks.
+    async fn compare(
+        &self,
+        stream: &mut Stream,
+        hello: &Hello,
+        certificate: Verdict,
+        history: &Arc<OwnHistory>,
+    ) -> Result<Verdict, InboundError> {
+        let own = history.greeting();
+        let exchange = async {
+            stream.write_all(&greeting_follows()).await?;
+            own.send(stream).await?;
+            Greeting::receive(stream).await
+        };
+        // Only the exchange has a deadline. If the caller gives up later, its next attempt finds it admitted.
+        let deadline = Duration::from_millis(self.inbound.config.handshake_timeout_ms);
+        let theirs = timeout(deadline, exchange).await.map_err(|_| InboundError::Late)??;
+        let meeting = Meeting {
+            caller: &theirs.introduction,
+            expected: hello.receiver,
+            receiver: &own.introduction,
+        };
+        if meeting.is_one_history() {
+            let verdict = self.check(hello, certificate).await;
+            if verdict.is_ok() && is_from_member(hello) {
+                history.merge(&theirs).await?;
+            }
+            return Ok(verdict);
+        }
+        // A caller that cannot prove who it is raises the alarm, but stops nothing.
+        let quorum = if certificate.is_ok() { theirs.quorum } else { Quorum::Unconfirmed };
+        history.called_by_other(meeting, &theirs, quorum).await?;
+        Ok(Err(self.refuse_other_history(hello, meeting, certificate, history).await))
+    }
+
+    /// The usual refusals can make a caller stop, or make scripts delete its data. So a member of
+    /// another history gets them only if they are true for it.
+    async fn refuse_other_history(
+        &self,
+        hello: &Hello,
+        meeting: Meeting<'_>,
+        certificate: Verdict,
+        history: &OwnHistory,
+    ) -> Refusal {
+        let Meeting { caller, receiver, .. } = meeting;
+        let applies = if caller.cluster == receiver.cluster {
+            meeting.binds_caller(Quorum::Unconfirmed)
+                || (meeting.binds_caller(Quorum::Confirmed)
+                    && history.confirm_quorum().await == Quorum::Confirmed)
+        } else {
+            receiver.is_rebuilt || receiver.order(caller) != Order::Later
+        };
+        let usual = if applies { self.check(hello, certificate).await.err() } else { None };
+        usual.unwrap_or(Refusal::OtherFounding)
+    }
+
+    /// Does all checks that change nothing.
+    async fn check(&self, hello: &Hello, certificate: Verdict) -> Verdict {
+        self.admit(hello, certificate)?;
+        if is_from_member(hello) {
+            self.admit_after_restore(hello).await?;
+            self.inbound.lock().check_incarnation(hello)?;
+        }
+        Ok(())
+    }
+
+    fn admit(&self, hello: &Hello, certificate: Verdict) -> Verdict {
         let PeerIdentity { cluster, member, .. } = self.inbound.identity;
         if hello.version > VERSION {
             return Err(Refusal::NewerVersion { theirs: VERSION.into() });
@@ -79,13 +151,14 @@ impl Greeter<'_> {
         }
         if hello.purpose == Purpose::Tell {
             // A list could give a member any URL, so it needs the proof too.
-            return self.admit_certificate(hello.sender, certified);
+            return certificate;
         }
         self.admit_member(hello)?;
-        self.admit_certificate(hello.sender, certified)
+        certificate
     }
 
-    fn admit_certificate(&self, sender: NodeId, certified: Option<&Stream>) -> Result<(), Refusal> {
+    /// With `certified`, the certificate of that connection must be the sender's.
+    fn admit_certificate(&self, sender: NodeId, certified: Option<&Stream>) -> Verdict {
         let Some(stream) = certified else { return Ok(()) };
         let member = self.inbound.lock().admitted.members.get(&sender).map(Description::of);
         let urls = member.unwrap_or_default().peer_urls;
@@ -93,7 +166,7 @@ impl Greeter<'_> {
         is_proven.then_some(()).ok_or(Refusal::WrongCertificate)
     }
 
-    fn admit_member(&self, hello: &Hello) -> Result<(), Refusal> {
+    fn admit_member(&self, hello: &Hello) -> Verdict {
         let senders = self.inbound.lock();
         if senders.admitted.members.contains_key(&hello.sender) {
             return Ok(());
@@ -107,7 +180,7 @@ impl Greeter<'_> {
     }
 
     /// Refuses a member of the cluster that this one was restored from.
-    async fn admit_after_restore(&self, hello: &Hello) -> Result<(), Refusal> {
+    async fn admit_after_restore(&self, hello: &Hello) -> Verdict {
         let Some(urls) = self.inbound.lock().urls_to_check(hello) else { return Ok(()) };
         if !is_restored(hello.configuration) {
             return Err(Refusal::OtherHistory);
@@ -129,14 +202,9 @@ impl Greeter<'_> {
     /// Admits one incarnation of a member: the recorded one, or else the first that connects. An
     /// incarnation that knows of its loss of data replaces it, and the earlier one is refused from
     /// then on.
-    fn admit_incarnation(&self, hello: &Hello) -> Result<(), Refusal> {
+    fn admit_incarnation(&self, hello: &Hello) -> Verdict {
         let (&Hello { sender, incarnation, .. }, mut senders) = (hello, self.inbound.lock());
-        if let Some(expected) = senders.expected(sender)
-            && expected != incarnation
-            && (!incarnation.is_reborn() || incarnation.is_replaced_by(expected))
-        {
-            return Err(Refusal::OtherIncarnation { theirs: expected.0 });
-        }
+        senders.check_incarnation(hello)?;
         if incarnation.is_reborn() && senders.incarnations.get(&sender) != Some(&incarnation) {
             // An older log does not show which members have their votes back.
             let is_current = hello.configuration <= senders.logged;
@@ -156,7 +224,7 @@ impl Greeter<'_> {
     }
 
     /// Logs a refusal, but not its repetitions.
-    fn report(&self, hello: &Hello, verdict: Result<(), Refusal>) {
+    fn report(&self, hello: &Hello, verdict: Verdict) {
         let mut senders = self.inbound.lock();
         let Err(refusal) = verdict else {
             if hello.purpose != Purpose::Tell {
@@ -187,6 +255,11 @@ impl Greeter<'_> {
             );
         }
     }
+}
+
+/// Whether the caller must be in this member's list.
+fn is_from_member(hello: &Hello) -> bool {
+    !matches!(hello.purpose, Purpose::Roster | Purpose::Tell)
 }
 
 async fn read_hello(stream: &mut Stream) -> Result<Hello, InboundError> {

@@ -4,7 +4,7 @@
 //! ```text
 //!   Hello   0 magic 8 | 8 version 4 | 12 purpose 4 | 16 cluster 8 | 24 sender 8 |
 //!           32 incarnation 8 | 40 receiver 8 | 48 crc32c 4 | 52 zero 4 |
-//!           56 configuration 8 | 64 crc32c of these 4 | 68 zero 4                     = 72 bytes
+//!           56 configuration 8 | 64 crc32c of these 4 | 68 greets 4                   = 72 bytes
 //!   Answer  0 magic 8 | 8 verdict 4 | 12 purposes 4 | 16 detail 8 | 24 crc32c 4 | 28 zero 4
 //!                                                                                    = 32 bytes
 //! ```
@@ -20,6 +20,10 @@
 //!
 //! The number of purposes that the receiver supports tells the sender which connections it can open.
 //! Commit a857804 answers 0 there, ignores the number, and supports the first four.
+//!
+//! A sender that can compare histories repeats its second checksum in `greets`, with the lowest bit
+//! set. Earlier releases send zero there, and ignore it. A receiver that can compare them too answers
+//! with [`greeting_follows`] and its greeting. The sender returns its own, and gets the verdict.
 
 use bytes::{Buf, BufMut};
 use quorate_raft::NodeId;
@@ -37,6 +41,7 @@ pub(super) const HEAD_BYTES: usize = 56;
 /// The part that version 3 added.
 pub(super) const TAIL_BYTES: usize = 16;
 pub(super) const ANSWER_BYTES: usize = 32;
+const GREETS_AT: usize = TAIL_BYTES - 4;
 
 /// What a connection is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -104,6 +109,8 @@ pub(super) struct Hello {
     pub(super) receiver: NodeId,
     /// The version of the latest configuration that the sender knows; 0 if it knows none.
     pub(super) configuration: u64,
+    /// Whether the sender can compare histories.
+    pub(super) greets: bool,
 }
 
 /// Why a connection was refused. The texts address the refused member.
@@ -166,6 +173,11 @@ pub(super) enum Refusal {
          old cluster, stop it, move its data directory away, and start it again"
     )]
     OtherHistory,
+    /// Only for a sender that greets.
+    #[error(
+        "the peer belongs to another founding of this cluster (docs/operating/two-clusters.md)"
+    )]
+    OtherFounding,
 }
 
 impl Refusal {
@@ -200,6 +212,9 @@ impl Refusal {
             Self::OtherHistory => {
                 "the peer has data from before this cluster was restored: stop it, move its data \
                  directory away, and start it again"
+            }
+            Self::OtherFounding => {
+                "the peer belongs to another founding of this cluster (docs/operating/two-clusters.md)"
             }
             Self::TooManyReborn => {
                 "too many voters have lost their data, so the peer cannot rejoin without its own: \
@@ -246,6 +261,10 @@ impl Hello {
         seal(head);
         (&mut tail[..]).put_u64_le(self.configuration);
         seal(tail);
+        if self.greets {
+            let mark = greets_mark(tail);
+            tail[GREETS_AT..].copy_from_slice(&mark);
+        }
         bytes
     }
 
@@ -273,12 +292,17 @@ impl Hello {
             incarnation: Incarnation(from.get_u64_le()),
             receiver: NodeId(from.get_u64_le()),
             configuration: 0,
+            greets: false,
         })
     }
 
     /// Adds the part that version 3 added.
     pub(super) fn decode_tail(&mut self, bytes: &[u8; TAIL_BYTES]) -> Result<(), HandshakeError> {
         self.configuration = unsealed(bytes)?.get_u64_le();
+        self.greets = bytes[GREETS_AT..] != [0; 4];
+        if self.greets && bytes[GREETS_AT..] != greets_mark(bytes) {
+            return Err(HandshakeError::Checksum);
+        }
         Ok(())
     }
 }
@@ -292,6 +316,11 @@ impl Hello {
         hello.decode_tail(tail.try_into().expect("its length"))?;
         Ok(hello)
     }
+}
+
+/// No checksum covers these bytes, so they must show damage themselves.
+fn greets_mark(tail: &[u8]) -> [u8; 4] {
+    (crc32c::crc32c(&tail[..8]) | 1).to_le_bytes()
 }
 
 /// An accepted connection.
@@ -325,7 +354,17 @@ pub(super) fn encode_answer(verdict: Result<Accepted, Refusal>) -> [u8; ANSWER_B
         Err(Refusal::Recovered { theirs }) => (8, theirs),
         Err(Refusal::WrongCertificate) => (9, 0),
         Err(Refusal::OtherHistory) => (10, 0),
+        Err(Refusal::OtherFounding) => (11, 0),
     };
+    answer(number, purposes, detail)
+}
+
+/// The answer that announces the receiver's greeting, in place of a verdict.
+pub(super) fn greeting_follows() -> [u8; ANSWER_BYTES] {
+    answer(12, 0, 0)
+}
+
+fn answer(number: u32, purposes: u32, detail: u64) -> [u8; ANSWER_BYTES] {
     let mut bytes = [0; ANSWER_BYTES];
     let mut to = &mut bytes[..];
     to.put_slice(&MAGIC);
@@ -355,6 +394,7 @@ pub(super) fn decode_answer(
         8 => Refusal::Recovered { theirs },
         9 => Refusal::WrongCertificate,
         10 => Refusal::OtherHistory,
+        11 => Refusal::OtherFounding,
         unknown => return Err(HandshakeError::UnknownVerdict(unknown)),
     }))
 }
@@ -395,6 +435,7 @@ mod tests {
         incarnation: Incarnation(0xB2),
         receiver: NodeId(0xC3),
         configuration: 0xD4,
+        greets: true,
     };
 
     #[test]
@@ -408,8 +449,8 @@ mod tests {
             assert_eq!(hello.purpose == Purpose::Unknown(number), number == Purpose::COUNT);
             assert_eq!(Hello::decode(&hello.encode()), Ok(hello));
         }
-        // What follows a checksum is zero, and of no meaning.
-        let checked = (0..HEAD_BYTES - 4).chain(HEAD_BYTES..HELLO_BYTES - 4);
+        // What follows the first checksum is zero, and of no meaning.
+        let checked = (0..HEAD_BYTES - 4).chain(HEAD_BYTES..HELLO_BYTES);
         for position in checked.flat_map(|byte| byte * 8..byte * 8 + 8) {
             let mut bad = bytes;
             bad[position / 8] ^= 1 << (position % 8);
@@ -431,6 +472,7 @@ mod tests {
             Err(Refusal::Recovered { theirs: 8 }),
             Err(Refusal::WrongCertificate),
             Err(Refusal::OtherHistory),
+            Err(Refusal::OtherFounding),
         ];
         for verdict in verdicts {
             assert_eq!(decode_answer(&encode_answer(verdict)), Ok(verdict));

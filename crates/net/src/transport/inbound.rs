@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
+use quorate_founding::history::Disk;
 use quorate_raft::{Configuration, Message, NodeId};
 use thiserror::Error;
 use tokio::io::AsyncReadExt;
@@ -17,6 +18,7 @@ use super::config::{Links, PeerIdentity, PeerListener, TransportConfig};
 use super::frame::{FrameError, Overrun, Unchecked, read_unchecked};
 use super::greeter::Greeter;
 use super::handshake::{HandshakeError, Hello, Purpose, Refusal};
+use super::history::{MergeError, OwnHistory};
 use super::inbox::Inbox;
 use super::known::Known;
 use super::off_runtime::{self, SMALL_BYTES_MAX};
@@ -45,6 +47,7 @@ pub(super) struct Inbound {
     pub(super) identity: PeerIdentity,
     pub(super) inbox: Arc<dyn Inbox>,
     pub(super) restores: Restores,
+    pub(super) history: Option<Arc<OwnHistory>>,
     /// Limits the log lines that strangers can cause.
     pub(super) rejections: RateLimit,
     connections: Semaphore,
@@ -72,6 +75,8 @@ pub(super) enum InboundError {
     #[error("refused: {0}")]
     Refused(Refusal),
     #[error(transparent)]
+    History(#[from] MergeError),
+    #[error(transparent)]
     Frame(#[from] FrameError),
     #[error("a frame is shorter than its length says: the network lost or changed bytes")]
     Overrun,
@@ -90,6 +95,7 @@ impl Inbound {
         config: TransportConfig,
         links: Links,
         identity: PeerIdentity,
+        members: &Configuration,
         inbox: Arc<dyn Inbox>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -97,6 +103,9 @@ impl Inbound {
             repairs: Semaphore::new(REPAIRS_MAX),
             record_questions: Semaphore::new(RECORD_QUESTIONS_MAX),
             snapshots: SnapshotReceiver::new(&config, identity.member, Arc::clone(&inbox)),
+            history: inbox
+                .history_host()
+                .map(|host| OwnHistory::new(identity, host, members, &links.metrics)),
             config,
             links,
             identity,
@@ -139,10 +148,18 @@ impl Inbound {
 
     /// The latest configuration, with every known incarnation.
     pub(super) fn roster(&self) -> Roster {
+        let history = self.history.as_ref().map(|own| own.greeting().introduction.history);
+        let founders = history.unwrap_or_default().founders;
         let senders = self.lock();
+        let is_logged = senders.logged == senders.latest.version;
         let mut configuration = senders.latest.clone();
         for (&id, member) in &mut configuration.members {
-            member.incarnation = senders.expected(id).map_or(0, |expected| expected.0);
+            member.incarnation = match (senders.expected(id), founders.get(&id)) {
+                (Some(expected), _) => expected.0,
+                // This founder has run, although no leader has recorded that yet.
+                (None, Some(&Disk::First(met))) if is_logged => met,
+                (None, _) => 0,
+            };
         }
         Roster { cluster: ClusterId(self.identity.cluster), configuration }
     }

@@ -1,10 +1,13 @@
 //! What the connections report to their member.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use quorate_raft::{Configuration, Envelope, NodeId};
 
 use super::codec::CodecError;
 use super::copies::CopiesRequest;
+use super::history::HistoryHost;
 use super::notice::Notice;
 use super::peer_status::PeerStatus;
 use super::request::{Answering, RequestKind};
@@ -38,6 +41,11 @@ pub trait Inbox: Send + Sync + 'static {
         None
     }
 
+    /// Asked once, at the start. Without a host, handshakes compare no histories.
+    fn history_host(&self) -> Option<Arc<dyn HistoryHost>> {
+        None
+    }
+
     /// The connection to this peer broke. Messages sent to it may be lost.
     fn unreachable(&self, peer: NodeId);
 
@@ -58,7 +66,7 @@ pub trait Inbox: Send + Sync + 'static {
     fn fenced(&self) {}
 
     /// A peer knows this member with another data directory: this member has lost its data without
-    /// knowing it.
+    /// knowing it. Or it has given way to another history, which its [`HistoryHost`] has stored.
     fn forgotten(&self) {}
 
     /// The snapshot being sent to this peer makes progress.

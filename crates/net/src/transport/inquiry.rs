@@ -19,6 +19,7 @@ pub const ASKING_ROUND_MS_MAX: u64 = 3000;
 const ADDRESSES_MAX: usize = 256;
 
 /// Where a member asks.
+#[derive(Clone)]
 pub struct Inquiry {
     /// Its own URLs.
     pub own: Vec<Url>,
@@ -41,9 +42,21 @@ impl Answers {
     /// The latest member list, if a member answered.
     ///
     /// # Errors
-    /// The answers come from two clusters that were restored at different times.
+    /// Equally many members of two clusters have answered.
     pub fn latest(&self) -> Result<Option<Roster>, Tie> {
-        Ok(rosters::latest(&self.rosters)?.cloned())
+        let Some(latest) = rosters::latest(&self.rosters)? else { return Ok(None) };
+        // An older list may know of a member's run that the latest has not recorded yet.
+        let mut completed = latest.clone();
+        for other in self.rosters.iter().filter(|other| !latest.contradicts(other)) {
+            for (id, member) in &mut completed.configuration.members {
+                if member.incarnation == 0
+                    && let Some(known) = other.configuration.members.get(id)
+                {
+                    member.incarnation = known.incarnation;
+                }
+            }
+        }
+        Ok(Some(completed))
     }
 }
 

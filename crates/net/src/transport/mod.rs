@@ -6,6 +6,7 @@
 //!
 //! ```text
 //!   sender  -- Hello ------> receiver      cluster, member, incarnation, version, purpose
+//!           <- greetings ->                the founding that each belongs to (`history`)
 //!           <- Answer ------               accepted, or refused with the reason
 //!           -- frame frame ->              length, checksum, protobuf
 //! ```
@@ -41,6 +42,7 @@ mod exchange;
 mod frame;
 mod greeter;
 mod handshake;
+mod history;
 mod inbound;
 mod inbox;
 mod inquiry;
@@ -60,12 +62,14 @@ mod roster;
 mod rosters;
 mod senders;
 mod snapshot;
+mod survey;
 #[cfg(test)]
 mod tests;
 
 pub use codec::{CodecError, for_each_part};
 pub use config::{Links, PeerIdentity, PeerListener, TransportConfig};
 pub use copies::CopiesRequest;
+pub use history::{HistoryFormatError, HistoryHost, StoredHistory};
 pub use inbox::Inbox;
 pub use inquiry::{ASKING_ROUND_MS_MAX, Answers, Inquiry};
 pub use newcomer::{Caller, answer_during, wait_for_caller};
@@ -82,3 +86,4 @@ pub use snapshot::state::{
     Admission, Delivery, IncomingSnapshot, OutgoingSnapshot, SnapshotFailed, SnapshotOffer,
 };
 pub use snapshot::{PeerState, StateError};
+pub use survey::{Founder, Surveyed};

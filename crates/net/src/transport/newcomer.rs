@@ -146,6 +146,7 @@ mod tests {
             peer: NodeId(2),
             addresses: Arc::new(Mutex::new(Addresses::new(vec![url]))),
             standing: Arc::default(),
+            history: None,
         };
         let (caller, dialed) =
             tokio::join!(wait_for_caller(&config, &listeners), dialer.dial(Purpose::Messages));

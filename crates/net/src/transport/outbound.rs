@@ -84,6 +84,7 @@ impl Outbound {
     pub(super) async fn run(mut self) {
         let mut pause_ms = self.dialer.config.reconnect_ms_min;
         loop {
+            let shown = self.dialer.history_growth();
             match self.dialer.dial_repeatedly(Purpose::Messages, self.handshake).await {
                 Ok(Dialed { stream, accepted, took }) => {
                     self.handshake = took;
@@ -101,7 +102,7 @@ impl Outbound {
                     if accepted.latest < self.dialer.standing.latest() {
                         self.send_roster().await;
                     }
-                    let error = self.send(stream, accepted).await;
+                    let error = self.send(stream, accepted, shown).await;
                     self.metrics().disconnected(self.dialer.peer);
                     self.queue.close();
                     self.accepted.send_replace(None);
@@ -196,8 +197,10 @@ impl Outbound {
     }
 
     /// Sends until a connection breaks, and closes the other one.
-    async fn send(&self, stream: Stream, accepted: Accepted) -> OutboundError {
-        let sending = || Sending { dialer: self.dialer.clone(), queue: Arc::clone(&self.queue) };
+    async fn send(&self, stream: Stream, accepted: Accepted, shown: u64) -> OutboundError {
+        let shown = accepted.supports(Purpose::Status).then_some(shown);
+        let sending =
+            || Sending { dialer: self.dialer.clone(), queue: Arc::clone(&self.queue), shown };
         if !accepted.supports(Purpose::LargeMessages) {
             return sending().run(stream, Lane::Both).await;
         }
@@ -248,11 +251,13 @@ impl Outbound {
 struct Sending {
     dialer: Dialer,
     queue: Arc<SendQueue>,
+    /// How often the history had grown when the peer last saw it. `None` if the peer is too old to look.
+    shown: Option<u64>,
 }
 
 impl Sending {
     /// Sends the messages of the lane until the connection breaks.
-    async fn run(self, stream: Stream, lane: Lane) -> OutboundError {
+    async fn run(mut self, stream: Stream, lane: Lane) -> OutboundError {
         let (mut receiving, mut sending) = tokio::io::split(stream);
         let mut buffer = BytesMut::new();
         let bytes_sent = self.dialer.links.metrics.sent_to(self.dialer.peer);
@@ -265,6 +270,14 @@ impl Sending {
                     return ended.map_or_else(OutboundError::from, |_| OutboundError::Closed);
                 }
             };
+            // These messages may depend on a founder that the peer does not know yet.
+            let growth = self.dialer.history_growth();
+            if self.shown.is_some_and(|shown| shown != growth) {
+                if let Err(error) = self.dialer.show_history().await {
+                    return error.into();
+                }
+                self.shown = Some(growth);
+            }
             buffer = match self.encode(batch, buffer).await {
                 Ok(buffer) => buffer,
                 Err(error) => return error.into(),

@@ -41,7 +41,8 @@ impl PeerTransport {
         listeners: Vec<PeerListener>,
         inbox: &Arc<dyn Inbox>,
     ) -> Self {
-        let inbound = Inbound::new(config.clone(), links.clone(), identity, Arc::clone(inbox));
+        let inbound =
+            Inbound::new(config.clone(), links.clone(), identity, configuration, Arc::clone(inbox));
         inbound.restores.learn(identity, configuration);
         let transport = Self {
             peers: Peers::new(Arc::clone(&inbound)),
@@ -50,6 +51,7 @@ impl PeerTransport {
             known: Mutex::new(Known::new(identity, config.told_members_max, configuration)),
         };
         transport.apply(&transport.lock_known());
+        tokio::spawn(transport.peers.clone().stop_when_superseded());
         for listener in listeners {
             tokio::spawn(Arc::clone(&transport.inbound).listen(listener));
         }
@@ -93,6 +95,9 @@ impl Transport for PeerTransport {
         let former_urls = known.own_urls();
         known.set_logged(configuration.clone());
         self.inbound.restores.learn(self.inbound.identity, configuration);
+        if let Some(history) = &self.inbound.history {
+            history.configure(configuration);
+        }
         self.apply(&known);
         // A peer that cannot answer its leader gets no entries, so not the leader's new URL either.
         if former_urls.zip(known.own_urls()).is_some_and(|(former, own)| former != own) {

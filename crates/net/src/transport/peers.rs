@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_raft::{Configuration, Envelope, NodeId};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, JoinSet};
 
 use super::addresses::Addresses;
 use super::dial::Dialer;
@@ -24,6 +24,8 @@ use crate::url::Url;
 
 /// Attempts to send the member list to a connected peer.
 const ROSTER_ATTEMPTS_MAX: usize = 10;
+/// How long a member that gives way tries to tell its peers.
+const TELLING_MAX: Duration = Duration::from_secs(2);
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -90,6 +92,20 @@ impl Peers {
         }
     }
 
+    /// Stops the member once it has given way to another history. Its peers learn of that first,
+    /// because the other history may not call them.
+    pub(super) async fn stop_when_superseded(self) {
+        let Some(history) = &self.inbound.history else { return };
+        history.superseded().await;
+        let mut telling = JoinSet::new();
+        for peer in self.lock().values() {
+            let dialer = peer.dialer.clone();
+            telling.spawn(async move { dialer.show_history().await });
+        }
+        let _ = tokio::time::timeout(TELLING_MAX, telling.join_all()).await;
+        self.inbound.inbox.forgotten();
+    }
+
     /// Adds the URL that a member without a connection has reported.
     pub(super) fn seek_at(&self, id: NodeId, url: Url) {
         if let Some(peer) = self.lock().get(&id).filter(|peer| !peer.queue.is_connected()) {
@@ -107,6 +123,7 @@ impl Peers {
             peer,
             addresses: Arc::new(Mutex::new(Addresses::new(addresses))),
             standing: Arc::clone(&self.standing),
+            history: inbound.history.clone(),
         };
         let queue = Arc::new(SendQueue::new(&inbound.config));
         let outbound = Outbound::new(dialer.clone(), Arc::clone(&queue), Arc::clone(inbound));

@@ -87,6 +87,7 @@ pub async fn ask_roster(
         peer: unknown,
         addresses: Arc::new(Mutex::new(Addresses::new(vec![address.clone()]))),
         standing: Arc::default(),
+        history: None,
     };
     let (mut stream, _) = dialer.dial(Purpose::Roster).await?;
     let roster = receive(&mut stream, config).await?;

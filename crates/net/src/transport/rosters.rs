@@ -1,5 +1,5 @@
-//! Chooses among the member lists that peers sent. After a restore, some may come from members of
-//! the old cluster.
+//! Chooses among the member lists that peers sent. After a restore or a second founding, they may
+//! come from two clusters.
 
 use std::cmp::Reverse;
 
@@ -14,7 +14,10 @@ pub struct Tie;
 /// The latest list of the cluster that most answers come from. A restored cluster wins against
 /// equally many members of a cluster that was not restored.
 pub(super) fn latest(rosters: &[Roster]) -> Result<Option<&Roster>, Tie> {
-    if !rosters.iter().any(Roster::is_restored) {
+    let has_rival = |roster: &Roster| {
+        rosters.iter().any(|other| roster.cluster == other.cluster && roster.contradicts(other))
+    };
+    if !rosters.iter().any(|roster| roster.is_restored() || has_rival(roster)) {
         return Ok(rosters.iter().max_by_key(|roster| rank(roster)));
     }
     let support = |roster: &Roster| {

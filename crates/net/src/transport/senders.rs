@@ -43,6 +43,18 @@ impl Senders {
         seen.filter(is_news).or(recorded).or(seen)
     }
 
+    /// Refuses another directory than the expected one, unless it knows that it replaces that.
+    pub(super) fn check_incarnation(&self, hello: &Hello) -> Result<(), Refusal> {
+        let incarnation = hello.incarnation;
+        if let Some(expected) = self.expected(hello.sender)
+            && expected != incarnation
+            && (!incarnation.is_reborn() || incarnation.is_replaced_by(expected))
+        {
+            return Err(Refusal::OtherIncarnation { theirs: expected.0 });
+        }
+        Ok(())
+    }
+
     /// The sender's URLs, if this cluster was restored and the sender may belong to the old one: it
     /// has a history, and an unknown directory that could be admitted.
     pub(super) fn urls_to_check(&self, hello: &Hello) -> Option<Vec<Url>> {

@@ -1,6 +1,7 @@
 //! Members connected by loopback sockets, and connections that must be refused.
 
 mod admission;
+mod histories;
 mod large;
 mod tls;
 
@@ -35,31 +36,38 @@ enum Arrived {
     Configuration(Configuration),
 }
 
-struct Channel(mpsc::UnboundedSender<Arrived>);
+struct Channel {
+    sender: mpsc::UnboundedSender<Arrived>,
+    history: Option<Arc<dyn HistoryHost>>,
+}
 
 impl Inbox for Channel {
     fn deliver(&self, envelope: Envelope) {
-        let _ = self.0.send(Arrived::Message(envelope));
+        let _ = self.sender.send(Arrived::Message(envelope));
+    }
+
+    fn history_host(&self) -> Option<Arc<dyn HistoryHost>> {
+        self.history.clone()
     }
 
     fn unreachable(&self, peer: NodeId) {
-        let _ = self.0.send(Arrived::Unreachable(peer));
+        let _ = self.sender.send(Arrived::Unreachable(peer));
     }
 
     fn reborn(&self, peer: NodeId) {
-        let _ = self.0.send(Arrived::Reborn(peer));
+        let _ = self.sender.send(Arrived::Reborn(peer));
     }
 
     fn disowned(&self) {
-        let _ = self.0.send(Arrived::Disowned);
+        let _ = self.sender.send(Arrived::Disowned);
     }
 
     fn fenced(&self) {
-        let _ = self.0.send(Arrived::Fenced);
+        let _ = self.sender.send(Arrived::Fenced);
     }
 
     fn configuration_received(&self, configuration: Configuration) {
-        let _ = self.0.send(Arrived::Configuration(configuration));
+        let _ = self.sender.send(Arrived::Configuration(configuration));
     }
 
     fn snapshot_advanced(&self, _to: NodeId) {}
@@ -133,8 +141,18 @@ fn start(
     id: NodeId,
     known: &Configuration,
 ) -> (PeerTransport, mpsc::UnboundedReceiver<Arrived>) {
+    start_keeping(listener, links, id, known, None)
+}
+
+fn start_keeping(
+    listener: PeerListener,
+    links: &Links,
+    id: NodeId,
+    known: &Configuration,
+    history: Option<Arc<dyn HistoryHost>>,
+) -> (PeerTransport, mpsc::UnboundedReceiver<Arrived>) {
     let (sender, arrived) = mpsc::unbounded_channel();
-    let inbox: Arc<dyn Inbox> = Arc::new(Channel(sender));
+    let inbox: Arc<dyn Inbox> = Arc::new(Channel { sender, history });
     let identity = PeerIdentity { cluster: CLUSTER, member: id, incarnation: Incarnation(id.0) };
     let config = TransportConfig { reconnect_ms_min: 1, ..TransportConfig::default() };
     let transport = PeerTransport::start(&config, links, identity, known, vec![listener], &inbox);
@@ -161,6 +179,7 @@ fn hello() -> Hello {
         incarnation: Incarnation(7),
         receiver: US,
         configuration: 0,
+        greets: false,
     }
 }
 

@@ -71,6 +71,12 @@ macro_rules! group_methods {
 }
 
 impl<M: HostedMachine> Handle<M> {
+    /// Internal: see [`quorate_runtime::Handle::keep_history`].
+    #[doc(hidden)]
+    pub fn keep_history(&self, file: quorate_runtime::upkeep::HistoryFile) {
+        self.run.group.keep_history(file);
+    }
+
     pub(super) fn new(
         group: quorate_runtime::Handle<M>,
         config: &RuntimeConfig,

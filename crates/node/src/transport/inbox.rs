@@ -44,6 +44,12 @@ pub trait Inbox: Send + Sync + 'static {
         None
     }
 
+    /// Internal: lets handshakes compare histories.
+    #[doc(hidden)]
+    fn history_host(&self) -> Option<Arc<dyn net::HistoryHost>> {
+        None
+    }
+
     /// The connection to this peer broke. Messages sent to it may be lost.
     fn unreachable(&self, peer: NodeId);
 

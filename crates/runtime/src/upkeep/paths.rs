@@ -4,8 +4,10 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use quorate_disk::{Disk as _, DiskError, RealDisk};
+use quorate_disk::{Disk as _, DiskError, OpenOptions, RealDisk};
 use quorate_wal::{Identity, Wal, WalError};
+
+use crate::old_data::OldData;
 
 /// The name of the log's directory.
 pub const LOG_DIRECTORY: &str = "log";
@@ -37,6 +39,13 @@ impl DataPaths {
         Wal::owner(&RealDisk, &self.log())
     }
 
+    /// Frees the names of both directories.
+    pub(super) fn clear(&self, old: OldData) -> Result<(), DiskError> {
+        // The state goes first, because a state without a log is refused.
+        old.clear(&self.state_parent, self.state_name)?;
+        old.clear(&self.log_parent, LOG_DIRECTORY)
+    }
+
     /// Makes both directories private, and their names durable. A process that was killed may have
     /// named them without a sync.
     pub fn secure_names(&self) -> Result<(), DiskError> {
@@ -48,6 +57,19 @@ impl DataPaths {
         }
         Ok(())
     }
+}
+
+/// Durably replaces a small file. After a crash, it has the old content or the new.
+pub fn replace_file(directory: &Path, name: &str, content: &[u8]) -> Result<(), DiskError> {
+    let new = directory.join(format!("{name}.new"));
+    if RealDisk.exists(&new)? {
+        RealDisk.remove(&new)?;
+    }
+    let written = RealDisk.open(&new, OpenOptions::CreateNew)?;
+    written.write_at(0, content)?;
+    written.sync()?;
+    RealDisk.rename(&new, &directory.join(name))?;
+    RealDisk.sync_directory(directory)
 }
 
 /// Takes the access to these directories from all but their owner. Earlier releases let every user

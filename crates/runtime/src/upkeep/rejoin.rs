@@ -10,7 +10,7 @@ use quorate_raft::NodeId;
 use quorate_wal::Identity;
 
 use super::lost_writes::LostWrites;
-use super::paths::{DataPaths, LOG_DIRECTORY};
+use super::paths::DataPaths;
 use super::wording::Wording;
 use crate::old_data::OldData;
 
@@ -56,13 +56,11 @@ impl Rejoin<'_> {
             }
             tokio::time::sleep(PAUSE).await;
         }
-        // The state goes first, because a state without a log is refused.
         let clear = || -> Result<(), DiskError> {
             if matches!(old, OldData::LastCopy(_)) {
                 LostWrites::note(paths, old)?;
             }
-            old.clear(&paths.state_parent, paths.state_name)?;
-            old.clear(&paths.log_parent, LOG_DIRECTORY)
+            paths.clear(old)
         };
         tracing::warn!(
             cause,

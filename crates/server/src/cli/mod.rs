@@ -12,6 +12,7 @@ mod raft_node;
 mod recover;
 mod server;
 mod snapshot;
+mod split;
 mod units;
 
 use std::ffi::{OsStr, OsString};
@@ -103,6 +104,9 @@ enum Command {
     /// whether they are up.
     #[command(verbatim_doc_comment)]
     Recover(recover::RecoverArguments),
+    /// Choose how a member continues that has stopped because it belongs to a second cluster
+    #[command(subcommand)]
+    Split(split::SplitCommand),
     /// Take over the data of etcd: keys with their history, leases, users and roles
     ///
     /// While etcd 3.5 to 3.7 serves, SOURCE is its comma-separated endpoints, and --endpoints names a
@@ -204,6 +208,7 @@ pub fn run() -> ExitCode {
         Command::Dev(options) => dev::run(options),
         Command::Import(import) => import::run(*import, arguments.client),
         Command::Recover(arguments) => finish("recover", recover::run(&arguments)),
+        Command::Split(command) => finish("split", split::run(&command)),
         Command::RaftNode(arguments) => raft_node::run(arguments),
         #[cfg(feature = "sql")]
         Command::Sql(command) => return quorate_sql_node::run(command),

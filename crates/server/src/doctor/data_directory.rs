@@ -4,7 +4,9 @@ use std::time::SystemTime;
 
 use quorate_api::metrics::Host as _;
 use quorate_member::config::ServerConfig;
-use quorate_member::{DataDirectory, Inspection, LogInspection, LogRange, RecoveryError};
+use quorate_member::{
+    DataDirectory, Inspection, LogInspection, LogRange, RecoveryError, superseded,
+};
 use quorate_node::runtime::MachineError;
 use quorate_wal::WalError;
 
@@ -18,6 +20,8 @@ const REPAIRS_ITSELF: &str = "start this member: it repairs itself if its own fi
 const MUST_REJOIN: &str = "this member can only rejoin, which it does at a start if the others are a \
      quorum. If they are not, keep this directory and recover the cluster \
      (docs/operating/recovery.md)";
+const CHOOSE_A_CLUSTER: &str = "choose with `quorate split join` or `quorate split continue` \
+     (docs/operating/two-clusters.md)";
 const SEE_THE_MANUAL: &str =
     "see docs/operating/troubleshooting.md, and docs/operating/recovery.md for a lost disk";
 
@@ -32,6 +36,12 @@ pub(crate) fn examine_directory(settings: &Settings) -> (String, Vec<Finding>) {
     findings.extend(limits::disks(&member, config.disks()));
     for (flag, expires) in config.certificates() {
         findings.extend(limits::certificate(&member, flag, expires - now));
+    }
+    if superseded(config.directories()).is_ok_and(|member| member.has_data()) {
+        findings.push(Finding::failure(
+            "this member belongs to a second cluster, and has stopped for the first",
+            CHOOSE_A_CLUSTER,
+        ));
     }
     let log = LogInspection::of(config.directories());
     // The next step reports all other reasons.

@@ -24,11 +24,24 @@ struct Reading<'a> {
 }
 
 const RULES: &[fn(Reading<'_>) -> Vec<Finding>] =
-    &[file_descriptors, slow_log_writes, disks, quota, certificates];
+    &[second_cluster, file_descriptors, slow_log_writes, disks, quota, certificates];
 
 pub(super) fn examine(member: &MemberFacts, now: i64) -> Vec<Finding> {
     let Some(page) = &member.page else { return Vec::new() };
     RULES.iter().flat_map(|rule| rule(Reading { member, page, now })).collect()
+}
+
+fn second_cluster(Reading { member, page, .. }: Reading<'_>) -> Vec<Finding> {
+    let peers = page.number("quorate_second_cluster_peers").filter(|&peers| peers > 0);
+    Vec::from_iter(peers.map(|_| {
+        Finding::failure(
+            format!(
+                "{member} has met a second cluster, which has other data, in the last 10 minutes"
+            ),
+            "keep all data directories. The line `met a second cluster` in its log names the other \
+             members; choose one cluster (docs/operating/two-clusters.md)",
+        )
+    }))
 }
 
 fn file_descriptors(Reading { member, page, .. }: Reading<'_>) -> Vec<Finding> {

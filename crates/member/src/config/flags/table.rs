@@ -125,6 +125,7 @@ const FLAGS: &[Flag] = &[
     ),
     text("initial-cluster-state", "new", "new, or existing to join a cluster"),
     text("initial-cluster-token", "etcd-cluster", "unique name of the cluster"),
+    switch("initial-cluster-wait", "false", "create the cluster only after all members answer"),
     switch("force-new-cluster", "false", "remove all other members, as `quorate recover`"),
     text("discovery-srv", "", "domain with SRV records of the initial members"),
     text("discovery-srv-name", "", "suffix of the service name in these records"),

@@ -65,7 +65,7 @@ async fn a_peer_that_uses_tls_is_recognised_at_an_http_url() {
 }
 
 /// Options with a certificate for each of these hosts, all signed by one authority.
-fn certified<const N: usize>(directory: &Path, hosts: [&str; N]) -> [TlsOptions; N] {
+pub(super) fn certified<const N: usize>(directory: &Path, hosts: [&str; N]) -> [TlsOptions; N] {
     let written = |name: &str, text: String| {
         std::fs::write(directory.join(name), text).expect("written");
         Some(directory.join(name))
@@ -138,7 +138,8 @@ async fn a_hanging_handshake_does_not_delay_the_next_attempt() {
     // The first attempt cannot time out during the test.
     let handshake_timeout_ms = PATIENCE.as_millis() as u64 * 2;
     let config = TransportConfig { handshake_timeout_ms, ..TransportConfig::default() };
-    let inbox: Arc<dyn Inbox> = Arc::new(Channel(mpsc::unbounded_channel().0));
+    let inbox: Arc<dyn Inbox> =
+        Arc::new(Channel { sender: mpsc::unbounded_channel().0, history: None });
     let identity = PeerIdentity { cluster: CLUSTER, member: US, incarnation: Incarnation(1) };
     let transport = PeerTransport::start(&config, &links, identity, &members, Vec::new(), &inbox);
 

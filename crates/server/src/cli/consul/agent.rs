@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use quorate_consul::{Admission, Links, Network, Security, Settings, Source};
 use quorate_member::config::{Flags, MemberConfig};
 use quorate_member::{
-    JoinError, StartError, discard_removed_member, find_cluster, run_agent, will_have_data,
+    JoinError, StartError, discard_removed_member, find_cluster, run_agent, superseded,
+    will_have_data,
 };
 use quorate_node::random_u64;
 use quorate_node::runtime::StopReason;
@@ -140,6 +141,13 @@ impl Agent {
                 Err(StartError::Join(JoinError::Expected { .. })) if self.links.returns => {
                     tracing::warn!(
                         "this server has lost its data, and its cluster still runs; joining again"
+                    );
+                }
+                Err(StartError::Join(JoinError::NotAdded { .. }))
+                    if self.links.returns && superseded(config.directories()).is_ok() =>
+                {
+                    tracing::warn!(
+                        "the first cluster does not know this server; asking it to add one"
                     );
                 }
                 ended => return Ok(status_after(ended)),

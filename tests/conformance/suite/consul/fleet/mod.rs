@@ -3,6 +3,7 @@
 mod agents;
 mod moves;
 mod protection;
+mod second_cluster;
 mod servers;
 
 use std::path::PathBuf;

@@ -283,6 +283,7 @@ pub(super) async fn greet(
         incarnation: Incarnation(7),
         receiver: US,
         configuration: 0,
+        greets: false,
     };
     let mut stream = TcpStream::connect(("127.0.0.1", port)).await.expect("it listens");
     stream.write_all(&hello.encode()).await.expect("it hears");

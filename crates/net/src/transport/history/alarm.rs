@@ -1,0 +1,86 @@
+//! Reports the peers of another history in the log and in a metric, which `doctor` and an alert read.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::gauge::Gauge;
+use quorate_founding::meeting::{Introduction, Order};
+use quorate_raft::NodeId;
+use tokio::task::AbortHandle;
+
+use super::Greeting;
+use crate::identity::hex;
+use crate::metrics::PeerMetrics;
+use crate::rate_limit::RateLimit;
+use crate::url::Url;
+
+/// How long a peer counts after the last meeting. One that has given way is silent.
+const DURATION: Duration = Duration::from_mins(10);
+const PEERS_MAX: usize = 64;
+
+#[derive(Clone)]
+pub(super) struct Alarm {
+    /// With the task that ends the alarm for each.
+    peers: Arc<Mutex<BTreeMap<NodeId, AbortHandle>>>,
+    lines: Arc<RateLimit>,
+    count: Gauge,
+    meetings: Counter,
+}
+
+impl Alarm {
+    pub(super) fn new(metrics: &PeerMetrics) -> Self {
+        Self {
+            peers: Arc::default(),
+            lines: Arc::default(),
+            count: metrics.of_other_history.clone(),
+            meetings: metrics.other_history_meetings.clone(),
+        }
+    }
+
+    pub(super) fn raise(&self, peer: NodeId, own: &Introduction, theirs: &Greeting) {
+        self.meetings.inc();
+        if self.lines.report().is_some() {
+            let this_cluster = match own.order(&theirs.introduction) {
+                _ if own.is_rebuilt => "restored or recovered",
+                _ if own.history.is_kept => "told to continue",
+                Order::Earlier => "founded earlier",
+                Order::Later => "founded later",
+                Order::Unknown => "not known to be earlier or later",
+            };
+            tracing::error!(
+                peer = %hex(peer),
+                other_members = Url::list(&theirs.member_urls),
+                this_cluster,
+                "met a second cluster, which has other data: keep all data directories, and see \
+                 docs/operating/two-clusters.md"
+            );
+        }
+        let mut peers = self.lock();
+        peers.remove(&peer).inspect(AbortHandle::abort);
+        if peers.len() < PEERS_MAX {
+            let alarm = self.clone();
+            let ending = tokio::spawn(async move {
+                tokio::time::sleep(DURATION).await;
+                alarm.clear(peer);
+            });
+            peers.insert(peer, ending.abort_handle());
+        }
+        self.publish(peers.len());
+    }
+
+    pub(super) fn clear(&self, peer: NodeId) {
+        let mut peers = self.lock();
+        peers.remove(&peer).inspect(AbortHandle::abort);
+        self.publish(peers.len());
+    }
+
+    fn publish(&self, count: usize) {
+        self.count.set(i64::try_from(count).expect("the number of peers is limited"));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, AbortHandle>> {
+        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,170 @@
+//! A history in a handshake, and in its file.
+//!
+//! ```text
+//!   version u8 | protobuf: quorate.peer.StoredHistory | crc32c of all before, 4
+//! ```
+
+use std::io;
+
+use prost::Message as _;
+use quorate_founding::history::{Disk, Disks, History};
+use quorate_founding::meeting::{Introduction, Quorum};
+use quorate_raft::NodeId;
+use thiserror::Error;
+
+use crate::identity::Incarnation;
+use crate::proto as wire;
+use crate::tls::Stream;
+use crate::transport::exchange;
+use crate::url::Url;
+
+const FILE_VERSION: u8 = 1;
+/// Room for hundreds of members. A caller sends its greeting before it is admitted.
+const GREETING_BYTES_MAX: usize = 64 << 10;
+
+/// What a member stores about the founding of its cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredHistory {
+    /// The log that it belongs to. An earlier release replaces a log without knowing of this file.
+    pub owner: Incarnation,
+    /// The founding.
+    pub history: History,
+    /// The members of the cluster to which this member has given way; empty if it has not.
+    pub superseded_by: Vec<Url>,
+}
+
+/// Why bytes are not a [`StoredHistory`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum HistoryFormatError {
+    /// The checksum or the content is wrong.
+    #[error("the file is damaged")]
+    Damaged,
+    /// A later release wrote them.
+    #[error("the file has version {0}, and this program reads only {FILE_VERSION}: upgrade it")]
+    Newer(u8),
+}
+
+/// What each side of a handshake says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::transport) struct Greeting {
+    pub(in crate::transport) introduction: Introduction,
+    /// Confirmed only by a caller to which the receiver would give way.
+    pub(in crate::transport) quorum: Quorum,
+    pub(super) member_urls: Vec<Url>,
+    /// The members of the cluster to which this whole history gives way; empty if it does not.
+    pub(super) superseded_by: Vec<Url>,
+}
+
+impl StoredHistory {
+    /// The content of the file.
+    pub fn encode(&self) -> Vec<u8> {
+        let content = wire::StoredHistory {
+            owner: self.owner.0,
+            history: Some(history_to_wire(&self.history)),
+            superseded_by: urls_to_wire(&self.superseded_by),
+        };
+        let mut bytes = [vec![FILE_VERSION], content.encode_to_vec()].concat();
+        bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
+        bytes
+    }
+
+    /// Reads the content of the file.
+    ///
+    /// # Errors
+    /// It is damaged, or of a later version.
+    pub fn decode(bytes: &[u8]) -> Result<Self, HistoryFormatError> {
+        let intact = bytes
+            .split_last_chunk()
+            .filter(|(content, checksum)| crc32c::crc32c(content).to_le_bytes() == **checksum);
+        let content = match intact.and_then(|(content, _)| content.split_first()) {
+            Some((&FILE_VERSION, content)) => content,
+            Some((&version, _)) if version > FILE_VERSION => {
+                return Err(HistoryFormatError::Newer(version));
+            }
+            _ => return Err(HistoryFormatError::Damaged),
+        };
+        let stored =
+            wire::StoredHistory::decode(content).map_err(|_| HistoryFormatError::Damaged)?;
+        Ok(Self {
+            owner: Incarnation(stored.owner),
+            history: history_from_wire(stored.history),
+            superseded_by: urls_from_wire(&stored.superseded_by),
+        })
+    }
+}
+
+impl Greeting {
+    pub(in crate::transport) async fn send(&self, stream: &mut Stream) -> io::Result<()> {
+        exchange::send(stream, &self.to_wire(), GREETING_BYTES_MAX).await.map_err(io::Error::other)
+    }
+
+    /// The peer must send nothing after it until it has an answer.
+    pub(in crate::transport) async fn receive(stream: &mut Stream) -> io::Result<Self> {
+        let received = exchange::receive(stream, GREETING_BYTES_MAX).await;
+        received.map(Self::from_wire).map_err(io::Error::other)
+    }
+
+    pub(super) fn to_wire(&self) -> wire::Greeting {
+        let own = &self.introduction;
+        wire::Greeting {
+            cluster: own.cluster,
+            sender: Some(disk_to_wire(own.member, own.disk)),
+            history: Some(history_to_wire(&own.history)),
+            recorded: disks_to_wire(&own.recorded),
+            has_entries: own.has_entries,
+            is_rebuilt: own.is_rebuilt,
+            has_quorum: self.quorum == Quorum::Confirmed,
+            member_urls: urls_to_wire(&self.member_urls),
+            superseded_by: urls_to_wire(&self.superseded_by),
+        }
+    }
+
+    pub(super) fn from_wire(greeting: wire::Greeting) -> Self {
+        let sender = greeting.sender.unwrap_or_default();
+        Self {
+            introduction: Introduction {
+                cluster: greeting.cluster,
+                member: NodeId(sender.member),
+                disk: Incarnation(sender.incarnation).disk(),
+                history: history_from_wire(greeting.history),
+                recorded: disks_from_wire(&greeting.recorded),
+                has_entries: greeting.has_entries,
+                is_rebuilt: greeting.is_rebuilt,
+            },
+            quorum: if greeting.has_quorum { Quorum::Confirmed } else { Quorum::Unconfirmed },
+            member_urls: urls_from_wire(&greeting.member_urls),
+            superseded_by: urls_from_wire(&greeting.superseded_by),
+        }
+    }
+}
+
+fn history_to_wire(history: &History) -> wire::History {
+    wire::History { founders: disks_to_wire(&history.founders), is_kept: history.is_kept }
+}
+
+fn history_from_wire(history: Option<wire::History>) -> History {
+    let wire::History { founders, is_kept } = history.unwrap_or_default();
+    History { founders: disks_from_wire(&founders), is_kept }
+}
+
+fn disk_to_wire(member: NodeId, disk: Disk) -> wire::MemberDisk {
+    let (Disk::First(incarnation) | Disk::Later(incarnation)) = disk;
+    wire::MemberDisk { member: member.0, incarnation }
+}
+
+fn disks_to_wire(disks: &Disks) -> Vec<wire::MemberDisk> {
+    disks.iter().map(|(&member, &disk)| disk_to_wire(member, disk)).collect()
+}
+
+fn disks_from_wire(disks: &[wire::MemberDisk]) -> Disks {
+    disks.iter().map(|disk| (NodeId(disk.member), Incarnation(disk.incarnation).disk())).collect()
+}
+
+fn urls_to_wire(urls: &[Url]) -> Vec<String> {
+    urls.iter().map(Url::to_string).collect()
+}
+
+/// A later release may have URLs that this one cannot use.
+fn urls_from_wire(texts: &[String]) -> Vec<Url> {
+    texts.iter().filter_map(|text| Url::parse(text).ok()).collect()
+}

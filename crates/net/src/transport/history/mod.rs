@@ -1,0 +1,264 @@
+//! Keeps two foundings apart. `quorate_founding` decides. This module holds the member's history,
+//! and does what a meeting with another history demands.
+
+mod alarm;
+mod format;
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use quorate_founding::history::{Disks, History};
+use quorate_founding::meeting::{GivesWay, Introduction, Meeting, Quorum};
+use quorate_raft::{Configuration, NodeId};
+use thiserror::Error;
+use tokio::sync::Notify;
+use tokio::task::spawn_blocking;
+
+use self::alarm::Alarm;
+pub(super) use self::format::Greeting;
+pub use self::format::{HistoryFormatError, StoredHistory};
+use super::config::PeerIdentity;
+use super::restores::is_restored;
+use crate::description::Description;
+use crate::identity::Incarnation;
+use crate::metrics::PeerMetrics;
+use crate::url::Url;
+
+/// Well below the timeout of a handshake, which waits for it.
+const CONFIRMATION_MAX: Duration = Duration::from_secs(1);
+
+/// What the connections need from their member to compare histories.
+pub trait HistoryHost: Send + Sync + 'static {
+    /// The history that was stored when the member started.
+    fn stored(&self) -> Option<History>;
+
+    /// Replaces the stored history durably. Blocks.
+    ///
+    /// # Errors
+    /// The disk failed.
+    fn store(&self, history: &StoredHistory) -> io::Result<()>;
+
+    /// Whether the log has an entry.
+    fn has_entries(&self) -> bool;
+
+    /// Asks a quorum to confirm a read.
+    fn confirm_quorum(&self) -> Pin<Box<dyn Future<Output = Quorum> + Send + '_>>;
+}
+
+/// Why a peer's history was not merged.
+#[derive(Debug, Error)]
+pub(super) enum MergeError {
+    #[error("the peer belongs to another founding of this cluster")]
+    Contradiction,
+    #[error("cannot store the history of the cluster: {0}")]
+    Disk(#[from] io::Error),
+}
+
+/// The history of this member.
+pub(super) struct OwnHistory {
+    identity: PeerIdentity,
+    host: Arc<dyn HistoryHost>,
+    state: Mutex<State>,
+    /// What is on the disk. Locked during a change, so `state` need not wait for the disk.
+    written: Mutex<Option<StoredHistory>>,
+    /// Counts how often the history has grown.
+    growth: AtomicU64,
+    gives_way: Notify,
+    alarm: Alarm,
+}
+
+struct State {
+    current: StoredHistory,
+    /// The latest member list that has the members' disks.
+    members: Configuration,
+    /// The version of the list that the member started with.
+    version_min: u64,
+    is_whole_history_superseded: bool,
+}
+
+fn recorded(configuration: &Configuration) -> Disks {
+    let known = configuration.members.iter().filter(|(_, member)| member.incarnation != 0);
+    known.map(|(&id, member)| (id, Incarnation(member.incarnation).disk())).collect()
+}
+
+impl OwnHistory {
+    pub(super) fn new(
+        identity: PeerIdentity,
+        host: Arc<dyn HistoryHost>,
+        members: &Configuration,
+        metrics: &PeerMetrics,
+    ) -> Arc<Self> {
+        let PeerIdentity { member, incarnation: owner, .. } = identity;
+        let of_own_disk = |history| StoredHistory { owner, history, superseded_by: Vec::new() };
+        let written = host.stored().map(of_own_disk);
+        let current = written.clone().unwrap_or_else(|| {
+            let is_voter = |id| members.is_voter(id);
+            of_own_disk(History::initial(member, owner.disk(), is_voter, &recorded(members)))
+        });
+        Arc::new(Self {
+            identity,
+            host,
+            state: Mutex::new(State {
+                current,
+                members: members.clone(),
+                version_min: members.version,
+                is_whole_history_superseded: false,
+            }),
+            written: Mutex::new(written),
+            growth: AtomicU64::new(0),
+            gives_way: Notify::new(),
+            alarm: Alarm::new(metrics),
+        })
+    }
+
+    /// Follows the configuration in the log.
+    pub(super) fn configure(&self, logged: &Configuration) {
+        let mut state = self.lock();
+        // A log that catches up begins with lists that record less than the member knows.
+        if logged.version >= state.version_min && !logged.members.is_empty() {
+            state.members.clone_from(logged);
+        }
+    }
+
+    /// Changes whenever peers must be greeted again before they get a further message.
+    pub(super) fn growth(&self) -> u64 {
+        self.growth.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn greeting(&self) -> Greeting {
+        let has_entries = self.host.has_entries();
+        let State { current, members, is_whole_history_superseded, .. } = &*self.lock();
+        let introduction = Introduction {
+            cluster: self.identity.cluster,
+            member: self.identity.member,
+            disk: self.identity.incarnation.disk(),
+            history: current.history.clone(),
+            recorded: recorded(members),
+            has_entries,
+            is_rebuilt: is_restored(members.version) || members.recoveries() > 0,
+        };
+        let urls = members.members.values().flat_map(|member| Description::of(member).peer_urls);
+        Greeting {
+            introduction,
+            quorum: Quorum::Unconfirmed,
+            member_urls: urls.collect(),
+            superseded_by: match is_whole_history_superseded {
+                true => current.superseded_by.clone(),
+                false => Vec::new(),
+            },
+        }
+    }
+
+    pub(super) async fn confirm_quorum(&self) -> Quorum {
+        let confirmed = tokio::time::timeout(CONFIRMATION_MAX, self.host.confirm_quorum()).await;
+        confirmed.unwrap_or(Quorum::Unconfirmed)
+    }
+
+    /// The greeting for a receiver that has sent its own.
+    pub(super) async fn greeting_for(&self, expected: NodeId, receiver: &Greeting) -> Greeting {
+        let mut own = self.greeting();
+        let meeting =
+            Meeting { caller: &own.introduction, expected, receiver: &receiver.introduction };
+        if meeting.is_split() {
+            self.alarm.raise(expected, &own.introduction, receiver);
+        }
+        if meeting.gives_way(Quorum::Confirmed).is_some() {
+            own.quorum = self.confirm_quorum().await;
+        }
+        own
+    }
+
+    /// Handles the call of a member of another history. `quorum` is the caller's.
+    pub(super) async fn called_by_other(
+        self: &Arc<Self>,
+        meeting: Meeting<'_>,
+        caller: &Greeting,
+        quorum: Quorum,
+    ) -> Result<(), MergeError> {
+        if meeting.is_split() {
+            self.alarm.raise(meeting.caller.member, meeting.receiver, caller);
+        }
+        match meeting.gives_way(quorum) {
+            Some(who) => self.give_way(who, caller.member_urls.clone()).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Durably learns what an admitted peer knows.
+    pub(super) async fn merge(self: &Arc<Self>, peer: &Greeting) -> Result<(), MergeError> {
+        let theirs = peer.introduction.history.clone();
+        // Most connections bring nothing new, and must not wait for a thread.
+        let is_known = self.written.try_lock().is_ok_and(|written| {
+            written.as_ref().is_some_and(|stored| {
+                stored.history.merge(&theirs).as_ref() == Some(&stored.history)
+            })
+        });
+        if !is_known {
+            self.change(move |stored| {
+                stored.history = stored.history.merge(&theirs).ok_or(MergeError::Contradiction)?;
+                Ok(())
+            })
+            .await?;
+        }
+        self.alarm.clear(peer.introduction.member);
+        if peer.superseded_by.is_empty() || self.greeting().introduction.is_deliberate() {
+            return Ok(());
+        }
+        self.give_way(GivesWay::History, peer.superseded_by.clone()).await
+    }
+
+    async fn give_way(
+        self: &Arc<Self>,
+        who: GivesWay,
+        earlier: Vec<Url>,
+    ) -> Result<(), MergeError> {
+        if earlier.is_empty() {
+            return Ok(());
+        }
+        self.lock().is_whole_history_superseded |= who == GivesWay::History;
+        self.change(|stored| {
+            stored.superseded_by = earlier;
+            Ok(())
+        })
+        .await
+    }
+
+    /// Waits until this member has durably given way to another history.
+    pub(super) async fn superseded(&self) {
+        self.gives_way.notified().await;
+    }
+
+    /// The whole change runs on another thread, so a connection that ends cannot interrupt it.
+    async fn change(
+        self: &Arc<Self>,
+        edit: impl FnOnce(&mut StoredHistory) -> Result<(), MergeError> + Send + 'static,
+    ) -> Result<(), MergeError> {
+        let own = Arc::clone(self);
+        let changing = spawn_blocking(move || {
+            let mut written = own.written.lock().unwrap_or_else(PoisonError::into_inner);
+            let before = own.lock().current.clone();
+            let mut next = before.clone();
+            edit(&mut next)?;
+            if written.as_ref() != Some(&next) {
+                own.host.store(&next)?;
+                *written = Some(next.clone());
+            }
+            own.lock().current.clone_from(&next);
+            own.growth.fetch_add(u64::from(next.history != before.history), Ordering::SeqCst);
+            if !next.superseded_by.is_empty() {
+                own.gives_way.notify_one();
+            }
+            Ok(())
+        });
+        changing.await.map_err(io::Error::other)?
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,124 @@
+//! Handshakes between members that compare their histories.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Mutex;
+
+use quorate_founding::history::{Disk, History};
+use quorate_founding::meeting::Quorum;
+
+use super::tls::certified;
+use super::*;
+use crate::tls::{TlsClient, TlsServer};
+
+/// A member that has run, and has a quorum.
+struct Host {
+    initial: History,
+    written: Mutex<Option<StoredHistory>>,
+}
+
+impl Host {
+    fn with_founder(founder: NodeId, disk: u64) -> Arc<Self> {
+        let initial = History { founders: [(founder, Disk::First(disk))].into(), is_kept: false };
+        Arc::new(Self { initial, written: Mutex::default() })
+    }
+
+    fn written(&self) -> Option<StoredHistory> {
+        self.written.lock().expect("no test panics with it").clone()
+    }
+}
+
+impl HistoryHost for Host {
+    fn stored(&self) -> Option<History> {
+        Some(self.initial.clone())
+    }
+
+    fn store(&self, history: &StoredHistory) -> io::Result<()> {
+        *self.written.lock().expect("no test panics with it") = Some(history.clone());
+        Ok(())
+    }
+
+    fn has_entries(&self) -> bool {
+        true
+    }
+
+    fn confirm_quorum(&self) -> Pin<Box<dyn Future<Output = Quorum> + Send + '_>> {
+        Box::pin(async { Quorum::Confirmed })
+    }
+}
+
+async fn until(holds: impl Fn() -> bool) {
+    let waiting = async {
+        while !holds() {
+            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, waiting).await.expect("it holds in time");
+}
+
+#[tokio::test]
+async fn a_peer_learns_of_a_late_founder_before_the_next_message() {
+    let late = NodeId(3);
+    let (own_listener, own_port) = listener().await;
+    let (peer_listener, peer_port) = listener().await;
+    let start = |listener: TcpListener, id: NodeId, peers: &[(NodeId, u16)]| {
+        let host = Host::with_founder(id, id.0);
+        let listener = PeerListener { listener: listener.into(), tls: None };
+        (
+            start_keeping(
+                listener,
+                &Links::default(),
+                id,
+                &members_at(id, peers),
+                Some(host.clone()),
+            ),
+            host,
+        )
+    };
+    let ((own, _), _) = start(own_listener, US, &[(PEER, peer_port), (late, free_port())]);
+    // The peer reaches nobody, so it can learn only from the calls that it gets.
+    let ((_peer, mut arrived), peer_host) = start(peer_listener, PEER, &[(US, free_port())]);
+    until(|| own.connected() == [PEER]).await;
+    own.send(vec![envelope(US, PEER, 1)]);
+    next(&mut arrived).await;
+
+    let ((latecomer, _), _) = start(listener().await.0, late, &[(US, own_port)]);
+    until(|| latecomer.connected() == [US]).await;
+    own.send(vec![envelope(US, PEER, 2)]);
+    assert_eq!(next(&mut arrived).await, Arrived::Message(envelope(US, PEER, 2)));
+    assert!(peer_host.written().is_some_and(|stored| stored.history.founders.contains_key(&late)));
+}
+
+#[tokio::test]
+async fn only_a_caller_that_proves_who_it_is_makes_a_member_give_way() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let [own, peer, other] = certified(directory.path(), ["localhost", "127.0.0.1", "other.test"]);
+    let (own_listener, port) = listener().await;
+    let tls = Some(TlsServer::open(&own).expect("good files").verifying_identity(true));
+    let host = Host::with_founder(US, US.0);
+    let links = Links::default();
+    let _member = start_keeping(
+        PeerListener { listener: own_listener.into(), tls },
+        &links,
+        US,
+        &members_at(US, &[(PEER, free_port())]),
+        Some(host.clone()),
+    );
+
+    let mut earlier = Configuration::of_voters([US, PEER]);
+    let context = format!("=https://localhost:{port}").into_bytes().into();
+    earlier.members.insert(US, Member { incarnation: 0, context });
+    let call_with = async |certificate| {
+        let links = Links {
+            tls: Some(TlsClient::open(certificate).expect("good files")),
+            ..Links::default()
+        };
+        let listener = PeerListener { listener: listener().await.0.into(), tls: None };
+        start_keeping(listener, &links, PEER, &earlier, Some(Host::with_founder(US, 99)))
+    };
+    let _impostor = call_with(&other).await;
+    until(|| links.metrics.other_history_meetings.get() >= 3).await;
+    assert_eq!(host.written(), None);
+    let _proven = call_with(&peer).await;
+    until(|| host.written().is_some_and(|stored| !stored.superseded_by.is_empty())).await;
+}
