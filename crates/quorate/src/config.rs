@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_net::audience::Audience;
 use quorate_net::tls::{TlsClient, TlsError, TlsOptions, TlsServer, TlsSide};
 use quorate_net::url::Url;
 use quorate_runtime::upkeep::{DataPaths, ROOM_WAIT_DEFAULT};
@@ -214,20 +215,14 @@ impl Config {
         };
         let server = TlsServer::open(&options).map_err(|error| tls_error(&error))?;
         let client = TlsClient::open(&options).map_err(|error| tls_error(&error))?;
-        Ok(Some((server.verifying_identity(true), client)))
+        let server = server.verifying_identity(true).addressing(Audience::Library);
+        Ok(Some((server, client.addressing(Audience::Library))))
     }
 }
 
 /// The error's own text names the flags of the server.
 fn tls_error(error: &TlsError) -> StartError {
-    let names = [
-        (TlsSide::Peer.cert_flag(), "the TLS certificate"),
-        (TlsSide::Peer.key_flag(), "the TLS key"),
-        (TlsSide::Peer.trusted_ca_flag(), "the TLS authority"),
-    ];
-    let rename =
-        |text: String, (flag, name): (&str, &str)| text.replace(&format!("--{flag}"), name);
-    let text = names.into_iter().fold(error.to_string(), rename);
+    let text = Audience::Library.reword(error);
     StartError::Tls(Cause::new(std::io::Error::other(text)))
 }
 

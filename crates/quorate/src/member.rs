@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use quorate_net::audience::Audience;
+use quorate_net::metrics::PeerMetrics;
 use quorate_net::transport::{Inquiry, Links};
 use quorate_raft::{DropReason, NodeId, ReadFailure};
 use quorate_replica::{Readiness, SessionError};
@@ -112,7 +114,8 @@ impl<M: StateMachine> Member<M> {
             group: group.subscribe(),
             stop: Arc::default(),
         });
-        let links = Links { tls: to_peers, ..Links::default() };
+        let links =
+            Links { tls: to_peers, metrics: PeerMetrics::default().addressing(Audience::Library) };
         let inquiry = Inquiry { own: vec![own], peers, links };
         let config = Arc::clone(&shared.config);
         let opener = Opener { config, listen, tls, inquiry, initial: Arc::new(initial) };

@@ -2,6 +2,7 @@
 
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
+use quorate_net::audience::Audience;
 use quorate_net::metrics::PeerMetrics;
 use quorate_raft::{NodeId, Status};
 use quorate_runtime::RuntimeMetrics;
@@ -48,7 +49,7 @@ impl Metrics {
     pub(crate) fn new(member: NodeId) -> Self {
         let mut registry = Registry::default();
         let runtime = RuntimeMetrics::register(&mut registry);
-        let peers = PeerMetrics::register(&mut registry, member);
+        let peers = PeerMetrics::register(&mut registry, member).addressing(Audience::Library);
         let gauges = GAUGES.map(|StatusGauge { name, help, .. }| {
             let gauge = Gauge::default();
             registry.register(name, help, gauge.clone());

@@ -57,6 +57,7 @@ use unusual::UnusualVerifier;
 use verify::{AllowedNames, ClientCertificates, ClientVerifier, ServerVerifier};
 pub use verify::{PeerCertificate, ServerNames};
 
+use crate::audience::Audience;
 use crate::socket::Socket;
 
 /// The first byte of a TLS handshake: the type of its record (RFC 8446, section 5.1).
@@ -102,6 +103,14 @@ impl TlsServer {
         let paths = paths.into_iter().flatten().cloned().collect();
         let config = Reloading::new(flag, paths, move || Ok(server_config(&options, clients)?.0))?;
         Ok(Self { config, verifies_identity: false, members_name: None, admits_plain: None })
+    }
+
+    /// Words the logs about changed files for this audience.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn addressing(self, audience: Audience) -> Self {
+        self.config.address(audience);
+        self
     }
 
     /// Sets whether a peer port admits a member only if its certificate is valid for the host of one
@@ -224,6 +233,14 @@ impl TlsClient {
             Ok(config)
         };
         Ok(Self(Reloading::new("cert", Vec::new(), load)?))
+    }
+
+    /// Words the logs about changed files for this audience.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn addressing(self, audience: Audience) -> Self {
+        self.0.address(audience);
+        self
     }
 
     /// Performs the client's part of a handshake. The server's certificate must be valid for

@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::error::TlsError;
+use crate::audience::Audience;
 
 /// How long a connection waits for the check.
 const CHECK_MS_MAX: u64 = 1000;
@@ -42,6 +43,7 @@ struct State<T> {
     stamps: Vec<Option<Stamp>>,
     value: Arc<T>,
     check: Check,
+    audience: Audience,
 }
 
 enum Check {
@@ -71,8 +73,13 @@ impl<T: Send + Sync + 'static> Reloading<T> {
     ) -> Result<Self, TlsError> {
         let stamps = stamps(&paths);
         let value = Arc::new(load()?);
-        let state = Mutex::new(State { stamps, value, check: Check::Idle });
+        let state =
+            Mutex::new(State { stamps, value, check: Check::Idle, audience: Audience::default() });
         Ok(Self(Arc::new(Files { flag, paths, load: Box::new(load), state })))
+    }
+
+    pub(super) fn address(&self, audience: Audience) {
+        self.0.lock().audience = audience;
     }
 
     /// The value of the current files, or of the last usable ones.
@@ -129,10 +136,12 @@ impl<T> Files<T> {
         match loaded {
             None => {}
             Some(Ok(value)) => {
-                tracing::info!(flag = self.flag, "reloaded certificates");
+                let flag = (state.audience == Audience::Server).then_some(self.flag);
+                tracing::info!(flag, "reloaded certificates");
                 state.value = Arc::new(value);
             }
             Some(Err(error)) => {
+                let error = state.audience.reword(&error);
                 tracing::warn!(
                     %error, "cannot load the changed certificates; the previous ones stay in use"
                 );

@@ -112,6 +112,12 @@ pub struct Links {
     pub tls: Option<TlsClient>,
 }
 
+impl Links {
+    pub(super) fn reword(&self, message: &impl std::fmt::Display) -> String {
+        self.metrics.audience.reword(message)
+    }
+}
+
 /// A port for connections from peers.
 pub struct PeerListener {
     /// The port.

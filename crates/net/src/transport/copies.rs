@@ -60,7 +60,10 @@ pub(super) async fn ask(dialer: Dialer, CopiesRequest { question, respond }: Cop
     };
     match timeout(EXCHANGE_MAX, exchange).await {
         Ok(Ok(answer)) => drop(respond.send(decode_answer(answer).unwrap_or(Answer::None))),
-        Ok(Err(error)) => tracing::debug!(peer = %hex(dialer.peer), %error, "peer sent no copies"),
+        Ok(Err(error)) => {
+            let error = dialer.links.reword(&error);
+            tracing::debug!(peer = %hex(dialer.peer), %error, "peer sent no copies");
+        }
         Err(_late) => {}
     }
 }

@@ -242,7 +242,7 @@ impl Greeter<'_> {
                 if is_restored(hello.configuration) && !is_restored(own) && recoveries(own) == 0 {
                     Refusal::OtherHistory.to_string()
                 } else {
-                    refusal.for_refusing_member().to_owned()
+                    self.inbound.links.reword(&refusal.for_refusing_member())
                 };
             tracing::warn!(
                 peer = %hex(hello.sender),

@@ -292,6 +292,7 @@ impl Inbound {
     /// Logs a failed handshake.
     fn report_stranger(&self, remote: &Address, error: &InboundError, what: &str) {
         if let Some(unreported) = self.rejections.report() {
+            let error = self.links.reword(&error);
             tracing::warn!(%remote, %error, unreported, "{what}");
         }
     }

@@ -192,6 +192,7 @@ impl Outbound {
     async fn send_roster(&self) {
         if let Err(error) = roster::tell(&self.dialer, &self.inbound.roster()).await {
             let peer = hex(self.dialer.peer);
+            let error = self.dialer.links.reword(&error);
             tracing::debug!(%peer, %error, "cannot send the member list to peer");
         }
     }
@@ -234,6 +235,7 @@ impl Outbound {
         if self.reported.as_ref() != Some(&text) {
             let address = Url::list(&self.dialer.addresses());
             let peer = hex(self.dialer.peer);
+            let error = self.dialer.links.reword(&error);
             tracing::warn!(%peer, address, %error, "peer connection failed");
             self.reported = Some(text);
         }

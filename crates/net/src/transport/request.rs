@@ -95,7 +95,7 @@ pub(super) async fn ask(dialer: Dialer, request: Request) -> Option<Vec<Bytes>> 
     };
     let (peer, name) = (dialer.peer, kind.name());
     let report = |error| tracing::debug!(peer = %hex(peer), %error, "peer sent no {name}");
-    exchange.await.map_err(report).ok()
+    exchange.await.map_err(|error| report(dialer.links.reword(&error))).ok()
 }
 
 /// Answers the question on a peer's connection, or closes it if there is no answer.

@@ -89,7 +89,11 @@ pub async fn ask_roster(
         standing: Arc::default(),
         history: None,
     };
-    let (mut stream, _) = dialer.dial(Purpose::Roster).await?;
+    let (mut stream, _) =
+        dialer.dial(Purpose::Roster).await.map_err(|error| match error.into() {
+            RosterError::Dial(text) => RosterError::Dial(links.reword(&text)),
+            other => other,
+        })?;
     let roster = receive(&mut stream, config).await?;
     if roster.configuration.members.is_empty() {
         return Err(RosterError::Unknown);

@@ -11,6 +11,7 @@ use quorate_raft::NodeId;
 use tokio::task::AbortHandle;
 
 use super::Greeting;
+use crate::audience::Audience;
 use crate::identity::hex;
 use crate::metrics::PeerMetrics;
 use crate::rate_limit::RateLimit;
@@ -25,6 +26,7 @@ pub(super) struct Alarm {
     /// With the task that ends the alarm for each.
     peers: Arc<Mutex<BTreeMap<NodeId, AbortHandle>>>,
     lines: Arc<RateLimit>,
+    audience: Audience,
     count: Gauge,
     meetings: Counter,
 }
@@ -34,6 +36,7 @@ impl Alarm {
         Self {
             peers: Arc::default(),
             lines: Arc::default(),
+            audience: metrics.audience,
             count: metrics.of_other_history.clone(),
             meetings: metrics.other_history_meetings.clone(),
         }
@@ -49,12 +52,12 @@ impl Alarm {
                 Order::Later => "founded later",
                 Order::Unknown => "not known to be earlier or later",
             };
+            let page = self.audience.reword("docs/operating/two-clusters.md");
             tracing::error!(
                 peer = %hex(peer),
                 other_members = Url::list(&theirs.member_urls),
                 this_cluster,
-                "met a second cluster, which has other data: keep all data directories, and see \
-                 docs/operating/two-clusters.md"
+                "met a second cluster, which has other data: keep all data directories, and see {page}"
             );
         }
         let mut peers = self.lock();

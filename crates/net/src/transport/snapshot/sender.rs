@@ -180,6 +180,7 @@ impl Sending {
             }
             failures += 1;
             let given_up = failures >= self.config().snapshot_attempts_max;
+            let error = self.dialer.links.reword(&error);
             tracing::warn!(%peer, %error, given_up, "snapshot connection interrupted");
             snapshot = match returned {
                 Some(snapshot) if !given_up => snapshot,
