@@ -5,6 +5,8 @@
 //! history has on record. It gives way only to a caller whose cluster has a quorum, so one forgotten
 //! member stops nothing.
 
+use std::collections::BTreeMap;
+
 use quorate_raft::NodeId;
 
 use crate::history::{Disk, Disks, History};
@@ -22,13 +24,15 @@ pub struct Introduction {
     pub history: History,
     /// The disks in its latest member list.
     pub recorded: Disks,
+    /// The names in that list. Only founders have one.
+    pub names: BTreeMap<NodeId, String>,
     /// Whether its log has an entry.
     pub has_entries: bool,
     /// Whether its cluster came from a restore, an import or a recovery.
     pub is_rebuilt: bool,
 }
 
-/// How the history of a member relates to that of a peer.
+/// How the history of one member relates to that of the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
     /// It was founded before.
@@ -68,16 +72,19 @@ pub struct Meeting<'a> {
     pub receiver: &'a Introduction,
 }
 
-impl Introduction {
-    /// The order of this member's history, if the peer has another.
-    pub fn order(&self, peer: &Self) -> Order {
-        match (peer.knows_other_disk_of(self), self.knows_other_disk_of(peer)) {
-            (true, false) => Order::Later,
-            (false, true) => Order::Earlier,
-            _ => Order::Unknown,
+impl Order {
+    /// The order of the other history.
+    #[must_use]
+    pub fn reverse(self) -> Self {
+        match self {
+            Self::Earlier => Self::Later,
+            Self::Later => Self::Earlier,
+            Self::Unknown => Self::Unknown,
         }
     }
+}
 
+impl Introduction {
     /// Whether an operator has made or chosen this history. It then never gives way.
     pub fn is_deliberate(&self) -> bool {
         self.is_rebuilt || self.history.is_kept
@@ -120,13 +127,42 @@ impl Meeting<'_> {
             || receiver.knows_other_disk_of(caller))
     }
 
+    /// The order of the receiver's history, if the caller has another.
+    pub fn order_of_receiver(&self) -> Order {
+        let Self { caller, expected, receiver } = *self;
+        let is_replacement = self.is_namesake()
+            && matches!(receiver.disk, Disk::First(_))
+            && caller.disks_of(expected).next().is_some();
+        match (
+            is_replacement || caller.knows_other_disk_of(receiver),
+            receiver.knows_other_disk_of(caller),
+        ) {
+            (true, false) => Order::Later,
+            (false, true) => Order::Earlier,
+            _ => Order::Unknown,
+        }
+    }
+
+    /// A restore gives members other IDs than their settings do. Then only address and name show
+    /// that the receiver has the settings of the expected member.
+    fn is_namesake(&self) -> bool {
+        let Self { caller, expected, receiver } = *self;
+        caller.is_rebuilt
+            && caller.cluster != receiver.cluster
+            && caller
+                .names
+                .get(&expected)
+                .is_some_and(|name| receiver.names.get(&receiver.member) == Some(name))
+    }
+
     /// Whether two clusters have run, and both count the receiver's address as their own. Operators
     /// must learn of that.
     pub fn is_split(&self) -> bool {
         let Self { caller, expected, receiver } = *self;
         // Otherwise it is merely a wrong address in the caller's settings.
-        let is_related =
-            caller.cluster == receiver.cluster || caller.disks_of(expected).next().is_some();
+        let is_related = caller.cluster == receiver.cluster
+            || caller.disks_of(expected).next().is_some()
+            || self.is_namesake();
         caller.has_entries && receiver.has_entries && is_related && !self.is_one_history()
     }
 
@@ -139,8 +175,8 @@ impl Meeting<'_> {
         let is_same_cluster = caller.cluster == receiver.cluster;
         if receiver.has_entries {
             // An unrelated cluster may have taken over the address of the caller's member.
-            let is_meant = is_same_cluster || expected == receiver.member;
-            (is_meant && receiver.order(caller) == Order::Later).then_some(GivesWay::History)
+            let is_meant = is_same_cluster || expected == receiver.member || self.is_namesake();
+            (is_meant && self.order_of_receiver() == Order::Later).then_some(GivesWay::History)
         } else {
             // The receiver has met a disk of a founding that came to nothing. If its own disk is the
             // unknown one, it has lost its data instead, and learns that from its own calls.

@@ -19,6 +19,7 @@ fn member(disk: u64, founders: &[u64], recorded: &[u64]) -> Introduction {
         disk: Disk::First(disk),
         history: History { founders: disks(founders), is_kept: false },
         recorded: disks(recorded),
+        names: [].into(),
         has_entries: !recorded.is_empty(),
         is_rebuilt: false,
     }
@@ -75,7 +76,7 @@ fn a_history_that_an_operator_wanted_never_gives_way() {
 #[test]
 fn histories_without_an_order_both_continue() {
     let [first, second] = [member(11, &[11, 21], &[11, 21]), member(22, &[12, 22], &[12, 22])];
-    assert_eq!(first.order(&second), Order::Unknown);
+    assert_eq!(call(&first, &second).order_of_receiver(), Order::Unknown);
     assert!(call(&first, &second).is_split());
     assert_eq!(call(&first, &second).gives_way(Confirmed), None);
 }
@@ -87,6 +88,23 @@ fn an_unrelated_cluster_at_the_address_continues() {
     assert!(reused.is_split());
     assert_eq!(reused.gives_way(Confirmed), None);
     assert!(!Meeting { expected: NodeId(4), ..reused }.is_split());
+}
+
+#[test]
+fn a_restored_cluster_knows_its_member_by_name() {
+    let restored =
+        Introduction { is_rebuilt: true, names: [(NodeId(1), "a".into())].into(), ..grown() };
+    for (name, expected) in [("a", Some(GivesWay::History)), ("b", None)] {
+        let receiver = &Introduction {
+            cluster: 2,
+            names: [(NodeId(7), name.into())].into(),
+            ..member(71, &[71], &[71])
+        };
+        assert_eq!(
+            Meeting { caller: &restored, expected: NodeId(1), receiver }.gives_way(Confirmed),
+            expected
+        );
+    }
 }
 
 #[test]

@@ -151,7 +151,7 @@ async fn a_lost_disk_beside_an_old_member_stops_no_other_member() {
         |cluster: &Cluster| cluster.log(1 - leader).matches("connected to peer").count();
     let before = connections(&cluster);
     cluster.start_member(1 - leader);
-    until("both to admit it", async || connections(&cluster) >= before + 2).await;
+    until("its cluster to admit it", async || connections(&cluster) > before).await;
     until_logged(&cluster, leader, "peer rejoined after losing its data").await;
 
     // Its first refusal after a start is logged.
@@ -164,6 +164,7 @@ async fn a_lost_disk_beside_an_old_member_stops_no_other_member() {
     for log in [leader, OLD].map(|index| cluster.log(index)) {
         assert!(!log.contains("different data directory"), "{log}");
     }
+    assert!(!cluster.log(OLD).contains("peer rejoined after losing its data"));
     lose_disk(&mut cluster, OLD);
     cluster.start_member(OLD);
     assert!(has(&cluster, OLD, "later").await);

@@ -82,7 +82,8 @@ impl Greeter<'_> {
         };
         // Only the exchange has a deadline. If the caller gives up later, its next attempt finds it admitted.
         let deadline = Duration::from_millis(self.inbound.config.handshake_timeout_ms);
-        let theirs = timeout(deadline, exchange).await.map_err(|_| InboundError::Late)??;
+        let theirs = timeout(deadline, exchange).await.map_err(|_| InboundError::Late)?;
+        let theirs = theirs.map_err(InboundError::NoGreeting)?;
         let meeting = Meeting {
             caller: &theirs.introduction,
             expected: hello.receiver,
@@ -116,7 +117,7 @@ impl Greeter<'_> {
                 || (meeting.binds_caller(Quorum::Confirmed)
                     && history.confirm_quorum().await == Quorum::Confirmed)
         } else {
-            receiver.is_rebuilt || receiver.order(caller) != Order::Later
+            receiver.is_rebuilt || meeting.order_of_receiver() != Order::Later
         };
         let usual = if applies { self.check(hello, certificate).await.err() } else { None };
         usual.unwrap_or(Refusal::OtherFounding)

@@ -74,6 +74,8 @@ pub(super) enum InboundError {
     Handshake(#[from] HandshakeError),
     #[error("refused: {0}")]
     Refused(Refusal),
+    #[error("the peer sent no greeting: {0}")]
+    NoGreeting(std::io::Error),
     #[error(transparent)]
     History(#[from] MergeError),
     #[error(transparent)]
@@ -230,6 +232,10 @@ impl Inbound {
             Ok(hello) => hello,
             // Already reported by `greet`.
             Err(InboundError::Refused(_)) => return,
+            // A caller drops its other attempts when one succeeds.
+            Err(error @ InboundError::NoGreeting(_)) => {
+                return tracing::debug!(%remote, %error, "closed connection from peer");
+            }
             Err(error) => {
                 return self.report_stranger(&remote, &error, "closed connection on peer endpoint");
             }

@@ -142,6 +142,10 @@ impl Outbound {
             DialError::Refused(Refusal::Recovered { theirs }) if theirs > standing.recoveries() => {
                 Some(|inbox| inbox.fenced())
             }
+            DialError::Refused(Refusal::OtherFounding) if is_restored(standing.latest()) => {
+                self.inbound.restores.forget_refusal(self.dialer.peer);
+                return OutboundError::OtherHistory;
+            }
             DialError::Refused(Refusal::OtherIncarnation { .. }) => Some(|inbox| inbox.forgotten()),
             DialError::Refused(Refusal::WrongCluster { .. }) if self.is_expected_there().await => {
                 Some(|inbox| inbox.forgotten())

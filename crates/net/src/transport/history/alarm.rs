@@ -42,10 +42,10 @@ impl Alarm {
         }
     }
 
-    pub(super) fn raise(&self, peer: NodeId, own: &Introduction, theirs: &Greeting) {
+    pub(super) fn raise(&self, peer: NodeId, own: &Introduction, order: Order, theirs: &Greeting) {
         self.meetings.inc();
         if self.lines.report().is_some() {
-            let this_cluster = match own.order(&theirs.introduction) {
+            let this_cluster = match order {
                 _ if own.is_rebuilt => "restored or recovered",
                 _ if own.history.is_kept => "told to continue",
                 Order::Earlier => "founded earlier",

@@ -133,12 +133,14 @@ impl OwnHistory {
     pub(super) fn greeting(&self) -> Greeting {
         let has_entries = self.host.has_entries();
         let State { current, members, is_whole_history_superseded, .. } = &*self.lock();
+        let names = members.members.iter().map(|(&id, member)| (id, Description::of(member).name));
         let introduction = Introduction {
             cluster: self.identity.cluster,
             member: self.identity.member,
             disk: self.identity.incarnation.disk(),
             history: current.history.clone(),
             recorded: recorded(members),
+            names: names.filter(|(_, name)| !name.is_empty()).collect(),
             has_entries,
             is_rebuilt: is_restored(members.version) || members.recoveries() > 0,
         };
@@ -165,7 +167,12 @@ impl OwnHistory {
         let meeting =
             Meeting { caller: &own.introduction, expected, receiver: &receiver.introduction };
         if meeting.is_split() {
-            self.alarm.raise(expected, &own.introduction, receiver);
+            self.alarm.raise(
+                expected,
+                &own.introduction,
+                meeting.order_of_receiver().reverse(),
+                receiver,
+            );
         }
         if meeting.gives_way(Quorum::Confirmed).is_some() {
             own.quorum = self.confirm_quorum().await;
@@ -181,7 +188,12 @@ impl OwnHistory {
         quorum: Quorum,
     ) -> Result<(), MergeError> {
         if meeting.is_split() {
-            self.alarm.raise(meeting.caller.member, meeting.receiver, caller);
+            self.alarm.raise(
+                meeting.caller.member,
+                meeting.receiver,
+                meeting.order_of_receiver(),
+                caller,
+            );
         }
         match meeting.gives_way(quorum) {
             Some(who) => self.give_way(who, caller.member_urls.clone()).await,
