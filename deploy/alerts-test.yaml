@@ -5,6 +5,23 @@ rule_files:
 evaluation_interval: 1m
 
 tests:
+  - name: a second cluster is met between two scrapes
+    interval: 1m
+    input_series:
+      - series: 'quorate_second_cluster_meetings_total{job="quorate", instance="m1"}'
+        values: "0x4 3x20"
+    alert_rule_test:
+      - alertname: QuorateSecondCluster
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { instance: m1, job: quorate, severity: critical }
+            exp_annotations:
+              summary: "Quorate member m1 has met a second cluster"
+              description: "The two have different data. Keep all data directories, and see docs/operating/two-clusters.md."
+      - alertname: QuorateSecondCluster
+        eval_time: 20m
+        exp_alerts: []
+
   - name: two of three members are down
     interval: 1m
     input_series:

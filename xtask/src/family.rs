@@ -25,8 +25,8 @@ impl Family {
     pub(crate) fn of(path: &str) -> Option<Self> {
         let inner = path.strip_prefix("crates/").or_else(|| path.strip_prefix("tests/"))?;
         Some(match inner.split('/').next()? {
-            "codec" | "disk" | "net" | "process" | "quorate" | "raft" | "raft-node" | "replica"
-            | "runtime" | "simulator" | "wal" => Self::Raft,
+            "codec" | "disk" | "founding" | "net" | "process" | "quorate" | "raft"
+            | "raft-node" | "replica" | "runtime" | "simulator" | "wal" => Self::Raft,
             "engine" => Self::Sql,
             folder if folder.starts_with("sql") || folder.starts_with("range") => Self::Sql,
             _ => Self::Store,

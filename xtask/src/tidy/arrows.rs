@@ -61,6 +61,7 @@ const ENCODING: &[&str] = &[
     "raft-node",
     "server",
     "etcd-file",
+    "founding",
     "replica",
     "database",
     "migration",
