@@ -7,13 +7,14 @@ use crate::run::{self, cargo_command, run_command};
 use crate::suites::Profile;
 
 /// The workloads of the store's simulator, each with its number of seeds in one round.
-const WORKLOADS: [(&str, u32); 6] = [
+const WORKLOADS: [(&str, u32); 7] = [
     ("--from 1", 12),
     ("--from 601 --watch --leases", 6),
     ("--from 901 --leases --users", 1),
     ("--from 951 --focus repairs --seconds-min 8 --operations-min 60", 2),
     ("--registry", 1),
     ("--pilot", 4),
+    ("--founding", 20),
 ];
 
 /// Bounds that the explorer covers completely within seconds.

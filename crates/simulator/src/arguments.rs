@@ -22,6 +22,8 @@ Usage: quorate-simulate [OPTIONS]
   --registry           simulate sessions, locks and blocking queries instead of etcd's keys
   --pilot              simulate how Consul's servers form a cluster, replace dead servers and judge
                        agents; runs one seed at a time, without client operations
+  --founding           simulate first starts in any order, with lost disks, late founders and new
+                       addresses; runs one seed at a time
   --focus SITUATION    make a rare situation frequent: heartbeats, late-messages, lost-majorities,
                        repairs, every-sector, early-peers
   --twice              run each seed twice and compare the traces
@@ -46,6 +48,7 @@ pub(crate) struct Arguments {
     pub(crate) trace_file: Option<PathBuf>,
     pub(crate) registry: bool,
     pub(crate) pilot: bool,
+    pub(crate) founding: bool,
     pub(crate) twice: bool,
     pub(crate) watch: bool,
     pub(crate) leases: bool,
@@ -65,6 +68,9 @@ impl Arguments {
         let mut command = format!("quorate-simulate --seed {seed} --trace{watch}{leases}{users}");
         if self.registry {
             command.push_str(" --registry");
+        }
+        if self.founding {
+            command.push_str(" --founding");
         }
         if self.pilot {
             command.push_str(" --pilot");
@@ -104,6 +110,8 @@ pub(crate) enum ArgumentError {
     TwoWorkloads,
     #[error("--pilot cannot be combined with --registry, --watch, --leases, --users or --focus")]
     PilotWithWorkload,
+    #[error("--founding cannot be combined with another workload, or with --focus")]
+    FoundingWithWorkload,
 }
 
 fn names() -> String {
@@ -141,6 +149,7 @@ pub(crate) fn parse(mut parser: Parser) -> Result<Option<Arguments>, ArgumentErr
                     parser.values().ok().and_then(|mut it| it.next()).map(PathBuf::from);
             }
             Arg::Long("registry") => arguments.registry = true,
+            Arg::Long("founding") => arguments.founding = true,
             Arg::Long("pilot") => arguments.pilot = true,
             Arg::Long("twice") => arguments.twice = true,
             Arg::Long("watch") => arguments.watch = true,
@@ -173,6 +182,9 @@ pub(crate) fn parse(mut parser: Parser) -> Result<Option<Arguments>, ArgumentErr
     let has_keys = watch || leases || users || focus.is_some();
     if arguments.registry && has_keys {
         return Err(ArgumentError::TwoWorkloads);
+    }
+    if arguments.founding && (arguments.pilot || arguments.registry || has_keys) {
+        return Err(ArgumentError::FoundingWithWorkload);
     }
     if arguments.pilot && (arguments.registry || has_keys) {
         return Err(ArgumentError::PilotWithWorkload);
@@ -231,6 +243,7 @@ mod tests {
             "--expect nothing",
             "--threads 0",
             "--pilot --registry",
+            "--founding --pilot",
             "--unknown",
             "stray",
         ] {

@@ -42,8 +42,10 @@ mod explore;
 mod fade;
 mod focus;
 mod forced;
+mod founding;
 mod host;
 mod in_memory;
+mod instant_log;
 mod kv_workload;
 mod log;
 mod member;
@@ -71,6 +73,7 @@ pub use compat::*;
 pub use counters::{Counter, CounterKind, Counters};
 pub use explore::{Bounds, BoundsError, Change, Exploration, MEMBERS_MAX, Start, explore};
 pub use focus::Focus;
+pub use founding::run_founding_seed;
 pub use in_memory::{Answer, Answering, Asked, Commands, InMemory};
 pub use kv_workload::{
     KvAnswer, KvHooks, KvMachine, KvModel, KvOperation, KvWorkload, LeaseTally, WatchTally,

@@ -1,9 +1,9 @@
-//! Runs `quorate-simulate --pilot`.
+//! Runs `quorate-simulate --pilot` and `--founding`.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use quorate_simulator::{TraceMode, run_pilot_seed};
+use quorate_simulator::{PilotReport, TraceMode, run_founding_seed, run_pilot_seed};
 
 use crate::arguments::Arguments;
 use crate::{Totals, save_trace, say, trace_mode};
@@ -17,7 +17,7 @@ pub(crate) fn run(arguments: &Arguments) -> bool {
     let started = Instant::now();
     let (mut totals, mut events) = (Totals::default(), BTreeMap::<_, u64>::new());
     for seed in arguments.seeds.clone() {
-        let mut run = run_pilot_seed(seed, arguments.length, trace_mode(arguments));
+        let mut run = run_seed(seed, arguments, trace_mode(arguments));
         for (event, count) in run.events {
             *events.entry(event).or_default() += count;
         }
@@ -37,8 +37,13 @@ pub(crate) fn run(arguments: &Arguments) -> bool {
     totals.summarize(started.elapsed().as_secs_f64())
 }
 
+fn run_seed(seed: u64, arguments: &Arguments, trace: TraceMode) -> PilotReport {
+    let run = if arguments.founding { run_founding_seed } else { run_pilot_seed };
+    run(seed, arguments.length, trace)
+}
+
 fn run_twice(seed: u64, arguments: &Arguments) -> bool {
-    let trace = || run_pilot_seed(seed, arguments.length, TraceMode::All).report.trace;
+    let trace = || run_seed(seed, arguments, TraceMode::All).report.trace;
     let is_same = trace() == trace();
     say(format_args!(
         "seed {seed}: the runs {}\n",

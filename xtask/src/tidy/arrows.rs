@@ -61,7 +61,6 @@ const ENCODING: &[&str] = &[
     "raft-node",
     "server",
     "etcd-file",
-    "founding",
     "replica",
     "database",
     "migration",

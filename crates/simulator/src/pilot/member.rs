@@ -6,12 +6,13 @@ use quorate_pilot::attachment::{ANSWER_MS_MAX, Reach};
 use quorate_pilot::autopilot;
 use quorate_pilot::liveness::{Liveness, Shown, TICK_MS, Verdict};
 use quorate_raft::{
-    Config, Configuration, ConfigurationChange, Entry, HardState, LogIndex, MemberChange, Millis,
-    Node, NodeId, Payload, Proposal, Recovered, RequestId, Role,
+    Config, Configuration, ConfigurationChange, MemberChange, Millis, Node, NodeId, Payload,
+    Proposal, RequestId, Role,
 };
 
 use super::network::{Endpoint, Packet};
 use super::{AGENTS, Context};
+use crate::instant_log::InstantLog;
 use crate::violation::{Checker, Violation};
 
 const NAMES: [&str; AGENTS] = ["a0", "a1", "a2", "a3"];
@@ -41,9 +42,7 @@ pub(super) struct Roster {
 pub(super) struct Data {
     pub(super) id: NodeId,
     pub(super) roster: Roster,
-    first: Configuration,
-    hard_state: HardState,
-    log: Vec<Entry>,
+    log: InstantLog,
 }
 
 impl Data {
@@ -54,28 +53,12 @@ impl Data {
         Self {
             id,
             roster: Roster { cluster, members, ..Roster::default() },
-            first,
-            ..Self::default()
+            log: InstantLog { first, ..InstantLog::default() },
         }
     }
 
     pub(super) fn of_newcomer(id: NodeId, roster: Roster) -> Self {
         Self { id, roster, ..Self::default() }
-    }
-
-    fn recover(&self) -> Recovered {
-        let mut recovered = Recovered { hard_state: self.hard_state, ..Recovered::default() };
-        recovered.snapshot.configuration = self.first.clone();
-        for Entry { id, payload } in &self.log {
-            if recovered.last_id().term != id.term {
-                recovered.terms.push(*id);
-            }
-            if let Payload::Configuration { configuration, .. } = payload {
-                recovered.configurations.push((id.index, Configuration::clone(configuration)));
-            }
-            recovered.last = id.index;
-        }
-        recovered
     }
 }
 
@@ -104,7 +87,7 @@ impl Member {
         let fast_failover_ms = ctx.rng.pick(&[0, 100]);
         let config = Config { fast_failover_ms, ..Config::new(data.id, ctx.rng.number()) };
         Self {
-            node: Node::new(config, data.recover(), Millis(ctx.now_ms)),
+            node: Node::new(config, data.log.recover(), Millis(ctx.now_ms)),
             failed: BTreeSet::new(),
             liveness: None,
             heard: BTreeSet::new(),
@@ -190,16 +173,10 @@ impl Member {
                 });
             }
             if let Some(persist) = ready.persist {
-                self.data.hard_state = persist.hard_state.unwrap_or(self.data.hard_state);
-                if let Some(first) = persist.entries.first() {
-                    self.data.log.truncate(position(first.id.index));
-                }
-                self.data.log.extend(persist.entries);
-                self.node.persisted(persist.write);
+                self.node.persisted(self.data.log.persist(persist));
             }
             for load in ready.loads {
-                let entries = self.data.log.get(position(load.from)..=position(load.to));
-                self.node.entries_loaded(load.id, entries.unwrap_or_default().to_vec());
+                self.node.entries_loaded(load.id, self.data.log.load(&load));
             }
             for envelope in ready.messages {
                 let to = Endpoint::Server(place_of(envelope.to));
@@ -291,9 +268,4 @@ impl Member {
     fn leader(&self) -> Option<Endpoint> {
         self.node.leader().map(|id| Endpoint::Server(place_of(id)))
     }
-}
-
-/// The position of an entry in a log that is never compacted.
-pub(super) fn position(index: LogIndex) -> usize {
-    index.0 as usize - 1
 }

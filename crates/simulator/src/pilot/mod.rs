@@ -31,7 +31,7 @@ const AGENTS: usize = 4;
 /// Milliseconds after the faults within which the cluster must converge.
 const HEALING_MS_MAX: u64 = 90_000;
 
-/// The result of [`run_pilot_seed`].
+/// The result of [`run_pilot_seed`] and [`run_founding_seed`](crate::run_founding_seed).
 #[derive(Clone, Debug)]
 pub struct PilotReport {
     /// The violation and the trace. Its counters have only the seed and its duration.
@@ -45,12 +45,23 @@ pub fn run_pilot_seed(seed: u64, length: Length, trace: TraceMode) -> PilotRepor
     let mut world = World::draw(seed, trace);
     let verdict = catch_unwind(AssertUnwindSafe(|| world.run(length.duration_ms_min)))
         .unwrap_or_else(|panic| Err(Violation::of_panic(&*panic)));
-    let Context { now_ms: ended_at_ms, trace, events, .. } = world.ctx;
-    let mut counters = Counters::default();
-    counters.count(Counter::Seeds);
-    counters.add(Counter::SimulatedMs, ended_at_ms);
-    let (violation, trace) = (verdict.err(), trace.lines.into());
-    PilotReport { report: Report { seed, violation, ended_at_ms, counters, trace }, events }
+    PilotReport::new(seed, verdict, world.ctx.trace, world.ctx.events)
+}
+
+impl PilotReport {
+    pub(crate) fn new(
+        seed: u64,
+        verdict: Result<(), Violation>,
+        trace: Trace,
+        events: BTreeMap<&'static str, u64>,
+    ) -> Self {
+        let ended_at_ms = trace.now_ms;
+        let mut counters = Counters::default();
+        counters.count(Counter::Seeds);
+        counters.add(Counter::SimulatedMs, ended_at_ms);
+        let (violation, trace) = (verdict.err(), trace.lines.into());
+        Self { report: Report { seed, violation, ended_at_ms, counters, trace }, events }
+    }
 }
 
 /// What servers and agents share.

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_raft::{Configuration, Entry, NodeId, Payload};
 
-use super::member::{Data, Member, place_of, position};
+use super::member::{Data, Member, place_of};
 use super::server::Server;
 use super::{AGENTS, World};
+use crate::instant_log::position;
 use crate::violation::{Checker, Violation};
 
 // These promises do not use the constants of the pilot, so that a wrong constant breaks them.

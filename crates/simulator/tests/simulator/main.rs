@@ -4,6 +4,7 @@
 mod regression_seeds;
 
 /// Leases.
+mod founding;
 mod leasing;
 /// A state machine other than the key-value store.
 mod own_state_machine;

@@ -1,0 +1,160 @@
+//! Runs the decisions of `quorate-founding` with real replicas. Members start in any order, come
+//! late, crash, lose their disks and move, while their cluster is founded and grows.
+//!
+//! `start` mirrors a member's first start, and `calls` its handshakes. A write to a disk is instant,
+//! and so is a handshake, because other simulations cover their faults.
+
+mod calls;
+mod faults;
+mod machine;
+mod oracle;
+mod start;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use quorate_founding::first_start::Founders;
+use quorate_raft::NodeId;
+
+use crate::options::Length;
+use crate::pilot::PilotReport;
+use crate::rng::Rng;
+use crate::trace::{Trace, TraceMode};
+use crate::violation::Violation;
+use calls::Parcel;
+use faults::Faults;
+use machine::Machine;
+use oracle::Oracle;
+
+const STEP_MS: u64 = 20;
+/// Milliseconds from the last fault to the verdict.
+const HEALING_MS: u64 = 15_000;
+
+/// Runs one seed of a founding. Only the duration of `length` applies.
+pub fn run_founding_seed(seed: u64, length: Length, trace: TraceMode) -> PilotReport {
+    let mut world = World::draw(seed, trace);
+    let verdict = catch_unwind(AssertUnwindSafe(|| world.run(length.duration_ms_min)))
+        .unwrap_or_else(|panic| Err(Violation::of_panic(&*panic)));
+    PilotReport::new(seed, verdict, world.trace, world.events)
+}
+
+struct World {
+    now_ms: u64,
+    rng: Rng,
+    /// The founders come first. A leader adds the others later.
+    machines: Vec<Machine>,
+    founders: usize,
+    needed: Founders,
+    /// The pairs of machines that cannot reach each other, the lower first.
+    cuts: BTreeSet<[usize; 2]>,
+    under_way: Vec<Parcel>,
+    oracle: Oracle,
+    serial_last: u64,
+    trace: Trace,
+    events: BTreeMap<&'static str, u64>,
+}
+
+fn id_of(place: usize) -> NodeId {
+    NodeId(place as u64 + 1)
+}
+
+fn place_of(id: NodeId) -> usize {
+    id.0 as usize - 1
+}
+
+impl World {
+    fn draw(seed: u64, trace: TraceMode) -> Self {
+        let mut rng = Rng::new(seed);
+        let [founders, count] = rng.pick(&[[1, 3], [1, 5], [3, 3], [3, 3], [3, 7], [5, 5]]);
+        let needed = rng.pick(&[Founders::Majority, Founders::Majority, Founders::All]);
+        let machines = Vec::from_iter((0..count).map(|place| {
+            let latest_ms = rng.pick(&[100, 100, 3000, 30_000]);
+            Machine::new(place, rng.below(latest_ms))
+        }));
+        let mut trace = Trace::new(trace);
+        trace.line(format_args!(
+            "{founders} of {count} machines are founders, and need: {needed:?}"
+        ));
+        Self {
+            now_ms: 0,
+            rng,
+            machines,
+            founders,
+            needed,
+            cuts: BTreeSet::new(),
+            under_way: Vec::new(),
+            oracle: Oracle::default(),
+            serial_last: 0,
+            trace,
+            events: BTreeMap::new(),
+        }
+    }
+
+    fn run(&mut self, faults_ms: u64) -> Result<(), Violation> {
+        let mut faults = Faults::draw(self);
+        while self.now_ms < faults_ms {
+            faults.inject(self);
+            self.step()?;
+        }
+        faults::end(self);
+        while self.now_ms < faults_ms + HEALING_MS {
+            self.step()?;
+        }
+        oracle::conclude(self)
+    }
+
+    fn step(&mut self) -> Result<(), Violation> {
+        self.now_ms += STEP_MS;
+        self.trace.now_ms = self.now_ms;
+        for place in 0..self.machines.len() {
+            start::advance(self, place);
+            if let Some(member) = self.machines[place].member_mut() {
+                member.tick(self.now_ms);
+            }
+        }
+        calls::deliver(self)?;
+        for place in 0..self.machines.len() {
+            calls::reconnect(self, place);
+            self.use_leader(place);
+            let Some(member) = self.machines[place].member_mut() else { continue };
+            for envelope in member.act(self.now_ms, &mut self.oracle)? {
+                calls::send(self, envelope);
+            }
+        }
+        Ok(())
+    }
+
+    /// Clients and operators cannot tell two clusters apart, so they use any leader.
+    fn use_leader(&mut self, place: usize) {
+        let newcomer = (self.founders..self.machines.len())
+            .find(|&place| !self.oracle.added.contains(&id_of(place)));
+        let Some(leader) = self.machines[place].member_mut().filter(|member| member.leads()) else {
+            return;
+        };
+        if self.rng.chance(5) {
+            leader.write();
+        }
+        if let Some(newcomer) = newcomer.filter(|_| self.rng.chance(30)).map(id_of)
+            && leader.add(newcomer)
+        {
+            self.oracle.added.insert(newcomer);
+        }
+    }
+
+    fn reaches(&self, from: usize, to: usize) -> bool {
+        from != to && !self.cuts.contains(&[from.min(to), from.max(to)])
+    }
+
+    /// Counts an event, and adds it to the trace.
+    fn note(&mut self, event: &'static str, details: impl Display) {
+        *self.events.entry(event).or_default() += 1;
+        self.trace.line(format_args!("{event}: {details}"));
+    }
+
+    /// A number that is higher than that of every earlier call.
+    fn serial(&mut self) -> u64 {
+        self.serial_last += 1;
+        self.serial_last
+    }
+}
