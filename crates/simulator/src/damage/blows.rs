@@ -12,6 +12,8 @@ use crate::storage::{LOG_DIRECTORY, STORE_DIRECTORY};
 const WELL: &str = "no failure of this disk is pending";
 const BLOCK_BYTES: usize = 4096;
 const SEGMENT_SUFFIX: &str = ".segment";
+/// The files with most of a state: those of the store, and those of the library.
+const STATE_SUFFIXES: [&str; 3] = [".records", ".snapshot", ".received"];
 
 /// Where damage strikes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,12 +110,14 @@ impl Blow {
         if is_whole && target == Target::Store && !runs {
             return Some(Self { target, path: STORE_DIRECTORY.into(), harm: Harm::Empty });
         }
-        let has_suffix = |path: &PathBuf, suffix| path.to_string_lossy().ends_with(suffix);
+        let has_suffix = |path: &PathBuf, suffix: &str| path.to_string_lossy().ends_with(suffix);
+        let is_state =
+            |path: &PathBuf| STATE_SUFFIXES.iter().any(|suffix| has_suffix(path, suffix));
         let directory = if target == Target::Store { STORE_DIRECTORY } else { LOG_DIRECTORY };
         let mut paths = files(disk, directory);
         let last_segment = paths.iter().rfind(|path| has_suffix(path, SEGMENT_SUFFIX)).cloned();
         // A start would ignore a state that the member is about to use, so the atlas cannot see it.
-        if runs && paths.iter().filter(|path| has_suffix(path, ".records")).count() > 1 {
+        if runs && paths.iter().filter(|path| is_state(path)).count() > 1 {
             return None;
         }
         let prefers_records = target == Target::Store && rng.chance(900);
@@ -121,7 +125,9 @@ impl Blow {
             Target::LogEnd => Some(path) == last_segment.as_ref(),
             Target::Log if is_whole => has_suffix(path, SEGMENT_SUFFIX),
             Target::Log => !has_suffix(path, ".spare"),
-            Target::Store => !prefers_records || has_suffix(path, ".records"),
+            // The same holds for a snapshot that the library still receives.
+            Target::Store if runs && has_suffix(path, ".partial") => false,
+            Target::Store => !prefers_records || is_state(path),
         });
         let path = paths.get(rng.position(paths.len().max(1)))?.clone();
         let file = FileContent::read(disk, path.clone());

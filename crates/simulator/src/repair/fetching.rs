@@ -79,6 +79,13 @@ impl<W: Workload> Simulation<W> {
             |meta: &SnapshotMeta| meta.last.index >= at_least && !life.has_received(meta.last);
         let State { meta, chunks } = match State::of(peers_life.machine.machine(), helps) {
             Ok(Some(state)) => state,
+            // A repair may ask any member, also one that has no durable state yet.
+            Err(_)
+                if !peer.wounds.had_any
+                    && self.checkers.store_position.durable(from) == LogIndex(0) =>
+            {
+                return Ok(None);
+            }
             Err(error) if !self.is_covered(from, &error) => {
                 return Err(stopped(from, "read its state", &error));
             }
