@@ -92,3 +92,27 @@ pub(crate) async fn report_lost_writes(paths: DataPaths, alarm: Gauge) {
     }
     alarm.set(0);
 }
+
+#[cfg(test)]
+mod tests {
+    use quorate_runtime::{Failure, LogError};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_member_waits_for_room_for_its_log_and_its_snapshot() {
+        let config = Config::new(std::env::temp_dir(), "127.0.0.1:1", ["127.0.0.1:1"]);
+        let inquiry = Inquiry { own: Vec::new(), peers: Vec::new(), links: Default::default() };
+        let full = || DiskError::NoSpace {
+            operation: quorate_disk::Operation::Write,
+            path: "file".into(),
+        };
+        let in_snapshot = StopReason::Machine(Failure::new(MachineError::Disk(full())));
+        for ended in [LogError::Wal(full().into()).into(), in_snapshot].map(Ok) {
+            assert!(Healer::default().heal(&config, &inquiry, &ended).await);
+            let impatient = config.clone().full_disk_timeout(Duration::from_millis(1));
+            let mut too_large = Healer { snapshot_bytes: u64::MAX, ..Healer::default() };
+            assert!(!too_large.heal(&impatient, &inquiry, &ended).await);
+        }
+    }
+}

@@ -61,7 +61,6 @@ pub(crate) struct Started<M: StateMachine> {
     pub(crate) signals: Signals,
     pub(crate) metrics: Metrics,
     pub(crate) scrubber: Scrubber,
-    pub(crate) news: RepairLog,
     /// The members, until the state machine has applied a later list.
     pub(crate) known: Configuration,
 }
@@ -184,7 +183,7 @@ impl<M: StateMachine> Opener<M> {
             known.members.iter().map(|(&id, member)| (id, group::address(member))).collect();
         let mut options = Options::default();
         options.repairs = Some(news.begin(&log, recovered.last_id(), findings, names));
-        let scrubber = Scrubber::new(config.paths(), log.reader(), news.clone());
+        let scrubber = Scrubber::new(config.paths(), log.reader(), news);
         let parts = Parts {
             replica,
             recovered,
@@ -211,7 +210,7 @@ impl<M: StateMachine> Opener<M> {
         });
         let running = running.map_err(StartError::System)?;
         running.handle().set_reinstating(true);
-        Ok(Started { running, snapshots, signals, metrics, scrubber, news, known })
+        Ok(Started { running, snapshots, signals, metrics, scrubber, known })
     }
 }
 

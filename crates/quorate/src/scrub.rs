@@ -1,8 +1,8 @@
 //! Rereads the snapshot for the member's scrubber. The state is in memory, so the member replaces a
 //! damaged snapshot without its peers.
 
-use quorate_replica::repair::RepairStatus;
-use quorate_runtime::upkeep::{Interrupted, RepairLog, Scrubbed, rest};
+use quorate_replica::repair::{Mender as _, RepairStatus};
+use quorate_runtime::upkeep::{Interrupted, Scrubbed, rest};
 use quorate_runtime::{Handle, StopReason};
 use quorate_wal::Inspection;
 use tokio::task::spawn_blocking;
@@ -14,7 +14,6 @@ use crate::snapshots::{MachineError, Snapshots};
 pub(crate) struct ScrubbedSnapshot<'a, M: StateMachine> {
     pub(crate) handle: &'a Handle<Replicated<M>>,
     pub(crate) snapshots: &'a Snapshots<M>,
-    pub(crate) news: RepairLog,
 }
 
 impl<M: StateMachine> Scrubbed for ScrubbedSnapshot<'_, M> {
@@ -29,14 +28,8 @@ impl<M: StateMachine> Scrubbed for ScrubbedSnapshot<'_, M> {
     }
 
     async fn scrub_state(&self) -> Result<(), Interrupted<StopReason>> {
-        let replaced = self.snapshots.replaced();
         let Err(error) = self.read().await else { return Ok(()) };
-        if error.is_damage() {
-            self.news.found(&error.to_string());
-            self.snapshots.want();
-            replaced.await;
-            self.news.repaired("it has written a new snapshot");
-        } else {
+        if !self.snapshots.covers(&error) {
             // For example, the program has used up its file descriptors for a moment.
             tracing::warn!(%error, "cannot check the snapshot; trying again later");
         }

@@ -76,7 +76,7 @@ impl<M: StateMachine> Supervisor<M> {
     async fn run_once(&mut self, healer: &mut Healer) -> Ended {
         let waits = Notify::new();
         let mut starting = Box::pin(self.opener.start(&waits));
-        let Started { running, snapshots, signals, metrics, scrubber, news, known } = loop {
+        let Started { running, snapshots, signals, metrics, scrubber, known } = loop {
             tokio::select! {
                 started = &mut starting => break started?,
                 () = self.stop.notified() => return Ok(StopReason::Asked),
@@ -91,7 +91,7 @@ impl<M: StateMachine> Supervisor<M> {
         let config = Arc::clone(&self.opener.config);
         let alarm = tokio::spawn(report_lost_writes(config.paths(), metrics.lost_writes.clone()));
         let run = Run { handle: handle.clone(), signals, metrics };
-        let scrubbed = ScrubbedSnapshot { handle, snapshots: &snapshots, news };
+        let scrubbed = ScrubbedSnapshot { handle, snapshots: &snapshots };
         let failed_disk = tokio::select! {
             () = self.serve(&running, run, &snapshots, &known) => None,
             reason = scrubber.run(&scrubbed, config.scrub_interval) => Some(reason),

@@ -12,30 +12,63 @@ use crate::machine::StateMachine;
 use crate::replicated::Replicated;
 
 impl<M: StateMachine> Mender<Replicated<M>> for Snapshots<M> {
-    /// No command or read uses the file.
-    fn watch(&self, _: OnDamage) {}
+    fn watch(&self, on_damage: OnDamage) {
+        let _ = self.0.on_damage.set(on_damage);
+    }
 
     fn lacks_state(&self) -> bool {
         self.is_lost()
     }
 
     fn damage(&self) -> Option<MachineError> {
-        self.is_lost().then(|| MachineError::Missing { directory: self.0.place.directory.clone() })
+        match &*self.latest() {
+            Latest::File { path, is_damaged: true, .. }
+            | Latest::Lost { damaged: Some(path), .. } => {
+                Some(MachineError::Damaged { file: path.clone() })
+            }
+            Latest::Lost { .. } => {
+                Some(MachineError::Missing { directory: self.0.place.directory.clone() })
+            }
+            Latest::File { .. } | Latest::None => None,
+        }
     }
 
     fn covers(&self, error: &MachineError) -> bool {
-        if error.is_damage() && !self.is_lost() {
-            tracing::warn!(%error, "cannot send the snapshot; writing a new one");
-            self.want();
+        if !error.is_damage() {
+            return false;
         }
-        error.is_damage()
+        let is_news = match &mut *self.latest() {
+            Latest::File { is_damaged, .. } => !std::mem::replace(is_damaged, true),
+            Latest::None => {
+                self.want();
+                false
+            }
+            Latest::Lost { .. } => false,
+        };
+        if let Some(on_damage) = self.0.on_damage.get().filter(|_| is_news) {
+            // No command or read uses the file, so nothing waits for the repair.
+            on_damage(&|| true);
+        }
+        true
     }
 
     fn work(&self, loan: Option<&[u8]>) -> Result<Mending, MachineError> {
-        let mut latest = self.latest();
-        let Latest::Lost { needed, is_offered } = &mut *latest else { return Ok(Mending::Done) };
-        *is_offered |= loan.is_some();
-        Ok(if *is_offered { Mending::Lost } else { Mending::Needs(needed.0.to_le_bytes().into()) })
+        Ok(match &mut *self.latest() {
+            Latest::Lost { needed, is_offered, .. } => {
+                *is_offered |= loan.is_some();
+                if *is_offered {
+                    Mending::Lost
+                } else {
+                    Mending::Needs(needed.0.to_le_bytes().into())
+                }
+            }
+            Latest::File { is_damaged: true, .. } => {
+                self.want();
+                // The state machine writes the file. With this answer, the repair looks again later.
+                Mending::Failed
+            }
+            Latest::File { .. } | Latest::None => Mending::Done,
+        })
     }
 
     fn take_state(&self) -> Result<Option<(SnapshotMeta, Staged<M>)>, MachineError> {
@@ -45,7 +78,7 @@ impl<M: StateMachine> Mender<Replicated<M>> for Snapshots<M> {
     fn lend(&self, question: &[u8]) -> Option<Vec<u8>> {
         let needed = LogIndex(u64::from_le_bytes(question.try_into().ok()?));
         match &*self.latest() {
-            Latest::File { meta, .. } if meta.last.index >= needed => {
+            Latest::File { meta, is_damaged: false, .. } if meta.last.index >= needed => {
                 return Some(question.to_vec());
             }
             Latest::File { .. } | Latest::None => self.want(),

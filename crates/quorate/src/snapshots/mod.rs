@@ -20,10 +20,11 @@ mod transfer;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use quorate_disk::{Disk, DiskError, OpenOptions};
 use quorate_raft::{LogIndex, SnapshotMeta};
+use quorate_replica::repair::OnDamage;
 use quorate_replica::{Sessions, SnapshotSource as _};
 use thiserror::Error;
 use tokio::sync::Notify;
@@ -72,7 +73,7 @@ pub(crate) enum MachineError {
 
 impl MachineError {
     /// Whether a new snapshot would help: the file is wrong, gone, or on an unreadable sector.
-    pub(crate) fn is_damage(&self) -> bool {
+    fn is_damage(&self) -> bool {
         use quorate_disk::Operation::Read;
         matches!(
             self,
@@ -101,7 +102,8 @@ struct Directory<M> {
     /// Whether a snapshot should be taken although it is not due.
     is_wanted: AtomicBool,
     wanted: Notify,
-    replaced: Notify,
+    /// Starts the repair of a running member.
+    on_damage: OnceLock<OnDamage>,
 }
 
 /// The snapshot from which a start would continue.
@@ -111,11 +113,15 @@ enum Latest {
     File {
         path: PathBuf,
         meta: SnapshotMeta,
+        /// Whether a read has failed since the start.
+        is_damaged: bool,
     },
     /// It is damaged or missing. The member needs a peer's, with at least this entry.
     Lost {
         needed: LogIndex,
         is_offered: bool,
+        /// The file that could not be used, if there is one.
+        damaged: Option<PathBuf>,
     },
 }
 
@@ -164,11 +170,6 @@ impl<M: StateMachine> Snapshots<M> {
         self.0.is_wanted.swap(false, Ordering::Relaxed)
     }
 
-    /// Ends when another snapshot has become the latest, at any time after this call.
-    pub(crate) fn replaced(&self) -> impl Future<Output = ()> {
-        self.0.replaced.notified()
-    }
-
     /// Opens the latest snapshot, if there is one. Each step verifies a block, and returns its size.
     pub(crate) fn verify_blocks(
         &self,
@@ -185,7 +186,7 @@ impl<M: StateMachine> Snapshots<M> {
     }
 
     /// Asks for a snapshot although none is due.
-    pub(crate) fn want(&self) {
+    fn want(&self) {
         self.0.is_wanted.store(true, Ordering::Relaxed);
         self.0.wanted.notify_one();
     }
@@ -213,11 +214,10 @@ impl<M: StateMachine> Snapshots<M> {
         self.0.latest_bytes.store(file.bytes, Ordering::Relaxed);
         let path = file.path.take().expect("a file is kept once");
         if let Latest::File { path: old, .. } =
-            std::mem::replace(&mut *latest, Latest::File { path, meta })
+            std::mem::replace(&mut *latest, Latest::File { path, meta, is_damaged: false })
         {
             file.path = Some(old);
         }
-        self.0.replaced.notify_waiters();
         file
     }
 

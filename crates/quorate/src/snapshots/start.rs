@@ -82,7 +82,7 @@ impl Place {
             latest_bytes: 0.into(),
             is_wanted: false.into(),
             wanted: Default::default(),
-            replaced: Default::default(),
+            on_damage: Default::default(),
         }));
         let first = log.snapshot.last.index;
         let (mut chosen, mut damage) = (None, None);
@@ -113,12 +113,21 @@ impl Place {
                 disk.remove(&file.path)?;
             }
         }
+        if damage.is_some() {
+            // Otherwise a power failure could bring the file back, and with it the report of its damage.
+            disk.sync_directory(&directory)?;
+        }
         if let Some((file, state, meta)) = chosen {
-            *snapshots.latest() = Latest::File { path: file.path.clone(), meta: meta.clone() };
+            *snapshots.latest() =
+                Latest::File { path: file.path.clone(), meta: meta.clone(), is_damaged: false };
             return Ok(Loaded { snapshots, state, meta: Some(meta), damage });
         }
         if is_lost {
-            *snapshots.latest() = Latest::Lost { needed: first, is_offered: false };
+            let damaged = match &damage {
+                Some(MachineError::Damaged { file }) => Some(file.clone()),
+                _ => None,
+            };
+            *snapshots.latest() = Latest::Lost { needed: first, is_offered: false, damaged };
             damage.get_or_insert(MachineError::Missing { directory });
         }
         let state = State::initial((snapshots.0.initial)());

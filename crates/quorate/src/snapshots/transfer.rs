@@ -26,7 +26,7 @@ impl<M: StateMachine> SnapshotSource<Replicated<M>> for Snapshots<M> {
     fn open(&self) -> Result<Box<dyn SnapshotReader<Replicated<M>>>, MachineError> {
         // Held until the file is open, because a later snapshot removes it.
         let latest = self.latest();
-        let Latest::File { path, meta } = &*latest else {
+        let Latest::File { path, meta, .. } = &*latest else {
             return Err(MachineError::Missing { directory: self.0.place.directory.clone() });
         };
         let file = self.0.place.disk.open(path, OpenOptions::ReadOnly)?;

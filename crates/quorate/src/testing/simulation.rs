@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use quorate_raft::LogIndex;
 use quorate_simulator::{
-    Checker, Home, Length, Losses, Opened, Request, Rng, TraceMode, Workload, run_seed_of,
+    Checker, Counter, Focus, Home, Length, Losses, Opened, Options, Request, Rng, TraceMode,
+    Workload, run_seed_of,
 };
 use thiserror::Error;
 
@@ -25,8 +26,9 @@ const COMMAND_BYTES_MAX: usize = 1024;
 type Draw<C> = Box<dyn Fn(&mut Rng) -> C>;
 type Invariant<M> = Box<dyn Fn(&M) -> bool>;
 
-/// Runs a state machine in simulated groups with crashes, partitions, full and failing disks, and
-/// changes of members. Equal seeds give equal runs. Members begin with the default state.
+/// Runs a state machine in simulated groups with crashes, partitions, full and failing disks,
+/// damaged logs and snapshots, and changes of members. Equal seeds give equal runs. Members
+/// begin with the default state.
 ///
 /// Every response and the final state of every member must equal those of one instance that runs
 /// alone. To find a mistake that all instances share, add an [invariant](Self::invariant).
@@ -86,7 +88,8 @@ where
         Self { invariant: Box::new(holds), ..self }
     }
 
-    /// Runs these seeds, each for 20 simulated seconds and at least 200 operations.
+    /// Runs each of these seeds twice: with changes of members, and with damaged disks. A run has
+    /// 20 simulated seconds and at least 200 operations.
     ///
     /// # Errors
     /// The first finding. Run its seed alone to repeat it.
@@ -96,23 +99,28 @@ where
     pub fn run(&self, seeds: RangeInclusive<u64>) -> Result<(), SimulationError> {
         for seed in seeds {
             self.rehearse(seed)?;
-            let Some(violation) =
-                run_seed_of(seed, LENGTH, TraceMode::Off, Simulated(self)).violation
-            else {
-                continue;
-            };
-            let evidence = violation.evidence;
-            return Err(match violation.checker {
-                Checker::Invariant => {
-                    SimulationError::Invariant { seed, evidence: format!("on {evidence}") }
-                }
-                Checker::Linearizability | Checker::StoreContents => {
-                    SimulationError::NotDeterministic { seed, evidence }
-                }
-                other => SimulationError::Other { seed, evidence: format!("{other}: {evidence}") },
-            });
+            self.simulate(seed, None)?;
+            // The simulator damages disks only while the members stay the same.
+            self.simulate(seed, Some(Focus::Repairs))?;
         }
         Ok(())
+    }
+
+    fn simulate(&self, seed: u64, focus: Option<Focus>) -> Result<(), SimulationError> {
+        let workload = Simulated { simulation: self, focus };
+        let Some(violation) = run_seed_of(seed, LENGTH, TraceMode::Off, workload).violation else {
+            return Ok(());
+        };
+        let evidence = violation.evidence;
+        Err(match violation.checker {
+            Checker::Invariant => {
+                SimulationError::Invariant { seed, evidence: format!("on {evidence}") }
+            }
+            Checker::Linearizability | Checker::StoreContents => {
+                SimulationError::NotDeterministic { seed, evidence }
+            }
+            other => SimulationError::Other { seed, evidence: format!("{other}: {evidence}") },
+        })
     }
 
     /// Applies commands to two instances side by side. Most mistakes show here, where the command
@@ -183,7 +191,10 @@ impl<M: StateMachine + Default> Default for Alone<M> {
     }
 }
 
-struct Simulated<'a, M: StateMachine>(&'a Simulation<M>);
+struct Simulated<'a, M: StateMachine> {
+    simulation: &'a Simulation<M>,
+    focus: Option<Focus>,
+}
 
 impl<M> Workload for Simulated<'_, M>
 where
@@ -193,6 +204,16 @@ where
     type Operation = Operation;
     type Response = Applied<M::Response>;
     type Model = Alone<M>;
+
+    fn focus(&self) -> Option<Focus> {
+        self.focus
+    }
+
+    fn adjust(&self, options: &mut Options) {
+        if let Some(focus) = self.focus {
+            focus.apply(options);
+        }
+    }
 
     fn keeps_state(&self) -> bool {
         true
@@ -214,10 +235,21 @@ where
         let (disk, directory) = (Arc::clone(&home.disk), home.directory.to_owned());
         let place = Place { disk, directory, cluster: home.cluster };
         let loaded = place.load(Arc::new(M::default), home.recovered, losses.lost_through)?;
+        let replays = loaded.damage.is_some() && !loaded.snapshots.is_lost();
+        let reached = Vec::from_iter(replays.then_some(Counter::DisksRepaired));
         // The seed decides when to take snapshots.
         let machine = Replicated::new(loaded.state, loaded.snapshots, u64::MAX);
         let position = loaded.meta.filter(|meta| meta.last.index > LogIndex(0));
-        Ok(Opened { machine, position, reached: Vec::new() })
+        Ok(Opened { machine, position, reached })
+    }
+
+    fn scrub(&self, machine: &Replicated<M>) -> Result<(), MachineError> {
+        machine
+            .snapshots
+            .verify_blocks()?
+            .into_iter()
+            .flatten()
+            .try_for_each(|block| block.map(drop))
     }
 
     fn draw(&mut self, rng: &mut Rng) -> Operation {
@@ -253,7 +285,7 @@ where
 
     fn check(&self, machine: &Replicated<M>) -> Result<(), String> {
         let State { machine, commands, .. } = &machine.state;
-        if (self.0.invariant)(machine) {
+        if (self.simulation.invariant)(machine) {
             Ok(())
         } else {
             Err(format!("{commands} commands are applied"))
@@ -272,9 +304,49 @@ where
 
 impl<M: StateMachine<Command: Debug>> Simulated<'_, M> {
     fn command(&self, rng: &mut Rng) -> Arc<[u8]> {
-        let command = (self.0.draw)(rng);
+        let command = (self.simulation.draw)(rng);
         encode(&command)
             .unwrap_or_else(|error| panic!("cannot simulate {command:?}: {error}"))
             .into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Snapshot;
+
+    #[derive(Default, PartialEq)]
+    struct Latest(u64);
+
+    impl StateMachine for Latest {
+        type Command = u64;
+        type Response = u64;
+
+        fn apply(&mut self, value: u64) -> u64 {
+            std::mem::replace(&mut self.0, value)
+        }
+
+        fn snapshot(&self) -> Snapshot {
+            Snapshot::of(self.0)
+        }
+
+        fn restore(&mut self, input: &mut dyn io::Read) -> io::Result<()> {
+            Snapshot::read(input).map(|value| self.0 = value)
+        }
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn logs_and_snapshots_are_damaged_and_repaired() {
+        let simulation = &Simulation::<Latest>::new(Rng::number);
+        let mut missing = vec![Counter::LogsDamaged, Counter::StoresDamaged];
+        for seed in 1..=4 {
+            let workload = Simulated { simulation, focus: Some(Focus::Repairs) };
+            let report = run_seed_of(seed, LENGTH, TraceMode::Off, workload);
+            assert!(report.violation.is_none(), "seed {seed}: {:?}", report.violation);
+            missing.retain(|&counter| report.counters.value(counter) == 0);
+        }
+        assert_eq!(missing, []);
     }
 }

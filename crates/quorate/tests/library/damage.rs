@@ -17,7 +17,7 @@ fn filled() -> Cluster<Counter> {
     cluster
 }
 
-fn damage_snapshots(directory: &Path) {
+pub(crate) fn damage_snapshots(directory: &Path) {
     let names = snapshots(directory);
     assert!(!names.is_empty());
     for path in names.iter().map(|name| directory.join("snapshots").join(name)) {

@@ -3,10 +3,13 @@
 mod calls;
 mod counter_example;
 mod damage;
+mod healing;
 mod large_state;
 mod membership;
+mod recovery;
 mod simulation;
 mod starts;
+mod trio;
 
 use std::io::{self, Read};
 use std::time::{Duration, Instant};

@@ -14,7 +14,23 @@ use crate::Counter;
 #[ignore = "slow"]
 fn the_librarys_snapshots_outlast_the_faults() {
     let seeds = quorate_fuzz::number("QUORATE_SEEDS", 12);
-    Simulation::<Counter>::new(|rng| rng.between(1, 200)).run(1..=seeds).unwrap();
+    let first = quorate_fuzz::number("QUORATE_FIRST_SEED", 1);
+    let simulation = Simulation::<Counter>::new(|rng| rng.between(1, 200));
+    let findings =
+        Vec::from_iter((first..first + seeds).filter_map(|seed| simulation.run(seed..=seed).err()));
+    assert!(findings.is_empty(), "{findings:#?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_repair_may_ask_a_peer_that_has_no_snapshot_yet() {
+    Simulation::<Counter>::new(|rng| rng.between(1, 200)).run(26..=26).unwrap();
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_damaged_snapshot_stays_removed_after_a_power_failure() {
+    Simulation::<Counter>::new(|rng| rng.between(1, 200)).run(35..=35).unwrap();
 }
 
 const HASH_ORDER: u8 = 0;

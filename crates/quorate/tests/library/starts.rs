@@ -1,6 +1,8 @@
 //! Settings, ports, directories and certificates.
 
-use std::io::{self, Read};
+use std::fs;
+use std::io::{self, Read, Write as _};
+use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 
@@ -9,7 +11,8 @@ use quorate::testing::Cluster;
 use quorate::{Config, Snapshot, StartError, StateMachine, Stopped, Tls};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 
-use crate::{Counter, count, free_addresses, increment, until};
+use crate::trio::{Trio, start, stop};
+use crate::{Counter, count, eventually, free_addresses, increment, until};
 
 fn refusal(config: Config) -> StartError {
     Member::start(config.join_timeout(Duration::ZERO), Counter::default).unwrap_err()
@@ -28,6 +31,7 @@ fn a_refused_start_names_the_cause_and_writes_nothing() {
         (Config::new(&directory, &own, [""; 0]), "there are no peers"),
         (config().election_timeout(Duration::ZERO), "election_timeout is below 50 ms"),
         (config().request_timeout(Duration::MAX), "a timeout exceeds one day"),
+        (config().full_disk_timeout(Duration::MAX), "a timeout exceeds one day"),
         (config().command_bytes_max(usize::MAX), "command_bytes_max exceeds 48 MiB"),
         (config().listen_on(&other), "cannot listen on"),
         (config().tls(Tls::new("no.pem", "no.key", "ca.pem")), "the TLS certificate"),
@@ -117,7 +121,7 @@ fn a_program_that_does_not_understand_the_data_stops_and_keeps_it() {
 }
 
 /// Creates an authority, and a certificate of it for the host in `address`.
-fn certificate(folder: &Path, name: &str, address: &str) -> Tls {
+pub(crate) fn certificate(folder: &Path, name: &str, address: &str) -> Tls {
     let mut authority = CertificateParams::default();
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate().unwrap()).unwrap();
@@ -148,4 +152,45 @@ fn with_tls_only_members_of_the_authority_join() {
     assert_eq!(count(&joined), 1);
     joined.stop();
     founder.stop();
+}
+
+/// The subscriber is global, so this also checks the logs of the tests that run meanwhile.
+#[test]
+fn wrong_settings_are_explained_in_the_terms_of_the_library() {
+    let trio = Trio::new();
+    let log = trio.root.path().join("log");
+    tracing_subscriber::fmt().with_ansi(false).with_writer(fs::File::create(&log).unwrap()).init();
+    let read_log = || fs::read_to_string(&log).unwrap();
+    let logged = |words: &str| until(words, || read_log().contains(words));
+    let [secure, plain, other] = &trio.addresses;
+    let config = |index, peer| Config::new(trio.directory(index), &trio.addresses[index], [peer]);
+    let tls = certificate(trio.root.path(), "ours", secure);
+    let members = [config(0, secure).tls(tls.clone()), config(1, plain)].map(start);
+
+    TcpStream::connect(plain).unwrap().write_all(b"GET / HTTP/1.1\r\n\r\n").unwrap();
+    logged("use TLS on this member too");
+    for (joiner, remedy) in [
+        (config(2, secure), "use TLS on all members"),
+        (config(2, plain).tls(tls), "check the TLS certificate and the TLS authority"),
+    ] {
+        eventually(|| {
+            let joiner = joiner.clone().join_timeout(Duration::ZERO);
+            let error = Member::start(joiner, Counter::default).unwrap_err().to_string();
+            assert!(!error.contains("--"), "{error}");
+            error.contains(remedy).then_some(()).ok_or(error)
+        });
+    }
+    logged("and that the peer uses TLS");
+
+    let stranger = start(config(2, other));
+    increment(&stranger, 1);
+    stranger.add_learner(plain).unwrap();
+    logged("give all founders the same list of peers");
+
+    fs::write(trio.root.path().join("ours.key"), "no key").unwrap();
+    let _reloads = TcpStream::connect(secure).unwrap();
+    logged("the TLS key: ");
+    stranger.stop();
+    stop(&members);
+    assert_eq!(read_log().lines().find(|line| line.contains("--")), None);
 }
