@@ -163,6 +163,18 @@ pub enum StartError {
     /// A running group expects its member here, but no peer was given to ask.
     #[error("a running group has a member at this address: give its other members as peers")]
     PeersNeeded,
+    /// The member has founded or joined a second group, and has met the first. It may have commands
+    /// that the first lacks, so it stays stopped until you [choose](crate::Split).
+    #[error(
+        "this member belongs to a second group, and the first one runs at {}. Its data is intact: \
+         choose whether it joins the first group, or continues as it is",
+        first.join(", ")
+    )]
+    #[non_exhaustive]
+    SecondGroup {
+        /// The addresses of the first group's members.
+        first: Vec<String>,
+    },
     /// A thread cannot be started.
     #[error("cannot start a thread: {0}")]
     System(io::Error),

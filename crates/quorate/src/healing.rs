@@ -7,7 +7,7 @@ use quorate_disk::DiskError;
 use quorate_net::transport::Inquiry;
 use quorate_runtime::StopReason;
 use quorate_runtime::upkeep::{
-    self, DataPaths, LostWrites, Problem, Rejoin, Remedy, wait_for_room,
+    self, DataPaths, LostWrites, Problem, Rejoin, Remedy, Superseded, wait_for_room,
 };
 
 use crate::config::Config;
@@ -33,6 +33,10 @@ impl Healer {
     /// Removes the reason for the end if it can. Returns whether to start again.
     pub(crate) async fn heal(&mut self, config: &Config, inquiry: &Inquiry, ended: &Ended) -> bool {
         let paths = &config.paths();
+        if matches!(ended, Ok(StopReason::Forgotten)) && Superseded::require(paths).is_ok() {
+            // The start joins the earlier group, or asks for a choice.
+            return true;
+        }
         let problem = ended.as_ref().map_or_else(problem_of_start, problem_of_stop);
         let Some(remedy) = problem.and_then(|problem| self.remedies.remedy(problem, paths)) else {
             return false;

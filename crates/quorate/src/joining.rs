@@ -3,10 +3,11 @@
 
 use std::time::{Duration, Instant};
 
+use quorate_founding::first_start::{Founders, LOOKING_MS, Step};
 use quorate_net::description::Description;
 use quorate_net::identity::{ClusterId, Incarnation, cluster_id, member_id};
 use quorate_net::transport::{
-    ASKING_ROUND_MS_MAX, Inquiry, PeerListener, Roster, RosterError, TransportConfig,
+    ASKING_ROUND_MS_MAX, Founder, Inquiry, PeerListener, RosterError, Surveyed, TransportConfig,
     answer_during, wait_for_caller,
 };
 use quorate_net::url::Url;
@@ -17,8 +18,6 @@ use tokio::sync::Notify;
 use crate::config::address_of;
 use crate::error::{Cause, StartError};
 
-/// How long a founder looks for a running group. A member calls its peers more often than this.
-const LOOKING_MS: u64 = 1000;
 const ASKING_PAUSE: Duration = Duration::from_millis(100);
 
 /// A member's place in a group.
@@ -55,42 +54,33 @@ impl Joining<'_> {
     }
 
     /// Founds the group once every peer has confirmed that this member has never run.
-    ///
-    /// A member that lost its disk starts with the same settings as a founder. A majority of answers
-    /// would not tell the two apart: this member may have acknowledged commands together with the one
-    /// that is silent now. It would then elect a leader that lacks them.
     async fn found_with_all(&self, founder: Found) -> Result<Found, StartError> {
+        let Identity { cluster, member, .. } = founder.identity;
+        let own = Founder {
+            cluster: ClusterId(cluster),
+            member: NodeId(member),
+            urls: &self.inquiry.own,
+        };
         let mut reported = Vec::new();
         loop {
             let answers = self.inquiry.ask(None, LOOKING_MS).await;
-            let mut silent = Vec::from_iter(answers.failures.iter().filter_map(|(url, error)| {
-                // That answer comes from a member without data.
-                (!matches!(error, RosterError::Unknown)).then_some(url)
-            }));
-            if let Some(Roster { cluster, configuration }) = answers.latest().ok().flatten() {
-                let own = NodeId(founder.identity.member);
-                let is_founder = cluster.0 == founder.identity.cluster
-                    && configuration.members.contains_key(&own);
-                let has_run = answers.rosters.iter().any(|roster| {
-                    roster.find(&self.inquiry.own).is_some_and(|(_, it)| it.incarnation != 0)
-                });
-                if has_run || (!is_founder && configuration.version > 0) {
-                    return self.find_self(None).await;
-                }
-                if !is_founder {
-                    // That group has never had a leader, so it cannot add this member.
+            let Ok(Surveyed { survey, latest, silent }) = own.survey(&answers) else {
+                // Two groups run already.
+                return self.find_self(None).await;
+            };
+            let other = latest.filter(|roster| roster.cluster != own.cluster);
+            match (survey.decide(Founders::All), other) {
+                (Step::Found, None) => return Ok(founder),
+                (Step::Wait, None) => {}
+                // That group has never had a leader, so it cannot add this member.
+                (step, Some(other))
+                    if step != Step::DataLost && other.configuration.version == 0 =>
+                {
                     return Err(StartError::OtherFounders);
                 }
-                // A member that was removed since need not answer.
-                let members = configuration.members.values();
-                let urls = Vec::from_iter(members.flat_map(|it| Description::of(it).peer_urls));
-                silent.retain(|url| urls.contains(url));
+                _ => return self.find_self(None).await,
             }
-            if silent.is_empty() {
-                return Ok(founder);
-            }
-            let mut silent = Vec::from_iter(silent.into_iter().map(address_of));
-            silent.sort_unstable();
+            let silent = Vec::from_iter(silent.iter().map(address_of));
             if silent != reported {
                 let peers = silent.join(", ");
                 tracing::warn!(
@@ -118,11 +108,6 @@ impl Joining<'_> {
             let failure = match (answers.latest().ok().flatten(), answers.failures.pop()) {
                 (Some(roster), _) => match roster.find(&self.inquiry.own) {
                     Some((id, known)) if owner.is_none_or(|owner| owner.member == id.0) => {
-                        // An older list may know of a run that the latest has not recorded yet.
-                        let lists = answers.rosters.iter().map(|it| &it.configuration.members);
-                        let mut records =
-                            [known].into_iter().chain(lists.filter_map(|it| it.get(&id)));
-                        let known = records.find(|it| it.incarnation != 0).unwrap_or(known);
                         let (cluster, incarnation) =
                             (roster.cluster.0, Incarnation::after(known).0);
                         let identity = Identity { cluster, member: id.0, incarnation };

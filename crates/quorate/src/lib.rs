@@ -32,6 +32,7 @@ mod recovery;
 mod replicated;
 mod scrub;
 mod snapshots;
+mod split;
 mod supervisor;
 pub mod testing;
 mod ticket;
@@ -45,6 +46,7 @@ pub use group::{Group, GroupMember, Role};
 pub use machine::{Snapshot, StateMachine};
 pub use member::Member;
 pub use recovery::{LogPosition, Recovery, RecoveryError};
+pub use split::Split;
 pub use ticket::{ParseTicketError, Ticket};
 
 #[cfg(test)]

@@ -17,8 +17,8 @@ use quorate_net::url::Url;
 use quorate_raft::{Configuration, ElectionTimeout, NodeId, SnapshotMeta};
 use quorate_replica::{FlushConfig, ReplicaConfig};
 use quorate_runtime::upkeep::{
-    FoundState, OpenedLog, RepairLog, Scrubber, finish_log, finish_recovery, is_quarantined,
-    read_log,
+    FoundState, HistoryFile, OpenedLog, RepairLog, Scrubber, finish_log, finish_recovery,
+    is_quarantined, read_log,
 };
 use quorate_runtime::{Options, Parts, Running, RuntimeConfig};
 use quorate_wal::{Identity, Wal, WalError};
@@ -33,7 +33,7 @@ use crate::replicated::{Replicated, Signals};
 use crate::snapshots::{Initial, Loaded, MachineError, Place, Snapshots};
 use crate::testing::Partitioned;
 use crate::wording::WORDING;
-use crate::{entry, group};
+use crate::{entry, group, split};
 
 const HEARTBEATS_PER_ELECTION: u64 = 10;
 /// How long a proposal waits for a leader before the call tries again.
@@ -72,10 +72,18 @@ impl<M: StateMachine> Opener<M> {
         let listeners = vec![PeerListener { listener: self.bind().await?, tls: self.tls.clone() }];
         let timeout = self.config.join_timeout;
         let joining = Joining { inquiry: &self.inquiry, listeners: &listeners, timeout, waits };
+        let earlier = split::prepare_to_join(&self.config)?;
         let (owner, joined) = match self.owner()? {
             Some(owner) => (owner, None),
             None => {
-                let found = joining.found_or_join().await?;
+                let found = match earlier {
+                    Some(peers) => {
+                        Joining { inquiry: &Inquiry { peers, ..self.inquiry.clone() }, ..joining }
+                            .join(None)
+                            .await?
+                    }
+                    None => joining.found_or_join().await?,
+                };
                 self.create_log(found.identity, found.first).map_err(StartError::storage)?;
                 (found.identity, Some(found.known))
             }
@@ -196,7 +204,9 @@ impl<M: StateMachine> Opener<M> {
             config: RuntimeConfig { request_timeout_ms: None, ..RuntimeConfig::default() },
             metrics: metrics.runtime.clone(),
         };
+        let history = HistoryFile::read(&config.paths()).map_err(StartError::storage)?;
         let running = quorate_runtime::start(parts, options, |handle| {
+            handle.keep_history(history);
             let inbox: Arc<dyn Inbox> = Arc::new(handle.clone());
             let limits = TransportConfig {
                 snapshot_bytes_per_second_max: config.catch_up_bytes_per_second,

@@ -7,6 +7,7 @@ mod healing;
 mod large_state;
 mod membership;
 mod recovery;
+mod second_group;
 mod simulation;
 mod starts;
 mod trio;
