@@ -10,7 +10,7 @@ pub const LOOKING_MS: u64 = 1000;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Founders {
     /// A member does not wait for answers. So a member that lost its disk and one that has never
-    /// run can found a second cluster.
+    /// heard of it can found a second cluster.
     #[default]
     Majority,
     /// Every peer must confirm that this member has never run. A majority would not do: this member

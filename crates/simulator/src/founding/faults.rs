@@ -1,6 +1,8 @@
 //! Draws crashes, outages, lost disks, new addresses and broken links.
 
-use super::machine::State;
+use quorate_founding::first_start::Founders;
+
+use super::machine::{Machine, State};
 use super::{World, id_of};
 
 /// The machines choose among this many addresses, so they often take each other's.
@@ -48,10 +50,15 @@ impl Faults {
     }
 
     fn lose_disk(&mut self, world: &mut World, place: usize) {
-        let machine = &mut world.machines[place];
-        let has_data =
-            matches!(machine.state, State::Running(_) | State::Down { data: Some(_), .. });
-        if has_data && self.disks_to_lose > 0 {
+        if world.machines[place].data().is_some() && self.disks_to_lose > 0 {
+            // A founder that has never heard of this disk takes the next one for the first.
+            let knows_disk = |founder: &Machine| {
+                founder.data().is_some_and(|data| data.causes.contains_key(&id_of(place)))
+            };
+            world.oracle.tolerates_loss &= place >= world.founders
+                || world.needed == Founders::All
+                || world.machines[..world.founders].iter().all(knows_disk);
+            let machine = &mut world.machines[place];
             self.disks_to_lose -= 1;
             machine.state = State::Down { until_ms: world.now_ms, data: None };
             machine.superseded_by.clear();

@@ -99,6 +99,13 @@ impl Machine {
         if let State::Running(member) = &mut self.state { Some(member) } else { None }
     }
 
+    pub(super) fn data(&self) -> Option<&Data> {
+        match &self.state {
+            State::Down { data, .. } => data.as_deref(),
+            _ => self.member().map(|member| &*member.data),
+        }
+    }
+
     pub(super) fn crash(&mut self, until_ms: u64) {
         let data = match std::mem::replace(&mut self.state, State::Stopped) {
             State::Down { data, .. } => data,

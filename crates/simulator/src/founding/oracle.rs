@@ -25,7 +25,7 @@ pub(super) struct Oracle {
     /// The last entry that was applied before any disk was lost.
     last_safe: Option<Entry>,
     /// Whether the cluster then had a quorum of recorded voters without any one of them.
-    tolerates_loss: bool,
+    pub(super) tolerates_loss: bool,
 }
 
 pub(super) fn add_causes(data: &mut Data, causes: &Causes) -> Result<(), Violation> {
