@@ -155,6 +155,18 @@ impl Meeting<'_> {
                 .is_some_and(|name| receiver.names.get(&receiver.member) == Some(name))
     }
 
+    /// Whether the receiver's cluster was founded with the settings of the caller's. An unrelated
+    /// cluster may have taken over the address, and then has the same member ID there.
+    fn is_meant(&self) -> bool {
+        let Self { caller, receiver, .. } = *self;
+        if caller.cluster != receiver.cluster {
+            return self.is_namesake() && receiver.history.founders.keys().eq([&receiver.member]);
+        }
+        // Two members that found alone at one address even share the ID of their clusters.
+        let names = caller.names.get(&receiver.member).zip(receiver.names.get(&receiver.member));
+        names.is_none_or(|(recorded, own)| recorded == own)
+    }
+
     /// Whether two clusters have run, and both count the receiver's address as their own. Operators
     /// must learn of that.
     pub fn is_split(&self) -> bool {
@@ -168,24 +180,23 @@ impl Meeting<'_> {
 
     /// Who gives way to the caller's history, if anyone.
     pub fn gives_way(&self, of_caller: Quorum) -> Option<GivesWay> {
-        let Self { caller, expected, receiver } = *self;
+        let Self { caller, receiver, .. } = *self;
         if of_caller != Quorum::Confirmed || receiver.is_deliberate() || self.is_one_history() {
             return None;
         }
-        let is_same_cluster = caller.cluster == receiver.cluster;
         if receiver.has_entries {
-            // An unrelated cluster may have taken over the address of the caller's member.
-            let is_meant = is_same_cluster || expected == receiver.member || self.is_namesake();
-            (is_meant && self.order_of_receiver() == Order::Later).then_some(GivesWay::History)
+            (self.is_meant() && self.order_of_receiver() == Order::Later)
+                .then_some(GivesWay::History)
         } else {
             // The receiver has met a disk of a founding that came to nothing. If its own disk is the
             // unknown one, it has lost its data instead, and learns that from its own calls.
-            (is_same_cluster && !caller.knows_other_disk_of(receiver)).then_some(GivesWay::Member)
+            (caller.cluster == receiver.cluster && !caller.knows_other_disk_of(receiver))
+                .then_some(GivesWay::Member)
         }
     }
 
     /// Whether the receiver's member list binds a caller of another history. A caller that the list
-    /// lacks, or has with another disk, then stops.
+    /// has with another disk then stops.
     pub fn binds_caller(&self, of_receiver: Quorum) -> bool {
         let Self { caller, receiver, .. } = *self;
         let is_replaced =

@@ -88,6 +88,18 @@ fn an_unrelated_cluster_at_the_address_continues() {
     assert!(reused.is_split());
     assert_eq!(reused.gives_way(Confirmed), None);
     assert!(!Meeting { expected: NodeId(4), ..reused }.is_split());
+
+    // The address and the usual token give its member the expected ID.
+    let named =
+        |name: &str, member| Introduction { names: [(NodeId(1), name.into())].into(), ..member };
+    let of_three = named("a", Introduction { cluster: 2, ..member(12, &[12, 41, 51], &[12]) });
+    for caller in [grown(), Introduction { is_rebuilt: true, ..grown() }] {
+        let caller = named("a", caller);
+        for other in [&of_three, &named("b", refounded())] {
+            assert!(call(&caller, other).is_split());
+            assert_eq!(call(&caller, other).gives_way(Confirmed), None);
+        }
+    }
 }
 
 #[test]

@@ -74,7 +74,7 @@ pub enum StartError {
     },
     /// The file `history` cannot be used.
     #[error("data directory: {0}")]
-    History(Box<dyn std::error::Error + Send + Sync>),
+    History(SplitError),
     /// The other members cannot be removed.
     #[error("--force-new-cluster: {0}")]
     Recovery(#[from] RecoveryError),
@@ -91,7 +91,7 @@ impl From<SplitError> for StartError {
         match error {
             SplitError::Log(error) => Self::Data(error.into()),
             SplitError::Disk(error) => Self::Data(error.into()),
-            other => Self::History(other.into()),
+            other => Self::History(other),
         }
     }
 }

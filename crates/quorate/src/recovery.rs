@@ -139,7 +139,7 @@ impl<M: StateMachine> Recovery<M> {
     /// Makes this member the only one of its group, durably. Then start it as before, add the other
     /// members again, and start them with empty directories.
     ///
-    /// It first asks the other members, for up to two seconds. One that it cannot reach counts as lost.
+    /// It first asks the other members, for up to two seconds. A silent member counts as lost.
     ///
     /// # Errors
     /// The recovery is unnecessary or unsafe, or the log cannot be written.

@@ -237,6 +237,23 @@ async fn a_second_founding_gives_way_to_a_recovered_cluster() {
     assert_rejoins(&mut cluster).await;
 }
 
+#[tokio::test]
+#[ignore = "slow"]
+async fn the_recovery_of_a_second_cluster_does_not_stop_the_first() {
+    let mut cluster = refounded().await;
+    cluster.put(0, "second", "1").await;
+    let added = add(&mut cluster).await;
+    cluster.server(added).until_logged("voters=2").await;
+    start_others(&mut cluster);
+    for index in [0, added] {
+        assert_asks_operator(&mut cluster, index).await;
+    }
+    assert_eq!(on_directory(&cluster, &["recover", "--force"]).await.status, Some(0));
+    cluster.start_member(0);
+    until_only(&cluster, 0, "second").await;
+    assert_both_serve(&mut cluster).await;
+}
+
 /// Members 0 and 1 have founded a cluster of three and are down, and member 1 has lost its disk.
 async fn without_third_founder() -> Cluster {
     let mut cluster = Cluster::prepare(3, QUICK);

@@ -19,6 +19,15 @@ fn apply(registry: &mut Registry, operations: impl Into<Vec<Operation>>) {
     registry.apply(1, Command::Transaction(operations.into())).0.expect("documents can be written");
 }
 
+#[test]
+fn only_the_builtin_documents_are_no_write_of_a_client() {
+    let is_of_client = |operations| {
+        crate::authorship::Authorship::default().is_of_client(&Command::Transaction(operations))
+    };
+    assert!(!is_of_client(super::tokens::builtins(&Registry::default())));
+    assert!(is_of_client(vec![super::tokens::bootstrapped()]));
+}
+
 /// An object whose ID is its name after `id-`.
 fn named<T: Named>(name: &str, mut body: Value) -> T {
     (body["Id"], body["Name"]) = (format!("id-{name}").into(), name.into());

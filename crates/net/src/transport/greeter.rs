@@ -120,7 +120,15 @@ impl Greeter<'_> {
             receiver.is_rebuilt || meeting.order_of_receiver() != Order::Later
         };
         let usual = if applies { self.check(hello, certificate).await.err() } else { None };
-        usual.unwrap_or(Refusal::OtherFounding)
+        match usual {
+            // This history never had the caller, so it has not removed it either.
+            Some(Refusal::Recovered { .. } | Refusal::UnknownSender { .. })
+                if caller.has_entries =>
+            {
+                Refusal::OtherFounding
+            }
+            usual => usual.unwrap_or(Refusal::OtherFounding),
+        }
     }
 
     /// Does all checks that change nothing.

@@ -159,6 +159,15 @@ fn start_keeping(
     (transport, arrived)
 }
 
+async fn until(holds: impl Fn() -> bool) {
+    let waiting = async {
+        while !holds() {
+            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, waiting).await.expect("it holds in time");
+}
+
 async fn next(arrived: &mut mpsc::UnboundedReceiver<Arrived>) -> Arrived {
     let next = tokio::time::timeout(PATIENCE, arrived.recv()).await;
     next.expect("something arrives").expect("it is up")
@@ -355,12 +364,7 @@ async fn a_connected_peer_receives_the_new_url_of_a_member() {
     let own = member_started_with(own_listener, US, &before);
     let mut peer = member_started_with(peer_listener, PEER, &before);
     own.transport.seek_at(PEER, Url::new("127.0.0.1", peer_port));
-    let connecting = async {
-        while own.transport.connected().is_empty() {
-            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, connecting).await.expect("it finds the peer");
+    until(|| !own.transport.connected().is_empty()).await;
 
     let after =
         Configuration { version: 1, ..members_at(US, &[(US, own_port), (PEER, peer_port)]) };

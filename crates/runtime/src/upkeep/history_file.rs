@@ -7,6 +7,7 @@ use std::pin::Pin;
 use quorate_disk::{DiskError, Operation};
 use quorate_founding::history::History;
 use quorate_founding::meeting::Quorum;
+use quorate_net::identity::Incarnation;
 use quorate_net::transport::{HistoryFormatError, HistoryHost, StoredHistory};
 
 use super::paths::{DataPaths, replace_file};
@@ -52,6 +53,13 @@ impl HistoryFile {
         let stored =
             stored.filter(|stored| owner.is_none_or(|owner| owner.incarnation == stored.owner.0));
         Ok(Self { directory: paths.log_parent.clone(), stored })
+    }
+
+    /// A recovery continues the history, so that former members learn of it. It also overrules that
+    /// the member has given way.
+    pub(super) fn pass_to_survivor(&self, owner: Incarnation) -> Result<(), DiskError> {
+        let Some(StoredHistory { history, .. }) = self.stored.clone() else { return Ok(()) };
+        self.replace(&StoredHistory { owner, history, superseded_by: Vec::new() })
     }
 
     pub(super) fn replace(&self, stored: &StoredHistory) -> Result<(), DiskError> {

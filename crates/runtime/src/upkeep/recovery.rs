@@ -5,7 +5,6 @@
 //! The host must first check that the member could serve afterwards, by opening its state on a
 //! [`DryDisk`](super::DryDisk) and applying the log.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate_disk::RealDisk;
@@ -18,6 +17,7 @@ use quorate_replica::StateMachine;
 use quorate_wal::{Identity, Wal, WalConfig, WalError};
 
 use super::fresh_log;
+use super::history_file::HistoryFile;
 use super::opening::{OpenError, is_quarantined};
 use super::paths::DataPaths;
 
@@ -28,7 +28,7 @@ const READ_BYTES: usize = 8 << 20;
 
 /// The log of a stopped member. It is locked, so that the member cannot start meanwhile.
 pub struct Survivor {
-    log_parent: PathBuf,
+    paths: DataPaths,
     /// The log.
     pub log: Wal,
     /// Its content.
@@ -95,7 +95,7 @@ impl Survivor {
         let Some(Identity { cluster, member, .. }) = paths.owner()? else { return Ok(None) };
         let (log, recovered) =
             Wal::open(Arc::new(RealDisk), &paths.log(), cluster, member, config)?;
-        Ok(Some(Self { log_parent: paths.log_parent.clone(), log, recovered }))
+        Ok(Some(Self { paths: paths.clone(), log, recovered }))
     }
 
     /// Whether the member lost its data once, so that its log may lack acknowledged entries.
@@ -177,18 +177,29 @@ impl Survivor {
     pub fn force(mut self) -> Result<EntryId, WalError> {
         // The forced entry ends the debt of a damaged log, and the next start would remove its remains.
         self.log.reader().keep_remains(self.recovered.last_id())?;
-        let identity = self.log.identity();
+        // The next start reports a file that cannot be read.
+        let history = HistoryFile::read(&self.paths).ok();
+        let mut identity = self.log.identity();
         let survivor = NodeId(identity.member);
         let mut forced = self.recovered.force_sole_voter(survivor);
         let written = forced.entries.last().expect("a recovery writes an entry").id;
         if self.is_reborn() {
             // The member may vote again: in the recovered cluster, its forgotten votes do not
             // matter.
-            let identity = Identity { incarnation: Incarnation::fresh().0, ..identity };
+            identity.incarnation = Incarnation::fresh().0;
             record_incarnation(&mut forced, survivor, identity.incarnation);
-            fresh_log::replace(&self.log_parent, &self.log, &self.recovered, identity, forced)?;
+            fresh_log::replace(
+                &self.paths.log_parent,
+                &self.log,
+                &self.recovered,
+                identity,
+                forced,
+            )?;
         } else {
             self.log.append(&[forced])?;
+        }
+        if let Some(history) = history {
+            history.pass_to_survivor(Incarnation(identity.incarnation))?;
         }
         Ok(written)
     }

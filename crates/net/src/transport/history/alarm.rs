@@ -17,7 +17,7 @@ use crate::metrics::PeerMetrics;
 use crate::rate_limit::RateLimit;
 use crate::url::Url;
 
-/// How long a peer counts after the last meeting. One that has given way is silent.
+/// How long a peer counts after the last meeting. After it has given way, it is silent.
 const DURATION: Duration = Duration::from_mins(10);
 const PEERS_MAX: usize = 64;
 

@@ -257,8 +257,14 @@ impl OwnHistory {
             let mut next = before.clone();
             edit(&mut next)?;
             if written.as_ref() != Some(&next) {
-                own.host.store(&next)?;
-                *written = Some(next.clone());
+                match own.host.store(&next) {
+                    Ok(()) => *written = Some(next.clone()),
+                    // The log gives the same history again, so a full disk need not cut the member off.
+                    Err(error) if next == before => {
+                        tracing::debug!(%error, "cannot store the history")
+                    }
+                    Err(error) => return Err(error.into()),
+                }
             }
             own.lock().current.clone_from(&next);
             own.growth.fetch_add(u64::from(next.history != before.history), Ordering::SeqCst);

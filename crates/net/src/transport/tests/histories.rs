@@ -47,15 +47,6 @@ impl HistoryHost for Host {
     }
 }
 
-async fn until(holds: impl Fn() -> bool) {
-    let waiting = async {
-        while !holds() {
-            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, waiting).await.expect("it holds in time");
-}
-
 #[tokio::test]
 async fn a_peer_learns_of_a_late_founder_before_the_next_message() {
     let late = NodeId(3);
@@ -76,7 +67,7 @@ async fn a_peer_learns_of_a_late_founder_before_the_next_message() {
         )
     };
     let ((own, _), _) = start(own_listener, US, &[(PEER, peer_port), (late, free_port())]);
-    // The peer reaches nobody, so it can learn only from the calls that it gets.
+    // The peer reaches no member, so it can learn only from the calls that it gets.
     let ((_peer, mut arrived), peer_host) = start(peer_listener, PEER, &[(US, free_port())]);
     until(|| own.connected() == [PEER]).await;
     own.send(vec![envelope(US, PEER, 1)]);
