@@ -106,8 +106,9 @@ fn collect(program: &Path) -> Result<Families> {
 /// Finds the names of metrics in the files that use the library of metrics.
 fn names_in_source() -> Result<BTreeSet<String>> {
     let search = ["grep", "--untracked", "-l", "prometheus_client", "--", "crates/*.rs"];
+    let is_of_server = |path: &&str| !path.starts_with("crates/quorate/");
     let mut names = BTreeSet::new();
-    for path in output("git", &search)?.lines() {
+    for path in output("git", &search)?.lines().filter(is_of_server) {
         names.extend(names_in(&fs::read_to_string(root().join(path))?).map(str::to_owned));
     }
     Ok(names)
