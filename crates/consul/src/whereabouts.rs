@@ -104,6 +104,20 @@ pub(crate) async fn meet(consul: &Consul, address: &Url) -> Result<Whereabouts, 
     timeout(MEETING_MAX, exchange).await.unwrap_or_else(|_| Err(unreachable("timed out")))
 }
 
+/// A server of another cluster runs where this one looks for its peers. It may be a missing peer that
+/// has lost its disk, moved, and founded again. A handshake with it raises the alarm on both sides.
+pub(crate) async fn seek_missing_at(consul: &Consul, address: &Url) {
+    let Some(address) = address.bind_address() else { return };
+    let Ok(members) = configuration(consul).await else { return };
+    let sightings = lock(&consul.server().sightings.peers);
+    // This has no effect for a member that is connected.
+    for &id in
+        members.members.keys().filter(|id| !sightings.get(id).is_some_and(Sighting::is_recent))
+    {
+        consul.store().backend.handle().seek_peer_at(id, consul.links().peer_url(address.into()));
+    }
+}
+
 /// Answers a caller that has proved to be a server at this URL.
 pub(crate) async fn answer(
     consul: &Consul,

@@ -16,8 +16,8 @@ use tokio::time::{sleep, timeout};
 use crate::consul::Consul;
 use crate::links::{resolve, urls};
 use crate::messages::Message;
-use crate::remote::calls::{ask, dial, other_cluster};
-use crate::whereabouts::{configuration, has_moved, known_urls, meet};
+use crate::remote::calls::{ask, dial, is_other_cluster};
+use crate::whereabouts::{configuration, has_moved, known_urls, meet, seek_missing_at};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Between two searches of a server that has a leader. A peer may be down for days.
@@ -61,6 +61,9 @@ async fn meet_all(consul: &Arc<Consul>, addresses: BTreeSet<Url>) -> BTreeSet<Ur
         let consul = Arc::clone(consul);
         meetings.spawn(async move {
             let met = meet(&consul, &address).await;
+            if met.as_ref().is_err_and(is_other_cluster) {
+                seek_missing_at(&consul, &address).await;
+            }
             met.inspect_err(|error| tracing::debug!(%address, %error, "found no peer"))
         });
     }
@@ -130,7 +133,7 @@ async fn ask_to_move(consul: &Consul) -> Result<(), Refusal> {
     let addresses = Vec::from_iter(others.flat_map(|(_, other)| Description::of(other).peer_urls));
     for url in &addresses {
         // A cluster that was founded at the former addresses has the same IDs.
-        if meet(consul, url).await.is_err_and(|error| error.text == other_cluster().text) {
+        if meet(consul, url).await.is_err_and(|error| is_other_cluster(&error)) {
             continue;
         }
         let asking = async { ask::<()>(&dial(consul, url).await?, &message).await };

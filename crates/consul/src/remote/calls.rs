@@ -25,6 +25,11 @@ pub(crate) fn other_cluster() -> Refusal {
     Refusal::failed("that server belongs to another cluster")
 }
 
+/// A link carries only the status and the text of a refusal.
+pub(crate) fn is_other_cluster(refusal: &Refusal) -> bool {
+    refusal.text == other_cluster().text
+}
+
 /// Opens a link to a server, and is admitted. Has no timeout.
 pub(crate) async fn dial(consul: &Consul, url: &Url) -> Result<Connection, Refusal> {
     let links = consul.links();

@@ -25,7 +25,7 @@ const READ_BYTES: usize = 1 << 20;
 #[derive(Debug, Error)]
 pub enum SplitError {
     /// There is nothing to choose.
-    #[error("{} has no member that has stopped for another cluster", .0.display())]
+    #[error("{} has no member that has stopped for another cluster, or its log is in another directory", .0.display())]
     NotSuperseded(PathBuf),
     /// The file is of a later release.
     #[error("{}: {error}", path.display())]

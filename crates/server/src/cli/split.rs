@@ -38,7 +38,7 @@ pub(super) fn run(command: &SplitCommand) -> Result<(), SplitError> {
         SplitCommand::Continue(_) => {
             superseded.keep()?;
             say("Start the member with its usual settings. It serves its own data.\n\
-                 Two clusters then take writes. Stop the first, or remove this member from it.\n");
+                 If the first cluster runs too, make sure that clients write to only one of them.\n");
         }
     }
     Ok(())

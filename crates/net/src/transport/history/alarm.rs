@@ -44,9 +44,11 @@ impl Alarm {
 
     pub(super) fn raise(&self, peer: NodeId, own: &Introduction, order: Order, theirs: &Greeting) {
         self.meetings.inc();
-        if self.lines.report().is_some() {
+        let mut peers = self.lock();
+        let is_new = peers.remove(&peer).inspect(AbortHandle::abort).is_none();
+        if self.lines.report().is_some() || (is_new && peers.len() < PEERS_MAX) {
             let this_cluster = match order {
-                _ if own.is_rebuilt => "restored or recovered",
+                _ if own.is_rebuilt => "restored, imported or recovered",
                 _ if own.history.is_kept => "told to continue",
                 Order::Earlier => "founded earlier",
                 Order::Later => "founded later",
@@ -60,8 +62,6 @@ impl Alarm {
                 "met a second cluster, which has other data: keep all data directories, and see {page}"
             );
         }
-        let mut peers = self.lock();
-        peers.remove(&peer).inspect(AbortHandle::abort);
         if peers.len() < PEERS_MAX {
             let alarm = self.clone();
             let ending = tokio::spawn(async move {

@@ -1,6 +1,6 @@
 //! The server with `bootstrap` loses its disk while all are down, and starts first.
 
-use testkit::process::{quorate, run, until};
+use testkit::process::{free_port, quorate, run, until};
 
 use super::Host;
 use super::protection::KEY;
@@ -9,8 +9,8 @@ async fn until_written(host: &Host, path: &str, body: &str) {
     until("a write", async || host.client.status("PUT", path, body).await == 200).await;
 }
 
-/// The first server serves a second cluster. The others are down.
-async fn refounded(settings: &str) -> [Host; 3] {
+/// All servers are down.
+async fn without_first_disk(settings: &str) -> [Host; 3] {
     let first = Host::start("s1", &format!("server = true, bootstrap = true\n{settings}"));
     let joining = format!("server = true\n{}{settings}", first.join());
     let mut servers = [first, Host::start("s2", &joining), Host::start("s3", &joining)];
@@ -20,9 +20,32 @@ async fn refounded(settings: &str) -> [Host; 3] {
     until_written(&servers[0], "kv/first", "v").await;
     servers.iter_mut().for_each(Host::kill);
     std::fs::remove_dir_all(servers[0].path("data")).expect("it has run");
+    servers
+}
+
+/// The first server serves a second cluster. The others are down.
+async fn refounded(settings: &str) -> [Host; 3] {
+    let mut servers = without_first_disk(settings).await;
     servers[0].restart();
     servers[0].until_healthy("s1").await;
     servers
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_second_founding_at_a_new_address_raises_the_alarm() {
+    let mut servers = without_first_disk("").await;
+    servers[0].peer_port = free_port();
+    servers[0].restart();
+    servers[0].until_healthy("s1").await;
+    let joining = format!("server = true\n{}", servers[0].join());
+    for server in &mut servers[1..] {
+        server.start_with(&joining);
+    }
+    for server in &servers {
+        server.until_logged("met a second cluster").await;
+    }
+    servers[1].client.until("kv/first", "/0/Value", "dg==").await;
 }
 
 #[tokio::test]
