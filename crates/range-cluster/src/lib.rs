@@ -40,6 +40,8 @@ mod recovery;
 mod removals;
 mod report;
 mod roster;
+#[cfg(test)]
+mod samples;
 mod shared;
 mod splits;
 mod steps;

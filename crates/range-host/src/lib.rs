@@ -28,6 +28,8 @@ mod host;
 mod message;
 mod record;
 mod request;
+#[cfg(test)]
+mod samples;
 mod snapshot_file;
 mod start;
 mod states;

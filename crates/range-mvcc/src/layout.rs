@@ -17,12 +17,18 @@ use std::ops::Range;
 use bytes::Bytes;
 use quorate_engine::EngineError;
 use quorate_range_placement::{Span, Timestamp};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
-use crate::TransactionMeta;
+use crate::key_state::Head;
+use crate::store::{Batch, StoredRecord};
+use crate::{Intent, TransactionMeta, Version};
 
 const FORMAT: u8 = 1;
+
+/// One value of each kind, for the test of their formats.
+#[derive(Serialize, Deserialize)]
+pub struct StoredRows(Head, Version, Vec<Intent>, Batch, StoredRecord);
 
 /// Stored data cannot be read. The node must stop.
 #[derive(Debug, thiserror::Error)]

@@ -29,7 +29,7 @@ pub use garbage::{GarbagePage, StoredKey};
 pub use intent::{Change, Expect, Intent, LockMode, Seen, Step, prune};
 pub use journal::{Journal, JournalPosition};
 pub use key_state::{KeyState, Version};
-pub use layout::{StorageError, stored_spans};
+pub use layout::{StorageError, StoredRows, stored_spans};
 pub use read::{Fate, Filter, OwnWrites, Page, Query, Row, RowRef, Selection};
 pub use scan::{Direction, is_single_key};
 pub use split::{SplitPoint, split, split_point, stored_bytes};

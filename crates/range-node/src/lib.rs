@@ -34,6 +34,8 @@ mod metrics;
 mod node_file;
 mod peers;
 mod port;
+#[cfg(test)]
+mod samples;
 mod service;
 mod shared;
 mod space;

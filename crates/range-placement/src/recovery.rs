@@ -65,7 +65,7 @@ pub enum LogState {
 }
 
 /// Keys that may lose acknowledged writes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Loss {
     /// Their range, if a survivor knows it.
     pub range: Option<RangeId>,

@@ -108,8 +108,9 @@ pub enum SystemError {
     Malformed,
 }
 
+/// The row of counters. It is public for the test of its format.
 #[derive(Serialize, Deserialize)]
-struct Counters {
+pub struct Counters {
     /// No timestamp at or above it was handed out.
     limit: Timestamp,
     horizon: Timestamp,

@@ -10,6 +10,8 @@ mod job;
 mod ledger;
 mod listing;
 mod restore;
+#[cfg(test)]
+mod samples;
 mod schedule;
 mod target;
 mod words;

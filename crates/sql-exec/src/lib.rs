@@ -15,7 +15,7 @@ pub use effect::SequenceValues;
 pub use execution::Execution;
 pub use host::{Context, Host, RowStream, yield_now};
 pub use memory::MemoryPool;
-pub use program::load_program;
+pub use program::{SentProgram, load_program};
 pub use quorate_sql_plan::ExplainOptions;
 pub use quorate_sql_schema::TemporaryFile;
 pub use spill::{BufferPosition, RowBuffer};

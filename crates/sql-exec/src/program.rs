@@ -16,6 +16,10 @@ use crate::run::Run;
 
 const VERSION: u8 = 1;
 
+/// A program as it follows the version byte.
+#[derive(Serialize, Deserialize)]
+pub struct SentProgram(Code<Vec<Instruction>>);
+
 /// `L` is a list of expressions: flat in a message, and as trees once it is loaded.
 #[derive(Serialize, Deserialize)]
 struct Code<L> {
@@ -59,7 +63,7 @@ pub(crate) fn compile(scan: &Scan, run: &mut Run<'_>) -> Result<Option<Pushed>> 
             code.calls.push(Call { function: call.spec.function, args, filter });
         }
     }
-    let bytes = postcard::to_extend(&code, vec![VERSION]).map_err(|_| malformed())?;
+    let bytes = postcard::to_extend(&SentProgram(code), vec![VERSION]).map_err(|_| malformed())?;
     Ok(Some(if scan.aggregate.is_some() {
         Pushed::Aggregate(bytes)
     } else {
@@ -95,7 +99,8 @@ pub fn load_program(bytes: &[u8]) -> Result<Box<dyn Program>> {
             "version {version} of programs for ranges"
         )));
     }
-    let Code { filter, keys, calls } = postcard::from_bytes(bytes).map_err(|_| malformed())?;
+    let SentProgram(Code { filter, keys, calls }) =
+        postcard::from_bytes(bytes).map_err(|_| malformed())?;
     let calls = calls.into_iter().map(|Call { function, args, filter }| {
         let function = Some(function).filter(Function::can_merge).ok_or_else(malformed)?;
         Ok(Call { function, args: trees(args)?, filter: trees(filter)? })

@@ -12,6 +12,8 @@ mod notifications;
 mod past;
 mod placement;
 mod rows;
+#[cfg(test)]
+mod samples;
 mod schema;
 mod sequences;
 mod services;

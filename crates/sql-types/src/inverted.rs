@@ -4,15 +4,13 @@
 //! candidates, and the query tests each of them again. Terms are on disk:
 //! [`crate::codec::VERSION`] covers them.
 
-use serde::{Deserialize, Serialize};
-
 use crate::Value;
 use crate::json::Node;
 use crate::json::path::{Expr, Step};
 use crate::key::{self, Order};
 
 /// An operator class of an inverted index.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TermClass {
     /// `jsonb_ops`: the terms of `jsonb_path_ops`, and one for each key at the top.
     Jsonb,

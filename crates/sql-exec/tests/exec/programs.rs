@@ -49,3 +49,11 @@ fn fuzz_programs() {
         program.matches(&row).and(program.accumulate(&row)).and(program.finish()).is_ok()
     });
 }
+
+#[test]
+fn stored_and_sent_types_match_their_samples() {
+    let mut samples = format_samples::Samples::default();
+    samples.give("sql_functions::SerialForm", b"\x03mod\x02\x17\x17\x17\x17\xE6\x11\x17\x00");
+    samples.add::<quorate_sql_exec::SentProgram>();
+    samples.check();
+}

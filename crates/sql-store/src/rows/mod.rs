@@ -21,6 +21,8 @@ use quorate_sql_schema::{
 };
 use quorate_sql_types::{Oid, Result, SqlError, Value};
 pub(crate) use reader::PushedReader;
+#[cfg(test)]
+pub(crate) use reader::Recipe;
 pub(crate) use skip::Contest;
 
 use crate::{Position, SqlTransaction};

@@ -13,7 +13,7 @@ use crate::format::row::{Handle, Projection};
 
 /// All that a range needs to do the work of a scan.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Recipe {
+pub(crate) struct Recipe {
     pub(super) projection: Projection,
     pub(super) work: Work,
     /// Only for rows, not for entries.

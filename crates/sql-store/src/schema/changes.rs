@@ -14,6 +14,7 @@ use crate::placement::check_rule_count;
 
 /// Something that only DDL locks. Queries never wait for it.
 #[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(test, derive(serde::Deserialize))]
 pub enum Claim<'a> {
     /// The name of a database.
     DatabaseName(&'a str),

@@ -1,0 +1,17 @@
+//! The roots of all that this crate stores or sends.
+
+use crate::admin::{decommission, doctor, recover};
+use crate::hello::Request;
+use crate::node_file::NodeFile;
+
+#[test]
+fn stored_and_sent_types_match_their_samples() {
+    let mut samples = format_samples::Samples::default();
+    samples.add::<NodeFile>();
+    samples.add::<Request>();
+    samples.add::<decommission::Progress>();
+    samples.add::<doctor::Diagnosis>();
+    samples.add::<doctor::SelfReport>();
+    samples.add::<recover::Report>();
+    samples.check();
+}

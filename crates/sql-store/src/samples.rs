@@ -1,0 +1,61 @@
+//! The roots of all that this crate stores or sends.
+
+use crate::advisory::Place;
+use crate::message::{Answer, Question};
+use crate::rows::Recipe;
+use crate::schema::Head;
+use crate::sequences::counter::Counter;
+use crate::{Claim, Notification, Slot};
+
+#[test]
+fn stored_and_sent_types_match_their_samples() {
+    let mut samples = format_samples::Samples::default();
+    samples.add::<quorate_sql_schema::Object>();
+    samples.add::<Head>();
+    samples.add::<Claim<'_>>();
+    samples.add::<Counter>();
+    samples.add::<Place>();
+    samples.add::<Slot>();
+    samples.add::<Notification>();
+    samples.add::<Question>();
+    samples.add::<Answer>();
+    samples.add::<Recipe>();
+    samples.check();
+}
+
+#[test]
+fn every_type_that_leaves_a_process_has_a_sample() {
+    let exempt = [
+        // Travels as `SerialForm`.
+        "sql_functions::Function",
+        // Only in temporary files, which no other process reads.
+        "sql_store::Cause",
+        "sql_store::Event",
+        "sql_store::EventKind",
+        "sql_store::Timing",
+    ];
+    assert_eq!(format_samples::types_without_samples(), exempt);
+}
+
+#[test]
+fn the_samples_reveal_a_slip() {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    enum Shape {
+        Dot,
+        Line { from: u8, to: u8 },
+    }
+    let mut samples = format_samples::Samples::default();
+    samples.add::<Vec<Option<Shape>>>();
+    let recorded = "sql_store::Shape Dot 00\nsql_store::Shape Line 01 from: 38 to: 38\n";
+    assert_eq!(samples.differences(recorded), "");
+    for (slip, earlier) in [
+        ("new field", recorded.replace(" to: 38", "")),
+        ("swapped fields", recorded.replace("from: 38 to:", "to: 38 from:")),
+        ("other type", recorded.replace("to: 38", "to: 808001")),
+        ("new variant", recorded.lines().take(1).collect()),
+        ("moved variant", recorded.replace("Dot 00", "Dot 01").replace("Line 01", "Line 00")),
+        ("lost variant", format!("{recorded}sql_store::Shape Ring 02")),
+    ] {
+        assert_ne!(samples.differences(&earlier), "", "{slip}");
+    }
+}
