@@ -11,6 +11,7 @@ use bytes::Bytes;
 
 use crate::cursor::{Borrower, Cursor, Direction, Entry};
 use crate::error::EngineError;
+use crate::spans::{Span, Spans};
 
 /// Slots of a leaf, and children of a branch. Wider nodes make the copy of a path dearer.
 const NODE_WIDTH_MAX: usize = 16;
@@ -19,10 +20,16 @@ const NODE_WIDTH_MAX: usize = 16;
 /// the allocator's rounding, and its share of the branches.
 const SLOT_OVERHEAD_BYTES: usize = 2 * size_of::<Slot>() + 64;
 
+/// What a deleted span counts towards the size. Each deletion copies the list of spans, so a buffer
+/// should be sealed before it has more than a few thousand.
+const SPAN_COST_BYTES: usize = 8 << 10;
+
 #[derive(Clone, Default)]
 pub(crate) struct Buffer {
     root: Option<Arc<Node>>,
     bytes: usize,
+    /// Hides keys of older layers, but not the entries of this buffer.
+    pub(crate) deleted: Spans,
 }
 
 /// An entry in one allocation of its own. The caller's bytes are copied, because a slice of a large
@@ -99,8 +106,22 @@ impl Buffer {
         self.insert_slot(Slot::new(key, value));
     }
 
+    pub(crate) fn delete_span(&mut self, span: Span) {
+        // Slots cannot be removed. These tombstones hide nothing, so the flush drops them.
+        let mut keys = Vec::new();
+        if let Some(root) = &self.root {
+            root.find_values(&span, &mut keys);
+        }
+        for key in keys {
+            self.insert(&key, None);
+        }
+        self.bytes += span.start.len() + span.end.len() + SPAN_COST_BYTES;
+        self.deleted = self.deleted.with([span]);
+    }
+
     /// Takes over the entries of a newer buffer, without copying their bytes.
     pub(crate) fn append(&mut self, newer: Self) {
+        newer.deleted.iter().for_each(|span| self.delete_span(span.clone()));
         newer.root.into_iter().for_each(|root| self.append_node(root));
     }
 
@@ -191,6 +212,24 @@ impl Node {
                 Some(Child { prefix: upper[0].prefix, start, node: Arc::new(Self::Branch(upper)) })
             }
             _ => None,
+        }
+    }
+
+    /// Collects the keys in the span that have a value.
+    fn find_values(&self, span: &Span, keys: &mut Vec<Box<[u8]>>) {
+        match self {
+            Self::Leaf(slots) => {
+                let live = slots.iter().filter(|slot| !slot.is_tombstone).map(Slot::key);
+                keys.extend(
+                    live.filter(|key| (&*span.start..&*span.end).contains(key)).map(Box::from),
+                );
+            }
+            Self::Branch(children) => {
+                let place = |key| child_for(children, Prefix::of(key), key);
+                for child in &children[place(&span.start)..=place(&span.end)] {
+                    child.node.find_values(span, keys);
+                }
+            }
         }
     }
 

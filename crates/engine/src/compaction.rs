@@ -3,6 +3,7 @@
 //! The bottom level holds most of the data, and its size sets the targets of the levels above, as
 //! with RocksDB's dynamic level sizes. So hidden values take a bounded share of the disk at every
 //! size. The part of the tree that exceeds its target by the largest factor is compacted next.
+//! If none does, tables with an old format or much hidden data are rewritten in their places.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use crate::cache::Caching;
 use crate::config::Config;
 use crate::cursor::Direction;
 use crate::error::EngineError;
-use crate::manifest::LEVELS;
+use crate::manifest::{Format, LEVELS};
 use crate::run::Run;
 use crate::table::Table;
 use crate::tree::Tree;
@@ -20,6 +21,10 @@ pub(crate) const FRESH_RUNS_TARGET: usize = 4;
 const BOTTOM: usize = LEVELS - 1;
 /// A table below this fraction of the full size joins any merge next to it, to keep files few.
 const SMALL_TABLE_DIVISOR: u64 = 4;
+/// A table is rewritten once this fraction of it is hidden.
+const HIDDEN_DIVISOR: u64 = 4;
+/// It is also rewritten with more hidden spans than this, because every manifest repeats them.
+const HIDDEN_SPANS_MAX: usize = 64;
 
 pub(crate) enum Plan {
     /// Gives a table to a level in which it overlaps nothing. Only the manifest changes.
@@ -37,17 +42,23 @@ pub(crate) enum Destination {
 struct Planner<'a> {
     tree: &'a Tree,
     config: &'a Config,
+    format: Format,
     bottom_bytes: u64,
     /// The space that a tombstone is expected to free: the average size of a stored value.
     tombstone_bytes: u64,
 }
 
-/// `None` if all parts of the tree are within their targets.
-pub(crate) fn plan(tree: &Tree, config: &Config) -> Result<Option<Plan>, EngineError> {
+/// `None` if all parts of the tree are within their targets, and no table is stale.
+pub(crate) fn plan(
+    tree: &Tree,
+    config: &Config,
+    format: Format,
+) -> Result<Option<Plan>, EngineError> {
     let tables = || tree.runs().flat_map(|run| run.iter());
     let values: u64 = tables().map(|table| table.summary.values).sum();
     let tombstone_bytes = tables().map(|table| table.bytes()).sum::<u64>() / values.max(1);
-    Planner { tree, config, bottom_bytes: bytes(&tree.levels[BOTTOM]), tombstone_bytes }.plan()
+    Planner { tree, config, format, bottom_bytes: bytes(&tree.levels[BOTTOM]), tombstone_bytes }
+        .plan()
 }
 
 impl Planner<'_> {
@@ -60,12 +71,41 @@ impl Planner<'_> {
             |level: usize| percent(self.weight(&self.tree.levels[level]), self.target(level));
         let fullest = (0..BOTTOM).max_by_key(|level| fullness(*level)).expect("there are levels");
         if fresh.max(fullness(fullest)) < 100 {
-            Ok(None)
+            self.rewrite_stale()
         } else if fresh >= fullness(fullest) {
             self.compact_fresh(fresh_weight).map(Some)
         } else {
             self.compact_level(fullest).map(Some)
         }
+    }
+
+    fn rewrite_stale(&self) -> Result<Option<Plan>, EngineError> {
+        let rewrite =
+            |inputs, destination| Plan::Merge { inputs, fences: Run::default(), destination };
+        for (level, run) in self.tree.levels.iter().enumerate() {
+            for table in run.chunks(1) {
+                if self.are_stale(table)? {
+                    let inputs = vec![Run::new(table.to_vec())];
+                    return Ok(Some(rewrite(inputs, Destination::Level(level))));
+                }
+            }
+        }
+        let fresh = Vec::from_iter(self.tree.fresh.iter().flat_map(|run| run.iter().cloned()));
+        Ok(self
+            .are_stale(&fresh)?
+            .then(|| rewrite(self.tree.fresh.clone(), Destination::OldestFreshRun)))
+    }
+
+    /// Whether it pays to rewrite these tables together.
+    fn are_stale(&self, tables: &[Arc<Table>]) -> Result<bool, EngineError> {
+        let mut hidden_bytes = 0;
+        for table in tables {
+            if table.summary.format < self.format || table.summary.hidden.len() > HIDDEN_SPANS_MAX {
+                return Ok(true);
+            }
+            hidden_bytes += table.hidden_bytes()?;
+        }
+        Ok(hidden_bytes > bytes(tables) / HIDDEN_DIVISOR)
     }
 
     /// In bytes. It is 0 for a level that would hold less than a table, and so stays empty.

@@ -7,13 +7,13 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use quorate_disk::{Disk, DiskError, File, OpenOptions};
 
 use crate::cache::Cache;
 use crate::error::{Damage, EngineError};
-use crate::manifest::Manifest;
+use crate::manifest::{Format, Manifest};
 
 const MANIFEST: &str = "manifest";
 const NEW_MANIFEST: &str = "manifest.new";
@@ -25,12 +25,29 @@ pub(crate) struct Directory {
     pub(crate) cache: Cache,
     next_table: AtomicU64,
     table_bytes: AtomicU64,
+    is_upgraded: AtomicBool,
 }
 
 impl Directory {
     pub(crate) fn new(disk: Arc<dyn Disk>, path: &Path, cache_bytes: usize) -> Self {
         let cache = Cache::new(cache_bytes);
-        Self { disk, path: path.into(), cache, next_table: 0.into(), table_bytes: 0.into() }
+        Self {
+            disk,
+            path: path.into(),
+            cache,
+            next_table: 0.into(),
+            table_bytes: 0.into(),
+            is_upgraded: false.into(),
+        }
+    }
+
+    /// The format of new files. It never falls.
+    pub(crate) fn format(&self) -> Format {
+        if self.is_upgraded.load(Relaxed) { Format::Two } else { Format::One }
+    }
+
+    pub(crate) fn upgrade_format(&self) {
+        self.is_upgraded.store(true, Relaxed);
     }
 
     /// Reads the manifest.
@@ -44,6 +61,7 @@ impl Directory {
         // bring back the old one after this process has acted on the new one.
         self.disk.sync_directory(&self.path)?;
         self.next_table.store(manifest.next_table, Relaxed);
+        self.is_upgraded.store(manifest.format == Format::Two, Relaxed);
         Ok(manifest)
     }
 

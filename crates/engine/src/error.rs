@@ -18,7 +18,7 @@ pub enum EngineError {
     #[error("{} is damaged: {damage}", file.display())]
     Damaged { file: PathBuf, damage: Damage },
     /// A newer program wrote the files.
-    #[error("{} has format {found}, but this program reads only format {known}; use a newer program", file.display())]
+    #[error("{} has format {found}, but this program reads formats up to {known}; use a newer program", file.display())]
     NewerFormat { file: PathBuf, found: u32, known: u32 },
 }
 

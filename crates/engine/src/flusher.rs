@@ -11,6 +11,7 @@ use crate::directory::Directory;
 use crate::error::EngineError;
 use crate::rewrite::Rewrite;
 use crate::run::Run;
+use crate::spans::Spans;
 use crate::tree::Tree;
 use crate::view::Reader;
 use crate::writer::Sealed;
@@ -28,7 +29,8 @@ pub struct Flusher {
     config: Config,
     tree: Tree,
     flushes: u64,
-    /// Flushes may come between its steps. They only add newer runs, so its plan stays valid.
+    /// Flushes may come between its steps. They only add newer runs and delete spans, so its
+    /// plan stays valid.
     compaction: Option<Compaction>,
     failure: Option<EngineError>,
 }
@@ -47,6 +49,8 @@ struct Compaction {
     /// The numbers of the tables that it replaces.
     inputs: BTreeSet<u64>,
     destination: Destination,
+    /// The spans deleted since it began. It still reads their keys, so its output must hide them.
+    deleted: Spans,
 }
 
 impl Flusher {
@@ -111,6 +115,13 @@ impl Flusher {
     }
 
     fn write(&mut self, sealed: &Sealed) -> Result<(), EngineError> {
+        let deleted = &sealed.buffer.deleted;
+        let mut dropped = BTreeSet::new();
+        self.tree.delete(deleted, &mut dropped);
+        if let Some(compaction) = &mut self.compaction {
+            compaction.deleted = compaction.deleted.with(deleted.iter().cloned());
+            compaction.inputs.retain(|number| !dropped.contains(number));
+        }
         let layers = sealed.buffer.cursor(Direction::Ascending).into_iter().collect();
         let older = self.tree.runs().cloned().collect();
         let mut rewrite = Rewrite::new(&self.directory, self.config, layers, older, Run::default());
@@ -119,20 +130,27 @@ impl Flusher {
                 break run;
             }
         };
+        let has_changes = !run.is_empty() || !deleted.is_empty();
         if !run.is_empty() {
             self.tree.fresh.insert(0, run);
+        }
+        if has_changes {
             self.commit()?;
         }
         // Until now views had both the buffer and its run, which hold the same writes.
         self.reader.publish(|view| drop(Arc::make_mut(&mut view.base).sealed.pop_back()));
         self.flushes += 1;
-        Ok(())
+        self.remove_files(&dropped)
+    }
+
+    fn remove_files(&self, tables: &BTreeSet<u64>) -> Result<(), EngineError> {
+        Ok(tables.iter().try_for_each(|number| self.directory.remove_table(*number))?)
     }
 
     fn step(&mut self) -> Result<Maintained, EngineError> {
         let mut compaction = match self.compaction.take() {
             Some(compaction) => compaction,
-            None => match compaction::plan(&self.tree, &self.config)? {
+            None => match compaction::plan(&self.tree, &self.config, self.directory.format())? {
                 None => return Ok(Maintained::Done),
                 Some(Plan::Merge { inputs, fences, destination }) => {
                     self.begin(&inputs, fences, destination)
@@ -146,11 +164,11 @@ impl Flusher {
         };
         match compaction.rewrite.step()? {
             None => self.compaction = Some(compaction),
-            Some(output) => {
+            Some(mut output) => {
+                let mut dropped = compaction.inputs.clone();
+                output.delete(&compaction.deleted, &mut dropped);
                 self.replace(&compaction.inputs, output, compaction.destination)?;
-                for number in compaction.inputs {
-                    self.directory.remove_table(number)?;
-                }
+                self.remove_files(&dropped)?;
             }
         }
         Ok(Maintained::More)
@@ -170,6 +188,7 @@ impl Flusher {
                 .map(|table| table.summary.number)
                 .collect(),
             destination,
+            deleted: Spans::default(),
         }
     }
 
@@ -193,7 +212,7 @@ impl Flusher {
 
     /// Makes the tree durable, and then shows it to readers.
     fn commit(&self) -> Result<(), EngineError> {
-        self.directory.commit(&self.tree.manifest(self.directory.next_table_number()))?;
+        self.directory.commit(&self.tree.manifest(&self.directory))?;
         self.reader.publish(|view| Arc::make_mut(&mut view.base).tree = self.tree.clone());
         Ok(())
     }

@@ -27,6 +27,7 @@ mod manifest;
 mod rewrite;
 mod run;
 mod scan;
+mod spans;
 mod table;
 mod tree;
 mod view;

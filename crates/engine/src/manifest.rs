@@ -1,9 +1,10 @@
-//! The format of the manifest. Its version also covers the tables.
+//! The format of the manifest. No table has a later format than the manifest that names it.
 //!
 //! ```text
 //! manifest   "QRTE" | version u32 | next table number | run | run | ... | CRC-32C u32
 //! run        count of tables | table | table | ...
 //! table      number | root's offset | root's length | values | tombstones | first key | last key
+//!            and from format 2 on: format u32 | count of hidden spans | start | end | start | ...
 //! ```
 //!
 //! Numbers without a type are varints, and a key follows its length. The newest run comes first,
@@ -12,29 +13,48 @@
 
 use std::path::Path;
 
+use bytes::Bytes;
 use quorate_codec::{Decoder, Malformed, put_bytes, put_varint};
 
 use crate::error::{Damage, EngineError};
+use crate::spans::Spans;
 use crate::table::{Extent, Summary};
 
 const MAGIC: [u8; 4] = *b"QRTE";
-const VERSION: u32 = 1;
+const VERSION: u32 = Format::Two as u32;
 pub(crate) const LEVELS: usize = 7;
 
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Format {
+    One = 1,
+    /// Adds compression and hidden spans.
+    Two = 2,
+}
+
+impl Format {
+    fn numbered(number: u32) -> Result<Self, Damage> {
+        [Self::One, Self::Two]
+            .into_iter()
+            .find(|format| *format as u32 == number)
+            .ok_or(Damage::Malformed)
+    }
+}
+
 pub(crate) struct Manifest {
+    pub(crate) format: Format,
     pub(crate) next_table: u64,
     pub(crate) runs: Vec<Vec<Summary>>,
 }
 
 impl Default for Manifest {
     fn default() -> Self {
-        Self { next_table: 0, runs: vec![Vec::new(); LEVELS] }
+        Self { format: Format::One, next_table: 0, runs: vec![Vec::new(); LEVELS] }
     }
 }
 
 impl Manifest {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut out = [MAGIC, VERSION.to_le_bytes()].concat();
+        let mut out = [MAGIC, (self.format as u32).to_le_bytes()].concat();
         put_varint(&mut out, self.next_table);
         for run in &self.runs {
             put_varint(&mut out, run.len() as u64);
@@ -45,6 +65,14 @@ impl Manifest {
                 put_varint(&mut out, table.tombstones);
                 put_bytes(&mut out, &table.first);
                 put_bytes(&mut out, &table.last);
+                if self.format == Format::Two {
+                    out.extend((table.format as u32).to_le_bytes());
+                    put_varint(&mut out, table.hidden.len() as u64);
+                    for span in table.hidden.iter() {
+                        put_bytes(&mut out, &span.start);
+                        put_bytes(&mut out, &span.end);
+                    }
+                }
             }
         }
         out.extend(crc32c::crc32c(&out).to_le_bytes());
@@ -59,33 +87,43 @@ impl Manifest {
         }
         let mut input = Decoder::new(content);
         let manifest = match (input.array(), input.u32()) {
-            (Ok(MAGIC), Ok(VERSION)) => Self::decode_body(input).ok().filter(Self::is_consistent),
             (Ok(MAGIC), Ok(found)) if found > VERSION => {
                 return Err(EngineError::NewerFormat { file: file.into(), found, known: VERSION });
+            }
+            (Ok(MAGIC), Ok(version)) => {
+                Self::decode_body(version, input).ok().filter(Self::is_consistent)
             }
             _ => None,
         };
         manifest.ok_or_else(|| Damage::Malformed.in_file(file))
     }
 
-    fn decode_body(mut input: Decoder<'_>) -> Result<Self, Malformed> {
+    fn decode_body(version: u32, mut input: Decoder<'_>) -> Result<Self, Damage> {
+        let format = Format::numbered(version)?;
         let next_table = input.varint()?;
         let mut runs = Vec::new();
         while !input.is_empty() {
             let mut run = Vec::new();
             for _ in 0..input.varint()? {
-                run.push(Summary {
+                let mut table = Summary {
                     number: input.varint()?,
                     root: Extent::decode(&mut input)?,
                     values: input.varint()?,
                     tombstones: input.varint()?,
                     first: input.bytes()?.into(),
                     last: input.bytes()?.into(),
-                });
+                    format: Format::One,
+                    hidden: Spans::default(),
+                };
+                if format == Format::Two {
+                    table.format = Format::numbered(input.u32()?)?;
+                    table.hidden = decode_spans(&mut input)?;
+                }
+                run.push(table);
             }
             runs.push(run);
         }
-        Ok(Self { next_table, runs })
+        Ok(Self { format, next_table, runs })
     }
 
     fn is_consistent(&self) -> bool {
@@ -95,4 +133,10 @@ impl Manifest {
             && tables.all(|table| table.number < self.next_table && table.first <= table.last)
             && self.runs.iter().all(|run| run.is_sorted_by(|left, right| left.last < right.first))
     }
+}
+
+fn decode_spans(input: &mut Decoder<'_>) -> Result<Spans, Malformed> {
+    let count = input.varint()?;
+    let mut key = || input.bytes().map(Bytes::copy_from_slice);
+    (0..count).map(|_| Ok(key()?..key()?)).collect()
 }

@@ -14,11 +14,14 @@
 //! Every block and large value ends with a CRC-32C, which also covers the table's number and the
 //! offset. So a write to the wrong place counts as damage too. The manifest has the root's extent.
 //!
+//! In format 2, blocks and large values may be compressed. The cache holds them uncompressed.
+//!
 //! Partitions keep indexes and filters as small as data blocks, so they share the bounded cache. A
 //! large value lies apart from its key, so reads of its neighbours do not pay for it.
 
 mod block;
 mod builder;
+mod compression;
 mod cursor;
 mod filter;
 
@@ -33,12 +36,14 @@ use crate::cache::{BlockId, Caching};
 use crate::cursor::Entry;
 use crate::directory::Directory;
 use crate::error::{Damage, EngineError};
+use crate::manifest::Format;
+use crate::spans::Spans;
 pub(crate) use block::Block;
 pub(crate) use builder::TableBuilder;
 pub(crate) use cursor::RunCursor;
 
 /// Every lookup needs the root, so a table keeps it outside the cache, unless long keys bloat it.
-const KEPT_ROOT_BYTES_MAX: u64 = 8 << 10;
+const KEPT_ROOT_BYTES_MAX: usize = 16 << 10;
 
 const TOMBSTONE: u8 = 0;
 const INLINE_VALUE: u8 = 1;
@@ -60,12 +65,21 @@ pub(crate) struct Summary {
     pub(crate) tombstones: u64,
     pub(crate) first: Box<[u8]>,
     pub(crate) last: Box<[u8]>,
+    pub(crate) format: Format,
+    /// The parts of `[first, last]` that were deleted after the table was written.
+    pub(crate) hidden: Spans,
 }
 
 /// An open table. It stays readable after its file is removed.
 pub(crate) struct Table {
     pub(crate) summary: Summary,
-    file: Box<dyn File>,
+    file: Arc<TableFile>,
+}
+
+/// Shared by the versions of a table, which differ in their hidden spans.
+struct TableFile {
+    handle: Box<dyn File>,
+    bytes: u64,
     directory: Arc<Directory>,
     root: OnceLock<Block>,
 }
@@ -95,14 +109,59 @@ impl Table {
         Ok(Self::new(Arc::clone(directory), file, summary))
     }
 
-    fn new(directory: Arc<Directory>, file: Box<dyn File>, summary: Summary) -> Self {
-        directory.table_opened(summary.root.end());
-        Self { summary, file, directory, root: OnceLock::new() }
+    fn new(directory: Arc<Directory>, handle: Box<dyn File>, summary: Summary) -> Self {
+        let bytes = summary.root.end();
+        directory.table_opened(bytes);
+        Self {
+            summary,
+            file: Arc::new(TableFile { handle, bytes, directory, root: OnceLock::new() }),
+        }
+    }
+
+    /// The table after a deletion, or `None` if that covers the rest of it. Reads nothing.
+    pub(crate) fn without(self: &Arc<Self>, deleted: &Spans) -> Option<Arc<Self>> {
+        let Summary { first, last, hidden, .. } = &self.summary;
+        let hidden = hidden.with(deleted.within(first, last));
+        if hidden == self.summary.hidden {
+            return Some(Arc::clone(self));
+        }
+        if hidden.containing(first).is_some_and(|span| *span.end > **last) {
+            return None;
+        }
+        let summary = Summary { hidden, ..self.summary.clone() };
+        Some(Arc::new(Self { summary, file: Arc::clone(&self.file) }))
+    }
+
+    /// An estimate of the space that the hidden spans take. Reads only the blocks at their edges.
+    pub(crate) fn hidden_bytes(&self) -> Result<u64, EngineError> {
+        let mut bytes = 0;
+        for span in self.summary.hidden.iter() {
+            bytes += self.offset_of(&span.end)?.saturating_sub(self.offset_of(&span.start)?);
+        }
+        Ok(bytes)
+    }
+
+    /// Where the entries from `key` on begin in the file, to within one block.
+    fn offset_of(&self, key: &[u8]) -> Result<u64, EngineError> {
+        if *key > *self.summary.last {
+            return Ok(self.bytes());
+        }
+        let root = self.root()?;
+        let index = self.child(&root, root.search(key), Caching::Keep)?;
+        let extent = self.extent(&mut Decoder::new(index.payload(index.search(key))))?;
+        let data = self.block(extent, Caching::Keep)?;
+        // Large values lie before the block with their keys.
+        for at in data.search(key)..data.count() {
+            if let [LARGE_VALUE, extent @ ..] = data.payload(at) {
+                return Ok(self.extent(&mut Decoder::new(extent))?.offset);
+            }
+        }
+        Ok(extent.offset)
     }
 
     /// The length of the file.
     pub(crate) fn bytes(&self) -> u64 {
-        self.summary.root.end()
+        self.file.bytes
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Entry>, EngineError> {
@@ -128,14 +187,14 @@ impl Table {
     }
 
     fn root(&self) -> Result<Cow<'_, Block>, EngineError> {
-        if let Some(root) = self.root.get() {
+        if let Some(root) = self.file.root.get() {
             return Ok(Cow::Borrowed(root));
         }
         let root = self.block(self.summary.root, Caching::Keep)?;
-        if self.summary.root.bytes > KEPT_ROOT_BYTES_MAX {
+        if root.bytes().len() > KEPT_ROOT_BYTES_MAX {
             return Ok(Cow::Owned(root));
         }
-        Ok(Cow::Borrowed(self.root.get_or_init(|| root)))
+        Ok(Cow::Borrowed(self.file.root.get_or_init(|| root)))
     }
 
     fn entry(&self, data: &Block, at: usize) -> Result<Entry, EngineError> {
@@ -165,16 +224,16 @@ impl Table {
             return load();
         }
         let id = BlockId { table: self.summary.number, offset: extent.offset };
-        match self.directory.cache.get(id) {
+        match self.file.directory.cache.get(id) {
             Some(block) => Ok(block),
-            None => load().inspect(|block| self.directory.cache.insert(id, block)),
+            None => load().inspect(|block| self.file.directory.cache.insert(id, block)),
         }
     }
 
     /// Reads and verifies an extent. No other function reads the file.
     fn read(&self, extent: Extent) -> Result<Bytes, EngineError> {
         let mut bytes = vec![0; extent.bytes as usize];
-        if self.file.read_at(extent.offset, &mut bytes)? < bytes.len() {
+        if self.file.handle.read_at(extent.offset, &mut bytes)? < bytes.len() {
             return Err(self.damaged(Damage::Length));
         }
         match bytes.split_last_chunk() {
@@ -182,20 +241,25 @@ impl Table {
                 if *sum == checksum(self.summary.number, extent.offset, content) =>
             {
                 bytes.truncate(content.len());
-                Ok(bytes.into())
+                match self.summary.format {
+                    Format::One => Ok(bytes.into()),
+                    Format::Two => compression::unpack(bytes)
+                        .map(Bytes::from)
+                        .map_err(|damage| self.damaged(damage)),
+                }
             }
             _ => Err(self.damaged(Damage::Checksum(extent.offset))),
         }
     }
 
     fn damaged(&self, damage: Damage) -> EngineError {
-        damage.in_file(&self.directory.table_path(self.summary.number))
+        damage.in_file(&self.file.directory.table_path(self.summary.number))
     }
 }
 
-impl Drop for Table {
+impl Drop for TableFile {
     fn drop(&mut self) {
-        self.directory.table_closed(self.bytes());
+        self.directory.table_closed(self.bytes);
     }
 }
 

@@ -63,6 +63,13 @@ fn write(engine: &mut Engine, model: &mut Model, random: &mut Random, key: Bytes
     }
 }
 
+fn delete_span(engine: &mut Engine, model: &mut Model, numbers: std::ops::Range<usize>) {
+    let span = key(numbers.start)..key(numbers.end);
+    engine.writer.upgrade_format();
+    engine.writer.delete_span(&span.start, &span.end);
+    model.retain(|key, _| !span.contains(key));
+}
+
 fn flush(engine: &mut Engine) -> Result<(), EngineError> {
     engine.flusher.flush(engine.writer.seal())
 }

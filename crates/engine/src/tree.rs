@@ -7,6 +7,7 @@ use crate::directory::Directory;
 use crate::error::EngineError;
 use crate::manifest::{LEVELS, Manifest};
 use crate::run::Run;
+use crate::spans::Spans;
 use crate::table::{Summary, Table};
 
 #[derive(Clone)]
@@ -31,14 +32,26 @@ impl Tree {
         Ok(Self { fresh, levels })
     }
 
-    pub(crate) fn manifest(&self, next_table: u64) -> Manifest {
+    pub(crate) fn manifest(&self, directory: &Directory) -> Manifest {
         let summaries = |run: &Run| run.iter().map(|table| table.summary.clone()).collect();
-        Manifest { next_table, runs: self.runs().map(summaries).collect() }
+        Manifest {
+            format: directory.format(),
+            next_table: directory.next_table_number(),
+            runs: self.runs().map(summaries).collect(),
+        }
     }
 
     /// The newest first.
     pub(crate) fn runs(&self) -> impl Iterator<Item = &Run> {
         self.fresh.iter().chain(&self.levels)
+    }
+
+    /// Deletes spans from all runs. Adds the numbers of the tables that vanish to `dropped`.
+    pub(crate) fn delete(&mut self, spans: &Spans, dropped: &mut BTreeSet<u64>) {
+        for run in self.fresh.iter_mut().chain(&mut self.levels) {
+            run.delete(spans, dropped);
+        }
+        self.fresh.retain(|run| !run.is_empty());
     }
 
     /// Takes out the tables with these numbers.

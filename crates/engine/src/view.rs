@@ -13,6 +13,7 @@ use crate::directory::Directory;
 use crate::error::EngineError;
 use crate::lock;
 use crate::scan::Scan;
+use crate::spans::Spans;
 use crate::tree::Tree;
 
 /// Reads of the key space. Returned bytes may share a block of a few kilobytes, so copy the ones
@@ -35,7 +36,7 @@ pub trait Read {
 #[derive(Clone)]
 pub struct Reader {
     published: Arc<Mutex<View>>,
-    directory: Arc<Directory>,
+    pub(crate) directory: Arc<Directory>,
 }
 
 /// The key space at one publication. A view blocks nothing, but keeps the buffers of its moment in
@@ -98,8 +99,13 @@ impl Reader {
 
 impl Base {
     pub(crate) fn get(&self, top: &Buffer, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        if let Some(entry) = once(top).chain(&self.sealed).find_map(|buffer| buffer.get(key)) {
-            return Ok(entry.value);
+        for buffer in once(top).chain(&self.sealed) {
+            if let Some(entry) = buffer.get(key) {
+                return Ok(entry.value);
+            }
+            if buffer.deleted.containing(key).is_some() {
+                return Ok(None);
+            }
         }
         for table in self.tree.runs().filter_map(|run| run.table_for(key)) {
             if let Some(entry) = table.get(key)? {
@@ -116,10 +122,19 @@ impl Base {
         start: &[u8],
         end: &[u8],
     ) -> Scan<'a> {
-        let buffers = once(top).chain(&self.sealed).filter_map(|buffer| buffer.cursor(direction));
+        let mut cursors = Vec::new();
+        // What the layers so far hide in all older ones.
+        let mut deleted = Spans::default();
+        for buffer in once(top).chain(&self.sealed) {
+            cursors.extend(buffer.cursor(direction).map(|cursor| deleted.mask(cursor, direction)));
+            if !buffer.deleted.is_empty() {
+                deleted = deleted.with(buffer.deleted.within(start, end));
+            }
+        }
         let runs = self.tree.runs().filter(|run| !run.overlapping(start, end).is_empty());
-        let cursors = buffers.chain(runs.map(|run| run.cursor(direction, Caching::Keep)));
-        Scan::new(cursors.collect(), direction, start, end)
+        cursors
+            .extend(runs.map(|run| deleted.mask(run.cursor(direction, Caching::Keep), direction)));
+        Scan::new(cursors, direction, start, end)
     }
 }
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use crate::buffer::Buffer;
 use crate::cursor::Direction;
 use crate::error::EngineError;
+use crate::manifest::Format;
 use crate::scan::Scan;
 use crate::view::{Read, Reader};
 
@@ -48,6 +49,30 @@ impl Writer {
     /// As `put`.
     pub fn delete(&mut self, key: Bytes) {
         self.write(&key, None);
+    }
+
+    /// Removes the keys in `[start, end)` without reading the disk. The flush frees the tables
+    /// within the span, and compaction the rest.
+    ///
+    /// # Panics
+    /// Before [`upgrade_format`](Self::upgrade_format).
+    pub fn delete_span(&mut self, start: &[u8], end: &[u8]) {
+        assert!(self.is_upgraded(), "format 1 cannot record the deletion of a span");
+        if start < end {
+            self.buffer.delete_span(Bytes::copy_from_slice(start)..Bytes::copy_from_slice(end));
+        }
+    }
+
+    /// Switches the engine to format 2, which programs with only format 1 refuse. New tables are
+    /// then compressed, and compaction converts the others. The switch becomes durable with the next
+    /// change of the files, and cannot be undone.
+    pub fn upgrade_format(&self) {
+        self.reader.directory.upgrade_format();
+    }
+
+    /// Whether the engine writes format 2.
+    pub fn is_upgraded(&self) -> bool {
+        self.reader.directory.format() == Format::Two
     }
 
     fn write(&mut self, key: &[u8], value: Option<&[u8]>) {

@@ -6,10 +6,14 @@ use bytes::Bytes;
 use quorate_disk::File;
 
 use super::block::BlockBuilder;
-use super::{Extent, INLINE_VALUE, LARGE_VALUE, Summary, TOMBSTONE, Table, checksum, filter};
+use super::{
+    Extent, INLINE_VALUE, LARGE_VALUE, Summary, TOMBSTONE, Table, checksum, compression, filter,
+};
 use crate::cursor::Entry;
 use crate::directory::Directory;
 use crate::error::EngineError;
+use crate::manifest::Format;
+use crate::spans::Spans;
 
 /// Bytes that are collected for one write.
 const WRITE_BYTES: usize = 512 << 10;
@@ -35,6 +39,9 @@ pub(crate) struct TableBuilder {
 struct Output {
     file: Box<dyn File>,
     number: u64,
+    format: Format,
+    /// For compression.
+    scratch: Vec<u8>,
     pending: Vec<u8>,
     written_bytes: u64,
     synced_bytes: u64,
@@ -49,7 +56,15 @@ impl TableBuilder {
         let file = directory.create_table(number)?;
         Ok(Self {
             directory: Arc::clone(directory),
-            output: Output { file, number, pending: Vec::new(), written_bytes: 0, synced_bytes: 0 },
+            output: Output {
+                file,
+                number,
+                format: directory.format(),
+                scratch: Vec::new(),
+                pending: Vec::new(),
+                written_bytes: 0,
+                synced_bytes: 0,
+            },
             block_bytes,
             data: BlockBuilder::default(),
             index: BlockBuilder::default(),
@@ -109,6 +124,8 @@ impl TableBuilder {
             tombstones: self.tombstones,
             first: self.first.expect("a table has an entry"),
             last: self.last[..].into(),
+            format: self.output.format,
+            hidden: Spans::default(),
         };
         Ok(Table::new(self.directory, self.output.file, summary))
     }
@@ -140,6 +157,9 @@ impl Output {
     fn append(&mut self, put_content: impl FnOnce(&mut Vec<u8>)) -> Extent {
         let (offset, start) = (self.length(), self.pending.len());
         put_content(&mut self.pending);
+        if self.format == Format::Two {
+            compression::pack(&mut self.pending, start, &mut self.scratch);
+        }
         let sum = checksum(self.number, offset, &self.pending[start..]);
         self.pending.extend_from_slice(&sum);
         Extent { offset, bytes: self.length() - offset }

@@ -18,7 +18,11 @@ fn at_every_point(arm: impl Fn(&MemoryDisk, u64), check: impl Fn(Interrupted)) {
         let mut engine = create(&disk).unwrap();
         let (mut flushed, mut written) = (Model::new(), Model::new());
         arm(&disk, point);
-        let outcome = (0..8).try_for_each(|round| {
+        let outcome = (0..10).try_for_each(|round| {
+            // The last rounds convert the tables to format 2.
+            if round >= 8 {
+                delete_span(&mut engine, &mut written, [5..30, 0..50][round - 8].clone());
+            }
             for step in 0..8 {
                 write(&mut engine, &mut written, &mut random, key((round * 3 + step * 7) % 50));
             }
@@ -159,13 +163,21 @@ fn finds_damage(disk: &MemoryDisk, model: &Model) -> bool {
 #[test]
 fn a_flipped_bit_in_any_byte_is_reported_and_uncovers_no_old_value() {
     let (disk, model) = two_tables();
-    assert!(!finds_damage(&disk, &model));
     // Reads do not need every byte of the hidden table.
-    for (path, bytes) in files(&disk).into_iter().skip(1) {
+    flip_each_byte(&disk, &model, 1);
+    let mut engine = open(&disk).unwrap();
+    engine.writer.upgrade_format();
+    settle(&mut engine).unwrap();
+    flip_each_byte(&disk, &model, 0);
+}
+
+fn flip_each_byte(disk: &MemoryDisk, model: &Model, skipped_files: usize) {
+    assert!(!finds_damage(disk, model));
+    for (path, bytes) in files(disk).into_iter().skip(skipped_files) {
         for at in 0..bytes.len() as u64 {
             let disk = disk.fork();
             disk.flip_bit(&path, at, at as u8 % 8).unwrap();
-            assert!(finds_damage(&disk, &model), "{path:?} at {at}");
+            assert!(finds_damage(&disk, model), "{path:?} at {at}");
         }
     }
 }

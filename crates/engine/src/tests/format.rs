@@ -1,4 +1,4 @@
-//! The bytes of format 1, and fuzzing of its parsers behind valid checksums.
+//! The bytes of each format, and fuzzing of their parsers behind valid checksums.
 
 use super::*;
 
@@ -32,6 +32,32 @@ const MANIFEST_CONTENT: &[u8] = b"QRTE\x01\0\0\0\x02\
     \x01\x00\x25\x0e\x01\x00\x01a\x01a\
     \0\0\0\0\0\0\0";
 
+/// Format 2, with the same tables of format 1. The span from `b` to `c` is hidden.
+const HIDING_MANIFEST: &[u8] = b"QRTE\x02\0\0\0\x02\
+    \x01\x01\xc1\x01\x10\x02\x01\x01a\x01c\x01\0\0\0\x01\x01b\x01c\
+    \x01\x00\x25\x0e\x01\x00\x01a\x01a\x01\0\0\0\0\
+    \0\0\0\0\0\0\0";
+
+/// The same table in format 2. Only its large value is compressed.
+const PACKED_PARTS: [&[u8]; 5] = [
+    b"\x81\x01\x1fL\x01\0\x67\x60LLLLLL\x01",
+    b"\x01a\0\x01b\x01small\x01c\x02\0\x13\x03\0\0\0\x0b\0\0\0\x10\0\0\0\0",
+    b"\x01c\x13\x21\x04\0\0\0\0",
+    b"\0\xa0\xa5\x69\x2a\x25\x06\0\0\0\0",
+    b"\x01c\x34\x0d\x41\x0f\x06\0\0\0\0",
+];
+
+const PACKED_MANIFEST: &[u8] = b"QRTE\x02\0\0\0\x02\
+    \x01\x01\x50\x0f\x02\x01\x01a\x01c\x02\0\0\0\0\
+    \0\0\0\0\0\0\0";
+
+fn packed_sample() -> MemoryDisk {
+    let disk = sample();
+    replace_file(&disk, Path::new(MANIFEST), &manifest_file(PACKED_MANIFEST));
+    replace_file(&disk, Path::new(TABLE), &table_file(&PACKED_PARTS));
+    disk
+}
+
 fn manifest_file(content: &[u8]) -> Vec<u8> {
     [content, &crc32c::crc32c(content).to_le_bytes()].concat()
 }
@@ -54,10 +80,33 @@ fn the_bytes_of_a_manifest_and_a_table() {
 }
 
 #[test]
+fn the_bytes_of_a_hidden_span() {
+    let disk = sample();
+    let mut engine = open(&disk).unwrap();
+    engine.writer.upgrade_format();
+    engine.writer.delete_span(b"b", b"c");
+    flush(&mut engine).unwrap();
+    assert_eq!(files(&disk)[Path::new(MANIFEST)], manifest_file(HIDING_MANIFEST));
+}
+
+/// Another version of the compressor may write other bytes, so this only reads.
+#[test]
+fn the_bytes_of_a_compressed_table() {
+    let read = |disk| content(&open(&disk).unwrap().writer).unwrap();
+    assert_eq!(read(packed_sample()), read(sample()));
+}
+
+#[test]
+#[should_panic(expected = "format 1 cannot")]
+fn format_1_deletes_no_span() {
+    open(&sample()).unwrap().writer.delete_span(b"a", b"b");
+}
+
+#[test]
 fn a_newer_format_is_refused_by_its_number() {
     let disk = sample();
-    replace_file(&disk, Path::new(MANIFEST), &manifest_file(b"QRTE\x02\0\0\0"));
-    assert!(matches!(open(&disk), Err(EngineError::NewerFormat { found: 2, known: 1, .. })));
+    replace_file(&disk, Path::new(MANIFEST), &manifest_file(b"QRTE\x03\0\0\0"));
+    assert!(matches!(open(&disk), Err(EngineError::NewerFormat { found: 3, known: 2, .. })));
 }
 
 fn read_with(sample: &MemoryDisk, path: &str, bytes: &[u8]) -> Result<(), EngineError> {
@@ -71,22 +120,27 @@ fn read_with(sample: &MemoryDisk, path: &str, bytes: &[u8]) -> Result<(), Engine
 #[test]
 fn fuzz_engine_manifest() {
     let disk = sample();
-    quorate_fuzz::fuzz(5, &[MANIFEST_CONTENT], |input| {
+    quorate_fuzz::fuzz(5, &[MANIFEST_CONTENT, HIDING_MANIFEST], |input| {
         read_with(&disk, MANIFEST, &manifest_file(input)).is_ok()
     });
 }
 
 #[test]
 fn fuzz_engine_blocks() {
-    let disk = sample();
-    for (at, block) in TABLE_PARTS.into_iter().enumerate().skip(1) {
+    fuzz_parts(&sample(), TABLE_PARTS, 1..5);
+    fuzz_parts(&packed_sample(), PACKED_PARTS, 0..2);
+}
+
+fn fuzz_parts(disk: &MemoryDisk, valid: [&[u8]; 5], places: std::ops::Range<usize>) {
+    for at in places {
+        let block = valid[at];
         quorate_fuzz::fuzz(20, &[block], |input| {
             // The extents of the other blocks must stay valid.
             let mut input = input.to_vec();
             input.resize(block.len(), 0);
-            let mut parts = TABLE_PARTS;
+            let mut parts = valid;
             parts[at] = &input;
-            read_with(&disk, TABLE, &table_file(&parts)).is_ok()
+            read_with(disk, TABLE, &table_file(&parts)).is_ok()
         });
     }
 }

@@ -35,21 +35,34 @@ fn compare(read: &impl Read, model: &Model, random: &mut Random, keys: usize) {
     }
 }
 
-fn run(seed: u64) {
+/// Like `write`, but in format 2 it sometimes deletes a span instead.
+fn change(engine: &mut Engine, model: &mut Model, random: &mut Random, number: usize) {
+    if engine.writer.is_upgraded() && random.below(60) == 0 {
+        let length = *random.choose(&[0, 1, 2, 3, 10, 10, 40, 400]);
+        delete_span(engine, model, number..number + length);
+    } else {
+        write(engine, model, random, key(number));
+    }
+}
+
+fn run(seed: u64, upgrade_at: usize) {
     let (disk, random) = (MemoryDisk::new(seed), &mut Random::new(seed));
     let keys = [20, 300, 1500][seed as usize % 3];
     let mut engine = create(&disk).unwrap();
     let [mut written, mut published, mut durable] = [const { Model::new() }; 3];
     let mut sealed = VecDeque::new();
     let mut old = (engine.reader.view(), Model::new());
-    for _ in 0..800 {
+    for round in 0..800 {
+        if round >= upgrade_at {
+            engine.writer.upgrade_format();
+        }
         match random.below(100) {
             0..3 => {
                 let (fork, before) = (engine.writer.fork(), written.clone());
                 let parent = std::mem::replace(&mut engine.writer, fork);
                 for _ in 0..random.below(300) {
-                    let key = key(random.below(keys));
-                    write(&mut engine, &mut written, random, key);
+                    let number = random.below(keys);
+                    change(&mut engine, &mut written, random, number);
                 }
                 let fork = std::mem::replace(&mut engine.writer, parent);
                 compare(&fork, &written, random, keys);
@@ -59,7 +72,7 @@ fn run(seed: u64) {
             3..30 => {
                 let (first, stride) = (random.below(keys), *random.choose(&[1, 1, 37]));
                 for step in 0..*random.choose(&[1, 1, 1, 2, 5, 5, 20, 150]) {
-                    write(&mut engine, &mut written, random, key((first + step * stride) % keys));
+                    change(&mut engine, &mut written, random, (first + step * stride) % keys);
                 }
             }
             30..35 => {
@@ -100,7 +113,8 @@ fn run(seed: u64) {
 fn writer_and_views_agree_with_a_map() {
     for seed in 0..quorate_fuzz::number("QUORATE_SEEDS", 6) {
         println!("seed {seed}");
-        run(seed);
+        run(seed, usize::MAX);
+        run(seed, 150);
     }
 }
 

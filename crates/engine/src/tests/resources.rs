@@ -140,3 +140,71 @@ fn values_of_megabytes_survive_compaction_on_a_real_disk() {
     let engine = Engine::open(disk, directory.path(), Config::tiny()).unwrap();
     assert!(content(&engine.writer).unwrap() == model);
 }
+
+#[test]
+fn compaction_compresses_old_tables_after_the_upgrade() {
+    let (disk, mut engine) = loaded(200);
+    let before = files(&disk);
+    let plain_bytes = table_bytes(&disk);
+    let model = content(&engine.writer).unwrap();
+    engine.writer.fork().upgrade_format();
+    settle(&mut engine).unwrap();
+    assert_eq!(unchanged_files(&disk, &before), 0);
+    assert!(table_bytes(&disk) < plain_bytes / 2);
+    let engine = open(&disk).unwrap();
+    assert!(engine.writer.is_upgraded());
+    assert_eq!(content(&engine.writer).unwrap(), model);
+}
+
+#[test]
+fn the_deletion_of_a_span_frees_its_tables_without_a_read() {
+    let (disk, mut engine) = loaded(400);
+    let loaded_bytes = table_bytes(&disk);
+    let mut model = content(&engine.writer).unwrap();
+    disk.fail_read(0);
+    delete_span(&mut engine, &mut model, 3..397);
+    flush(&mut engine).unwrap();
+    assert!(open(&disk).is_err(), "this is the first read");
+    assert!(table_bytes(&disk) < loaded_bytes / 2);
+    assert_eq!(content(&open(&disk).unwrap().writer).unwrap(), model);
+}
+
+#[test]
+fn a_table_is_rewritten_only_when_much_of_it_is_hidden() {
+    for value_words in [6, 20] {
+        let (disk, mut engine) = loaded(0);
+        let mut random = Random::new(1);
+        engine.writer.upgrade_format();
+        for number in 0..10 {
+            let value = (0..value_words).flat_map(|_| random.number().to_le_bytes());
+            engine.writer.put(key(number), value.collect());
+        }
+        flush(&mut engine).unwrap();
+        let loaded_bytes = table_bytes(&disk);
+        let [after_one, after_most] = [2, 9].map(|end| {
+            engine.writer.delete_span(&key(1), &key(end));
+            flush(&mut engine).unwrap();
+            settle(&mut engine).unwrap();
+            table_bytes(&disk)
+        });
+        assert_eq!(after_one, loaded_bytes);
+        assert!(after_most < loaded_bytes / 3);
+    }
+}
+
+#[test]
+fn a_running_compaction_does_not_bring_back_a_deleted_span() {
+    for span in [3..9, 0..50] {
+        let (disk, mut engine) = one_level();
+        let mut model = content(&engine.writer).unwrap();
+        engine.writer.upgrade_format();
+        assert_eq!(engine.flusher.maintain().unwrap(), Maintained::More);
+        delete_span(&mut engine, &mut model, span);
+        engine.writer.put(key(5), key(5));
+        model.insert(key(5), key(5));
+        flush(&mut engine).unwrap();
+        settle(&mut engine).unwrap();
+        assert_eq!(content(&engine.writer).unwrap(), model);
+        assert_eq!(engine.reader.disk_bytes(), table_bytes(&disk));
+    }
+}
