@@ -277,3 +277,16 @@ tests:
             exp_annotations:
               summary: "A replication slot of Quorate is invalid"
               description: "Drop it, and start its consumer again with a new copy of the tables."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_sql_other_clusters{job="quorate-sql", cluster="main", instance="n1"}', values: "0x19 1x15" }
+    alert_rule_test:
+      - { alertname: QuorateSqlSecondCluster, eval_time: 19m, exp_alerts: [] }
+      - alertname: QuorateSqlSecondCluster
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { cluster: main, job: quorate-sql, instance: n1, severity: critical }
+            exp_annotations:
+              summary: "Quorate node n1 has met a second cluster"
+              description: "Clients may have written to both. Run `quorate sql doctor`, and keep all data directories."

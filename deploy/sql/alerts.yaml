@@ -73,6 +73,13 @@ groups:
           summary: "Quorate node {{ $labels.instance }} has found a replica that differs"
           description: "Its log names the range. Check the disks and the memory of its nodes."
 
+      - alert: QuorateSqlSecondCluster
+        expr: quorate_sql_other_clusters > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Quorate node {{ $labels.instance }} has met a second cluster"
+          description: "Clients may have written to both. Run `quorate sql doctor`, and keep all data directories."
+
       - alert: QuorateSqlDataDamaged
         expr: quorate_sql_damaged == 1
         for: 2m

@@ -11,6 +11,8 @@
 //! A node shows a cluster only after it has stored it. So the decider's write is the one point of
 //! commitment: a crash before it leaves nothing, and after it the surveys finish the work.
 
+pub(crate) mod other_clusters;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

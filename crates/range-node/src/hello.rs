@@ -9,7 +9,7 @@ use quorate_net::socket::Socket;
 use quorate_net::tls::{self, Stream, TlsClient};
 use quorate_range_cluster::PROTOCOL_VERSION;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
@@ -135,6 +135,14 @@ impl Connection {
 pub(crate) fn encode(message: &impl Serialize) -> Vec<u8> {
     let body = postcard::to_allocvec(message).expect("plain data");
     [MAGIC, &VERSIONS, &frame::header(&body), &body].concat()
+}
+
+/// Reads a field that was added at the very end of a message. Older programs send the message
+/// without it, and ignore it.
+pub(crate) fn appended<'a, D: Deserializer<'a>, T: Deserialize<'a> + Default>(
+    input: D,
+) -> Result<T, D::Error> {
+    Ok(T::deserialize(input).unwrap_or_default())
 }
 
 /// How a process connects to peer ports. Rosters bring addresses that no flag has named.

@@ -9,7 +9,7 @@ use quorate_range_placement::Roster;
 use tokio::time::sleep;
 
 use crate::error::NodeError;
-use crate::joining::{APPLICATION_INTERVAL, Recall};
+use crate::joining::APPLICATION_INTERVAL;
 use crate::shared::{Shared, State};
 
 /// Lets the command that has finished a recovery receive its answer.
@@ -34,10 +34,10 @@ pub(crate) async fn keep_stored(shared: Arc<Shared>, mut stored: Arc<Roster>) {
 /// Fails if the node must stop for good.
 pub(crate) fn check(state: &State) -> Result<(), NodeError> {
     state.file.check()?;
-    // A cluster that has ever had a second node was not founded by accident.
-    let is_single = state.profile.roster().is_some_and(|roster| roster.last_node.0 == 1);
-    match state.recall.clone().filter(|_| is_single) {
-        Some(Recall { cluster, caller }) => Err(NodeError::Stray { cluster, caller }),
+    match state.other_clusters.yields_to.clone() {
+        Some(meeting) => {
+            Err(NodeError::Stray { cluster: meeting.cluster, caller: meeting.address })
+        }
         None => Ok(()),
     }
 }

@@ -2,6 +2,7 @@
 //! scrape builds its own registry.
 
 use std::collections::BTreeSet;
+use std::time::Instant;
 
 use prometheus_client::encoding::text::{encode, encode_registry};
 use prometheus_client::metrics::counter::ConstCounter;
@@ -75,6 +76,8 @@ impl MetricsPage {
         self.gauge("damaged", help, state.file.successor.is_some());
         let help = "Replacements of this directory's damaged data in the last 7 days";
         self.gauge("recent_healings", help, state.file.recent_healings(unix_ms()));
+        let help = "Other clusters that shared an address with this one in the last 15 minutes";
+        self.gauge("other_clusters", help, state.other_clusters.recent(Instant::now()).len());
         let help = "When --cert-file expires, in seconds since 1970; 0 without a certificate";
         let expires = flags.cert_file.as_deref().and_then(certificate_expires);
         self.gauge("certificate_expiry_timestamp_seconds", help, expires.unwrap_or(0));

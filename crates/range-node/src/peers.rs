@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 use crate::address::{Address, AddressError};
 use crate::admin;
 use crate::driver::Event;
-use crate::founding::Profile;
+use crate::founding::{Profile, other_clusters};
 use crate::hello::{self, Connection, HelloError, Request};
 use crate::joining::Recall;
 use crate::link::{Closed, Link};
@@ -209,12 +209,7 @@ async fn knock(shared: &Shared, address: &Address) -> Result<NodeNumber, LinkErr
 fn meet(shared: &Shared, other: &Profile) -> Result<NodeNumber, LinkError> {
     let (own, theirs) = (shared.profile(), other.roster().ok_or(LinkError::NotOpen)?);
     let Some(ours) = own.roster().filter(|ours| ours.cluster == theirs.cluster) else {
-        let address = own.address.to_string();
-        if theirs.members().any(|it| it.address == address && it.incarnation != own.incarnation) {
-            let recall = Recall { cluster: theirs.cluster, caller: other.address.clone() };
-            shared.state().recall = Some(recall);
-            shared.news.notify_waiters();
-        }
+        meet_stranger(shared, &own, other, theirs);
         let ours = own.roster().ok_or(LinkError::NotOpen)?.cluster;
         return Err(LinkError::OtherCluster { ours, theirs: theirs.cluster });
     };
@@ -228,6 +223,19 @@ fn meet(shared: &Shared, other: &Profile) -> Result<NodeNumber, LinkError> {
         shared.state().moved.insert(record.number, other.address.clone());
     }
     Ok(record.number)
+}
+
+/// Notes a node of a cluster to which this node does not belong.
+fn meet_stranger(shared: &Shared, own: &Profile, other: &Profile, theirs: &Roster) {
+    if other_clusters::claims(theirs, own) {
+        shared.state().recall =
+            Some(Recall { cluster: theirs.cluster, caller: other.address.clone() });
+    }
+    let news = shared.state().other_clusters.meet(own, other, Instant::now());
+    if let Some(meeting) = news {
+        tracing::error!("this node {}: {}", meeting.describe(), other_clusters::REMEDY);
+    }
+    shared.news.notify_waiters();
 }
 
 /// Whether their roster brings an excluded node back, which only a further recovery may do. If both

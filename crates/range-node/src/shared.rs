@@ -13,6 +13,7 @@ use crate::directory::Directory;
 use crate::driver::{Event, Events};
 use crate::error::NodeError;
 use crate::flags::StartFlags;
+use crate::founding::other_clusters::OtherClusters;
 use crate::founding::{Obstacle, Profile, Standing};
 use crate::guest::Guest;
 use crate::hello::Dialer;
@@ -31,7 +32,7 @@ pub(crate) struct Shared {
     pub(crate) dialer: Dialer,
     pub(crate) metrics: Metrics,
     pub(crate) state: Mutex<State>,
-    /// Signals a new roster, a recall, and opened data.
+    /// Signals a new roster, a node of another cluster, and opened data.
     pub(crate) news: Notify,
 }
 
@@ -42,6 +43,7 @@ pub(crate) struct State {
     pub(crate) file: NodeFile,
     pub(crate) last_init: Option<Instant>,
     pub(crate) recall: Option<Recall>,
+    pub(crate) other_clusters: OtherClusters,
     /// Members that have shown another address than the roster's. The change of the roster needs a
     /// quorum, which may need them.
     pub(crate) moved: BTreeMap<NodeNumber, Address>,
@@ -68,10 +70,20 @@ pub(crate) enum Data {
 
 impl State {
     pub(crate) fn new(profile: Profile, file: NodeFile) -> Self {
-        let (last_init, recall, moved, is_stopping, reopenings) = Default::default();
+        let (last_init, recall, other_clusters, moved, is_stopping, reopenings) =
+            Default::default();
         let data = Data::Closed;
-        let mut state =
-            Self { profile, file, last_init, recall, moved, data, is_stopping, reopenings };
+        let mut state = Self {
+            profile,
+            file,
+            last_init,
+            recall,
+            other_clusters,
+            moved,
+            data,
+            is_stopping,
+            reopenings,
+        };
         state.update_profile();
         state
     }

@@ -160,6 +160,29 @@ async fn nodes_and_init_need_certificates_of_the_cluster() {
     assert_ended(&doctor, 0, &format!("node 2 ({}) (--cert-file) expires in 0 days", b.peer));
 }
 
+#[tokio::test]
+async fn former_peers_without_a_certificate_cannot_disturb_a_new_cluster() {
+    let (mut nodes, signer) = (Node::group::<3>(), certificates());
+    nodes.iter_mut().for_each(Node::start);
+    assert_ended(&nodes[0].init(&[]).await, 0, "is founded");
+    for node in &nodes {
+        node.until_ready().await;
+    }
+    let [mut a, b, c] = nodes;
+    a.kill();
+    fs::remove_dir_all(a.data_directory()).unwrap();
+    a.flags = vec![
+        file_flag("peer-cert-file", signer.path(), "n-peer.pem"),
+        file_flag("peer-key-file", signer.path(), "n-peer.key"),
+        file_flag("peer-trusted-ca-file", signer.path(), "peer-ca.pem"),
+    ];
+    a.start();
+    b.until_logged("only one side uses TLS").await;
+    c.until_logged("only one side uses TLS").await;
+    a.put("own").await;
+    assert_eq!(a.metric("other_clusters").await, 0);
+}
+
 /// Each change of `stalls` silences the connections that exist, and leaves them open.
 async fn proxy(listener: TcpListener, target: String, stalls: watch::Sender<()>) {
     while let Ok((mut near, _)) = listener.accept().await {

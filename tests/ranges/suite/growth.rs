@@ -9,6 +9,7 @@ use testkit::process::{free_address, until};
 use crate::operator::{Node, assert_ended};
 
 const REMOVED: &str = "is no longer part of its cluster";
+const SECOND_CLUSTER: &str = "has met a second cluster";
 
 fn join(sponsor: &Node) -> Node {
     let mut node = Node::new();
@@ -107,10 +108,29 @@ async fn a_wiped_first_node_returns_and_never_stays_a_cluster_of_its_own() {
     c.kill();
     wipe(&mut a);
     a.start();
-    a.until_ready().await;
+    a.put("stray").await;
     b.start();
+    // One caller may be a forgotten node, so it only raises the alarm.
+    for node in [&a, &b] {
+        node.until_logged(SECOND_CLUSTER).await;
+        assert_eq!(node.metric("other_clusters").await, 1);
+        until_diagnosed(node, SECOND_CLUSTER).await;
+        assert_ended(&node.run("doctor").await, 1, SECOND_CLUSTER);
+    }
+    assert!(a.has("stray").await && !a.has("kept").await);
+    c.start();
     a.until_stopped_for_good("holds a separate cluster of one").await;
+    b.until_ready().await;
+    assert!(b.has("kept").await && !b.has("stray").await);
+    until_diagnosed(&c, SECOND_CLUSTER).await;
 
+    // The manual's way to the writes of the later cluster.
+    let address = std::mem::replace(&mut a.peer, free_address());
+    a.start();
+    assert!(a.has("stray").await);
+    a.peer = address;
+
+    c.kill();
     wipe(&mut a);
     b.until_health(503, "no quorum").await;
     a.start();

@@ -42,7 +42,7 @@ pub(crate) enum Order {
     Recover(recover::Action, Vec<NodeNumber>),
     /// Returns a [`doctor::Diagnosis`], which also says whether these nodes can stop together.
     Examine(Vec<NodeNumber>),
-    /// Returns a [`doctor::SelfReport`], also while the data is closed.
+    /// Returns a [`doctor::Description`], also while the data is closed.
     Describe,
 }
 
@@ -154,7 +154,7 @@ async fn carry_out(shared: &Shared, node: &Node, order: Order) -> Vec<u8> {
 }
 
 fn describe(shared: &Shared) -> Vec<u8> {
-    hello::encode(&Ok::<_, Refusal>(doctor::SelfReport::of(shared)))
+    hello::encode(&Ok::<_, Refusal>(doctor::Description::of(shared)))
 }
 
 /// Calls the applicant back first. With a wrong address it would be of no use, and could replace

@@ -5,6 +5,7 @@ mod nodes;
 mod ranges;
 
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 use futures_util::future::{join, join_all};
 use quorate_net::tls::certificate_expires;
@@ -18,10 +19,11 @@ use super::flags::{DoctorFlags, Format};
 use super::words::{counted, listed, size};
 use super::{Order, Refusal, check_numbers};
 use crate::error::NodeError;
+use crate::founding::other_clusters;
 use crate::guest::Guest;
-use crate::health;
 use crate::shared::Shared;
 use crate::tasks::unix_ms;
+use crate::{health, hello};
 
 /// What only a node's process knows.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -40,10 +42,20 @@ pub(crate) struct SelfReport {
     aside: Vec<String>,
 }
 
+/// A node's answer to [`Order::Describe`].
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Description {
+    report: SelfReport,
+    /// What it has judged itself. Each problem continues a sentence that begins with the node's name.
+    #[serde(deserialize_with = "hello::appended")]
+    findings: Vec<Finding>,
+}
+
 /// The answer of a node's peer port.
 #[derive(Default)]
 struct Visit {
     report: SelfReport,
+    findings: Vec<Finding>,
     /// How far its clock is at least ahead of the examining node's.
     ahead_ms: i64,
 }
@@ -65,7 +77,7 @@ pub(crate) struct Diagnosis {
     safe_to_stop: Vec<NodeNumber>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Finding {
     /// Whether something does not work now. Otherwise it may fail later.
     #[serde(rename = "failure")]
@@ -93,8 +105,21 @@ impl Finding {
     }
 }
 
-impl SelfReport {
+impl Description {
     pub(super) fn of(shared: &Shared) -> Self {
+        let others = shared.state().other_clusters.clone();
+        let now = Instant::now();
+        let meetings = others.recent(now).into_iter().map(|meeting| Finding {
+            is_failure: meeting.is_live(now),
+            problem: meeting.describe(),
+            remedy: other_clusters::REMEDY.into(),
+        });
+        Self { report: SelfReport::of(shared), findings: meetings.collect() }
+    }
+}
+
+impl SelfReport {
+    fn of(shared: &Shared) -> Self {
         let (state, flags) = (shared.state().clone(), &shared.flags);
         let files = [
             ("--peer-cert-file", &flags.security.peer_cert_file),
@@ -135,10 +160,11 @@ async fn visit(shared: &Shared, cluster: u64, node: &NodeRecord) -> Result<Visit
     let address = node.address.parse().map_err(|_| Refusal::UnknownNode(node.number))?;
     let sent = unix_ms();
     let reply = super::ask(&shared.dialer, &address, Some(cluster), &Order::Describe).await;
-    let report: SelfReport = reply.map_err(|error| Refusal::Failed(error.to_string()))?.result?;
+    let Description { report, findings } =
+        reply.map_err(|error| Refusal::Failed(error.to_string()))?.result?;
     // The node has read its clock at some moment of the call.
     let closest = report.unix_ms.max(sent).min(unix_ms());
-    Ok(Visit { ahead_ms: report.unix_ms.wrapping_sub(closest).cast_signed(), report })
+    Ok(Visit { ahead_ms: report.unix_ms.wrapping_sub(closest).cast_signed(), report, findings })
 }
 
 fn examine(facts: &Facts<'_>, stopping: &[NodeNumber]) -> Diagnosis {

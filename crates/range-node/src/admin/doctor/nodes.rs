@@ -25,6 +25,12 @@ pub(super) fn examine(facts: &Facts<'_>) -> Vec<Finding> {
             Some(report) => findings.extend(condition(record, report, &name)),
         }
         if let Some(Ok(visit)) = facts.visits.get(&record.number) {
+            findings.extend(
+                visit.findings.iter().map(|own| Finding {
+                    problem: format!("{name} {}", own.problem),
+                    ..own.clone()
+                }),
+            );
             findings.extend(process(&visit.report, &name));
             findings.extend(certificates(&visit.report, &name, facts.unix_ms));
         }

@@ -122,3 +122,9 @@ fn problems_of_nodes_name_the_node() {
     finds("(f) has expired", |it| it.visit().report.certificates = [("f".into(), 999)].into());
     finds("expires in 1 day", |it| it.visit().report.certificates = [("f".into(), 90_000)].into());
 }
+
+#[test]
+fn the_report_of_an_older_program_has_no_findings() {
+    let Description { report, findings } = postcard::from_bytes(&[0, 9, 0, 0, 0, 0, 0]).unwrap();
+    assert!(report.unix_ms == 9 && findings.is_empty());
+}
