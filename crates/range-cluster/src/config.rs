@@ -1,5 +1,6 @@
 //! What a node needs from its driver.
 
+use quorate_range_placement::Release;
 use quorate_range_txn::Task;
 
 /// Runs the tasks of a node, and tells the time. No method may block, or poll a task.
@@ -19,6 +20,8 @@ pub trait Runtime: Send + Sync + 'static {
 /// The settings of a node, beside those of its host.
 #[derive(Clone, Debug)]
 pub struct Config {
+    /// The program, and the format level that the data requires at the start.
+    pub release: Release,
     /// The limits of transactions.
     pub transactions: quorate_range_txn::Config,
     /// Bytes above which the ranges that this node leads are split.
@@ -40,6 +43,7 @@ pub struct Config {
 impl Default for Config {
     fn default() -> Self {
         Self {
+            release: Release::current(),
             transactions: quorate_range_txn::Config::default(),
             range_bytes_max: 64 << 20,
             history_ms: 600_000,

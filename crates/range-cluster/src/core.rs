@@ -117,6 +117,7 @@ pub fn start(
     shared.spawn(Shared::cancel_abandoned_merges);
     shared.spawn(Shared::remove_outdated_replicas);
     shared.spawn(Shared::check_ranges);
+    shared.spawn(Shared::raise_levels);
     let mut core = Core {
         host,
         peers: BTreeMap::new(),
@@ -294,6 +295,9 @@ impl Core {
             known.roster = Roster { system, ..Roster::clone(&known.roster) }.into();
         }
         if !Arc::ptr_eq(&known.roster, &self.roster) {
+            if known.roster.level > self.roster.level {
+                self.reports.push(Report::LevelRose(known.roster.level));
+            }
             (self.roster, self.is_roster_new) = (Arc::clone(&known.roster), true);
             drop(known);
             self.follow_roster();

@@ -17,6 +17,7 @@
 //! - Store each new [roster](Outputs::roster), and connect to its members. Exchange rosters when a
 //!   connection opens, because the core ignores the frames of nodes that it does not know.
 //! - Stop for good if the roster excludes this node. Open the node again if it shows a new recovery.
+//! - Watch [`Node::level_to_store`]. Lock older programs out durably, then call [`Node::level_stored`].
 //! - Run the workers as `quorate_range_host` describes.
 //! - To stop the node, drop its core, its workers and its tasks.
 #![forbid(unsafe_code)]
@@ -30,6 +31,7 @@ mod detour;
 mod directory;
 mod environment;
 mod frame;
+mod levels;
 mod load;
 mod merges;
 mod node;
@@ -51,6 +53,7 @@ mod timestamps;
 mod unnested;
 
 pub use quorate_range_host::{Done, HostError, Idle, Job, Lane, News, Setup, Worker, found};
+pub use quorate_range_placement::LevelTooLow;
 
 pub use self::config::{Config, Runtime};
 pub use self::core::{Core, Input, Outputs, Space, Started, start};

@@ -12,7 +12,7 @@ use quorate_range_host::{Command, Request};
 use quorate_range_placement::recovery::{Inventory, Loss, Remedy, assess};
 use quorate_range_placement::system::{self, NodeRefusal, Recovery};
 use quorate_range_placement::{
-    Descriptor, NodeNumber, RangeId, ReplicaId, Roster, Span, Timestamp,
+    Descriptor, FormatLevel, NodeNumber, RangeId, ReplicaId, Roster, Span, Timestamp,
 };
 use serde::{Deserialize, Serialize};
 
@@ -136,6 +136,9 @@ impl Shared {
         {
             return Err(AdminError::Silent(new.number));
         }
+        if roster.level < self.required_level() {
+            roster.level = self.level_of_survivors(&nodes).await?.max(roster.level);
+        }
         let (mut version, mut last_range) = (roster.system.configuration, 0);
         for it in all.iter().flat_map(|it| &it.inventory.replicas) {
             version = version.max(it.last_term).max(it.configuration).max(it.descriptor.generation);
@@ -157,6 +160,19 @@ impl Shared {
             version: version + COUNT_MARGIN,
             inventories: nodes.into_iter().zip(all.into_iter().map(|it| it.inventory)).collect(),
         })
+    }
+
+    /// The lost nodes may have raised the cluster to this level, and written in its formats.
+    async fn level_of_survivors(
+        self: &Arc<Self>,
+        nodes: &[NodeNumber],
+    ) -> Result<FormatLevel, AdminError> {
+        let mut level = self.required_level();
+        for &node in nodes {
+            level =
+                level.min(self.release_of(node).await.ok_or(AdminError::Silent(node))?.required);
+        }
+        Ok(level)
     }
 
     async fn all_holdings(self: &Arc<Self>, node: NodeNumber) -> Result<Holdings, AdminError> {

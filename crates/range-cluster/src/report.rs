@@ -3,7 +3,7 @@
 use std::fmt;
 
 use quorate_range_host::News;
-use quorate_range_placement::{NodeNumber, RangeId, Step};
+use quorate_range_placement::{FormatLevel, NodeNumber, RangeId, Step};
 
 use crate::frame::FrameError;
 use crate::steps::StepError;
@@ -23,6 +23,8 @@ pub enum Report {
     Direct(NodeNumber),
     /// This node sent a frame that cannot be read. Close its connection.
     BadFrame(NodeNumber, FrameError),
+    /// The cluster has reached this format level.
+    LevelRose(FormatLevel),
     /// A step of the placement has ended.
     Step(Step, Result<(), StepError>),
     /// Replicas have different contents.
@@ -39,7 +41,7 @@ impl Report {
     pub fn is_warning(&self) -> bool {
         match self {
             Self::Host(news) => news.is_warning(),
-            Self::Reachable(_) | Self::Direct(_) | Self::Step(..) => false,
+            Self::Reachable(_) | Self::Direct(_) | Self::LevelRose(_) | Self::Step(..) => false,
             Self::Unreachable(_)
             | Self::Relayed(_)
             | Self::BadFrame(..)
@@ -59,6 +61,7 @@ impl fmt::Display for Report {
                 "node {node} answers only through another node: check the network and the certificates"
             ),
             Self::Direct(node) => write!(f, "node {node} answers directly again"),
+            Self::LevelRose(level) => write!(f, "the cluster has risen to format level {level}"),
             Self::BadFrame(node, error) => write!(f, "cannot talk to node {node}: {error}"),
             Self::Step(Step { range, action }, Ok(())) => {
                 write!(f, "range {}: done: {action}", range.id)

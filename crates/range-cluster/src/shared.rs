@@ -10,7 +10,8 @@ use quorate_range_host::{
     Command, HostError, Outcome, Proposal, RangeStatus, Refusal, Reply, Request, States, Stats,
 };
 use quorate_range_placement::{
-    Descriptor, NodeNumber, Process, RangeId, Roster, Step, Timestamp, Unavailable, Witness,
+    Descriptor, FormatLevel, NodeNumber, Process, RangeId, Release, Roster, Step, Timestamp,
+    Unavailable, Witness,
 };
 use quorate_range_txn::{Leadership, Task, Transactions};
 
@@ -75,6 +76,9 @@ pub(crate) struct Knowledge {
     /// The ranges whose replicas differed at this node's last comparison.
     pub(crate) divergent: BTreeSet<RangeId>,
     pub(crate) roster: Arc<Roster>,
+    pub(crate) release: Release,
+    /// The highest format level that all members have offered.
+    pub(crate) offered_by_all: FormatLevel,
     pub(crate) silent_since: BTreeMap<NodeNumber, u64>,
     pub(crate) room_bytes: Option<u64>,
     pub(crate) is_draining: bool,
@@ -166,6 +170,8 @@ impl Shared {
             attended_merges: BTreeSet::new(),
             divergent: BTreeSet::new(),
             roster: roster.clone().into(),
+            release: config.release.clone(),
+            offered_by_all: FormatLevel::ONE,
             silent_since: BTreeMap::new(),
             room_bytes: None,
             is_draining: false,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use quorate_range_host::RangeStatus;
 use quorate_range_placement::{
-    NodeNumber, NodeReport, Policy, Presence, RangeId, RangeReport, Step, Survey, system,
+    NodeNumber, NodeReport, Policy, Presence, RangeId, RangeReport, Release, Step, Survey, system,
 };
 use serde::{Deserialize, Serialize};
 
@@ -67,6 +67,11 @@ impl Shared {
         survey
     }
 
+    /// Asks for a page without replicas.
+    pub(crate) async fn release_of(self: &Arc<Self>, node: NodeNumber) -> Option<Release> {
+        Some(self.page(node, RangeId(u64::MAX)).await?.node.release)
+    }
+
     async fn whole_report(self: &Arc<Self>, node: NodeNumber) -> Option<Box<Page>> {
         let mut whole = self.page(node, RangeId::SYSTEM).await?;
         while let Some(from) = whole.next {
@@ -89,7 +94,7 @@ impl Shared {
         let stored_bytes = self.states.disk_bytes() + host.log_bytes;
         let known = self.known();
         let node = NodeReport {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            release: known.release.clone(),
             uptime_ms: self.runtime.now_ms() - self.started_ms,
             unix_ms: self.runtime.unix_ms(),
             replicas: known.replicas.len(),

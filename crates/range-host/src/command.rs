@@ -5,11 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_raft::Term;
 use quorate_range_mvcc as mvcc;
-use quorate_range_placement::{Descriptor, RangeId, system};
+use quorate_range_placement::{Descriptor, FormatLevel, RangeId, system};
 use serde::{Deserialize, Serialize};
 
 use crate::error::HostError;
-use crate::record::{decode_versioned, encode_versioned};
+use crate::record::{decode_versioned, encode_at};
 
 /// A change of a range.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -44,6 +44,21 @@ pub enum Command {
     },
     /// Adds this many bytes to its size, which a split can only estimate.
     CorrectSize(i64),
+    /// Lets all later entries follow this level. The cluster must have reached it.
+    RaiseLevel(FormatLevel),
+}
+
+impl Command {
+    /// The first level that knows it. An older program then asks for an upgrade, and does not take the
+    /// entry for damage.
+    fn level(&self) -> FormatLevel {
+        match self {
+            Self::RaiseLevel(level) | Self::System(system::Command::RaiseLevel { level, .. }) => {
+                *level
+            }
+            _ => FormatLevel::ONE,
+        }
+    }
 }
 
 /// An entry of a merge. `configuration` is the version that the range must have.
@@ -106,7 +121,10 @@ impl Proposal {
     pub fn new(descriptor: &Descriptor, term: u64, command: Command) -> Self {
         let (term, reshapes) =
             (Term(term), matches!(command, Command::Split { .. } | Command::Merge(_)));
-        let data = encode_versioned(&Guarded { term, generation: descriptor.generation, command });
+        let data = encode_at(
+            command.level(),
+            &Guarded { term, generation: descriptor.generation, command },
+        );
         Self { range: descriptor.id, term, reshapes, is_lazy: false, data: data.into() }
     }
 

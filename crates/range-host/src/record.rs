@@ -7,7 +7,7 @@ use quorate_engine::{Read, Writer};
 use quorate_raft::{Configuration, EntryId, HardState, NodeId, SnapshotMeta};
 use quorate_range_mvcc::RangeState;
 use quorate_range_placement::{
-    Descriptor, MergeRole, NodeNumber, RangeId, ReplicaId, Span, system,
+    Descriptor, FormatLevel, MergeRole, NodeNumber, RangeId, ReplicaId, Span, system,
 };
 use quorate_wal::shared::GroupWrite;
 use serde::de::DeserializeOwned;
@@ -16,8 +16,6 @@ use serde::{Deserialize, Serialize};
 use crate::error::HostError;
 use crate::states::Applied;
 
-/// The format of entries, records and snapshots, and of the rows that they describe.
-const FORMAT_VERSION: u8 = 1;
 /// The first byte of the keys of records.
 const PREFIX: u8 = 0;
 /// Terms for which a record remembers a split.
@@ -151,6 +149,14 @@ impl Record {
         self.applied.configuration = configuration.clone();
     }
 
+    /// Lets the engine use the formats of the range's level. No range reaches a level before every
+    /// node has given up going back.
+    pub(crate) fn upgrade_engine(&self, writer: &Writer) {
+        if self.state.level() >= FormatLevel::TWO {
+            writer.upgrade_format();
+        }
+    }
+
     pub(crate) fn store(&self, writer: &mut Writer) {
         writer.put(self.key(), encode_versioned(self).into());
     }
@@ -169,6 +175,14 @@ impl Record {
     }
 }
 
+/// The engine's keys for these keys of a range.
+pub(crate) fn stored_spans(range: RangeId, keys: &Span) -> Vec<Span> {
+    match range {
+        RangeId::SYSTEM => vec![system::stored_span()],
+        _ => quorate_range_mvcc::stored_spans(keys),
+    }
+}
+
 /// The engine's rows for these keys of a range, from the engine's key `from` on, until they reach
 /// `bytes_max`. Empty at the end.
 pub(crate) fn read_rows(
@@ -178,12 +192,8 @@ pub(crate) fn read_rows(
     from: &[u8],
     bytes_max: usize,
 ) -> Result<Vec<(Bytes, Bytes)>, HostError> {
-    let spans = match range {
-        RangeId::SYSTEM => vec![system::stored_span()],
-        _ => quorate_range_mvcc::stored_spans(keys),
-    };
     let (mut found, mut bytes) = (Vec::new(), 0);
-    for span in spans.iter().filter(|span| *from < *span.end) {
+    for span in stored_spans(range, keys).iter().filter(|span| *from < *span.end) {
         for row in rows.scan(from.max(&span.start), &span.end) {
             let (key, value) = row?;
             bytes += key.len() + value.len();
@@ -197,9 +207,14 @@ pub(crate) fn read_rows(
 }
 
 pub(crate) fn encode_versioned(value: &impl Serialize) -> Vec<u8> {
+    encode_at(FormatLevel::ONE, value)
+}
+
+/// The first byte names the level that a reader must know.
+pub(crate) fn encode_at(level: FormatLevel, value: &impl Serialize) -> Vec<u8> {
     // Most entries fit, and then need no second allocation.
     let mut bytes = Vec::with_capacity(512);
-    bytes.push(FORMAT_VERSION);
+    bytes.push(level.number());
     postcard::to_extend(value, bytes).expect("our types can be encoded")
 }
 
@@ -208,11 +223,11 @@ pub(crate) fn decode_versioned<T: DeserializeOwned>(
     what: &'static str,
 ) -> Result<T, HostError> {
     match *bytes {
-        [FORMAT_VERSION, ref rest @ ..] => {
+        [level, ref rest @ ..] if FormatLevel::known(level).is_some() => {
             postcard::from_bytes(rest).map_err(|_| HostError::Malformed { what })
         }
-        [found, ..] if found > FORMAT_VERSION => {
-            Err(HostError::NewerFormat { what, found, known: FORMAT_VERSION })
+        [found @ 1..=u8::MAX, ..] => {
+            Err(HostError::NewerFormat { what, found, known: FormatLevel::LATEST.number() })
         }
         _ => Err(HostError::Malformed { what }),
     }

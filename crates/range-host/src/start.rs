@@ -80,7 +80,9 @@ pub fn found(setup: &Setup) -> Result<(), HostError> {
         if descriptor.id == RangeId::SYSTEM {
             system::found(&mut engine.writer, roster);
         }
-        let record = Record::new(descriptor, RangeState::default());
+        let mut record = Record::new(descriptor, RangeState::default());
+        record.state.raise_level(roster.level);
+        record.upgrade_engine(&engine.writer);
         record.store(&mut engine.writer);
         log.append(&[record.create_log()])?;
     }

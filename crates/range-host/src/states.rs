@@ -1,13 +1,13 @@
 //! The applied state of all replicas, for readers on any thread.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 
 use quorate_engine::{Reader, View, Writer};
 use quorate_raft::EntryId;
 use quorate_range_mvcc::{Journal, RangeState};
-use quorate_range_placement::{Descriptor, MergeRole, RangeId};
+use quorate_range_placement::{Descriptor, FormatLevel, MergeRole, RangeId};
 
 use crate::record::Record;
 use crate::tombstone::Proof;
@@ -45,11 +45,19 @@ pub struct States {
     replicas: Arc<RwLock<BTreeMap<RangeId, Applied>>>,
     /// No replica is larger. It spares an idle node the search for one.
     bytes_max: Arc<AtomicU64>,
+    /// Likewise, no replica has a lower format level.
+    level_min: Arc<AtomicU8>,
 }
 
 impl States {
     pub(crate) fn new(reader: Reader, journal: Journal) -> Self {
-        Self { reader, journal, replicas: Arc::default(), bytes_max: Arc::default() }
+        Self {
+            reader,
+            journal,
+            replicas: Arc::default(),
+            bytes_max: Arc::default(),
+            level_min: Arc::default(),
+        }
     }
 
     /// A replica and the engine's rows, at the same moment.
@@ -79,6 +87,18 @@ impl States {
         replicas.values().filter(|it| it.state.bytes() > bytes).cloned().collect()
     }
 
+    /// The ranges whose replicas have not reached this level.
+    pub fn below(&self, level: FormatLevel) -> Vec<RangeId> {
+        let replicas = self.replicas.read().expect("no holder panics");
+        if self.level_min.load(Ordering::Relaxed) >= level.number() {
+            return Vec::new();
+        }
+        let lowest = replicas.values().map(|replica| replica.state.level()).fold(level, Ord::min);
+        self.level_min.store(lowest.number(), Ordering::Relaxed);
+        let lagging = replicas.values().filter(|replica| replica.state.level() < level);
+        lagging.map(|replica| replica.descriptor.id).collect()
+    }
+
     /// Where the replicas have written lately.
     pub fn journal(&self) -> &Journal {
         &self.journal
@@ -103,6 +123,7 @@ impl States {
             match records.get(range).filter(|record| record.replacing.is_none()) {
                 Some(record) => {
                     self.bytes_max.fetch_max(record.state.bytes(), Ordering::Relaxed);
+                    self.level_min.fetch_min(record.state.level().number(), Ordering::Relaxed);
                     replicas.insert(*range, record.summary())
                 }
                 None => replicas.remove(range),

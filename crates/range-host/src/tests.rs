@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_disk::{Disk, MemoryDisk, OpenOptions};
 use quorate_range_mvcc::RangeState;
 use quorate_range_placement::{
-    Descriptor, NodeNumber, NodeRecord, NodeState, Process, RangeId, Roster, Span,
+    Descriptor, FormatLevel, NodeNumber, NodeRecord, NodeState, Process, RangeId, Roster, Span,
 };
 use quorate_wal::WalConfig;
 
@@ -60,6 +60,16 @@ fn snapshots_and_records_keep_their_bytes() {
 }
 
 #[test]
+fn the_level_keeps_its_place_in_the_state() {
+    let mut state = RangeState::default();
+    state.correct_size(5);
+    state.raise_level(FormatLevel::TWO);
+    let bytes = postcard::to_allocvec(&state).unwrap();
+    assert_eq!(bytes, [0, 0, 0, 0, 0x85, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 1, 0, 0]);
+    assert_eq!(postcard::from_bytes(&bytes), Ok(state));
+}
+
+#[test]
 fn tombstones_keep_their_bytes() {
     let tombstone =
         Tombstone { range: RangeId(7), replica: 3.into(), remains: Some(Span::new("a", "z")) };
@@ -88,8 +98,10 @@ fn entries_keep_their_bytes_and_name_a_newer_format() {
     let split = Command::Split { key: "m".into(), right: RangeId(8), left_bytes: 300 };
     let entry = Proposal::new(&record().descriptor, 9, split).data;
     assert_eq!(*entry, [1, 9, 4, 2, 1, b'm', 8, 172, 2]);
-    let refused = Guarded::decode(&[2]).unwrap_err().to_string();
-    assert_eq!(refused, "a log entry has format 2, but this program knows only 1: upgrade it");
+    let rise = Proposal::new(&record().descriptor, 9, Command::RaiseLevel(FormatLevel::TWO));
+    assert_eq!(*rise.data, [2, 9, 4, 8, 2]);
+    let refused = Guarded::decode(&[3]).unwrap_err().to_string();
+    assert_eq!(refused, "a log entry has format 3, but this program knows only 2: upgrade it");
 }
 
 /// Regression test: such a node started, and could help to elect a leader without acknowledged writes.

@@ -75,7 +75,8 @@ pub enum Command {
         /// The passes.
         passes: Vec<Pass>,
     },
-    /// Deletes the first rows of a span that is out of use, and leaves no versions.
+    /// Deletes the first rows of a span that is out of use, and leaves no versions. From level 2 on, a
+    /// whole range usually goes at once.
     Erase {
         /// The span.
         span: Span,

@@ -6,7 +6,7 @@ use std::ops::Deref;
 
 use bytes::Bytes;
 use quorate_engine::{Read, Writer};
-use quorate_range_placement::{Span, Timestamp};
+use quorate_range_placement::{FormatLevel, Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::layout::{Table, decode, replaced_at};
@@ -90,6 +90,14 @@ impl Store<'_, &mut Writer> {
         keys_max: usize,
     ) -> Result<Option<Bytes>, StorageError> {
         let Span { start, end } = Table::Heads.span(span);
+        if self.state.level >= FormatLevel::TWO
+            && span.covers(self.span)
+            && let Some(kept_bytes) = self.bytes_beside_heads()?
+        {
+            self.data.delete_span(&start, &end);
+            self.state.bytes = kept_bytes as u64;
+            return Ok(None);
+        }
         let (mut slots, mut bytes, mut resume) = (Vec::new(), 0, None);
         for row in self.data.scan(&start, &end) {
             let (key, value) = row?;
@@ -102,6 +110,22 @@ impl Store<'_, &mut Writer> {
         }
         slots.into_iter().for_each(|slot| self.delete(slot));
         Ok(resume)
+    }
+
+    /// What the range's size would be without its newest versions; `None` if that exceeds a page.
+    fn bytes_beside_heads(&self) -> Result<Option<usize>, StorageError> {
+        let mut bytes = 0;
+        for table in Table::ALL.into_iter().filter(|table| *table != Table::Heads) {
+            let Span { start, end } = table.span(self.span);
+            for row in self.data.scan(&start, &end) {
+                let (key, value) = row?;
+                bytes += key.len() + value.len();
+                if bytes > PAGE_BYTES {
+                    return Ok(None);
+                }
+            }
+        }
+        Ok(Some(bytes))
     }
 
     pub(crate) fn collect(

@@ -1,14 +1,17 @@
 //! The part of a range's state that belongs to no key.
 
+mod stored;
+
 use std::sync::Arc;
 
-use quorate_range_placement::Timestamp;
+use quorate_range_placement::{FormatLevel, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::Pass;
 
 /// Small and replicated. The host stores it with the descriptor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "stored::RangeState", into = "stored::RangeState")]
 pub struct RangeState {
     pub(crate) horizon: Timestamp,
     /// Records of transactions that began before this may be gone. At most `horizon`.
@@ -21,9 +24,21 @@ pub struct RangeState {
     pub(crate) has_batches: bool,
     /// At most one for each node.
     pub(crate) bans: Arc<[Pass]>,
+    pub(crate) level: FormatLevel,
 }
 
 impl RangeState {
+    /// Decides how entries are applied and rows are encoded. Only an entry of the range's log changes
+    /// it, so all replicas switch at the same position.
+    pub fn level(&self) -> FormatLevel {
+        self.level
+    }
+
+    /// Never lowers it. From level 2 on, the engine must be upgraded.
+    pub fn raise_level(&mut self, level: FormatLevel) {
+        self.level = self.level.max(level);
+    }
+
     /// The size of the stored keys and values. After a split, it is an estimate.
     pub fn bytes(&self) -> u64 {
         self.bytes
@@ -53,13 +68,22 @@ impl RangeState {
 
     /// Takes over a neighbour's keys. The merged range refuses all that either side refused.
     pub fn absorb(&mut self, other: &Self) {
-        let Self { horizon, collected, last_commit_one, newest_version, bytes, has_batches, bans } =
-            other;
+        let Self {
+            horizon,
+            collected,
+            last_commit_one,
+            newest_version,
+            bytes,
+            has_batches,
+            bans,
+            level,
+        } = other;
         self.horizon = self.horizon.max(*horizon);
         self.collected = self.collected.max(*collected);
         self.last_commit_one = self.last_commit_one.max(*last_commit_one);
         self.newest_version = self.newest_version.max(*newest_version);
         self.bytes += bytes;
+        self.raise_level(*level);
         self.has_batches |= has_batches;
         bans.iter().for_each(|&pass| self.ban(pass));
     }

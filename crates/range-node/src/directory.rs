@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex};
 
 use quorate_disk::{Disk, DiskError, Lock, OpenOptions};
 use quorate_range_cluster::Setup;
-use quorate_range_placement::NodeNumber;
+use quorate_range_placement::{FormatLevel, NodeNumber};
 
 use crate::error::NodeError;
-use crate::node_file::{NodeFile, Stage, VERSION};
+use crate::node_file::{NodeFile, Stage};
 
 /// Several times the largest roster.
 const FILE_BYTES_MAX: usize = 1 << 20;
@@ -40,7 +40,10 @@ pub(crate) enum DirectoryError {
     Vanished(PathBuf),
     #[error("{0} is damaged, and has no intact copy. Check the disk, {START_EMPTY}")]
     Damaged(PathBuf),
-    #[error("{path} has format {found}, but this program knows only {VERSION}: upgrade it")]
+    #[error(
+        "{path} has format {found}, but this program knows only {}: upgrade it",
+        FormatLevel::LATEST
+    )]
     Newer { path: PathBuf, found: u8 },
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{Args, value_parser};
 use quorate_net::tls::{TlsClient, TlsOptions, TlsSide};
 use quorate_process::units::{parse_duration, parse_size};
+use quorate_range_placement::{FormatLevel, Release};
 
 use crate::address::Address;
 use crate::error::NodeError;
@@ -60,6 +61,9 @@ pub struct StartFlags {
     /// Time after --drain-delay in which open transactions may end.
     #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = pause)]
     pub(crate) drain_timeout: Duration,
+    /// Format level above which the cluster must not rise, so that nodes can return to an older release.
+    #[arg(long, value_name = "LEVEL", value_parser = format_level)]
+    pub(crate) hold_format_level: Option<FormatLevel>,
     #[command(flatten)]
     pub(crate) security: Security,
     /// Certificate of the SQL and HTTP ports: NAME.pem of `quorate cert member`.
@@ -182,10 +186,16 @@ impl StartFlags {
         Ok(Some(TlsOptions { cert_file, key_file, ..TlsOptions::new(TlsSide::Client) }))
     }
 
-    pub(crate) fn cluster_config(&self) -> quorate_range_cluster::Config {
+    pub(crate) fn release(&self, required: FormatLevel) -> Release {
+        let offered = self.hold_format_level.unwrap_or(FormatLevel::LATEST);
+        Release { offered, required, ..Release::current() }
+    }
+
+    pub(crate) fn cluster_config(&self, required: FormatLevel) -> quorate_range_cluster::Config {
         let defaults = quorate_range_cluster::Config::default();
         let history_ms = self.history.as_millis() as u64;
         quorate_range_cluster::Config {
+            release: self.release(required),
             range_bytes_max: self.range_max_bytes,
             history_ms,
             collection_interval_ms: (history_ms / 4).clamp(1000, defaults.collection_interval_ms),
@@ -198,6 +208,13 @@ impl StartFlags {
 pub fn local_address(text: &str) -> Result<Address, &'static str> {
     let address = text.parse().ok().filter(|it: &Address| it.url().bind_address().is_some());
     address.ok_or("expected an IP address and a port above 0, such as 0.0.0.0:5480")
+}
+
+fn format_level(text: &str) -> Result<FormatLevel, &'static str> {
+    text.parse()
+        .ok()
+        .and_then(FormatLevel::known)
+        .ok_or("expected a format level that this program knows, such as 1")
 }
 
 fn zone(text: &str) -> Result<String, &'static str> {
@@ -283,6 +300,8 @@ mod tests {
     fn mistakes_name_their_remedy() {
         for (line, expected) in [
             ("--memory 127MiB", "at least 128MiB"),
+            ("--hold-format-level 0", "such as 1"),
+            ("--hold-format-level 9", "that this program knows"),
             ("--zone a,b", "without commas"),
             ("--drain-delay 5", "such as 30s"),
             ("--history 10", "such as 90s"),

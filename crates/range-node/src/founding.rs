@@ -16,7 +16,9 @@ pub(crate) mod other_clusters;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quorate_range_placement::{Applicant, NodeNumber, NodeRecord, NodeState, Roster};
+use quorate_range_placement::{
+    Applicant, FormatLevel, NodeNumber, NodeRecord, NodeState, Release, Roster,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::address::Address;
@@ -34,6 +36,9 @@ pub(crate) struct Profile {
     /// Random for each process.
     pub(crate) run: u64,
     pub(crate) standing: Standing,
+    /// Only the answer of a handshake carries it. A caller counts as level 1.
+    #[serde(skip)]
+    pub(crate) release: Release,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,17 +99,24 @@ impl Profile {
         }
     }
 
+    /// The level that a reader of this profile must know.
+    pub(crate) fn level(&self) -> FormatLevel {
+        self.roster().map_or(FormatLevel::ONE, |roster| roster.level)
+    }
+
     pub(crate) fn applicant(&self) -> Applicant {
         let (address, zone) = (self.address.to_string(), self.zone.clone());
         Applicant { incarnation: self.incarnation, address, zone }
     }
 }
 
-/// A new cluster of these nodes, numbered from 1.
+/// A new cluster of these nodes, numbered from 1, at the format level that all of them offer.
 pub(crate) fn cluster_of<'a>(
     cluster: u64,
     nodes: impl IntoIterator<Item = &'a Profile>,
 ) -> Arc<Roster> {
+    let nodes = Vec::from_iter(nodes);
+    let level = nodes.iter().map(|node| node.release.offered).min().unwrap_or_default();
     let nodes = nodes.into_iter().zip(1..).map(|(node, number)| NodeRecord {
         number: NodeNumber(number),
         incarnation: node.incarnation,
@@ -112,7 +124,7 @@ pub(crate) fn cluster_of<'a>(
         zone: node.zone.clone(),
         state: NodeState::Active,
     });
-    Roster::of_founders(cluster, nodes.collect()).into()
+    Roster { level, ..Roster::of_founders(cluster, nodes.collect()) }.into()
 }
 
 /// Judges the survey of a waiting node. It has one answer for each of the `founders`, which include

@@ -1,5 +1,6 @@
 //! The handshake on the peer port. After TLS, the caller sends a [`Request`] and receives a
-//! [`Profile`]. Each is one frame, after the bytes `QSQL` and the two [`VERSIONS`].
+//! [`Welcome`]. Each is one frame, after the bytes `QSQL`, the format level that its reader must
+//! know, and the version of the core's frames. So an older program never sees a newer roster.
 
 use std::io;
 use std::time::Duration;
@@ -8,6 +9,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use quorate_net::socket::Socket;
 use quorate_net::tls::{self, Stream, TlsClient};
 use quorate_range_cluster::PROTOCOL_VERSION;
+use quorate_range_placement::{FormatLevel, Release};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -20,8 +22,8 @@ use crate::founding::Profile;
 use crate::frame;
 
 const MAGIC: &[u8] = b"QSQL";
-/// Of the handshake, and of the frames after it.
-const VERSIONS: [u8; 2] = [1, PROTOCOL_VERSION];
+/// The highest that this program reads.
+const VERSIONS: [u8; 2] = [FormatLevel::LATEST.number(), PROTOCOL_VERSION];
 /// Holds the largest roster.
 const MESSAGE_BYTES_MAX: usize = 256 << 10;
 /// The first byte of a TLS server's answer to plaintext.
@@ -43,6 +45,25 @@ pub(crate) enum Request {
     Order { cluster: Option<u64>, order: Order },
 }
 
+impl Request {
+    fn level(&self) -> FormatLevel {
+        match self {
+            Self::Link { from, .. }
+            | Self::Knock(from)
+            | Self::Order { order: Order::Admit(from), .. } => from.level(),
+            Self::Survey | Self::Init | Self::Order { .. } => FormatLevel::ONE,
+        }
+    }
+}
+
+/// The answer to every request.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Welcome {
+    profile: Profile,
+    #[serde(deserialize_with = "appended")]
+    release: Release,
+}
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HelloError {
     #[error("{}", tls::explain(.0))]
@@ -60,6 +81,8 @@ pub(crate) enum HelloError {
          on all nodes", .0[0], .0[1], VERSIONS[0], VERSIONS[1]
     )]
     Version([u8; 2]),
+    #[error("the other side runs a release that does not know this cluster's formats: upgrade it")]
+    Older,
 }
 
 impl HelloError {
@@ -68,7 +91,11 @@ impl HelloError {
         match self {
             Self::Io(error) => error.kind() != io::ErrorKind::InvalidData,
             Self::Timeout(_) => true,
-            Self::Foreign | Self::OneSidedTls | Self::Unprotected | Self::Version(_) => false,
+            Self::Foreign
+            | Self::OneSidedTls
+            | Self::Unprotected
+            | Self::Version(_)
+            | Self::Older => false,
         }
     }
 }
@@ -88,6 +115,11 @@ impl Connection {
         self.send_encoded(&encode(message)).await
     }
 
+    pub(crate) async fn welcome(&mut self, profile: Profile) -> io::Result<()> {
+        let (level, release) = (profile.level(), profile.release.clone());
+        self.send_encoded(&encode_at(level, &Welcome { profile, release })).await
+    }
+
     pub(crate) async fn send_encoded(&mut self, message: &[u8]) -> io::Result<()> {
         self.stream.write_all(message).await?;
         self.stream.flush().await
@@ -101,7 +133,11 @@ impl Connection {
         &mut self,
         bytes_max: usize,
     ) -> Result<T, HelloError> {
-        postcard::from_bytes(&self.receive_body(bytes_max).await?).map_err(|_| HelloError::Foreign)
+        match &self.receive_body(bytes_max).await?[..] {
+            // The answer to a request that the other side cannot read.
+            [] => Err(HelloError::Older),
+            body => postcard::from_bytes(body).map_err(|_| HelloError::Foreign),
+        }
     }
 
     async fn receive_body(&mut self, bytes_max: usize) -> Result<Bytes, HelloError> {
@@ -113,8 +149,8 @@ impl Connection {
         match preamble {
             [TLS_ALERT | tls::HANDSHAKE_RECORD, ..] => return Err(HelloError::OneSidedTls),
             _ if !preamble.starts_with(MAGIC) => return Err(HelloError::Foreign),
-            [.., a, b] if [a, b] != VERSIONS => return Err(HelloError::Version([a, b])),
-            _ => {}
+            [.., level, PROTOCOL_VERSION] if FormatLevel::known(level).is_some() => {}
+            [.., level, frames] => return Err(HelloError::Version([level, frames])),
         }
         loop {
             match frame::take(&mut self.received, bytes_max).map_err(io::Error::from)? {
@@ -133,8 +169,12 @@ impl Connection {
 }
 
 pub(crate) fn encode(message: &impl Serialize) -> Vec<u8> {
+    encode_at(FormatLevel::ONE, message)
+}
+
+pub(crate) fn encode_at(level: FormatLevel, message: &impl Serialize) -> Vec<u8> {
     let body = postcard::to_allocvec(message).expect("plain data");
-    [MAGIC, &VERSIONS, &frame::header(&body), &body].concat()
+    [MAGIC, &[level.number(), PROTOCOL_VERSION], &frame::header(&body), &body].concat()
 }
 
 /// Reads a field that was added at the very end of a message. Older programs send the message
@@ -170,8 +210,9 @@ impl Dialer {
                 Self::Tls(tls) => tls.connect(address.url().host(), socket).await?,
                 Self::Loopback | Self::Insecure => Stream::Plain(socket),
             });
-            connection.send(request).await?;
-            Ok((connection.receive().await?, connection))
+            connection.send_encoded(&encode_at(request.level(), request)).await?;
+            let Welcome { profile, release } = connection.receive().await?;
+            Ok((Profile { release, ..profile }, connection))
         };
         timeout(TIMEOUT, exchange).await?
     }
@@ -211,6 +252,15 @@ mod tests {
                 Connection::new(Stream::Plain(near.into())).receive::<Profile>().await.unwrap_err();
             assert!(error.to_string().contains(expected) && !error.is_absence(), "{error}");
         }
+    }
+
+    #[test]
+    fn a_welcome_and_the_bare_profile_of_level_1_stand_for_each_other() {
+        let welcome = Welcome { profile: founded(), release: Release::current() };
+        assert_eq!(postcard::from_bytes(&postcard::to_allocvec(&welcome).unwrap()), Ok(founded()));
+        let read: Welcome =
+            postcard::from_bytes(&postcard::to_allocvec(&founded()).unwrap()).unwrap();
+        assert_eq!((read.profile, read.release.known), (founded(), FormatLevel::ONE));
     }
 
     #[test]

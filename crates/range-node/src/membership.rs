@@ -15,6 +15,7 @@ use crate::shared::{Shared, State};
 /// Lets the command that has finished a recovery receive its answer.
 const RECOVERY_PAUSE: Duration = Duration::from_millis(500);
 const STORE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+const LEVEL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Stores each roster after this one. Never returns.
 pub(crate) async fn keep_stored(shared: Arc<Shared>, mut stored: Arc<Roster>) {
@@ -25,6 +26,33 @@ pub(crate) async fn keep_stored(shared: Arc<Shared>, mut stored: Arc<Roster>) {
             // After a restart, the peers supply the roster.
             Err(error) => {
                 tracing::warn!("cannot store the list of nodes: {error}");
+                sleep(STORE_RETRY_INTERVAL).await;
+            }
+        }
+    }
+}
+
+/// Gives up going back to an older release, once all nodes offer a higher format level.
+pub(crate) async fn store_levels(shared: Arc<Shared>, node: Node) {
+    let offered = shared.profile().release.offered;
+    if offered < node.format_level() {
+        tracing::warn!(
+            "--hold-format-level cannot lower the cluster's level {}",
+            node.format_level()
+        );
+    }
+    while node.required_level() < offered {
+        sleep(LEVEL_INTERVAL).await;
+        let Some(level) = node.level_to_store() else { continue };
+        match shared.store(move |file| file.required = file.required.max(level)).await {
+            Ok(()) => {
+                tracing::info!(
+                    "the data now requires format level {level}: older releases refuse it"
+                );
+                node.level_stored(level);
+            }
+            Err(error) => {
+                tracing::warn!("cannot store format level {level}: {error}");
                 sleep(STORE_RETRY_INTERVAL).await;
             }
         }

@@ -12,7 +12,7 @@ use quorate_net::tls::certificate_expires;
 use quorate_process::metrics::ProcessMetrics;
 use quorate_range_cluster::{Node, Status};
 use quorate_range_placement::planner::{self, Health};
-use quorate_range_placement::{Action, NodeState};
+use quorate_range_placement::{Action, FormatLevel, NodeState};
 
 use crate::shared::{Shared, State};
 use crate::tasks::unix_ms;
@@ -42,6 +42,7 @@ impl Metrics {
             page.cluster(&status);
             page.placement(node, &status);
             page.plan(node);
+            page.levels(node);
             page.storage(node, &status);
             page.transactions(node);
         }
@@ -89,6 +90,15 @@ impl MetricsPage {
             let reserve = space::reserve(flags.disk_reserve, disk);
             self.gauge("disk_reserve_bytes", "Free space below which new data is refused", reserve);
         }
+    }
+
+    fn levels(&mut self, node: &Node) {
+        let level = node.format_level();
+        self.gauge("format_level", "Format level of the cluster", level.number());
+        let help = "Highest format level that this program knows";
+        self.gauge("format_level_known", help, FormatLevel::LATEST.number());
+        let help = "Replicas that have not switched to the cluster's format level";
+        self.gauge("format_level_pending_replicas", help, node.states().below(level).len());
     }
 
     fn cluster(&mut self, status: &Status) {

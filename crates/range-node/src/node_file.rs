@@ -1,19 +1,18 @@
 //! The file `node`, which says whose data a directory holds.
 //!
-//! It has the bytes `QSQLNODE`, a version byte, a [`NodeFile`] in postcard's encoding, and the CRC-32C
-//! of all that, little-endian.
+//! It has the bytes `QSQLNODE`, the required format level, a [`NodeFile`] in postcard's encoding, and
+//! the CRC-32C of all that, little-endian. Every release reads this file before its other data.
 
 use std::path::Path;
 use std::sync::Arc;
 
-use quorate_range_placement::{NodeNumber, NodeRecord, Roster};
+use quorate_range_placement::{FormatLevel, NodeNumber, NodeRecord, Roster};
 use serde::{Deserialize, Serialize};
 
 use crate::address::Address;
 use crate::directory::DirectoryError;
 
 const MAGIC: &[u8] = b"QSQLNODE";
-pub(crate) const VERSION: u8 = 1;
 /// The former addresses that a directory remembers.
 const ADDRESSES_MAX: usize = 16;
 /// Replacements of damaged data after which the disk counts as broken, within [`HEALING_DAYS`].
@@ -30,6 +29,9 @@ pub(crate) struct NodeFile {
     pub(crate) successor: Option<Successor>,
     /// The nodes that this directory was before, oldest first.
     pub(crate) predecessors: Vec<Predecessor>,
+    /// Programs below this level refuse the directory. It rises before the level of the cluster.
+    #[serde(skip)]
+    pub(crate) required: FormatLevel,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -112,7 +114,19 @@ impl Predecessor {
 impl NodeFile {
     pub(crate) fn new(incarnation: u64, address: Address, stage: Stage) -> Self {
         let addresses = vec![address];
-        Self { incarnation, addresses, stage, successor: None, predecessors: Vec::new() }
+        Self {
+            incarnation,
+            addresses,
+            stage,
+            successor: None,
+            predecessors: Vec::new(),
+            required: FormatLevel::ONE,
+        }
+    }
+
+    /// A node that founds or joins a cluster requires its level from the start.
+    pub(crate) fn required_level(&self) -> FormatLevel {
+        self.seat().map_or(self.required, |seat| seat.roster.level.max(self.required))
     }
 
     pub(crate) fn seat(&self) -> Option<&Seat> {
@@ -177,7 +191,8 @@ impl NodeFile {
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes =
-            postcard::to_extend(self, [MAGIC, &[VERSION]].concat()).expect("plain data");
+            postcard::to_extend(self, [MAGIC, &[self.required_level().number()]].concat())
+                .expect("plain data");
         bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
         bytes
     }
@@ -187,8 +202,11 @@ impl NodeFile {
         let (content, checksum) = bytes.split_last_chunk().ok_or_else(damaged)?;
         let is_intact = crc32c::crc32c(content) == u32::from_le_bytes(*checksum);
         match content.strip_prefix(MAGIC).filter(|_| is_intact) {
-            Some([VERSION, body @ ..]) => postcard::from_bytes(body).map_err(|_| damaged()),
-            Some(&[found, ..]) => Err(DirectoryError::Newer { path: path.to_owned(), found }),
+            Some(&[found, ref body @ ..]) => {
+                let newer = || DirectoryError::Newer { path: path.to_owned(), found };
+                let required = FormatLevel::known(found).ok_or_else(newer)?;
+                Ok(Self { required, ..postcard::from_bytes(body).map_err(|_| damaged())? })
+            }
             _ => Err(damaged()),
         }
     }

@@ -100,7 +100,7 @@ async fn answer(shared: &Shared, visitor: Visitor) -> Result<(Request, Connectio
             return Err(error);
         }
     }
-    connection.send(&shared.profile()).await?;
+    connection.welcome(shared.profile()).await?;
     Ok((request?, connection))
 }
 
@@ -194,7 +194,7 @@ async fn contact(
         return knock(shared, &address).await.map(|_| None);
     }
     let request = Request::Link { from: shared.profile(), to: peer.incarnation };
-    let (other, connection) = shared.dialer.call(&address, &request).await?;
+    let (other, connection) = call(shared, &address, &request).await?;
     if meet(shared, &other)? != peer.number {
         return Err(LinkError::OtherNode);
     }
@@ -202,7 +202,21 @@ async fn contact(
 }
 
 async fn knock(shared: &Shared, address: &Address) -> Result<NodeNumber, LinkError> {
-    meet(shared, &shared.dialer.call(address, &Request::Knock(shared.profile())).await?.0)
+    meet(shared, &call(shared, address, &Request::Knock(shared.profile())).await?.0)
+}
+
+/// An older release cannot read this cluster's calls, so it may have founded a second cluster.
+async fn call(
+    shared: &Shared,
+    address: &Address,
+    request: &Request,
+) -> Result<(Profile, Connection), HelloError> {
+    let answer = shared.dialer.call(address, request).await;
+    if matches!(answer, Err(HelloError::Older)) {
+        let (other, _) = shared.dialer.call(address, &Request::Survey).await?;
+        let _ = meet(shared, &other);
+    }
+    answer
 }
 
 /// Learns what another node knows, and returns its number if it is a member. Both sides do that.

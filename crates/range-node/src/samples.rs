@@ -1,7 +1,7 @@
 //! The roots of all that this crate stores or sends.
 
 use crate::admin::{decommission, doctor, recover};
-use crate::hello::Request;
+use crate::hello::{Request, Welcome};
 use crate::node_file::NodeFile;
 
 #[test]
@@ -9,9 +9,10 @@ fn stored_and_sent_types_match_their_samples() {
     let mut samples = format_samples::Samples::default();
     samples.add::<NodeFile>();
     samples.add::<Request>();
+    samples.add::<Welcome>();
     samples.add::<decommission::Progress>();
     samples.add::<doctor::Diagnosis>();
-    samples.add::<doctor::SelfReport>();
+    samples.add::<doctor::Description>();
     samples.add::<recover::Report>();
     samples.check();
 }

@@ -114,6 +114,7 @@ async fn serve(shared: &Arc<Shared>) -> Result<(), NodeError> {
     helpers.spawn(space::watch(Arc::clone(shared), tasks.events.clone()).boxed());
     helpers.spawn(peers::follow_roster(Arc::clone(shared), node.clone()).boxed());
     helpers.spawn(membership::keep_stored(Arc::clone(shared), Arc::clone(&roster)).boxed());
+    helpers.spawn(membership::store_levels(Arc::clone(shared), node.clone()).boxed());
     helpers.spawn(healing::delete_obsolete_data(Arc::clone(shared)).boxed());
     tasks.handle.spawn(membership::announce(Arc::clone(shared), node.clone()).boxed());
     tasks.handle.spawn(health::log_quorums(node.clone()).boxed());
@@ -169,8 +170,11 @@ fn open(shared: &Shared, file: &NodeFile) -> Result<Opened, NodeError> {
     let (sender, receiver) = mpsc::unbounded_channel();
     let handle = runtime.handle().clone();
     let tasks = Arc::new(Tasks { handle, epoch: Instant::now(), events: Events(sender) });
-    let Started { core, workers, node } =
-        quorate_range_cluster::start(&setup, flags.cluster_config(), Arc::<Tasks>::clone(&tasks))?;
+    let Started { core, workers, node } = quorate_range_cluster::start(
+        &setup,
+        flags.cluster_config(file.required_level()),
+        Arc::<Tasks>::clone(&tasks),
+    )?;
     Ok(Opened {
         roster,
         node,

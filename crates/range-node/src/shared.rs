@@ -97,6 +97,7 @@ impl State {
 
     fn update_profile(&mut self) {
         self.profile.incarnation = self.file.incarnation;
+        self.profile.release.required = self.file.required_level();
         if let Some(seat) = self.file.seat() {
             self.profile.standing = Standing::Founded(Arc::clone(&seat.roster));
         }

@@ -101,6 +101,7 @@ fn identify(
         zone: flags.zone.clone().or_else(|| Some(file.record()?.zone.clone())).unwrap_or_default(),
         incarnation: file.incarnation,
         run: random_u64(),
+        release: flags.release(file.required_level()),
         standing: Standing::Waiting { founders, has_init: false, obstacles: Vec::new() },
     };
     Ok(State::new(profile, file))

@@ -3,6 +3,7 @@
 
 mod descriptor;
 mod ids;
+mod level;
 pub mod planner;
 mod policy;
 pub mod recovery;
@@ -14,6 +15,7 @@ mod timestamp;
 
 pub use descriptor::{Descriptor, MergeRole, Redirect, Route, Unavailable, Witness};
 pub use ids::{NodeNumber, Process, RangeId, ReplicaId};
+pub use level::{FormatLevel, LevelTooLow, Release};
 pub use policy::{Policy, REPLICAS_MAX, RULED_SPANS_MAX, Rule, RuledSpan, Settings};
 pub use roster::{
     Applicant, NODES_MAX, NodeRecord, NodeState, Roster, RosterVersion, SYSTEM_REPLICAS,

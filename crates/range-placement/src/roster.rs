@@ -1,11 +1,13 @@
 //! What every node must know without a quorum: the nodes, and where the system range is.
 
+mod stored;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Descriptor, NodeNumber, RangeId, ReplicaId, Rule, Settings, Span};
+use crate::{Descriptor, FormatLevel, NodeNumber, RangeId, ReplicaId, Rule, Settings, Span};
 
 /// Nodes that a cluster may have.
 pub const NODES_MAX: usize = 512;
@@ -62,6 +64,7 @@ pub struct RosterVersion {
 
 /// The system range decides it. Nodes pass it on to each other, and store it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "stored::Roster", into = "stored::Roster")]
 pub struct Roster {
     /// The ID of the cluster.
     pub cluster: u64,
@@ -69,6 +72,8 @@ pub struct Roster {
     pub version: RosterVersion,
     /// The last forced recovery that is complete. A node must then forget all that it has cached.
     pub recovered: u32,
+    /// Every member reads the formats of this level, and cannot go back. It never falls.
+    pub level: FormatLevel,
     /// Ordered by their numbers; at least one.
     pub nodes: Vec<NodeRecord>,
     /// The highest number that a node has ever had.
@@ -91,6 +96,7 @@ impl Roster {
             cluster,
             version: RosterVersion::default(),
             recovered: 0,
+            level: FormatLevel::ONE,
             last_node: nodes.last().expect("a cluster has a founder").number,
             settings: Settings::default(),
             system: place(&nodes, RangeId::SYSTEM, Span::default(), replicas).into(),
@@ -130,6 +136,7 @@ impl Roster {
             (other.version > self.version, location(other) > location(self));
         (other.cluster == self.cluster && (is_later || has_moved)).then(|| Self {
             system: Arc::clone(if has_moved { &other.system } else { &self.system }),
+            level: if is_later { other.level.max(self.level) } else { self.level },
             ..if is_later { other.clone() } else { self.clone() }
         })
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{Descriptor, KEY_END, NodeNumber, Policy, RangeId, Roster, Span, Unavailable};
+use crate::{Descriptor, KEY_END, NodeNumber, Policy, RangeId, Release, Roster, Span, Unavailable};
 
 /// The input of the planner, and of all pages about the cluster.
 #[derive(Clone, Debug)]
@@ -43,8 +43,9 @@ pub enum Presence {
 /// What a node says about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeReport {
-    /// The release of its program.
-    pub version: String,
+    /// Its program and its format levels.
+    #[serde(rename = "version")]
+    pub release: Release,
     /// Milliseconds since it opened its data.
     pub uptime_ms: u64,
     /// Its wall clock, in milliseconds since 1970.

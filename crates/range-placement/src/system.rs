@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 pub use self::nodes::{NodeChange, NodeRefusal, Recovery};
-use crate::{Descriptor, Policy, RangeId, Roster, Span, Timestamp};
+use crate::{Descriptor, FormatLevel, Policy, RangeId, Roster, RosterVersion, Span, Timestamp};
 
 /// Timestamps that a reservation has at least, however far the clock is behind.
 pub const RESERVED_MIN: u64 = 1 << 26;
@@ -63,6 +63,13 @@ pub enum Command {
     BeginRecovery(Recovery),
     /// Lets all nodes forget their caches. The policy's author may have lost its count, too.
     EndRecovery,
+    /// Raises the cluster's format level, unless the roster has changed.
+    RaiseLevel {
+        /// The new level.
+        level: FormatLevel,
+        /// The roster whose members all require it.
+        checked: RosterVersion,
+    },
 }
 
 /// Keeps the versions that a read at a timestamp needs.
@@ -182,6 +189,10 @@ pub fn apply(writer: &mut Writer, command: &Command) -> Result<Outcome, SystemEr
             roster.begin_recovery(recovery);
             replace_roster(writer, roster)
         }
+        Command::RaiseLevel { level, checked } => match roster(writer)? {
+            roster if roster.version != *checked || roster.level >= *level => Outcome::Done,
+            roster => replace_roster(writer, Roster { level: *level, ..roster }),
+        },
         Command::EndRecovery => {
             let (policy, roster) = (policy(writer)?, roster(writer)?);
             Table::Policy.put(writer, &[], &Policy { version: 0, ..policy });

@@ -9,14 +9,16 @@ use quorate_range_placement::{NodeNumber, NodeState};
 use crate::checks::{Checked, Checker, Violation};
 use crate::clients::Workload;
 use crate::journal::{Counters, Detail};
-use crate::nemesis::{Membership, Nemesis};
+use crate::nemesis::{Membership, Nemesis, advance_upgrade};
 use crate::rng::Rng;
-use crate::world::{MS, Micros, Pace, Settings, World};
+use crate::world::{MS, Micros, Pace, Program, Settings, World};
 
 /// The time with clients and faults.
 const LENGTH: Micros = 7000 * MS;
 /// One of this many seeds ends with the loss of most nodes.
 const RECOVERY_ONE_IN: u64 = 4;
+/// One of this many seeds begins with the old program, and upgrades it.
+const UPGRADE_ONE_IN: u64 = 3;
 
 /// The result of a seed.
 #[derive(Debug, PartialEq, Eq)]
@@ -33,7 +35,11 @@ pub struct Report {
 pub fn run_seed(seed: u64, detail: Detail) -> Report {
     let mut rng = Rng::new(seed);
     let nodes = if rng.chance(80) { 6 + rng.below(15) as usize } else { few_nodes(&mut rng) };
-    let world = World::new(settings(nodes, &mut rng), rng.split(), detail);
+    let mut settings = settings(nodes, &mut rng);
+    if seed.is_multiple_of(UPGRADE_ONE_IN) {
+        settings.cluster.release = Program::Old.release();
+    }
+    let world = World::new(settings, rng.split(), detail);
     report(world, |world| run(world, seed, rng))
 }
 
@@ -58,9 +64,17 @@ fn run(world: &mut World, seed: u64, mut rng: Rng) -> Checked {
         (Workload::new(rng.split()), Nemesis::new(rng.split(), world, Membership::Changing));
     let (mut client_due, mut fault_due) = (0, rng.below(1000 * MS));
     let mut change_due = 100 * MS;
+    let mut upgrade_due =
+        if seed.is_multiple_of(UPGRADE_ONE_IN) { rng.below(LENGTH / 2) } else { Micros::MAX };
     while world.now() < LENGTH {
-        world.run_for(client_due.min(fault_due).min(change_due) - world.now())?;
-        if change_due == world.now() {
+        world.run_for(client_due.min(fault_due).min(change_due).min(upgrade_due) - world.now())?;
+        if upgrade_due == world.now() {
+            upgrade_due += advance_upgrade(world, &mut rng);
+            if world.is_rising() && rng.chance(300) {
+                world.journal.count("levels: faults aimed at the rise", 1);
+                fault_due = world.now();
+            }
+        } else if change_due == world.now() {
             change_due += nemesis.rearrange(world, workload.key());
             // A move or a merge takes only some milliseconds, so faults and clients must aim at it.
             if fault_due < change_due && rng.chance(700) {

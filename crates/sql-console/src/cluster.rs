@@ -96,6 +96,7 @@ impl Picture {
             });
             let troubles = HEALTHS[..2].iter().map(|health| (health.to_string(), self.trouble(*health)));
             json!({
+                "format_level": survey.roster.level,
                 "nodes": Vec::from_iter(node_rows(survey).iter().map(node)),
                 "bytes": survey.ranges.iter().map(|it| it.bytes).sum::<u64>(),
                 "dead_after_ms": survey.roster.settings.dead_after_ms,
@@ -241,7 +242,9 @@ fn node(row: &NodeRow<'_>) -> Value {
         "leaders": row.leaders,
         "bytes": row.bytes,
         "report": row.report.map(|it| json!({
-            "version": it.version,
+            "version": it.release.version,
+            "known_level": it.release.known,
+            "offered_level": it.release.offered,
             "uptime_ms": it.uptime_ms,
             "disk_bytes": it.stored_bytes,
             "free_bytes": it.room_bytes,

@@ -139,6 +139,7 @@ impl Applier {
         let records =
             BTreeMap::from_iter(Record::load_all(&writer)?.into_iter().map(|it| (it.id(), it)));
         for record in records.values() {
+            record.upgrade_engine(&writer);
             states.journal().add_replica(&record.descriptor.span, &record.state);
         }
         states.publish(&mut writer, &records, &records.keys().copied().collect());
@@ -284,9 +285,18 @@ impl Applier {
                 Outcome::Check(index)
             }
             // The replicas of a frozen range must hand the same state to their left neighbours.
-            Command::CorrectSize(_) if record.merge == Some(MergeRole::Frozen) => return Ok(None),
+            Command::CorrectSize(_) | Command::RaiseLevel(_)
+                if record.merge == Some(MergeRole::Frozen) =>
+            {
+                return Ok(None);
+            }
             Command::CorrectSize(missed_bytes) => {
                 record.state.correct_size(missed_bytes);
+                Outcome::Reshaped
+            }
+            Command::RaiseLevel(level) => {
+                record.state.raise_level(level);
+                record.upgrade_engine(&self.writer);
                 Outcome::Reshaped
             }
             Command::Suspend => Outcome::Reshaped,

@@ -14,7 +14,7 @@ use quorate_range_mvcc::{
     LockMode, Outcome, Prepare, Query, RangeState, Record, Seen, Selection, Sequence, Step, Store,
     StoredKey, Target, TransactionId, TransactionMeta, Verdict, Void, apply, split, stored_bytes,
 };
-use quorate_range_placement::{NodeNumber, Process, Span, Timestamp};
+use quorate_range_placement::{FormatLevel, NodeNumber, Process, Span, Timestamp};
 
 pub(crate) struct Runner {
     pub(crate) engine: Engine,
@@ -38,6 +38,11 @@ impl goldenscript::Runner for Runner {
             "read" => self.read(&arguments),
             "intents" => self.intents(&arguments),
             "stored" => self.stored(),
+            "raise_level" => {
+                self.engine.writer.upgrade_format();
+                self.state.raise_level(FormatLevel::TWO);
+                format!("level {}", self.state.level())
+            }
             "keep_left_of" => {
                 let key = bytes(arguments.words[0]);
                 split(&mut self.engine.writer, &self.span, &mut self.state, &key, 0)?;
@@ -128,7 +133,10 @@ impl Runner {
             "discard" => resolve(Verdict::Decided(Decision::Aborted)),
             "undo" => resolve(Verdict::Undone(void)),
             "ban" => Command::Ban { span: self.span.clone(), passes: Vec::from_iter(meta.pass()) },
-            "erase" => Command::Erase { span: arguments.span("span").unwrap(), keys_max: 2 },
+            "erase" => Command::Erase {
+                span: arguments.span("span").unwrap_or_else(Span::all),
+                keys_max: 2,
+            },
             "fence" => Command::Fence(at),
             "collect" => {
                 // It lists every candidate, so the checks of applying decide.

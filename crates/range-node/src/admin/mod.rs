@@ -59,7 +59,7 @@ pub(crate) enum Refusal {
     NoWayBack { address: Address, reason: String },
     #[error("`quorate sql recover` has not finished")]
     Recovering,
-    /// The message of an [`AdminError`].
+    /// A message that every release can show, such as that of an [`AdminError`].
     #[error("{0}")]
     Failed(String),
 }
@@ -141,7 +141,10 @@ pub(crate) async fn serve(
 async fn carry_out(shared: &Shared, node: &Node, order: Order) -> Vec<u8> {
     let guest = &*shared.guest;
     match order {
-        Order::Admit(applicant) => hello::encode(&admit(shared, node, applicant).await),
+        Order::Admit(applicant) => {
+            let result = admit(shared, node, applicant).await;
+            hello::encode_at(node.format_level(), &result)
+        }
         Order::Decommission(action, nodes) => {
             hello::encode(&decommission::serve(node, guest, action, &nodes).await)
         }
@@ -167,6 +170,12 @@ async fn admit(shared: &Shared, node: &Node, other: Profile) -> Result<Arc<Roste
     }
     let reason = match shared.dialer.call(&other.address, &Request::Survey).await {
         Ok((found, _)) if found.run == other.run => {
+            let level = node.required_level();
+            if found.release.known < level {
+                return Err(Refusal::Failed(format!(
+                    "it needs format level {level}: upgrade this node"
+                )));
+            }
             return Ok(node.admit(other.applicant()).await?);
         }
         Ok(_) => "another node answers there".to_owned(),

@@ -67,12 +67,31 @@ const SAMPLE: &[u8] = b"QSQLNODE\x01\x02\x01\x03n:1\x02\x02\x07\0\x01\0\
 fn the_file_keeps_its_bytes_and_reveals_damage() {
     let content = healed();
     assert_eq!(with_checksum(SAMPLE).ok(), Some(healed()), "{}", content.encode().escape_ascii());
-    assert!(matches!(with_checksum(b"QSQLNODE\x02"), Err(DirectoryError::Newer { found: 2, .. })));
+    assert!(matches!(with_checksum(b"QSQLNODE\x03"), Err(DirectoryError::Newer { found: 3, .. })));
     for position in 0..content.encode().len() {
         let mut bytes = content.encode();
         bytes[position] ^= 3;
         let result = NodeFile::decode(&bytes, Path::new(NODE));
         assert!(matches!(result, Err(DirectoryError::Damaged(_))));
+    }
+}
+
+#[test]
+fn a_required_level_that_a_start_has_seen_survives_a_power_cut() {
+    for seed in 0..80 {
+        let disk = MemoryDisk::new(seed);
+        let directory = lock(&disk);
+        directory.write(&healed()).unwrap();
+        disk.cut_power_after(seed / 4);
+        let is_stored = directory.update(|file| file.required = FormatLevel::TWO).is_ok();
+        drop(directory);
+        disk.crash();
+        let seen = lock(&disk).read().unwrap().unwrap();
+        assert!(!is_stored || seen.encode().starts_with(b"QSQLNODE\x02"));
+        disk.crash();
+        for name in [NODE, NODE_COPY] {
+            assert_eq!(lock(&disk).read_one(name).unwrap().as_ref(), Some(&seen));
+        }
     }
 }
 

@@ -11,7 +11,14 @@ pub(crate) fn address(node: usize) -> Address {
 pub(crate) fn waiting(node: usize, list: &[usize]) -> Profile {
     let founders = list.iter().copied().map(address).collect();
     let standing = Standing::Waiting { founders, has_init: false, obstacles: Vec::new() };
-    Profile { address: address(node), zone: "z".into(), incarnation: node as u64, run: 9, standing }
+    Profile {
+        address: address(node),
+        zone: "z".into(),
+        incarnation: node as u64,
+        run: 9,
+        standing,
+        release: Release::default(),
+    }
 }
 
 pub(crate) fn cluster() -> Arc<Roster> {
@@ -158,4 +165,11 @@ fn a_latecomer_applies_to_one_cluster_only() {
     assert_eq!(verdict(second.clone()), Verdict::Apply(vec![address(1)]));
     second.standing = Standing::Founded(cluster_of(8, [&second]));
     assert_eq!(verdict(second), Verdict::Wait(vec![Obstacle::TwoClusters(address(1), address(2))]));
+}
+
+#[test]
+fn a_new_cluster_has_the_level_of_its_oldest_founder() {
+    let new = Profile { release: Release::current(), ..waiting(1, &[]) };
+    assert_eq!(cluster_of(7, [&new]).level, FormatLevel::LATEST);
+    assert_eq!(cluster_of(7, [&new, &waiting(2, &[])]).level, FormatLevel::ONE);
 }

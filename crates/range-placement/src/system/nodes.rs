@@ -43,7 +43,7 @@ pub enum NodeRefusal {
 /// What the survivors know. The system range may have lost some of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recovery {
-    /// Their latest roster.
+    /// Their latest roster, with the format level that all of them require.
     pub roster: Arc<Roster>,
     /// The nodes to exclude.
     pub lost: Vec<NodeNumber>,
@@ -118,6 +118,10 @@ impl Roster {
         self.version.recoveries += 1;
         for node in self.nodes.iter_mut().filter(|node| recovery.lost.contains(&node.number)) {
             node.state = NodeState::Lost;
+        }
+        // A node that has joined meanwhile may run an older program.
+        if self.members().all(|node| recovery.roster.node(node.number).is_some()) {
+            self.level = self.level.max(recovery.roster.level);
         }
     }
 }

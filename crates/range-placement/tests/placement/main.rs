@@ -1,5 +1,6 @@
 //! The system range's state machine, by golden scripts, and the placement of the first ranges.
 
+mod levels;
 mod planner;
 
 mod recovery;

@@ -35,6 +35,8 @@ pub enum Checker {
     Replicas,
     /// A removed replica never returns under its ID.
     Removal,
+    /// The format level never falls, and rises only when no member can go back.
+    Levels,
     /// A term has one leader.
     Leaders,
     /// A node stops only after a fault of its disk, and never panics.

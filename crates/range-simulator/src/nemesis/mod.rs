@@ -1,12 +1,14 @@
 //! Chooses the faults of a seed. Each seed has its own subset, because one fault often hides another.
 
 mod changes;
+mod upgrade;
 
 use bytes::Bytes;
 use quorate_range_cluster::{Lane, Space};
 use quorate_range_placement::{NodeNumber, RangeId, Settings};
 
 use self::changes::{Change, Changes, SAFE_VOTERS};
+pub(crate) use self::upgrade::advance_upgrade;
 use crate::rng::Rng;
 use crate::world::{Crash, MS, Micros, Weather, World};
 

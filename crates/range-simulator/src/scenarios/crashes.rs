@@ -139,6 +139,20 @@ fn recovery(failing: &Failing<'_>) -> Checked<Scene> {
     Ok(scene)
 }
 
+/// The cluster, its ranges and the engines switch to the next format level.
+fn rise(failing: &Failing<'_>) -> Checked<Scene> {
+    let settings = levels::with_old_program(with_quick_flushes(3));
+    let (mut scene, _) = Scene::halves(settings, failing.operations)?;
+    scene.prepare_rise()?;
+    failing.run(scene, |world| !world.is_rising())
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_rise_survives_every_crash() -> Checked {
+    [&[N1][..], &[N1, N2, N3]].into_iter().try_for_each(|nodes| crash_in(rise, nodes, 1))
+}
+
 #[test]
 fn a_split_survives_some_blackouts() -> Checked {
     crash_in(split, &[N1, N2, N3], 7)

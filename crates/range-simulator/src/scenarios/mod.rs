@@ -6,6 +6,7 @@ mod checkers;
 mod costs;
 mod crashes;
 mod guards;
+mod levels;
 mod merges;
 mod moves;
 mod overload;

@@ -177,6 +177,7 @@ impl World {
                 "n{number} keeps {replica:?}"
             );
         }
+        self.check_has_risen(node)?;
         self.replicas.check_caught_up(node)?;
         ensure!(!has_intents(node), Liveness, "n{number} keeps an intent");
         Ok(())

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use quorate_range_cluster::{HostError, Input, Lane, Node, Setup, Space};
-use quorate_range_placement::{self as placement, NodeNumber, RangeId, Roster};
+use quorate_range_cluster::{Config, HostError, Input, Lane, Node, Setup, Space};
+use quorate_range_placement::{self as placement, NodeNumber, RangeId, Release, Roster};
 
 use super::executor::{Executor, MS, Micros, NEVER};
 use super::network::Packet;
@@ -32,6 +32,8 @@ pub(super) struct Machine {
     pub(super) process: Option<Process>,
     /// As stored on its disk.
     pub(super) roster: Arc<Roster>,
+    /// Its program, and the level that its disk requires.
+    pub(super) release: Release,
     /// It has not joined yet, or was destroyed or removed.
     pub(super) is_gone: bool,
     pub(super) removals: Removals,
@@ -47,6 +49,7 @@ impl Machine {
             number,
             process: None,
             roster,
+            release: Release::default(),
             is_gone: true,
             removals: Removals::default(),
             storage: Storage::new(seed),
@@ -94,7 +97,8 @@ impl World {
         let paces = self.settings.paces[position(node) % self.settings.paces.len()];
         let machine = &mut self.machines[position(node)];
         let executor = Executor::new(self.clock.clone(), Arc::clone(&machine.wall_clock_error_ms));
-        match Process::start(&setup, self.settings.cluster.clone(), executor, paces) {
+        let config = Config { release: machine.release.clone(), ..self.settings.cluster.clone() };
+        match Process::start(&setup, config, executor, paces) {
             Ok(process) => {
                 let process = machine.process.insert(process);
                 (self.on_start)(&process.node);

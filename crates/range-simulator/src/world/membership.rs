@@ -4,7 +4,7 @@ use std::mem;
 use std::sync::Arc;
 
 use quorate_range_cluster::{AdminError, Input};
-use quorate_range_placement::{Applicant, NodeNumber, Roster};
+use quorate_range_placement::{Applicant, NodeNumber, Release, Roster};
 
 use super::machine::Machine;
 use super::{Crash, MS, Micros, Pending, World, position};
@@ -62,6 +62,8 @@ impl World {
     pub(super) fn keep_up(&mut self) -> Checked {
         self.upkeep_due = self.now() + UPKEEP;
         for node in self.nodes() {
+            self.check_levels(node)?;
+            self.store_level(node);
             self.follow_roster(node);
             self.shake_hands(node);
             let Machine { process, removals, .. } = &mut self.machines[position(node)];
@@ -157,6 +159,11 @@ impl World {
         }
         let machine = &mut self.machines[position(node)];
         assert!(machine.is_unused(), "n{node} is admitted twice");
+        // An older program cannot read this roster, so the operator upgrades it.
+        let usual =
+            Some(&self.settings.cluster.release).filter(|usual| usual.known >= roster.level);
+        machine.release =
+            Release { required: roster.level, ..usual.cloned().unwrap_or_else(Release::current) };
         (machine.roster, machine.is_gone) = (roster, false);
         quorate_range_cluster::found(&self.setup(node)).expect("a new disk works");
     }
@@ -164,6 +171,6 @@ impl World {
 
 /// Whether `later` has the node's data directory as a member. After a recovery, the survivors may
 /// never have heard of its number.
-fn admits(later: &Roster, own: &Roster, node: NodeNumber) -> bool {
+pub(super) fn admits(later: &Roster, own: &Roster, node: NodeNumber) -> bool {
     own.node(node).is_some_and(|own| later.members().any(|it| it.incarnation == own.incarnation))
 }

@@ -8,6 +8,7 @@ mod network;
 mod operator;
 mod process;
 mod storage;
+mod upgrades;
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -27,6 +28,7 @@ use self::network::{Network, Packet};
 use self::process::{Effect, Process};
 pub(crate) use self::process::{Pace, Paces};
 pub(crate) use self::storage::open_engine;
+pub(crate) use self::upgrades::Program;
 use crate::checks::{Checked, Checker, History, Replicas, ensure};
 use crate::clients::Client;
 use crate::journal::{Detail, Journal};
@@ -136,7 +138,8 @@ impl World {
             clock,
             rng,
         };
-        let roster = Arc::new(Roster::of_founders(1, nodes));
+        let level = world.settings.cluster.release.offered;
+        let roster = Arc::new(Roster { level, ..Roster::of_founders(1, nodes) });
         roster.nodes.iter().for_each(|node| world.found(node.number, Arc::clone(&roster)));
         world
     }
@@ -293,6 +296,7 @@ impl World {
                     "log: reports of repairs"
                 }
                 Report::Host(News::Dropped { .. }) => "log: torn ends dropped",
+                Report::LevelRose(_) => "levels: nodes that saw the rise",
                 Report::Relayed(_) => "network: detours",
                 _ => continue,
             };

@@ -28,6 +28,10 @@ pub(super) fn descriptors() -> [VirtualTable; 4] {
         ("disk_bytes", Type::INT8),
         ("free_bytes", Type::INT8),
         ("version", Type::TEXT),
+        ("format_level", Type::INT4),
+        ("known_level", Type::INT4),
+        ("required_level", Type::INT4),
+        ("holds_level", Type::BOOL),
     ];
     let ranges = [
         ("id", Type::INT8),
@@ -78,7 +82,9 @@ pub(super) fn rows(scan: VirtualScan<'_>, survey: &Survey, catalog: &Catalog) ->
 }
 
 fn nodes(survey: &Survey, out: &mut Sink<'_>) {
+    let level = survey.roster.level;
     for row in node_rows(survey) {
+        let release = row.report.map(|report| &report.release);
         emit!(
             out,
             id = node(row.record.number),
@@ -90,7 +96,11 @@ fn nodes(survey: &Survey, out: &mut Sink<'_>) {
             bytes = row.bytes,
             disk_bytes = row.report.map(|it| it.stored_bytes),
             free_bytes = row.report.and_then(|it| it.room_bytes),
-            version = row.report.map(|it| &it.version),
+            version = release.map(|release| &release.version),
+            format_level = i32::from(level.number()),
+            known_level = release.map(|release| i32::from(release.known.number())),
+            required_level = release.map(|release| i32::from(release.required.number())),
+            holds_level = release.map(|release| release.holds(level)),
         );
     }
 }

@@ -20,6 +20,7 @@ export interface Frame {
 
 export interface Cluster {
   nodes: ClusterNode[];
+  format_level: number;
   /** The size of one replica of all ranges. */
   bytes: number;
   dead_after_ms: number;
@@ -45,6 +46,10 @@ export interface ClusterNode {
   /** Null if it has not answered. */
   report: {
     version: string;
+    /** The highest format level of its program. */
+    known_level: number;
+    /** Lower while the operator holds the level. */
+    offered_level: number;
     uptime_ms: number;
     disk_bytes: number;
     free_bytes: number | null;

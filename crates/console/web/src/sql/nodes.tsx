@@ -53,7 +53,7 @@ export function Zones({ cluster: { nodes } }: { cluster: Cluster }) {
   );
 }
 
-export function NodesPage({ cluster: { nodes, moves } }: { cluster: Cluster }) {
+export function NodesPage({ cluster: { nodes, moves, format_level } }: { cluster: Cluster }) {
   const [search, setSearch] = useState("");
   const [zones, most] = [byZone(nodes), Math.max(1, ...nodes.map((it) => it.bytes))];
   const matches = ({ id, address, zone, state }: ClusterNode) =>
@@ -79,7 +79,7 @@ export function NodesPage({ cluster: { nodes, moves } }: { cluster: Cluster }) {
       bytes(node.report?.disk_bytes),
       bytes(node.report?.free_bytes),
       age(node.report?.uptime_ms),
-      node.report?.version ?? "–",
+      <Release key="release" node={node} level={format_level} />,
     ]);
   const columns = ["Node", "Zone", "State", "Data", "#Replicas", "#Leads", "#On disk", "#Free"];
   return (
@@ -96,7 +96,10 @@ export function NodesPage({ cluster: { nodes, moves } }: { cluster: Cluster }) {
           onInput={(event) => setSearch(event.currentTarget.value)}
         />
       </div>
-      <Card title="Nodes" note="Bars compare each node with the fullest">
+      <Card
+        title="Nodes"
+        note={`Format level ${format_level}. Bars compare each node with the fullest`}
+      >
         <Table
           label="nodes"
           columns={[...columns, "#Uptime", "#Version"]}
@@ -107,6 +110,20 @@ export function NodesPage({ cluster: { nodes, moves } }: { cluster: Cluster }) {
       </Card>
       <Moves moves={moves} />
     </>
+  );
+}
+
+function Release({ node: { report }, level }: { node: ClusterNode; level: number }) {
+  if (!report) return <>–</>;
+  const holds = report.offered_level <= level && level < report.known_level;
+  return (
+    <span class="lines">
+      {report.version}
+      <small class="quiet">
+        knows level {report.known_level}
+        {holds && `, holds ${level}`}
+      </small>
+    </span>
   );
 }
 

@@ -28,6 +28,7 @@ impl Applier {
     /// Hides the replica from readers, and notes which rows the snapshot replaces.
     pub(crate) fn begin_installation(&mut self, name: SnapshotName) -> Result<Copying, HostError> {
         let (range, (mut record, file)) = (name.range, self.snapshots.read(name)?);
+        record.upgrade_engine(&self.writer);
         self.unpublished.insert(range);
         let old = self.records.get(&range);
         // The rows are the same, and the left neighbour may take them at any moment.

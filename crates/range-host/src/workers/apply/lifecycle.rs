@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_engine::Read as _;
 use quorate_range_placement::system::{self, Recovery};
 use quorate_range_placement::{Descriptor, MergeRole, RangeId, ReplicaId, Span};
 
 use super::{Applier, Lifecycle};
 use crate::command::MergeStep;
 use crate::error::HostError;
-use crate::record::{Record, read_rows};
+use crate::record::{Record, read_rows, stored_spans};
 use crate::tombstone::Tombstone;
 
 /// What becomes of the rows of a removed replica.
@@ -136,6 +137,15 @@ impl Applier {
         span: &Span,
         from: &[u8],
     ) -> Result<Option<Bytes>, HostError> {
+        if self.writer.is_upgraded() {
+            for stored in stored_spans(range, span) {
+                // Each deletion leaves a mark in the engine, and a new replica has no rows at all.
+                if self.writer.scan(&stored.start, &stored.end).next().transpose()?.is_some() {
+                    self.writer.delete_span(&stored.start, &stored.end);
+                }
+            }
+            return Ok(None);
+        }
         let rows = read_rows(&self.writer, range, span, from, self.config.slice_bytes)?;
         let bytes: usize = rows.iter().map(|(key, value)| key.len() + value.len()).sum();
         let last = rows.last().filter(|_| bytes >= self.config.slice_bytes);

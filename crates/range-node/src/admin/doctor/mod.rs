@@ -177,8 +177,9 @@ fn examine(facts: &Facts<'_>, stopping: &[NodeNumber]) -> Diagnosis {
     findings.extend(ranges::stop(facts, stopping));
     findings.sort_by_key(|finding| !finding.is_failure);
     let summary = format!(
-        "cluster {:016x}, {}, {}, {}",
+        "cluster {:016x}, format level {}, {}, {}, {}",
         roster.cluster,
+        roster.level,
         counted(roster.members().count(), "node"),
         counted(ranges.len(), "range"),
         size(ranges.iter().map(|range| range.bytes).sum())

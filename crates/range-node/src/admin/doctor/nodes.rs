@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_range_placement::{NodeRecord, NodeReport, NodeState};
+use quorate_range_placement::{LevelTooLow, NodeRecord, NodeReport, NodeState};
 
 use super::{Facts, Finding, SelfReport};
 use crate::admin::has_outage;
@@ -36,6 +36,7 @@ pub(super) fn examine(facts: &Facts<'_>) -> Vec<Finding> {
         }
     }
     findings.extend(versions(facts));
+    findings.extend(format_level(facts));
     findings.extend(clocks(facts));
     findings
 }
@@ -132,7 +133,7 @@ fn versions(facts: &Facts<'_>) -> Option<Finding> {
     let mut versions = BTreeMap::<_, Vec<_>>::new();
     for &node in facts.survey.nodes.keys() {
         if let Some(report) = facts.survey.report(node) {
-            versions.entry(&report.version).or_default().push(node);
+            versions.entry(&report.release.version).or_default().push(node);
         }
     }
     let list =
@@ -140,6 +141,19 @@ fn versions(facts: &Facts<'_>) -> Option<Finding> {
     let problem = format!("the nodes run different releases: {}", Vec::from_iter(list).join("; "));
     (versions.len() > 1)
         .then(|| Finding::warning(problem, "finish the upgrade (docs/sql/upgrade.md)"))
+}
+
+/// Releases can share a version, so this also reveals an unfinished upgrade.
+fn format_level(facts: &Facts<'_>) -> Option<Finding> {
+    let roster = &facts.survey.roster;
+    let release_of = |node| Some(&facts.survey.report(node)?.release);
+    let newest = roster.members().filter_map(|node| Some(release_of(node.number)?.known)).max()?;
+    (newest > roster.level).then(|| {
+        Finding::warning(
+            format!("the upgrade from format level {} to {newest} is not finished", roster.level),
+            LevelTooLow::new(roster, newest, release_of).remedy(),
+        )
+    })
 }
 
 fn clocks(facts: &Facts<'_>) -> Option<Finding> {

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use quorate_range_placement::{NodeReport, Presence, RangeReport, Span};
+use quorate_range_placement::{NodeReport, Presence, RangeReport, Release, Span};
 use quorate_range_txn::Task;
 
 use super::*;
@@ -116,7 +116,10 @@ fn problems_of_nodes_name_the_node() {
     });
     finds("FAILURE: the disk of node 2 (n:2) is full", |it| it.second().is_disk_full = true);
     finds("it has room for 9 MiB", |it| it.second().room_bytes = Some(9 << 20));
-    finds("on nodes 1, 3; 9.0 on node 2", |it| it.second().version = "9.0".into());
+    finds("on nodes 1, 3; 9.0 on node 2", |it| it.second().release.version = "9.0".into());
+    finds("is not finished\n    upgrade node 1 (n:1); upgrade node 3 (n:3)\n", |facts| {
+        facts.second().release = Release::current();
+    });
     finds("node 3 is 4 s ahead of node 2", |it| it.visit().ahead_ms = -4000);
     finds("reaches node 3 only through", |it| it.visit().report.relayed = vec![NodeNumber(3)]);
     finds("(f) has expired", |it| it.visit().report.certificates = [("f".into(), 999)].into());
