@@ -76,6 +76,7 @@ Usage: cargo xtask COMMAND
   sql-drivers                run a program with each of five drivers for PostgreSQL
   sql-replication            replicate to PostgreSQL 18, and to Debezium
   sql-dumps                  move a database from PostgreSQL 18 to Quorate, and back
+  sql-upgrade                upgrade database nodes of the latest release under load
   sql-compare [--help]       compare generated queries with PostgreSQL 18
   sql-record PATH...         write the answers of PostgreSQL 18 into these logic files
   sql-recordings             check the scripts with several sessions against PostgreSQL 18
@@ -162,6 +163,7 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("console-load" | "consul-load" | "many-groups", _) => measure::run(name, options),
         ("sql-tools", []) => sql::tools(Profile::Release),
         ("sql-drivers", []) => sql::drivers(),
+        ("sql-upgrade", []) => sql::upgrade(),
         ("sql-dumps", []) => sql::dumps(),
         ("sql-replication", []) => sql::replication(),
         ("sql-compare", _) => sql::compare(Profile::Release, options),

@@ -5,7 +5,7 @@ use anyhow::Result;
 use crate::program::{self, target_directory};
 use crate::run::{self, cargo_command, run_command};
 use crate::suites::Profile;
-use crate::{measure, tools};
+use crate::{measure, released, tools};
 
 /// `quorate sql` alone.
 const NODE: &str = "quorate-sql-tested";
@@ -31,6 +31,16 @@ pub(crate) fn replication() -> Result<()> {
 /// Moves a database from PostgreSQL and back, and restores a single table with pg_dump.
 pub(crate) fn dumps() -> Result<()> {
     ignored_tests(Profile::Debug, "dumps:: backups::manual::", &[])
+}
+
+/// Upgrades nodes of the latest release, one by one.
+pub(crate) fn upgrade() -> Result<()> {
+    let program = released::program(released::LATEST)?;
+    ignored_tests(
+        Profile::Debug,
+        "upgrade:: --test-threads=1",
+        &[("QUORATE_RELEASED", &program.to_string_lossy())],
+    )
 }
 
 /// Checks that PostgreSQL gives the answers that the shared scripts have recorded.

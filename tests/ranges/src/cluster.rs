@@ -29,7 +29,11 @@ pub struct Cluster {
 
 /// A build of `quorate-range-tested`.
 pub fn workload_program(path: &Path) -> Program {
-    Program { path: path.to_owned(), client_address: Setting::Variable(ADDRESS_VARIABLE) }
+    Program {
+        path: path.to_owned(),
+        prefix: &[],
+        client_address: Setting::Variable(ADDRESS_VARIABLE),
+    }
 }
 
 /// Connects to a node, once it has opened its data.

@@ -19,18 +19,24 @@ mod resources;
 mod scale;
 mod scripts;
 mod tools;
+mod upgrade;
 
 use std::path::Path;
 
 use quorate_sql_client::messages::simplequery::Query;
 use quorate_sql_client::{ClientError, Connection, Frontend};
 use sql_tests::cluster::Cluster;
+use testkit::database::Program;
 
-/// Nodes of this build, or of the program in `QUORATE_PROGRAM`.
-fn waiting(count: usize, flags: &[&str]) -> Cluster {
+/// This build, or the program in `QUORATE_PROGRAM`.
+fn program() -> Program {
     let program = std::env::var("QUORATE_PROGRAM");
     let program = program.as_deref().unwrap_or(env!("CARGO_BIN_EXE_quorate-sql-tested"));
-    Cluster::waiting(Path::new(program), count, flags)
+    Program::sql(Path::new(program))
+}
+
+fn waiting(count: usize, flags: &[&str]) -> Cluster {
+    Cluster::waiting(&program().path, count, flags)
 }
 
 async fn start(count: usize, flags: &[&str]) -> Cluster {

@@ -115,6 +115,10 @@ async fn three_nodes_that_were_killed_go_on() {
     check_slot(&cluster.nodes[2]).await;
     write(&cluster.nodes[2]).await;
 
+    for node in &cluster.nodes {
+        crate::upgrade::until_risen(node).await;
+    }
+
     // The second start reads files of both builds.
     cluster.nodes.iter_mut().for_each(|node| node.kill());
     start_nodes(&mut cluster).await;

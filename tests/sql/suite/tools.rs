@@ -74,7 +74,7 @@ async fn pg_recvlogical_continues_where_it_has_stopped() {
 }
 
 /// Returns the number of transactions. None may fail.
-async fn pgbench(port: u16, options: &str) -> f64 {
+pub(crate) async fn pgbench(port: u16, options: &str) -> f64 {
     let report = output(command(&format!("pgbench -c 4 {options} {}", url(port)))).await;
     assert!(figure(&report, "failed transactions:") == 0.0, "{report}");
     figure(&report, "actually processed:")

@@ -45,6 +45,7 @@ pub(super) const STEPS: &[Step] = &[
     full(&[Store, Sql], "web", web::test),
     full(&[Sql], "sql-slow", || run_slow(Sql)),
     full(&[Sql], "sql-drivers", sql::drivers),
+    full(&[Sql], "sql-upgrade", sql::upgrade),
     full(&[Sql], "sql-dumps", sql::dumps),
     full(&[Sql], "sql-replication", sql::replication),
     full(&[Sql], "sql-recordings", sql::recordings),

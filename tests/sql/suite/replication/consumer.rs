@@ -6,14 +6,14 @@ use quorate_sql_client::messages::simplequery::Query;
 use quorate_sql_client::{Backend, ClientError, Connection, Frontend, Report, Target};
 use sql_tests::cluster::url;
 
-pub(super) struct Consumer {
-    pub(super) connection: Connection,
+pub(crate) struct Consumer {
+    pub(crate) connection: Connection,
     /// That of the last message.
-    pub(super) position: u64,
+    pub(crate) position: u64,
 }
 
 impl Consumer {
-    pub(super) async fn connect_as(port: u16, user: &str) -> Result<Self, ClientError> {
+    pub(crate) async fn connect_as(port: u16, user: &str) -> Result<Self, ClientError> {
         let mut target: Target = url(port).parse().unwrap();
         target.parameters.insert("replication".into(), "database".into());
         target.parameters.insert("user".into(), user.into());
@@ -21,12 +21,12 @@ impl Consumer {
         Ok(Self { connection: Connection::open(&target).await?, position: 0 })
     }
 
-    pub(super) async fn connect(port: u16) -> Self {
+    pub(crate) async fn connect(port: u16) -> Self {
         Self::connect_as(port, "postgres").await.unwrap()
     }
 
     /// Streams from the slot `s`, at the last position.
-    pub(super) async fn start(&mut self, publications: &str) -> Result<(), ClientError> {
+    pub(crate) async fn start(&mut self, publications: &str) -> Result<(), ClientError> {
         let command = format!(
             "START_REPLICATION SLOT s LOGICAL {:X}/{:X} (proto_version '1', publication_names '{publications}')",
             self.position >> 32,
@@ -42,7 +42,7 @@ impl Consumer {
         }
     }
 
-    pub(super) async fn message(&mut self) -> String {
+    pub(crate) async fn message(&mut self) -> String {
         loop {
             match self.connection.receive().await.unwrap() {
                 Backend::CopyData(CopyData { data, .. }) if data[0] == b'k' => {}
@@ -56,7 +56,7 @@ impl Consumer {
     }
 
     /// The messages between the next BEGIN and its COMMIT.
-    pub(super) async fn transaction(&mut self) -> Vec<String> {
+    pub(crate) async fn transaction(&mut self) -> Vec<String> {
         assert_eq!(self.message().await, "B");
         let mut lines = Vec::new();
         loop {
@@ -68,7 +68,7 @@ impl Consumer {
     }
 
     /// Confirms the last position, and ends the stream.
-    pub(super) async fn stop(&mut self) {
+    pub(crate) async fn stop(&mut self) {
         let status = [&b"r"[..], &self.position.to_be_bytes().repeat(3), &[0; 9]].concat();
         self.connection.send(&Frontend::CopyData(CopyData::new(status.into()))).unwrap();
         self.connection.send(&Frontend::CopyDone(CopyDone::new())).unwrap();

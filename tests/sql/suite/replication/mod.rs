@@ -1,6 +1,6 @@
 //! Logical replication.
 
-mod consumer;
+pub(crate) mod consumer;
 mod messages;
 mod peers;
 mod slots;

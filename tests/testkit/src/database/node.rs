@@ -17,6 +17,8 @@ pub const S3_CREDENTIALS: [(&str, &str); 2] =
 pub struct Program {
     /// Its file.
     pub path: PathBuf,
+    /// The arguments that come before those commands.
+    pub prefix: &'static [&'static str],
     /// How it takes the address for its clients.
     pub client_address: Setting,
 }
@@ -39,7 +41,7 @@ impl Program {
                 command.env_remove(name);
             }
         }
-        command.args(arguments).envs(S3_CREDENTIALS);
+        command.args(self.prefix).args(arguments).envs(S3_CREDENTIALS);
         command
     }
 }

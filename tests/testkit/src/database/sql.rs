@@ -27,7 +27,7 @@ pub async fn rows(connection: &mut Connection, sql: &str) -> Vec<String> {
 impl Program {
     /// A build of `quorate-sql-tested`.
     pub fn sql(path: &Path) -> Self {
-        Self { path: path.to_owned(), client_address: Setting::Flag("--sql-address") }
+        Self { path: path.to_owned(), prefix: &[], client_address: Setting::Flag("--sql-address") }
     }
 }
 

@@ -1,0 +1,101 @@
+//! Upgrades in which nodes are down, join or leave.
+
+use super::*;
+
+const FILL: &str = "CREATE TABLE t (id int PRIMARY KEY, note text); \
+    INSERT INTO t SELECT id, repeat('x', 500) FROM generate_series(1, 1000) id";
+
+/// Five nodes with five replicas. The last is down while the others are upgraded, and then returns.
+async fn with_one_old_node() -> Cluster {
+    let mut cluster = released_cluster(5).await;
+    set(&cluster, "replicas", "5").await;
+    query(&cluster, FILL).await;
+    until_true(&cluster, "SELECT bool_and(cardinality(replicas) = 5) FROM quorate.ranges").await;
+    cluster.nodes[4].kill();
+    for index in 0..4 {
+        restart(&mut cluster, index, program()).await;
+    }
+    query(&cluster, "CREATE TABLE later AS SELECT id FROM t").await;
+    check_level_stays(&cluster, "start or decommission node 5").await;
+
+    restart(&mut cluster, 4, released()).await;
+    assert_eq!(rows(&mut cluster.connect(4).await, "SELECT count(*) FROM later").await, ["1000"]);
+    check_level_stays(&cluster, "upgrade node 5").await;
+    let known = "SELECT known_level FROM quorate.nodes ORDER BY id";
+    eventually(known, async || query(&cluster, known).await == ["2", "2", "2", "2", "1"]).await;
+    check_replicas_agree(&cluster).await;
+    cluster
+}
+
+async fn check_rise(cluster: &Cluster) {
+    for node in cluster.nodes.iter().filter(|node| node.process.is_some()) {
+        until_risen(node).await;
+    }
+    check_replicas_agree(cluster).await;
+    assert_eq!(query(cluster, "SELECT count(*) FROM t").await, ["1000"]);
+}
+
+#[tokio::test]
+#[ignore = "needs the released program: cargo xtask sql-upgrade"]
+async fn the_level_waits_for_the_upgrade_of_an_absent_node() {
+    let mut cluster = with_one_old_node().await;
+    restart(&mut cluster, 4, program()).await;
+    check_rise(&cluster).await;
+}
+
+#[tokio::test]
+#[ignore = "needs the released program: cargo xtask sql-upgrade"]
+async fn the_level_waits_for_the_decommission_of_an_absent_node() {
+    let mut cluster = with_one_old_node().await;
+    cluster.nodes[4].kill();
+    set(&cluster, "replicas", "3").await;
+    let ended = run(cluster.admin("decommission 5 --force")).await;
+    assert_eq!(ended.status, Some(0), "{}{}", ended.stdout, ended.stderr);
+    check_rise(&cluster).await;
+
+    // The old program cannot join again.
+    std::fs::remove_dir_all(cluster.nodes[4].data_directory()).unwrap();
+    cluster.start_node(4);
+    cluster.nodes[4].until_logged("has protocol version 2.1").await;
+    assert_eq!(query(&cluster, "SELECT count(*) FROM quorate.nodes").await, ["4"]);
+}
+
+#[tokio::test]
+#[ignore = "needs the released program: cargo xtask sql-upgrade"]
+async fn snapshots_splits_and_merges_work_between_releases() {
+    for [founder, joiner] in [[released(), program()], [program(), released()]] {
+        let mut cluster = Cluster::prepare(joiner, 1, &[]);
+        if founder.prefix.is_empty() {
+            cluster.nodes[0].flags.push(HOLD.into());
+        }
+        replace_program(&mut cluster, 0, founder).await;
+        let mut cluster = cluster.init().await;
+        set(&cluster, "check_interval", "1s").await;
+        query(&cluster, FILL).await;
+        cluster.add_node(&[]).await;
+        cluster.add_node(&[]).await;
+        until_true(&cluster, "SELECT bool_and(cardinality(replicas) = 3) FROM quorate.ranges")
+            .await;
+        set(&cluster, "range_max_bytes", "256kB").await;
+        until_true(&cluster, "SELECT count(*) > 3 FROM quorate.ranges").await;
+        check_replicas_agree(&cluster).await;
+        set(&cluster, "range_max_bytes", "64MB").await;
+        set(&cluster, "merge_delay", "1s").await;
+        eventually("a merge", async || total(&cluster, "merges_total").await > 0).await;
+        check_replicas_agree(&cluster).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs the released program: cargo xtask sql-upgrade"]
+async fn a_second_cluster_of_the_old_program_is_noticed() {
+    let mut cluster = crate::start(2, &[]).await;
+    let wiped = &mut cluster.nodes[0];
+    wiped.kill();
+    std::fs::remove_dir_all(wiped.data_directory()).unwrap();
+    wiped.program = released();
+    let mut without_join = wiped.command();
+    wiped.spawn(&mut without_join);
+    until_diagnosed(&cluster.nodes[1], "has met a second cluster").await;
+    cluster.nodes[1].until_logged("does not know this cluster's formats").await;
+}

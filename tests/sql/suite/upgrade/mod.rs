@@ -1,0 +1,119 @@
+//! Upgrades from the released program in `QUORATE_RELEASED`, node by node.
+
+mod absence;
+mod rolling;
+
+use std::path::Path;
+use std::time::Duration;
+
+use sql_tests::cluster::{Cluster, Node, eventually, rows};
+use testkit::database::Program;
+use testkit::process::run;
+
+use crate::program;
+
+const HOLD: &str = "--hold-format-level=1";
+/// What a node logs when it gives up going back.
+const GIVES_UP: &str = "now requires format level 2";
+/// Several of the rounds in which nodes look for a higher level.
+const ROUNDS: Duration = Duration::from_secs(2);
+
+fn released() -> Program {
+    let path = std::env::var("QUORATE_RELEASED").expect("QUORATE_RELEASED names a program");
+    Program { prefix: &["sql"], ..Program::sql(Path::new(&path)) }
+}
+
+/// Nodes of the released program, which compare their replicas all the time.
+async fn released_cluster(count: usize) -> Cluster {
+    let mut cluster = Cluster::prepare(released(), count, &[]);
+    (0..count).for_each(|index| cluster.start_node(index));
+    let cluster = cluster.init().await;
+    set(&cluster, "check_interval", "1s").await;
+    cluster
+}
+
+async fn query(cluster: &Cluster, sql: &str) -> Vec<String> {
+    rows(&mut cluster.connect(0).await, sql).await
+}
+
+async fn until_true(cluster: &Cluster, sql: &str) {
+    eventually(sql, async || query(cluster, sql).await == ["t"]).await;
+}
+
+async fn set(cluster: &Cluster, name: &str, value: &str) {
+    query(cluster, &format!("ALTER SYSTEM SET quorate.{name} = '{value}'")).await;
+}
+
+/// Does not wait until the node is ready.
+async fn replace_program(cluster: &mut Cluster, index: usize, program: Program) {
+    if cluster.nodes[index].process.is_some() {
+        assert_eq!(cluster.nodes[index].stop().await, Some(0));
+    }
+    cluster.nodes[index].program = program;
+    cluster.start_node(index);
+}
+
+async fn restart(cluster: &mut Cluster, index: usize, program: Program) {
+    replace_program(cluster, index, program).await;
+    cluster.until_ready().await;
+}
+
+async fn until_diagnosed(node: &Node, text: &str) {
+    eventually(text, async || run(node.admin("doctor")).await.stdout.contains(text)).await;
+}
+
+/// Every node can still go back, and the first node's doctor has this remedy.
+async fn check_level_stays(cluster: &Cluster, remedy: &str) {
+    tokio::time::sleep(ROUNDS).await;
+    until_diagnosed(&cluster.nodes[0], remedy).await;
+    assert_eq!(cluster.nodes[0].metric("format_level").await, 1);
+    assert!(!cluster.nodes.iter().any(|node| node.log().contains(GIVES_UP)));
+}
+
+pub(crate) async fn until_risen(node: &Node) {
+    eventually("format level 2", async || {
+        node.metric("format_level").await == 2
+            && node.metric("format_level_pending_replicas").await == 0
+    })
+    .await;
+}
+
+/// Sums up a metric of the running nodes.
+async fn total(cluster: &Cluster, name: &str) -> u64 {
+    let mut sum = 0;
+    for node in cluster.nodes.iter().filter(|node| node.process.is_some()) {
+        sum += node.metric(name).await;
+    }
+    sum
+}
+
+/// Waits for some comparisons. No node has ever found a difference, damage or a strange frame.
+async fn check_replicas_agree(cluster: &Cluster) {
+    let before = total(cluster, "replica_checks_total").await;
+    eventually("comparisons", async || total(cluster, "replica_checks_total").await > before + 2)
+        .await;
+    for node in &cluster.nodes {
+        for sign in ["contents", "damaged", "malformed", "cannot talk to", "has format"] {
+            assert!(!node.log().contains(sign), "{} has logged {sign:?}", node.name());
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_new_cluster_starts_at_the_level_that_its_founder_offers() {
+    let levels = "SELECT format_level, known_level, required_level, holds_level FROM quorate.nodes";
+    let mut held = Cluster::prepare(program(), 1, &[]);
+    held.nodes[0].flags.push(HOLD.into());
+    held.start_node(0);
+    let (mut held, free) = tokio::join!(held.init(), crate::start(1, &[]));
+    assert_eq!(query(&free, levels).await, ["2|2|2|f"]);
+    assert_eq!(query(&held, levels).await, ["1|2|1|t"]);
+    until_diagnosed(&held.nodes[0], "remove --hold-format-level from node 1").await;
+
+    held.nodes[0].flags.clear();
+    restart(&mut held, 0, program()).await;
+    until_risen(&held.nodes[0]).await;
+    held.nodes[0].flags.push(HOLD.into());
+    restart(&mut held, 0, program()).await;
+    eventually("the level", async || query(&held, levels).await == ["2|2|2|f"]).await;
+}

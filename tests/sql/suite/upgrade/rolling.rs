@@ -1,0 +1,174 @@
+//! An upgrade under pgbench and DDL, with a slot and scheduled backups.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
+
+use sql_tests::cluster::{connect, url};
+use sql_tests::programs::{command, output};
+
+use super::*;
+use crate::code;
+use crate::replication::consumer::Consumer;
+use crate::tools::{BALANCES, pgbench};
+
+/// Ends the part of the history that the slot must deliver.
+const MARK: &str = "INSERT INTO pgbench_history (tid, delta) VALUES (0, 0)";
+const TABLES: &str = "SELECT count(*) FROM pg_indexes WHERE indexname LIKE 'made%_extra_idx'";
+
+/// A cluster, and what it has acknowledged.
+struct Bench {
+    cluster: Cluster,
+    history_rows: u64,
+    tables: u64,
+}
+
+impl Bench {
+    async fn prepare(backups: &str) -> Self {
+        let cluster = released_cluster(3).await;
+        set(&cluster, "range_max_bytes", "4MB").await;
+        output(command(&format!("pgbench -i -s 1 {}", url(cluster.nodes[0].port)))).await;
+        query(&cluster, "CREATE PUBLICATION p FOR TABLE pgbench_history").await;
+        query(&cluster, "SELECT pg_create_logical_replication_slot('s', 'pgoutput')").await;
+        set(&cluster, "backup_interval", "5s").await;
+        set(&cluster, "backup_to", backups).await;
+        until_true(&cluster, "SELECT bool_or(state = 'complete') FROM quorate.backups").await;
+        Self { cluster, history_rows: 0, tables: 0 }
+    }
+
+    /// Keeps the other two nodes busy during the change. Then checks all through the changed node.
+    async fn under_load(&mut self, index: usize, change: impl AsyncFnOnce(&mut Cluster)) {
+        let [first, second] = [1, 2].map(|offset| self.cluster.nodes[(index + offset) % 3].port);
+        let is_over = Cell::new(false);
+        let (by_first, by_second, (), ()) = tokio::join!(
+            transact(first, &is_over),
+            transact(second, &is_over),
+            change_schema(first, &mut self.tables, &is_over),
+            async {
+                change(&mut self.cluster).await;
+                check_replicas_agree(&self.cluster).await;
+                is_over.set(true);
+            }
+        );
+        let session = &mut self.cluster.connect(index).await;
+        rows(session, MARK).await;
+        assert_eq!(consume(self.cluster.nodes[index].port).await, by_first + by_second);
+        self.history_rows += by_first + by_second + 1;
+        self.check_contents(&self.cluster.nodes[index]).await;
+    }
+
+    async fn restart(&mut self, index: usize, program: Program) {
+        self.under_load(index, async |cluster| restart(cluster, index, program).await).await;
+    }
+
+    async fn check_contents(&self, node: &Node) {
+        let session = &mut connect(node.port).await;
+        assert_eq!(rows(session, BALANCES).await, [format!("{}|t", self.history_rows)]);
+        assert_eq!(rows(session, TABLES).await, [self.tables.to_string()]);
+    }
+}
+
+/// Returns the number of commits. pgbench repeats conflicts, and fails at any other error.
+async fn transact(port: u16, is_over: &Cell<bool>) -> u64 {
+    let mut commits = 0;
+    while !is_over.get() {
+        commits += pgbench(port, "-n -M prepared -t 5 --max-tries 20").await as u64;
+    }
+    commits
+}
+
+async fn change_schema(port: u16, tables: &mut u64, is_over: &Cell<bool>) {
+    let mut session = connect(port).await;
+    while !is_over.get() {
+        let script = format!(
+            "CREATE TABLE made{tables} AS SELECT 1 AS id; ALTER TABLE made{tables} ADD extra serial; \
+             CREATE INDEX ON made{tables} (extra)"
+        );
+        match code(session.query(&script).await).as_str() {
+            "ok" => *tables += 1,
+            error => assert_eq!(error, "40001"),
+        }
+        tokio::time::sleep(Duration::from_millis(300)).await;
+    }
+}
+
+/// Returns the number of transactions before the next [`MARK`].
+async fn consume(port: u16) -> u64 {
+    let (mut consumer, mut count) = (Consumer::connect(port).await, 0);
+    eventually("a free slot", async || consumer.start("p").await.is_ok()).await;
+    while !consumer.transaction().await.last().unwrap().starts_with("I N(0,") {
+        count += 1;
+    }
+    consumer.stop().await;
+    count
+}
+
+fn files(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.flat_map(|entry| files(&entry.unwrap().path())).collect(),
+        Err(_) => [(path.to_owned(), fs::read(path).unwrap())].into(),
+    }
+}
+
+async fn check_old_program_refuses(node: &mut Node) {
+    let before = files(&node.data_directory());
+    node.program = released();
+    let ended = run(node.command()).await;
+    assert!(ended.status == Some(1) && ended.stderr.contains("has format 2"), "{}", ended.stderr);
+    assert!(files(&node.data_directory()) == before, "the old program has changed the directory");
+}
+
+/// Ends the hold, and kills its node as soon as that cannot go back.
+async fn rise_with_a_kill(cluster: &mut Cluster) {
+    cluster.nodes[0].flags.clear();
+    replace_program(cluster, 0, program()).await;
+    cluster.nodes[0].until_logged(GIVES_UP).await;
+    cluster.nodes[0].kill();
+    check_old_program_refuses(&mut cluster.nodes[0]).await;
+    restart(cluster, 0, program()).await;
+    for node in &cluster.nodes {
+        until_risen(node).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs the released program: cargo xtask sql-upgrade"]
+async fn three_busy_nodes_are_upgraded_one_by_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let backups = directory.path().to_str().unwrap();
+    let mut bench = Bench::prepare(backups).await;
+    bench.restart(0, program()).await;
+    check_level_stays(&bench.cluster, "upgrade node 2").await;
+    bench.restart(0, released()).await;
+
+    bench.cluster.nodes[0].flags.push(HOLD.into());
+    for index in 0..3 {
+        bench.restart(index, program()).await;
+    }
+    check_level_stays(&bench.cluster, "remove --hold-format-level from node 1").await;
+    // The old program reads what a cluster of only new programs has written.
+    bench.restart(1, released()).await;
+    bench.restart(1, program()).await;
+    bench.under_load(0, rise_with_a_kill).await;
+    bench.restart(2, program()).await;
+
+    let cluster = &mut bench.cluster;
+    assert_eq!(query(cluster, "SELECT id FROM quorate.nodes ORDER BY id").await, ["1", "2", "3"]);
+    assert!(!cluster.nodes.iter().any(|node| node.log().contains("remove the replica")));
+    let end = query(cluster, "SELECT quorate.current_position()").await.remove(0);
+    let complete = "FROM quorate.backups WHERE state = 'complete'";
+    until_true(cluster, &format!("SELECT max(position) >= {end} {complete}")).await;
+    // So the chain begins with a backup of the old program.
+    assert_eq!(
+        query(cluster, &format!("SELECT count(*) {complete} AND kind = 'full'")).await,
+        ["1"]
+    );
+    cluster.nodes.iter_mut().for_each(|node| node.kill());
+    check_old_program_refuses(&mut cluster.nodes[1]).await;
+
+    let restored = crate::start(1, &[]).await;
+    query(&restored, &format!("SELECT quorate.restore('{backups}')")).await;
+    bench.check_contents(&restored.nodes[0]).await;
+    println!("{} transactions, {} new tables", bench.history_rows, bench.tables);
+}
