@@ -3,6 +3,8 @@
 //! The code is a version byte, then a [`Code`] in postcard. Expressions are flat lists in prefix
 //! order, so decoding bounds their depth before it recurses.
 
+mod sent_op;
+
 use indexmap::IndexMap;
 use quorate_sql_functions::{AggregateState, Function};
 use quorate_sql_plan::expr::{Evaluator, Expr, Op, Var, Vars};
@@ -11,6 +13,7 @@ use quorate_sql_schema::{Program, Pushed, Row};
 use quorate_sql_types::{FormatSettings, Result, SqlError, Type, Value};
 use serde::{Deserialize, Serialize};
 
+use self::sent_op::SentOp;
 use crate::Hasher;
 use crate::run::Run;
 
@@ -38,7 +41,7 @@ struct Call<L> {
 /// An operation, whose arguments follow it. A variable is the position of a column.
 #[derive(Serialize, Deserialize)]
 struct Instruction {
-    op: Op,
+    op: SentOp,
     ty: Type,
     arg_count: usize,
 }
@@ -80,6 +83,7 @@ fn flatten(expr: &Expr, row: Vars, evaluator: &mut Evaluator<'_>, list: &mut Vec
         }
         None => (expr.op.clone(), &expr.args[..]),
     };
+    let op = SentOp::of(op).unwrap_or_else(|| SentOp::Fail(malformed()));
     list.push(Instruction { op, ty: expr.ty, arg_count: args.len() });
     args.iter().for_each(|arg| flatten(arg, row, evaluator, list));
 }
@@ -121,7 +125,7 @@ fn trees(list: Vec<Instruction>) -> Result<Vec<Expr>> {
         let Instruction { op, ty, arg_count } =
             rest.next().filter(|_| depth_left > 0).ok_or_else(malformed)?;
         Ok(Expr::new(
-            op,
+            op.into_op().ok_or_else(malformed)?,
             (0..arg_count).map(|_| tree(rest, depth_left - 1)).collect::<Result<_>>()?,
             ty,
         ))

@@ -1,12 +1,11 @@
 //! The constraints that need no index of their own.
 
 use quorate_sql_types::{Oid, Value};
-use serde::{Deserialize, Serialize};
 
 use crate::{ColumnId, StoredSql};
 
 /// Names a constraint.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Constraint {
     /// Its OID.
     pub oid: Oid,
@@ -15,7 +14,7 @@ pub struct Constraint {
 }
 
 /// A CHECK constraint.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug)]
 pub struct Check {
     /// Its OID.
     pub oid: Oid,
@@ -32,7 +31,7 @@ pub struct Check {
 }
 
 /// A FOREIGN KEY constraint. The table that has it is the *child*.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ForeignKey {
     /// Its OID.
     pub oid: Oid,
@@ -69,7 +68,7 @@ impl ForeignKey {
 }
 
 /// What happens to the children of a key that disappears.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum KeyAction {
     /// They fail the check, unless the key has returned by then.
     #[default]
@@ -85,7 +84,7 @@ pub enum KeyAction {
 }
 
 /// When a constraint is checked.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Deferral {
     /// Within each statement.
     #[default]

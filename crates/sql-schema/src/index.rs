@@ -3,12 +3,11 @@
 use quorate_sql_types::inverted::TermClass;
 use quorate_sql_types::key::Order;
 use quorate_sql_types::{Oid, Type, Typmod};
-use serde::{Deserialize, Serialize};
 
 use crate::{ColumnId, Deferral, StorageId, StoredSql, Table, ValidFrom};
 
 /// An index. Entries with equal keys follow the order of the table's rows.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default)]
 pub struct Index {
     /// Its OID.
     pub oid: Oid,
@@ -96,7 +95,7 @@ impl Index {
 }
 
 /// What an index enforces.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum IndexKind {
     /// Nothing.
     #[default]
@@ -111,7 +110,7 @@ pub enum IndexKind {
 
 /// How an index finds rows. Only a B-tree has an order. Scans of the others can return rows that do
 /// not match.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum IndexMethod {
     /// By the values of its key.
     #[default]
@@ -134,7 +133,7 @@ impl IndexMethod {
 }
 
 /// The steps of CONCURRENTLY. Running transactions are at most one step apart.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum IndexState {
     /// Writers remove entries, and add none.
     DeleteOnly,
@@ -148,7 +147,7 @@ pub enum IndexState {
 }
 
 /// A part of an index's key.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug)]
 pub struct IndexColumn {
     /// Where its values come from.
     pub source: KeySource,
@@ -203,7 +202,7 @@ impl IndexColumn {
 }
 
 /// Where a part of a key comes from.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug)]
 pub enum KeySource {
     /// The column at this position.
     Column(usize),
@@ -212,7 +211,7 @@ pub enum KeySource {
 }
 
 /// An immutable expression on the columns of a row.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug)]
 pub struct KeyExpression {
     /// Its definition.
     pub sql: StoredSql,

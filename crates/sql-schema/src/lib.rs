@@ -4,6 +4,7 @@
 mod access;
 mod catalog;
 mod constraint;
+mod format;
 mod index;
 mod lock;
 mod object;
@@ -19,6 +20,7 @@ mod user_type;
 pub use access::{Acl, AclItem, Membership, Privileges, Rights, Role, Securable};
 pub use catalog::{Catalog, CatalogVersion, SearchPath};
 pub use constraint::{Check, Constraint, Deferral, ForeignKey, KeyAction};
+pub use format::StoredObject;
 pub use index::{Index, IndexColumn, IndexKind, IndexMethod, IndexState, KeyExpression, KeySource};
 pub use lock::{
     AdvisoryCall, AdvisoryKey, AdvisoryLock, ColumnUse, RelationUse, RowLock, TableLock, Tenure,

@@ -47,7 +47,7 @@ pub mod oids {
 }
 
 /// One row of the stored catalog. Cheap to clone.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug)]
 pub enum Object {
     /// A database.
     Database(Arc<Database>),
@@ -118,7 +118,7 @@ impl Object {
 }
 
 /// A database. Its encoding is UTF8, and its locale C.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Database {
     /// Its OID.
     pub oid: Oid,
@@ -131,7 +131,7 @@ pub struct Database {
 }
 
 /// The record of CREATE EXTENSION. Its functions are built in.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Extension {
     /// Its OID.
     pub oid: Oid,
@@ -142,7 +142,7 @@ pub struct Extension {
 }
 
 /// A schema.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Schema {
     /// Its OID.
     pub oid: Oid,
@@ -165,7 +165,7 @@ impl Schema {
 }
 
 /// What the planner knows about a table's data.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Statistics {
     /// The table's storage.
     pub storage: StorageId,
@@ -176,5 +176,5 @@ pub struct Statistics {
 }
 
 /// What ALTER SYSTEM has set: checked values by their names.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings(pub BTreeMap<String, String>);

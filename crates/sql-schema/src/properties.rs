@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 
 use quorate_sql_types::Oid;
-use serde::{Deserialize, Serialize};
 
 use crate::{Acl, AclItem, Catalog, ColumnId, Privileges, Relation, Securable, oids};
 
 /// Stored beside an object's descriptor, so that a GRANT or COMMENT need not block its users.
 ///
 /// Entries for a dropped part may remain. No ID is used twice, so they apply to nothing.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Properties {
     /// A database, role, schema, table, view, sequence, enum or publication.
     pub object: Oid,
@@ -27,7 +26,7 @@ pub struct Properties {
 }
 
 /// The subject of a comment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
     /// The object itself.
     Whole,
@@ -42,7 +41,7 @@ pub enum Part {
 }
 
 /// The result of ALTER DEFAULT PRIVILEGES.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DefaultAcl {
     /// Its row in `pg_default_acl`.
     pub oid: Oid,
@@ -65,7 +64,7 @@ impl DefaultAcl {
 }
 
 /// The result of ALTER ROLE … SET or ALTER DATABASE … SET.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionDefault {
     /// `None` if it applies to all databases.
     pub database: Option<Oid>,

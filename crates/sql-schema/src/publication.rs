@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
-use serde::{Deserialize, Serialize};
 
 use crate::{Catalog, ColumnId, Index, Relation, StoredSql, Table};
 
 /// A publication. Each table that it names has a [`Listing`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Publication {
     /// Its OID.
     pub oid: Oid,
@@ -31,7 +30,7 @@ pub struct Publication {
 }
 
 /// A schema whose present and future tables a publication has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PublishedSchema {
     /// Its row in `pg_publication_namespace`.
     pub oid: Oid,
@@ -40,7 +39,7 @@ pub struct PublishedSchema {
 }
 
 /// A table's place in a publication. It is a part of the table, so the table's lock covers it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listing {
     /// Its row in `pg_publication_rel`.
     pub oid: Oid,
@@ -53,7 +52,7 @@ pub struct Listing {
 }
 
 /// A kind of change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
     /// A new row.
     Insert,
@@ -66,7 +65,7 @@ pub enum Operation {
 }
 
 /// The columns by which a subscriber finds a row.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReplicaIdentity {
     /// The primary key, if there is one.
     #[default]

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use quorate_sql_types::{Oid, Type, Value};
-use serde::{Deserialize, Serialize};
 
 use crate::{Column, ColumnId, StorageId, StoredSql, Table, oids};
 
@@ -117,7 +116,7 @@ impl Relation {
 }
 
 /// A view.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug)]
 pub struct View {
     /// Its OID.
     pub oid: Oid,
@@ -136,7 +135,7 @@ pub struct View {
 }
 
 /// A sequence.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sequence {
     /// Its OID.
     pub oid: Oid,
@@ -169,7 +168,7 @@ pub struct Sequence {
 }
 
 /// Names a column.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ColumnRef {
     /// Its table.
     pub table: Oid,

@@ -1,13 +1,12 @@
 //! Expressions and queries in the catalog.
 
 use quorate_sql_types::{Oid, Type, Typmod, Value};
-use serde::{Deserialize, Serialize};
 
 use crate::ColumnId;
 
 /// A text, with what its names and literals meant when it was stored. So no search path, setting or
 /// rename changes its meaning.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredSql {
     /// Its source.
     pub text: String,
@@ -35,7 +34,7 @@ impl StoredSql {
 }
 
 /// What the name of a relation meant.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Binding {
     /// The folded parts of the name, as written.
     pub name: Vec<String>,
@@ -50,7 +49,7 @@ pub struct Binding {
 }
 
 /// The name that a column had.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ColumnName {
     /// The column.
     pub id: ColumnId,
@@ -59,7 +58,7 @@ pub struct ColumnName {
 }
 
 /// What the name of a type meant.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TypeBinding {
     /// The folded parts of the name, as written.
     pub name: Vec<String>,
@@ -68,7 +67,7 @@ pub struct TypeBinding {
 }
 
 /// What a literal meant, such as `'now'` or the label of an enum.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Literal {
     /// Its content.
     pub text: String,

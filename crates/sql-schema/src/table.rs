@@ -16,7 +16,7 @@ pub type ColumnId = i16;
 pub struct StorageId(pub u32);
 
 /// The snapshots in which stored data is complete.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ValidFrom {
     /// All of them.
     #[default]
@@ -28,7 +28,7 @@ pub enum ValidFrom {
 }
 
 /// A table. Its rows are ordered by the primary key, or else by a hidden ID.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default)]
 pub struct Table {
     /// Its OID.
     pub oid: Oid,
@@ -67,7 +67,7 @@ pub struct Table {
 }
 
 /// What a materialized view has beyond a table.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug)]
 pub struct Materialized {
     /// Its definition.
     pub query: StoredSql,
@@ -143,7 +143,7 @@ impl Table {
 }
 
 /// A column of any relation.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug)]
 pub struct Column {
     /// Its number.
     pub id: ColumnId,
@@ -191,7 +191,7 @@ impl Column {
 }
 
 /// The source of an identity column.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// Whether INSERT may give a value.
     pub generated: Generated,
@@ -200,7 +200,7 @@ pub struct Identity {
 }
 
 /// When an identity column draws its value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Generated {
     /// Unless INSERT says OVERRIDING SYSTEM VALUE.
     Always,
@@ -209,7 +209,7 @@ pub enum Generated {
 }
 
 /// The source of a generated column.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug)]
 pub struct Generation {
     /// Immutable. It still needs the assignment cast to the column's type.
     pub expression: StoredSql,
@@ -220,7 +220,7 @@ pub struct Generation {
 }
 
 /// What a commit does to a temporary table.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OnCommit {
     /// Nothing.
     #[default]

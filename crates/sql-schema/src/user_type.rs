@@ -4,12 +4,11 @@ use std::sync::Arc;
 
 use quorate_sql_types::{EnumLabel, Oid, Result, SqlError, SqlState, Type, Typmod};
 use quorate_sql_types::{quote_identifier, truncate_name};
-use serde::{Deserialize, Serialize};
 
 use crate::{Catalog, Extension, SearchPath, oids};
 
 /// The result of CREATE TYPE … AS ENUM.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Enum {
     /// Its OID, which is even. Its array has the next one.
     pub oid: Oid,

@@ -6,6 +6,7 @@ mod errors;
 mod events;
 mod format;
 pub mod history;
+mod level;
 mod locks;
 mod message;
 mod notifications;
@@ -31,6 +32,7 @@ pub use placement::{
     BackupSettings, ClusterSetting, KeyNames, MoveRow, NodeRow, Quantity, Retention, SpanName,
     Unit, check_rule_count, cluster_rule, node_rows, rule_options, table_rule,
 };
+pub use quorate_range_placement::FormatLevel;
 pub use quorate_range_txn::Isolation;
 pub use schema::Claim;
 pub use sequences::Position;

@@ -1,5 +1,7 @@
 //! The roots of all that this crate stores or sends.
 
+use quorate_sql_schema::StoredObject;
+
 use crate::advisory::Place;
 use crate::message::{Answer, Question};
 use crate::rows::Recipe;
@@ -10,7 +12,10 @@ use crate::{Claim, Notification, Slot};
 #[test]
 fn stored_and_sent_types_match_their_samples() {
     let mut samples = format_samples::Samples::default();
-    samples.add::<quorate_sql_schema::Object>();
+    samples.add::<StoredObject>();
+    for tag in StoredObject::tags() {
+        samples.add_line(&format!("tagged::{tag}"));
+    }
     samples.add::<Head>();
     samples.add::<Claim<'_>>();
     samples.add::<Counter>();
@@ -26,6 +31,8 @@ fn stored_and_sent_types_match_their_samples() {
 #[test]
 fn every_type_that_leaves_a_process_has_a_sample() {
     let exempt = [
+        // Travels as text.
+        "range_placement::Release",
         // Travels as `SerialForm`.
         "sql_functions::Function",
         // Only in temporary files, which no other process reads.

@@ -10,12 +10,12 @@ use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
 
 use crate::errors::{Attempt, Fault};
 use crate::format::row::{Header, convert_values};
-use crate::format::{keys, record};
+use crate::format::{descriptor, keys, record};
 use crate::schema::Head;
 use crate::sequences::counter::{self, Counter};
 use crate::{Position, SqlTransaction, Store};
 
-/// The format of this release's rows and descriptors.
+/// The format of this release's rows. Each descriptor names its own format.
 pub const FORMAT: u8 = record::FORMAT;
 
 /// Changes a value of a restored row.
@@ -43,7 +43,7 @@ pub fn storage_span(storage: StorageId) -> Span {
 
 /// Reads a descriptor. Fails if it is damaged, or has a newer format.
 pub fn decode_object(value: &[u8]) -> Result<Object> {
-    record::decode(value)
+    descriptor::decode(value)
 }
 
 /// The same key in another storage. `None` for a forward, which only running statements need.

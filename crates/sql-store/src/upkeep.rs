@@ -104,7 +104,7 @@ impl Shared {
             changes.insert(ObjectId::Statistics(new.storage), Some(Object::Statistics(new)));
         }
         if !changes.is_empty() {
-            head.add_version(&mut transaction, &changes).await?;
+            head.add_version(&mut transaction, &changes, self.node.format_level()).await?;
             head.commit(transaction).await?;
         }
         self.reach(head.version).await

@@ -5,12 +5,10 @@
 
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-
 use crate::{FormatContext, Oid, Result, SqlError, SqlState, Type, Value};
 
 /// One value of an enum.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EnumLabel {
     /// Its OID in `pg_enum`.
     pub oid: Oid,

@@ -18,8 +18,6 @@
 //! record    values; 0x00
 //! ```
 
-use serde::{Deserialize, Serialize};
-
 use crate::datetime::SECOND;
 use crate::json::{self, Draft, Kind, Node};
 use crate::value::float_rank;
@@ -27,7 +25,7 @@ use crate::{Array, Date, Dimension, Interval, Numeric, Result, SqlError, Time, T
 use crate::{Inet, Timestamp, Type, Value};
 
 /// How one column of a key sorts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Order {
     /// Greater values come first.
     pub descending: bool,

@@ -65,6 +65,7 @@ const ENCODING: &[&str] = &[
     "database",
     "migration",
     "etcdctl",
+    "sql-schema",
 ];
 /// Dependencies that only some crates may have.
 const RESERVED: [(&str, &[&str]); 6] = [

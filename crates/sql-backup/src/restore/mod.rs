@@ -49,7 +49,11 @@ pub(crate) async fn restore(
     let mut chain = target.chain(&listing, last).await?;
     let contents = Contents::select(read_objects(target, &chain, at).await?, request)?;
     let trial = Numbering::trial(&contents);
-    let mut notices = Plan::new(&contents, &trial, &catalog, &store.node().roster())?.warnings;
+    let plan = Plan::new(&contents, &trial, &catalog, &store.node().roster())?;
+    for object in plan.objects {
+        store.require_level_for(&object).await?;
+    }
+    let mut notices = plan.warnings;
 
     let is_needed =
         |file: &DataFile| contents.storages.range(file.storages.clone()).next().is_some();

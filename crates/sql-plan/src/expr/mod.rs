@@ -11,14 +11,13 @@ use std::sync::Arc;
 use quorate_sql_functions::{Cast, CastContext, Comparison, Function, FunctionKind, Volatility};
 use quorate_sql_types::key::Order;
 use quorate_sql_types::{Oid, SqlError, Type, Typmod, Value};
-use serde::{Deserialize, Serialize};
 
 pub use evaluate::{Evaluator, Request, Stop, Wanted, check_row_size};
 pub(crate) use fold::Folder;
 pub(crate) use imply::mirrored;
 
 /// The place of one value of the current row. Each is unique within its statement.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Var(pub usize);
 
 /// Consecutive variables, such as the columns of a table.
@@ -90,7 +89,7 @@ pub struct Notes {
 }
 
 /// The operations. Programs for other nodes contain them, so add new variants at the end.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Op {
     /// A value.
     Constant(Value),
@@ -172,7 +171,7 @@ pub enum Op {
 }
 
 /// Names a subquery.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub struct SubqueryRef {
     /// Its place among the plan's subqueries.
     pub id: usize,
@@ -181,7 +180,7 @@ pub struct SubqueryRef {
 }
 
 /// An aggregate function with its modifiers.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct AggregateSpec {
     /// The function.
     pub function: Function,

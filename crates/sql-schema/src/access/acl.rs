@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 use std::ops::{BitAnd, BitOr, BitOrAssign, Sub};
 
 use quorate_sql_types::Oid;
-use serde::{Deserialize, Serialize};
 
 use crate::oids;
 
 /// A set of privileges. The default is empty.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Privileges(u16);
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Privileges(pub(crate) u16);
 
 macro_rules! privileges {
     ($($name:ident $bit:literal $letter:literal,)*) => {
@@ -109,7 +108,7 @@ impl Sub for Privileges {
 }
 
 /// The kinds of objects that have privileges.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Securable {
     /// A database.
     Database,
@@ -153,7 +152,7 @@ impl Securable {
 }
 
 /// What one role has granted to another.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AclItem {
     /// A role, or [`oids::PUBLIC`].
     pub grantee: Oid,
@@ -173,7 +172,7 @@ impl AclItem {
 }
 
 /// The grants on an object, oldest first. Each pair of roles has at most one item.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Acl(pub Vec<AclItem>);
 
 impl Acl {

@@ -1,12 +1,11 @@
 //! Users and groups.
 
 use quorate_sql_types::Oid;
-use serde::{Deserialize, Serialize};
 
 use crate::oids;
 
 /// A user or a group.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Role {
     /// Its OID.
     pub oid: Oid,
@@ -37,7 +36,7 @@ pub struct Role {
 }
 
 /// A role's place in a group. It has at most one for each group and grantor.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Membership {
     /// Its row in `pg_auth_members`.
     pub oid: Oid,

@@ -2,6 +2,7 @@
 
 mod costs;
 mod feeds;
+mod levels;
 mod scene;
 mod scripts;
 mod seeds;

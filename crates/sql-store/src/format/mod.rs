@@ -1,5 +1,6 @@
 //! The bytes of keys, rows and catalog records.
 
+pub(crate) mod descriptor;
 pub(crate) mod keys;
 pub(crate) mod record;
 pub(crate) mod row;

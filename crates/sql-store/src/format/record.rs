@@ -13,6 +13,14 @@ pub(crate) fn encode(record: &impl Serialize) -> Bytes {
     postcard::to_extend(record, vec![FORMAT]).expect("postcard encodes our types").into()
 }
 
+/// `None` if the record uses a field or variant with `#[serde(skip)]`, which this format lacks.
+pub(super) fn encode_without_loss<T: Serialize + DeserializeOwned + PartialEq>(
+    record: &T,
+) -> Option<Bytes> {
+    let bytes = postcard::to_extend(record, vec![FORMAT]).ok()?;
+    (decode::<T>(&bytes).ok()? == *record).then(|| bytes.into())
+}
+
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     match postcard::take_from_bytes(body(bytes)?) {
         Ok((record, [])) => Ok(record),
@@ -24,10 +32,13 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
 pub(super) fn body(bytes: &[u8]) -> Result<&[u8]> {
     match bytes {
         [FORMAT, body @ ..] => Ok(body),
-        [format, ..] if *format > FORMAT => {
-            Err(SqlError::unsupported(format_args!("data of format {format}"))
-                .with_detail(format!("This release reads only format {FORMAT}.")))
-        }
+        [format, ..] if *format > FORMAT => Err(newer_format(*format, FORMAT)),
         _ => Err(SqlError::corrupt("record")),
     }
+}
+
+#[cold]
+pub(super) fn newer_format(found: u8, known: u8) -> SqlError {
+    SqlError::unsupported(format_args!("data of format {found}"))
+        .with_detail(format!("This release reads formats up to {known}."))
 }

@@ -8,12 +8,12 @@ use quorate_sql_types::key::Order;
 use quorate_sql_types::{EnumLabel, Type, Typmod, Value};
 
 use super::row::{Header, Projection, RowId, encode_entry, encode_row};
-use super::{keys, record};
+use super::{descriptor, keys, record};
 use crate::advisory::Place;
 use crate::schema::Head;
 use crate::sequences::counter::Counter;
 use crate::slots::{Lsn, Owner, Slot, SlotLoss, SlotOptions, SlotProgress};
-use crate::{Claim, Position};
+use crate::{Claim, FormatLevel, Position};
 
 const HEADER: Header = Header { id: RowId { epoch: 3, number: 300 }, has_moved: true };
 
@@ -264,9 +264,78 @@ fn every_kind_of_row_keeps_its_bytes() {
         };
         rows.push((entry, encode_entry(&table, &index, HEADER.id, &[5.into(), "x".into()])));
     }
-    rows.extend(objects().iter().map(|it| (keys::object(it.id()), record::encode(it))));
+    rows.extend(
+        objects().iter().map(|it| (keys::object(it.id()), encode_at(FormatLevel::ONE, it))),
+    );
     let found = String::from_iter(rows.iter().map(|(key, value)| format!("{key:x} {value:x}\n")));
     assert!(found == include_str!("format_1.txt"), "the bytes are now:\n{found}");
+}
+
+fn encode_at(level: FormatLevel, object: &Object) -> bytes::Bytes {
+    descriptor::encode(object, level).unwrap()
+}
+
+#[test]
+fn tagged_descriptors_keep_their_bytes() {
+    let line = |object| format!("{:x}\n", encode_at(FormatLevel::TWO, object));
+    let found = String::from_iter(objects().iter().map(line));
+    assert!(found == include_str!("format_2.txt"), "the bytes are now:\n{found}");
+}
+
+#[test]
+fn every_variant_of_a_descriptor_survives_both_levels() {
+    let mut objects = objects();
+    for stored in format_samples::Samples::default().add::<StoredObject>() {
+        let released = record::encode(&stored);
+        let object = descriptor::decode(&released).unwrap();
+        assert_eq!(encode_at(FormatLevel::ONE, &object), released);
+        objects.push(object);
+    }
+    for object in objects {
+        for level in [FormatLevel::ONE, FormatLevel::TWO] {
+            let read = descriptor::decode(&encode_at(level, &object)).unwrap();
+            assert_eq!(format!("{read:?}"), format!("{object:?}"));
+        }
+    }
+}
+
+#[test]
+fn a_tagged_descriptor_may_lack_fields_but_not_have_a_later_level() {
+    let only_a_name = descriptor::decode(b"\x02\x12\x03\x12\x01r").unwrap();
+    assert!(matches!(only_a_name, Object::Role(role) if role.name == "r" && !role.is_superuser));
+    let later = descriptor::decode(b"\x03\x12\x03\x12\x01r").unwrap_err();
+    assert_eq!(later.message, "data of format 3 is not supported");
+    for damaged in [&b""[..], b"\0", b"\x02", b"\x02\x7a\0", b"\x02\x12\x03\x12"] {
+        assert_eq!(descriptor::decode(damaged).unwrap_err().code.to_string(), "XX001");
+    }
+}
+
+#[test]
+fn level_1_never_drops_a_later_field_or_variant() {
+    #[derive(PartialEq, serde::Serialize, serde::Deserialize)]
+    enum Grown {
+        Old {
+            kept: u8,
+            #[serde(skip)]
+            added: u8,
+        },
+        #[serde(skip)]
+        New,
+    }
+    assert_eq!(
+        record::encode_without_loss(&Grown::Old { kept: 7, added: 0 }).unwrap()[..],
+        [1, 0, 7]
+    );
+    assert_eq!(record::encode_without_loss(&Grown::Old { kept: 7, added: 1 }), None);
+    assert_eq!(record::encode_without_loss(&Grown::New), None);
+}
+
+#[test]
+fn fuzz_descriptors() {
+    let forms =
+        |object| [FormatLevel::ONE, FormatLevel::TWO].map(|level| encode_at(level, &object));
+    let samples = Vec::from_iter(objects().into_iter().flat_map(forms));
+    quorate_fuzz::fuzz(5, &samples, |bytes| descriptor::decode(bytes).is_ok());
 }
 
 #[test]

@@ -10,7 +10,7 @@ use quorate_sql_types::Result;
 use super::Head;
 use crate::ClusterSetting;
 use crate::errors::Attempt;
-use crate::format::{keys, record};
+use crate::format::{descriptor, keys};
 use crate::store::Shared;
 
 impl Shared {
@@ -74,7 +74,7 @@ impl Shared {
 
 /// A transaction cannot write its own commit timestamp, so the reader fills it in.
 pub(crate) fn decode_object(value: &[u8], version: Option<Timestamp>) -> Result<Object> {
-    let mut object = record::decode(value)?;
+    let mut object = descriptor::decode(value)?;
     if let (Object::Table(table), Some(version)) = (&mut object, version) {
         let table = Arc::make_mut(table);
         let of_indexes = table.indexes.iter_mut().map(|index| &mut index.valid_from);

@@ -96,6 +96,9 @@ impl SqlTransaction {
             }
             return self.confirm().await;
         }
+        for object in self.draft.changes().values().flatten() {
+            self.shared.require_level_for(object).await?;
+        }
         // While a member knows this lock, each of its statements checks the head first. So the
         // change appears on all nodes at the same moment.
         self.acquire(CATALOG, TableLock::Share, Wait::Block).await?;
@@ -116,7 +119,7 @@ impl SqlTransaction {
             self.catch_up()?;
             check_rule_count(self.catalog())?;
         }
-        head.add_version(&mut self.inner, &changes).await?;
+        head.add_version(&mut self.inner, &changes, self.shared.node.format_level()).await?;
         head.write(&mut self.inner).await
     }
 

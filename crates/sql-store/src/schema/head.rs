@@ -2,15 +2,15 @@
 
 use std::collections::VecDeque;
 
-use quorate_range_placement::Process;
+use quorate_range_placement::{FormatLevel, Process};
 use quorate_range_txn::{Epoch, LockMode, Pass, Purpose, Row, Transaction};
 use quorate_sql_schema::ObjectId;
-use quorate_sql_types::Result;
+use quorate_sql_types::{Result, SqlError};
 use serde::{Deserialize, Serialize};
 
 use super::Changes;
 use crate::errors::{Attempt, Fault};
-use crate::format::{keys, record};
+use crate::format::{descriptor, keys, record};
 
 /// The changed objects that the head lists. A node that is further behind loads the whole catalog.
 const RECENT_OBJECTS_MAX: usize = 128;
@@ -65,15 +65,20 @@ impl Head {
         &mut self,
         transaction: &mut Transaction,
         changes: &Changes,
+        level: FormatLevel,
     ) -> Attempt {
         // The head's lock already covers these keys. Their own locks exempt them from the
         // comparison with a snapshot.
         let mut changed = Vec::from_iter(changes.keys().copied().map(keys::object));
         changed.sort();
         transaction.lock_all(&changed, LockMode::Update, Purpose::Newest).await?;
+        let encode = |object| {
+            descriptor::encode(object, level)
+                .ok_or_else(|| SqlError::internal("a descriptor needs a later format level"))
+        };
         for (id, object) in changes {
             transaction
-                .write_covered(keys::object(*id), object.as_ref().map(record::encode))
+                .write_covered(keys::object(*id), object.as_ref().map(encode).transpose()?)
                 .await?;
         }
         self.version += 1;

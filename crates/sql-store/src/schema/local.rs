@@ -8,7 +8,7 @@ use quorate_range_placement::RangeId;
 use quorate_sql_schema::Catalog;
 
 use crate::Store;
-use crate::format::{keys, record};
+use crate::format::{descriptor, keys};
 
 impl Store {
     /// The cached catalog. If the node has never loaded one, the objects in its own replicas, which
@@ -21,7 +21,7 @@ impl Store {
         let mut catalog = Catalog::clone(&cached);
         let replicas = self.node().states().all().into_iter();
         for row in replicas.filter_map(|it| self.local_objects(it.descriptor.id)).flatten() {
-            if let Ok(object) = record::decode(&row.value) {
+            if let Ok(object) = descriptor::decode(&row.value) {
                 catalog.put(object);
             }
         }

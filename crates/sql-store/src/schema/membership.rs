@@ -82,7 +82,7 @@ impl Shared {
                 return Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, message).into());
             }
             let first = Catalog::first_objects().map(|object| (object.id(), Some(object)));
-            head.add_version(&mut transaction, &first.into()).await?;
+            head.add_version(&mut transaction, &first.into(), self.node.format_level()).await?;
             raise_oid_counter(&mut transaction, oids::FIRST_FREE).await?;
         }
         let own = head.admit(self.node.process());

@@ -12,7 +12,7 @@ use quorate_sql_schema::{Catalog, Object, ObjectId, StorageId, oids};
 
 use super::{Changes, Head};
 use crate::errors::Attempt;
-use crate::format::{keys, record};
+use crate::format::{descriptor, keys, record};
 use crate::sequences::raise_oid_counter;
 use crate::store::Shared;
 
@@ -32,7 +32,7 @@ impl Shared {
         let reader = self.node.transactions();
         let mut objects = Vec::<Object>::new();
         for row in reader.scan(keys::all_objects(), ScanOptions::default()).await? {
-            objects.push(record::decode(&row.value)?);
+            objects.push(descriptor::decode(&row.value)?);
         }
 
         // A dropped table may have returned. Its erasure would then take new rows too.
@@ -67,7 +67,8 @@ impl Shared {
         head.departed = roster.nodes.iter().map(|it| Pass { node: it.number, epoch }).collect();
         head.version = head.version.max(u64::from(self.recovered) * VERSION_LEAP);
         head.recent.clear();
-        head.add_version(transaction, &missing_first_objects(&objects)).await
+        head.add_version(transaction, &missing_first_objects(&objects), self.node.format_level())
+            .await
     }
 }
 

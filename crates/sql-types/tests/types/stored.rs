@@ -120,6 +120,16 @@ fn version_1_keeps_its_bytes() {
 }
 
 #[test]
+fn every_tag_of_a_value_has_a_sample() {
+    // Higher tags hold a short text or a small number.
+    for tag in 0..0x40 {
+        let is_used = codec::skip(&mut &[tag, 0, 0, 0][..]).is_ok();
+        let has_sample = include_str!("version-1.txt").contains(&format!(" row {tag:02x}"));
+        assert_eq!(is_used, has_sample || row_of(&Value::Null) == [tag], "{tag:#x}");
+    }
+}
+
+#[test]
 fn a_newer_version_is_refused_by_its_number() {
     assert_eq!(codec::check_version(1), Ok(()));
     assert!(codec::check_version(2).unwrap_err().message.contains("version 2"));

@@ -3,6 +3,7 @@
 mod contents;
 mod damage;
 mod interruptions;
+mod levels;
 mod manual;
 mod schedule;
 

@@ -1,0 +1,81 @@
+//! Operations as they travel to a range. The planner's [`Op`] has no encoding, and can change freely.
+
+use std::sync::Arc;
+
+use quorate_sql_functions::{Cast, Comparison, Function};
+use quorate_sql_plan::expr::{Op, Var};
+use quorate_sql_types::{CastContext, Oid, SqlError, Typmod, Value};
+use serde::{Deserialize, Serialize};
+
+/// A new variant goes at the end. The planner may push it only once all nodes know it.
+#[derive(Serialize, Deserialize)]
+pub(super) enum SentOp {
+    Constant(Value),
+    Parameter(usize),
+    Var(usize),
+    Fail(SqlError),
+    Call(Function),
+    Compare(Comparison),
+    Cast(Cast),
+    Fit(Typmod, CastContext),
+    And,
+    Or,
+    Not,
+    IsNull,
+    IsNotNull,
+    IsTrue,
+    IsDistinct,
+    Case,
+    Coalesce,
+    Greatest,
+    Least,
+    Let,
+    Operand,
+    Any(Function),
+    All(Function),
+    InSorted,
+    Array,
+    NestedArray,
+    Element,
+    Slice,
+    WithElement,
+    Row(Arc<[String]>),
+    Field(usize),
+    // The planner never pushes these four. They only keep their numbers.
+    Subquery,
+    Aggregate,
+    Grouping,
+    Window,
+    Identity(Oid),
+}
+
+/// Takes the variants that are the same in both types.
+macro_rules! conversions {
+    ($($variant:ident $(($($part:ident),*))?,)*) => {
+        impl SentOp {
+            /// `None` for an operation that cannot travel.
+            pub(super) fn of(op: Op) -> Option<Self> {
+                match op {
+                    $(Op::$variant $(($($part),*))? => Some(Self::$variant $(($($part),*))?),)*
+                    Op::Var(Var(position)) => Some(Self::Var(position)),
+                    Op::Subquery(_) | Op::Aggregate { .. } | Op::Grouping(_) | Op::Window(..) => None,
+                }
+            }
+
+            pub(super) fn into_op(self) -> Option<Op> {
+                match self {
+                    $(Self::$variant $(($($part),*))? => Some(Op::$variant $(($($part),*))?),)*
+                    Self::Var(position) => Some(Op::Var(Var(position))),
+                    Self::Subquery | Self::Aggregate | Self::Grouping | Self::Window => None,
+                }
+            }
+        }
+    };
+}
+
+conversions! {
+    Constant(value), Parameter(number), Fail(error), Call(function), Compare(comparison),
+    Cast(cast), Fit(typmod, context), And, Or, Not, IsNull, IsNotNull, IsTrue, IsDistinct, Case,
+    Coalesce, Greatest, Least, Let, Operand, Any(function), All(function), InSorted, Array,
+    NestedArray, Element, Slice, WithElement, Row(names), Field(position), Identity(oid),
+}

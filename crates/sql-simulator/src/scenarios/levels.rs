@@ -1,0 +1,49 @@
+//! SQL follows the cluster's format level.
+
+use quorate_range_cluster::Config;
+use quorate_range_placement::{FormatLevel, NodeNumber};
+use quorate_sql_schema::oids;
+use quorate_sql_store::{Isolation, transfer};
+use quorate_sql_types::{Result, SqlState};
+
+use super::scene::{Scene, play};
+
+/// Checks the format of all descriptors, and then asks for level 2.
+fn use_level(scene: &mut Scene<'_>, level: FormatLevel) -> Result<()> {
+    scene.query('a', "CREATE TABLE t (id serial PRIMARY KEY); ANALYZE t");
+    scene.query('b', "INSERT INTO t DEFAULT VALUES");
+    let store = scene.services.on(NodeNumber(1)).store().clone();
+    scene.call(async move {
+        let rows = store
+            .node()
+            .transactions()
+            .scan(transfer::objects_span(), Default::default())
+            .await
+            .unwrap();
+        assert!(!rows.is_empty() && rows.iter().all(|row| row.value[0] == level.number()));
+        let mut transaction = store.begin(Isolation::ReadCommitted, oids::FIRST_ROLE);
+        transaction.require_level(FormatLevel::TWO, "CREATE NOVELTY").await
+    })
+}
+
+#[test]
+fn level_1_keeps_its_descriptors_and_names_the_nodes_to_upgrade() {
+    let old_program = |config: &mut Config| {
+        config.release.known = FormatLevel::ONE;
+        config.release.offered = FormatLevel::ONE;
+        config.release.required = FormatLevel::ONE;
+    };
+    play(old_program, |scene| {
+        let error = use_level(scene, FormatLevel::ONE).unwrap_err();
+        assert_eq!(error.code, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE);
+        assert!(error.message.starts_with("CREATE NOVELTY is not available yet"));
+        for node in 1..=3 {
+            assert!(error.message.contains(&format!("upgrade node {node} ")), "{error}");
+        }
+    });
+}
+
+#[test]
+fn a_new_cluster_has_tagged_descriptors_and_refuses_nothing() {
+    play(|_| {}, |scene| use_level(scene, FormatLevel::LATEST).unwrap());
+}

@@ -1,0 +1,42 @@
+//! Refuses what the cluster's format level does not allow yet.
+
+use quorate_range_placement::FormatLevel;
+use quorate_sql_schema::Object;
+use quorate_sql_types::{Result, SqlError, SqlState};
+
+use crate::format::descriptor;
+use crate::store::Shared;
+use crate::{SqlTransaction, Store};
+
+impl Shared {
+    async fn require_level(&self, level: FormatLevel, feature: &str) -> Result<()> {
+        Box::pin(self.node.require_level(level)).await.map_err(|obstacles| {
+            let message = format!("{feature} is not available yet: {obstacles}");
+            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_hint("The view quorate.nodes shows the release of each node.")
+        })
+    }
+
+    pub(crate) async fn require_level_for(&self, object: &Object) -> Result<()> {
+        let level = self.node.format_level();
+        if level == FormatLevel::LATEST || descriptor::encode(object, level).is_some() {
+            return Ok(());
+        }
+        self.require_level(FormatLevel::LATEST, "this kind of definition").await
+    }
+}
+
+impl Store {
+    /// Fails like [`SqlTransaction::require_level`] if the cluster cannot store the object yet.
+    pub async fn require_level_for(&self, object: &Object) -> Result<()> {
+        self.shared.require_level_for(object).await
+    }
+}
+
+impl SqlTransaction {
+    /// Fails with 55000 below this format level, and names the nodes to upgrade. `feature` begins the
+    /// message, as in `CREATE TRIGGER`.
+    pub async fn require_level(&mut self, level: FormatLevel, feature: &str) -> Result<()> {
+        self.shared.require_level(level, feature).await
+    }
+}

@@ -1,0 +1,25 @@
+//! Backups across format levels.
+
+use super::*;
+use crate::start;
+
+const HELD: &[&str] = &["--hold-format-level", "1"];
+
+#[tokio::test]
+async fn a_backup_of_each_level_is_restored_at_the_other() {
+    let mut source = start(1, HELD).await;
+    let schema = "CREATE TYPE mood AS ENUM ('calm'); \
+                  CREATE TABLE t (id serial PRIMARY KEY, mood mood DEFAULT 'calm'); \
+                  CREATE VIEW v AS SELECT count(mood) FROM t";
+    rows(&mut source.connect(0).await, schema).await;
+    for (flags, count) in [(&[][..], "1"), (HELD, "2")] {
+        let location = source.nodes[0].directory().join("backups").display().to_string();
+        rows(&mut source.connect(0).await, &format!("SELECT quorate.backup('{location}')")).await;
+        let target = start(1, flags).await;
+        rows(&mut target.connect(0).await, &format!("SELECT quorate.restore('{location}')")).await;
+        let mut session = target.connect(0).await;
+        rows(&mut session, "INSERT INTO t DEFAULT VALUES").await;
+        assert_eq!(rows(&mut session, "SELECT * FROM v").await, [count]);
+        source = target;
+    }
+}
