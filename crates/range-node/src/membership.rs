@@ -9,12 +9,13 @@ use quorate_range_placement::Roster;
 use tokio::time::sleep;
 
 use crate::error::NodeError;
-use crate::joining::{APPLICATION_INTERVAL, Recall};
+use crate::joining::APPLICATION_INTERVAL;
 use crate::shared::{Shared, State};
 
 /// Lets the command that has finished a recovery receive its answer.
 const RECOVERY_PAUSE: Duration = Duration::from_millis(500);
 const STORE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+const LEVEL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Stores each roster after this one. Never returns.
 pub(crate) async fn keep_stored(shared: Arc<Shared>, mut stored: Arc<Roster>) {
@@ -31,13 +32,40 @@ pub(crate) async fn keep_stored(shared: Arc<Shared>, mut stored: Arc<Roster>) {
     }
 }
 
+/// Gives up going back to an older release, once all nodes offer a higher format level.
+pub(crate) async fn store_levels(shared: Arc<Shared>, node: Node) {
+    let offered = shared.profile().release.offered;
+    if offered < node.format_level() {
+        tracing::warn!(
+            "--hold-format-level cannot lower the cluster's level {}",
+            node.format_level()
+        );
+    }
+    while node.required_level() < offered {
+        sleep(LEVEL_INTERVAL).await;
+        let Some(level) = node.level_to_store() else { continue };
+        match shared.store(move |file| file.required = file.required.max(level)).await {
+            Ok(()) => {
+                tracing::info!(
+                    "the data now requires format level {level}: older releases refuse it"
+                );
+                node.level_stored(level);
+            }
+            Err(error) => {
+                tracing::warn!("cannot store format level {level}: {error}");
+                sleep(STORE_RETRY_INTERVAL).await;
+            }
+        }
+    }
+}
+
 /// Fails if the node must stop for good.
 pub(crate) fn check(state: &State) -> Result<(), NodeError> {
     state.file.check()?;
-    // A cluster that has ever had a second node was not founded by accident.
-    let is_single = state.profile.roster().is_some_and(|roster| roster.last_node.0 == 1);
-    match state.recall.clone().filter(|_| is_single) {
-        Some(Recall { cluster, caller }) => Err(NodeError::Stray { cluster, caller }),
+    match state.other_clusters.yields_to.clone() {
+        Some(meeting) => {
+            Err(NodeError::Stray { cluster: meeting.cluster, caller: meeting.address })
+        }
         None => Ok(()),
     }
 }

@@ -2,6 +2,7 @@
 //! scrape builds its own registry.
 
 use std::collections::BTreeSet;
+use std::time::Instant;
 
 use prometheus_client::encoding::text::{encode, encode_registry};
 use prometheus_client::metrics::counter::ConstCounter;
@@ -11,7 +12,7 @@ use quorate_net::tls::certificate_expires;
 use quorate_process::metrics::ProcessMetrics;
 use quorate_range_cluster::{Node, Status};
 use quorate_range_placement::planner::{self, Health};
-use quorate_range_placement::{Action, NodeState};
+use quorate_range_placement::{Action, FormatLevel, NodeState};
 
 use crate::shared::{Shared, State};
 use crate::tasks::unix_ms;
@@ -41,6 +42,7 @@ impl Metrics {
             page.cluster(&status);
             page.placement(node, &status);
             page.plan(node);
+            page.levels(node);
             page.storage(node, &status);
             page.transactions(node);
         }
@@ -75,6 +77,8 @@ impl MetricsPage {
         self.gauge("damaged", help, state.file.successor.is_some());
         let help = "Replacements of this directory's damaged data in the last 7 days";
         self.gauge("recent_healings", help, state.file.recent_healings(unix_ms()));
+        let help = "Other clusters that shared an address with this one in the last 15 minutes";
+        self.gauge("other_clusters", help, state.other_clusters.recent(Instant::now()).len());
         let help = "When --cert-file expires, in seconds since 1970; 0 without a certificate";
         let expires = flags.cert_file.as_deref().and_then(certificate_expires);
         self.gauge("certificate_expiry_timestamp_seconds", help, expires.unwrap_or(0));
@@ -86,6 +90,15 @@ impl MetricsPage {
             let reserve = space::reserve(flags.disk_reserve, disk);
             self.gauge("disk_reserve_bytes", "Free space below which new data is refused", reserve);
         }
+    }
+
+    fn levels(&mut self, node: &Node) {
+        let level = node.format_level();
+        self.gauge("format_level", "Format level of the cluster", level.number());
+        let help = "Highest format level that this program knows";
+        self.gauge("format_level_known", help, FormatLevel::LATEST.number());
+        let help = "Replicas that have not switched to the cluster's format level";
+        self.gauge("format_level_pending_replicas", help, node.states().below(level).len());
     }
 
     fn cluster(&mut self, status: &Status) {

@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 use crate::address::{Address, AddressError};
 use crate::admin;
 use crate::driver::Event;
-use crate::founding::Profile;
+use crate::founding::{Profile, other_clusters};
 use crate::hello::{self, Connection, HelloError, Request};
 use crate::joining::Recall;
 use crate::link::{Closed, Link};
@@ -100,7 +100,7 @@ async fn answer(shared: &Shared, visitor: Visitor) -> Result<(Request, Connectio
             return Err(error);
         }
     }
-    connection.send(&shared.profile()).await?;
+    connection.welcome(shared.profile()).await?;
     Ok((request?, connection))
 }
 
@@ -194,7 +194,7 @@ async fn contact(
         return knock(shared, &address).await.map(|_| None);
     }
     let request = Request::Link { from: shared.profile(), to: peer.incarnation };
-    let (other, connection) = shared.dialer.call(&address, &request).await?;
+    let (other, connection) = call(shared, &address, &request).await?;
     if meet(shared, &other)? != peer.number {
         return Err(LinkError::OtherNode);
     }
@@ -202,19 +202,28 @@ async fn contact(
 }
 
 async fn knock(shared: &Shared, address: &Address) -> Result<NodeNumber, LinkError> {
-    meet(shared, &shared.dialer.call(address, &Request::Knock(shared.profile())).await?.0)
+    meet(shared, &call(shared, address, &Request::Knock(shared.profile())).await?.0)
+}
+
+/// An older release cannot read this cluster's calls, so it may have founded a second cluster.
+async fn call(
+    shared: &Shared,
+    address: &Address,
+    request: &Request,
+) -> Result<(Profile, Connection), HelloError> {
+    let answer = shared.dialer.call(address, request).await;
+    if matches!(answer, Err(HelloError::Older)) {
+        let (other, _) = shared.dialer.call(address, &Request::Survey).await?;
+        let _ = meet(shared, &other);
+    }
+    answer
 }
 
 /// Learns what another node knows, and returns its number if it is a member. Both sides do that.
 fn meet(shared: &Shared, other: &Profile) -> Result<NodeNumber, LinkError> {
     let (own, theirs) = (shared.profile(), other.roster().ok_or(LinkError::NotOpen)?);
     let Some(ours) = own.roster().filter(|ours| ours.cluster == theirs.cluster) else {
-        let address = own.address.to_string();
-        if theirs.members().any(|it| it.address == address && it.incarnation != own.incarnation) {
-            let recall = Recall { cluster: theirs.cluster, caller: other.address.clone() };
-            shared.state().recall = Some(recall);
-            shared.news.notify_waiters();
-        }
+        meet_stranger(shared, &own, other, theirs);
         let ours = own.roster().ok_or(LinkError::NotOpen)?.cluster;
         return Err(LinkError::OtherCluster { ours, theirs: theirs.cluster });
     };
@@ -228,6 +237,19 @@ fn meet(shared: &Shared, other: &Profile) -> Result<NodeNumber, LinkError> {
         shared.state().moved.insert(record.number, other.address.clone());
     }
     Ok(record.number)
+}
+
+/// Notes a node of a cluster to which this node does not belong.
+fn meet_stranger(shared: &Shared, own: &Profile, other: &Profile, theirs: &Roster) {
+    if other_clusters::claims(theirs, own) {
+        shared.state().recall =
+            Some(Recall { cluster: theirs.cluster, caller: other.address.clone() });
+    }
+    let news = shared.state().other_clusters.meet(own, other, Instant::now());
+    if let Some(meeting) = news {
+        tracing::error!("this node {}: {}", meeting.describe(), other_clusters::REMEDY);
+    }
+    shared.news.notify_waiters();
 }
 
 /// Whether their roster brings an excluded node back, which only a further recovery may do. If both

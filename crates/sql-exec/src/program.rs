@@ -3,6 +3,8 @@
 //! The code is a version byte, then a [`Code`] in postcard. Expressions are flat lists in prefix
 //! order, so decoding bounds their depth before it recurses.
 
+mod sent_op;
+
 use indexmap::IndexMap;
 use quorate_sql_functions::{AggregateState, Function};
 use quorate_sql_plan::expr::{Evaluator, Expr, Op, Var, Vars};
@@ -11,10 +13,15 @@ use quorate_sql_schema::{Program, Pushed, Row};
 use quorate_sql_types::{FormatSettings, Result, SqlError, Type, Value};
 use serde::{Deserialize, Serialize};
 
+use self::sent_op::SentOp;
 use crate::Hasher;
 use crate::run::Run;
 
 const VERSION: u8 = 1;
+
+/// A program as it follows the version byte.
+#[derive(Serialize, Deserialize)]
+pub struct SentProgram(Code<Vec<Instruction>>);
 
 /// `L` is a list of expressions: flat in a message, and as trees once it is loaded.
 #[derive(Serialize, Deserialize)]
@@ -34,7 +41,7 @@ struct Call<L> {
 /// An operation, whose arguments follow it. A variable is the position of a column.
 #[derive(Serialize, Deserialize)]
 struct Instruction {
-    op: Op,
+    op: SentOp,
     ty: Type,
     arg_count: usize,
 }
@@ -59,7 +66,7 @@ pub(crate) fn compile(scan: &Scan, run: &mut Run<'_>) -> Result<Option<Pushed>> 
             code.calls.push(Call { function: call.spec.function, args, filter });
         }
     }
-    let bytes = postcard::to_extend(&code, vec![VERSION]).map_err(|_| malformed())?;
+    let bytes = postcard::to_extend(&SentProgram(code), vec![VERSION]).map_err(|_| malformed())?;
     Ok(Some(if scan.aggregate.is_some() {
         Pushed::Aggregate(bytes)
     } else {
@@ -76,6 +83,7 @@ fn flatten(expr: &Expr, row: Vars, evaluator: &mut Evaluator<'_>, list: &mut Vec
         }
         None => (expr.op.clone(), &expr.args[..]),
     };
+    let op = SentOp::of(op).unwrap_or_else(|| SentOp::Fail(malformed()));
     list.push(Instruction { op, ty: expr.ty, arg_count: args.len() });
     args.iter().for_each(|arg| flatten(arg, row, evaluator, list));
 }
@@ -95,7 +103,8 @@ pub fn load_program(bytes: &[u8]) -> Result<Box<dyn Program>> {
             "version {version} of programs for ranges"
         )));
     }
-    let Code { filter, keys, calls } = postcard::from_bytes(bytes).map_err(|_| malformed())?;
+    let SentProgram(Code { filter, keys, calls }) =
+        postcard::from_bytes(bytes).map_err(|_| malformed())?;
     let calls = calls.into_iter().map(|Call { function, args, filter }| {
         let function = Some(function).filter(Function::can_merge).ok_or_else(malformed)?;
         Ok(Call { function, args: trees(args)?, filter: trees(filter)? })
@@ -116,7 +125,7 @@ fn trees(list: Vec<Instruction>) -> Result<Vec<Expr>> {
         let Instruction { op, ty, arg_count } =
             rest.next().filter(|_| depth_left > 0).ok_or_else(malformed)?;
         Ok(Expr::new(
-            op,
+            op.into_op().ok_or_else(malformed)?,
             (0..arg_count).map(|_| tree(rest, depth_left - 1)).collect::<Result<_>>()?,
             ty,
         ))
