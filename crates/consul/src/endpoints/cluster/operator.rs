@@ -15,6 +15,7 @@ use super::members::{Server, Servers, remove};
 use crate::EMULATED_VERSION;
 use crate::exchange::{Answer, Call};
 use crate::settings::Settings;
+use crate::whereabouts;
 
 const COLLECTION: &str = "operator";
 const AUTOPILOT: &str = "autopilot";
@@ -71,8 +72,16 @@ impl Autopilot {
 
 pub(crate) async fn configuration(call: &Call) -> Answer {
     call.rights.require(Resource::Operator, "", Level::Read)?;
-    let render = |it: &Server| json!({ "ID": it.node_id, "Node": it.name, "Address": it.address(), "Leader": it.is_leader, "ProtocolVersion": "3", "Voter": it.member.is_voter });
-    let servers = Value::from_iter(Servers::of(call).await?.0.iter().map(render));
+    let Servers(servers) = Servers::of(call).await?;
+    // The member list counts a server that still catches up as a voter, as etcd's clients expect.
+    let logged = whereabouts::configuration(&call.consul).await?;
+    let render = |server: &Server| {
+        json!({
+            "ID": server.node_id, "Node": server.name, "Address": server.address(), "Leader": server.is_leader,
+            "ProtocolVersion": "3", "Voter": logged.is_voter(server.member.id),
+        })
+    };
+    let servers = Value::from_iter(servers.iter().map(render));
     Ok(call.json(&json!({ "Servers": servers, "Index": 0 })))
 }
 
