@@ -5,6 +5,7 @@
 //! size. The part of the tree that exceeds its target by the largest factor is compacted next.
 //! If none does, tables with an old format or much hidden data are rewritten in their places.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::cache::Caching;
@@ -42,23 +43,64 @@ pub(crate) enum Destination {
 struct Planner<'a> {
     tree: &'a Tree,
     config: &'a Config,
-    format: Format,
     bottom_bytes: u64,
     /// The space that a tombstone is expected to free: the average size of a stored value.
     tombstone_bytes: u64,
 }
 
-/// `None` if all parts of the tree are within their targets, and no table is stale.
-pub(crate) fn plan(
-    tree: &Tree,
-    config: &Config,
-    format: Format,
-) -> Result<Option<Plan>, EngineError> {
+/// `None` if all parts of the tree are within their targets.
+pub(crate) fn plan(tree: &Tree, config: &Config) -> Result<Option<Plan>, EngineError> {
     let tables = || tree.runs().flat_map(|run| run.iter());
     let values: u64 = tables().map(|table| table.summary.values).sum();
     let tombstone_bytes = tables().map(|table| table.bytes()).sum::<u64>() / values.max(1);
-    Planner { tree, config, format, bottom_bytes: bytes(&tree.levels[BOTTOM]), tombstone_bytes }
-        .plan()
+    Planner { tree, config, bottom_bytes: bytes(&tree.levels[BOTTOM]), tombstone_bytes }.plan()
+}
+
+/// Tables that can be rewritten in their place, to save space.
+pub(crate) struct Stale {
+    pub(crate) inputs: Vec<Run>,
+    pub(crate) destination: Destination,
+}
+
+/// Passes over the tables with the numbers in `skipped`.
+pub(crate) fn find_stale(
+    tree: &Tree,
+    format: Format,
+    skipped: &BTreeSet<u64>,
+) -> Result<Option<Stale>, EngineError> {
+    let is_due = |tables: &[Arc<Table>]| {
+        if tables.iter().any(|table| skipped.contains(&table.summary.number)) {
+            return Ok(false);
+        }
+        match are_stale(tables, format) {
+            // If the damage is hidden, the rewrite gets rid of it.
+            Err(error) if error.is_damage() => Ok(true),
+            verdict => verdict,
+        }
+    };
+    for (level, run) in tree.levels.iter().enumerate() {
+        for table in run.chunks(1) {
+            if is_due(table)? {
+                let inputs = vec![Run::new(table.to_vec())];
+                return Ok(Some(Stale { inputs, destination: Destination::Level(level) }));
+            }
+        }
+    }
+    let fresh = Vec::from_iter(tree.fresh.iter().flat_map(|run| run.iter().cloned()));
+    let destination = Destination::OldestFreshRun;
+    Ok(is_due(&fresh)?.then(|| Stale { inputs: tree.fresh.clone(), destination }))
+}
+
+/// Whether it pays to rewrite these tables together.
+fn are_stale(tables: &[Arc<Table>], format: Format) -> Result<bool, EngineError> {
+    let mut hidden_bytes = 0;
+    for table in tables {
+        if table.summary.format < format || table.summary.hidden.len() > HIDDEN_SPANS_MAX {
+            return Ok(true);
+        }
+        hidden_bytes += table.hidden_bytes()?;
+    }
+    Ok(hidden_bytes > bytes(tables) / HIDDEN_DIVISOR)
 }
 
 impl Planner<'_> {
@@ -71,41 +113,12 @@ impl Planner<'_> {
             |level: usize| percent(self.weight(&self.tree.levels[level]), self.target(level));
         let fullest = (0..BOTTOM).max_by_key(|level| fullness(*level)).expect("there are levels");
         if fresh.max(fullness(fullest)) < 100 {
-            self.rewrite_stale()
+            Ok(None)
         } else if fresh >= fullness(fullest) {
             self.compact_fresh(fresh_weight).map(Some)
         } else {
             self.compact_level(fullest).map(Some)
         }
-    }
-
-    fn rewrite_stale(&self) -> Result<Option<Plan>, EngineError> {
-        let rewrite =
-            |inputs, destination| Plan::Merge { inputs, fences: Run::default(), destination };
-        for (level, run) in self.tree.levels.iter().enumerate() {
-            for table in run.chunks(1) {
-                if self.are_stale(table)? {
-                    let inputs = vec![Run::new(table.to_vec())];
-                    return Ok(Some(rewrite(inputs, Destination::Level(level))));
-                }
-            }
-        }
-        let fresh = Vec::from_iter(self.tree.fresh.iter().flat_map(|run| run.iter().cloned()));
-        Ok(self
-            .are_stale(&fresh)?
-            .then(|| rewrite(self.tree.fresh.clone(), Destination::OldestFreshRun)))
-    }
-
-    /// Whether it pays to rewrite these tables together.
-    fn are_stale(&self, tables: &[Arc<Table>]) -> Result<bool, EngineError> {
-        let mut hidden_bytes = 0;
-        for table in tables {
-            if table.summary.format < self.format || table.summary.hidden.len() > HIDDEN_SPANS_MAX {
-                return Ok(true);
-            }
-            hidden_bytes += table.hidden_bytes()?;
-        }
-        Ok(hidden_bytes > bytes(tables) / HIDDEN_DIVISOR)
     }
 
     /// In bytes. It is 0 for a level that would hold less than a table, and so stays empty.
@@ -193,7 +206,7 @@ fn has_key_within(runs: &[Run], table: &Table) -> Result<bool, EngineError> {
     Ok(false)
 }
 
-fn bytes(tables: &[Arc<Table>]) -> u64 {
+pub(crate) fn bytes(tables: &[Arc<Table>]) -> u64 {
     tables.iter().map(|table| table.bytes()).sum()
 }
 

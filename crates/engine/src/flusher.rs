@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::cache::Caching;
-use crate::compaction::{self, Destination, FRESH_RUNS_TARGET, Plan};
+use crate::compaction::{self, Destination, FRESH_RUNS_TARGET, Plan, Stale};
 use crate::config::Config;
 use crate::cursor::Direction;
 use crate::directory::Directory;
@@ -18,6 +18,8 @@ use crate::writer::Sealed;
 
 /// A flush compacts for as long as it takes to stay within this many fresh runs.
 const FRESH_RUNS_MAX: usize = 24;
+/// Optional compactions wait while views keep more replaced data than this many full tables.
+const KEPT_TABLES_MAX: u64 = 2;
 
 /// Makes sealed buffers durable, and compacts the files.
 ///
@@ -32,6 +34,8 @@ pub struct Flusher {
     /// Flushes may come between its steps. They only add newer runs and delete spans, so its
     /// plan stays valid.
     compaction: Option<Compaction>,
+    /// The inputs of optional compactions that have met damage.
+    skipped: BTreeSet<u64>,
     failure: Option<EngineError>,
 }
 
@@ -51,6 +55,8 @@ struct Compaction {
     destination: Destination,
     /// The spans deleted since it began. It still reads their keys, so its output must hide them.
     deleted: Spans,
+    /// Whether it only saves space. Flushes can go on without it.
+    is_optional: bool,
 }
 
 impl Flusher {
@@ -60,7 +66,16 @@ impl Flusher {
         tree: Tree,
         config: Config,
     ) -> Self {
-        Self { reader, directory, config, tree, flushes: 0, compaction: None, failure: None }
+        Self {
+            reader,
+            directory,
+            config,
+            tree,
+            flushes: 0,
+            compaction: None,
+            skipped: BTreeSet::new(),
+            failure: None,
+        }
     }
 
     /// Makes a sealed buffer durable, atomically. If [`maintain`](Self::maintain) has fallen behind,
@@ -150,8 +165,11 @@ impl Flusher {
     fn step(&mut self) -> Result<Maintained, EngineError> {
         let mut compaction = match self.compaction.take() {
             Some(compaction) => compaction,
-            None => match compaction::plan(&self.tree, &self.config, self.directory.format())? {
-                None => return Ok(Maintained::Done),
+            None => match compaction::plan(&self.tree, &self.config)? {
+                None => match self.begin_optional()? {
+                    Some(compaction) => compaction,
+                    None => return Ok(Maintained::Done),
+                },
                 Some(Plan::Merge { inputs, fences, destination }) => {
                     self.begin(&inputs, fences, destination)
                 }
@@ -162,9 +180,15 @@ impl Flusher {
                 }
             },
         };
-        match compaction.rewrite.step()? {
-            None => self.compaction = Some(compaction),
-            Some(mut output) => {
+        match compaction.rewrite.step() {
+            // It would fail again after each start, and make the intact data unavailable too.
+            Err(error) if error.is_damage() && compaction.is_optional => {
+                self.skipped.extend(compaction.inputs);
+                self.remove_files(&compaction.rewrite.abandon())?;
+            }
+            Err(error) => return Err(error),
+            Ok(None) => self.compaction = Some(compaction),
+            Ok(Some(mut output)) => {
                 let mut dropped = compaction.inputs.clone();
                 output.delete(&compaction.deleted, &mut dropped);
                 self.replace(&compaction.inputs, output, compaction.destination)?;
@@ -172,6 +196,19 @@ impl Flusher {
             }
         }
         Ok(Maintained::More)
+    }
+
+    fn begin_optional(&self) -> Result<Option<Compaction>, EngineError> {
+        // Under one long view, a conversion would otherwise store all data a second time.
+        let live_bytes: u64 = self.tree.runs().map(|run| compaction::bytes(run)).sum();
+        if self.directory.table_bytes() > live_bytes + KEPT_TABLES_MAX * self.config.table_bytes {
+            return Ok(None);
+        }
+        let stale = compaction::find_stale(&self.tree, self.directory.format(), &self.skipped)?;
+        Ok(stale.map(|Stale { inputs, destination }| Compaction {
+            is_optional: true,
+            ..self.begin(&inputs, Run::default(), destination)
+        }))
     }
 
     fn begin(&self, inputs: &[Run], fences: Run, destination: Destination) -> Compaction {
@@ -189,6 +226,7 @@ impl Flusher {
                 .collect(),
             destination,
             deleted: Spans::default(),
+            is_optional: false,
         }
     }
 

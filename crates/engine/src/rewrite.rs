@@ -1,5 +1,6 @@
 //! Merges layers into new tables, in bounded steps. Flushes and compactions both do that.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::config::Config;
@@ -61,6 +62,12 @@ impl Rewrite {
             }
         }
         Ok(None)
+    }
+
+    /// Returns the numbers of the files that it has created.
+    pub(crate) fn abandon(self) -> BTreeSet<u64> {
+        let finished = self.output.iter().map(|table| table.summary.number);
+        finished.chain(self.builder.as_ref().map(TableBuilder::number)).collect()
     }
 
     /// Asks the filters, and not only the spans of tables. So a key that was put and deleted within

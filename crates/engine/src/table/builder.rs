@@ -77,6 +77,10 @@ impl TableBuilder {
         })
     }
 
+    pub(crate) fn number(&self) -> u64 {
+        self.output.number
+    }
+
     /// The length of the file so far.
     pub(crate) fn bytes(&self) -> u64 {
         self.output.length()

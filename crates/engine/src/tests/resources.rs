@@ -208,3 +208,45 @@ fn a_running_compaction_does_not_bring_back_a_deleted_span() {
         assert_eq!(engine.reader.disk_bytes(), table_bytes(&disk));
     }
 }
+
+#[test]
+fn the_conversion_waits_for_a_view_that_keeps_the_old_tables() {
+    let (disk, mut engine) = loaded(800);
+    let (view, before) = (engine.reader.view(), files(&disk));
+    engine.writer.upgrade_format();
+    settle(&mut engine).unwrap();
+    let kept_bytes = engine.reader.disk_bytes() - table_bytes(&disk);
+    assert!(kept_bytes < 10 * Config::tiny().table_bytes, "the view keeps {kept_bytes} bytes");
+    drop(view);
+    settle(&mut engine).unwrap();
+    assert_eq!(unchanged_files(&disk, &before), 0);
+}
+
+#[test]
+fn the_conversion_leaves_a_damaged_table_and_the_engine_still_writes() {
+    let (disk, _) = loaded(200);
+    let (path, bytes) = files(&disk).pop_first().unwrap();
+    disk.flip_bit(&path, bytes.len() as u64 / 2, 0).unwrap();
+    let (mut engine, before) = (open(&disk).unwrap(), files(&disk));
+    settle(&mut engine).unwrap();
+    engine.writer.upgrade_format();
+    settle(&mut engine).unwrap();
+    assert_eq!(unchanged_files(&disk, &before), 1);
+    assert_eq!(engine.reader.disk_bytes(), table_bytes(&disk), "no unfinished table remains");
+    assert!(content(&engine.writer).unwrap_err().is_damage());
+    engine.writer.put(key(900), VALUE);
+    flush(&mut engine).unwrap();
+}
+
+#[test]
+fn damage_at_the_edge_of_a_deleted_span_does_not_stop_the_engine() {
+    let (disk, mut engine) = loaded(0);
+    engine.writer.upgrade_format();
+    load(&mut engine, 0..10);
+    disk.flip_bit(files(&disk).keys().next().unwrap(), 3, 0).unwrap();
+    let mut engine = open(&disk).unwrap();
+    engine.writer.delete_span(&key(0), &key(8));
+    flush(&mut engine).unwrap();
+    settle(&mut engine).unwrap();
+    assert_eq!(content(&engine.writer).unwrap().len(), 2);
+}
