@@ -104,6 +104,15 @@ impl Profile {
         self.roster().map_or(FormatLevel::ONE, |roster| roster.level)
     }
 
+    /// The form that every release reads. A member must not get it, because the level is what keeps
+    /// older programs out.
+    pub(crate) fn for_outsiders(mut self) -> Self {
+        if let Standing::Founded(roster) = &mut self.standing {
+            Arc::make_mut(roster).level = FormatLevel::ONE;
+        }
+        self
+    }
+
     pub(crate) fn applicant(&self) -> Applicant {
         let (address, zone) = (self.address.to_string(), self.zone.clone());
         Applicant { incarnation: self.incarnation, address, zone }

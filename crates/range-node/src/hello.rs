@@ -1,6 +1,6 @@
 //! The handshake on the peer port. After TLS, the caller sends a [`Request`] and receives a
 //! [`Welcome`]. Each is one frame, after the bytes `QSQL`, the format level that its reader must
-//! know, and the version of the core's frames. So an older program never sees a newer roster.
+//! know, and the version of the core's frames. So an older program never links to a newer cluster.
 
 use std::io;
 use std::time::Duration;

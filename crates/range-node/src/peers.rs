@@ -100,8 +100,22 @@ async fn answer(shared: &Shared, visitor: Visitor) -> Result<(Request, Connectio
             return Err(error);
         }
     }
-    connection.welcome(shared.profile()).await?;
-    Ok((request?, connection))
+    let (request, own) = (request?, shared.profile());
+    let shown = match &request {
+        Request::Link { from, .. } | Request::Knock(from) if is_older_outsider(&own, from) => {
+            own.for_outsiders()
+        }
+        _ => own,
+    };
+    connection.welcome(shown).await?;
+    Ok((request, connection))
+}
+
+/// Whether the other node is no member, and may not know the cluster's level. It must still read the
+/// roster, to learn that it was given up or that its address belongs to this cluster.
+fn is_older_outsider(own: &Profile, other: &Profile) -> bool {
+    other.level() < own.level()
+        && own.roster().is_some_and(|roster| member_with(roster, other.incarnation).is_none())
 }
 
 /// The addresses of the other members, and those of `--join`.
@@ -205,7 +219,8 @@ async fn knock(shared: &Shared, address: &Address) -> Result<NodeNumber, LinkErr
     meet(shared, &call(shared, address, &Request::Knock(shared.profile())).await?.0)
 }
 
-/// An older release cannot read this cluster's calls, so it may have founded a second cluster.
+/// If an older release cannot read the call, knocks in its format. An empty node would otherwise
+/// found a second cluster.
 async fn call(
     shared: &Shared,
     address: &Address,
@@ -215,6 +230,11 @@ async fn call(
     if matches!(answer, Err(HelloError::Older)) {
         let (other, _) = shared.dialer.call(address, &Request::Survey).await?;
         let _ = meet(shared, &other);
+        let own = shared.profile();
+        if is_older_outsider(&own, &other) {
+            // It may stop before it answers.
+            let _ = shared.dialer.call(address, &Request::Knock(own.for_outsiders())).await;
+        }
     }
     answer
 }

@@ -134,9 +134,11 @@ impl Roster {
         let location = |it: &Self| (it.version.recoveries, it.system.configuration);
         let (is_later, has_moved) =
             (other.version > self.version, location(other) > location(self));
-        (other.cluster == self.cluster && (is_later || has_moved)).then(|| Self {
+        // Former members get rosters without the level, and may pass them on.
+        let has_risen = other.version >= self.version && other.level > self.level;
+        (other.cluster == self.cluster && (is_later || has_moved || has_risen)).then(|| Self {
             system: Arc::clone(if has_moved { &other.system } else { &self.system }),
-            level: if is_later { other.level.max(self.level) } else { self.level },
+            level: if has_risen { other.level } else { self.level },
             ..if is_later { other.clone() } else { self.clone() }
         })
     }

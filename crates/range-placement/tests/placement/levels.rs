@@ -33,6 +33,13 @@ fn a_later_roster_does_not_lower_the_level() {
 }
 
 #[test]
+fn a_roster_that_came_without_its_level_gets_it_later() {
+    let risen = Roster { level: FormatLevel::TWO, ..roster(&[""]) };
+    assert_eq!(risen.updated_by(&roster(&[""])), None);
+    assert_eq!(roster(&[""]).updated_by(&risen), Some(risen));
+}
+
+#[test]
 fn the_level_stays_if_a_node_has_joined_since_the_check() {
     let raise =
         |seen: Roster| Command::RaiseLevel { level: FormatLevel::TWO, checked: seen.version };

@@ -90,12 +90,48 @@ async fn snapshots_splits_and_merges_work_between_releases() {
 #[ignore = "needs the released program: cargo xtask sql-upgrade"]
 async fn a_second_cluster_of_the_old_program_is_noticed() {
     let mut cluster = crate::start(2, &[]).await;
-    let wiped = &mut cluster.nodes[0];
-    wiped.kill();
+    cluster.nodes.iter_mut().for_each(|node| node.kill());
+    start_old_program_alone(&mut cluster.nodes[0]);
+    cluster.until_ready().await;
+    cluster.start_node(1);
+    until_diagnosed(&cluster.nodes[1], "has met a second cluster").await;
+    assert_eq!(cluster.nodes[0].ended().await, Some(4));
+
+    // While a peer runs, its calls reach the empty node.
+    start_old_program_alone(&mut cluster.nodes[0]);
+    cluster.nodes[1].until_logged("does not know this cluster's formats").await;
+    eventually("a recall, or a stop if the call came late", async || {
+        let log = cluster.nodes[0].latest_log();
+        log.contains("joining it as a new node") || log.contains("a separate cluster of one")
+    })
+    .await;
+}
+
+/// With an empty directory, and without `--join`.
+fn start_old_program_alone(wiped: &mut Node) {
     std::fs::remove_dir_all(wiped.data_directory()).unwrap();
     wiped.program = released();
     let mut without_join = wiped.command();
     wiped.spawn(&mut without_join);
-    until_diagnosed(&cluster.nodes[1], "has met a second cluster").await;
-    cluster.nodes[1].until_logged("does not know this cluster's formats").await;
+}
+
+/// They have a quorum among themselves, so they would serve beside the recovered cluster.
+#[tokio::test]
+#[ignore = "needs the released program: cargo xtask sql-upgrade"]
+async fn lost_nodes_of_the_old_program_stop_when_they_return_after_the_rise() {
+    let mut cluster = released_cluster(3).await;
+    restart(&mut cluster, 0, program()).await;
+    cluster.nodes[1].kill();
+    cluster.nodes[2].kill();
+    eventually("the recovery", async || {
+        run(cluster.nodes[0].admin("recover 2 3 --accept-data-loss")).await.status == Some(0)
+    })
+    .await;
+    cluster.nodes[0].until_logged("has risen to format level 2").await;
+    cluster.start_node(1);
+    cluster.start_node(2);
+    for lost in &mut cluster.nodes[1..] {
+        assert_eq!(lost.ended().await, Some(4));
+        assert!(lost.latest_log().contains("is no longer part of its cluster"));
+    }
 }
