@@ -261,7 +261,7 @@ impl OwnHistory {
                     Ok(()) => *written = Some(next.clone()),
                     // The log gives the same history again, so a full disk need not cut the member off.
                     Err(error) if next == before => {
-                        tracing::debug!(%error, "cannot store the history")
+                        tracing::debug!(%error, "cannot store the history");
                     }
                     Err(error) => return Err(error.into()),
                 }
