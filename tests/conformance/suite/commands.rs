@@ -14,8 +14,18 @@ use testkit::process::{Ended, Process, quorate, run, run_with_input, until};
 use crate::routes::{Caller, base64};
 
 /// Commands that are not clients of a cluster. Other modules test them.
-const NO_CLIENTS: [&str; 9] =
-    ["dev", "recover", "import", "raft-node", "completion", "consul", "server", "sql", "help"];
+const NO_CLIENTS: [&str; 10] = [
+    "dev",
+    "recover",
+    "split",
+    "import",
+    "raft-node",
+    "completion",
+    "consul",
+    "server",
+    "sql",
+    "help",
+];
 
 /// The commands below these words, as `--help` lists them.
 async fn commands_below(words: &str) -> Vec<String> {
