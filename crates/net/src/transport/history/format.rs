@@ -9,9 +9,10 @@ use std::io;
 use prost::Message as _;
 use quorate_founding::history::{Disk, Disks, History};
 use quorate_founding::meeting::{Introduction, Quorum};
-use quorate_raft::NodeId;
+use quorate_raft::{Configuration, Member, NodeId};
 use thiserror::Error;
 
+use crate::description::Description;
 use crate::identity::Incarnation;
 use crate::proto as wire;
 use crate::tls::Stream;
@@ -19,8 +20,12 @@ use crate::transport::exchange;
 use crate::url::Url;
 
 const FILE_VERSION: u8 = 1;
-/// Room for hundreds of members. A caller sends its greeting before it is admitted.
+/// A caller sends its greeting before it is admitted. With the limits below, it has room for 64
+/// members and for all founders.
 const GREETING_BYTES_MAX: usize = 64 << 10;
+/// For each of the two lists of URLs.
+const URLS_BYTES_MAX: usize = 16 << 10;
+const NAME_BYTES_MAX: usize = 256;
 
 /// What a member stores about the founding of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -138,6 +143,25 @@ impl Greeting {
             superseded_by: urls_from_wire(&greeting.superseded_by),
         }
     }
+}
+
+/// As much of a member's name as a greeting has room for.
+pub(super) fn short_name(member: &Member) -> String {
+    let mut name = Description::of(member).name;
+    name.truncate(name.floor_char_boundary(NAME_BYTES_MAX));
+    name
+}
+
+/// As many URLs of the members as a greeting has room for. One that answers leads to the others.
+pub(super) fn first_urls(configuration: &Configuration) -> Vec<Url> {
+    let mut room = URLS_BYTES_MAX;
+    let members = configuration.members.values();
+    let urls = members.flat_map(|member| Description::of(member).peer_urls);
+    let fitting = urls.map_while(|url| {
+        room = room.checked_sub(prost::encoding::string::encoded_len(1, &url.to_string()))?;
+        Some(url)
+    });
+    fitting.collect()
 }
 
 fn history_to_wire(history: &History) -> wire::History {

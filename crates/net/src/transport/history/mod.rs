@@ -22,9 +22,9 @@ use tokio::task::spawn_blocking;
 use self::alarm::Alarm;
 pub(super) use self::format::Greeting;
 pub use self::format::{HistoryFormatError, StoredHistory};
+use self::format::{first_urls, short_name};
 use super::config::PeerIdentity;
 use super::restores::is_restored;
-use crate::description::Description;
 use crate::identity::Incarnation;
 use crate::metrics::PeerMetrics;
 use crate::url::Url;
@@ -133,7 +133,7 @@ impl OwnHistory {
     pub(super) fn greeting(&self) -> Greeting {
         let has_entries = self.host.has_entries();
         let State { current, members, is_whole_history_superseded, .. } = &*self.lock();
-        let names = members.members.iter().map(|(&id, member)| (id, Description::of(member).name));
+        let names = members.members.iter().map(|(&id, member)| (id, short_name(member)));
         let introduction = Introduction {
             cluster: self.identity.cluster,
             member: self.identity.member,
@@ -144,11 +144,10 @@ impl OwnHistory {
             has_entries,
             is_rebuilt: is_restored(members.version) || members.recoveries() > 0,
         };
-        let urls = members.members.values().flat_map(|member| Description::of(member).peer_urls);
         Greeting {
             introduction,
             quorum: Quorum::Unconfirmed,
-            member_urls: urls.collect(),
+            member_urls: first_urls(members),
             superseded_by: match is_whole_history_superseded {
                 true => current.superseded_by.clone(),
                 false => Vec::new(),

@@ -113,3 +113,30 @@ async fn only_a_caller_that_proves_who_it_is_makes_a_member_give_way() {
     let _proven = call_with(&peer).await;
     until(|| host.written().is_some_and(|stored| !stored.superseded_by.is_empty())).await;
 }
+
+/// If a greeting were too long, no connection would succeed again, and no quorum could shorten it.
+#[tokio::test]
+async fn members_connect_with_a_long_member_list() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (own_listener, own_port) = listener().await;
+    let (peer_listener, peer_port) = listener().await;
+    let start = |listener: TcpListener, id: NodeId, peer: (NodeId, u16)| {
+        let mut known = members_at(id, &[peer]);
+        for learner in 3..=64 {
+            let path = |number| format!("{}/{learner}/{number}", directory.path().display());
+            let url = |number| Url::parse(&format!("unix://{:x<100}", path(number)));
+            let description = Description {
+                name: "\u{e9}".repeat(1000),
+                peer_urls: (0..16_u8).map(|number| url(number).expect("a URL")).collect(),
+                becomes_voter: false,
+            };
+            let member = Member { incarnation: learner, context: description.encode() };
+            known.members.insert(NodeId(learner), member);
+        }
+        let listener = PeerListener { listener: listener.into(), tls: None };
+        start_keeping(listener, &Links::default(), id, &known, Some(Host::with_founder(US, US.0)))
+    };
+    let (own, _) = start(own_listener, US, (PEER, peer_port));
+    let _peer = start(peer_listener, PEER, (US, own_port));
+    until(|| own.connected() == [PEER]).await;
+}
