@@ -206,6 +206,10 @@ async fn the_last_survivor_is_recovered_though_it_has_no_vote() {
     cluster.wait_until_it_serves(0).await;
     cluster.kill(1);
     cluster.put(0, "after", "value").await;
+    // The member list now has another disk of the survivor than the founding had.
+    fs::remove_file(cluster.data_directory(1).join("history")).expect("it has one");
+    cluster.start_member(1);
+    cluster.wait_until_it_serves(1).await;
 }
 
 /// Otherwise an operator who has already deleted the other directories could lose everything.

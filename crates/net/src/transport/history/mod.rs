@@ -97,7 +97,9 @@ impl OwnHistory {
         let of_own_disk = |history| StoredHistory { owner, history, superseded_by: Vec::new() };
         let written = host.stored().map(of_own_disk);
         let current = written.clone().unwrap_or_else(|| {
-            let is_voter = |id| members.is_voter(id);
+            // A recovery can give its survivor a new first disk, which the stored histories of the
+            // peers would contradict. So the voters of such a list do not stand for the founders.
+            let is_voter = |id| members.recoveries() == 0 && members.is_voter(id);
             of_own_disk(History::initial(member, owner.disk(), is_voter, &recorded(members)))
         });
         Arc::new(Self {
