@@ -3,8 +3,10 @@
 
 use std::time::Duration;
 
+use quorate_node::description::Description;
 use quorate_node::runtime::{MachineError, StopReason};
 use quorate_node::transport::Links;
+use quorate_raft::Configuration;
 use quorate_runtime::OldData;
 use quorate_runtime::upkeep::{self, Problem, ROOM_WAIT_DEFAULT, Rejoin, Remedy, wait_for_room};
 use quorate_store::{StoreError, Trust};
@@ -16,7 +18,7 @@ use super::joining::inquiry;
 use super::ports::KeptPorts;
 use super::remedy::WORDING;
 use super::split::superseded;
-use crate::config::{InitialState, MemberConfig};
+use crate::config::{ClusterMember, InitialState, MemberConfig};
 
 /// The other members are asked again for this long, besides two election timeouts.
 const REJOIN_PATIENCE: Duration = Duration::from_secs(8);
@@ -36,6 +38,8 @@ pub(super) struct Healer {
     pub(super) trust: Trust,
     /// Whether this process has begun to open the data.
     pub(super) has_started: bool,
+    /// The member list of the latest start.
+    pub(super) known: Configuration,
     remedies: upkeep::Healer,
 }
 
@@ -77,6 +81,7 @@ impl Healer {
             repairs: 0,
             trust: Trust::Full,
             has_started: false,
+            known: Configuration::default(),
             remedies: upkeep::Healer::default(),
         }
     }
@@ -118,10 +123,25 @@ impl Healer {
         moved.inspect_err(|error| tracing::error!(%error, "cannot move the store away")).is_ok()
     }
 
+    /// Discovery runs only for a member without a log. After a restart, only that log names the peers.
+    fn list_known_peers(&mut self) {
+        for (&id, member) in &self.known.members {
+            let Description { name, peer_urls, .. } = Description::of(member);
+            if let Some(peer_url) = peer_urls.into_iter().next() {
+                self.config.members.entry(id).or_insert(ClusterMember { name, peer_url });
+            }
+        }
+    }
+
     async fn rejoin(&mut self, cause: &str, old: OldData) -> bool {
         self.repairs += 1;
         self.damage.note(cause);
         self.config.initial_state = InitialState::Existing;
+        // Not for a log with entries: with flags that list no peer, a crash before the join would
+        // found a second cluster.
+        if old == OldData::Remove && self.config.peers().next().is_none() {
+            self.list_known_peers();
+        }
         let rejoin = Rejoin {
             paths: &self.config.directories().paths(),
             inquiry: &inquiry(&self.config, &self.links),

@@ -168,7 +168,7 @@ struct Served {
 /// Returns `None` if the signal comes before the member has opened its data. Leaves the
 /// certificates for peers in `links`, and the threads for clients in `threads`.
 async fn start_and_serve(
-    Healer { config, links, ports, damage, repairs, trust, has_started, .. }: &mut Healer,
+    Healer { config, links, ports, damage, repairs, trust, has_started, known, .. }: &mut Healer,
     threads: &mut Option<ClientThreads>,
     signal: impl Future<Output = &'static str>,
 ) -> Result<Option<Served>, StartError> {
@@ -191,7 +191,8 @@ async fn start_and_serve(
     }
     let prepared = consul.api.as_ref().map(|(prepared, _)| prepared);
     let mut signal = pin!(signal);
-    let (opened, known) = tokio::select! {
+    let opened;
+    (opened, *known) = tokio::select! {
         biased;
         opened = open_data(config, prepared, &peers, links, std::mem::take(trust)) => opened?,
         // A founder may wait for the others without end.
@@ -215,7 +216,7 @@ async fn start_and_serve(
     let run = Run { config, info, metrics, news, damage: damage.clone(), spawner };
     let (log, leases) = (opened.data.log.reader(), opened.machine.hooks().lease_clock());
     let disk = opened.data.incarnation;
-    let running = start_member(&run, opened, &known, peers, links)?;
+    let running = start_member(&run, opened, known, peers, links)?;
     let handle = running.handle();
     let apis = Apis::start(&run, handle, leases, authentication, consul, traces).await;
     let mut helpers = JoinSet::new();

@@ -1,5 +1,7 @@
 //! All members stop, and one loses its disk. It starts before the others, and founds a cluster again.
 
+mod founders;
+
 use std::fs;
 
 use testkit::cluster::Cluster;
@@ -161,6 +163,35 @@ async fn a_second_cluster_that_is_told_to_continue_keeps_its_writes() {
     cluster.start_member(0);
     until_only(&cluster, 0, "second").await;
     assert_both_serve(&mut cluster).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_second_cluster_with_its_log_on_another_disk_joins_the_first() {
+    let mut cluster = Cluster::start_with(1, QUICK).await;
+    grow(&mut cluster).await;
+    stop_all_and_lose_disk(&mut cluster, 0);
+    let logs = cluster.directory().join("logs");
+    let flag = [format!("--wal-dir={}", logs.display())];
+    cluster.start_member_with(0, &flag);
+    cluster.wait_until_it_serves(0).await;
+    cluster.put(0, "second", "1").await;
+    start_others(&mut cluster);
+    assert_asks_operator(&mut cluster, 0).await;
+    assert_eq!(on_directory(&cluster, &["split", "join"]).await.status, Some(1));
+    assert_eq!(on_directory(&cluster, &["split", "join", &flag[0]]).await.status, Some(0));
+    cluster.start_member_with(0, &flag);
+    until_only(&cluster, 0, "first").await;
+
+    // The manual's way to the writes that were set aside.
+    let mut reader = Cluster::prepare(1, &["--force-new-cluster"]);
+    let copy = reader.data_directory(0);
+    fs::create_dir_all(&copy).expect("a directory");
+    for (parent, name) in [(logs, "log"), (cluster.data_directory(0), "store")] {
+        fs::rename(parent.join(format!("{name}.discarded")), copy.join(name)).expect("it was kept");
+    }
+    reader.start_member(0);
+    until_only(&reader, 0, "second").await;
 }
 
 #[tokio::test]
