@@ -9,6 +9,7 @@ use rcgen::{
     KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, SerialNumber, date_time_ymd,
 };
 use testkit::cluster::Cluster;
+use testkit::cluster::proto::etcdserverpb::MemberAddRequest;
 use testkit::http_client::{ask, get};
 use testkit::process::{Ended, free_port, quorate, run, until};
 
@@ -513,4 +514,51 @@ async fn silent_connections_do_not_block_others() {
     }
     let got = client(&cluster, 0, &["get", "a"], &shown).await;
     assert_eq!((got.status, got.stdout.as_str()), (Some(0), "1\n"), "{}", got.stderr);
+}
+
+/// The member that has grown a cluster loses its disk, and founds again with another authority.
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_quorum_without_a_trusted_certificate_stops_no_second_cluster() {
+    let mut cluster = Cluster::prepare(1, crate::bad_input::QUICK);
+    let mut authority = Authority::new(cluster.directory(), "first");
+    authority.sign("peer");
+    let start = |cluster: &mut Cluster, index: usize, trusted: &Authority| {
+        let url = |at| format!("https://{}", cluster.peer_address(at));
+        let known = Vec::from_iter((0..=index).map(|at| format!("m{at}={}", url(at))));
+        let mut flags = authority.flags("peer-", "peer");
+        flags.extend([
+            format!("--peer-trusted-ca-file={}", trusted.file("ca.pem")),
+            format!("--listen-peer-urls={}", url(index)),
+            format!("--initial-advertise-peer-urls={}", url(index)),
+            format!("--initial-cluster={}", known.join(",")),
+        ]);
+        cluster.start_member_with(index, &flags);
+    };
+    start(&mut cluster, 0, &authority);
+    for _ in 1..3 {
+        let index = cluster.prepare_another();
+        let peer_urls = vec![format!("https://{}", cluster.peer_address(index))];
+        let request = MemberAddRequest { peer_urls, is_learner: false };
+        until("an addition", async || cluster.cluster(0).member_add(request.clone()).await.is_ok())
+            .await;
+        start(&mut cluster, index, &authority);
+    }
+    for index in 0..3 {
+        cluster.server(index).until_logged("voters=3").await;
+    }
+    cluster.kill(0);
+    fs::remove_dir_all(cluster.data_directory(0)).expect("it has run");
+    cluster.wait_until_it_serves(1).await;
+
+    let other = Authority::new(cluster.directory(), "second");
+    start(&mut cluster, 0, &other);
+    cluster.wait_until_it_serves(0).await;
+    cluster.server(0).until_logged("rejected connection on peer endpoint").await;
+    cluster.put(0, "second", "1").await;
+    assert!(!cluster.log(0).contains("second cluster"));
+
+    start(&mut cluster, 0, &authority);
+    assert_eq!(cluster.ended(0).await, Some(1));
+    cluster.server(0).until_logged("quorate split join").await;
 }

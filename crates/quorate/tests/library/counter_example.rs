@@ -149,6 +149,28 @@ fn no_increment_is_lost_or_counted_twice() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn founders_outlast_a_lost_disk_in_any_order() {
+    let (root, addresses) = (tempfile::tempdir().unwrap(), free_addresses::<3>());
+    let directory = |index: usize| root.path().join(index.to_string());
+    let start = |index: usize| {
+        let process = Process::start(&directory(index), &addresses[index], &addresses);
+        // It reads its input only after its member has started, or has begun to wait.
+        assert!(process.terminal.lock().unwrap().ask("help").is_err_and(|line| !line.is_empty()));
+        process
+    };
+    let mut processes = [0, 1, 2].map(start);
+    for order in [[0, 1, 2], [1, 0, 2], [1, 2, 0]] {
+        let count = processes[0].ask("increment");
+        processes.iter().for_each(|process| assert_eq!(process.ask("count"), count));
+        drop(processes);
+        std::fs::remove_dir_all(directory(0)).unwrap();
+        processes = order.map(start);
+        processes.iter().for_each(|process| assert_eq!(process.ask("count"), count));
+    }
+}
+
+#[test]
 fn the_example_is_short_and_the_guide_shows_it() {
     let code = SOURCE.lines().map(str::trim).filter(|it| !it.is_empty() && !it.starts_with("//"));
     assert!(code.count() <= 40);

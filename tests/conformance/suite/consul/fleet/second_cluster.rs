@@ -6,6 +6,7 @@ use super::Host;
 use super::protection::KEY;
 
 async fn until_written(host: &Host, path: &str, body: &str) {
+    host.client.until("agent/self", "/Config/Server", true).await;
     until("a write", async || host.client.status("PUT", path, body).await == 200).await;
 }
 
@@ -73,4 +74,25 @@ async fn a_write_to_keys_or_catalog_needs_the_operator() {
         servers[0].restart();
         servers[0].client.until("kv/first", "/0/Value", "dg==").await;
     }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_quorum_without_the_key_stops_nothing() {
+    let mut servers = without_first_disk(KEY).await;
+    let founding = |key: &str| format!("server = true, bootstrap = true\n{key}");
+    servers[0].start_with(&founding(&KEY.replace("MDEy", "MTEy")));
+    until_written(&servers[0], "kv/second", "v").await;
+    servers[1..].iter_mut().for_each(Host::restart);
+    until_written(&servers[1], "kv/later", "v").await;
+    // This server calls only after the others have a quorum.
+    servers[2].restart();
+    until_written(&servers[2], "kv/later", "v").await;
+    servers[2].until_logged("peer connection failed").await;
+    until_written(&servers[0], "kv/later", "v").await;
+    assert!(!servers[0].server.log().contains("second cluster"));
+
+    servers[0].start_with(&founding(KEY));
+    assert_eq!(servers[0].server.ended().await, Some(1));
+    servers[0].until_logged("quorate split join").await;
 }
