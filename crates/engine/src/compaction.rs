@@ -4,6 +4,9 @@
 //! with RocksDB's dynamic level sizes. So hidden values take a bounded share of the disk at every
 //! size. The part of the tree that exceeds its target by the largest factor is compacted next.
 //! If none does, tables with an old format or much hidden data are rewritten in their places.
+//!
+//! Targets count bytes before compression. Otherwise a compaction of data that compresses well
+//! would take many times longer, and flushes would have to wait for its end.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -50,9 +53,9 @@ struct Planner<'a> {
 
 /// `None` if all parts of the tree are within their targets.
 pub(crate) fn plan(tree: &Tree, config: &Config) -> Result<Option<Plan>, EngineError> {
-    let tables = || tree.runs().flat_map(|run| run.iter());
-    let values: u64 = tables().map(|table| table.summary.values).sum();
-    let tombstone_bytes = tables().map(|table| table.bytes()).sum::<u64>() / values.max(1);
+    let tables = tree.runs().flat_map(|run| run.iter());
+    let values: u64 = tables.map(|table| table.summary.values).sum();
+    let tombstone_bytes = tree.runs().map(|run| bytes(run)).sum::<u64>() / values.max(1);
     Planner { tree, config, bottom_bytes: bytes(&tree.levels[BOTTOM]), tombstone_bytes }.plan()
 }
 
@@ -100,7 +103,7 @@ fn are_stale(tables: &[Arc<Table>], format: Format) -> Result<bool, EngineError>
         }
         hidden_bytes += table.hidden_bytes()?;
     }
-    Ok(hidden_bytes > bytes(tables) / HIDDEN_DIVISOR)
+    Ok(hidden_bytes > file_bytes(tables) / HIDDEN_DIVISOR)
 }
 
 impl Planner<'_> {
@@ -190,7 +193,7 @@ impl Planner<'_> {
     }
 
     fn is_small(&self, table: &Table) -> bool {
-        table.bytes() < self.config.table_bytes / SMALL_TABLE_DIVISOR
+        table.summary.plain_bytes < self.config.table_bytes / SMALL_TABLE_DIVISOR
     }
 }
 
@@ -206,7 +209,12 @@ fn has_key_within(runs: &[Run], table: &Table) -> Result<bool, EngineError> {
     Ok(false)
 }
 
-pub(crate) fn bytes(tables: &[Arc<Table>]) -> u64 {
+/// Before compression.
+fn bytes(tables: &[Arc<Table>]) -> u64 {
+    tables.iter().map(|table| table.summary.plain_bytes).sum()
+}
+
+pub(crate) fn file_bytes(tables: &[Arc<Table>]) -> u64 {
     tables.iter().map(|table| table.bytes()).sum()
 }
 

@@ -7,7 +7,7 @@ pub struct Config {
     pub cache_bytes: usize,
     /// A block ends at this size. A larger value is stored apart from its key.
     pub(crate) block_bytes: usize,
-    /// A table ends at this size.
+    /// A table ends at this size, before compression.
     pub(crate) table_bytes: u64,
     /// The size of a level, divided by that of the level above.
     pub(crate) level_ratio: u64,

@@ -200,7 +200,7 @@ impl Flusher {
 
     fn begin_optional(&self) -> Result<Option<Compaction>, EngineError> {
         // Under one long view, a conversion would otherwise store all data a second time.
-        let live_bytes: u64 = self.tree.runs().map(|run| compaction::bytes(run)).sum();
+        let live_bytes: u64 = self.tree.runs().map(|run| compaction::file_bytes(run)).sum();
         if self.directory.table_bytes() > live_bytes + KEPT_TABLES_MAX * self.config.table_bytes {
             return Ok(None);
         }

@@ -4,7 +4,8 @@
 //! manifest   "QRTE" | version u32 | next table number | run | run | ... | CRC-32C u32
 //! run        count of tables | table | table | ...
 //! table      number | root's offset | root's length | values | tombstones | first key | last key
-//!            and from format 2 on: format u32 | count of hidden spans | start | end | start | ...
+//!            and from format 2 on: format u32 | length without compression | hidden spans
+//! spans      count | start | end | start | ...
 //! ```
 //!
 //! Numbers without a type are varints, and a key follows its length. The newest run comes first,
@@ -67,6 +68,7 @@ impl Manifest {
                 put_bytes(&mut out, &table.last);
                 if self.format == Format::Two {
                     out.extend((table.format as u32).to_le_bytes());
+                    put_varint(&mut out, table.plain_bytes);
                     put_varint(&mut out, table.hidden.len() as u64);
                     for span in table.hidden.iter() {
                         put_bytes(&mut out, &span.start);
@@ -105,18 +107,21 @@ impl Manifest {
         while !input.is_empty() {
             let mut run = Vec::new();
             for _ in 0..input.varint()? {
+                let (number, root) = (input.varint()?, Extent::decode(&mut input)?);
                 let mut table = Summary {
-                    number: input.varint()?,
-                    root: Extent::decode(&mut input)?,
+                    number,
+                    root,
                     values: input.varint()?,
                     tombstones: input.varint()?,
                     first: input.bytes()?.into(),
                     last: input.bytes()?.into(),
                     format: Format::One,
+                    plain_bytes: root.end(),
                     hidden: Spans::default(),
                 };
                 if format == Format::Two {
                     table.format = Format::numbered(input.u32()?)?;
+                    table.plain_bytes = input.varint()?;
                     table.hidden = decode_spans(&mut input)?;
                 }
                 run.push(table);

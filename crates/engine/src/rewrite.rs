@@ -95,7 +95,7 @@ impl Rewrite {
             none => none.insert(TableBuilder::create(&self.directory, self.config.block_bytes)?),
         };
         builder.add(entry)?;
-        if builder.bytes() >= self.config.table_bytes {
+        if builder.plain_bytes() >= self.config.table_bytes {
             self.end_table()?;
         }
         Ok(())

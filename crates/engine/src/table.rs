@@ -43,7 +43,7 @@ pub(crate) use builder::TableBuilder;
 pub(crate) use cursor::RunCursor;
 
 /// Every lookup needs the root, so a table keeps it outside the cache, unless long keys bloat it.
-const KEPT_ROOT_BYTES_MAX: usize = 16 << 10;
+const KEPT_ROOT_BYTES_MAX: usize = 8 << 10;
 
 const TOMBSTONE: u8 = 0;
 const INLINE_VALUE: u8 = 1;
@@ -66,6 +66,8 @@ pub(crate) struct Summary {
     pub(crate) first: Box<[u8]>,
     pub(crate) last: Box<[u8]>,
     pub(crate) format: Format,
+    /// The length that the file would have without compression.
+    pub(crate) plain_bytes: u64,
     /// The parts of `[first, last]` that were deleted after the table was written.
     pub(crate) hidden: Spans,
 }
@@ -94,7 +96,7 @@ impl Extent {
         Ok(Self { offset: input.varint()?, bytes: input.varint()? })
     }
 
-    fn end(self) -> u64 {
+    pub(crate) fn end(self) -> u64 {
         self.offset.saturating_add(self.bytes)
     }
 }

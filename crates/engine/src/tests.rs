@@ -74,12 +74,17 @@ fn flush(engine: &mut Engine) -> Result<(), EngineError> {
     engine.flusher.flush(engine.writer.seal())
 }
 
+fn file(disk: &MemoryDisk, path: &Path) -> Vec<u8> {
+    let file = disk.open(path, OpenOptions::ReadOnly).unwrap();
+    let mut bytes = vec![0; file.length().unwrap() as usize];
+    file.read_at(0, &mut bytes).unwrap();
+    bytes
+}
+
 fn files(disk: &MemoryDisk) -> BTreeMap<PathBuf, Vec<u8>> {
     let read = |name| {
         let path = Path::new(DIRECTORY).join(name);
-        let file = disk.open(&path, OpenOptions::ReadOnly).unwrap();
-        let mut bytes = vec![0; file.length().unwrap() as usize];
-        file.read_at(0, &mut bytes).unwrap();
+        let bytes = file(disk, &path);
         (path, bytes)
     };
     disk.list(Path::new(DIRECTORY)).unwrap().into_iter().map(read).collect()

@@ -43,6 +43,7 @@ struct Output {
     /// For compression.
     scratch: Vec<u8>,
     pending: Vec<u8>,
+    plain_bytes: u64,
     written_bytes: u64,
     synced_bytes: u64,
 }
@@ -62,6 +63,7 @@ impl TableBuilder {
                 format: directory.format(),
                 scratch: Vec::new(),
                 pending: Vec::new(),
+                plain_bytes: 0,
                 written_bytes: 0,
                 synced_bytes: 0,
             },
@@ -81,9 +83,9 @@ impl TableBuilder {
         self.output.number
     }
 
-    /// The length of the file so far.
-    pub(crate) fn bytes(&self) -> u64 {
-        self.output.length()
+    /// The length of the file so far, without compression.
+    pub(crate) fn plain_bytes(&self) -> u64 {
+        self.output.plain_bytes
     }
 
     pub(crate) fn add(&mut self, Entry { key, value }: Entry) -> Result<(), EngineError> {
@@ -129,6 +131,7 @@ impl TableBuilder {
             first: self.first.expect("a table has an entry"),
             last: self.last[..].into(),
             format: self.output.format,
+            plain_bytes: self.output.plain_bytes,
             hidden: Spans::default(),
         };
         Ok(Table::new(self.directory, self.output.file, summary))
@@ -161,11 +164,13 @@ impl Output {
     fn append(&mut self, put_content: impl FnOnce(&mut Vec<u8>)) -> Extent {
         let (offset, start) = (self.length(), self.pending.len());
         put_content(&mut self.pending);
+        let content_bytes = self.pending.len() - start;
         if self.format == Format::Two {
             compression::pack(&mut self.pending, start, &mut self.scratch);
         }
         let sum = checksum(self.number, offset, &self.pending[start..]);
         self.pending.extend_from_slice(&sum);
+        self.plain_bytes += (content_bytes + sum.len()) as u64;
         Extent { offset, bytes: self.length() - offset }
     }
 

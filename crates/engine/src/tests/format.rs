@@ -34,8 +34,8 @@ const MANIFEST_CONTENT: &[u8] = b"QRTE\x01\0\0\0\x02\
 
 /// Format 2, with the same tables of format 1. The span from `b` to `c` is hidden.
 const HIDING_MANIFEST: &[u8] = b"QRTE\x02\0\0\0\x02\
-    \x01\x01\xc1\x01\x10\x02\x01\x01a\x01c\x01\0\0\0\x01\x01b\x01c\
-    \x01\x00\x25\x0e\x01\x00\x01a\x01a\x01\0\0\0\0\
+    \x01\x01\xc1\x01\x10\x02\x01\x01a\x01c\x01\0\0\0\xd1\x01\x01\x01b\x01c\
+    \x01\x00\x25\x0e\x01\x00\x01a\x01a\x01\0\0\0\x33\0\
     \0\0\0\0\0\0\0";
 
 /// The same table in format 2. Only its large value is compressed.
@@ -48,7 +48,7 @@ const PACKED_PARTS: [&[u8]; 5] = [
 ];
 
 const PACKED_MANIFEST: &[u8] = b"QRTE\x02\0\0\0\x02\
-    \x01\x01\x50\x0f\x02\x01\x01a\x01c\x02\0\0\0\0\
+    \x01\x01\x50\x0f\x02\x01\x01a\x01c\x02\0\0\0\xcd\x01\0\
     \0\0\0\0\0\0\0";
 
 fn packed_sample() -> MemoryDisk {

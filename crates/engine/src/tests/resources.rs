@@ -250,3 +250,35 @@ fn damage_at_the_edge_of_a_deleted_span_does_not_stop_the_engine() {
     settle(&mut engine).unwrap();
     assert_eq!(content(&engine.writer).unwrap().len(), 2);
 }
+
+/// The steps of the longest compaction during a load of values that compress very well.
+fn longest_compaction(disk: &MemoryDisk, mut engine: Engine) -> usize {
+    let manifest = || file(disk, &Path::new(DIRECTORY).join("manifest"));
+    let mut longest = 0;
+    for number in 0..300 {
+        engine.writer.put(key(number * 37 % 300), vec![0; 1000].into());
+        flush(&mut engine).unwrap();
+        let (mut before, mut steps) = (manifest(), 0);
+        while engine.flusher.maintain().unwrap() == Maintained::More {
+            steps += 1;
+            longest = longest.max(steps);
+            if std::mem::replace(&mut before, manifest()) != before {
+                steps = 0;
+            }
+        }
+    }
+    longest
+}
+
+/// With too many fresh runs, all writes wait for the end of the running compaction.
+#[test]
+fn compression_does_not_lengthen_compactions() {
+    let [plain, compressed] = [false, true].map(|is_upgraded| {
+        let (disk, engine) = loaded(0);
+        if is_upgraded {
+            engine.writer.upgrade_format();
+        }
+        longest_compaction(&disk, engine)
+    });
+    assert!(compressed <= 2 * plain, "{compressed} steps instead of {plain}");
+}
