@@ -69,6 +69,12 @@ impl Samples {
     /// If the samples differ from the recorded ones.
     pub fn check(&self) {
         let differences = self.differences(&recorded());
+        let released = read(&FILES[..FILES.len() - 1]);
+        let mut lost = differences.lines().filter_map(|line| line.strip_prefix("- "));
+        assert!(
+            !lost.any(|lost| released.lines().any(|line| line == lost)),
+            "a RELEASED format has changed; see docs/internals/formats.md\n{differences}"
+        );
         assert!(
             differences.is_empty(),
             "a format differs from tests/format-samples; see docs/internals/formats.md\n{differences}"
@@ -80,8 +86,13 @@ fn type_of(line: &str) -> &str {
     line.split_once(' ').map_or(line, |(name, _)| name)
 }
 
-/// Read at run time, so that a new line needs no build.
 fn recorded() -> String {
+    read(&FILES)
+}
+
+/// At run time, so that a new line needs no build.
+fn read(files: &[&str]) -> String {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR"));
-    FILES.map(|name| std::fs::read_to_string(directory.join(name)).expect(name)).join("\n")
+    let read = |name: &&str| std::fs::read_to_string(directory.join(name)).expect(name);
+    Vec::from_iter(files.iter().map(read)).join("\n")
 }

@@ -7,7 +7,7 @@ use quorate_sql_plan::expr::{Op, Var};
 use quorate_sql_types::{CastContext, Oid, SqlError, Typmod, Value};
 use serde::{Deserialize, Serialize};
 
-/// A new variant goes at the end. The planner may push it only once all nodes know it.
+/// A new variant goes at the end. An older range then cannot load the program, and returns its rows.
 #[derive(Serialize, Deserialize)]
 pub(super) enum SentOp {
     Constant(Value),

@@ -1,5 +1,9 @@
-use quorate_sql_functions::{Comparison, Function, resolve_function, resolve_operator};
-use quorate_sql_types::{FormatSettings, Type, Value};
+use std::fmt::Write as _;
+
+use quorate_sql_functions::{
+    Comparison, Function, declarations, resolve_function, resolve_operator,
+};
+use quorate_sql_types::{FormatSettings, Type, Value, codec};
 
 #[test]
 fn a_function_travels_as_its_name_and_types() {
@@ -50,4 +54,35 @@ fn merged_aggregates_do_not_depend_on_the_split() {
             }
         }
     }
+}
+
+/// A range of one release sends these to a node of another. A new aggregate only adds lines.
+#[test]
+fn partial_aggregates_match_their_samples() {
+    let aggregates = declarations().filter(|function| function.kind == b'a');
+    let names = std::collections::BTreeSet::from_iter(aggregates.map(|function| function.name));
+    let mut found = String::new();
+    for name in names {
+        for (types, texts) in [
+            (&[Type::BOOL][..], "t|f"),
+            (&[Type::INT4], "3|6"),
+            (&[Type::INT8], "9223372036854775807|5"),
+            (&[Type::NUMERIC], "1.50|3"),
+            (&[Type::INTERVAL], "1 mon|-5 hours"),
+            (&[Type::FLOAT8; 2], "0.5|2"),
+        ] {
+            let function = resolve_function(name, types).map(|resolved| resolved.function);
+            let Some(function) = function.ok().filter(Function::can_merge) else { continue };
+            let mut state = function.aggregate().unwrap();
+            for value in crate::values(texts, types[0]) {
+                state.update(&vec![value; types.len()], &FormatSettings::default()).unwrap();
+            }
+            let mut bytes = Vec::new();
+            codec::encode(&state.partial(), &mut bytes);
+            write!(found, "{name} {texts} ").unwrap();
+            bytes.iter().for_each(|byte| write!(found, "{byte:02x}").unwrap());
+            found.push('\n');
+        }
+    }
+    assert!(found == include_str!("partial-aggregates.txt"), "the bytes are now:\n{found}");
 }

@@ -88,7 +88,7 @@ pub struct Notes {
     pub term: Option<NonZeroU32>,
 }
 
-/// The operations. Programs for other nodes contain them, so add new variants at the end.
+/// The operations.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Op {
     /// A value.

@@ -3,6 +3,7 @@
 use std::ops::{Bound, RangeBounds};
 
 use quorate_range_placement::{NodeNumber, Process, Timestamp};
+use quorate_range_txn::{Reducer as _, RowRef};
 use quorate_sql_schema::*;
 use quorate_sql_types::key::Order;
 use quorate_sql_types::{EnumLabel, Type, Typmod, Value};
@@ -10,6 +11,7 @@ use quorate_sql_types::{EnumLabel, Type, Typmod, Value};
 use super::row::{Header, Projection, RowId, encode_entry, encode_row};
 use super::{descriptor, keys, record};
 use crate::advisory::Place;
+use crate::rows::PushedReader;
 use crate::schema::Head;
 use crate::sequences::counter::Counter;
 use crate::slots::{Lsn, Owner, Slot, SlotLoss, SlotOptions, SlotProgress};
@@ -269,6 +271,33 @@ fn every_kind_of_row_keeps_its_bytes() {
     );
     let found = String::from_iter(rows.iter().map(|(key, value)| format!("{key:x} {value:x}\n")));
     assert!(found == include_str!("format_1.txt"), "the bytes are now:\n{found}");
+}
+
+/// What a range answers for one row. `work` encodes a variant of `Work`. Every program fails to load,
+/// as if it called a function of a later release.
+fn reduced_page(work: impl serde::Serialize) -> Option<bytes::Bytes> {
+    let (table, row) = (table(), [5.into(), "x".into()]);
+    let (key, value) = (keys::row(&table, HEADER.id, &row), encode_row(&table, HEADER, &row));
+    let recipe = record::encode(&(Projection::whole(&table), work, true));
+    let refuse = |_: &[u8]| Err(quorate_sql_types::SqlError::unsupported("this function"));
+    let mut reader = Box::new(PushedReader::load(refuse, &recipe).unwrap());
+    reader.add(RowRef { key: &key, value: &value, version: Some(Timestamp(9)) });
+    reader.finish()
+}
+
+#[test]
+fn the_results_of_a_range_and_their_handles_keep_their_bytes() {
+    let (project, count) = (0u8, 3u8);
+    let pages = [project, count].map(|work| format!("{:x}", reduced_page(work).unwrap()));
+    assert_eq!(pages, ["0103854178310d0107ac02091000000007028105", "010181"]);
+}
+
+#[test]
+fn a_range_leaves_a_program_that_it_cannot_load_to_the_clients_node() {
+    let (filter, aggregate) = (1u8, 2u8);
+    for work in [filter, aggregate] {
+        assert_eq!(reduced_page((work, "code")), None);
+    }
 }
 
 fn encode_at(level: FormatLevel, object: &Object) -> bytes::Bytes {
