@@ -35,12 +35,16 @@ pub struct Report {
 pub fn run_seed(seed: u64, detail: Detail) -> Report {
     let mut rng = Rng::new(seed);
     let nodes = if rng.chance(80) { 6 + rng.below(15) as usize } else { few_nodes(&mut rng) };
-    let mut settings = settings(nodes, &mut rng);
+    let settings = with_first_program(settings(nodes, &mut rng), seed);
+    let world = World::new(settings, rng.split(), detail);
+    report(world, |world| run(world, seed, rng))
+}
+
+pub(crate) fn with_first_program(mut settings: Settings, seed: u64) -> Settings {
     if seed.is_multiple_of(UPGRADE_ONE_IN) {
         settings.cluster.release = Program::Old.release();
     }
-    let world = World::new(settings, rng.split(), detail);
-    report(world, |world| run(world, seed, rng))
+    settings
 }
 
 /// A panic counts as a violation.

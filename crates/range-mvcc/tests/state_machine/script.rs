@@ -39,7 +39,6 @@ impl goldenscript::Runner for Runner {
             "intents" => self.intents(&arguments),
             "stored" => self.stored(),
             "raise_level" => {
-                self.engine.writer.upgrade_format();
                 self.state.raise_level(FormatLevel::TWO);
                 format!("level {}", self.state.level())
             }
@@ -68,7 +67,10 @@ impl Runner {
     pub(crate) fn new() -> Self {
         let engine =
             Engine::create(Arc::new(MemoryDisk::new(0)), Path::new("/engine"), Config::tiny());
-        Self { engine: engine.unwrap(), span: Span::all(), state: RangeState::default() }
+        let engine = engine.unwrap();
+        // Another range may have done so. Only the range's own level may change an outcome.
+        engine.writer.upgrade_format();
+        Self { engine, span: Span::all(), state: RangeState::default() }
     }
 
     pub(crate) fn execute(&mut self, line: &str) -> String {

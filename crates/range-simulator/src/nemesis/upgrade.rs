@@ -1,7 +1,5 @@
 //! Upgrades a cluster node by node. Some nodes hold the level, or go back.
 
-use quorate_range_placement::FormatLevel;
-
 use crate::rng::Rng;
 use crate::world::{MS, Micros, Program, World};
 
@@ -13,9 +11,7 @@ const WATCH_MAX: Micros = 400 * MS;
 
 /// Takes one step. Returns the time until the next.
 pub(crate) fn advance_upgrade(world: &mut World, rng: &mut Rng) -> Micros {
-    let mut pending = world.nodes();
-    let gap_max = PASS_MAX / pending.len() as u64;
-    pending.retain(|&node| world.release(node).offered < FormatLevel::LATEST);
+    let (pending, gap_max) = (world.nodes_to_upgrade(), PASS_MAX / world.nodes().len() as u64);
     let (node, program) = match rng.below(8) {
         0 => (world.any_node(), Program::Old),
         _ if pending.is_empty() => return rng.below(WATCH_MAX),

@@ -93,6 +93,7 @@ impl World {
             return Ok(());
         }
         self.journal.note(format_args!("n{node} starts"));
+        self.check_way_back(node)?;
         let setup = self.setup(node);
         let paces = self.settings.paces[position(node) % self.settings.paces.len()];
         let machine = &mut self.machines[position(node)];

@@ -7,7 +7,7 @@ use quorate_range_cluster::Node;
 use quorate_range_placement::{FormatLevel, NodeNumber, Release};
 
 use super::membership::admits;
-use super::{Crash, Micros, World, position};
+use super::{Crash, Micros, World, open_engine, position};
 use crate::checks::{Checked, ensure};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,8 +29,15 @@ impl Program {
 }
 
 impl World {
-    pub(crate) fn release(&self, node: NodeNumber) -> &Release {
+    fn release(&self, node: NodeNumber) -> &Release {
         &self.machines[position(node)].release
+    }
+
+    /// Those that run the old program, or hold the level.
+    pub(crate) fn nodes_to_upgrade(&self) -> Vec<NodeNumber> {
+        let mut nodes = self.nodes();
+        nodes.retain(|&node| self.release(node).offered < FormatLevel::LATEST);
+        nodes
     }
 
     /// Restarts a node with this program. Returns false if the program refuses the node's data.
@@ -86,6 +93,19 @@ impl World {
                 let is_readable = replica.state.level() <= own.release.required;
                 ensure!(is_readable, Levels, "n{number} can go back, but has {replica:?}");
             }
+        }
+        Ok(())
+    }
+
+    /// A member that can go back has only files that the old program reads. The node must be down.
+    pub(super) fn check_way_back(&mut self, node: NodeNumber) -> Checked {
+        let own = &self.machines[position(node)];
+        if own.release.required == FormatLevel::ONE
+            && admits(&self.roster(), &own.roster, node)
+            && let Ok(engine) = open_engine(self.storage(node).disk.fork())
+        {
+            let is_readable = !engine.writer.is_upgraded();
+            ensure!(is_readable, Levels, "n{node} can go back, but its engine has format 2");
         }
         Ok(())
     }
