@@ -2,9 +2,6 @@
 
 use super::*;
 
-const FILL: &str = "CREATE TABLE t (id int PRIMARY KEY, note text); \
-    INSERT INTO t SELECT id, repeat('x', 500) FROM generate_series(1, 1000) id";
-
 /// Five nodes with five replicas. The last is down while the others are upgraded, and then returns.
 async fn with_one_old_node() -> Cluster {
     let mut cluster = released_cluster(5).await;

@@ -1,6 +1,7 @@
 //! Upgrades from the released program in `QUORATE_RELEASED`, node by node.
 
 mod absence;
+mod damage;
 mod rolling;
 
 use std::path::Path;
@@ -17,6 +18,8 @@ const HOLD: &str = "--hold-format-level=1";
 const GIVES_UP: &str = "now requires format level 2";
 /// Several of the rounds in which nodes look for a higher level.
 const ROUNDS: Duration = Duration::from_secs(2);
+const FILL: &str = "CREATE TABLE t (id int PRIMARY KEY, note text); \
+    INSERT INTO t SELECT id, repeat('x', 500) FROM generate_series(1, 1000) id";
 
 fn released() -> Program {
     let path = std::env::var("QUORATE_RELEASED").expect("QUORATE_RELEASED names a program");
