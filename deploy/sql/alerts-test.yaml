@@ -290,3 +290,17 @@ tests:
             exp_annotations:
               summary: "Quorate node n1 has met a second cluster"
               description: "Clients may have written to both. Run `quorate sql doctor`, and keep all data directories."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_sql_clock_differs{job="quorate-sql", cluster="main", instance="n1"}', values: "0x19 1x20" }
+      - { series: 'quorate_sql_clocks_disputed{job="quorate-sql", cluster="main", instance="n1"}', values: "0x40" }
+    alert_rule_test:
+      - { alertname: QuorateSqlClockWrong, eval_time: 24m, exp_alerts: [] }
+      - alertname: QuorateSqlClockWrong
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { cluster: main, job: quorate-sql, instance: n1, severity: warning }
+            exp_annotations:
+              summary: "Quorate node n1 reports a wrong clock"
+              description: "Synchronise the clocks. `quorate sql doctor` shows how far they differ."

@@ -103,6 +103,14 @@ groups:
           summary: "Quorate node {{ $labels.instance }} reaches a peer only through another node"
           description: "Check the network and the certificates."
 
+      - alert: QuorateSqlClockWrong
+        expr: quorate_sql_clock_differs + quorate_sql_clocks_disputed > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Quorate node {{ $labels.instance }} reports a wrong clock"
+          description: "Synchronise the clocks. `quorate sql doctor` shows how far they differ."
+
       - alert: QuorateSqlDiskFilling
         expr: quorate_sql_disk_free_bytes < 2 * quorate_sql_disk_reserve_bytes + quorate_sql_data_bytes / 5
         for: 10m

@@ -25,6 +25,9 @@ impl Shared {
 
     async fn collect(self: &Arc<Self>) -> Option<()> {
         let leadership = self.leadership(RangeId::SYSTEM)?;
+        if !self.compare_clocks().await.permits_deletion() {
+            return None;
+        }
         let now = self.timestamp().await.ok()?;
         let kept = Timestamp::of_unix_ms(now.unix_ms().saturating_sub(self.config.history_ms));
         // The transactions of a silent node do not count. If they still run, ranges refuse them.

@@ -118,6 +118,7 @@ pub fn start(
     shared.spawn(Shared::remove_outdated_replicas);
     shared.spawn(Shared::check_ranges);
     shared.spawn(Shared::raise_levels);
+    shared.spawn(Shared::watch_clocks);
     let mut core = Core {
         host,
         peers: BTreeMap::new(),

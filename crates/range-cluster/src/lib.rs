@@ -24,6 +24,7 @@
 
 mod calls;
 mod checks;
+mod clock;
 mod collection;
 mod config;
 mod core;
@@ -55,6 +56,7 @@ mod unnested;
 pub use quorate_range_host::{Done, HostError, Idle, Job, Lane, News, Setup, Worker, found};
 pub use quorate_range_placement::LevelTooLow;
 
+pub use self::clock::{Agreement, CLOCKS_APART_MS_MAX};
 pub use self::config::{Config, Runtime};
 pub use self::core::{Core, Input, Outputs, Space, Started, start};
 pub use self::frame::{FRAME_BYTES_MAX, FrameError, PROTOCOL_VERSION, describe_frame};

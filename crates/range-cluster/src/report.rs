@@ -5,6 +5,7 @@ use std::fmt;
 use quorate_range_host::News;
 use quorate_range_placement::{FormatLevel, NodeNumber, RangeId, Step};
 
+use crate::clock::Agreement;
 use crate::frame::FrameError;
 use crate::steps::StepError;
 
@@ -25,6 +26,8 @@ pub enum Report {
     BadFrame(NodeNumber, FrameError),
     /// The cluster has reached this format level.
     LevelRose(FormatLevel),
+    /// The comparison of clocks has a new result.
+    Clocks(Agreement),
     /// A step of the placement has ended.
     Step(Step, Result<(), StepError>),
     /// Replicas have different contents.
@@ -41,6 +44,7 @@ impl Report {
     pub fn is_warning(&self) -> bool {
         match self {
             Self::Host(news) => news.is_warning(),
+            Self::Clocks(agreement) => *agreement != Agreement::Whole,
             Self::Reachable(_) | Self::Direct(_) | Self::LevelRose(_) | Self::Step(..) => false,
             Self::Unreachable(_)
             | Self::Relayed(_)
@@ -62,6 +66,8 @@ impl fmt::Display for Report {
             ),
             Self::Direct(node) => write!(f, "node {node} answers directly again"),
             Self::LevelRose(level) => write!(f, "the cluster has risen to format level {level}"),
+            Self::Clocks(Agreement::Whole) => write!(f, "this node {} again", Agreement::Whole),
+            Self::Clocks(other) => write!(f, "this node {other}: synchronise the clocks (NTP)"),
             Self::BadFrame(node, error) => write!(f, "cannot talk to node {node}: {error}"),
             Self::Step(Step { range, action }, Ok(())) => {
                 write!(f, "range {}: done: {action}", range.id)

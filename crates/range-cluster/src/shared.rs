@@ -17,6 +17,7 @@ use quorate_range_txn::{Leadership, Task, Transactions};
 
 use crate::calls::{Answer, Call};
 use crate::checks::Checkpoints;
+use crate::clock::Clock;
 use crate::config::{Config, Runtime};
 use crate::directory::Directory;
 use crate::load::Loads;
@@ -145,6 +146,7 @@ pub(crate) struct Shared {
     pub(crate) config: Config,
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) states: States,
+    pub(crate) clock: Mutex<Clock>,
     pub(crate) timestamps: Timestamps,
     pub(crate) loads: Loads,
     pub(crate) checkpoints: Mutex<Checkpoints>,
@@ -192,6 +194,7 @@ impl Shared {
             states,
             loads: Loads::default(),
             checkpoints: Mutex::default(),
+            clock: Mutex::default(),
             timestamps: Timestamps::default(),
             figures: Mutex::default(),
             orders: Mutex::new(Some(Vec::new())),

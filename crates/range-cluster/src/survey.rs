@@ -68,8 +68,12 @@ impl Shared {
     }
 
     /// Asks for a page without replicas.
+    pub(crate) async fn report_of(self: &Arc<Self>, node: NodeNumber) -> Option<NodeReport> {
+        Some(self.page(node, RangeId(u64::MAX)).await?.node)
+    }
+
     pub(crate) async fn release_of(self: &Arc<Self>, node: NodeNumber) -> Option<Release> {
-        Some(self.page(node, RangeId(u64::MAX)).await?.node.release)
+        Some(self.report_of(node).await?.release)
     }
 
     async fn whole_report(self: &Arc<Self>, node: NodeNumber) -> Option<Box<Page>> {

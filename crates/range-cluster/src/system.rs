@@ -88,7 +88,7 @@ impl Shared {
 
     /// Returns `None` unless this node leads the system range throughout.
     pub(crate) async fn serve_system(
-        &self,
+        self: &Arc<Self>,
         call: SystemCall,
         witness: Option<Witness>,
     ) -> Option<SystemAnswer> {

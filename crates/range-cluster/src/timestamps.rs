@@ -3,6 +3,10 @@
 //! The leader of the system range reserves timestamps through its log, so a later term has later
 //! ones. It hands them out only after a barrier, so a deposed leader hands out none. Each node has
 //! one request under way, for all callers that came before it was sent, and keeps none for later.
+//!
+//! Their milliseconds follow the [time of the cluster](crate::clock). They never fall, so they are
+//! *ahead* after most clocks have been set back. They then advance at half speed until the clocks
+//! have caught up. If they stood still, nothing would grow old enough to be deleted.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -12,6 +16,8 @@ use futures_channel::oneshot;
 use quorate_range_placement::{RangeId, Timestamp, Unavailable, Witness, system};
 use quorate_range_txn::Leadership;
 
+use crate::clock::CLOCKS_APART_MS_MAX;
+use crate::node::Node;
 use crate::shared::{Shared, lock};
 use crate::system::{SystemAnswer, SystemCall};
 
@@ -22,6 +28,8 @@ const RESERVED_MS: u64 = 3000;
 const RENEWAL_MS: u64 = 1000;
 /// Milliseconds for which a timestamp counts as recent.
 const RECENT_MS: u64 = 3 * RENEWAL_MS;
+/// Milliseconds by which timestamps can lead the clock after a mere change of the leader.
+const LEAD_MS_MAX: u64 = RESERVED_MS + CLOCKS_APART_MS_MAX + RENEWAL_MS;
 /// The least distance between two timestamps. Logical replication numbers the rows of a commit in it.
 const STEP: u64 = 256;
 
@@ -66,6 +74,17 @@ impl Reservation {
             first
         })
     }
+
+    /// Passes one renewal's time at half speed, if the timestamps are ahead. Returns how far the next
+    /// reservation must then reach.
+    fn creep(&mut self, term: u64, clock_ms: u64) -> Option<u64> {
+        let at_ms = self.free.start.unix_ms();
+        if term != self.term || at_ms <= clock_ms.saturating_add(LEAD_MS_MAX) {
+            return None;
+        }
+        self.take(term, 1, Timestamp::of_unix_ms(at_ms + RENEWAL_MS / 2));
+        Some(self.free.start.unix_ms() + RENEWAL_MS)
+    }
 }
 
 impl Timestamps {
@@ -82,6 +101,15 @@ impl Timestamps {
 
     pub(crate) fn recent(&self, now: u64) -> Option<Timestamp> {
         lock(&self.latest).filter(|&(_, at)| now < at + RECENT_MS).map(|(timestamp, _)| timestamp)
+    }
+}
+
+impl Node {
+    /// The milliseconds by which timestamps are ahead of the cluster's time, or 0 if they follow it.
+    pub fn timestamps_ahead_ms(&self) -> u64 {
+        let latest = self.shared.timestamps.latest().unwrap_or_default();
+        let ahead_ms = latest.unix_ms().saturating_sub(self.unix_ms());
+        if ahead_ms > LEAD_MS_MAX { ahead_ms } else { 0 }
     }
 }
 
@@ -139,25 +167,30 @@ impl Shared {
 
     /// The leader's side. Returns the first of `count` timestamps.
     pub(crate) async fn hand_out(
-        &self,
+        self: &Arc<Self>,
         leadership: &Leadership,
         witness: Option<Witness>,
         count: u16,
     ) -> Option<Timestamp> {
         self.barrier(leadership, witness).await.ok()?;
         let take = || {
-            let clock = Timestamp::of_unix_ms(self.runtime.unix_ms());
+            let clock = Timestamp::of_unix_ms(self.cluster_unix_ms().unwrap_or(0));
             lock(&self.timestamps.reservation).take(leadership.term, count, clock)
         };
         if let Some(first) = take() {
             return Some(first);
         }
-        self.reserve(leadership).await;
+        // Boxed, since this rare path would enlarge every call's future.
+        Box::pin(self.reserve(leadership, 0)).await;
         take()
     }
 
-    async fn reserve(&self, leadership: &Leadership) {
-        let until = Timestamp::of_unix_ms(self.runtime.unix_ms().saturating_add(RESERVED_MS));
+    async fn reserve(self: &Arc<Self>, leadership: &Leadership, at_least_ms: u64) {
+        if self.cluster_unix_ms().is_none() {
+            self.compare_clocks().await;
+        }
+        let until_ms = self.cluster_unix_ms().unwrap_or(0).saturating_add(RESERVED_MS);
+        let until = Timestamp::of_unix_ms(until_ms.max(at_least_ms));
         let outcome = self.propose_system(leadership, system::Command::Reserve(until)).await;
         if let Some(system::Outcome::Reserved(reserved)) = outcome {
             lock(&self.timestamps.reservation).add(leadership.term, reserved);
@@ -170,7 +203,9 @@ impl Shared {
         loop {
             self.tick(RENEWAL_MS).await;
             if let Some(leadership) = self.leadership(RangeId::SYSTEM) {
-                self.reserve(&leadership).await;
+                let clock_ms = self.cluster_unix_ms().unwrap_or(0);
+                let ahead = lock(&self.timestamps.reservation).creep(leadership.term, clock_ms);
+                self.reserve(&leadership, ahead.unwrap_or(0)).await;
                 let _ = self.timestamp().await;
             }
         }

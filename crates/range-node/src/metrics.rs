@@ -10,7 +10,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 use quorate_net::tls::certificate_expires;
 use quorate_process::metrics::ProcessMetrics;
-use quorate_range_cluster::{Node, Status};
+use quorate_range_cluster::{Agreement, Node, Status};
 use quorate_range_placement::planner::{self, Health};
 use quorate_range_placement::{Action, FormatLevel, NodeState};
 
@@ -43,6 +43,7 @@ impl Metrics {
             page.placement(node, &status);
             page.plan(node);
             page.levels(node);
+            page.clocks(node);
             page.storage(node, &status);
             page.transactions(node);
         }
@@ -99,6 +100,16 @@ impl MetricsPage {
         self.gauge("format_level_known", help, FormatLevel::LATEST.number());
         let help = "Replicas that have not switched to the cluster's format level";
         self.gauge("format_level_pending_replicas", help, node.states().below(level).len());
+    }
+
+    fn clocks(&mut self, node: &Node) {
+        let agreement = node.clock_agreement();
+        let help = "1 if this node's clock differs from those of most nodes, else 0";
+        self.gauge("clock_differs", help, matches!(agreement, Agreement::Without(_)));
+        let help = "1 if no majority of the clocks agrees, so that deletions wait, else 0";
+        self.gauge("clocks_disputed", help, agreement == Agreement::Disputed);
+        let help = "How far timestamps are ahead of the clocks; 0 while they follow them";
+        self.gauge("timestamps_ahead_seconds", help, node.timestamps_ahead_ms() / 1000);
     }
 
     fn cluster(&mut self, status: &Status) {

@@ -52,7 +52,7 @@ pub(crate) async fn back_up(job: &Job, target: &Target, kind: BackupKind) -> Res
     let at = retry!(node.timestamp())?;
     // It keeps the horizon back until the hold takes over.
     let mut snapshot = retry!(node.transactions().begin_at(at))?;
-    let (full, unix_ms) = (Name { series, at, chain: at }, node.runtime().unix_ms());
+    let (full, unix_ms) = (Name { series, at, chain: at }, node.unix_ms());
     let mut backup = Backup { job, target, full, unix_ms, notices: Vec::new() };
     let has_chain = match ledger.base(&target.to_string()).filter(|base| base.name.series == series)
     {

@@ -10,6 +10,7 @@ mod job;
 mod ledger;
 mod listing;
 mod restore;
+mod retention;
 #[cfg(test)]
 mod samples;
 mod schedule;

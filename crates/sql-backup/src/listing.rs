@@ -1,10 +1,8 @@
-//! Decides from the names of files which backup a restore needs, and which files may go. Does no IO.
+//! Decides from the names of files which backup a restore needs. Does no IO.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use quorate_range_placement::Timestamp;
-use quorate_sql::BackupKind;
-use quorate_sql_store::Retention;
 use quorate_sql_types::SqlState;
 
 use crate::error::{BackupError, Result, refusal};
@@ -39,7 +37,7 @@ impl Listing {
         self.0.keys().copied().filter(move |name| name.series == series)
     }
 
-    fn finished(&self, series: Series) -> impl DoubleEndedIterator<Item = Name> {
+    pub(crate) fn finished(&self, series: Series) -> impl DoubleEndedIterator<Item = Name> {
         self.backups(series).filter(|name| self.is_finished(*name))
     }
 
@@ -103,24 +101,6 @@ impl Listing {
         self.files(self.backups(series).filter(|name| !self.is_finished(*name)))
     }
 
-    /// The files of whole chains before that of `newest`, in the order of their deletion. Later backups
-    /// go first, so an interruption leaves only backups that can be restored.
-    pub(crate) fn expired(&self, newest: Name, retention: Retention) -> Vec<String> {
-        let older = || self.finished(newest.series).rev().filter(|name| name.chain < newest.chain);
-        let kept: BTreeSet<Timestamp> = match retention {
-            Retention::All => return Vec::new(),
-            Retention::Newest(count) => {
-                let full = older().filter(|name| name.kind() == BackupKind::Full);
-                full.take(count - 1).map(|name| name.chain).collect()
-            }
-            Retention::Seconds(seconds) => {
-                let from_ms = newest.at.unix_ms().saturating_sub(seconds.saturating_mul(1000));
-                older().filter(|name| name.at.unix_ms() >= from_ms).map(|name| name.chain).collect()
-            }
-        };
-        self.files(older().filter(|name| !kept.contains(&name.chain)))
-    }
-
     /// Each manifest comes before its data.
     pub(crate) fn files(&self, backups: impl Iterator<Item = Name>) -> Vec<String> {
         backups
@@ -132,6 +112,8 @@ impl Listing {
 
 #[cfg(test)]
 mod tests {
+    use quorate_sql_store::Retention;
+
     use super::*;
 
     const OWN: Series = Series { cluster: 1, number: 2 };
@@ -177,7 +159,7 @@ mod tests {
 
     #[test]
     fn only_whole_chains_of_the_own_series_expire() {
-        let expired = |retention| listing().expired(name(50, 50), retention);
+        let expired = |retention| listing().expired(name(50, 50), retention, 10);
         let all = files(&[name(20, 30), name(20, 20), name(10, 20), name(10, 10)]);
         for (count, seconds, gone) in [(1, 19, &all[..]), (2, 20, &all[4..]), (3, 30, &[])] {
             assert_eq!(expired(Retention::Newest(count)), gone);

@@ -47,12 +47,18 @@ impl Seen {
 }
 
 /// Intervals begin at multiples of their length. A backup from a later interval does not count, so
-/// a clock that was once ahead stops nothing.
-fn due(base: Option<&Base>, settings: &BackupSettings, unix_ms: u64) -> Option<BackupKind> {
+/// a clock that was once ahead stops nothing. Chains are named after timestamps, which may be ahead.
+fn due(
+    base: Option<&Base>,
+    settings: &BackupSettings,
+    unix_ms: u64,
+    timestamps_ahead_ms: u64,
+) -> Option<BackupKind> {
     let Some(base) = base else { return Some(BackupKind::Full) };
     let interval = |ms: u64| ms / 1000 / settings.interval_s;
     let full_interval = |ms: u64| ms / 1000 / settings.full_interval_s;
-    let needs_full = full_interval(base.name.chain.unix_ms()) < full_interval(unix_ms);
+    let needs_full =
+        full_interval(base.name.chain.unix_ms()) < full_interval(unix_ms + timestamps_ahead_ms);
     let kind = if needs_full { BackupKind::Full } else { BackupKind::Incremental };
     (interval(base.unix_ms) != interval(unix_ms)).then_some(kind)
 }
@@ -86,7 +92,7 @@ impl Agent {
     }
 
     fn unix_ms(&self) -> u64 {
-        self.store.node().runtime().unix_ms()
+        self.store.node().unix_ms()
     }
 
     /// The next round repeats what fails.
@@ -170,7 +176,7 @@ impl Agent {
         if let Some(base) = base.as_mut().filter(|_| ledger.failure.is_some()) {
             base.unix_ms = 0;
         }
-        due(base.as_ref(), &settings, self.unix_ms())
+        due(base.as_ref(), &settings, self.unix_ms(), self.store.node().timestamps_ahead_ms())
     }
 
     async fn until_moved(&self, from: &BackupSettings) {
@@ -186,10 +192,12 @@ impl Agent {
         let Some(kind) = self.due(&job.confirm().await?) else { return Ok(()) };
         back_up(&job, &target, kind).await?;
         let (listing, ledger) = (target.list().await?, job.confirm().await?);
+        let clocks = self.store.node().clock_agreement();
         match ledger.base(&target.to_string()) {
             // A restore may be reading the oldest chain.
-            Some(newest) if !ledger.runs(Command::Restore) => {
-                target.delete(&listing.expired(newest.name, self.settings().retention)).await
+            Some(newest) if !ledger.runs(Command::Restore) && clocks.permits_deletion() => {
+                let BackupSettings { retention, interval_s, .. } = self.settings();
+                target.delete(&listing.expired(newest.name, retention, interval_s)).await
             }
             _ => Ok(()),
         }
@@ -212,9 +220,10 @@ mod tests {
         let base = Base { location: String::new(), name, bytes: 0, unix_ms: at.unix_ms() };
         let [full, incremental] = [BackupKind::Full, BackupKind::Incremental].map(Some);
         assert_eq!(
-            [119, 120, 1439, 1440, 59].map(|now| due(Some(&base), &settings, now * minute)),
+            [119, 120, 1439, 1440, 59].map(|now| due(Some(&base), &settings, now * minute, 0)),
             [None, incremental, incremental, full, incremental]
         );
-        assert_eq!(due(None, &settings, 0), full);
+        assert_eq!(due(None, &settings, 0, 0), full);
+        assert_eq!(due(Some(&base), &settings, 59 * minute, 1440 * minute), full);
     }
 }

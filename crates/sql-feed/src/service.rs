@@ -77,7 +77,8 @@ impl Feeds {
 
     /// The numbers for metrics.
     pub fn stats(&self) -> FeedStats {
-        let (now_ms, recent) = (self.0.store.node().runtime().unix_ms(), self.0.recent());
+        let node = self.0.store.node();
+        let (now_ms, recent) = (node.unix_ms() + node.timestamps_ahead_ms(), self.0.recent());
         let slowest = recent.positions().min();
         FeedStats {
             open: recent.positions().len(),

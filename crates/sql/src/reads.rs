@@ -2,7 +2,7 @@
 
 use quorate_range_placement::Timestamp as Position;
 use quorate_sql_store::ReadMode;
-use quorate_sql_types::{Result, SqlError, Timestamp, Type, Typmod, Value, text};
+use quorate_sql_types::{Result, SqlError, SqlState, Timestamp, Type, Typmod, Value, text};
 
 use crate::environment::Environment;
 
@@ -41,10 +41,13 @@ impl Environment {
             return Ok(at);
         }
         let read = |ty| text::input(given, ty, Typmod::NONE, self);
+        let node = self.service.store().node();
         let micros = match read(Type::TIMESTAMPTZ).or_else(|_| read(Type::INTERVAL)) {
             Ok(Value::TimestampTz(time)) => i128::from(time.0),
             Ok(Value::Interval(offset)) if offset.span() < 0 => {
-                i128::from(self.service.now().0).saturating_add(offset.span())
+                let now =
+                    Timestamp::from_unix_micros(node.unix_ms().cast_signed().saturating_mul(1000));
+                i128::from(now.0).saturating_add(offset.span())
             }
             _ => {
                 let hint =
@@ -53,6 +56,16 @@ impl Environment {
                 return Err(SqlError::invalid_parameter(message).with_hint(hint));
             }
         };
+        if let ahead_s @ 1.. = node.timestamps_ahead_ms() / 1000 {
+            let message = format!(
+                "cannot find the position of \"{given}\": the cluster's timestamps are {ahead_s} s \
+                 ahead of its clocks"
+            );
+            let hint = "Name the moment by a position, such as one from `quorate sql backups`.";
+            return Err(
+                SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint(hint)
+            );
+        }
         let unix_ms = (micros / 1000 - i128::from(Timestamp::UNIX_EPOCH.0 / 1000)).max(0);
         Ok(Position::of_unix_ms(u64::try_from(unix_ms).unwrap_or(u64::MAX)))
     }

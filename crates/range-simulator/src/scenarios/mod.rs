@@ -3,6 +3,7 @@
 mod availability;
 mod changes;
 mod checkers;
+mod clocks;
 mod costs;
 mod crashes;
 mod guards;

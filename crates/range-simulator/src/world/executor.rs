@@ -28,6 +28,11 @@ impl Clock {
         self.0.load(Relaxed)
     }
 
+    /// What a correct wall clock shows.
+    pub(crate) fn unix_ms(&self) -> u64 {
+        START_UNIX_MS + self.now() / MS
+    }
+
     pub(super) fn advance_to(&self, time: Micros) {
         self.0.fetch_max(time, Relaxed);
     }
@@ -78,8 +83,7 @@ impl Runtime for Handle {
     }
 
     fn unix_ms(&self) -> u64 {
-        let correct = START_UNIX_MS + self.clock.now() / MS;
-        correct.saturating_add_signed(self.wall_clock_error_ms.load(Relaxed))
+        self.clock.unix_ms().saturating_add_signed(self.wall_clock_error_ms.load(Relaxed))
     }
 
     fn sleep(&self, ms: u64) -> Task<()> {

@@ -229,7 +229,7 @@ impl World {
         Err(Checker::Liveness.violation(format_args!("n{node} does not get r{range}")))
     }
 
-    /// Ends all faults, except wrong wall clocks and damaged logs.
+    /// Ends all faults, except damaged logs.
     pub(crate) fn heal(&mut self) -> Checked {
         self.journal.note(format_args!("all faults end"));
         self.network.heal();
@@ -238,6 +238,7 @@ impl World {
                 self.crash(node, Crash::PowerFailure, 0);
             }
             self.storage(node).heal();
+            self.machines[position(node)].wall_clock_error_ms.store(0, Ordering::Relaxed);
             self.report_space(node, Space::Enough);
             self.with_process(node, |process, _| {
                 process.paused_until = 0;

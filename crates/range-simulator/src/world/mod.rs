@@ -96,7 +96,7 @@ pub(crate) struct World {
     pub(crate) replicas: Replicas,
     /// Starts the layer above on each new process.
     pub(crate) on_start: Box<dyn FnMut(&Node)>,
-    clock: Clock,
+    pub(crate) clock: Clock,
     /// The latest that the operator has tried to set.
     policy: Policy,
     /// One for each number, also of the nodes that are gone.

@@ -61,7 +61,9 @@ impl<'a> SlotRow<'a> {
         let expires = Timestamp::of_unix_ms(now_ms + 2 * lag_max_ms);
         let loss = if slot.recovered < shared.recovered {
             SlotLoss::Recovery
-        } else if at.unix_ms() + lag_max_ms < now_ms {
+        } else if at.unix_ms() + lag_max_ms < now_ms
+            && shared.node.clock_agreement().permits_deletion()
+        {
             SlotLoss::Lag
         } else {
             match shared.node.hold(Hold { id: hold_id(&slot), at, expires }).await {

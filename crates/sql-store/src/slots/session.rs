@@ -114,7 +114,7 @@ impl Slots {
         check_valid(&slot, &self.shared)?;
         let lasting = self.lasting.clone().filter(|_| slot.options.is_temporary);
         let ticket = lasting.unwrap_or_else(|| self.new_ticket());
-        (slot.owner, slot.used_ms) = (Some(ticket.owner), self.shared.node.runtime().unix_ms());
+        (slot.owner, slot.used_ms) = (Some(ticket.owner), self.shared.node.unix_ms());
         explained(&self.shared, row.write(Some(&slot)).await)?;
         Ok(SlotUse { ticket, progress: slot.progress, stored: slot })
     }
@@ -218,7 +218,7 @@ impl Ticket {
         check_valid(&slot, &self.shared)?;
         if slot.progress != progress {
             slot.progress.raise(progress);
-            slot.used_ms = self.shared.node.runtime().unix_ms();
+            slot.used_ms = self.shared.node.unix_ms();
         }
         row.write(Some(&slot)).await?;
         Ok(slot)

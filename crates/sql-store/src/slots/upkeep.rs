@@ -55,7 +55,8 @@ impl Shared {
             // In this order, the catalog is newer than each slot.
             self.refresh().await?;
         }
-        let (catalog, now_ms) = (self.catalog(), self.node.runtime().unix_ms());
+        let catalog = self.catalog();
+        let now_ms = self.node.unix_ms() + self.node.timestamps_ahead_ms();
         let mut figures = SlotFigures { lag_max_s: lag_max_s(&catalog), ..SlotFigures::default() };
         for slot in slots {
             let has_ended = catalog.database(slot.database).is_none()

@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use futures_util::future::{join, join_all};
 use quorate_net::tls::certificate_expires;
-use quorate_range_cluster::Node;
+use quorate_range_cluster::{Agreement, Node};
 use quorate_range_placement::{NodeNumber, NodeRecord, Survey};
 use serde::{Deserialize, Serialize};
 
@@ -114,8 +114,27 @@ impl Description {
             problem: meeting.describe(),
             remedy: other_clusters::REMEDY.into(),
         });
-        Self { report: SelfReport::of(shared), findings: meetings.collect() }
+        let mut findings = Vec::from_iter(meetings);
+        let node = shared.state().node().cloned();
+        findings.extend(node.iter().flat_map(own_time));
+        Self { report: SelfReport::of(shared), findings }
     }
+}
+
+/// Of the findings about the whole cluster, only the leader of the system range reports its own.
+fn own_time(node: &Node) -> Vec<Finding> {
+    let (mut findings, agreement) = (Vec::new(), node.clock_agreement());
+    let leads = node.collected().is_some();
+    if matches!(agreement, Agreement::Without(_)) || (leads && agreement == Agreement::Disputed) {
+        findings.push(Finding::warning(agreement.to_string(), "synchronise the clocks (NTP)"));
+    }
+    if let (true, ahead_s @ 1..) = (leads, node.timestamps_ahead_ms() / 1000) {
+        findings.push(Finding::warning(
+            format!("hands out timestamps that are {ahead_s} s ahead of the clocks"),
+            "name moments by their positions until the clocks have caught up (docs/sql/clocks.md)",
+        ));
+    }
+    findings
 }
 
 impl SelfReport {

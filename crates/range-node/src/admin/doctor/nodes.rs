@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_range_cluster::CLOCKS_APART_MS_MAX;
 use quorate_range_placement::{LevelTooLow, NodeRecord, NodeReport, NodeState};
 
 use super::{Facts, Finding, SelfReport};
@@ -9,7 +10,6 @@ use crate::admin::has_outage;
 use crate::admin::words::{counted, listed, size};
 use crate::node_file::HEALING_DAYS;
 
-const CLOCKS_APART_MS_MAX: u64 = 3000;
 const DAY_SECONDS: i64 = 86_400;
 const CERTIFICATE_SECONDS_MIN: i64 = 30 * DAY_SECONDS;
 /// A disk needs room for this part of its data, and at least for a few ranges.
@@ -164,7 +164,7 @@ fn clocks(facts: &Facts<'_>) -> Option<Finding> {
     (apart_ms > CLOCKS_APART_MS_MAX).then(|| {
         Finding::warning(
             format!("the clock of node {ahead} is {} s ahead of node {behind}", apart_ms / 1000),
-            "synchronise them (NTP): now(), --history and certificates depend on them",
+            "synchronise them (NTP): now() and certificates depend on them",
         )
     })
 }

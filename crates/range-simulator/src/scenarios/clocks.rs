@@ -1,0 +1,98 @@
+//! Wrong wall clocks, and what is deleted for its age.
+
+use quorate_range_cluster::Agreement;
+
+use super::*;
+
+const YEAR_MS: i64 = 365 * 86_400_000;
+
+fn collecting() -> Checked<Scene> {
+    let mut settings = large_log(3);
+    (settings.cluster.history_ms, settings.cluster.collection_interval_ms) = (2000, 500);
+    Scene::with(settings, 0)
+}
+
+impl Scene {
+    fn new_timestamp(&mut self) -> Checked<Timestamp> {
+        Ok(self.call(N3, async |client| client.timestamp().await)?.unwrap())
+    }
+
+    /// A new leader's first timestamps can be a reservation ahead.
+    fn assert_true_timestamps(&mut self) -> Checked {
+        let error_ms = self.new_timestamp()?.unix_ms().abs_diff(self.clock.unix_ms());
+        assert!(error_ms < 4000, "timestamps are off by {error_ms} ms");
+        Ok(())
+    }
+
+    fn until_collected(&mut self, at: Timestamp) -> Checked {
+        self.run_until("the horizon passes", 100, |world| world.horizon() > Some(at))
+    }
+}
+
+impl World {
+    fn horizon(&self) -> Option<Timestamp> {
+        self.running().find_map(quorate_range_cluster::Node::collected)
+    }
+
+    fn agreement(&self, node: NodeNumber) -> Agreement {
+        self.node(node).unwrap().clock_agreement()
+    }
+}
+
+#[test]
+fn one_wrong_clock_moves_no_timestamp() -> Checked {
+    for error_ms in [YEAR_MS, -YEAR_MS] {
+        let mut scene = collecting()?;
+        scene.assert_true_timestamps()?;
+        scene.set_wall_clock(N1, error_ms);
+        scene.run_for(2500 * MS)?;
+        scene.assert_true_timestamps()?;
+        assert!(matches!(scene.agreement(N1), Agreement::Without(_)));
+        assert!(scene.has_logged("n1 logs: this node has a clock that is 3153"));
+        assert_eq!(scene.agreement(N2), Agreement::Whole);
+
+        // After a start, it has never known the right time.
+        scene.black_out();
+        scene.run_for(20_000 * MS)?;
+        scene.nodes().into_iter().try_for_each(|node| scene.start(node))?;
+        scene.lead(SYSTEM, N1)?;
+        scene.assert_true_timestamps()?;
+        let now = scene.new_timestamp()?;
+        scene.until_collected(now)?;
+        scene.finish()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn without_agreeing_clocks_timestamps_continue_and_collection_waits() -> Checked {
+    let mut scene = collecting()?;
+    let before = scene.new_timestamp()?;
+    scene.kill(N2);
+    scene.set_wall_clock(N1, YEAR_MS);
+    scene.run_for(8000 * MS)?;
+    scene.assert_true_timestamps()?;
+    assert_eq!([N1, N3].map(|node| scene.agreement(node)), [Agreement::Disputed; 2]);
+    assert!(scene.horizon() < Some(before));
+    scene.start(N2)?;
+    scene.until_collected(before)?;
+    scene.finish()
+}
+
+#[test]
+fn timestamps_that_are_ahead_still_age_and_meet_the_clocks_again() -> Checked {
+    let mut scene = collecting()?;
+    [N1, N2, N3].into_iter().for_each(|node| scene.set_wall_clock(node, 20_000));
+    scene.run_for(2500 * MS)?;
+    scene.heal()?;
+    scene.run_for(2500 * MS)?;
+    let (began, ahead) = (scene.now(), scene.new_timestamp()?);
+    assert!(scene.running().all(|node| node.timestamps_ahead_ms() > 15_000));
+    scene.until_collected(ahead)?;
+    assert!(scene.now() - began < 7000 * MS, "twice the history has passed");
+    let is_over = |world: &World| world.running().all(|node| node.timestamps_ahead_ms() == 0);
+    scene.run_until("the clocks catch up", 100, is_over)?;
+    scene.run_for(5000 * MS)?;
+    scene.assert_true_timestamps()?;
+    scene.finish()
+}
