@@ -195,7 +195,7 @@ tests:
           - exp_labels: { cluster: main, job: quorate-sql, instance: n1, severity: critical }
             exp_annotations:
               summary: "The disk of Quorate node n1 is full"
-              description: "Its ranges refuse new data. Enlarge the disk, or add a node."
+              description: "Ranges that need it refuse new data. Enlarge the disk, or add a node."
 
   - interval: 1m
     input_series:
@@ -304,3 +304,16 @@ tests:
             exp_annotations:
               summary: "Quorate node n1 reports a wrong clock"
               description: "Synchronise the clocks. `quorate sql doctor` shows how far they differ."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_sql_sick{job="quorate-sql", cluster="main", instance="n1"}', values: "0x19 1x20" }
+    alert_rule_test:
+      - { alertname: QuorateSqlNodeSick, eval_time: 21m, exp_alerts: [] }
+      - alertname: QuorateSqlNodeSick
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { cluster: main, job: quorate-sql, instance: n1, severity: warning }
+            exp_annotations:
+              summary: "The disk or the threads of Quorate node n1 stall"
+              description: "Its page /readyz names the cause. Stop no other node."

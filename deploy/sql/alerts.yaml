@@ -19,6 +19,14 @@ groups:
           summary: "Quorate node {{ $labels.instance }} is not ready"
           description: "Its page /readyz has the reasons."
 
+      - alert: QuorateSqlNodeSick
+        expr: quorate_sql_sick == 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk or the threads of Quorate node {{ $labels.instance }} stall"
+          description: "Its page /readyz names the cause. Stop no other node."
+
       - alert: QuorateSqlQuorumLost
         expr: max by (cluster) (quorate_sql_ranges_without_quorum) > 0
         for: 1m
@@ -125,7 +133,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The disk of Quorate node {{ $labels.instance }} is full"
-          description: "Its ranges refuse new data. Enlarge the disk, or add a node."
+          description: "Ranges that need it refuse new data. Enlarge the disk, or add a node."
 
       - alert: QuorateSqlSlotBehind
         expr: max by (job, cluster) (quorate_sql_slot_lag_seconds > quorate_sql_slot_lag_max_seconds / 4)

@@ -5,20 +5,22 @@ use std::mem;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_range_host::{Done, Host, HostError, Job, Notice, Pressure, Setup, Worker};
-use quorate_range_placement::{NodeNumber, Process, Roster};
+use quorate_range_host::{Done, Duty, Host, HostError, Job, Notice, Pressure, Setup, Worker};
+use quorate_range_placement::{NodeNumber, Process, Redirect, Roster};
 use quorate_range_txn::Transactions;
 
 use crate::calls::{Answer, Call};
 use crate::config::{Config, Runtime};
 use crate::environment::NodeEnvironment;
 use crate::frame::{Condition, Frame, Item};
+use crate::health::Health;
 use crate::node::Node;
 use crate::peer::{HEARTBEAT_MS, Peer, PeerStatus, SILENCE_MS};
 use crate::questions::Question;
 use crate::report::Report;
 use crate::shared::{Order, Shared, Traffic, lock};
 use crate::system::{SystemAnswer, SystemCall};
+use crate::watchdog::{Access, Part, Pulse, Sickness};
 
 /// Something that happened to a node.
 pub enum Input {
@@ -34,6 +36,8 @@ pub enum Input {
     Space(Space),
     /// The disk can take this many bytes before its reserve begins.
     Room(u64),
+    /// The operations of the disk were looked at.
+    Disk(Access, Pulse),
     /// Another node has this roster.
     Roster(Arc<Roster>),
 }
@@ -43,8 +47,8 @@ pub enum Input {
 pub enum Space {
     /// There is enough.
     Enough,
-    /// Only a reserve is left. The node's ranges refuse new data. They still serve reads, delete,
-    /// end transactions, and collect old versions.
+    /// Only a reserve is left. The node hands its ranges over. Those that need it for a quorum refuse
+    /// new data, but still serve reads, delete, end transactions, and collect old versions.
     Low,
 }
 
@@ -83,6 +87,7 @@ pub struct Core {
     transactions: Transactions,
     condition: Condition,
     condition_due: u64,
+    health: Health,
     now: u64,
     /// The end of this node's last stall.
     listening_since: u64,
@@ -128,6 +133,7 @@ pub fn start(
         transactions: transactions.clone(),
         condition: Condition::default(),
         condition_due: 0,
+        health: Health::default(),
         now: 0,
         listening_since: 0,
         traffic: Traffic::default(),
@@ -145,8 +151,10 @@ impl Core {
     /// If a replica cannot continue, or a read met damaged data. The node must stop.
     pub fn step(&mut self, inputs: impl IntoIterator<Item = Input>) -> Result<Outputs, HostError> {
         let now = self.shared.runtime.now_ms();
-        if now >= mem::replace(&mut self.now, now) + SILENCE_MS / 2 {
+        let pause_ms = now.saturating_sub(mem::replace(&mut self.now, now));
+        if pause_ms >= SILENCE_MS / 2 {
             self.listening_since = now;
+            self.health.watchdog.skip(pause_ms);
         }
         let network = self.peers.values().any(Peer::is_congested);
         self.host.begin(now, Pressure { network, disk: self.condition.is_disk_full });
@@ -166,7 +174,9 @@ impl Core {
             self.with_peer(node, |peer| peer.send(&Item::Host(message)));
         }
         let frames = self.take_frames();
-        *lock(&self.shared.figures) = (self.host.stats(), self.traffic);
+        let stats = self.host.stats();
+        self.health.watchdog.submitted(&outputs.jobs, stats.backlog_bytes, now);
+        *lock(&self.shared.figures) = (stats, self.traffic);
         let deadlines = self.peers.values().map(Peer::next_deadline);
         let deadline_ms =
             deadlines.fold(self.host.next_deadline().min(self.condition_due), u64::min);
@@ -187,7 +197,16 @@ impl Core {
                 let now = self.now;
                 self.with_peer(node, |peer| peer.arriving(now));
             }
-            Input::Done(done) => self.host.done(done),
+            Input::Done(done) => {
+                self.health.watchdog.finished(&done, self.now);
+                self.host.done(done);
+            }
+            Input::Disk(access, Pulse::Moving) => {
+                self.health.watchdog.advanced(Part::Disk(access), self.now);
+            }
+            Input::Disk(access, Pulse::Stuck) => {
+                self.health.watchdog.waits(Part::Disk(access), self.now)
+            }
             Input::Room(bytes) => self.shared.learn().room_bytes = Some(bytes),
             Input::Roster(roster) => self.learn_roster(&roster),
             Input::Space(space) => {
@@ -214,6 +233,10 @@ impl Core {
         for item in items.unwrap_or_default() {
             match item {
                 Item::Host(message) => self.host.receive(node, message),
+                Item::Call(id, _) if self.health.are_tasks_blocked => {
+                    let elsewhere = Answer::Redirect(Redirect::default());
+                    self.with_peer(node, |peer| peer.answer(from.boot, id, elsewhere));
+                }
                 Item::Call(id, call) => self.shared.serve(call, move |shared, answer| {
                     shared.order(Order::Answer { to: from, id, answer });
                 }),
@@ -258,11 +281,11 @@ impl Core {
     /// Uses a peer, and passes a change of its status on. Ignores a node outside the cluster.
     fn with_peer<T>(&mut self, node: NodeNumber, action: impl FnOnce(&mut Peer) -> T) -> Option<T> {
         let peer = self.peers.get_mut(&node)?;
-        let before = peer.status();
+        let (before, published) = (peer.status(), peer.status_for_calls());
         let result = action(peer);
         let status = peer.status();
-        if status != before {
-            self.shared.learn().nodes.insert(node, status);
+        if peer.status_for_calls() != published {
+            self.shared.learn().nodes.insert(node, peer.status_for_calls());
         }
         if status.boot != before.boot && before.boot.is_some() {
             self.shared.learn().silent_since.insert(node, self.now);
@@ -333,8 +356,9 @@ impl Core {
         self.condition_due = (now + 1).next_multiple_of(HEARTBEAT_MS);
         self.condition.oldest_start = self.transactions.oldest_start();
         self.condition.timestamp = self.shared.timestamps.recent(now).unwrap_or_default();
-        self.condition.is_draining = self.shared.known().is_draining;
         self.update_roster();
+        self.update_health();
+        self.condition.is_draining = self.shared.known().is_draining();
         // Asking one peer spares this node a copy from each.
         if let Some(peer) = self.peers.values_mut().find(|it| it.has_later_roster(&self.condition))
         {
@@ -358,6 +382,30 @@ impl Core {
                 peer.detour.watch(now, listening_since, detour_after_ms);
                 peer.watch(now, listening_since);
             });
+        }
+    }
+
+    fn update_health(&mut self) {
+        let healthy = self.peers.iter().filter(|(_, peer)| peer.status().is_healthy());
+        let healthy = BTreeSet::from_iter(healthy.map(|(&node, _)| node));
+        let Health { sickness: before, are_tasks_blocked: were_tasks_blocked, .. } = self.health;
+        self.health.examine(&self.shared, &healthy, self.now);
+        if self.health.are_tasks_blocked && !were_tasks_blocked {
+            self.peers.values_mut().for_each(Peer::fail_its_calls);
+        }
+        let sickness = self.health.sickness;
+        if sickness != before {
+            self.shared.learn().sickness = sickness;
+            self.reports.push(Report::Health(sickness));
+        }
+        let duty = match sickness {
+            Some(Sickness::Withdrawn(_)) => Duty::Passive,
+            None if !self.condition.is_disk_full => Duty::Full,
+            _ => Duty::Reduced,
+        };
+        self.host.set_duty(duty, healthy);
+        for node in Vec::from_iter(self.peers.keys().copied()) {
+            self.with_peer(node, |peer| peer.follow(duty));
         }
     }
 

@@ -21,9 +21,13 @@ use crate::shared::{Order, Shared};
 pub(crate) struct NodeEnvironment(pub(crate) Arc<Shared>);
 
 impl NodeEnvironment {
+    /// A node with a full disk, if the range has no quorum without such nodes.
     fn full_disk(&self, range: &Descriptor) -> Option<NodeNumber> {
         let known = self.0.known();
-        range.voters().find(|node| known.nodes.get(node).is_some_and(|status| status.is_disk_full))
+        let is_full = |node: &_| known.nodes.get(node).is_some_and(|status| status.is_disk_full);
+        let full = range.voters().find(is_full)?;
+        let others = range.voters().filter(|node| known.reaches(*node) && !is_full(node));
+        (2 * others.count() <= range.voters().count()).then_some(full)
     }
 }
 

@@ -34,7 +34,7 @@ pub(crate) struct Header {
     pub(crate) boot: u64,
     /// The receiver's boot, as the sender knows it. Another run ignores the items.
     pub(crate) to_boot: Option<u64>,
-    /// Whether the receiver's frames arrive.
+    /// Whether the receiver's frames arrive, and the sender serves its calls.
     pub(crate) hears: bool,
     /// Whether they have stopped arriving directly.
     pub(crate) wants_detour: bool,

@@ -18,6 +18,7 @@
 //!   connection opens, because the core ignores the frames of nodes that it does not know.
 //! - Stop for good if the roster excludes this node. Open the node again if it shows a new recovery.
 //! - Watch [`Node::level_to_store`]. Lock older programs out durably, then call [`Node::level_stored`].
+//! - Look at the operations of the disk several times a second, and report their [`Pulse`].
 //! - Run the workers as `quorate_range_host` describes.
 //! - To stop the node, drop its core, its workers and its tasks.
 #![forbid(unsafe_code)]
@@ -32,6 +33,7 @@ mod detour;
 mod directory;
 mod environment;
 mod frame;
+mod health;
 mod levels;
 mod load;
 mod merges;
@@ -52,6 +54,7 @@ mod survey;
 mod system;
 mod timestamps;
 mod unnested;
+mod watchdog;
 
 pub use quorate_range_host::{Done, HostError, Idle, Job, Lane, News, Setup, Worker, found};
 pub use quorate_range_placement::LevelTooLow;
@@ -66,6 +69,7 @@ pub use self::placement::Planned;
 pub use self::report::Report;
 pub use self::shared::Traffic;
 pub use self::steps::{PlacementCounts, StepError};
+pub use self::watchdog::{Access, Part, Pulse, Sickness};
 
 #[cfg(test)]
 #[global_allocator]

@@ -292,7 +292,7 @@ impl Node {
     /// Prepares a planned stop: passes all leadership to other nodes, and flushes. Gives up each
     /// step after 2.5 s without progress.
     pub async fn hand_over(&self) {
-        self.shared.learn().is_draining = true;
+        self.shared.learn().is_stopping = true;
         self.transfer_all().await;
         select(self.shared.request(Request::Flush), self.shared.runtime.sleep(HAND_OVER_MS)).await;
     }

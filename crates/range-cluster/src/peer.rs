@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use futures_channel::oneshot;
+use quorate_range_host::Duty;
 use quorate_range_placement::{NodeNumber, Timestamp};
 
 use crate::calls::{Answer, Call};
@@ -37,10 +38,17 @@ pub struct PeerStatus {
     pub is_relayed: bool,
     /// Whether it answers, and its disk is nearly full.
     pub is_disk_full: bool,
-    /// Whether it answers, and is about to stop.
+    /// Whether it answers, and is sick or about to stop.
     pub is_draining: bool,
     /// The start of its oldest transaction, while it answers.
     pub oldest_start: Option<Timestamp>,
+}
+
+impl PeerStatus {
+    /// Whether it answers, and is fit to lead.
+    pub fn is_healthy(&self) -> bool {
+        self.boot.is_some() && !self.is_draining && !self.is_disk_full
+    }
 }
 
 /// How far the frames of one run of the peer have arrived.
@@ -57,6 +65,8 @@ pub(crate) struct Peer {
     runs: VecDeque<Run>,
     /// The latest header, and when it arrived; `None` while the peer is silent.
     heard: Option<(Header, u64)>,
+    /// This node claims not to hear the peer, which then treats it as failed.
+    is_withdrawn: bool,
     losses: u64,
     sent: u64,
     /// What the last frame acknowledged.
@@ -89,6 +99,24 @@ impl Peer {
             is_draining: header.condition.is_draining,
             oldest_start: header.condition.oldest_start,
         })
+    }
+
+    /// The status for this node's tasks. They must not rely on a peer that has given this node up.
+    pub(crate) fn status_for_calls(&self) -> PeerStatus {
+        if self.is_withdrawn { PeerStatus::default() } else { self.status() }
+    }
+
+    /// Takes this node's duty. While that is passive, only the messages of replicas pass.
+    pub(crate) fn follow(&mut self, duty: Duty) {
+        self.is_withdrawn = duty == Duty::Passive;
+        if self.is_withdrawn {
+            self.calls.clear();
+        }
+    }
+
+    /// Reports a lost frame, so that the peer stops waiting for this node's answers.
+    pub(crate) fn fail_its_calls(&mut self) {
+        self.losses += 1;
     }
 
     pub(crate) fn has_later_roster(&self, own: &Condition) -> bool {
@@ -202,7 +230,7 @@ impl Peer {
 
     /// Drops `reply` if the call fails.
     pub(crate) fn call(&mut self, call: Call, reply: oneshot::Sender<Answer>) {
-        if self.mutual().is_some() && self.calls.len() < CALLS_MAX {
+        if self.mutual().is_some() && !self.is_withdrawn && self.calls.len() < CALLS_MAX {
             self.call_last += 1;
             self.calls.insert(self.call_last, reply);
             self.send(&Item::Call(self.call_last, call));
@@ -241,7 +269,7 @@ impl Peer {
             let header = Header {
                 boot: self.own_boot,
                 to_boot: self.runs.back().map(|run| run.boot),
-                hears: self.heard.is_some(),
+                hears: self.heard.is_some() && !self.is_withdrawn,
                 wants_detour: self.detour.is_wanted,
                 position: self.sent,
                 acknowledged: self.acknowledged,

@@ -8,6 +8,7 @@ use quorate_range_placement::{FormatLevel, NodeNumber, RangeId, Step};
 use crate::clock::Agreement;
 use crate::frame::FrameError;
 use crate::steps::StepError;
+use crate::watchdog::Sickness;
 
 /// An event for the operator's log.
 #[derive(Debug)]
@@ -26,6 +27,8 @@ pub enum Report {
     BadFrame(NodeNumber, FrameError),
     /// The cluster has reached this format level.
     LevelRose(FormatLevel),
+    /// This node is sick, or well again.
+    Health(Option<Sickness>),
     /// The comparison of clocks has a new result.
     Clocks(Agreement),
     /// A step of the placement has ended.
@@ -44,6 +47,7 @@ impl Report {
     pub fn is_warning(&self) -> bool {
         match self {
             Self::Host(news) => news.is_warning(),
+            Self::Health(sickness) => sickness.is_some(),
             Self::Clocks(agreement) => *agreement != Agreement::Whole,
             Self::Reachable(_) | Self::Direct(_) | Self::LevelRose(_) | Self::Step(..) => false,
             Self::Unreachable(_)
@@ -66,6 +70,8 @@ impl fmt::Display for Report {
             ),
             Self::Direct(node) => write!(f, "node {node} answers directly again"),
             Self::LevelRose(level) => write!(f, "the cluster has risen to format level {level}"),
+            Self::Health(Some(sickness)) => write!(f, "this node {sickness}"),
+            Self::Health(None) => write!(f, "this node is well again"),
             Self::Clocks(Agreement::Whole) => write!(f, "this node {} again", Agreement::Whole),
             Self::Clocks(other) => write!(f, "this node {other}: synchronise the clocks (NTP)"),
             Self::BadFrame(node, error) => write!(f, "cannot talk to node {node}: {error}"),

@@ -27,6 +27,7 @@ use crate::report::Report;
 use crate::steps::PlacementCounts;
 use crate::timestamps::Timestamps;
 use crate::unnested::{ReadGuard, UnnestedLock};
+use crate::watchdog::Sickness;
 
 /// Work for the core. Each order has a task that waits for it, which limits their number.
 pub(crate) enum Order {
@@ -82,7 +83,8 @@ pub(crate) struct Knowledge {
     pub(crate) offered_by_all: FormatLevel,
     pub(crate) silent_since: BTreeMap<NodeNumber, u64>,
     pub(crate) room_bytes: Option<u64>,
-    pub(crate) is_draining: bool,
+    pub(crate) is_stopping: bool,
+    pub(crate) sickness: Option<Sickness>,
     /// The steps that this node is carrying out.
     pub(crate) steps: Vec<Step>,
     pub(crate) placement: PlacementCounts,
@@ -101,6 +103,11 @@ pub(crate) struct Knowledge {
 impl Knowledge {
     pub(crate) fn reaches(&self, node: NodeNumber) -> bool {
         self.nodes.get(&node).is_some_and(|status| status.boot.is_some())
+    }
+
+    /// Peers need not know why this node must not lead, so level 1 can say it too.
+    pub(crate) fn is_draining(&self) -> bool {
+        self.is_stopping || self.sickness.is_some()
     }
 
     pub(crate) fn can_lead(&self, node: NodeNumber) -> bool {
@@ -176,7 +183,8 @@ impl Shared {
             offered_by_all: FormatLevel::ONE,
             silent_since: BTreeMap::new(),
             room_bytes: None,
-            is_draining: false,
+            is_stopping: false,
+            sickness: None,
             steps: Vec::new(),
             placement: PlacementCounts::default(),
             planned: None,

@@ -105,7 +105,7 @@ impl Shared {
             stored_bytes,
             room_bytes: known.room_bytes,
             is_disk_full: known.nodes.get(&self.process.node).is_some_and(|own| own.is_disk_full),
-            is_draining: known.is_draining,
+            is_draining: known.is_draining(),
             is_catching_up: host.is_catching_up,
         };
         let mut rest = known.replicas.range(from..).map(|(_, status)| status);

@@ -42,7 +42,7 @@ pub use checkpoint::Checkpoint;
 pub use command::{Command, MergeStep, Outcome, Proposal};
 pub use config::Config;
 pub use error::HostError;
-pub use host::{Host, Outputs, Pressure, Stats};
+pub use host::{Duty, Host, Outputs, Pressure, Stats};
 pub use message::PeerMessage;
 pub use request::{Change, News, Notice, RangeStatus, Refusal, Reply, Request, SplitAt};
 pub use start::{Setup, Started, found, start};

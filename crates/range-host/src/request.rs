@@ -33,7 +33,7 @@ pub enum Request {
     Measure { range: RangeId, at: SplitAt, reply: Reply<Option<SplitPoint>> },
     /// Flushes all that is applied. A start then notices if the log has lost any earlier write.
     Flush(Reply<()>),
-    /// Starts to transfer the leadership to this node, or else to the most advanced reachable node.
+    /// Starts to transfer the leadership to this node, or else to the most advanced healthy one.
     Transfer { range: RangeId, to: Option<NodeNumber> },
     /// Changes the replicas, if their configuration has this version. Refused as busy while a learner
     /// lags, or while the new voters would lack a quorum. A leader that is to go hands over instead.

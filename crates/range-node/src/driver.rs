@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use quorate_net::rate_limit::RateLimit;
-use quorate_range_cluster::{Core, HostError, Input, Report};
+use quorate_range_cluster::{Access, Core, HostError, Input, Report};
 use quorate_range_placement::NodeNumber;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Sleep, sleep_until};
@@ -18,6 +18,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use crate::lanes::Lanes;
 use crate::link::Link;
 use crate::shared::Shared;
+use crate::watched_disk::DiskWatch;
 
 /// Silence is counted in ticks, so a pause of this process does not count against its peers.
 const TICK: Duration = Duration::from_millis(100);
@@ -49,6 +50,7 @@ impl Events {
 
 pub(crate) struct Driver {
     core: Core,
+    disk: DiskWatch,
     events: mpsc::UnboundedReceiver<Event>,
     links: BTreeMap<NodeNumber, Box<Link>>,
     /// For each link.
@@ -62,11 +64,12 @@ pub(crate) struct Driver {
 impl Driver {
     pub(crate) fn new(
         core: Core,
+        disk: DiskWatch,
         events: mpsc::UnboundedReceiver<Event>,
         unsent_bytes_max: usize,
     ) -> Self {
         let (links, inputs, warnings, detours) = Default::default();
-        Self { core, events, links, unsent_bytes_max, inputs, warnings, detours }
+        Self { core, disk, events, links, unsent_bytes_max, inputs, warnings, detours }
     }
 
     /// `epoch` is the start of the core's clock.
@@ -87,6 +90,9 @@ impl Driver {
                 }
                 let arriving = self.links.iter().filter(|(_, link)| link.is_within_frame());
                 self.inputs.extend(arriving.map(|(&node, _)| Input::Arriving(node)));
+                for access in [Access::Read, Access::Write] {
+                    self.inputs.push(Input::Disk(access, self.disk.pulse(access)));
+                }
                 self.close_silent_links();
                 for (node, _) in
                     self.detours.extract_if(.., |_, it| it.elapsed() >= DETOUR_PATIENCE)

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_range_cluster::{Node, Status};
+use quorate_range_cluster::{Node, Sickness, Status};
 use quorate_range_placement::{NodeState, RangeId, Unavailable};
 
 use crate::founding::{self, Standing};
@@ -19,8 +19,9 @@ pub(crate) fn reasons(state: &State, guest: &dyn Guest) -> Vec<String> {
         reasons.push("the node is being decommissioned".into());
     }
     reasons.extend(why_closed(state));
-    if let Some(node) = state.node() {
+    if let Some(node) = state.serving_node() {
         let status = node.status();
+        reasons.extend(sickness(node, &status));
         reasons.extend(summarize(&status.without_quorum));
         if reasons.is_empty() && lacks_timestamps(&status) {
             reasons.push("the system range has no leader".into());
@@ -36,7 +37,9 @@ pub(crate) fn reasons(state: &State, guest: &dyn Guest) -> Vec<String> {
             reasons.push("the node is catching up: stop no other node yet".into());
         }
         if status.nodes.get(&node.process().node).is_some_and(|own| own.is_disk_full) {
-            reasons.push("the disk is nearly full, so new data is refused: free some space".into());
+            reasons.push(
+                "the disk is nearly full, so new data may be refused: free some space".into(),
+            );
         }
     }
     if reasons.is_empty() {
@@ -45,7 +48,15 @@ pub(crate) fn reasons(state: &State, guest: &dyn Guest) -> Vec<String> {
     reasons
 }
 
-/// Empty if the data is open.
+/// A node that works again stays ready if clients have no better one.
+fn sickness(node: &Node, status: &Status) -> Option<String> {
+    let sickness = node.sickness()?;
+    let has_healthy_peer = status.nodes.values().any(|peer| peer.is_healthy());
+    (has_healthy_peer || !matches!(sickness, Sickness::Recovering(_)))
+        .then(|| format!("the node {sickness}"))
+}
+
+/// Empty if the data is open, and the node has not withdrawn.
 pub(crate) fn why_closed(state: &State) -> Vec<String> {
     let mut reasons = summary(state);
     match (&state.profile.standing, &state.data) {
@@ -67,7 +78,10 @@ pub(crate) fn summary(state: &State) -> Vec<String> {
         (_, Data::Damaged { damage, .. }) => vec![format!(
             "the data is damaged, and stays until the cluster can replace it: {damage}"
         )],
-        (_, Data::Open { .. }) => Vec::new(),
+        (_, Data::Open { node, .. }) => match node.sickness() {
+            Some(sickness @ Sickness::Withdrawn(_)) => vec![format!("the node {sickness}")],
+            _ => Vec::new(),
+        },
     }
 }
 
@@ -93,6 +107,9 @@ pub(crate) async fn log_quorums(node: Node) {
     let (mut logged, mut was_silent) = (Vec::new(), Vec::new());
     loop {
         tokio::time::sleep(QUORUM_CHECK_INTERVAL).await;
+        if matches!(node.sickness(), Some(Sickness::Withdrawn(_))) {
+            continue;
+        }
         // The status walks all replicas. So the node reads it only when peers come or go, and during an outage.
         let roster = node.roster();
         let silent = Vec::from_iter(

@@ -41,6 +41,7 @@ mod shared;
 mod space;
 mod start;
 mod tasks;
+mod watched_disk;
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::panic;

@@ -37,7 +37,7 @@ impl Metrics {
         let mut page = MetricsPage(Registry::default());
         page.process(shared, state);
         shared.guest.metrics(&mut page);
-        if let Some(node) = state.node() {
+        if let Some(node) = state.serving_node() {
             let status = node.status();
             page.cluster(&status);
             page.placement(node, &status);
@@ -71,6 +71,8 @@ impl MetricsPage {
     fn process(&mut self, shared: &Shared, state: &State) {
         let (flags, reasons) = (&shared.flags, health::reasons(state, &*shared.guest));
         self.gauge("ready", "1 if /readyz succeeds, else 0", reasons.is_empty());
+        let help = "1 while the disk or threads of this node stall, or have just done so, else 0";
+        self.gauge("sick", help, state.node().is_some_and(|node| node.sickness().is_some()));
         self.gauge("memory_budget_bytes", "The value of --memory", flags.memory);
         let help = "Attempts to open the data again after a full disk, damage or a recovery";
         self.counter("reopenings", help, state.reopenings);
@@ -89,7 +91,11 @@ impl MetricsPage {
         if let Ok(disk) = quorate_disk::Space::of(&flags.data_dir) {
             self.gauge("disk_free_bytes", "Free space on the disk of --data-dir", disk.free);
             let reserve = space::reserve(flags.disk_reserve, disk);
-            self.gauge("disk_reserve_bytes", "Free space below which new data is refused", reserve);
+            self.gauge(
+                "disk_reserve_bytes",
+                "Free space below which the disk counts as full",
+                reserve,
+            );
         }
     }
 

@@ -22,6 +22,7 @@ use crate::lanes::{Lanes, apply_threads};
 use crate::node_file::{NodeFile, Seat};
 use crate::shared::{Data, Shared};
 use crate::tasks::{self, Tasks, in_pool, unix_ms};
+use crate::watched_disk::{DiskWatch, Watched};
 use crate::{healing, health, membership, peers, space};
 
 /// Repairs in a row after which the data counts as damaged.
@@ -153,8 +154,9 @@ async fn serve(shared: &Arc<Shared>) -> Result<(), NodeError> {
 fn open(shared: &Shared, file: &NodeFile) -> Result<Opened, NodeError> {
     let Shared { flags, directory, .. } = shared;
     let Seat { number, roster } = file.seat().expect("the node has entered its cluster").clone();
+    let watch = DiskWatch::default();
     let setup = Setup {
-        disk: Arc::new(RealDisk),
+        disk: Arc::new(Watched { inner: RealDisk, watch: watch.clone() }),
         directory: flags.data_dir.join(RANGES),
         process: Process { node: number, boot: random_u64() },
         roster: Roster::clone(&roster),
@@ -178,7 +180,7 @@ fn open(shared: &Shared, file: &NodeFile) -> Result<Opened, NodeError> {
     Ok(Opened {
         roster,
         node,
-        driver: Driver::new(core, receiver, flags.memory / UNSENT_SHARE),
+        driver: Driver::new(core, watch, receiver, flags.memory / UNSENT_SHARE),
         lanes: Lanes::start(workers, &tasks.events).map_err(NodeError::Threads)?,
         tasks,
         threads: TaskThreads(Some(runtime)),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use quorate_range_cluster::{Input, Node};
+use quorate_range_cluster::{Input, Node, Sickness};
 use quorate_range_placement::{NodeNumber, Roster};
 use tokio::sync::Notify;
 
@@ -93,6 +93,11 @@ impl State {
             Data::Open { node, .. } => Some(node),
             Data::Closed | Data::NoSpace | Data::Damaged { .. } => None,
         }
+    }
+
+    /// A node that has withdrawn reaches no peer, so it would report an outage that does not exist.
+    pub(crate) fn serving_node(&self) -> Option<&Node> {
+        self.node().filter(|node| !matches!(node.sickness(), Some(Sickness::Withdrawn(_))))
     }
 
     fn update_profile(&mut self) {

@@ -57,8 +57,8 @@ pub(crate) async fn watch(shared: Arc<Shared>, events: Events) {
                 match space {
                     Space::Enough => tracing::info!("the disk has room again"),
                     Space::Low => tracing::warn!(
-                        "the disk is nearly full: {} MiB are free, and new data is refused until {} \
-                         MiB are (--disk-reserve)",
+                        "the disk is nearly full: {} MiB are free. Ranges that need this node \
+                         refuse new data until {} MiB are (--disk-reserve)",
                         disk.free >> 20,
                         needed(reserve, space) >> 20
                     ),

@@ -58,7 +58,7 @@ pub struct NodeReport {
     pub room_bytes: Option<u64>,
     /// Whether it refuses new data.
     pub is_disk_full: bool,
-    /// Whether it is about to stop, and so must not lead.
+    /// Whether it is sick or about to stop, and so must not lead.
     pub is_draining: bool,
     /// Whether some of its voters lack committed entries.
     pub is_catching_up: bool,

@@ -18,6 +18,8 @@ mod resources;
 #[cfg(target_os = "linux")]
 mod scale;
 mod scripts;
+#[cfg(target_os = "linux")]
+mod sickness;
 mod tools;
 mod upgrade;
 

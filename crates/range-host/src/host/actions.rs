@@ -49,6 +49,7 @@ impl Host {
     fn carry_out(&mut self, range: RangeId, action: Action) -> Result<(), HostError> {
         let group = GroupId(range.0);
         match action {
+            Action::Send(envelope) if self.duty.withholds(&envelope.message) => {}
             Action::Send(envelope) => {
                 let to = node_of(envelope.to);
                 if envelope.message == quorate_raft::Message::TimeoutNow {

@@ -35,9 +35,11 @@ impl Host {
                 && is_fit(node_of(peer.id))
         });
         // Among equals, each range prefers another node.
-        if let Some(best) =
-            followers.max_by_key(|peer| (peer.matched, u64::from(node_of(peer.id).0) ^ range.0))
-        {
+        let best = followers.max_by_key(|peer| {
+            let node = node_of(peer.id);
+            (self.healthy.contains(&node), peer.matched, u64::from(node.0) ^ range.0)
+        });
+        if let Some(best) = best {
             group.raft.event(Event::TransferLeadership(best.id));
         }
     }

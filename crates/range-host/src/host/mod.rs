@@ -13,6 +13,7 @@ mod recovery;
 mod removals;
 mod repairs;
 mod rest;
+mod sickness;
 mod truncation;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -31,6 +32,7 @@ use self::groups::Groups;
 use self::intake::Intake;
 use self::removals::Removals;
 use self::rest::Wakes;
+pub use self::sickness::Duty;
 use self::truncation::Truncation;
 use crate::command::{Outcome, Proposal};
 use crate::config::Config;
@@ -98,6 +100,8 @@ pub struct Stats {
     pub resting: usize,
     /// Whether its voters are fetching committed entries or snapshots, or it has only just started.
     pub is_catching_up: bool,
+    /// Whether committed entries wait for room in the write buffer.
+    pub is_apply_blocked: bool,
 }
 
 /// The replicas of a node. The [crate's documentation](crate) says how to drive it.
@@ -127,6 +131,9 @@ pub struct Host {
     creating: Option<Record>,
     /// The peers that answer.
     reachable: BTreeSet<NodeNumber>,
+    /// Those of them that are fit to lead.
+    healthy: BTreeSet<NodeNumber>,
+    duty: Duty,
     /// When a replica last lacked committed entries. A start counts too, until leaders have probed.
     lagged_at: Millis,
     tick_due: Millis,
@@ -164,6 +171,8 @@ impl Host {
             wakes: Wakes::default(),
             creating: None,
             reachable: BTreeSet::from([process.node]),
+            healthy: BTreeSet::new(),
+            duty: Duty::Full,
             lagged_at: now,
             tick_due: now,
             scrub_due: now.after(config.scrub_interval_ms),
@@ -304,7 +313,7 @@ impl Host {
 
     /// Handles the results of a worker.
     pub fn done(&mut self, done: Done) {
-        match done.0 {
+        match done.results {
             Results::Log { done, log_bytes } => {
                 self.stats.log_bytes = log_bytes;
                 self.stats.log_batches += 1;
@@ -379,6 +388,9 @@ impl Host {
             self.lagged_at = self.now;
         }
         self.tick_wakes();
+        if self.duty == Duty::Reduced {
+            self.shed_leaderships();
+        }
         self.watch_intake();
         self.expire_exports();
         self.begin_truncation();

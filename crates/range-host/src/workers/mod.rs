@@ -57,7 +57,27 @@ impl Job {
 }
 
 /// The results of some jobs, for the host.
-pub struct Done(pub(crate) Results);
+pub struct Done {
+    pub(crate) results: Results,
+    jobs: usize,
+}
+
+impl Done {
+    /// The lane that has run the jobs.
+    pub fn lane(&self) -> Lane {
+        match self.results {
+            Results::Log { .. } => Lane::Log,
+            Results::Apply { .. } => Lane::Apply,
+            Results::Flushed(_) => Lane::Flush,
+            Results::Files(_) => Lane::Files,
+        }
+    }
+
+    /// Their number.
+    pub fn jobs(&self) -> usize {
+        self.jobs
+    }
+}
 
 pub(crate) enum Results {
     Log { done: Vec<LogDone>, log_bytes: u64 },
@@ -135,7 +155,8 @@ impl Worker {
     /// If a job belongs to another lane.
     pub fn work(&mut self, jobs: Vec<Job>, pool: &dyn Pool) -> Result<Done, HostError> {
         assert!(!jobs.is_empty(), "the host takes every result for finished work");
-        Ok(Done(match &mut *self.0 {
+        let count = jobs.len();
+        let results = match &mut *self.0 {
             Kind::Log(log) => {
                 let done = log::work(log, of_lane!(jobs, Work::Log))?;
                 Results::Log { done, log_bytes: log.bytes() }
@@ -153,7 +174,8 @@ impl Worker {
                 Results::Flushed(flushed)
             }
             Kind::Files(files) => Results::Files(files.work(of_lane!(jobs, Work::Files))?),
-        }))
+        };
+        Ok(Done { results, jobs: count })
     }
 
     /// Does one short step of background work. Call it when the lane has had no job for a few

@@ -105,7 +105,7 @@ pub(crate) async fn serve(
     order: Order,
     mut connection: Connection,
 ) {
-    let (own, node) = (shared.profile(), shared.state().node().cloned());
+    let (own, node) = (shared.profile(), shared.state().serving_node().cloned());
     let is_foreign = own.roster().zip(cluster).is_some_and(|(ours, named)| ours.cluster != named);
     let refuse = |refusal| hello::encode(&Err::<(), Refusal>(refusal));
     let message = match (order, node) {

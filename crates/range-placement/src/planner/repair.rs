@@ -68,7 +68,7 @@ pub(super) fn repair(draft: &mut Draft<'_>) -> Progress {
     progress
 }
 
-/// Moves leaders into the zones of their rules, and off the nodes that are about to stop.
+/// Moves leaders into the zones of their rules, and off the nodes that are sick or about to stop.
 pub(super) fn place_leaders(draft: &mut Draft<'_>) {
     draft.begin_stage();
     for at in 0..draft.ranges.len() {

@@ -4,7 +4,7 @@ mod changes;
 mod upgrade;
 
 use bytes::Bytes;
-use quorate_range_cluster::{Lane, Space};
+use quorate_range_cluster::{Access, Lane, Space};
 use quorate_range_placement::{NodeNumber, RangeId, Settings};
 
 use self::changes::{Change, Changes, SAFE_VOTERS};
@@ -14,6 +14,9 @@ use crate::world::{Crash, MS, Micros, Weather, World};
 
 /// Long enough for a failover, and some transactions after it.
 const DEPOSITION: Micros = 1500 * MS;
+
+/// About the time that the watchdog needs.
+const SICKNESS_MIN: Micros = 3000 * MS;
 
 /// Whether nodes come and go.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -33,6 +36,8 @@ enum Fault {
     SlowLink,
     Pause,
     Stall,
+    /// Lasts until the watchdog has had time to act.
+    Sickness,
     Kill,
     PowerFailure,
     PowerFailureInWrite,
@@ -51,7 +56,7 @@ enum Fault {
 }
 
 impl Fault {
-    const ALL: [Self; 22] = [
+    const ALL: [Self; 23] = [
         Self::Weather,
         Self::Partition,
         Self::Deposition,
@@ -60,6 +65,7 @@ impl Fault {
         Self::SlowLink,
         Self::Pause,
         Self::Stall,
+        Self::Sickness,
         Self::Kill,
         Self::PowerFailure,
         Self::PowerFailureInWrite,
@@ -235,6 +241,10 @@ impl Nemesis {
             Fault::SlowLink => world.network.link(other, node).busy_until = until,
             Fault::Pause => world.pause(node, time),
             Fault::Stall => world.stall(node, rng.pick(&Lane::ALL), time),
+            Fault::Sickness => match rng.pick(&[None, Some(Access::Read), Some(Access::Write)]) {
+                Some(access) => world.hang_disk(node, access, SICKNESS_MIN + time),
+                None => world.stall_tasks(node, SICKNESS_MIN + time),
+            },
             Fault::Kill => world.crash(node, Crash::Kill, time),
             Fault::PowerFailure => world.crash(node, Crash::PowerFailure, time),
             Fault::PowerFailureInWrite => {

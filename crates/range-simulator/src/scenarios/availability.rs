@@ -32,15 +32,19 @@ fn a_range_without_a_quorum_names_itself_and_its_missing_nodes() -> Checked {
 #[test]
 fn a_full_disk_refuses_new_values_and_recovers() -> Checked {
     let mut scene = Scene::new(3)?;
+    scene.report_space(N2, Space::Low);
+    scene.run_for(110 * MS)?;
     scene.put(N1, &["a", "b"])?;
+    // Now the range needs a node with a full disk.
     scene.report_space(N3, Space::Low);
     scene.run_for(110 * MS)?;
-    assert_eq!(scene.run(N2, Script::put(["a"]))?, Err(Error::DiskFull(N3).into()));
+    assert_eq!(scene.run(N2, Script::put(["a"]))?, Err(Error::DiskFull(N2).into()));
     scene.run(N2, get("a"))?.unwrap();
     scene.run(N2, single(Step::Write(Write::Delete, "b".into())))?.unwrap();
     scene.report_space(N3, Space::Enough);
     scene.run_for(110 * MS)?;
     scene.put(N2, &["a"])?;
+    scene.report_space(N2, Space::Enough);
     // Another program takes the reserve too.
     scene.storage(N3).fill();
     scene.run_until("n3 stops", 10, |world| world.node(N3).is_none())?;

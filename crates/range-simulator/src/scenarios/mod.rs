@@ -15,6 +15,7 @@ mod placement;
 mod recovery;
 mod rest;
 mod seeds;
+mod sickness;
 mod snapshots;
 mod splits;
 mod stale;

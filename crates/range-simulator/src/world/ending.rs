@@ -167,6 +167,7 @@ impl World {
         let roster = node.roster();
         let is_current = roster.version == self.roster().version && !roster.excludes(number);
         ensure!(is_current, Liveness, "n{number} runs with {roster:?}");
+        ensure!(node.sickness().is_none(), Liveness, "n{number} stays {:?}", node.sickness());
         let stats = node.transactions().stats();
         ensure!(stats.running + stats.locked_keys == 0, Liveness, "n{number} keeps {stats:?}");
         for replica in node.status().replicas {

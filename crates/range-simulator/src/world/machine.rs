@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use quorate_range_cluster::{Config, HostError, Input, Lane, Node, Setup, Space};
+use quorate_range_cluster::{Access, Config, HostError, Input, Lane, Node, Setup, Space};
 use quorate_range_placement::{self as placement, NodeNumber, RangeId, Release, Roster};
 
 use super::executor::{Executor, MS, Micros, NEVER};
 use super::network::Packet;
-use super::process::Process;
+use super::process::{Paces, Process};
 use super::storage::{DIRECTORY, Storage};
 use super::{World, position};
 use crate::checks::{Checked, Checker, Removals};
@@ -95,7 +95,7 @@ impl World {
         self.journal.note(format_args!("n{node} starts"));
         self.check_way_back(node)?;
         let setup = self.setup(node);
-        let paces = self.settings.paces[position(node) % self.settings.paces.len()];
+        let paces = self.paces_of(node);
         let machine = &mut self.machines[position(node)];
         let executor = Executor::new(self.clock.clone(), Arc::clone(&machine.wall_clock_error_ms));
         let config = Config { release: machine.release.clone(), ..self.settings.cluster.clone() };
@@ -183,6 +183,29 @@ impl World {
         self.with_process(node, |process, now| process.stall(lane, now + time));
     }
 
+    /// Holds up all tasks, as statements do that never yield.
+    pub(crate) fn stall_tasks(&mut self, node: NodeNumber, time: Micros) {
+        self.journal.note(format_args!("n{node} stalls its tasks for {} ms", time / MS));
+        self.with_process(node, |process, now| process.tasks_stalled_until = now + time);
+    }
+
+    pub(crate) fn hang_disk(&mut self, node: NodeNumber, access: Access, time: Micros) {
+        self.journal.note(format_args!("n{node} completes no {access:?} for {} ms", time / MS));
+        self.with_process(node, |process, now| process.hang(access, now + time));
+    }
+
+    /// Lets each write to the log take this long, until the faults end or the node restarts.
+    #[cfg(test)]
+    pub(crate) fn slow_log(&mut self, node: NodeNumber, time: Micros) {
+        self.journal.note(format_args!("n{node} takes {} ms for each sync", time / MS));
+        let pace = super::Pace { least: time / 2, ..super::Pace::steady(1) };
+        self.with_process(node, |process, _| process.slow_down(Lane::Log, pace));
+    }
+
+    fn paces_of(&self, node: NodeNumber) -> Paces {
+        self.settings.paces[position(node) % self.settings.paces.len()]
+    }
+
     /// Loses all frames in one direction. A later call replaces the time.
     pub(crate) fn cut(&mut self, from: NodeNumber, to: NodeNumber, time: Micros) {
         self.journal.note(format_args!("n{from} cannot send to n{to} for {} ms", time / MS));
@@ -240,9 +263,13 @@ impl World {
             self.storage(node).heal();
             self.machines[position(node)].wall_clock_error_ms.store(0, Ordering::Relaxed);
             self.report_space(node, Space::Enough);
+            let log_pace = self.paces_of(node).lanes[Lane::Log as usize];
             self.with_process(node, |process, _| {
                 process.paused_until = 0;
-                Lane::ALL.into_iter().for_each(|lane| process.stall(lane, 0));
+                process.slow_down(Lane::Log, log_pace);
+                [Access::Read, Access::Write]
+                    .into_iter()
+                    .for_each(|access| process.hang(access, 0));
             });
             self.start(node)?;
         }

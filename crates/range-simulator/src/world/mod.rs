@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use quorate_range_cluster::{Input, News, Node, Outputs, Report, describe_frame};
+use quorate_range_cluster::{Input, News, Node, Outputs, Report, Sickness, describe_frame};
 use quorate_range_placement::{NodeNumber, NodeRecord, NodeState, Policy, RangeId, Roster};
 
 pub(crate) use self::executor::{Clock, Handle};
@@ -297,6 +297,8 @@ impl World {
                 }
                 Report::Host(News::Dropped { .. }) => "log: torn ends dropped",
                 Report::LevelRose(_) => "levels: nodes that saw the rise",
+                Report::Health(Some(Sickness::Stalled(_))) => "watchdog: stalls",
+                Report::Health(Some(Sickness::Withdrawn(_))) => "watchdog: withdrawals",
                 Report::Relayed(_) => "network: detours",
                 _ => continue,
             };

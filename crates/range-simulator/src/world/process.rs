@@ -5,7 +5,8 @@ use std::mem;
 use std::sync::Arc;
 
 use quorate_range_cluster::{
-    Config, Core, Done, HostError, Idle, Input, Job, Lane, Node, Outputs, Setup, Started, Worker,
+    Access, Config, Core, Done, HostError, Idle, Input, Job, Lane, Node, Outputs, Pulse, Setup,
+    Started, Worker,
 };
 use quorate_range_host::InTurn;
 use quorate_range_placement::{self as placement, Roster};
@@ -93,6 +94,9 @@ pub(super) struct Process {
     paces: Paces,
     rng: Rng,
     pub(super) paused_until: Micros,
+    pub(super) tasks_stalled_until: Micros,
+    /// Until when each kind of disk operation hangs.
+    hung_until: [Micros; 2],
     /// When the next step is due, and who takes it.
     pub(super) due: Micros,
     actor: Actor,
@@ -125,6 +129,8 @@ impl Process {
             paces,
             rng: Rng::new(setup.process.boot),
             paused_until: 0,
+            tasks_stalled_until: 0,
+            hung_until: [0; 2],
             due,
             actor: Actor::Core,
             executor,
@@ -142,6 +148,20 @@ impl Process {
         self.threads[lane as usize].stalled_until = until;
     }
 
+    /// Holds up every thread that can wait for such an operation.
+    pub(super) fn hang(&mut self, access: Access, until: Micros) {
+        self.hung_until[access as usize] = until;
+        [Lane::Log, Lane::Flush, Lane::Files].into_iter().for_each(|lane| self.stall(lane, until));
+        if access == Access::Read {
+            self.stall(Lane::Apply, until);
+            self.tasks_stalled_until = until;
+        }
+    }
+
+    pub(super) fn slow_down(&mut self, lane: Lane, pace: Pace) {
+        self.paces.lanes[lane as usize] = pace;
+    }
+
     fn wake_core(&mut self, now: Micros) {
         self.core_due = self.core_due.min(now + self.paces.core.draw(&mut self.rng));
     }
@@ -152,7 +172,7 @@ impl Process {
             self.wake_core(now);
         }
         self.due = self.executor.schedule(|| now + self.paces.tasks.draw(&mut self.rng));
-        self.actor = Actor::Tasks;
+        (self.due, self.actor) = (self.due.max(self.tasks_stalled_until), Actor::Tasks);
         if self.core_due < self.due {
             (self.due, self.actor) = (self.core_due, Actor::Core);
         }
@@ -179,7 +199,11 @@ impl Process {
     }
 
     fn step_core(&mut self, now: Micros) -> Result<Effect, HostError> {
-        let mut outputs = self.core.step(self.inputs.drain(..))?;
+        let pulses = [Access::Read, Access::Write].map(|access| {
+            let is_hung = now < self.hung_until[access as usize];
+            Input::Disk(access, if is_hung { Pulse::Stuck } else { Pulse::Moving })
+        });
+        let mut outputs = self.core.step(self.inputs.drain(..).chain(pulses))?;
         self.core_due = self.executor.handle.origin + outputs.deadline_ms * MS;
         if let Some(roster) = outputs.roster.take() {
             self.roster = roster;

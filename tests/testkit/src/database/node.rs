@@ -58,6 +58,8 @@ pub struct Node {
     pub http: String,
     /// Its own flags, from its next start on.
     pub flags: Vec<String>,
+    /// Paths in its environment, from its next start on.
+    pub variables: Vec<(&'static str, PathBuf)>,
     /// Its program, from its next start on.
     pub program: Program,
     server: Server,
@@ -72,6 +74,7 @@ impl Node {
             advertised: None,
             http: free_address(),
             flags: Vec::new(),
+            variables: Vec::new(),
             program,
             server,
         }
@@ -93,7 +96,7 @@ impl Node {
             Setting::Flag(flag) => command.arg(flag).arg(self.client_address()),
             Setting::Variable(name) => command.env(name, self.client_address()),
         };
-        command.args(&self.flags);
+        command.args(&self.flags).envs(self.variables.iter().cloned());
         command
     }
 

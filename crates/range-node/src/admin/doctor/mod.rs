@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use futures_util::future::{join, join_all};
 use quorate_net::tls::certificate_expires;
-use quorate_range_cluster::{Agreement, Node};
+use quorate_range_cluster::{Agreement, Node, Sickness};
 use quorate_range_placement::{NodeNumber, NodeRecord, Survey};
 use serde::{Deserialize, Serialize};
 
@@ -115,10 +115,20 @@ impl Description {
             remedy: other_clusters::REMEDY.into(),
         });
         let mut findings = Vec::from_iter(meetings);
-        let node = shared.state().node().cloned();
+        let node = shared.state().serving_node().cloned();
+        findings.extend(node.iter().filter_map(own_sickness));
         findings.extend(node.iter().flat_map(own_time));
         Self { report: SelfReport::of(shared), findings }
     }
+}
+
+fn own_sickness(node: &Node) -> Option<Finding> {
+    let sickness = node.sickness()?;
+    Some(Finding {
+        is_failure: !matches!(sickness, Sickness::Recovering(_)),
+        problem: sickness.to_string(),
+        remedy: "check its disk and its load, and stop no other node (docs/sql/failures.md)".into(),
+    })
 }
 
 /// Of the findings about the whole cluster, only the leader of the system range reports its own.

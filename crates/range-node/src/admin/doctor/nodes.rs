@@ -68,7 +68,7 @@ fn condition(record: &NodeRecord, report: &NodeReport, name: &str) -> Vec<Findin
     let room_min = ROOM_BYTES_MIN.max(report.stored_bytes / ROOM_PART_MIN);
     let remedy = "enlarge the disk, or add a node";
     if report.is_disk_full {
-        let problem = format!("the disk of {name} is full, so its ranges refuse new data");
+        let problem = format!("the disk of {name} is full, so ranges that need it refuse new data");
         findings.push(Finding::failure(problem, remedy));
     } else if let Some(room) = report.room_bytes.filter(|&room| room < room_min) {
         let problem = format!("the disk of {name} is nearly full: it has room for {}", size(room));

@@ -144,8 +144,9 @@ fn zones(facts: &Facts<'_>) -> Vec<Finding> {
 
 /// Nodes that answer, but that a quorum should not count on.
 fn unsteady(survey: &Survey) -> Vec<NodeNumber> {
-    let is_unsteady =
-        |node| survey.report(node).is_some_and(|it| it.is_catching_up || it.is_draining);
+    let is_unsteady = |node| {
+        survey.report(node).is_some_and(|it| it.is_catching_up || it.is_draining || it.is_disk_full)
+    };
     survey.nodes.keys().copied().filter(|&node| is_unsteady(node)).collect()
 }
 
