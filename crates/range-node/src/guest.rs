@@ -125,6 +125,13 @@ impl Premises {
         self.0.memory
     }
 
+    /// The files that the whole process may have open.
+    pub fn open_files_max(&self) -> usize {
+        let limit = quorate_process::limits::raise_file_limit();
+        // It is 0 if the system does not tell.
+        usize::try_from(limit).ok().filter(|&limit| limit > 0).unwrap_or(usize::MAX)
+    }
+
     /// Whether `--insecure` is set.
     pub fn is_insecure(&self) -> bool {
         self.0.security.insecure

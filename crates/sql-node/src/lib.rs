@@ -3,6 +3,7 @@
 
 mod backups;
 mod console;
+mod descriptors;
 mod exit;
 mod fairness;
 mod feed;

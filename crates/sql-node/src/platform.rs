@@ -3,18 +3,29 @@
 use std::fs::File;
 use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::FileExt as _;
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use quorate_range_node::Premises;
 use quorate_sql::{Platform, TemporaryFile};
 use quorate_sql_types::{Result, SqlError, SqlState};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// A temporary file checks the free space each time it has grown by this much.
 const SPACE_CHECK_BYTES: usize = 1 << 20;
 
 pub(crate) struct System {
-    pub(crate) premises: Premises,
-    pub(crate) started: Instant,
+    premises: Premises,
+    started: Instant,
+    /// One permit for each temporary file that may still be opened.
+    files: Arc<Semaphore>,
+}
+
+impl System {
+    pub(crate) fn new(premises: Premises, temporary_files_max: usize) -> Self {
+        let files = Arc::new(Semaphore::new(temporary_files_max.min(Semaphore::MAX_PERMITS)));
+        Self { premises, started: Instant::now(), files }
+    }
 }
 
 /// Has no name, so nothing remains after a crash.
@@ -22,6 +33,7 @@ struct SpillFile {
     file: File,
     premises: Premises,
     unchecked_bytes: usize,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Platform for System {
@@ -38,10 +50,21 @@ impl Platform for System {
     }
 
     fn temporary_file(&self) -> Result<Box<dyn TemporaryFile>> {
+        let permit = Arc::clone(&self.files).try_acquire_owned().map_err(|_| {
+            SqlError::new(SqlState::INSUFFICIENT_RESOURCES, "the node has too many temporary files")
+                .with_hint(
+                    "Close some cursors, or raise work_mem or the node's limit of open files.",
+                )
+        })?;
         let file =
             tempfile::tempfile_in(self.premises.directory()).map_err(|error| failed(&error))?;
         let premises = self.premises.clone();
-        Ok(Box::new(SpillFile { file, premises, unchecked_bytes: SPACE_CHECK_BYTES }))
+        Ok(Box::new(SpillFile {
+            file,
+            premises,
+            unchecked_bytes: SPACE_CHECK_BYTES,
+            _permit: permit,
+        }))
     }
 }
 

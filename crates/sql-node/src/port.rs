@@ -26,12 +26,11 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::backups::health;
+use crate::descriptors::Descriptors;
 use crate::fairness::take_turns;
 use crate::flags::PortFlags;
 use crate::platform::System;
 
-/// Connections beyond the sessions: they log in, or cancel. Further ones wait in the kernel.
-const VISITORS_MAX: usize = 512;
 /// The pause after a failure to accept, which usually means that descriptors have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Scripts connect right after `init`, while the node still opens its data.
@@ -52,6 +51,7 @@ struct Open {
     console: Arc<Console>,
     premises: Premises,
     limits: Limits,
+    descriptors: Descriptors,
     refuses_first_user: bool,
 }
 
@@ -95,7 +95,15 @@ impl SqlPort {
                 "--insecure: --sql-address {address} requires neither TLS nor a first password"
             );
         }
-        let connections_max = self.flags.max_connections.map_or(memory >> 21, |it| it.get().into());
+        let descriptors = Descriptors::divide(premises.open_files_max());
+        let wanted = self.flags.max_connections.map_or(memory >> 21, |it| it.get().into());
+        let connections_max = wanted.min(descriptors.sessions_max);
+        if connections_max < wanted {
+            tracing::warn!(
+                "the limit of open files permits only {connections_max} of {wanted} sessions: raise \
+                 it with `ulimit -n` or LimitNOFILE"
+            );
+        }
         let settings = Settings {
             tls: premises.tls(address, PROTOCOL_NAME)?,
             requires_tls: is_guarded,
@@ -120,12 +128,14 @@ impl SqlPort {
             console: Arc::new(Console::new(server.authenticator(), exposure)),
             server,
             limits: Limits { work_bytes: memory / 5, cache_bytes: memory / 32, connections_max },
+            descriptors,
             premises,
         })
     }
 
     async fn accept(self: Arc<Self>, listener: Listener) {
-        let places = Arc::new(Semaphore::new(self.opened().limits.connections_max + VISITORS_MAX));
+        let Open { limits, descriptors, .. } = self.opened();
+        let places = Arc::new(Semaphore::new(limits.connections_max + descriptors.visitors_max));
         let failures = RateLimit::default();
         while let Ok(place) = Arc::clone(&places).acquire_owned().await {
             let socket = match next_socket(&listener).await {
@@ -227,7 +237,7 @@ impl Guest for SqlPort {
     fn run(self: Arc<Self>, node: Node) -> Task<()> {
         Box::pin(async move {
             let open = self.opened();
-            let system = System { premises: open.premises.clone(), started: Instant::now() };
+            let system = System::new(open.premises.clone(), open.descriptors.temporary_files_max);
             let service = Service::start(node, Arc::new(system), open.limits);
             let agent = Agent::start(service.store().clone());
             *self.backups() = Arc::downgrade(&agent);
@@ -292,7 +302,7 @@ impl Guest for SqlPort {
         page.gauge("sessions", "Open SQL sessions", self.opened().server.session_count());
         page.gauge(
             "sessions_max",
-            "The value of --max-connections",
+            "Sessions that --max-connections and the limit of open files permit",
             self.opened().limits.connections_max,
         );
         let Some(service) = self.service() else {

@@ -16,7 +16,7 @@ use crate::connection::Connection;
 use crate::incoming::{Incoming, read};
 use crate::violation;
 
-pub(crate) const FIRST_USER: &str = "postgres";
+const FIRST_USER: &str = "postgres";
 const MECHANISM: &str = "SCRAM-SHA-256";
 const BOUND_MECHANISM: &str = "SCRAM-SHA-256-PLUS";
 const SALT_BYTES: usize = 16;

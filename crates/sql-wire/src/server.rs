@@ -18,7 +18,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::authentication::{Authenticator, FIRST_USER};
+use crate::authentication::Authenticator;
 use crate::connection::Connection;
 use crate::incoming::Incoming;
 use crate::registry::{Entry, Registration, Registry};
@@ -33,7 +33,7 @@ const DRAIN_INTERVAL: Duration = Duration::from_millis(10);
 const ABANDONED_INTERVAL: Duration = Duration::from_secs(1);
 /// Seconds between TCP's probes. They free the locks of a client whose machine has vanished.
 const KEEPALIVE_S: u32 = 15;
-/// Sessions beyond the limit for `postgres`, so that an operator can always log in.
+/// Sessions beyond the limit for superusers, so that an operator can always log in.
 const RESERVED_SESSIONS: usize = 3;
 
 /// How a [`Server`] treats its clients.
@@ -173,7 +173,7 @@ impl Server {
         let key = Vec::from_iter(rand::random_iter().take(key_bytes));
         (login.client, login.server) = (socket.peer_addr().ok(), socket.local_addr().ok());
         login.cancel_hash = Some(hash(&key));
-        let reserved = if login.user == FIRST_USER { RESERVED_SESSIONS } else { 0 };
+        let reserved = if service.is_superuser(&login.user) { RESERVED_SESSIONS } else { 0 };
         let registration =
             self.sessions.register(socket, self.settings.connections_max + reserved)?;
         let mut session = Session::open(service, login).await?;

@@ -164,6 +164,11 @@ impl Service {
         Ok(self.password_of(catalog.role_named(&login.user).map(|role| &**role)))
     }
 
+    /// By the catalog that [`password`](Self::password) has loaded.
+    pub fn is_superuser(&self, user: &str) -> bool {
+        self.store.catalog().role_named(user).is_some_and(|role| role.is_superuser)
+    }
+
     /// A client that accepts stale data can log in without a quorum.
     pub(crate) async fn catalog_for(&self, login: &Login) -> Result<Arc<Catalog>> {
         match login.staleness_ms(&self.store.catalog()) {

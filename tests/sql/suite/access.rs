@@ -129,8 +129,9 @@ async fn a_full_node_still_admits_postgres() {
         Err(ClientError::NoTls)
     ));
     let mut first = cluster.connect(0).await;
-    rows(&mut first, "CREATE USER app PASSWORD 'x'").await;
+    rows(&mut first, "CREATE USER app PASSWORD 'x'; CREATE USER dba SUPERUSER PASSWORD 'x'").await;
     assert_eq!(code(open(&cluster, 0, "app:x", "").await), "53300");
+    assert_eq!(code(open(&cluster, 0, "dba:x", "").await), "ok");
     drop((cluster.connect(0).await, first));
     until("a free place", async || open(&cluster, 0, "app:x", "").await.is_ok()).await;
 }

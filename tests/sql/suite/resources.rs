@@ -1,9 +1,12 @@
 //! Caches, limits and memory.
 
-use quorate_sql_client::Backend;
-use sql_tests::cluster::rows;
+use std::collections::BTreeSet;
+use std::process::Command;
 
-use crate::{begin, code, start};
+use quorate_sql_client::{Backend, Connection};
+use sql_tests::cluster::{Cluster, eventually, rows, url};
+
+use crate::{begin, code, program, start};
 
 #[tokio::test]
 async fn sessions_share_a_plan_until_the_schema_changes() {
@@ -85,4 +88,42 @@ async fn statements_on_several_threads_lose_no_update() {
         let names = threads.unwrap().flat_map(|it| std::fs::read(it?.path().join("comm")));
         assert!(names.filter(|name| name == b"tasks\n").count() >= 4);
     }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn clients_cannot_use_up_the_files_of_the_storage() {
+    let mut cluster = Cluster::prepare(program(), 1, &[]);
+    let (start, mut limited) = (cluster.nodes[0].command(), Command::new("sh"));
+    limited.args(["-c", r#"ulimit -n 128 && exec "$@" --disk-reserve=0"#, "sh"]);
+    cluster.nodes[0].spawn(limited.arg(start.get_program()).args(start.get_args()));
+    cluster.until_ready().await;
+    let (writer, reader) = (&mut cluster.connect(0).await, &mut cluster.connect(0).await);
+    rows(writer, "CREATE TABLE t (a int)").await;
+
+    rows(reader, "SET work_mem = '64kB'; BEGIN").await;
+    let mut outcomes = BTreeSet::new();
+    for cursor in 0..128 {
+        let sort = "SELECT repeat('x', 100) || n FROM generate_series(1, 1500) n ORDER BY 1";
+        let sql = format!("SAVEPOINT s; DECLARE c{cursor} CURSOR FOR {sort}; FETCH c{cursor}");
+        let result = reader.query(&sql).await;
+        if result.is_err() {
+            rows(reader, "ROLLBACK TO s").await;
+        }
+        outcomes.insert(code(result));
+    }
+    assert_eq!(Vec::from_iter(outcomes), ["53000", "ok"]);
+
+    let mut sessions = Vec::new();
+    let refusal = loop {
+        match Connection::open(&url(cluster.nodes[0].port).parse().unwrap()).await {
+            Ok(session) => sessions.push(session),
+            refused => break code(refused),
+        }
+    };
+    assert_eq!(refusal, "53300");
+    let flushes = || cluster.nodes[0].metric("flushes_total");
+    let before = flushes().await;
+    rows(writer, "INSERT INTO t VALUES (1)").await;
+    eventually("a flush", async || flushes().await > before).await;
 }
