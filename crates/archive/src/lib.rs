@@ -1,5 +1,6 @@
 #![doc = include_str!("../README.md")]
 
+mod ageing;
 mod directory;
 mod http;
 mod location;
@@ -12,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use thiserror::Error;
 
+pub use self::ageing::Ageing;
 use self::directory::{Directory, DirectoryUpload};
 pub use self::location::{Location, LocationError, S3Options};
 use self::s3::{Bucket, BucketUpload};

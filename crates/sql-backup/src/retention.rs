@@ -1,20 +1,15 @@
 //! Decides which chains of backups have expired. Does no IO.
-//!
-//! All clocks of a cluster can jump ahead together. The backups then show a *gap*, just as after an
-//! outage. So a gap adds little to the age of earlier backups, and pushes out no chain by itself.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+use quorate_archive::Ageing;
 use quorate_range_placement::Timestamp;
 use quorate_sql::BackupKind;
 use quorate_sql_store::Retention;
 
 use crate::format::Name;
 use crate::listing::Listing;
-
-/// Backups may be two intervals apart without a gap, or two hours if those are longer.
-const GAP_INTERVALS: u64 = 2;
-const INTERVAL_S_MIN: u64 = 3600;
 
 impl Listing {
     /// The files of whole chains before that of `newest`, in the order of their deletion. Later backups
@@ -25,7 +20,7 @@ impl Listing {
         retention: Retention,
         interval_s: u64,
     ) -> Vec<String> {
-        let gap_ms = interval_s.max(INTERVAL_S_MIN).saturating_mul(GAP_INTERVALS * 1000);
+        let ageing = Ageing::new(Duration::from_secs(interval_s));
         let all =
             Vec::from_iter(self.finished(newest.series).rev().filter(|it| it.at <= newest.at));
         let older = || all.iter().copied().filter(|name| name.chain < newest.chain);
@@ -35,12 +30,20 @@ impl Listing {
             Retention::Newest(count) => {
                 let full = older().filter(|name| name.kind() == BackupKind::Full);
                 let chains = full.map(|name| name.chain);
+                // A jump of the clocks makes a full backup due, which must not push out another.
+                let follows_gap = |chain: Timestamp| {
+                    let before = moments.range(..chain).next_back();
+                    before.is_some_and(|&before| ageing.is_gap(time_of(before), time_of(chain)))
+                };
                 let mut counted = [newest.chain].into_iter().chain(chains.clone()).take(count);
-                let has_early_chain = counted.any(|chain| pause_ms(&moments, chain) > gap_ms);
-                chains.take(count - 1 + usize::from(has_early_chain)).collect()
+                chains.take(count - 1 + usize::from(counted.any(follows_gap))).collect()
             }
             Retention::Seconds(seconds) => {
-                let from = oldest_within(&moments, seconds.saturating_mul(1000), gap_ms);
+                let ages = ageing.ages(&Vec::from_iter(moments.iter().rev().copied().map(time_of)));
+                let young = moments.iter().rev().zip(ages);
+                let oldest =
+                    young.take_while(|(_, age)| *age <= Duration::from_secs(seconds)).last();
+                let from = oldest.map_or(Timestamp::ZERO, |(&at, _)| at);
                 older().filter(|name| name.at >= from).map(|name| name.chain).collect()
             }
         };
@@ -48,24 +51,8 @@ impl Listing {
     }
 }
 
-/// The milliseconds since the backup before this moment, if there is one.
-fn pause_ms(moments: &BTreeSet<Timestamp>, at: Timestamp) -> u64 {
-    moments.range(..at).next_back().map_or(0, |before| at.unix_ms() - before.unix_ms())
-}
-
-/// The oldest moment whose age is within the limit.
-fn oldest_within(moments: &BTreeSet<Timestamp>, age_ms_max: u64, gap_ms: u64) -> Timestamp {
-    let mut age_ms = 0_u64;
-    for (position, &at) in moments.iter().rev().enumerate() {
-        // Older gaps count in part, or the backups of a cluster that runs only by day would stay for good.
-        let pause_ms = pause_ms(moments, at);
-        let is_latest_gap = position == 0 && pause_ms > gap_ms;
-        age_ms += if is_latest_gap { 0 } else { pause_ms.min(gap_ms) };
-        if age_ms > age_ms_max {
-            return at;
-        }
-    }
-    Timestamp::ZERO
+fn time_of(at: Timestamp) -> Duration {
+    Duration::from_millis(at.unix_ms())
 }
 
 #[cfg(test)]

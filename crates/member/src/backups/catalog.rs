@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use quorate_archive::Entry;
+use quorate_archive::{Ageing, Entry};
 use time::OffsetDateTime;
 use time::format_description::well_known::Iso8601;
 
@@ -93,14 +93,23 @@ impl Catalog {
 
     /// The files to delete: expired backups, and what failed attempts have left before the newest one.
     /// A checksum comes before its backup, so that no backup counts that is gone.
-    pub(super) fn expired(&self, retention: Retention) -> Vec<&str> {
+    pub(super) fn expired(&self, retention: Retention, interval: Duration) -> Vec<&str> {
         let Some(newest) = self.newest() else { return Vec::new() };
+        let ageing = Ageing::new(interval);
+        let times = Vec::from_iter(self.backups.iter().map(|it| Duration::from_secs(it.made)));
         let count = match retention {
             Retention::All => self.backups.len(),
-            Retention::Newest(count) => count,
-            Retention::YoungerThan(age) => self
-                .backups
-                .partition_point(|backup| self.now.saturating_sub(backup.made) < age.as_secs()),
+            // After a jump of the clock, the newest may be from the future, and then counts no longer.
+            Retention::Newest(count) => {
+                let follows_gap =
+                    times.get(1).is_some_and(|&before| ageing.is_gap(before, times[0]));
+                count.saturating_add(follows_gap.into())
+            }
+            Retention::YoungerThan(limit) => {
+                let since_newest =
+                    Duration::from_secs(self.now.saturating_sub(newest.made)).min(interval);
+                ageing.ages(&times).partition_point(|&age| since_newest + age < limit)
+            }
         };
         let kept = &self.backups[..count.clamp(1, self.backups.len())];
         let is_expired = |made: u64| {
@@ -146,12 +155,24 @@ mod tests {
         let catalog =
             catalog(&[1, 2, 3], &[&foreign[..], &[leftover.clone(), under_way]].concat(), 12_000);
         let (first, second) = (name(SERIES, 3600), name(SERIES, 7200));
-        assert_eq!(catalog.expired(Retention::All), [&leftover]);
+        assert_eq!(catalog.expired(Retention::All, HOUR), [&leftover]);
         let oldest = [leftover, first.clone() + CHECKSUM, first];
-        assert_eq!(catalog.expired(Retention::Newest(2)), oldest);
-        assert_eq!(catalog.expired(Retention::YoungerThan(2 * HOUR)), oldest);
+        assert_eq!(catalog.expired(Retention::Newest(2), HOUR), oldest);
+        assert_eq!(catalog.expired(Retention::YoungerThan(2 * HOUR), HOUR), oldest);
         // The newest stays, however old it is.
-        let expired = catalog.expired(Retention::YoungerThan(Duration::from_secs(1)));
+        let expired = catalog.expired(Retention::YoungerThan(Duration::from_secs(1)), HOUR);
         assert_eq!((expired.len(), expired[2]), (5, &*second));
+    }
+
+    #[test]
+    fn a_jump_of_the_clock_expires_no_backup() {
+        for retention in [Retention::Newest(3), Retention::YoungerThan(3 * HOUR)] {
+            let expired = |hours: &[u64]| {
+                catalog(hours, &[], hours[hours.len() - 1] * 3600).expired(retention, HOUR).len()
+                    / 2
+            };
+            assert_eq!([expired(&[1, 2, 3]), expired(&[1, 2, 3, 900])], [0, 0]);
+            assert_eq!(expired(&[1, 2, 3, 900, 901, 902]), 3);
+        }
     }
 }

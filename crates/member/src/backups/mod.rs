@@ -157,7 +157,7 @@ impl Schedule {
             self.back_up(&series).await?;
             catalog = self.look().await?.catalog;
         }
-        for name in catalog.expired(self.options.retention) {
+        for name in catalog.expired(self.options.retention, self.options.interval) {
             self.options.archive.delete(name).await?;
         }
         Ok(())
