@@ -302,7 +302,7 @@ tests:
         exp_alerts:
           - exp_labels: { cluster: main, job: quorate-sql, instance: n1, severity: warning }
             exp_annotations:
-              summary: "Quorate node n1 reports a wrong clock"
+              summary: "Quorate node n1 cannot confirm its clock"
               description: "Synchronise the clocks. `quorate sql doctor` shows how far they differ."
 
   - interval: 1m

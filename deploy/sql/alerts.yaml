@@ -116,7 +116,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "Quorate node {{ $labels.instance }} reports a wrong clock"
+          summary: "Quorate node {{ $labels.instance }} cannot confirm its clock"
           description: "Synchronise the clocks. `quorate sql doctor` shows how far they differ."
 
       - alert: QuorateSqlDiskFilling

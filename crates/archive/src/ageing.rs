@@ -12,13 +12,14 @@ const INTERVAL_MIN: Duration = Duration::from_secs(3600);
 /// How the backups of one schedule age. Their times count from 1970.
 #[derive(Clone, Copy, Debug)]
 pub struct Ageing {
+    interval: Duration,
     pause_max: Duration,
 }
 
 impl Ageing {
     /// For a schedule with this interval.
     pub fn new(interval: Duration) -> Self {
-        Self { pause_max: interval.max(INTERVAL_MIN).saturating_mul(GAP_INTERVALS) }
+        Self { interval, pause_max: interval.max(INTERVAL_MIN).saturating_mul(GAP_INTERVALS) }
     }
 
     /// Whether two consecutive backups have a gap between them.
@@ -30,10 +31,11 @@ impl Ageing {
     pub fn ages(self, descending: &[Duration]) -> Vec<Duration> {
         let mut ages = Vec::from_iter(descending.first().map(|_| Duration::ZERO));
         for (position, pair) in descending.windows(2).enumerate() {
-            // Older gaps count in part, or a cluster that runs only by day would keep all its backups.
-            let pause = match position == 0 && self.is_gap(pair[1], pair[0]) {
-                true => Duration::ZERO,
-                false => pair[0].saturating_sub(pair[1]).min(self.pause_max),
+            let pause = match (self.is_gap(pair[1], pair[0]), position) {
+                (false, _) => pair[0].saturating_sub(pair[1]),
+                (true, 0) => Duration::ZERO,
+                // Otherwise a cluster that runs only now and then would keep all its backups.
+                (true, _) => self.interval,
             };
             ages.push(ages[position] + pause);
         }
@@ -46,10 +48,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_latest_gap_adds_nothing_and_an_older_one_two_intervals() {
+    fn the_latest_gap_adds_nothing_and_an_older_one_an_interval() {
         let ageing = Ageing::new(Duration::from_hours(3));
         let times = [900, 500, 497, 491, 10].map(Duration::from_hours);
-        assert_eq!(ageing.ages(&times), [0, 0, 3, 9, 15].map(Duration::from_hours));
+        assert_eq!(ageing.ages(&times), [0, 0, 3, 9, 12].map(Duration::from_hours));
         assert_eq!(ageing.ages(&[]), []);
     }
 }

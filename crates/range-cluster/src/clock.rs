@@ -20,6 +20,8 @@ pub const CLOCKS_APART_MS_MAX: u64 = 3000;
 /// Milliseconds between two comparisons while all is well, and otherwise.
 const STEADY_MS: u64 = 5000;
 const UNSTEADY_MS: u64 = 1000;
+/// With this many clocks, one that is wrong is outvoted.
+const COMPARED_MIN: usize = 3;
 /// An answer that took longer says too little about a clock.
 const ANSWER_MS_MAX: u64 = 1000;
 
@@ -102,7 +104,7 @@ fn agree(one: Offset, other: Offset) -> bool {
 impl Node {
     /// Milliseconds since 1970, by the clocks of most nodes. Until they answer, by its own.
     pub fn unix_ms(&self) -> u64 {
-        self.shared.cluster_unix_ms().unwrap_or_else(|| self.shared.runtime.unix_ms())
+        self.shared.unix_ms()
     }
 
     /// Whether those clocks agree.
@@ -112,6 +114,10 @@ impl Node {
 }
 
 impl Shared {
+    pub(crate) fn unix_ms(&self) -> u64 {
+        self.cluster_unix_ms().unwrap_or_else(|| self.runtime.unix_ms())
+    }
+
     pub(crate) fn cluster_unix_ms(&self) -> Option<u64> {
         let offset = lock(&self.clock).offset?;
         let (expected, own) =
@@ -146,7 +152,7 @@ impl Shared {
 
     /// Ends as soon as a majority agrees, so a slow node delays nothing.
     pub(crate) async fn compare_clocks(self: &Arc<Self>) -> Agreement {
-        let voters = Vec::from_iter(self.known().directory.system.descriptor.voters());
+        let voters = self.compared_nodes();
         let mut asked = FuturesUnordered::from_iter(voters.iter().map(|&it| self.offset_of(it)));
         let mut answers = Vec::new();
         loop {
@@ -159,6 +165,17 @@ impl Shared {
                 return found.agreement;
             }
         }
+    }
+
+    /// A cluster of two has a single voter, whose clock must not count alone while the other runs.
+    fn compared_nodes(&self) -> Vec<NodeNumber> {
+        let known = self.known();
+        let mut nodes = Vec::from_iter(known.directory.system.descriptor.voters());
+        let others =
+            known.nodes.keys().filter(|&node| !nodes.contains(node) && known.reaches(*node));
+        let others = Vec::from_iter(others.take(COMPARED_MIN.saturating_sub(nodes.len())).copied());
+        nodes.extend(others);
+        nodes
     }
 
     /// The node has read its clock during the call, so the result is never too high.

@@ -386,26 +386,38 @@ impl Core {
     }
 
     fn update_health(&mut self) {
-        let healthy = self.peers.iter().filter(|(_, peer)| peer.status().is_healthy());
-        let healthy = BTreeSet::from_iter(healthy.map(|(&node, _)| node));
-        let Health { sickness: before, are_tasks_blocked: were_tasks_blocked, .. } = self.health;
-        self.health.examine(&self.shared, &healthy, self.now);
-        if self.health.are_tasks_blocked && !were_tasks_blocked {
-            self.peers.values_mut().for_each(Peer::fail_its_calls);
-        }
+        let answering = self.peers_with(|status| status.boot.is_some());
+        let before = self.health.sickness;
+        self.health.examine(&self.shared, &answering, self.now);
         let sickness = self.health.sickness;
         if sickness != before {
             self.shared.learn().sickness = sickness;
             self.reports.push(Report::Health(sickness));
+            self.fail_calls_if_stalled();
         }
         let duty = match sickness {
             Some(Sickness::Withdrawn(_)) => Duty::Passive,
             None if !self.condition.is_disk_full => Duty::Full,
             _ => Duty::Reduced,
         };
-        self.host.set_duty(duty, healthy);
+        self.host.set_duty(duty, self.peers_with(PeerStatus::is_healthy));
         for node in Vec::from_iter(self.peers.keys().copied()) {
             self.with_peer(node, |peer| peer.follow(duty));
+        }
+    }
+
+    fn peers_with(&self, condition: fn(&PeerStatus) -> bool) -> BTreeSet<NodeNumber> {
+        self.peers
+            .iter()
+            .filter(|(_, peer)| condition(&peer.status()))
+            .map(|(&node, _)| node)
+            .collect()
+    }
+
+    /// The callers then repeat them, at the new leader if there is one.
+    fn fail_calls_if_stalled(&mut self) {
+        if self.health.is_stalled() {
+            self.peers.values_mut().for_each(Peer::fail_its_calls);
         }
     }
 
@@ -430,6 +442,7 @@ impl Core {
             }
             Notice::Deposed { range, term, successor } => {
                 self.transactions.deposed(range, term, successor);
+                self.fail_calls_if_stalled();
                 if let Some(node) = successor {
                     let load = Question::InheritLoad(range, self.shared.loads.of(range));
                     drop(self.shared.call(node, Call::Node(load)));

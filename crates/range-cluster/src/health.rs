@@ -4,14 +4,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_channel::oneshot;
-use quorate_range_placement::NodeNumber;
+use quorate_range_placement::{NodeNumber, RangeId};
 
 use crate::node::Node;
-use crate::shared::{Shared, lock};
+use crate::shared::Shared;
 use crate::watchdog::{Part, Sickness, Watchdog};
 
 /// Milliseconds between two empty tasks, which show that the threads for tasks still run.
 const PROBE_MS: u64 = 500;
+/// Two sick nodes may withdraw at once, and then both return. Each waits these milliseconds for every
+/// peer with a lower number before it tries again, so that one goes first.
+const TURN_MS: u64 = 500;
 
 #[derive(Default)]
 pub(crate) struct Health {
@@ -21,31 +24,34 @@ pub(crate) struct Health {
     pub(crate) are_tasks_blocked: bool,
     probe: Option<oneshot::Receiver<()>>,
     probe_due: u64,
+    /// When a range last kept the node from withdrawing.
+    needed_at: Option<u64>,
 }
 
 impl Health {
-    /// Renews the sickness. `healthy` are the peers that could take over.
+    /// Renews the sickness. `answering` are the peers that run and have not withdrawn.
     pub(crate) fn examine(
         &mut self,
         shared: &Arc<Shared>,
-        healthy: &BTreeSet<NodeNumber>,
+        answering: &BTreeSet<NodeNumber>,
         now: u64,
     ) {
         self.probe_tasks(shared, now);
         self.are_tasks_blocked = self.watchdog.is_stalled(Part::Tasks, now);
-        let found = match self.watchdog.examine(now) {
-            // Commits wait for the flush that does not end.
-            Some(Sickness::Stalled(part)) if lock(&shared.figures).0.is_apply_blocked => {
-                Some(Sickness::Withdrawn(part))
+        self.sickness = self.watchdog.examine(now);
+        if let Some(Sickness::Withdrawn(part)) = self.sickness {
+            if is_needed(shared, answering) {
+                self.needed_at = Some(now);
             }
-            found => found,
-        };
-        self.sickness = match found {
-            Some(Sickness::Withdrawn(part)) if is_needed(shared, healthy) => {
-                Some(Sickness::Stalled(part))
+            let wait_ms = answering.range(..shared.process.node).count() as u64 * TURN_MS;
+            if self.needed_at.is_some_and(|at| now <= at + wait_ms) {
+                self.sickness = Some(Sickness::Stalled(part));
             }
-            found => found,
-        };
+        }
+    }
+
+    pub(crate) fn is_stalled(&self) -> bool {
+        matches!(self.sickness, Some(Sickness::Stalled(_)))
     }
 
     fn probe_tasks(&mut self, shared: &Arc<Shared>, now: u64) {
@@ -61,15 +67,15 @@ impl Health {
     }
 }
 
-/// Whether one of this node's ranges has no quorum of healthy peers. Two sick nodes may withdraw at
-/// once. Each then sees that the other is not healthy, and returns.
-fn is_needed(shared: &Shared, healthy: &BTreeSet<NodeNumber>) -> bool {
+/// Whether one of this node's ranges has no quorum without it. A table with a single copy does not
+/// count: it is stalled anyway, and must not keep the node's locks from passing on.
+fn is_needed(shared: &Shared, answering: &BTreeSet<NodeNumber>) -> bool {
     let known = shared.known();
-    let mut ranges = known.replicas.values().map(|status| &status.descriptor);
-    ranges.any(|range| {
-        range.voters().any(|node| node == shared.process.node)
-            && 2 * range.voters().filter(|node| healthy.contains(node)).count()
-                <= range.voters().count()
+    known.replicas.values().map(|status| &status.descriptor).any(|range| {
+        let voters = range.voters().count();
+        (voters > 1 || range.id == RangeId::SYSTEM)
+            && range.voters().any(|node| node == shared.process.node)
+            && 2 * range.voters().filter(|node| answering.contains(node)).count() <= voters
     })
 }
 

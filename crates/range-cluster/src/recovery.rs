@@ -197,7 +197,7 @@ impl Shared {
         inventory.replicas.truncate(PAGE_REPLICAS_MAX);
         inventory.removed.retain(|&range, _| range >= from && next.is_none_or(|next| range < next));
         let stored = self.states.all().into_iter().map(|it| it.state.recent_timestamp());
-        let clock = Timestamp::of_unix_ms(self.runtime.unix_ms());
+        let clock = Timestamp::of_unix_ms(self.unix_ms());
         let timestamp = stored.chain(self.timestamps.latest()).fold(clock, Ord::max);
         let known = self.known();
         let peers = known.nodes.keys().copied().filter(|&node| known.reaches(node)).collect();

@@ -3,9 +3,10 @@
 //! Heartbeats come from the core, which never waits for the disk. So without a watchdog, peers would
 //! rely on a node whose disk or threads hang. Such a node is *sick*, and steps back in two stages:
 //!
-//! 1. It hands its ranges to healthy nodes, and says that it is draining, so that it gets none back.
-//! 2. If calls to it may never end, it *withdraws*: it fails all calls in both directions, as in a
-//!    partition. Its sequences and locks then pass on as those of a dead node do.
+//! 1. It hands its ranges to healthy nodes, and fails the calls that wait for it. It says that it is
+//!    draining, so that it gets no range back. Its own transactions continue.
+//! 2. If the stall lasts, it *withdraws*: it fails all calls in both directions, as in a partition.
+//!    Its transactions end, and its locks pass on as those of a dead node do.
 //!
 //! It votes and acknowledges entries in both stages, and withdraws only while no range needs it.
 
@@ -88,9 +89,10 @@ impl Part {
         }
     }
 
-    /// Whether a call can wait for it, although this node has handed its ranges over.
-    fn blocks_calls(self) -> bool {
-        matches!(self, Self::Disk(Access::Read) | Self::Tasks | Self::Lane(Lane::Apply))
+    /// Milliseconds of a stall after which the node withdraws. A heavy load can stall the other parts
+    /// of a sound node, and must not abort its transactions.
+    fn withdrawal_ms(self) -> u64 {
+        if self == Self::Disk(Access::Read) { 0 } else { WITHDRAWAL_MS }
     }
 }
 
@@ -207,7 +209,7 @@ impl Watchdog {
                 _ => PROBATION_MS_MIN,
             };
         self.latest = Some(Episode { part, last_stalled_at: now, probation_ms });
-        let withdraws = part.blocks_calls() || overdue_ms >= WITHDRAWAL_MS;
+        let withdraws = overdue_ms >= part.withdrawal_ms();
         Some(if withdraws { Sickness::Withdrawn(part) } else { Sickness::Stalled(part) })
     }
 
@@ -257,12 +259,13 @@ mod tests {
     }
 
     #[test]
-    fn a_node_withdraws_if_calls_can_hang_or_a_stall_lasts() {
+    fn a_node_withdraws_if_a_read_hangs_or_a_stall_lasts() {
         for part in Part::ALL {
             assert_eq!(Part::ALL[part.position()], part);
             let mut watchdog = Watchdog::default();
             watchdog.waits(part, 0);
-            let first = if part.blocks_calls() { Withdrawn(part) } else { Stalled(part) };
+            let first =
+                if part == Part::Disk(Access::Read) { Withdrawn(part) } else { Stalled(part) };
             assert_eq!(watchdog.examine(part.stall_ms()), Some(first));
             assert_eq!(watchdog.examine(part.stall_ms() + WITHDRAWAL_MS), Some(Withdrawn(part)));
         }

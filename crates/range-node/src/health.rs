@@ -48,11 +48,11 @@ pub(crate) fn reasons(state: &State, guest: &dyn Guest) -> Vec<String> {
     reasons
 }
 
-/// A node that works again stays ready if clients have no better one.
+/// A node that works again stays ready unless most nodes are healthy, and so can take its clients.
 fn sickness(node: &Node, status: &Status) -> Option<String> {
     let sickness = node.sickness()?;
-    let has_healthy_peer = status.nodes.values().any(|peer| peer.is_healthy());
-    (has_healthy_peer || !matches!(sickness, Sickness::Recovering(_)))
+    let healthy = status.nodes.values().filter(|peer| peer.is_healthy()).count();
+    (2 * healthy > status.nodes.len() || !matches!(sickness, Sickness::Recovering(_)))
         .then(|| format!("the node {sickness}"))
 }
 

@@ -116,7 +116,7 @@ fn status(state: &State) -> Value {
     let Standing::Founded(roster) = &state.profile.standing else {
         return json!({ "cluster": null, "node": null, "nodes": [], "ranges": [] });
     };
-    let open = state.node().map(|node| (node, node.status()));
+    let open = state.serving_node().map(|node| (node, node.status()));
     let nodes = roster.nodes.iter().map(|record| {
         let peer = open.as_ref().and_then(|(_, status)| status.nodes.get(&record.number));
         json!({

@@ -112,8 +112,8 @@ impl MetricsPage {
         let agreement = node.clock_agreement();
         let help = "1 if this node's clock differs from those of most nodes, else 0";
         self.gauge("clock_differs", help, matches!(agreement, Agreement::Without(_)));
-        let help = "1 if no majority of the clocks agrees, so that deletions wait, else 0";
-        self.gauge("clocks_disputed", help, agreement == Agreement::Disputed);
+        let help = "1 unless a majority of the clocks answers and agrees; deletions then wait";
+        self.gauge("clocks_disputed", help, !agreement.permits_deletion());
         let help = "How far timestamps are ahead of the clocks; 0 while they follow them";
         self.gauge("timestamps_ahead_seconds", help, node.timestamps_ahead_ms() / 1000);
     }

@@ -8,7 +8,7 @@ use quorate_disk::{Disk, DiskError, File, Lock, OpenOptions};
 use quorate_range_cluster::{Access, Pulse};
 
 /// Only lanes move more at once, and they have their own limits. It can take long on a sound disk.
-const WATCHED_BYTES_MAX: usize = 1 << 20;
+const WATCHED_BYTES_MAX: usize = 4 << 20;
 
 /// Counts the operations that are under way, in two generations. New ones join the young generation,
 /// so the old one can only shrink.

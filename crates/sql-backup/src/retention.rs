@@ -96,7 +96,7 @@ mod tests {
             let expired = expired_chains((24..=100).chain(9000..9100), retention);
             assert!(expired.contains(&96), "{expired:?}");
         }
-        let once_a_day = (1..30).map(|day| day * 24);
+        let once_a_day = (1..60).map(|day| day * 24);
         assert!(expired_chains(once_a_day, Retention::Seconds(48 * HOUR_S)).contains(&24));
     }
 }

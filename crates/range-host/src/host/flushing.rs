@@ -88,7 +88,6 @@ impl Host {
         {
             self.begin_apply(job);
         }
-        self.stats.is_apply_blocked = is_full && !self.pipeline.queue.is_empty();
     }
 
     pub(super) fn begin_apply(&mut self, job: ApplyJob) {

@@ -100,8 +100,6 @@ pub struct Stats {
     pub resting: usize,
     /// Whether its voters are fetching committed entries or snapshots, or it has only just started.
     pub is_catching_up: bool,
-    /// Whether committed entries wait for room in the write buffer.
-    pub is_apply_blocked: bool,
 }
 
 /// The replicas of a node. The [crate's documentation](crate) says how to drive it.

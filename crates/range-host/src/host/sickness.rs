@@ -16,7 +16,7 @@ pub enum Duty {
     Full,
     /// They lead only where no healthy node can.
     Reduced,
-    /// They only vote and acknowledge. Healthy nodes must be a quorum of each range.
+    /// They only vote and acknowledge. Other nodes must be a quorum of each range.
     Passive,
 }
 

@@ -96,3 +96,15 @@ fn timestamps_that_are_ahead_still_age_and_meet_the_clocks_again() -> Checked {
     scene.assert_true_timestamps()?;
     scene.finish()
 }
+
+#[test]
+fn one_of_two_clocks_moves_no_timestamp() -> Checked {
+    let mut scene = Scene::new(2)?;
+    scene.run_for(1100 * MS)?;
+    scene.set_wall_clock(N1, YEAR_MS);
+    scene.run_for(2000 * MS)?;
+    assert_eq!(scene.agreement(N1), Agreement::Disputed);
+    let at = scene.call(N2, async |client| client.timestamp().await)?.unwrap();
+    assert!(at.unix_ms() <= scene.clock.unix_ms());
+    scene.finish()
+}

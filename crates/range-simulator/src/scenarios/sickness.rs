@@ -3,7 +3,9 @@
 use quorate_range_cluster::{Access, Lane, Part, Sickness, Space};
 
 use super::*;
+use crate::world::Pending;
 
+const READS: Part = Part::Disk(Access::Read);
 /// The longest pause that clients of the healthy nodes may see, once.
 const PAUSE_MAX: Micros = 5000 * MS;
 /// A transaction that takes longer counts as a pause.
@@ -63,15 +65,15 @@ impl Scene {
     }
 }
 
-/// `duties` has a bit for each range that the sick node leads. The planner keeps balancing the leaders.
-fn check_progress(ailment: Ailment, duties: u64) -> Checked {
+/// Watches the clients for `time`. `duties` has a bit for each range that the sick node leads. The planner keeps balancing the leaders.
+fn check_progress(ailment: Ailment, duties: u64, time: Micros) -> Checked {
     let (mut scene, right) = Scene::halves(with_planner(large_log(3)), duties)?;
     for (bit, range) in [SYSTEM, FIRST, right].into_iter().enumerate() {
         scene.lead(range, if duties >> bit & 1 == 1 { N1 } else { N3 })?;
     }
     let began = scene.now();
     ailment.strike(&mut scene, N1);
-    let pauses = scene.pauses(N2, 9000 * MS)?;
+    let pauses = scene.pauses(N2, time)?;
     let is_over = pauses.iter().all(|&[_, end]| end <= began + PAUSE_MAX);
     assert!(is_over, "{ailment:?} from {began} with the duties {duties}: {pauses:?}");
     assert!(!scene.leads_any(N1), "{ailment:?} with the duties {duties}");
@@ -80,30 +82,49 @@ fn check_progress(ailment: Ailment, duties: u64) -> Checked {
 
 #[test]
 fn clients_of_other_nodes_pause_once_if_the_leader_of_all_ranges_is_sick() -> Checked {
-    Ailment::ALL.into_iter().try_for_each(|ailment| check_progress(ailment, 0b111))
+    Ailment::ALL.into_iter().try_for_each(|ailment| check_progress(ailment, 0b111, 6000 * MS))
 }
 
 #[test]
 #[ignore = "slow"]
 fn clients_of_other_nodes_pause_once_whatever_the_sick_node_leads() -> Checked {
-    for duties in 0..0b111 {
-        Ailment::ALL.into_iter().try_for_each(|ailment| check_progress(ailment, duties))?;
+    for duties in 0..=0b111 {
+        // The longer run includes the withdrawal.
+        let time = if duties == 0b111 { 40_000 } else { 9000 } * MS;
+        Ailment::ALL.into_iter().try_for_each(|ailment| check_progress(ailment, duties, time))?;
     }
     Ok(())
 }
 
-#[test]
-fn the_locks_of_a_node_with_blocked_tasks_pass_on() -> Checked {
+/// Node 3 holds the lock of `a` for a second.
+fn with_lock_holder() -> Checked<(Scene, Pending<Result<Option<Timestamp>, Failure>>)> {
     let mut scene = Scene::new(3)?;
     let steps = update("a").into_iter().chain([Step::Flush, Step::Think(1000 * MS)]);
     let holder = Script::new(Isolation::ReadCommitted, steps);
     let holder = scene.spawn(N3, async |client| client.run(holder).await);
     scene.run_for(50 * MS)?;
-    scene.stall_tasks(N3, LONG);
+    Ok((scene, holder))
+}
+
+#[test]
+fn a_long_statement_aborts_no_transaction_of_its_node() -> Checked {
+    let (mut scene, holder) = with_lock_holder()?;
+    scene.stall_tasks(N3, 6000 * MS);
+    scene.join(&holder)?.unwrap().unwrap();
+    assert!(scene.has_logged("n3 logs: this node is sick, and gives up its leaderships"));
+    scene.finish()
+}
+
+#[test]
+fn the_locks_of_a_node_whose_reads_hang_pass_on() -> Checked {
+    let (mut scene, holder) = with_lock_holder()?;
+    // A peer that is recovering still votes.
+    scene.hang_disk(N2, Access::Write, 3200 * MS);
+    scene.hang_disk(N3, Access::Read, LONG);
     let began = scene.now();
-    scene.put(N2, &["a"])?;
+    scene.put(N1, &["a"])?;
     assert!(scene.now() - began < PAUSE_MAX);
-    assert_eq!(scene.sickness(N3), Some(Sickness::Withdrawn(Part::Tasks)));
+    assert_eq!(scene.sickness(N3), Some(Sickness::Withdrawn(READS)));
     // Advisory locks need both sides to notice.
     assert!(
         scene.node(N2).unwrap().peer(N3).is_none() && scene.node(N3).unwrap().peer(N2).is_none()
@@ -116,14 +137,28 @@ fn the_locks_of_a_node_with_blocked_tasks_pass_on() -> Checked {
 #[test]
 fn a_sick_node_returns_when_a_range_needs_it() -> Checked {
     let mut scene = Scene::new(3)?;
-    scene.put(N1, &["a"])?;
-    scene.stall_tasks(N3, LONG);
+    scene.hang_disk(N3, Access::Read, LONG);
+    // Its log still works.
+    scene.stall(N3, Lane::Log, 0);
     scene.run_for(4000 * MS)?;
-    assert_eq!(scene.sickness(N3), Some(Sickness::Withdrawn(Part::Tasks)));
+    assert_eq!(scene.sickness(N3), Some(Sickness::Withdrawn(READS)));
     scene.kill(N1);
-    let pauses = scene.pauses(N2, 4000 * MS)?;
+    let pauses = scene.pauses(N2, 2000 * MS)?;
     assert!(pauses.iter().all(|[began, end]| end - began < 2000 * MS), "{pauses:?}");
-    assert_eq!(scene.sickness(N3), Some(Sickness::Stalled(Part::Tasks)));
+    assert_eq!(scene.sickness(N3), Some(Sickness::Stalled(READS)));
+    scene.finish()
+}
+
+#[test]
+fn only_one_of_two_sick_nodes_withdraws() -> Checked {
+    let mut scene = Scene::new(3)?;
+    [N2, N3].into_iter().for_each(|node| scene.hang_disk(node, Access::Read, LONG));
+    scene.run_for(5000 * MS)?;
+    for _ in 0..10 {
+        let expected = [Sickness::Withdrawn(READS), Sickness::Stalled(READS)].map(Some);
+        assert_eq!([N2, N3].map(|node| scene.sickness(node)), expected);
+        scene.run_for(100 * MS)?;
+    }
     scene.finish()
 }
 
