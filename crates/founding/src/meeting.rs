@@ -189,9 +189,11 @@ impl Meeting<'_> {
                 .then_some(GivesWay::History)
         } else {
             // The receiver has met a disk of a founding that came to nothing. If its own disk is the
-            // unknown one, it has lost its data instead, and learns that from its own calls.
-            (caller.cluster == receiver.cluster && !caller.knows_other_disk_of(receiver))
-                .then_some(GivesWay::Member)
+            // unknown one, it has lost its data instead. It learns that from its own calls, but it
+            // calls only founders, and those may all have been replaced.
+            let learns_by_itself =
+                caller.knows_other_disk_of(receiver) && receiver.names.contains_key(&caller.member);
+            (caller.cluster == receiver.cluster && !learns_by_itself).then_some(GivesWay::Member)
         }
     }
 

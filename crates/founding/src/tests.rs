@@ -144,6 +144,16 @@ fn a_founder_without_entries_follows_the_founding_that_succeeded() {
 }
 
 #[test]
+fn an_empty_founder_gives_way_to_a_member_that_it_would_never_call() {
+    let names = [1, 2, 3].map(|id| (NodeId(id), format!("m{id}"))).into();
+    let emptied = Introduction { names, ..member(12, &[12], &[]) };
+    for (caller, expected) in [(21, None), (41, Some(GivesWay::Member))] {
+        let caller = member(caller, &[11, 21, 31], &[11, caller]);
+        assert_eq!(call(&caller, &emptied).gives_way(Confirmed), expected);
+    }
+}
+
+#[test]
 fn a_history_has_a_bounded_size() {
     let many = Vec::from_iter((0..2 * FOUNDERS_MAX as u64).map(|member| member * 10));
     let merged = History::default().merge(&History { founders: disks(&many), is_kept: true });

@@ -56,6 +56,21 @@ fn start_others(cluster: &mut Cluster) {
     (1..3).for_each(|index| cluster.start_member(index));
 }
 
+async fn add_others_after_recovery(cluster: &mut Cluster) {
+    for index in [1, 2] {
+        crate::recovery::add_anew(cluster, 0, index).await;
+    }
+    for index in [1, 2] {
+        let votes = || {
+            cluster
+                .log(index)
+                .lines()
+                .any(|line| line.contains("version=4294967") && line.contains("voters=3"))
+        };
+        until("three voters", async || votes()).await;
+    }
+}
+
 /// Waits until the member has exactly this key.
 async fn until_only(cluster: &Cluster, index: usize, key: &str) {
     let other = if key == "first" { "second" } else { "first" };
@@ -252,18 +267,7 @@ async fn a_second_founding_gives_way_to_a_recovered_cluster() {
     stop_all_and_lose_disk(&mut cluster, 1);
     assert_eq!(on_directory(&cluster, &["recover", "--force"]).await.status, Some(0));
     cluster.start_member(0);
-    for index in [1, 2] {
-        crate::recovery::add_anew(&mut cluster, 0, index).await;
-    }
-    for index in [1, 2] {
-        let votes = || {
-            cluster
-                .log(index)
-                .lines()
-                .any(|line| line.contains("version=4294967") && line.contains("voters=3"))
-        };
-        until("three voters", async || votes()).await;
-    }
+    add_others_after_recovery(&mut cluster).await;
     found_again(&mut cluster).await;
     assert_rejoins(&mut cluster).await;
 }
@@ -283,6 +287,22 @@ async fn the_recovery_of_a_second_cluster_does_not_stop_the_first() {
     cluster.start_member(0);
     until_only(&cluster, 0, "second").await;
     assert_both_serve(&mut cluster).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn an_empty_founder_rejoins_although_all_other_founders_were_replaced() {
+    let mut cluster = Cluster::start_with(3, QUICK).await;
+    cluster.put(0, "first", "1").await;
+    stop_all_and_lose_disk(&mut cluster, 1);
+    assert_eq!(on_directory(&cluster, &["recover", "--force"]).await.status, Some(0));
+    cluster.start_member(0);
+    add_others_after_recovery(&mut cluster).await;
+
+    stop_all_and_lose_disk(&mut cluster, 0);
+    cluster.start_member(0);
+    until("its empty log", async || cluster.status(0).await.is_ok()).await;
+    assert_rejoins(&mut cluster).await;
 }
 
 /// Members 0 and 1 have founded a cluster of three and are down, and member 1 has lost its disk.

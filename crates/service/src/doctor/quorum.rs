@@ -17,6 +17,15 @@ pub(super) fn examine(cluster: &ClusterFacts) -> Vec<Finding> {
     }
     let voters = Voters::of(cluster);
     let mut findings = Vec::from_iter(voters.without_quorum(cluster));
+    let cut_off = voters.intact.iter().filter(|member| member.leader() == 0);
+    if findings.is_empty() {
+        findings.extend(cut_off.map(|member| {
+            Finding::warning(
+                format!("{} knows no leader, although the cluster has one", names(&[member])),
+                "if this lasts, read its log: that names the peers that refuse it or do not answer",
+            )
+        }));
+    }
     findings.extend(cluster.members.iter().filter_map(silence));
     let count = voters.count();
     if count.is_multiple_of(2) {

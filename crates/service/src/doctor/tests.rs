@@ -49,6 +49,12 @@ fn a_healthy_cluster_has_no_findings() {
 }
 
 #[test]
+fn a_member_that_answers_can_still_be_cut_off() {
+    let found = problems(|cluster| status(cluster).leader = 0);
+    assert_eq!(found, ["m2 knows no leader, although the cluster has one"]);
+}
+
+#[test]
 fn a_lost_quorum_comes_before_its_causes() {
     let found = problems(|cluster| {
         cluster.members[0].status = Err("connection refused".to_owned());

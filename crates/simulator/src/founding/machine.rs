@@ -179,7 +179,7 @@ impl Member {
             disk: disk(self.data.number),
             history: self.data.history.clone(),
             recorded: recorded(self.members()),
-            names: BTreeMap::new(),
+            names: self.members().members.keys().map(|&id| (id, id.0.to_string())).collect(),
             has_entries: !self.data.log.entries.is_empty(),
             is_rebuilt: false,
         }
