@@ -148,12 +148,16 @@ fn format_level(facts: &Facts<'_>) -> Option<Finding> {
     let roster = &facts.survey.roster;
     let release_of = |node| Some(&facts.survey.report(node)?.release);
     let newest = roster.members().filter_map(|node| Some(release_of(node.number)?.known)).max()?;
-    (newest > roster.level).then(|| {
-        Finding::warning(
-            format!("the upgrade from format level {} to {newest} is not finished", roster.level),
-            LevelTooLow::new(roster, newest, release_of).remedy(),
-        )
-    })
+    let mut problem =
+        format!("the upgrade from format level {} to {newest} is not finished", roster.level);
+    // An interrupted rise has taken its first step on some nodes.
+    let is_bound = |node: &_| release_of(*node).is_some_and(|it| it.required > roster.level);
+    let bound = Vec::from_iter(roster.members().map(|node| node.number).filter(is_bound));
+    if !bound.is_empty() {
+        problem += &format!(", and {} can no longer go back", listed("node", &bound));
+    }
+    (newest > roster.level)
+        .then(|| Finding::warning(problem, LevelTooLow::new(roster, newest, release_of).remedy()))
 }
 
 fn clocks(facts: &Facts<'_>) -> Option<Finding> {

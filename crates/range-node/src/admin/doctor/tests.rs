@@ -120,6 +120,10 @@ fn problems_of_nodes_name_the_node() {
     finds("is not finished\n    upgrade node 1 (n:1); upgrade node 3 (n:3)\n", |facts| {
         facts.second().release = Release::current();
     });
+    finds("is not finished, and node 2 can no longer go back", |facts| {
+        let current = Release::current();
+        facts.second().release = Release { required: current.known, ..current };
+    });
     finds("node 3 is 4 s ahead of node 2", |it| it.visit().ahead_ms = -4000);
     finds("reaches node 3 only through", |it| it.visit().report.relayed = vec![NodeNumber(3)]);
     finds("(f) has expired", |it| it.visit().report.certificates = [("f".into(), 999)].into());
