@@ -52,6 +52,6 @@ mod tests {
         let ageing = Ageing::new(Duration::from_hours(3));
         let times = [900, 500, 497, 491, 10].map(Duration::from_hours);
         assert_eq!(ageing.ages(&times), [0, 0, 3, 9, 12].map(Duration::from_hours));
-        assert_eq!(ageing.ages(&[]), []);
+        assert!(ageing.ages(&[]).is_empty());
     }
 }

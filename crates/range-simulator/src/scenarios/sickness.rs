@@ -138,8 +138,8 @@ fn the_locks_of_a_node_whose_reads_hang_pass_on() -> Checked {
 fn a_sick_node_returns_when_a_range_needs_it() -> Checked {
     let mut scene = Scene::new(3)?;
     scene.hang_disk(N3, Access::Read, LONG);
-    // Its log still works.
-    scene.stall(N3, Lane::Log, 0);
+    // Only the reads of its tasks hang, so it can still follow.
+    Lane::ALL.into_iter().for_each(|lane| scene.stall(N3, lane, 0));
     scene.run_for(4000 * MS)?;
     assert_eq!(scene.sickness(N3), Some(Sickness::Withdrawn(READS)));
     scene.kill(N1);
