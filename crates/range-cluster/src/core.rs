@@ -47,7 +47,7 @@ pub enum Input {
 pub enum Space {
     /// There is enough.
     Enough,
-    /// Only a reserve is left. The node hands its ranges over. Those that need it for a quorum refuse
+    /// Only a reserve is left. The node hands its ranges over. Ranges that need it for a quorum refuse
     /// new data, but still serve reads, delete, end transactions, and collect old versions.
     Low,
 }

@@ -121,7 +121,7 @@ pub struct Worker(Box<Kind>);
 enum Kind {
     Log(SharedWal),
     Apply(Applier),
-    Flush(Flusher),
+    Flush(Box<Flusher>),
     Files(FileWorker),
 }
 
@@ -142,7 +142,7 @@ impl Worker {
         flush: Flusher,
         files: FileWorker,
     ) -> [Self; 4] {
-        [Kind::Log(log), Kind::Apply(apply), Kind::Flush(flush), Kind::Files(files)]
+        [Kind::Log(log), Kind::Apply(apply), Kind::Flush(Box::new(flush)), Kind::Files(files)]
             .map(|kind| Self(Box::new(kind)))
     }
 

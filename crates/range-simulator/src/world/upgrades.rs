@@ -33,7 +33,7 @@ impl World {
         &self.machines[position(node)].release
     }
 
-    /// Those that run the old program, or hold the level.
+    /// The nodes that run the old program, or hold the level.
     pub(crate) fn nodes_to_upgrade(&self) -> Vec<NodeNumber> {
         let mut nodes = self.nodes();
         nodes.retain(|&node| self.release(node).offered < FormatLevel::LATEST);

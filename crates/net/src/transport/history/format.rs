@@ -152,7 +152,7 @@ pub(super) fn short_name(member: &Member) -> String {
     name
 }
 
-/// As many URLs of the members as a greeting has room for. One that answers leads to the others.
+/// As many URLs of the members as a greeting has room for. Any member that answers leads to the others.
 pub(super) fn first_urls(configuration: &Configuration) -> Vec<Url> {
     let mut room = URLS_BYTES_MAX;
     let members = configuration.members.values();
