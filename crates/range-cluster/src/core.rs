@@ -205,7 +205,7 @@ impl Core {
                 self.health.watchdog.advanced(Part::Disk(access), self.now);
             }
             Input::Disk(access, Pulse::Stuck) => {
-                self.health.watchdog.waits(Part::Disk(access), self.now)
+                self.health.watchdog.waits(Part::Disk(access), self.now);
             }
             Input::Room(bytes) => self.shared.learn().room_bytes = Some(bytes),
             Input::Roster(roster) => self.learn_roster(&roster),
