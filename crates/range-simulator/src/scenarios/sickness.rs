@@ -96,8 +96,10 @@ fn clients_of_other_nodes_pause_once_whatever_the_sick_node_leads() -> Checked {
     Ok(())
 }
 
+type Holder = Pending<Result<Option<Timestamp>, Failure>>;
+
 /// Node 3 holds the lock of `a` for a second.
-fn with_lock_holder() -> Checked<(Scene, Pending<Result<Option<Timestamp>, Failure>>)> {
+fn with_lock_holder() -> Checked<(Scene, Holder)> {
     let mut scene = Scene::new(3)?;
     let steps = update("a").into_iter().chain([Step::Flush, Step::Think(1000 * MS)]);
     let holder = Script::new(Isolation::ReadCommitted, steps);
