@@ -14,7 +14,7 @@ const WORKLOADS: [(&str, u32); 7] = [
     ("--from 951 --focus repairs --seconds-min 8 --operations-min 60", 2),
     ("--registry", 1),
     ("--pilot", 4),
-    ("--founding", 20),
+    ("--founding --from 41", 20),
 ];
 
 /// Bounds that the explorer covers completely within seconds.

@@ -56,9 +56,13 @@ impl World {
         });
         let Err(violation) = are_led else { return Ok(false) };
         let nodes = self.nodes();
+        // A node that has yet to apply a split of such a range cannot vote in its right half either.
+        let replicas = self.running().flat_map(|node| node.status().replicas);
+        let torn = Vec::from_iter(replicas.filter(|it| self.repaired.contains(&it.descriptor.id)));
         let is_explained = |range: &Descriptor| {
+            let is_unsplit = torn.iter().any(|it| it.descriptor.span.contains(&range.span.start));
             self.leader(range.id).is_some()
-                || (self.repaired.contains(&range.id)
+                || ((self.repaired.contains(&range.id) || is_unsplit)
                     && range.nodes().any(|it| !nodes.contains(&it)))
         };
         let is_blocked =

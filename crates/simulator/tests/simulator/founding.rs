@@ -7,7 +7,8 @@ use quorate_simulator::{Length, TAIL_LINES, TraceMode, run_founding_seed};
 #[test]
 #[ignore = "slow"]
 fn foundings_never_mix_and_splits_end() {
-    let events = BTreeSet::from_iter((1..=40).flat_map(|seed| {
+    // Only about one seed in ten has a second founding.
+    let events = BTreeSet::from_iter((1..=120).flat_map(|seed| {
         let run = run_founding_seed(seed, Length::default(), TraceMode::Tail(TAIL_LINES));
         assert!(run.report.violation.is_none(), "{}", run.report);
         run.events.into_keys()
