@@ -20,7 +20,7 @@ pub const CLOCKS_APART_MS_MAX: u64 = 3000;
 /// Milliseconds between two comparisons while all is well, and otherwise.
 const STEADY_MS: u64 = 5000;
 const UNSTEADY_MS: u64 = 1000;
-/// With this many clocks, one that is wrong is outvoted.
+/// With this many clocks, the correct clocks outvote a wrong clock.
 const COMPARED_MIN: usize = 3;
 /// An answer that took longer says too little about a clock.
 const ANSWER_MS_MAX: u64 = 1000;

@@ -129,7 +129,7 @@ pub struct Host {
     creating: Option<Record>,
     /// The peers that answer.
     reachable: BTreeSet<NodeNumber>,
-    /// Those of them that are fit to lead.
+    /// The peers that answer, and are fit to lead.
     healthy: BTreeSet<NodeNumber>,
     duty: Duty,
     /// When a replica last lacked committed entries. A start counts too, until leaders have probed.
