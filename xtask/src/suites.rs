@@ -163,6 +163,11 @@ pub(crate) fn every_byte() -> Result<()> {
     run::cargo("test --profile checked -p quorate-store -- --ignored anywhere_is_an_error")
 }
 
+/// Calls every SQL function with large arguments, and measures the time between its checkpoints.
+pub(crate) fn checkpoints() -> Result<()> {
+    run::cargo("test --profile checked -p quorate-sql-functions --test functions -- --ignored")
+}
+
 /// Sends a state of 1 GB to a new member of the library.
 pub(crate) fn large_state() -> Result<()> {
     run::cargo(

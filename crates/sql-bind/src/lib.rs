@@ -41,7 +41,7 @@ use quorate_sql_plan::expr::{Expr, Op, Var};
 use quorate_sql_plan::tree::{Definition, Kind, Node};
 use quorate_sql_plan::{Plan, Tree, too_complex};
 use quorate_sql_schema::{Catalog, ColumnRef, SearchPath, StoredSql};
-use quorate_sql_types::{FormatContext, Oid, Result, SqlError, Type};
+use quorate_sql_types::{FormatContext, Oid, Result, SqlError, Type, work};
 
 pub use coerce::resolve_type;
 pub use print::{print_expression, print_index_key, print_view};
@@ -209,6 +209,7 @@ impl<'a> Binder<'a> {
 
     /// Counts towards [`SIZE_MAX`]. Nested shorthands, such as BETWEEN, grow exponentially.
     fn spend(&mut self, size: usize) -> Result<()> {
+        work::spend(4 * size);
         self.size += size;
         if self.size > SIZE_MAX {
             Err(too_complex(SIZE_MAX, "operations and columns"))
@@ -239,6 +240,7 @@ impl<'a> Binder<'a> {
         if self.depth == DEPTH_MAX {
             return Err(too_complex(DEPTH_MAX as usize, "levels"));
         }
+        work::spend(4);
         self.depth += 1;
         let bound = bind(self);
         self.depth -= 1;

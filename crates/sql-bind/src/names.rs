@@ -6,6 +6,7 @@ use quorate_sql_parser::ast::{Alias, QualifiedName};
 use quorate_sql_plan::expr::{Expr, Op, Var, Vars};
 use quorate_sql_print::Term;
 use quorate_sql_schema::{self as schema, Binding, ColumnRef, Privileges, Table};
+use quorate_sql_types::work;
 use quorate_sql_types::{Oid, Result, SqlError, Type, Value};
 
 use crate::record::Field;
@@ -205,6 +206,7 @@ fn only_column<'e, 'a>(
 ) -> Result<Option<&'e Column<'a>>> {
     let mut found = None;
     for entry in entries {
+        work::spend(1 + entry.columns.len() / 8);
         for column in entry.columns.iter().filter(|column| column.name == name) {
             entry.check_allowed(position)?;
             if found.replace(column).is_some() {
@@ -418,6 +420,7 @@ impl<'a> Binder<'a> {
         let QualifiedName { name, position, .. } = table;
 
         for level in self.text.levels.iter().rev() {
+            work::spend(1 + level.entries.len() / 8);
             let mut matching = level.visible().filter(|entry| {
                 entry.is_named(name)
                     && (table.schema.is_none() || entry.schema == table.schema.as_deref())

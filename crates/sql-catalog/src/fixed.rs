@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use quorate_sql_functions::function_oids;
 use quorate_sql_schema::{Column, Constraint, IndexMethod, Row, VirtualTable, oids};
+use quorate_sql_types::work;
 use quorate_sql_types::{FormatSettings, Oid, Type, Typmod, Value, text};
 
 use crate::{Sink, sources};
@@ -83,7 +84,7 @@ impl Fixed {
 static FIXED: LazyLock<BTreeMap<&str, Fixed>> = LazyLock::new(|| {
     let mut tables = BTreeMap::new();
     for line in include_str!("../postgres/rows.txt").lines() {
-        add_row(line, &mut tables).expect("the export is valid");
+        work::uninterrupted(|| add_row(line, &mut tables)).expect("the export is valid");
     }
     tables
 });

@@ -1,6 +1,7 @@
 //! Collects the rows of a virtual table, and computes only the columns that the query reads.
 
 use quorate_sql_schema::{Column, Row, VirtualScan};
+use quorate_sql_types::work;
 use quorate_sql_types::{Oid, Type, Value};
 
 /// Adds a row to a [`Sink`], as `column = value` pairs. Other columns are NULL, or zero if they are
@@ -50,6 +51,7 @@ impl<'a> Sink<'a> {
 
     /// Keeps the row if it has the values that the scan asks for.
     pub fn end_row(&mut self) {
+        work::spend(8 + self.wanted.len());
         let (equal, row) = (self.scan.equal, self.open_row());
         if equal.iter().all(|(position, value)| row.get(*position).is_none_or(|it| it == value)) {
             self.rows.push(std::mem::take(&mut self.row));

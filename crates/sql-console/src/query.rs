@@ -13,6 +13,7 @@ use quorate_sql_types::{Category, SqlError, SqlState};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::Peer;
@@ -89,17 +90,14 @@ async fn converse(
     };
     session.send_ready(output);
     let interrupt = Arc::clone(session.interrupt());
-    let watch = async {
+    // It needs a task of its own, because a costly expression does not yield.
+    let mut watch = JoinSet::new();
+    watch.spawn(async move {
         let cancelled = timeout(TIME_MAX, cancel.changed()).await;
         interrupt.raise(cancelled.map_or(Cause::StatementTimeout, |_| Cause::Cancelled));
-        // The session reports the outcome, since a commit may still succeed.
-        std::future::pending().await
-    };
-    let ended = tokio::select! {
-        biased;
-        ended = session.handle(request, output) => ended,
-        never = watch => never,
-    };
+    });
+    // The session reports the outcome, since a commit may still succeed.
+    let ended = session.handle(request, output).await;
     match ended {
         Err(error) => output.send(Response::Error(&error)),
         Ok(()) if session.is_idle() => {}

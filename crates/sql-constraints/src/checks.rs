@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use quorate_sql_exec::yield_now;
 use quorate_sql_schema::{KeySpan, Row, Scan, Storage};
+use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Oid, Result, SqlError, Value};
 
 use crate::Enforcer;

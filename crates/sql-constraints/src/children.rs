@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use quorate_sql_exec::yield_now;
 use quorate_sql_schema::{
     Cursor, Index, IndexMethod, KeySpan, Locked, Locking, Row, Scan, Storage,
 };
+use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, Value, key};
 
 use crate::link::{Link, Pair};

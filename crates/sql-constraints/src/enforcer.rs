@@ -3,9 +3,10 @@
 //! An action adds its own events to the end of the queue. So cascades need no recursion, and cycles end
 //! when no further row changes.
 
-use quorate_sql_exec::{Host, yield_now};
+use quorate_sql_exec::Host;
 use quorate_sql_schema::{ForeignKey, KeyAction, TableLock};
 use quorate_sql_store::{Cause, Event, EventKind, SqlTransaction};
+use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Oid, Result, SqlState, Value};
 
 use crate::link::Link;

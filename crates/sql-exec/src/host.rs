@@ -1,6 +1,5 @@
 //! What an execution borrows from its session.
 
-use std::task::Poll;
 use std::time::Duration;
 
 use quorate_sql_functions::FunctionContext;
@@ -66,17 +65,4 @@ pub trait RowStream: Send + Sync {
 
     /// Whether it has no end, stands between two transactions, and has no further row ready.
     fn is_drained(&self) -> bool;
-}
-
-/// Lets other tasks run, on any runtime.
-pub async fn yield_now() {
-    let mut has_yielded = false;
-    std::future::poll_fn(|context| {
-        if std::mem::replace(&mut has_yielded, true) {
-            return Poll::Ready(());
-        }
-        context.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
 }

@@ -13,7 +13,7 @@ mod subquery;
 
 pub use effect::SequenceValues;
 pub use execution::Execution;
-pub use host::{Context, Host, RowStream, yield_now};
+pub use host::{Context, Host, RowStream};
 pub use memory::MemoryPool;
 pub use program::{SentProgram, load_program};
 pub use quorate_sql_plan::ExplainOptions;

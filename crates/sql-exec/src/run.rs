@@ -8,13 +8,14 @@ use quorate_sql_plan::expr::{Evaluator, Expr, Request, Stop, Var, Vars, Wanted, 
 use quorate_sql_plan::tree::Definition;
 use quorate_sql_plan::{Measured, Plan};
 use quorate_sql_schema::{KeySpan, Pending, Row, Storage};
+use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Oid, Result, Value};
 
+use crate::Host;
 use crate::memory::Reservation;
 use crate::operator::common::CommonRows;
 use crate::spill::{RowTable, Sorter};
 use crate::subquery::Remembered;
-use crate::{Host, yield_now};
 
 /// About a millisecond of simple operations.
 const STEPS_PER_YIELD: usize = 20_000;

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use futures_util::TryStreamExt as _;
 use futures_util::stream::{BoxStream, try_unfold};
 use quorate_range_placement::Timestamp;
-use quorate_sql_exec::yield_now;
 use quorate_sql_types::Result;
+use quorate_sql_types::work::yield_now;
 
 use crate::poll::Subscription;
 use crate::recent::{Alarm, Period};

@@ -1,12 +1,13 @@
 //! What the feeds of a node share.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use quorate_range_placement::Timestamp;
 use quorate_range_txn::Error;
 use quorate_sql_schema::Catalog;
 use quorate_sql_store::Store;
+use quorate_sql_types::work::{self, Locked};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use crate::recent::Recent;
@@ -92,8 +93,8 @@ impl Feeds {
 }
 
 impl Shared {
-    pub(crate) fn recent(&self) -> MutexGuard<'_, Recent> {
-        self.recent.lock().expect("nothing panics under this lock")
+    pub(crate) fn recent(&self) -> Locked<'_, Recent> {
+        work::lock(&self.recent)
     }
 
     pub(crate) fn now_ms(&self) -> u64 {

@@ -9,8 +9,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use quorate_range_txn::KeyChange;
-use quorate_sql_exec::yield_now;
 use quorate_sql_schema::TemporaryFile;
+use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, SqlError};
 
 const BUFFER_BYTES: usize = 1 << 20;

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use quorate_range_placement::Timestamp;
 use quorate_range_txn::KeyChange;
-use quorate_sql_exec::yield_now;
 use quorate_sql_schema::{Index, IndexKind, Table};
+use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, Value};
 
 use crate::feed::STEPS_PER_YIELD;

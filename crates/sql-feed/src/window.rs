@@ -9,8 +9,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use quorate_range_placement::Timestamp;
 use quorate_range_txn::KeyChange;
-use quorate_sql_exec::yield_now;
 use quorate_sql_store::history::{is_definition, row_id, storage_of};
+use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use crate::Selector;

@@ -1,6 +1,7 @@
 //! Casts, and the common type of several expressions.
 
 use quorate_sql_types::datetime::DAY;
+use quorate_sql_types::work;
 use quorate_sql_types::{
     Array, CastContext, Category, FormatContext, Interval, Numeric, Oid, Result,
 };
@@ -142,6 +143,7 @@ impl Cast {
         if value.is_null() || self.is_noop() {
             return Ok(value);
         }
+        work::spend(1 + value.steps());
         let Self { source, target } = *self;
         let read = |text: &str| text::input(text, target, Typmod::NONE, context);
         let to_string = target.category() == Category::String;

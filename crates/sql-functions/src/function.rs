@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::fmt;
 
-use quorate_sql_types::{Oid, Result, SqlError, Type, Value, check_size};
+use quorate_sql_types::{Oid, Result, SqlError, Type, Value, check_size, work};
 use serde::{Deserialize, Serialize};
 
 use crate::call::{Call, Scalar};
@@ -293,6 +293,7 @@ impl Function {
         if self.is_strict() && arguments.iter().any(Value::is_null) {
             return Ok(Value::Null);
         }
+        work::spend(1 + arguments.iter().map(Value::steps).sum::<usize>());
         match (self.body, arguments) {
             (Body::Comparison(comparison), [a, b]) => Ok(comparison.holds(a.cmp(b)).into()),
             (Body::Scalar(body), [fixed @ .., last]) if self.spreads => match last.as_array() {
@@ -322,6 +323,7 @@ impl Function {
         if self.is_strict() && arguments.iter().any(Value::is_null) {
             return Ok(Box::new(std::iter::empty()));
         }
+        work::spend(1 + arguments.iter().map(Value::steps).sum::<usize>());
         start(&mut Call { function: self, arguments, context })
     }
 

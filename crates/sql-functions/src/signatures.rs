@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use quorate_sql_types::work;
 use quorate_sql_types::{CastContext, Oid, Type};
 
 use crate::Volatility;
@@ -87,7 +88,7 @@ const OWN: &[&str] = &[
      position:20 operation:25 table_name:25 old:3802 new:3802",
 ];
 
-pub(crate) static TABLES: LazyLock<Tables> = LazyLock::new(load);
+pub(crate) static TABLES: LazyLock<Tables> = LazyLock::new(|| work::uninterrupted(load));
 
 pub(crate) fn overloads(name: &str) -> &'static [Signature] {
     TABLES.signatures.get(name).map_or(&[], Vec::as_slice)

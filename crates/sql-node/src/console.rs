@@ -1,27 +1,24 @@
 //! Runs the console's requests on the threads for tasks, like sessions. The main thread only passes the
 //! bytes on, since it also drives Raft.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use futures_util::{StreamExt as _, stream};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
 use hyper::{Response, StatusCode};
 use quorate_net::socket::Address;
-use quorate_range_node::{HttpRequest, HttpResponse, contain_panic};
-use quorate_sql::Service;
+use quorate_range_node::{HttpRequest, HttpResponse};
 use quorate_sql_console::{Console, Peer};
-use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::fairness::take_turns;
+use crate::serving::Serving;
 
 /// The work ends when the client leaves, or the node closes its data.
 pub(crate) async fn respond(
     console: Arc<Console>,
     asked: HttpRequest,
-    service: Weak<Service>,
-    tasks: Handle,
+    serving: &Serving,
 ) -> HttpResponse {
     let Address::Tcp(address) = asked.from else {
         unreachable!("--http-address has an IP address")
@@ -29,20 +26,17 @@ pub(crate) async fn respond(
     let peer = Peer { address, is_encrypted: asked.is_encrypted };
     let (head_sender, head) = oneshot::channel();
     let (part_sender, mut parts) = mpsc::channel(1);
-    tasks.spawn(async move {
-        let work = Box::pin(async {
-            let (head, mut body) =
-                console.respond(asked.request, peer, service.upgrade()).await.into_parts();
+    serving.spawn("a request of the console", move |service| async move {
+        let work = async {
+            let (head, mut body) = console.respond(asked.request, peer, service).await.into_parts();
             head_sender.send(head).ok()?;
             while let Some(part) = body.next().await {
                 part_sender.send(part).await.ok()?;
             }
             Some(())
-        });
+        };
         tokio::select! {
-            ended = contain_panic(take_turns(work)) => if ended.is_none() {
-                tracing::error!("the console met a bug: please report the panic above");
-            },
+            _ = work => {}
             () = part_sender.closed() => {}
         }
     });

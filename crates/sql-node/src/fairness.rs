@@ -1,35 +1,294 @@
-//! Keeps a long statement from delaying the other clients.
+//! Keeps long statements away from the threads that serve the cluster and all short requests.
 //!
-//! The executor yields by waking itself, since it knows no runtime. tokio then runs it again, and
-//! looks at sockets and timers only after 61 such turns. Its own `yield_now` looks at them first.
+//! A session is a task of the node's runtime, so a short statement needs no other thread. Long work
+//! runs *aside*: its thread first passes its other tasks to a new worker, with tokio's
+//! `block_in_place`. Work aside needs one of a few *slots*, and gives it up after each slice of time.
+//! So however many statements are long, the workers compete with one such thread for each core.
+//!
+//! There are two ways aside:
+//!
+//! 1. Most long work yields every millisecond. After a few such turns, the session waits for a slot
+//!    at each yield, which takes no thread.
+//! 2. A costly expression or plan cannot yield. It moves aside at one of its
+//!    [checkpoints](quorate_sql_types::work), and its thread waits there for each further slice.
 
+use std::cell::RefCell;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
-use std::task::ready;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::task::{Context, Poll, Wake, Waker, ready};
+use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
-/// A point query takes much less.
-const LONG_TURN: Duration = Duration::from_micros(300);
-/// Only a single step that cannot yield takes this long, such as a function on a huge value.
-const STALL: Duration = Duration::from_millis(40);
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use futures_util::task::AtomicWaker;
+use quorate_sql_types::work::Upcoming;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::block_in_place;
 
-/// Runs the work, and lets all other tasks run after each long turn.
-pub(crate) async fn take_turns<F: Future + Unpin>(mut work: F) -> F::Output {
-    let mut pause = pin!(None);
-    poll_fn(|context| {
-        if let Some(pause) = pause.as_mut().as_pin_mut() {
-            ready!(Future::poll(pause, context));
-        }
-        let began = Instant::now();
-        let polled = Pin::new(&mut work).poll(context);
-        let took = began.elapsed();
-        pause.set((took >= LONG_TURN).then(|| step_aside(took)));
-        polled
-    })
-    .await
+/// A read by key takes much less.
+const LONG_TURN: Duration = Duration::from_micros(400);
+/// A long turn adds this to a session's strain, and a short one takes 1 away.
+const STRAIN_PER_LONG_TURN: u8 = 2;
+/// From this strain on, a session needs a slot. One turn that the system has delayed is not enough.
+const STRAIN_OF_LONG_WORK: u8 = 6;
+const STRAIN_MAX: u8 = 12;
+/// A turn that lasts this long leaves its worker at the next checkpoint.
+const WORKER_TIME_MAX: Duration = Duration::from_millis(3);
+/// So does a turn that announces this many steps at once.
+const WORKER_STEPS_MAX: usize = 60_000;
+/// The time for which work keeps a slot. Work that does not yield gets twice as much, so that a late
+/// yield does not cost a waiting thread.
+const SLICE: Duration = Duration::from_millis(8);
+/// tokio gives the tasks back to a thread that returns before the new worker has taken them.
+const HANDOVER: Duration = Duration::from_micros(500);
+/// How often a waiting thread looks for a cancel or a timeout.
+const INTERRUPT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The places for long work. Waiters get them in turn. Clones share them.
+#[derive(Clone)]
+pub(crate) struct Slots(Arc<Semaphore>);
+
+type Slot = OwnedSemaphorePermit;
+
+/// One poll of a session, as its checkpoints see it.
+struct Turn {
+    slots: Slots,
+    /// The start of the poll, or of its latest slice.
+    began: Instant,
+    is_aside: bool,
+    slot: Option<Slot>,
 }
 
-/// Another client's request needs many short turns. It must not wait for a stall before each.
-async fn step_aside(took: Duration) {
-    if took >= STALL { tokio::time::sleep(STALL / 2).await } else { tokio::task::yield_now().await }
+thread_local! {
+    static TURN: RefCell<Option<Turn>> = const { RefCell::new(None) };
+}
+
+/// Notes that the work was woken, and passes that on to its task.
+#[derive(Default)]
+struct Alarm {
+    has_rung: AtomicBool,
+    task: AtomicWaker,
+}
+
+impl Wake for Alarm {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        self.has_rung.store(true, SeqCst);
+        self.task.wake();
+    }
+}
+
+/// Polls the work of one client.
+struct Driver<F> {
+    work: F,
+    slots: Slots,
+    alarm: Arc<Alarm>,
+    waker: Waker,
+    strain: u8,
+    /// The place in the queue for a slot.
+    queued: Option<BoxFuture<'static, Slot>>,
+}
+
+impl Slots {
+    pub(crate) fn new(count: usize) -> Self {
+        Self(Arc::new(Semaphore::new(count)))
+    }
+
+    /// Runs the work of one client. It must be polled by a runtime with several threads.
+    pub(crate) async fn take_turns<F: Future + Unpin>(&self, work: F) -> F::Output {
+        let alarm = Arc::<Alarm>::default();
+        let waker = Waker::from(Arc::clone(&alarm));
+        let mut driver =
+            Driver { work, slots: self.clone(), alarm, waker, strain: 0, queued: None };
+        let mut pause = pin!(None);
+        poll_fn(|context| {
+            if let Some(pause) = pause.as_mut().as_pin_mut() {
+                ready!(Future::poll(pause, context));
+            }
+            let strain_before = driver.strain;
+            let polled = driver.poll(context);
+            // After a plain yield, tokio would look at sockets and timers only after 61 more turns.
+            pause.set((driver.strain > strain_before).then(tokio::task::yield_now));
+            polled
+        })
+        .await
+    }
+
+    fn acquire(&self) -> impl Future<Output = Slot> + use<> {
+        Arc::clone(&self.0).acquire_owned().map(|slot| slot.expect("nothing closes the semaphore"))
+    }
+
+    /// Blocks the thread. `None` if the work must end.
+    fn wait(&self, is_interrupted: &dyn Fn() -> bool) -> Option<Slot> {
+        let waker = Waker::from(Arc::new(Unpark(thread::current())));
+        let mut acquiring = pin!(self.acquire());
+        while !is_interrupted() {
+            if let Poll::Ready(slot) = acquiring.as_mut().poll(&mut Context::from_waker(&waker)) {
+                return Some(slot);
+            }
+            thread::park_timeout(INTERRUPT_INTERVAL);
+        }
+        None
+    }
+}
+
+struct Unpark(Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
+}
+
+impl<F: Future + Unpin> Driver<F> {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<F::Output> {
+        self.alarm.task.register(context.waker());
+        let is_woken = self.alarm.has_rung.swap(false, SeqCst);
+        let slot = match self.queued.as_mut().map(|queued| queued.poll_unpin(context)) {
+            Some(Poll::Ready(slot)) => {
+                self.queued = None;
+                Some(slot)
+            }
+            Some(Poll::Pending) if !is_woken => return Poll::Pending,
+            // The news may be a cancel or a timeout, which must not wait in the queue.
+            Some(Poll::Pending) => None,
+            None if self.is_long() => Arc::clone(&self.slots.0).try_acquire_owned().ok(),
+            None => None,
+        };
+        let polled = match slot {
+            Some(slot) => block_in_place(|| self.take_turn(Some(slot))),
+            None => self.take_turn(None),
+        };
+        if self.is_long() && self.alarm.has_rung.swap(false, SeqCst) {
+            // The work has yielded. That has also scheduled the task, which then joins the queue.
+            self.queued.get_or_insert_with(|| self.slots.acquire().boxed());
+        } else {
+            // A slot that was granted to a sleeping session would serve nobody.
+            self.queued = None;
+        }
+        polled
+    }
+
+    fn is_long(&self) -> bool {
+        self.strain >= STRAIN_OF_LONG_WORK
+    }
+
+    /// With a slot, the work passes its yields until the slice is over.
+    fn take_turn(&mut self, slot: Option<Slot>) -> Poll<F::Output> {
+        let (began, is_aside) = (Instant::now(), slot.is_some());
+        TURN.set(Some(Turn { slots: self.slots.clone(), began, is_aside, slot }));
+        let _end = EndOfTurn;
+        let polled = loop {
+            let polled = Pin::new(&mut self.work).poll(&mut Context::from_waker(&self.waker));
+            let has_time = polled.is_pending() && is_aside && began.elapsed() < SLICE;
+            if !has_time || !self.alarm.has_rung.swap(false, SeqCst) {
+                break polled;
+            }
+        };
+        self.strain = match began.elapsed() {
+            took if took < LONG_TURN => self.strain.saturating_sub(1),
+            _ => STRAIN_MAX.min(self.strain + STRAIN_PER_LONG_TURN),
+        };
+        polled
+    }
+}
+
+/// Frees the slot, also after a panic.
+struct EndOfTurn;
+
+impl Drop for EndOfTurn {
+    fn drop(&mut self) {
+        TURN.set(None);
+    }
+}
+
+/// Serves a checkpoint: moves a long turn aside, and waits for its next slice.
+pub(crate) fn share_processor(next: Upcoming, is_interrupted: &dyn Fn() -> bool) {
+    TURN.with_borrow_mut(|turn| {
+        let Some(turn) = turn else { return };
+        let (took, is_large) = (turn.began.elapsed(), next.steps >= WORKER_STEPS_MAX);
+        if !turn.is_aside && (took >= WORKER_TIME_MAX || is_large) {
+            turn.is_aside = true;
+            block_in_place(|| thread::sleep(HANDOVER));
+        }
+        if took >= 2 * SLICE || (is_large && turn.slot.is_none()) {
+            turn.slot = None;
+            turn.slot = block_in_place(|| turn.slots.wait(is_interrupted));
+            turn.began = Instant::now();
+        }
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::AtomicUsize;
+
+    use quorate_sql_types::work::yield_now;
+
+    use super::*;
+
+    const LONG_TASKS: usize = 6;
+
+    #[derive(Default)]
+    struct Progress {
+        must_end: AtomicBool,
+        started: AtomicUsize,
+    }
+
+    /// One worker must serve a timer, although each long task would keep it for ever.
+    fn ends_beside<F: Future<Output = ()> + Send + 'static>(long: fn(Arc<Progress>) -> F) {
+        let mut builder = tokio::runtime::Builder::new_multi_thread();
+        let runtime = builder.worker_threads(1).enable_time().build().unwrap();
+        let (slots, progress) = (Slots::new(1), Arc::<Progress>::default());
+        let tasks = [(); LONG_TASKS].map(|()| {
+            let (slots, work) = (slots.clone(), Box::pin(long(Arc::clone(&progress))));
+            runtime.spawn(async move { slots.take_turns(work).await })
+        });
+        let short = runtime.spawn(async move {
+            while progress.started.load(SeqCst) < LONG_TASKS {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            progress.must_end.store(true, SeqCst);
+        });
+        runtime.block_on(futures_util::future::try_join_all(tasks)).unwrap();
+        runtime.block_on(short).unwrap();
+        assert_eq!(slots.0.available_permits(), 1);
+    }
+
+    #[test]
+    fn work_that_never_yields_leaves_its_worker_and_shares_its_slot() {
+        ends_beside(async |progress| {
+            for checkpoint in 0.. {
+                // Each task gets this far only if the others give the slot up.
+                progress.started.fetch_add(usize::from(checkpoint == 40), SeqCst);
+                if progress.must_end.load(SeqCst) {
+                    return;
+                }
+                thread::sleep(Duration::from_millis(1));
+                share_processor(Upcoming::default(), &|| progress.must_end.load(SeqCst));
+            }
+        });
+    }
+
+    #[test]
+    fn work_that_yields_continues_only_with_a_slot() {
+        ends_beside(async |progress| {
+            for turn in 0.. {
+                progress.started.fetch_add(usize::from(turn == 20), SeqCst);
+                if progress.must_end.load(SeqCst) {
+                    return;
+                }
+                let has_slot = TURN.with_borrow(|turn| turn.as_ref().unwrap().slot.is_some());
+                assert!(has_slot || turn < STRAIN_OF_LONG_WORK.into());
+                thread::sleep(Duration::from_millis(1));
+                yield_now().await;
+            }
+        });
+    }
 }

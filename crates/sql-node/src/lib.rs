@@ -10,6 +10,7 @@ mod feed;
 mod flags;
 mod platform;
 mod port;
+mod serving;
 mod shell;
 
 use std::process::ExitCode;

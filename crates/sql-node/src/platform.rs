@@ -4,10 +4,12 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant, SystemTime};
 
 use quorate_range_node::Premises;
 use quorate_sql::{Platform, TemporaryFile};
+use quorate_sql_types::work::Upcoming;
 use quorate_sql_types::{Result, SqlError, SqlState};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -17,6 +19,7 @@ const SPACE_CHECK_BYTES: usize = 1 << 20;
 pub(crate) struct System {
     premises: Premises,
     started: Instant,
+    is_closing: AtomicBool,
     /// One permit for each temporary file that may still be opened.
     files: Arc<Semaphore>,
 }
@@ -24,7 +27,16 @@ pub(crate) struct System {
 impl System {
     pub(crate) fn new(premises: Premises, temporary_files_max: usize) -> Self {
         let files = Arc::new(Semaphore::new(temporary_files_max.min(Semaphore::MAX_PERMITS)));
-        Self { premises, started: Instant::now(), files }
+        Self { premises, started: Instant::now(), is_closing: AtomicBool::new(false), files }
+    }
+}
+
+/// Ends all computing statements when it is dropped. The node cannot drop their tasks before that.
+pub(crate) struct CloseOnDrop(pub(crate) Arc<System>);
+
+impl Drop for CloseOnDrop {
+    fn drop(&mut self) {
+        self.0.is_closing.store(true, Relaxed);
     }
 }
 
@@ -47,6 +59,14 @@ impl Platform for System {
 
     fn random(&self) -> u64 {
         rand::random()
+    }
+
+    fn share_processor(&self, next: Upcoming, is_interrupted: &dyn Fn() -> bool) {
+        crate::fairness::share_processor(next, is_interrupted);
+    }
+
+    fn is_closing(&self) -> bool {
+        self.is_closing.load(Relaxed)
     }
 
     fn temporary_file(&self) -> Result<Box<dyn TemporaryFile>> {

@@ -13,7 +13,6 @@ use quorate_net::socket::{Listener, Socket};
 use quorate_range_cluster::Node;
 use quorate_range_node::{
     Guest, GuestError, HttpRequest, HttpResponse, MetricsPage, Premises, SpanName, Warning,
-    contain_panic,
 };
 use quorate_range_placement::Span;
 use quorate_range_txn::Task;
@@ -22,14 +21,13 @@ use quorate_sql_backup::{Agent, Health};
 use quorate_sql_console::{Console, Exposure};
 use quorate_sql_store::KeyNames;
 use quorate_sql_wire::{FirstUser, PROTOCOL_NAME, Server, Settings};
-use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::backups::health;
 use crate::descriptors::Descriptors;
-use crate::fairness::take_turns;
 use crate::flags::PortFlags;
-use crate::platform::System;
+use crate::platform::{CloseOnDrop, System};
+use crate::serving::Serving;
 
 /// The pause after a failure to accept, which usually means that descriptors have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -55,13 +53,6 @@ struct Open {
     refuses_first_user: bool,
 }
 
-#[derive(Clone)]
-struct Serving {
-    /// Only tasks hold it, so that it ends when the node closes its data.
-    service: Weak<Service>,
-    tasks: Handle,
-}
-
 impl SqlPort {
     pub(crate) fn new(flags: PortFlags) -> Self {
         Self { flags, open: OnceLock::new(), serving: Mutex::default(), backups: Mutex::default() }
@@ -76,7 +67,11 @@ impl SqlPort {
     }
 
     fn service(&self) -> Option<Arc<Service>> {
-        self.serving().as_ref()?.service.upgrade()
+        self.serving().as_ref()?.service()
+    }
+
+    fn current_serving(&self) -> Option<Serving> {
+        self.serving().clone().filter(Serving::is_open)
     }
 
     fn backups(&self) -> MutexGuard<'_, Weak<Agent>> {
@@ -154,22 +149,15 @@ impl SqlPort {
 
     async fn pass_on(self: Arc<Self>, socket: TcpStream, place: OwnedSemaphorePermit) {
         let began = Instant::now();
-        let Serving { service, tasks } = loop {
-            let serving = self.serving().clone().filter(|it| it.service.strong_count() > 0);
-            match serving {
+        let serving = loop {
+            match self.current_serving() {
                 Some(serving) => break serving,
                 None if began.elapsed() < START_PATIENCE => tokio::time::sleep(ACCEPT_PAUSE).await,
-                None => break Serving { service: Weak::new(), tasks: Handle::current() },
+                None => break Serving::closed(),
             }
         };
-        tasks.spawn(async move {
-            let service = service.upgrade();
-            let session = Box::pin(self.opened().server.serve(socket, service.as_ref()));
-            if contain_panic(take_turns(session)).await.is_none() {
-                tracing::error!(
-                    "a session met a bug and was closed: please report the panic above"
-                );
-            }
+        serving.spawn("a session", move |service| async move {
+            self.opened().server.serve(socket, service.as_ref()).await;
             drop(place);
         });
     }
@@ -238,12 +226,12 @@ impl Guest for SqlPort {
         Box::pin(async move {
             let open = self.opened();
             let system = System::new(open.premises.clone(), open.descriptors.temporary_files_max);
-            let service = Service::start(node, Arc::new(system), open.limits);
+            let system = CloseOnDrop(Arc::new(system));
+            let service = Service::start(node, Arc::<System>::clone(&system.0), open.limits);
             let agent = Agent::start(service.store().clone());
             *self.backups() = Arc::downgrade(&agent);
             service.enable_backups(agent);
-            *self.serving() =
-                Some(Serving { service: Arc::downgrade(&service), tasks: Handle::current() });
+            *self.serving() = Some(Serving::on_this_runtime(&service));
             if open.refuses_first_user {
                 tokio::spawn(warn_if_locked_out(Arc::clone(&service)));
             }
@@ -255,10 +243,8 @@ impl Guest for SqlPort {
         Box::pin(async move {
             let is_wanted = !self.flags.no_console && Console::has_path(asked.request.uri().path());
             let console = Arc::clone(&self.open.get().filter(|_| is_wanted)?.console);
-            let serving = self.serving().clone().filter(|it| it.service.strong_count() > 0);
-            let Serving { service, tasks } = serving
-                .unwrap_or_else(|| Serving { service: Weak::new(), tasks: Handle::current() });
-            Some(crate::console::respond(console, asked, service, tasks).await)
+            let serving = self.current_serving().unwrap_or_else(Serving::closed);
+            Some(crate::console::respond(console, asked, &serving).await)
         })
     }
 

@@ -1,5 +1,7 @@
 //! The form of a statement without its constants, by which statistics count it.
 
+use quorate_sql_types::work;
+
 use crate::TOKENS_MAX;
 use crate::lexer::{self, Kind, Token};
 
@@ -56,6 +58,7 @@ fn significant_tokens(text: &str, visit: &mut dyn FnMut(&Token<'_>)) {
             }
             _ => (1, 0),
         };
+        work::spend(opening + item);
         let kept;
         (kept, rest) = rest.split_at(opening + item);
         kept.iter().filter(|it| it.kind != Kind::End && it.symbol() != ";").for_each(&mut *visit);

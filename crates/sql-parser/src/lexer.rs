@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use quorate_sql_types::{Result, SqlError, SqlState, truncate_name};
+use quorate_sql_types::{Result, SqlError, SqlState, truncate_name, work};
 
 use crate::escape;
 
@@ -56,10 +56,12 @@ pub(crate) fn split<'a>(
             .with_detail(format!("A query string can have at most {tokens_max} tokens."))
     };
     i32::try_from(text.len()).map_err(|_| too_long())?;
+    work::read(text.len());
     let mut lexer = Lexer { text, folded, start: 0, at: 0, signs_end: 0 };
     let mut tokens = Vec::with_capacity((text.len() / 3).clamp(4, 1024));
     let (mut counted, mut position) = (0, 1);
     while tokens.len() <= tokens_max {
+        work::spend(1);
         let token = lexer.token();
         position += text[counted..lexer.start].chars().count() as u32;
         counted = lexer.start;

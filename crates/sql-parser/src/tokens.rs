@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::ops::Range;
 
-use quorate_sql_types::{Keyword, Result, SqlError, SqlState, truncate_name};
+use quorate_sql_types::{Keyword, Result, SqlError, SqlState, truncate_name, work};
 
 use crate::DEPTH_MAX;
 use crate::ast::{Identifier, QualifiedName, Sourced};
@@ -276,6 +276,7 @@ impl<'a> Tokens<'a> {
 
     /// Applies a rule that can contain itself.
     pub(crate) fn nested<T>(&mut self, rule: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        work::spend(4);
         let siblings = std::mem::take(&mut self.height);
         self.depth += 1;
         self.check_depth()?;

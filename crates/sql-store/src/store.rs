@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use quorate_range_cluster::Node;
 use quorate_range_txn::{Epoch, Isolation, Task, Transaction};
 use quorate_sql_schema::{Catalog, StorageId, VirtualTable, oids};
+use quorate_sql_types::work::{self, Locked};
 use quorate_sql_types::{Oid, Result, SqlError};
 
 use crate::advisory::Tickets;
@@ -141,8 +142,8 @@ pub(crate) struct State {
 }
 
 impl Shared {
-    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no task panics while it changes the state")
+    pub(crate) fn state(&self) -> Locked<'_, State> {
+        work::lock(&self.state)
     }
 
     pub(crate) fn catalog(&self) -> Arc<Catalog> {

@@ -29,7 +29,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::json::path::JsonPath;
 use crate::numeric::Form;
 use crate::{Array, Date, Dimension, Interval, Numeric, Result, SqlError, Time, TimeTz};
-use crate::{Inet, Jsonb, Record, Timestamp, Value, check_size};
+use crate::{Inet, Jsonb, Record, Timestamp, Value, announce_size};
 
 /// The version of this form and of keys. A container stores it once for all its values.
 pub const VERSION: u8 = 1;
@@ -298,7 +298,7 @@ fn from_body(tag: u8, mut body: &[u8], depth: usize) -> Option<Value> {
         ENUM => Value::Enum { ty: signed::<u32>(&mut body)?.try_into().ok()?, key: body.into() },
         BPCHAR => {
             let spaces: usize = signed(&mut body)?;
-            check_size(spaces).ok()?;
+            announce_size(spaces).ok()?;
             let mut padded = vec![b' '; body.len() + spaces];
             padded[..body.len()].copy_from_slice(body);
             Value::Bpchar(str::from_utf8(&padded).ok()?.into())

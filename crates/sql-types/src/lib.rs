@@ -19,6 +19,7 @@ pub mod text;
 mod types;
 mod typmod;
 mod value;
+pub mod work;
 
 pub use array::{ARRAY_DIMENSIONS_MAX, ARRAY_ELEMENTS_MAX, Array, Dimension};
 pub use datetime::{Date, Interval, Time, TimeTz, TimeZone, Timestamp};
@@ -34,4 +35,4 @@ pub use settings::{FormatContext, FormatSettings};
 pub use state::SqlState;
 pub use types::{Category, Oid, Type};
 pub use typmod::{CastContext, Typmod};
-pub use value::{Record, VALUE_BYTES_MAX, Value, check_size};
+pub use value::{Record, VALUE_BYTES_MAX, Value, announce_size, check_size};

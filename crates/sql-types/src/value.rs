@@ -7,21 +7,27 @@ use std::sync::Arc;
 
 use crate::json::path::JsonPath;
 use crate::{Array, Date, Interval, Numeric, Oid, Result, SqlError, SqlState};
-use crate::{Inet, Jsonb, Time, TimeTz, Timestamp, Type};
+use crate::{Inet, Jsonb, Time, TimeTz, Timestamp, Type, work};
 
 /// No function builds a larger value, and no array or record has a larger text form.
 pub const VALUE_BYTES_MAX: usize = 64 << 20;
 
-/// Checks the size of a value before it is built.
+/// Checks the size of a value before or while it is built. Each call counts as a step of [`work`].
 ///
 /// # Errors
 /// 54000 above [`VALUE_BYTES_MAX`].
 pub fn check_size(bytes: usize) -> Result<()> {
+    work::spend(1);
     if bytes <= VALUE_BYTES_MAX {
         return Ok(());
     }
     Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "requested length too large")
         .with_detail(format!("A value can have at most {VALUE_BYTES_MAX} bytes.")))
+}
+
+/// Like [`check_size`], for a value that is built at once from far smaller arguments.
+pub fn announce_size(bytes: usize) -> Result<()> {
+    check_size(bytes).map(|()| work::allocate(bytes))
 }
 
 /// A value of any type. Cloning allocates nothing.
@@ -210,6 +216,21 @@ impl Value {
             }
     }
 
+    /// About the steps of [`work`] that one pass over the value takes. It does not look into
+    /// the elements of an array.
+    #[inline]
+    pub fn steps(&self) -> usize {
+        match self {
+            Self::Text(text) | Self::Bpchar(text) | Self::Json(text) => {
+                text.len() / work::BYTES_PER_STEP
+            }
+            Self::Bytea(bytes) => bytes.len() / work::BYTES_PER_STEP,
+            Self::Jsonb(document) => document.bytes().len() / work::BYTES_PER_STEP,
+            Self::Array(array) => array.elements().len(),
+            _ => 0,
+        }
+    }
+
     /// Whether no query can tell the two apart. 1.0 and 1.00 are equal, but not identical.
     pub fn is_identical(&self, other: &Self) -> bool {
         let all = |a: &[Self], b: &[Self]| {
@@ -276,11 +297,22 @@ pub(crate) fn float_rank(number: f64) -> u64 {
     }
 }
 
+#[inline]
+fn compare_bytes(left: &[u8], right: &[u8]) -> Ordering {
+    /// The processor compares about this many in the time of a step.
+    const BYTES_PER_STEP: usize = 512;
+    let common_bytes = left.len().min(right.len());
+    if common_bytes >= BYTES_PER_STEP {
+        work::spend(common_bytes / BYTES_PER_STEP);
+    }
+    left.cmp(right)
+}
+
 impl Ord for Value {
     fn cmp(&self, other: &Self) -> Ordering {
         match (self, other) {
             (Self::Int(a), Self::Int(b)) => a.cmp(b),
-            (Self::Text(a), Self::Text(b)) => a.cmp(b),
+            (Self::Text(a), Self::Text(b)) => compare_bytes(a.as_bytes(), b.as_bytes()),
             (Self::Bool(a), Self::Bool(b)) => a.cmp(b),
             (Self::Float4(a), Self::Float4(b)) => {
                 float_rank(f64::from(*a)).cmp(&float_rank(f64::from(*b)))
@@ -288,10 +320,11 @@ impl Ord for Value {
             (Self::Float8(a), Self::Float8(b)) => float_rank(*a).cmp(&float_rank(*b)),
             (Self::Numeric(a), Self::Numeric(b)) => a.cmp(b),
             (Self::Bpchar(a), Self::Bpchar(b)) => {
+                work::read(a.len() + b.len());
                 a.trim_end_matches(' ').cmp(b.trim_end_matches(' '))
             }
             (Self::Char(a), Self::Char(b)) => a.cmp(b),
-            (Self::Bytea(a), Self::Bytea(b)) => a.cmp(b),
+            (Self::Bytea(a), Self::Bytea(b)) => compare_bytes(a, b),
             (Self::Oid(a), Self::Oid(b)) => a.cmp(b),
             (Self::Date(a), Self::Date(b)) => a.cmp(b),
             (Self::Time(a), Self::Time(b)) => a.cmp(b),
@@ -307,6 +340,7 @@ impl Ord for Value {
             (Self::Lsn(a), Self::Lsn(b)) => a.cmp(b),
             (Self::Enum { key: a, .. }, Self::Enum { key: b, .. }) => a.cmp(b),
             (Self::Array(a), Self::Array(b)) => {
+                work::spend(a.elements().len().min(b.elements().len()) / 8);
                 a.elements().cmp(b.elements()).then_with(|| a.shape().cmp(b.shape()))
             }
             (Self::Record(a), Self::Record(b)) => a.values.cmp(&b.values),
@@ -333,6 +367,7 @@ impl Eq for Value {}
 
 impl Hash for Value {
     fn hash<H: Hasher>(&self, state: &mut H) {
+        work::spend(self.steps());
         match self {
             Self::Null => state.write_u8(u8::MAX),
             Self::Bool(value) => value.hash(state),

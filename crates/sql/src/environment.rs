@@ -53,6 +53,8 @@ pub(crate) struct Environment {
 /// What the functions of one statement or request leave behind.
 #[derive(Default)]
 pub(crate) struct StepState {
+    /// Zero unless the session has a timeout, and the step is the first of a simple query.
+    pub(crate) parsing_time: Duration,
     pub(crate) warnings: Vec<Notice>,
     /// A rollback would not undo everything, so the session must not repeat the statement.
     pub(crate) has_lasting_effect: bool,

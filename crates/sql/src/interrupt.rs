@@ -1,18 +1,13 @@
-//! Ends a running statement from outside.
-//!
-//! A statement ends by dropping its future. A commit must not end that way, because it could still
-//! succeed after the client has read an error. It only stops waiting for locks.
+//! The request to end a running statement or its session, from outside.
 
 use std::future::poll_fn;
-use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::task::{Context, Poll};
+use std::task::{Poll, Waker};
 
-use futures_util::future::BoxFuture;
 use futures_util::task::AtomicWaker;
 use quorate_sql_store::Signal;
-use quorate_sql_types::{Result, SqlError, SqlState};
+use quorate_sql_types::{SqlError, SqlState};
 
 /// Why a statement must end. From `TransactionTimeout` on, the session ends too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -93,11 +88,6 @@ impl Drop for StreamGuard {
     }
 }
 
-pub(crate) struct Timer {
-    pub(crate) elapsed: BoxFuture<'static, ()>,
-    pub(crate) cause: Cause,
-}
-
 impl Interrupt {
     /// Ends the running statement, if there is one.
     pub fn raise(&self, cause: Cause) {
@@ -142,36 +132,24 @@ impl Interrupt {
         self.is_raised.store(cause.is_some(), SeqCst);
     }
 
-    /// Lets the guarded work run to its end. Returns the flag at which it should stop waiting.
+    /// Lets the running step reach its end. Returns the flag at which it should stop waiting for locks.
     pub(crate) fn begin_commit(&self) -> Arc<AtomicBool> {
         self.is_committing.store(true, SeqCst);
         Arc::clone(&self.is_raised)
     }
 
-    /// The guarded work has committed nothing, so it may be dropped.
+    /// The running step has committed nothing, so it may be ended.
     pub(crate) fn permit(&self) {
         self.is_committing.store(false, SeqCst);
     }
 
-    /// Runs the work until it ends, or is interrupted.
-    pub(crate) async fn guard<T>(
-        &self,
-        mut timer: Option<Timer>,
-        mut work: Pin<&mut impl Future<Output = Result<T>>>,
-    ) -> Result<T> {
-        self.permit();
-        let mut check = |context: &mut Context<'_>| {
-            self.waker.register(context.waker());
-            if let Some(timer) = timer.take_if(|it| it.elapsed.as_mut().poll(context).is_ready()) {
-                self.raise(timer.cause);
-            }
-            self.cause().filter(|_| !self.is_committing.load(SeqCst))
-        };
-        poll_fn(|context| match check(context) {
-            Some(cause) => Poll::Ready(Err(cause.into())),
-            None => work.as_mut().poll(context),
-        })
-        .await
+    /// The cause for which the running step must end now.
+    pub(crate) fn due_cause(&self) -> Option<Cause> {
+        self.cause().filter(|_| !self.is_committing.load(SeqCst))
+    }
+
+    pub(crate) fn wake_on_raise(&self, waker: &Waker) {
+        self.waker.register(waker);
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Cause>> {

@@ -18,6 +18,7 @@ mod service;
 mod session;
 mod settings;
 mod slots;
+mod supervision;
 mod views;
 
 pub use answer::Answer;

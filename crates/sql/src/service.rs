@@ -14,6 +14,7 @@ use quorate_sql_feed::{Feeds, Files, Notifier};
 use quorate_sql_parser::{Parsed, parse_within};
 use quorate_sql_schema::{Catalog, Role};
 use quorate_sql_store::{Permit, Services, Signal, Store};
+use quorate_sql_types::work::Upcoming;
 use quorate_sql_types::{Result, SqlError, SqlState, Timestamp};
 
 use crate::cache::StatementCache;
@@ -35,6 +36,15 @@ pub trait Platform: Send + Sync {
 
     /// 64 unpredictable bits.
     fn random(&self) -> u64;
+
+    /// Serves a checkpoint of a long statement. May block the thread for the sake of other work,
+    /// but not for long once the statement is interrupted.
+    fn share_processor(&self, _next: Upcoming, _is_interrupted: &dyn Fn() -> bool) {}
+
+    /// Whether the node is closing its data, and waits for all statements to end.
+    fn is_closing(&self) -> bool {
+        false
+    }
 
     /// A file for rows that do not fit into memory.
     fn temporary_file(&self) -> Result<Box<dyn TemporaryFile>>;

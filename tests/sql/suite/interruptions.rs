@@ -3,7 +3,7 @@
 use sql_tests::cluster::{Cluster, rows};
 use testkit::process::until;
 
-use crate::{begin, code, start};
+use crate::{begin, code, send, start};
 
 const ENDLESS: &str = "SELECT count(*) FROM generate_series(1, 1e15::bigint)";
 const UPDATE: &str = "UPDATE t SET n = n + 1 WHERE id = 1";
@@ -118,4 +118,58 @@ async fn another_node_finds_the_blocker_and_ends_it() {
     assert_ne!(code(holder.query("SELECT").await), "ok");
     let cleaned = "SELECT pg_try_advisory_lock(1), count(*) FROM pg_class WHERE relname = 'own'";
     until("the cleanup", async || rows(operator, cleaned).await == ["t|0"]).await;
+}
+
+/// Each would compute for minutes without a single yield.
+fn costly_statements() -> Vec<String> {
+    let sum = |term: &str| vec![term; 900].join(" + ");
+    let on_row = sum("sign(factorial(30000 + id))");
+    vec![
+        format!("SELECT {on_row} FROM t WHERE id = 1"),
+        format!("SELECT {}", sum("sign(factorial(30000))")),
+        format!("SELECT count(*) FROM t WHERE {on_row} > 0"),
+        format!("CREATE INDEX ON t (({on_row}))"),
+        format!("CREATE INDEX CONCURRENTLY ON t (({on_row}))"),
+        format!("ALTER TABLE t ADD g numeric GENERATED ALWAYS AS ({on_row}) STORED"),
+        format!("ALTER TABLE t ADD CHECK ({on_row} > 0)"),
+        format!("SELECT jsonb_path_query('1e30000', '{}')", vec!["$ * $ / $"; 60].join("+")),
+        "SELECT array_fill(1e100000 + id, '{1000}')::text FROM t".into(),
+    ]
+}
+
+#[tokio::test]
+async fn a_timeout_ends_a_statement_that_never_yields() {
+    let cluster = with_table(1).await;
+    let session = &mut cluster.connect(0).await;
+    rows(session, "SET statement_timeout = 200").await;
+    for sql in costly_statements() {
+        assert_eq!(code(session.query(&sql).await), "57014", "{sql:.40}");
+    }
+    // No plan has kept the error as the value of a constant, and no change has remained.
+    rows(session, "RESET statement_timeout").await;
+    rows(session, &format!("PREPARE p AS SELECT sign(factorial(3000)), * FROM t; {UPDATE}")).await;
+    assert_eq!(rows(session, "EXECUTE p").await, ["1|1|1"]);
+}
+
+#[tokio::test]
+async fn statements_that_never_yield_stop_no_login_read_or_cancel() {
+    let cluster = start(3, &["--client-threads=1"]).await;
+    let table = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0)";
+    rows(&mut cluster.connect(0).await, table).await;
+    // On two of the nodes, the filter of the third statement would run at a remote range.
+    let (statements, mut sessions) = (costly_statements(), Vec::new());
+    for (node, statement) in [(0, 0), (0, 2), (1, 1), (1, 2), (2, 2)] {
+        let session = sessions.push_mut(cluster.connect(node).await);
+        send(session, &statements[statement]).await;
+    }
+    let running = "SELECT count(*) FROM pg_stat_activity WHERE query LIKE '%sign(fac' || 't%'";
+    for node in 0..3 {
+        let session = &mut cluster.connect(node).await;
+        until("the statements", async || rows(session, running).await == ["5"]).await;
+        assert_eq!(rows(session, &format!("{UPDATE} RETURNING n")).await, [(node + 1).to_string()]);
+    }
+    for session in &mut sessions {
+        session.canceller().unwrap().cancel().await.unwrap();
+        assert_eq!(code(session.answer().await), "57014");
+    }
 }

@@ -50,11 +50,16 @@ fn code<T>(result: Result<T, ClientError>) -> String {
     result.err().map_or("ok".into(), |error| error.sqlstate().map_or(error.to_string(), Into::into))
 }
 
+/// Does not wait for the answer.
+async fn send(session: &mut Connection, sql: &str) {
+    session.send(&Frontend::Query(Query::new(sql.into()))).unwrap();
+    session.flush().await.unwrap();
+}
+
 /// Sends a statement to the first node, and returns once that runs it.
 async fn begin(cluster: &Cluster, session: &mut Connection, sql: &str) {
     let count = || cluster.nodes[0].metric("statements_total");
     let before = count().await;
-    session.send(&Frontend::Query(Query::new(sql.into()))).unwrap();
-    session.flush().await.unwrap();
+    send(session, sql).await;
     testkit::process::until("the statement to run", async || count().await > before).await;
 }

@@ -52,6 +52,7 @@ pub(super) const STEPS: &[Step] = &[
     full(&[Sql], "more-sql-compare", || sql::compare(Debug, &["--seed", "8"])),
     full(&[Sql], "more-sql-seeds", || seeds::sql(Release, "200")),
     full(&[Sql], "more-range-seeds", || seeds::ranges(Release, 1000)),
+    full(&[Sql], "sql-checkpoints", suites::checkpoints),
     full(&[Sql], "ranges", || suites::ranges("20")),
     full(&[Sql], "sql-scale", sql::scale),
     full(&[Raft, Store, Sql], "examples", || run::cargo("test --workspace --doc --no-fail-fast")),

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use quorate_sql_bind::plan_validation;
 use quorate_sql_constraints::Formula;
-use quorate_sql_exec::{Execution, yield_now};
+use quorate_sql_exec::Execution;
 use quorate_sql_schema::{
     Check, ColumnId, KeySpan, Operation, Row, Scan, Storage, Table, ValidFrom,
 };
+use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use super::{Contents, Editor};

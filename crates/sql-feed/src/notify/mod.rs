@@ -9,14 +9,15 @@ mod nudges;
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::task::Poll;
 
 use futures_util::future::select;
 use futures_util::task::AtomicWaker;
 use quorate_range_placement::Timestamp;
-use quorate_sql_exec::yield_now;
 use quorate_sql_store::{Notification, Store};
+use quorate_sql_types::work::yield_now;
+use quorate_sql_types::work::{self, Locked};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use self::inboxes::{InboxId, Inboxes, QUEUED_BYTES_MAX};
@@ -162,8 +163,8 @@ impl Drop for Listener {
 }
 
 impl Shared {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("nothing panics under this lock")
+    fn state(&self) -> Locked<'_, State> {
+        work::lock(&self.state)
     }
 
     /// Returns whether the node has listeners.

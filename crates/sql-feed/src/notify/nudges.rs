@@ -1,10 +1,11 @@
 //! Asks the other nodes to look for new notifications, with at most one message under way to each.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use quorate_range_placement::NodeNumber;
 use quorate_sql_store::Store;
+use quorate_sql_types::work::{self, Locked};
 
 /// Milliseconds between two nudges to a node that has no listeners, or does not answer.
 const QUIET_MS: u64 = 100;
@@ -44,7 +45,7 @@ impl Nudges {
         is_due
     }
 
-    fn due(&self) -> MutexGuard<'_, BTreeMap<NodeNumber, bool>> {
-        self.due.lock().expect("nothing panics under this lock")
+    fn due(&self) -> Locked<'_, BTreeMap<NodeNumber, bool>> {
+        work::lock(&self.due)
     }
 }

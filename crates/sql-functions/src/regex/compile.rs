@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use quorate_sql_types::Result;
+use quorate_sql_types::work;
 
 use super::parse::{Anchor, Look, Node, Preference, Quantifier, Reference, Set, parse};
 use super::screen::Screen;
@@ -14,6 +15,8 @@ use super::{Flags, too_complex};
 const PARTS_MAX: usize = 200_000;
 /// The patterns that each thread keeps compiled.
 const CACHED_MAX: usize = 16;
+/// Compiling even a short pattern takes about this many steps of [`work`].
+const COMPILE_STEPS: usize = 1000;
 
 pub(crate) struct Regex {
     pub(super) code: Vec<Instruction>,
@@ -79,9 +82,11 @@ impl Regex {
     }
 
     fn new(pattern: &str, flags: Flags) -> Result<Self> {
+        work::spend(COMPILE_STEPS + 16 * pattern.len());
         let (tree, groups) = parse(pattern, flags)?;
         let mut compiler = Compiler { code: Vec::new(), parts: 0, references: 0 };
         let whole = compiler.part(&tree)?;
+        work::spend(16 * compiler.code.len());
         Ok(Self {
             code: compiler.code,
             whole,

@@ -34,6 +34,7 @@ struct Thread {
 
 impl<'a> Matcher<'a> {
     pub(crate) fn new(regex: &'a Regex, text: &'a str, from: usize) -> Self {
+        quorate_sql_types::work::read(regex.code.len() * size_of::<usize>());
         Self {
             regex,
             text,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_sql_types::work::{self, stepping};
 use quorate_sql_types::{
     ARRAY_ELEMENTS_MAX, Array, Dimension, Result, SqlError, SqlState, Type, Value,
 };
@@ -159,8 +160,9 @@ fn concatenate(call: &mut Call<'_>) -> Result<Value> {
 }
 
 fn found_in<'a>(wanted: &'a Array, array: &'a Array) -> impl Iterator<Item = bool> {
-    let present: BTreeSet<_> = array.elements().iter().collect();
-    wanted.elements().iter().map(move |element| !element.is_null() && present.contains(element))
+    let mut present = BTreeSet::new();
+    present.extend(stepping(array.elements()));
+    stepping(wanted.elements()).map(move |element| !element.is_null() && present.contains(element))
 }
 
 fn positions(call: &Call<'_>) -> Result<Option<Vec<Value>>> {
@@ -196,7 +198,7 @@ pub(crate) fn split(call: &mut Call<'_>) -> Result<Value> {
     };
     let values =
         parts.map(|part| Some(part).filter(|part| Some(*part) != call.optional_text(2)).into());
-    like(&Array::default(), values.take(ARRAY_ELEMENTS_MAX + 1).collect())
+    like(&Array::default(), stepping(values).take(ARRAY_ELEMENTS_MAX + 1).collect())
 }
 
 fn fill(call: &mut Call<'_>) -> Result<Value> {
@@ -224,7 +226,7 @@ fn fill(call: &mut Call<'_>) -> Result<Value> {
         .map(|(lower, length)| Dimension { lower, length })
         .collect();
     let count = Array::count(&dimensions)?;
-    quorate_sql_types::check_size(count.saturating_mul(call.value(0)?.memory_size()))?;
+    quorate_sql_types::announce_size(count.saturating_mul(call.value(0)?.memory_size()))?;
     Ok(Array::new(dimensions, vec![call.value(0)?.clone(); count])?.into())
 }
 
@@ -248,6 +250,7 @@ fn sort(call: &mut Call<'_>) -> Result<Value> {
         |row: &[Value]| array.dimensions().len() == 1 && row[0].is_null() != nulls_first;
     rearrange(array, &|rows| {
         rows.sort_by(|a, b| {
+            work::spend(1);
             goes_last(a).cmp(&goes_last(b)).then(if descending { b.cmp(a) } else { a.cmp(b) })
         });
     })

@@ -1,5 +1,6 @@
 //! Functions that take values of any type.
 
+use quorate_sql_types::work;
 use quorate_sql_types::{Result, SqlError, SqlState, Type, Value, check_size};
 use quorate_sql_types::{binary, quote_identifier, quote_literal, text};
 
@@ -152,6 +153,7 @@ fn format(call: &mut Call<'_>) -> Result<Value> {
         };
         let missing = (width.abs() - super::string::length(&shown)).max(0) as usize;
         check_size(out.len() + shown.len() + missing)?;
+        work::allocate(missing);
         let padding = " ".repeat(missing);
         out.extend(if width < 0 { [shown, padding] } else { [padding, shown] });
     }

@@ -1,6 +1,7 @@
 //! Functions of `smallint`, `integer` and `bigint`.
 
 use num_bigint::BigInt;
+use quorate_sql_types::work;
 use quorate_sql_types::{Numeric, Result, SqlError, SqlState, Type, Value};
 
 use crate::call::{Call, Scalar};
@@ -89,7 +90,11 @@ fn factorial(call: &mut Call<'_>) -> Result<Value> {
     let message = match call.int(0)? {
         ..0 => "factorial of a negative number is undefined",
         last @ 0..=32_177 => {
-            return Ok(Numeric::from_units((1..=last).product::<BigInt>(), 0)?.into());
+            let product = (1..=last).fold(BigInt::from(1), |product, factor| {
+                work::read(product.bits() as usize / 8);
+                product * factor
+            });
+            return Ok(Numeric::from_units(product, 0)?.into());
         }
         _ => "value overflows numeric format",
     };

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use quorate_sql_types::{Result, SqlError, SqlState, Type, Value, check_size, quote_identifier};
+use quorate_sql_types::work::{self, stepping};
+use quorate_sql_types::{Result, SqlError, SqlState, Type, Value};
+use quorate_sql_types::{announce_size, quote_identifier};
 use unicode_normalization::UnicodeNormalization;
 
 use crate::call::{Call, Scalar};
@@ -44,14 +46,16 @@ pub(super) fn find(name: &str) -> Option<Scalar> {
         "rpad" => |c| padding(c).map(|(text, padding)| [text, &padding].concat().into()),
         "repeat" => |c| {
             let (text, count) = (c.text(0)?, c.int(1)?.max(0) as usize);
-            check_size(text.len().saturating_mul(count))?;
+            announce_size(text.len().saturating_mul(count))?;
             Ok(text.repeat(count).into())
         },
         "replace" => |c| match (c.text(0)?, c.text(1)?, c.text(2)?) {
             (text, "", _) => Ok(text.into()),
             (text, old, new) => {
-                check_size(text.matches(old).count().saturating_mul(new.len()))?;
-                Ok(text.replace(old, new).into())
+                announce_size(stepping(text.matches(old)).count().saturating_mul(new.len()))?;
+                let mut parts = stepping(text.split(old));
+                let first = parts.next().unwrap_or_default().to_owned();
+                Ok(parts.fold(first, |replaced, part| replaced + new + part).into())
             }
         },
         "normalize" => |c| normalize(c).map(Value::from),
@@ -98,15 +102,18 @@ pub(super) fn overlay_range(call: &Call<'_>, new_length: i64) -> Result<Range<i6
 
 fn trimmed(call: &Call<'_>) -> impl Fn(char) -> bool + use<> {
     let mut set = BTreeSet::new();
-    set.extend(call.optional_text(1).unwrap_or(" ").chars());
-    move |c| set.contains(&c)
+    set.extend(stepping(call.optional_text(1).unwrap_or(" ").chars()));
+    move |c| {
+        work::spend(1);
+        set.contains(&c)
+    }
 }
 
 fn padding<'a>(call: &Call<'a>) -> Result<(&'a str, String)> {
     let (text, fill) = (split(call.text(0)?, call.int(1)?).0, call.optional_text(2).unwrap_or(" "));
     let missing = if fill.is_empty() { 0 } else { (call.int(1)? - length(text)).max(0) };
     let width = length(fill).max(1);
-    check_size((missing / width) as usize * fill.len())?;
+    announce_size((missing / width) as usize * fill.len())?;
     Ok((text, fill.repeat((missing / width) as usize) + split(fill, missing % width).0))
 }
 
@@ -120,7 +127,7 @@ fn initcap(call: &mut Call<'_>) -> Result<Value> {
 }
 
 fn normalize(call: &Call<'_>) -> Result<String> {
-    let text = call.text(0)?;
+    let text = stepping(call.text(0)?.chars());
     let chars: &mut dyn Iterator<Item = char> =
         match &*call.optional_text(1).unwrap_or("NFC").to_ascii_uppercase() {
             "NFC" => &mut text.nfc(),
@@ -133,21 +140,22 @@ fn normalize(call: &Call<'_>) -> Result<String> {
                 )));
             }
         };
-    Ok(chars.take(quorate_sql_types::VALUE_BYTES_MAX + 1).collect())
+    Ok(stepping(chars).take(quorate_sql_types::VALUE_BYTES_MAX + 1).collect())
 }
 
 fn translate(call: &mut Call<'_>) -> Result<Value> {
     let (mut table, mut new) = (BTreeMap::new(), call.text(2)?.chars());
-    for old in call.text(1)?.chars() {
+    for old in stepping(call.text(1)?.chars()) {
         table.entry(old).or_insert(new.next());
     }
-    let chars = call.text(0)?.chars().filter_map(|c| table.get(&c).copied().unwrap_or(Some(c)));
+    let chars =
+        stepping(call.text(0)?.chars()).filter_map(|c| table.get(&c).copied().unwrap_or(Some(c)));
     Ok(chars.collect::<String>().into())
 }
 
 /// Splits at a delimiter. An empty one never occurs.
 pub(super) fn fields<'a>(text: &'a str, delimiter: &'a str) -> impl Iterator<Item = &'a str> {
-    text.splitn(if delimiter.is_empty() { 1 } else { usize::MAX }, delimiter)
+    stepping(text.splitn(if delimiter.is_empty() { 1 } else { usize::MAX }, delimiter))
 }
 
 fn split_part(call: &mut Call<'_>) -> Result<Value> {

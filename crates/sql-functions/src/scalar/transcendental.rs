@@ -56,6 +56,7 @@ fn overflow() -> SqlError {
 }
 
 fn ten(exponent: i32) -> BigInt {
+    Numeric::spend_on_bits(exponent.max(0) as u64 * 10 / 3);
     BigInt::from(10).pow(exponent.max(0) as u32)
 }
 
@@ -118,11 +119,13 @@ impl Fixed {
     fn ln_near_one(self, mut x: BigInt) -> BigInt {
         const ROOTS: u32 = 8;
         for _ in 0..ROOTS {
+            Numeric::spend_on_bits(self.0);
             x = (x << self.0).sqrt();
         }
         let (sign, mut power) = (((&x - self.one()) << self.0) / (x + self.one())).into_parts();
         let (square, mut sum, mut odd) = ((&power * &power) >> self.0, power.clone(), 1_u32);
         while power.bits() > 0 {
+            Numeric::spend_on_bits(self.0);
             (power, odd) = ((power * &square) >> self.0, odd + 2);
             sum += &power / odd;
         }
@@ -135,10 +138,12 @@ impl Fixed {
         let small = BigInt::from(x.magnitude() >> HALVINGS);
         let (mut term, mut sum, mut count) = (self.one(), self.one(), 1);
         while term.bits() > 0 {
+            Numeric::spend_on_bits(self.0);
             (term, count) = (((term * &small) >> self.0) / count, count + 1);
             sum += &term;
         }
         for _ in 0..HALVINGS {
+            Numeric::spend_on_bits(self.0);
             sum = (&sum * &sum) >> self.0;
         }
         if x.sign() == Sign::Minus {
@@ -262,6 +267,7 @@ fn whole_power(base: &Numeric, exponent: &Numeric, count: i32) -> Result<Numeric
     if fraction[0].bits() * u64::from(count.unsigned_abs()) > EXACT_BITS_MAX {
         return power_by_logarithm(base, exponent, weight);
     }
+    Numeric::spend_on_bits(fraction[0].bits() * u64::from(count.unsigned_abs()));
     fraction.rotate_left(usize::from(count < 0));
     let [top, bottom] = fraction.map(|part| part.pow(count.unsigned_abs()));
     ratio(&top, &bottom, scale)

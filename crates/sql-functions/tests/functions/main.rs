@@ -1,5 +1,6 @@
 //! What SQL cannot easily show. `tests/sql/logic/functions` has answers recorded from PostgreSQL.
 
+mod checkpoints; // long calls can be cancelled
 mod handles; // serial forms and partial aggregates
 mod regex; // the library against our matcher
 mod robustness; // extreme arguments, and fuzzing of patterns and templates

@@ -4,15 +4,13 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use quorate_sql_functions::{Effect, Function, FunctionContext, FunctionKind, Volatility};
+use quorate_sql_types::work::{self, BYTES_PER_STEP};
 use quorate_sql_types::{Array, Oid, Result, SqlError, SqlState, Type, VALUE_BYTES_MAX, Value};
 
 use super::{Expr, Op, SubqueryRef};
 
 /// The most memory that one row, or the intermediate values of one expression, may take.
 const ROW_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX;
-
-/// Handling this many bytes takes about as long as one operation.
-const BYTES_PER_STEP: usize = 32;
 
 /// Checks the memory of values that must exist together.
 ///
@@ -124,6 +122,7 @@ impl<'a> Evaluator<'a> {
         if let Some(value) = self.borrowed(expr) {
             return Ok(value.clone());
         }
+        work::spend(1 + expr.args.len() / 4);
         Ok(match (&expr.op, &expr.args[..]) {
             (Op::Compare(comparison), [left, right]) => {
                 let order = match (self.borrowed(left), self.borrowed(right)) {
@@ -217,6 +216,7 @@ impl<'a> Evaluator<'a> {
             (Op::Least, _) => known().min().cloned().into(),
             (Op::Any(function) | Op::All(function), [left, Value::Array(array)]) => {
                 self.steps += array.elements().len();
+                work::spend(array.elements().len() / 4);
                 let comparison = function.comparison();
                 let results = array.elements().iter().map(|element| match comparison {
                     Some(test) => Ok(compare(left, element).map(|order| test.holds(order)).into()),
@@ -268,10 +268,7 @@ impl<'a> Evaluator<'a> {
         if is_volatile && let Some(value) = self.replay() {
             return Ok(value);
         }
-        self.steps += match arguments.first() {
-            Some(document @ (Value::Json(_) | Value::Jsonb(_))) => document.memory_size(),
-            first => first.and_then(Value::as_str).map_or(0, str::len),
-        } / BYTES_PER_STEP;
+        self.steps += arguments.first().map_or(0, Value::steps);
         let value = function.call(arguments, self.context)?;
         if is_volatile {
             self.journal.push(value.clone());
@@ -281,7 +278,9 @@ impl<'a> Evaluator<'a> {
     }
 
     fn produced(&mut self, value: Value) -> Result<Value, Stop> {
-        self.produced_bytes += value.memory_size();
+        let bytes = value.memory_size();
+        work::read(bytes);
+        self.produced_bytes += bytes;
         check_row_size(self.produced_bytes)?;
         Ok(value)
     }

@@ -3,11 +3,11 @@
 use std::mem::take;
 
 use quorate_sql_functions::{Comparison, Volatility};
-use quorate_sql_types::{FormatSettings, Type, Value};
+use quorate_sql_types::{FormatSettings, Type, Value, work};
 
 use super::{Evaluator, Expr, Op};
 
-/// Planning cannot yield, so it leaves further constants to the executor after this many bytes.
+/// Plans are cached, so planning leaves further constants to the executor after this many bytes.
 const FOLDED_BYTES_MAX: usize = 16 << 20;
 
 /// Bounds the quadratic search for conditions that all branches of an OR share.
@@ -37,6 +37,7 @@ impl Folder {
         if expr.args.is_empty() && !matches!(expr.op, Op::Call(_) | Op::Array) {
             return;
         }
+        work::spend(expr.args.len());
         for arg in &mut expr.args {
             self.fold(arg);
         }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use quorate_sql_functions::{Cast, CastContext, Comparison, Function, FunctionKind, Volatility};
 use quorate_sql_types::key::Order;
+use quorate_sql_types::work;
 use quorate_sql_types::{Oid, SqlError, Type, Typmod, Value};
 
 pub use evaluate::{Evaluator, Request, Stop, Wanted, check_row_size};
@@ -192,6 +193,7 @@ pub struct AggregateSpec {
 
 impl PartialEq for Expr {
     fn eq(&self, other: &Self) -> bool {
+        work::spend(1);
         self.ty == other.ty
             && match (&self.op, &other.op) {
                 (Op::Constant(a), Op::Constant(b)) => a.is_identical(b),
@@ -286,6 +288,7 @@ impl Expr {
 
     /// Equality, apart from a cast on top that changes nothing.
     pub fn has_value_of(&self, other: &Self) -> bool {
+        work::spend(1);
         self.op == other.op && self.args == other.args
     }
 
@@ -305,11 +308,13 @@ impl Expr {
 
     /// Whether the test holds for this expression or any part of it.
     pub fn any(&self, test: &dyn Fn(&Self) -> bool) -> bool {
+        work::spend(1);
         test(self) || self.args.iter().any(|arg| arg.any(test))
     }
 
     /// Visits this expression, and then its parts.
     pub fn walk<'e>(&'e self, visit: &mut dyn FnMut(&'e Self)) {
+        work::spend(1);
         visit(self);
         for arg in &self.args {
             arg.walk(visit);
@@ -340,6 +345,7 @@ impl Expr {
 
     /// Replaces the outermost parts for which there is a replacement. Each keeps its type.
     pub fn replace(&mut self, replacement: &mut dyn FnMut(&Self) -> Option<Self>) {
+        work::spend(1);
         match replacement(self) {
             Some(new) => (self.op, self.args) = (new.op, new.args),
             None => self.args.iter_mut().for_each(|arg| arg.replace(replacement)),

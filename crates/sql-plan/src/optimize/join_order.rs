@@ -6,6 +6,7 @@
 use std::mem::take;
 
 use quorate_sql_types::Result;
+use quorate_sql_types::work;
 
 use super::choose::{Chosen, Goal, passing};
 use super::join_graph::{Edge, Graph, Origin, Tables};
@@ -184,6 +185,7 @@ impl Planner<'_> {
 
     /// Estimates the best way to add a member to `outer` rows.
     fn step(&mut self, search: &Search, joined: Tables, outer: f64, member: usize) -> Result<Step> {
+        work::spend(16 + search.graph.edges.len());
         let (alone, added) = (&search.alone[member], &search.graph.members[member]);
         let edges = search.edges(joined, member).filter(|edge| search.decides_match(edge, member));
         let (keys, others): (Vec<_>, Vec<_>) = edges.partition(|edge| edge.key(member).is_some());

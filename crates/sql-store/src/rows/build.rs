@@ -7,6 +7,7 @@ use bytes::Bytes;
 use quorate_range_txn::{Error, LockMode, Purpose};
 use quorate_sql_schema::{Index, Row, Scan, Table, TableLock};
 use quorate_sql_types::Result;
+use quorate_sql_types::work::yield_now;
 
 use super::edits::Edits;
 use super::indexer::Indexer;
@@ -50,6 +51,7 @@ impl SqlTransaction {
                     edits.index(handle.header.id, row, &handle.key)?;
                 }
                 self.write_in_bulk(edits).await?;
+                yield_now().await;
             }
         }
         Ok(())

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_range_txn::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_sql_schema::{Index, IndexState, Row, RowChange, Table};
-use quorate_sql_types::{Result, SqlError, SqlState, Value};
+use quorate_sql_types::{Result, SqlError, SqlState, Value, work};
 
 use super::indexer::{Entries, Indexer};
 use crate::format::row::{Handle, Header, RowId, encode_entry, encode_row};
@@ -175,8 +175,9 @@ impl<'a> Edits<'a> {
     }
 
     fn push_edit(&mut self, edit: Edit<'a>) {
-        self.bytes +=
-            size_of_val(&edit) + edit.key.len() + edit.value.as_ref().map_or(0, Bytes::len);
+        let bytes = size_of_val(&edit) + edit.key.len() + edit.value.as_ref().map_or(0, Bytes::len);
+        work::read(bytes);
+        self.bytes += bytes;
         self.list.push(edit);
     }
 }

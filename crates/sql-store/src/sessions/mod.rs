@@ -7,11 +7,13 @@ mod traffic;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use quorate_range_placement::NodeNumber;
 use quorate_range_txn::{Isolation, TransactionId};
 use quorate_sql_schema::{Role, Schema, TableLock, Wait, oids};
+use quorate_sql_types::work::Locked;
+pub(crate) use quorate_sql_types::work::lock;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 use serde::{Deserialize, Serialize};
 
@@ -241,7 +243,7 @@ impl Connection {
     }
 
     /// What other sessions see of this one.
-    pub fn activity(&self) -> MutexGuard<'_, Activity> {
+    pub fn activity(&self) -> Locked<'_, Activity> {
         lock(&self.session.activity)
     }
 
@@ -272,8 +274,4 @@ fn first_id(node: NodeNumber) -> i32 {
 
 fn shortened(text: &str) -> &str {
     &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("nothing panics under this lock")
 }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use super::{Jsonb, Kind, Node, Parsed, number};
 use crate::codec::put_varint;
-use crate::{Numeric, Result, check_size};
+use crate::{Numeric, Result, check_size, work};
 
 /// A document under construction.
 #[derive(Clone, Default)]
@@ -66,7 +66,10 @@ impl<'a> Draft<'a> {
             }
             Self::Object(mut members) => {
                 members.reverse();
-                members.sort_by(|(a, _), (b, _)| (a.len(), a).cmp(&(b.len(), b)));
+                members.sort_by(|(a, _), (b, _)| {
+                    work::read(a.len());
+                    (a.len(), a).cmp(&(b.len(), b))
+                });
                 members.dedup_by(|(a, _), (b, _)| a == b);
                 let start = open(Kind::Object, members.len(), out);
                 for (key, value) in members {

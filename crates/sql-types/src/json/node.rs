@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use super::{DEPTH_MAX, Draft, Escapes, Kind, NODES_MAX, Parsed, number, too_deep, too_many_nodes};
 use crate::codec::take_varint;
-use crate::{Numeric, Result, SqlError};
+use crate::{Numeric, Result, SqlError, work};
 
 /// A document whose bytes have been checked.
 #[derive(Clone)]
@@ -62,6 +62,7 @@ impl From<Node<'_>> for Jsonb {
 
 impl<'a> Node<'a> {
     fn take(input: &mut &'a [u8]) -> Option<Self> {
+        work::spend(1);
         let mut rest = *input;
         let kind = Kind::from_number(rest.first()? & 7)?;
         let mut length = (take_varint(&mut rest).ok()? >> 3) as usize;

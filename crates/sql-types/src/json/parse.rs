@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use super::print::ESCAPES;
 use super::{DEPTH_MAX, Kind, NODES_MAX, too_deep, too_many_nodes};
-use crate::{Result, SqlError, SqlState};
+use crate::{Result, SqlError, SqlState, work};
 
 /// A valid text, or a part of one.
 pub struct Parsed<'a> {
@@ -108,6 +108,7 @@ impl<'a> Parser<'a> {
     fn value(&mut self, depth: usize) -> Result<Parsed<'a>> {
         let start = self.skip_space();
         self.nodes += 1;
+        work::spend(1);
         let items = match self.token()? {
             _ if self.nodes > NODES_MAX => return Err(too_many_nodes()),
             "[" | "{" if depth == DEPTH_MAX => return Err(too_deep()),
@@ -198,6 +199,7 @@ fn after_string(text: &str, escapes: Escapes) -> Result<&str> {
 
 /// Reads what follows a backslash.
 fn escape(rest: &mut &str, escapes: Escapes) -> Result<char> {
+    work::spend(1);
     if let Some((_, meaning)) = ESCAPES.iter().find(|(letter, _)| rest.starts_with(*letter)) {
         *rest = &rest[1..];
         return Ok(*meaning);

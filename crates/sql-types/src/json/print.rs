@@ -3,12 +3,13 @@
 use std::fmt;
 
 use super::{Jsonb, Kind, Node};
-use crate::{Result, check_size};
+use crate::{Result, check_size, work};
 
 /// Appends a string with JSON's quotes and escapes.
 pub fn quote(mut text: &str, out: &mut String) {
     out.push('"');
     while let Some(at) = text.bytes().position(|byte| matches!(byte, ..b' ' | b'"' | b'\\')) {
+        work::read(at);
         out.push_str(&text[..at]);
         let byte = text.as_bytes()[at];
         match ESCAPES.iter().find(|(_, meaning)| *meaning == char::from(byte)) {

@@ -78,6 +78,7 @@ impl Numeric {
         if digits.len() > (INTEGER_DIGITS_MAX + SCALE_MAX) as usize {
             return Err(overflow());
         }
+        Self::spend_on_bits(digits.len() as u64 * 10 / 3);
         Self::from_units(BigInt::parse_bytes(digits.as_bytes(), radix).unwrap_or_default(), scale)
     }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use num_bigint::{BigInt, Sign};
 
-use crate::{Result, SqlError, SqlState};
+use crate::{Result, SqlError, SqlState, work};
 
 pub(crate) const INTEGER_DIGITS_MAX: i32 = 131_072;
 pub(crate) const SCALE_MAX: i32 = 16_383;
@@ -49,6 +49,7 @@ pub(crate) fn overflow() -> SqlError {
 }
 
 fn power_of_ten(exponent: i32) -> BigInt {
+    Numeric::spend_on_bits(exponent as u64 * 10 / 3);
     BigInt::from(10).pow(exponent as u32)
 }
 
@@ -99,9 +100,18 @@ impl Numeric {
     pub fn units(&self) -> Cow<'_, BigInt> {
         match &self.0 {
             Form::Small { units, .. } => Cow::Owned((*units).into()),
-            Form::Big { units, .. } => Cow::Borrowed(units),
+            Form::Big { units, .. } => {
+                Self::spend_on_bits(units.bits());
+                Cow::Borrowed(units)
+            }
             _ => Cow::Owned(BigInt::ZERO),
         }
+    }
+
+    /// Announces the [`work`] of a product, quotient or text form of numbers with this many bits.
+    pub fn spend_on_bits(bits: u64) {
+        let words = (bits / 64) as usize;
+        work::spend(2 + words * words / 64);
     }
 
     /// The number of digits after the point.

@@ -10,6 +10,7 @@ use std::io::Write;
 use crate::datetime::{parse, parse_interval, print};
 use crate::json::path::JsonPath;
 use crate::json::{Escapes, Parsed};
+use crate::work;
 use crate::{CastContext, Category, FormatContext, Numeric, Result, SqlError, SqlState};
 use crate::{Inet, Jsonb, Type, Typmod, Value, enums, truncate_name};
 pub use bytes::{parse_escaped, parse_hex, write_hex};
@@ -21,6 +22,7 @@ pub(crate) use number::{split_radix, split_sign, without_underscores};
 /// # Errors
 /// Those of PostgreSQL, such as 22P02 for wrong syntax and 22003 for a number that is too large.
 pub fn input(text: &str, ty: Type, typmod: Typmod, context: &dyn FormatContext) -> Result<Value> {
+    work::read(text.len());
     let invalid = || SqlError::invalid_text(ty, text);
     let value = match ty {
         Type::INT2 | Type::INT4 | Type::INT8 | Type::XID8 => {
@@ -81,6 +83,7 @@ pub fn output(
     context: &dyn FormatContext,
     out: &mut Vec<u8>,
 ) -> Result<()> {
+    work::spend(1 + value.steps());
     let settings = context.settings();
     match value {
         Value::Null | Value::Char(0) => {}

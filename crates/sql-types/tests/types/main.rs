@@ -4,6 +4,7 @@ mod arithmetic; // numeric and the calendar, against plain models
 mod forms; // fuzzing of the text and binary forms
 mod samples;
 mod stored; // rows and keys
+mod work; // checkpoints
 
 #[global_allocator]
 static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

@@ -8,11 +8,12 @@ mod writer;
 use std::sync::Arc;
 
 use quorate_sql_bind::plan_copy_from;
-use quorate_sql_exec::{Execution, yield_now};
+use quorate_sql_exec::Execution;
 use quorate_sql_parser::utility::{Copy, CopyFlow};
 use quorate_sql_plan::{Plan, ResultColumn};
 use quorate_sql_schema::Row;
 use quorate_sql_store::Extent;
+use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{CastContext, Result, SqlError, Value, binary, check_size, text};
 
 use self::dialect::{Dialect, Direction, Forced, Header, SIGNATURE, Syntax};

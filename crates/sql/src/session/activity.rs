@@ -40,6 +40,10 @@ impl Session {
 
     /// The tag ends with the number of rows, if the statement has any.
     pub(super) fn report_success(&self, source: &Source, measurement: Measurement, tag: &str) {
+        if self.block.is_none() {
+            // The statement has taken effect, so no checkpoint below may turn it into an error.
+            self.interrupt.begin_commit();
+        }
         let service = &self.environment.service;
         let rows = tag.rsplit_once(' ').and_then(|(_, count)| count.parse().ok()).unwrap_or(0);
         let effect = match tag.split(' ').next() {

@@ -11,6 +11,7 @@ use quorate_sql_types::{Result, SqlError, SqlState};
 use super::prepared::PreparedStatements;
 use super::{Phase, Session};
 use crate::environment::Environment;
+use crate::supervision::Supervision;
 use crate::{Interrupt, Service, Status};
 
 /// An authenticated client.
@@ -79,6 +80,7 @@ impl Session {
         let connection = service.store.connect(visitor).await?;
         Ok(Self {
             environment: Environment::new(service, connection, role, login, Arc::clone(&interrupt)),
+            supervision: Supervision::new(service, &interrupt),
             interrupt,
             phase: Phase::Ready,
             status: Status::Idle,

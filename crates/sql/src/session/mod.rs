@@ -40,6 +40,7 @@ pub(crate) use self::temporary::remove_abandoned_schemas;
 use self::transaction::Block;
 use crate::environment::Environment;
 use crate::settings::{REPORTED, Values};
+use crate::supervision::Supervision;
 use crate::{Cause, Client, Interrupt, Response, Status};
 
 /// When a timeout expires.
@@ -55,6 +56,7 @@ pub struct Deadline {
 pub struct Session {
     pub(crate) environment: Environment,
     interrupt: Arc<Interrupt>,
+    supervision: Arc<Supervision>,
     phase: Phase,
     status: Status,
     /// Present from the first request of a transaction to its end.

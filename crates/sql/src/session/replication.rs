@@ -33,8 +33,8 @@ impl Session {
         self.admit(None)?;
         self.enter_transaction();
         self.report_command(text);
-        let (tag, interrupt) = (command.tag(), Arc::clone(&self.interrupt));
-        let result = interrupt.guard(None, pin!(self.run_command(command, client))).await;
+        let (tag, supervision) = (command.tag(), Arc::clone(&self.supervision));
+        let result = supervision.run(None, pin!(self.run_command(command, client))).await;
         self.environment.connection.activity().stream = None;
         result?;
         self.commit_if_implicit().await?;

@@ -2,16 +2,17 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
-use quorate_sql_exec::yield_now;
+use quorate_sql_parser::Parsed;
 use quorate_sql_replication::Command;
+use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, SqlError};
 
 use super::statement::{Invocation, Outcome, Place};
-use super::{Phase, Session};
+use super::{Deadline, Phase, Session};
 use crate::cache::{Key, Source};
 use crate::environment::StepState;
-use crate::interrupt::Timer;
 use crate::service::count;
 use crate::{Cause, Client, Named, Request, Response};
 
@@ -87,7 +88,7 @@ impl Session {
         {
             return self.guarded(Step::Statement(&source, Place::Alone), client).await;
         }
-        let mut parsed = self.environment.service.parse(&text)?;
+        let mut parsed = self.parse_text(&text)?;
         let Some(last) = parsed.pop() else {
             client.send(Response::Empty);
             return self.guarded(Step::Request(Request::Sync), client).await;
@@ -111,16 +112,27 @@ impl Session {
 
     async fn guarded(&mut self, step: Step<'_>, client: &mut dyn Client) -> Result<()> {
         self.enter_transaction();
-        let timeout_ms = self.environment.settings.current.timeouts.statement;
-        let timer = self.deadline(timeout_ms, Cause::StatementTimeout).map(|deadline| Timer {
-            elapsed: self.environment.service.sleep(deadline.after),
-            cause: deadline.cause,
-        });
-        let interrupt = Arc::clone(&self.interrupt);
-        let result = interrupt.guard(timer, pin!(self.take_step(step, client))).await;
+        let (supervision, deadline) = (Arc::clone(&self.supervision), self.step_deadline());
+        let result = supervision.run(deadline, pin!(self.take_step(step, client))).await;
         self.send_warnings(client);
         self.environment.step = StepState::default();
         result
+    }
+
+    /// As in PostgreSQL, parsing a text counts towards the timeout of its first statement.
+    fn step_deadline(&self) -> Option<Deadline> {
+        let parsing_ms = self.environment.step.parsing_time.as_millis() as u64;
+        let timeout_ms = self.environment.settings.current.timeouts.statement;
+        self.deadline(timeout_ms.map(|ms| ms.saturating_sub(parsing_ms)), Cause::StatementTimeout)
+    }
+
+    fn parse_text(&mut self, text: &str) -> Result<Vec<Parsed>> {
+        let (service, deadline) = (&self.environment.service, self.step_deadline());
+        let began = deadline.map(|_| service.platform.clock());
+        let parsed = self.supervision.compute(deadline, || service.parse(text))?;
+        self.environment.step.parsing_time =
+            began.map_or(Duration::ZERO, |began| service.platform.clock().saturating_sub(began));
+        Ok(parsed)
     }
 
     pub(super) fn send_warnings(&mut self, client: &mut dyn Client) {

@@ -4,10 +4,11 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::vec;
 
-use quorate_sql_exec::{BufferPosition, Execution, RowBuffer, yield_now};
+use quorate_sql_exec::{BufferPosition, Execution, RowBuffer};
 use quorate_sql_plan::{Command, Plan, ResultColumn};
 use quorate_sql_schema::Row;
 use quorate_sql_store::Suspended;
+use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, Type, Typmod};
 
 use super::Session;

@@ -8,10 +8,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Either, select};
-use quorate_sql_exec::yield_now;
 use quorate_sql_feed::{Event, Feed, Options, Start};
 use quorate_sql_replication::{OutputOptions, Selection, Sender, SenderSettings};
 use quorate_sql_store::{Lsn, SlotUse};
+use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, SqlError, Timestamp};
 
 use super::Session;

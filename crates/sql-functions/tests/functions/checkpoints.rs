@@ -1,0 +1,231 @@
+//! A cancel takes effect at the next checkpoint, so no function may compute for long without one.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use quorate_sql_functions::{
+    CastContext, Function, FunctionKind, find_cast, resolve_function, resolve_operator,
+};
+use quorate_sql_types::work::{self, Supervisor, Upcoming};
+use quorate_sql_types::{
+    FormatSettings, Result, SqlError, SqlState, Type, Typmod, VALUE_BYTES_MAX, Value, text,
+};
+
+/// Arguments have this part of the largest size, which keeps the test short.
+const DIVISOR: usize = 8;
+const BYTES: usize = VALUE_BYTES_MAX / DIVISOR;
+/// A linear pass of this length takes 0.8 s for the largest value.
+const GAP_MAX: Duration = Duration::from_millis(800 / DIVISOR as u64);
+/// Calls that have passed checkpoints for this long are cancelled.
+const CALL_MAX: Duration = Duration::from_millis(150);
+
+/// Texts that are repeated to a large one: letters, patterns, digits, and what needs escapes.
+const TEXT_UNITS: &[&str] = &["a", "é\u{301}ﷺ,", "9", " ", "%s_", "\\'\"\u{1}", "(a|b).", "DD "];
+/// The words that select the work of a function. Other small texts are `a`.
+const OPTIONS: &[(&str, &[&str])] = &[
+    ("encode", &["hex", "escape", "base64"]),
+    ("decode", &["hex", "escape", "base64"]),
+    ("normalize", &["NFC", "NFKD"]),
+    ("is_normalized", &["NFC"]),
+    ("digest", &["sha512"]),
+    ("hmac", &["sha512"]),
+    ("convert_from", &["utf8"]),
+    ("convert_to", &["utf8"]),
+    ("regexp_replace", &["a", "g"]),
+    ("regexp_matches", &["g"]),
+];
+
+/// Unlike a clock, this ignores other load on the machine.
+fn processor_time() -> Duration {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the call only writes `time`.
+    assert_eq!(unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &mut time) }, 0);
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
+
+struct Stopwatch {
+    began: Duration,
+    laps: Mutex<Laps>,
+}
+
+struct Laps {
+    last_checkpoint: Duration,
+    longest_gap: Duration,
+}
+
+impl Supervisor for Stopwatch {
+    fn check(&self, _: Upcoming) -> Result<()> {
+        let (mut laps, now) = (self.laps.lock().unwrap(), processor_time());
+        laps.longest_gap = laps.longest_gap.max(now - laps.last_checkpoint);
+        laps.last_checkpoint = now;
+        if now - self.began > CALL_MAX {
+            return Err(SqlError::new(SqlState::QUERY_CANCELED, "cancelled"));
+        }
+        Ok(())
+    }
+}
+
+/// Includes the time from a cancel to the return.
+fn longest_gap(call: impl FnOnce()) -> Duration {
+    let began = processor_time();
+    let laps = Mutex::new(Laps { last_checkpoint: began, longest_gap: Duration::ZERO });
+    let stopwatch = Arc::new(Stopwatch { began, laps });
+    let _ = work::supervise(Arc::<Stopwatch>::clone(&stopwatch), call);
+    let _ = stopwatch.check(Upcoming::default());
+    stopwatch.laps.lock().unwrap().longest_gap
+}
+
+fn parse(text: &str, ty: Type) -> Option<Value> {
+    text::input(text, ty, Typmod::NONE, &FormatSettings::default()).ok()
+}
+
+fn repeated(unit: &str) -> String {
+    unit.repeat(BYTES / unit.len())
+}
+
+fn large_values() -> BTreeMap<Type, Vec<Value>> {
+    let (count, nines) = (BYTES / 64, "9".repeat(131_000));
+    let shuffled = || (0..count).map(|number| number * 7919 % count);
+    let list = |item: &dyn Fn(usize) -> String| Vec::from_iter(shuffled().map(item)).join(",");
+    let texts = TEXT_UNITS.iter().map(|unit| repeated(unit));
+    let documents = [
+        format!("[{}]", list(&|number| number.to_string())),
+        format!("{{{}}}", list(&|number| format!("\"{number}\":null"))),
+        format!("\"{}\"", repeated("\\u0001")),
+        format!("[{}]", vec![nines.as_str(); BYTES / nines.len()].join(",")),
+    ];
+    let paths = ["$.**.keyvalue()", "$[*] * 2 == $[*]", "$[*].abs()", "$.** like_regex \"(.*)x\""];
+    let numbers = [nines.clone(), format!("1.{}", "3".repeat(16_000)), "5999.5".into()];
+    let integers = || vec!["32177".to_owned(), BYTES.to_string(), format!("-{BYTES}")];
+    let inputs = [
+        (Type::TEXT, Vec::from_iter(texts.clone().chain(documents.clone()))),
+        (Type::BPCHAR, vec![repeated(" "), repeated("é")]),
+        (Type::BYTEA, vec![repeated("a"), repeated("é")]),
+        (Type::NUMERIC, numbers.into()),
+        (Type::INT4, integers()),
+        (Type::INT8, integers()),
+        (Type::JSON, documents.to_vec()),
+        (Type::JSONB, documents.into()),
+        (Type::JSONPATH, paths.map(String::from).into()),
+        (Type::TEXT_ARRAY, vec![format!("{{{}}}", list(&|number| number.to_string()))]),
+        (Type::INT4_ARRAY, vec![format!("{{{}}}", list(&|number| number.to_string()))]),
+    ];
+    let values = |ty, texts: Vec<String>| {
+        Vec::from_iter(texts.iter().map(|text| parse(text, ty).expect("the samples are valid")))
+    };
+    inputs.into_iter().map(|(ty, texts)| (ty, values(ty, texts))).collect()
+}
+
+fn small_value(ty: Type, word: &str) -> Value {
+    let texts = [word, "2", "t", "{2}", "$", "2024-01-02 03:04:05", "::1", &"f".repeat(32)];
+    texts.iter().find_map(|text| parse(text, ty)).unwrap_or_default()
+}
+
+/// Each large value in each place, alone and with large values in all other places.
+fn argument_lists(
+    name: &str,
+    types: &[Type],
+    large: &BTreeMap<Type, Vec<Value>>,
+) -> Vec<Vec<Value>> {
+    let words =
+        OPTIONS.iter().find(|(function, _)| *function == name).map_or(&["a"][..], |it| it.1);
+    let mut lists = Vec::new();
+    for word in words {
+        let small = Vec::from_iter(types.iter().map(|ty| small_value(*ty, word)));
+        for (place, ty) in types.iter().enumerate() {
+            for value in large.get(ty).into_iter().flatten() {
+                lists.push_mut(small.clone())[place] = value.clone();
+            }
+        }
+    }
+    if types.iter().filter(|ty| large.contains_key(ty)).count() > 1 {
+        lists.extend((0..TEXT_UNITS.len() / 2).map(|round| {
+            let value = |(place, ty): (usize, &Type)| match large.get(ty) {
+                Some(values) => values[(round + place * (round / 2)) % values.len()].clone(),
+                None => small_value(*ty, "a"),
+            };
+            types.iter().enumerate().map(value).collect()
+        }));
+    }
+    lists
+}
+
+/// The executor has a checkpoint between two rows.
+fn call(function: Function, arguments: &[Value]) -> Result<()> {
+    let context = &mut FormatSettings::default();
+    match function.kind() {
+        FunctionKind::Scalar => function.call(arguments, context).map(drop),
+        FunctionKind::SetReturning => {
+            function.rows(arguments, context)?.take(2).try_for_each(|row| {
+                work::spend(usize::MAX);
+                row.map(drop)
+            })
+        }
+        FunctionKind::Aggregate => {
+            let mut state = function.aggregate()?;
+            for _ in 0..2 {
+                state.update(arguments, context)?;
+                work::spend(usize::MAX);
+            }
+            state.finish().map(drop)
+        }
+        FunctionKind::Effect(_) | FunctionKind::Window(_) => Ok(()),
+    }
+}
+
+fn describe(arguments: &[Value]) -> String {
+    let start = |value: &Value| match value {
+        Value::Array(array) => format!("{} elements", array.elements().len()),
+        _ => {
+            let text = text::to_string(value, Type::TEXT, &FormatSettings::default());
+            text.unwrap_or_default().chars().take(12).collect()
+        }
+    };
+    format!("{:?}", Vec::from_iter(arguments.iter().map(start)))
+}
+
+#[test]
+#[ignore = "needs an optimised build"]
+fn every_function_and_cast_reaches_checkpoints_with_large_arguments() {
+    let (large, mut faults, mut tested) = (large_values(), BTreeMap::new(), 0);
+    let mut measure = |subject: &str, arguments: &[Value], work: &dyn Fn()| {
+        // The first call can be slow because its memory is new.
+        if longest_gap(work) > GAP_MAX
+            && let gap = longest_gap(work)
+            && gap > GAP_MAX
+        {
+            faults.insert(subject.to_owned(), format!("{gap:?} for {}", describe(arguments)));
+        }
+    };
+    for line in include_str!("../../postgres/signatures.txt").lines() {
+        let fields = Vec::from_iter(line.split(';'));
+        let types = fields[1].split_terminator(' ').map(|name| match name {
+            "anyarray" | "anycompatiblearray" => Some(Type::TEXT_ARRAY),
+            "any" | "anyelement" | "anynonarray" | "anycompatible" => Some(Type::TEXT),
+            _ => Type::from_name(name),
+        });
+        let Some(types) = types.collect::<Option<Vec<_>>>() else { continue };
+        let resolved = resolve_function(fields[0], &types).or_else(|error| match types[..] {
+            [left, right] => resolve_operator(fields[0], Some(left), right),
+            [only] => resolve_operator(fields[0], None, only),
+            _ => Err(error),
+        });
+        let Ok(resolved) = resolved else { continue };
+        tested += 1;
+        for arguments in argument_lists(fields[0], &resolved.arguments, &large) {
+            let subject = format!("{}({})", fields[0], fields[1]);
+            measure(&subject, &arguments, &|| drop(call(resolved.function, &arguments)));
+        }
+    }
+    for (source, values) in &large {
+        let casts =
+            Type::ALL.iter().filter_map(|to| find_cast(*source, *to, CastContext::Explicit));
+        for (cast, value) in casts.flat_map(|cast| values.iter().map(move |value| (cast, value))) {
+            let apply = || drop(cast.apply(value.clone(), &FormatSettings::default()));
+            measure(&format!("{cast:?}"), std::slice::from_ref(value), &apply);
+        }
+    }
+    assert!(faults.is_empty(), "{faults:#?}");
+    assert!(tested > 1000, "only {tested} signatures have an implementation");
+}

@@ -1,0 +1,53 @@
+use std::sync::{Arc, Mutex};
+
+use quorate_sql_types::work::{self, Supervisor, Upcoming};
+use quorate_sql_types::{Result, SqlError, SqlState};
+
+const MANY_STEPS: usize = 1 << 20;
+
+struct Cancels;
+
+impl Supervisor for Cancels {
+    fn check(&self, _: Upcoming) -> Result<()> {
+        Err(SqlError::new(SqlState::QUERY_CANCELED, "cancelled"))
+    }
+}
+
+#[test]
+fn a_supervisor_ends_only_its_own_long_work() {
+    assert_eq!(work::supervise(Arc::new(Cancels), || work::spend(10)), Ok(()));
+    let endless = work::supervise(Arc::new(Cancels), || (0_u64..).for_each(|_| work::spend(1)));
+    assert_eq!(endless.unwrap_err().code, SqlState::QUERY_CANCELED);
+    work::spend(MANY_STEPS);
+}
+
+#[test]
+fn work_under_a_lock_ends_only_after_the_lock() {
+    let shared = Mutex::new(0);
+    let ended = work::supervise(Arc::new(Cancels), || {
+        for _ in 0..2 {
+            let mut count = work::lock(&shared);
+            work::spend(MANY_STEPS);
+            *count += 1;
+            drop(count);
+            work::spend(MANY_STEPS);
+        }
+    });
+    assert!(ended.is_err());
+    assert_eq!(*work::lock(&shared), 1);
+}
+
+#[test]
+fn limited_work_has_its_own_steps_and_ignores_the_supervisor() {
+    let results = work::supervise(Arc::new(Cancels), || {
+        let mut steps_left = 2 * MANY_STEPS + 1;
+        [(); 3].map(|()| work::within_steps(&mut steps_left, || work::spend(MANY_STEPS)))
+    });
+    assert_eq!(results, Ok([Some(()), Some(()), None]));
+}
+
+#[test]
+#[should_panic = "a bug"]
+fn a_panic_stays_a_panic() {
+    let _ = work::supervise(Arc::new(Cancels), || panic!("a bug"));
+}
