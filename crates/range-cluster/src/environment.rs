@@ -48,6 +48,10 @@ impl Environment for NodeEnvironment {
         self.0.runtime.spawn(task);
     }
 
+    fn run_aside(&self, work: &mut dyn FnMut()) {
+        self.0.runtime.run_aside(work);
+    }
+
     fn timestamp(&self) -> Task<Result<Timestamp, Unavailable>> {
         self.0.timestamp().boxed()
     }

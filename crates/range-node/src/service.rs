@@ -170,8 +170,7 @@ fn open(shared: &Shared, file: &NodeFile) -> Result<Opened, NodeError> {
     let thread_count = flags.client_threads.try_into().ok();
     let runtime = tasks::start_threads(thread_count).map_err(NodeError::Threads)?;
     let (sender, receiver) = mpsc::unbounded_channel();
-    let handle = runtime.handle().clone();
-    let tasks = Arc::new(Tasks { handle, epoch: Instant::now(), events: Events(sender) });
+    let tasks = Arc::new(Tasks::new(runtime.handle().clone(), Events(sender)));
     let Started { core, workers, node } = quorate_range_cluster::start(
         &setup,
         flags.cluster_config(file.required_level()),

@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use quorate_range_txn::Task;
 use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 
 use crate::driver::{Event, Events};
@@ -14,11 +15,26 @@ use crate::driver::{Event, Events};
 pub(crate) const THREADS_MAX: usize = 256;
 /// SQL recurses over its expressions. Only the pages that are used take memory.
 const STACK_BYTES: usize = 256 << 20;
+/// Each statement that computes without a pause keeps a thread. If the pool had no further one, the
+/// tasks of a worker would wait for such a statement. So this exceeds any number of sessions.
+const SPARE_THREADS_MAX: usize = 1 << 16;
+/// Long programs of scans that may run at once, also with fewer workers. One scan reads this many
+/// ranges at a time.
+const LONG_PROGRAMS_MIN: usize = 4;
 
 pub(crate) struct Tasks {
     pub(crate) handle: Handle,
     pub(crate) epoch: Instant,
     pub(crate) events: Events,
+    /// One permit for each call of `run_aside` that may begin.
+    long_programs: Semaphore,
+}
+
+impl Tasks {
+    pub(crate) fn new(handle: Handle, events: Events) -> Self {
+        let long_programs = Semaphore::new(handle.metrics().num_workers().max(LONG_PROGRAMS_MIN));
+        Self { handle, epoch: Instant::now(), events, long_programs }
+    }
 }
 
 /// The cores that the machine and the cgroup allow.
@@ -31,6 +47,7 @@ pub(crate) fn start_threads(count: Option<NonZeroU16>) -> io::Result<Runtime> {
     let threads = count.map_or(cores().min(THREADS_MAX), |it| it.get().into());
     Builder::new_multi_thread()
         .worker_threads(threads)
+        .max_blocking_threads(SPARE_THREADS_MAX)
         .thread_name("tasks")
         .thread_stack_size(STACK_BYTES)
         .enable_all()
@@ -63,6 +80,12 @@ impl quorate_range_cluster::Runtime for Tasks {
 
     fn spawn(&self, task: Task<()>) {
         self.handle.spawn(task);
+    }
+
+    fn run_aside(&self, work: &mut dyn FnMut()) {
+        if let Ok(_permit) = self.long_programs.try_acquire() {
+            tokio::task::block_in_place(work);
+        }
     }
 
     fn wake(&self) {

@@ -30,6 +30,12 @@ pub trait Environment: Send + Sync + 'static {
     /// Runs a task to its end.
     fn spawn(&self, task: Task<()>);
 
+    /// Calls long work, while the other tasks of this thread continue on another. Does nothing if
+    /// the node already runs much such work. Unlike the other methods, it blocks.
+    fn run_aside(&self, work: &mut dyn FnMut()) {
+        work();
+    }
+
     /// A unique timestamp above all that were handed out anywhere before this call. Calls on one
     /// node get rising timestamps in call order. Fails after 3 s without a quorum.
     fn timestamp(&self) -> Task<Result<Timestamp, Unavailable>>;

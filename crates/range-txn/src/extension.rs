@@ -14,10 +14,19 @@ pub trait Extension: Send + Sync {
     fn answer(self: Arc<Self>, message: Bytes) -> Task<Option<Bytes>>;
 
     /// Loads a program for one page of a scan. With `None`, the reader gets the rows themselves.
-    fn reducer(&self, program: &[u8]) -> Option<Box<dyn Reducer>>;
+    fn reducer(&self, program: &[u8], effort: Effort) -> Option<Box<dyn Reducer>>;
 
     /// The transactions that an [`ExternalWait`](crate::ExternalWait) waits for on this node.
     fn blockers(&self, lock: &[u8], waiter: TransactionId, edges: Edges) -> Vec<TransactionId>;
+}
+
+/// How long a program may compute for one request. Beyond that, it must give up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effort {
+    /// A few milliseconds, because other requests wait for the thread.
+    Brief,
+    /// A fraction of a second, on a thread of its own.
+    Long,
 }
 
 /// A program that runs on one page of a scan.

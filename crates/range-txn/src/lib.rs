@@ -27,7 +27,7 @@ pub use environment::{
     Deposed, Environment, Leadership, ProposeError, RangeView, Task, Unreachable, Urgency,
 };
 pub use error::{Conflict, Error, Limit};
-pub use extension::{Edges, Extension, Reducer};
+pub use extension::{Edges, Effort, Extension, Reducer};
 pub use leader::{LockTable, MovedLock, Ticket};
 pub use message::{Request, Response};
 pub use quorate_range_mvcc::{

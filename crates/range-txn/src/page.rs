@@ -2,17 +2,17 @@
 
 use quorate_range_mvcc::{Query, Survey, TransactionMeta};
 
-use crate::RangeView;
 use crate::message::{Failure, Reply};
 use crate::node::Node;
 use crate::writers::Fates;
+use crate::{Effort, RangeView};
 
 /// The reply, or the transactions whose fates the reader must learn first.
 pub(crate) type Attempt = Result<Reply, Vec<TransactionMeta>>;
 
 impl Node {
-    /// Passes the rows through the program. If that fails, or its output exceeds a page, the reply
-    /// has the rows.
+    /// Passes the rows through the program. If that fails or takes too long, or if its output exceeds
+    /// a page, the reply has the rows.
     pub(crate) fn read_page(
         &self,
         view: &RangeView,
@@ -25,19 +25,33 @@ impl Node {
             return Ok(self.stored(view.store().read(query, fates, survey))?.map(Reply::Page));
         };
         let (keys_max, bytes_max) = (self.config.page_keys_max, self.config.page_bytes_max);
-        if let Some(mut reducer) = self.extension().and_then(|it| it.reducer(program)) {
-            let unused = survey.clone();
+        let unused = survey.clone();
+        let mut reduce = |effort| {
+            let reducer = self.extension().and_then(|extension| extension.reducer(program, effort));
+            let Some(mut reducer) = reducer else { return Ok(None) };
+            *survey = unused.clone();
             let page = view.store().stream(query, fates, survey, &mut |row| reducer.add(row));
-            let stopped_at = match self.stored(page)? {
-                Ok(page) => page.stopped_at,
-                Err(unknown) => return Ok(Err(unknown)),
-            };
-            if let Some(output) = reducer.finish().filter(|it| it.len() <= bytes_max) {
-                return Ok(Ok(Reply::Reduced { output, stopped_at }));
-            }
-            *survey = unused;
+            Ok::<_, Failure>(match self.stored(page)? {
+                Ok(page) => {
+                    let stopped_at = page.stopped_at;
+                    reducer.finish().map(|output| Ok(Reply::Reduced { output, stopped_at }))
+                }
+                Err(unknown) => Some(Err(unknown)),
+            })
+        };
+        // One page of a simple program is not worth a thread of its own.
+        let mut reduced = if query.keys_max <= keys_max { reduce(Effort::Brief) } else { Ok(None) };
+        if matches!(reduced, Ok(None)) {
+            self.environment.run_aside(&mut || reduced = reduce(Effort::Long));
         }
+        match reduced? {
+            Some(Ok(Reply::Reduced { output, .. })) if output.len() > bytes_max => {}
+            Some(attempt) => return Ok(attempt),
+            None => {}
+        }
+        *survey = unused;
         // The reader has expected little output, and may have asked for several pages at once.
+        let bytes_max = bytes_max.min(query.bytes_max);
         self.read_page(view, &Query { keys_max, bytes_max, ..query.clone() }, None, fates, survey)
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_range_placement::NodeNumber;
-use quorate_range_txn::{Edges, Extension, Reducer, Task, TransactionId};
+use quorate_range_txn::{Edges, Effort, Extension, Reducer, Task, TransactionId};
 use quorate_sql_schema::TableLock;
 use quorate_sql_types::Oid;
 use serde::{Deserialize, Serialize};
@@ -112,8 +112,8 @@ impl Extension for Shared {
         })
     }
 
-    fn reducer(&self, program: &[u8]) -> Option<Box<dyn Reducer>> {
-        Some(Box::new(PushedReader::load(self.services.evaluator, program).ok()?))
+    fn reducer(&self, program: &[u8], effort: Effort) -> Option<Box<dyn Reducer>> {
+        Some(Box::new(PushedReader::load(self.services.evaluator, program, effort).ok()?))
     }
 
     fn blockers(&self, lock: &[u8], waiter: TransactionId, edges: Edges) -> Vec<TransactionId> {

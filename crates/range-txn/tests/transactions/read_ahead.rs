@@ -37,7 +37,7 @@ impl Extension for Join {
         unreachable!("no test asks")
     }
 
-    fn reducer(&self, _: &[u8]) -> Option<Box<dyn Reducer>> {
+    fn reducer(&self, _: &[u8], _: quorate_range_txn::Effort) -> Option<Box<dyn Reducer>> {
         Some(Box::new(Self::default()))
     }
 

@@ -5,11 +5,16 @@ use std::mem;
 use bytes::Bytes;
 use quorate_range_txn as txn;
 use quorate_sql_schema::{Evaluator, Program, Pushed, Row};
-use quorate_sql_types::{Result, Value, codec};
+use quorate_sql_types::{Result, Value, codec, work};
 use serde::{Deserialize, Serialize};
 
 use crate::format::record;
 use crate::format::row::{Handle, Projection};
+
+/// The steps of a program for a brief request: about 3 ms, which suffices for a simple filter.
+const BRIEF_STEPS_MAX: usize = 60_000;
+/// The same for a long request. No client can cancel it, so it must end by itself.
+const LONG_STEPS_MAX: usize = 2_000_000;
 
 /// All that a range needs to do the work of a scan.
 #[derive(Serialize, Deserialize)]
@@ -59,6 +64,7 @@ impl Reader {
     /// Stops after `limit` results, so that a later row cannot fail the statement.
     pub(super) fn read(&mut self, page: &[txn::Row], limit: usize) -> Result<Vec<Row>> {
         for stored in page {
+            work::read(stored.value.len());
             self.add(stored.to_ref())?;
             if self.results.len() >= limit {
                 break;
@@ -109,19 +115,28 @@ impl Reader {
 /// becomes the number of its values, and the values.
 pub(crate) struct PushedReader {
     reader: Reader,
-    /// The client's node then runs the program itself, and reports the error.
+    steps_left: usize,
+    /// The client's node then runs the program itself, where it can fail or be cancelled.
     has_failed: bool,
 }
 
 impl PushedReader {
-    pub(crate) fn load(evaluator: Evaluator, recipe: &[u8]) -> Result<Self> {
-        Ok(Self { reader: Reader::new(record::decode(recipe)?, evaluator), has_failed: false })
+    pub(crate) fn load(evaluator: Evaluator, recipe: &[u8], effort: txn::Effort) -> Result<Self> {
+        let steps_left = match effort {
+            txn::Effort::Brief => BRIEF_STEPS_MAX,
+            txn::Effort::Long => LONG_STEPS_MAX,
+        };
+        let reader = Reader::new(record::decode(recipe)?, evaluator);
+        Ok(Self { reader, steps_left, has_failed: false })
     }
 }
 
 impl txn::Reducer for PushedReader {
     fn add(&mut self, row: txn::RowRef<'_>) {
-        self.has_failed = self.has_failed || self.reader.add(row).is_err();
+        if !self.has_failed {
+            let added = work::within_steps(&mut self.steps_left, || self.reader.add(row));
+            self.has_failed = !matches!(added, Some(Ok(())));
+        }
     }
 
     fn finish(mut self: Box<Self>) -> Option<Bytes> {
