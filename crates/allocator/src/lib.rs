@@ -1,10 +1,60 @@
 #![doc = include_str!("../README.md")]
 
+use std::alloc::{GlobalAlloc, Layout};
+use std::cell::Cell;
 use std::thread;
 use std::time::Duration;
 
+use mimalloc::MiMalloc;
+
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: Counting = Counting;
+
+thread_local! {
+    /// It has no destructor, so using it never allocates.
+    static BALANCE: Cell<isize> = const { Cell::new(0) };
+}
+
+/// mimalloc, with a balance for each thread.
+struct Counting;
+
+#[inline]
+fn count(bytes: isize) {
+    BALANCE.set(BALANCE.get().wrapping_add(bytes));
+}
+
+// SAFETY: each method passes its arguments and its caller's promises on to mimalloc.
+unsafe impl GlobalAlloc for Counting {
+    #[inline]
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        count(layout.size().cast_signed());
+        unsafe { MiMalloc.alloc(layout) }
+    }
+
+    #[inline]
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        count(layout.size().cast_signed());
+        unsafe { MiMalloc.alloc_zeroed(layout) }
+    }
+
+    #[inline]
+    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
+        count(-layout.size().cast_signed());
+        unsafe { MiMalloc.dealloc(pointer, layout) }
+    }
+
+    #[inline]
+    unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
+        count(new_size.cast_signed() - layout.size().cast_signed());
+        unsafe { MiMalloc.realloc(pointer, layout, new_size) }
+    }
+}
+
+/// The bytes that the calling thread has allocated, less those that it has freed. Threads free each
+/// other's memory, so only the difference across one piece of work has a meaning.
+pub fn thread_bytes() -> isize {
+    BALANCE.get()
+}
 
 /// mimalloc's default `purge_delay`: it keeps freed memory for reuse at least this long.
 const PURGE_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,10 +1,12 @@
 //! The command line, and the settings that follow from it.
 
 use std::path::PathBuf;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use clap::{Args, value_parser};
 use quorate_net::tls::{TlsClient, TlsOptions, TlsSide};
+use quorate_process::limits::{cgroup_memory, read_text};
 use quorate_process::units::{parse_duration, parse_size};
 use quorate_range_placement::{FormatLevel, Release};
 
@@ -17,6 +19,9 @@ pub(crate) const PEER_ADDRESS: &str = "127.0.0.1:5480";
 /// These two limits bound the size of a handshake.
 pub(crate) const FOUNDERS_MAX: usize = 64;
 const ZONE_BYTES_MAX: usize = 64;
+
+const MEMORY_BYTES_MIN: usize = 128 << 20;
+const MEMORY_BYTES_DEFAULT: usize = 1 << 30;
 
 /// The flags of `quorate sql start`.
 #[derive(Debug, Args)]
@@ -39,9 +44,9 @@ pub struct StartFlags {
     /// Name for nodes that may fail together, such as a rack. Replicas spread over zones.
     #[arg(long, value_name = "NAME", value_parser = zone)]
     pub(crate) zone: Option<String>,
-    /// Memory budget of the node, at least 128MiB.
-    #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = memory)]
-    pub(crate) memory: usize,
+    /// Memory of the node, at least 128MiB [default: 1GiB, or half the limit of a smaller cgroup].
+    #[arg(long, value_name = "SIZE", value_parser = memory)]
+    memory: Option<usize>,
     /// Threads that run statements, up to 256 (0: one for each core).
     #[arg(long, value_name = "COUNT", default_value_t = 0)]
     #[arg(value_parser = value_parser!(u16).range(..=THREADS_MAX as i64))]
@@ -149,6 +154,13 @@ impl Security {
 }
 
 impl StartFlags {
+    /// The value of `--memory`. The default is fixed at the first call.
+    pub(crate) fn memory(&self) -> usize {
+        static DEFAULT: LazyLock<usize> =
+            LazyLock::new(|| default_memory(cgroup_memory(&read_text)));
+        self.memory.unwrap_or_else(|| *DEFAULT)
+    }
+
     pub(crate) fn advertised(&self) -> &Address {
         self.advertise_address.as_ref().unwrap_or(&self.peer_address)
     }
@@ -233,7 +245,13 @@ fn size(text: &str) -> Result<u64, &'static str> {
 
 fn memory(text: &str) -> Result<usize, &'static str> {
     let bytes = usize::try_from(size(text)?).ok();
-    bytes.filter(|&bytes| bytes >= 128 << 20).ok_or("a node needs at least 128MiB")
+    bytes.filter(|&bytes| bytes >= MEMORY_BYTES_MIN).ok_or("a node needs at least 128MiB")
+}
+
+/// The other half of a cgroup is for the system's cache of the node's files.
+fn default_memory(cgroup_bytes: Option<u64>) -> usize {
+    let half = cgroup_bytes.and_then(|bytes| usize::try_from(bytes / 2).ok());
+    half.unwrap_or(usize::MAX).clamp(MEMORY_BYTES_MIN, MEMORY_BYTES_DEFAULT)
 }
 
 fn range_size(text: &str) -> Result<u64, &'static str> {
@@ -256,6 +274,12 @@ mod tests {
     use clap::Parser;
 
     use super::*;
+
+    #[test]
+    fn the_default_memory_respects_a_smaller_cgroup() {
+        let limits = [None, Some(u64::MAX), Some(2 << 30), Some(1 << 30), Some(200 << 20)];
+        assert_eq!(limits.map(|limit| default_memory(limit) >> 20), [1024, 1024, 1024, 512, 128]);
+    }
 
     #[derive(Parser)]
     struct Line {

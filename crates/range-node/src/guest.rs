@@ -122,7 +122,7 @@ impl Premises {
 
     /// The budget of the whole node.
     pub fn memory_bytes(&self) -> usize {
-        self.0.memory
+        self.0.memory()
     }
 
     /// The files that the whole process may have open.
@@ -153,10 +153,14 @@ impl Premises {
         server.transpose().map_err(|error| GuestError(error.into()))
     }
 
-    /// Whether the disk has half as much again as its reserve, so that temporary files may grow.
-    pub fn has_spare_space(&self) -> bool {
+    /// The space for temporary files. They leave the disk half as much again as its reserve, so that
+    /// no query brings the node to refuse all writes.
+    pub fn spare_bytes(&self) -> u64 {
         let disk = quorate_disk::Space::of(self.directory()).ok().filter(|disk| disk.total > 0);
-        disk.is_none_or(|disk| disk.free / 3 * 2 > space::reserve(self.0.disk_reserve, disk))
+        disk.map_or(u64::MAX, |disk| {
+            let reserve = space::reserve(self.0.disk_reserve, disk);
+            disk.free.saturating_sub(reserve.saturating_add(reserve / 2))
+        })
     }
 }
 

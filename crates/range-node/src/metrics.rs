@@ -73,7 +73,7 @@ impl MetricsPage {
         self.gauge("ready", "1 if /readyz succeeds, else 0", reasons.is_empty());
         let help = "1 while the disk or threads of this node stall, or have just done so, else 0";
         self.gauge("sick", help, state.node().is_some_and(|node| node.sickness().is_some()));
-        self.gauge("memory_budget_bytes", "The value of --memory", flags.memory);
+        self.gauge("memory_budget_bytes", "The value of --memory", flags.memory());
         let help = "Attempts to open the data again after a full disk, damage or a recovery";
         self.counter("reopenings", help, state.reopenings);
         let help = "1 while the data is damaged and the cluster cannot replace it, else 0";

@@ -162,7 +162,7 @@ fn open(shared: &Shared, file: &NodeFile) -> Result<Opened, NodeError> {
         roster: Roster::clone(&roster),
         config: quorate_range_host::Config {
             apply_threads: apply_threads(),
-            ..quorate_range_host::Config::new(flags.memory)
+            ..quorate_range_host::Config::new(flags.memory())
         },
     };
     directory.furnish(file, &setup)?;
@@ -179,7 +179,7 @@ fn open(shared: &Shared, file: &NodeFile) -> Result<Opened, NodeError> {
     Ok(Opened {
         roster,
         node,
-        driver: Driver::new(core, watch, receiver, flags.memory / UNSENT_SHARE),
+        driver: Driver::new(core, watch, receiver, flags.memory() / UNSENT_SHARE),
         lanes: Lanes::start(workers, &tasks.events).map_err(NodeError::Threads)?,
         tasks,
         threads: TaskThreads(Some(runtime)),

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_sql_plan::{Command, ExplainOptions, Measured, Plan, Timing};
+use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::Row;
 use quorate_sql_types::{FormatContext, Result, Value};
 
-use crate::memory::row_size;
 use crate::operator::{Cursor, Demand, common};
 use crate::run::{Run, State};
-use crate::{BATCH_BYTES_MAX, BATCH_ROWS_MAX, Context};
+use crate::{BATCH_ROWS_MAX, Context};
 
 /// A running statement. After an error, or if one of its futures is dropped, it must not be used
 /// again, and its statement must be rolled back.
@@ -18,6 +18,8 @@ pub struct Execution {
     plan: Arc<Plan>,
     state: State,
     root: Cursor,
+    /// That of the last batch, which the caller keeps until it asks for the next.
+    batch_memory: Reservation,
     progress: Progress,
     demand: Demand,
 }
@@ -33,7 +35,8 @@ impl Execution {
     /// `parameters` has a value for each of the plan's parameter types.
     pub fn new(plan: Arc<Plan>, parameters: Vec<Value>) -> Self {
         let state = State::new(&plan, parameters);
-        Self { plan, state, root: Cursor::default(), progress: Progress::New, demand: Demand::All }
+        let (root, batch_memory) = Default::default();
+        Self { plan, state, root, batch_memory, progress: Progress::New, demand: Demand::All }
     }
 
     /// Like [`Self::new`], and measures each operator for [`Self::explain`].
@@ -52,6 +55,7 @@ impl Execution {
 
     /// The next rows, at least one, or `None` at the end. The first call makes all changes.
     pub async fn next(&mut self, context: &mut Context<'_>) -> Result<Option<Vec<Row>>> {
+        self.batch_memory = Reservation::default();
         if self.progress == Progress::Done {
             return Ok(None);
         }
@@ -70,14 +74,14 @@ impl Execution {
             // A row must not wait for the next one.
             self.demand = Demand::Likely(1);
         }
-        let (mut rows, mut bytes) = (Vec::new(), 0);
-        while rows.len() < self.demand.batch_rows() && bytes < BATCH_BYTES_MAX {
+        let (mut rows, memory) = (Vec::new(), &mut self.batch_memory);
+        while rows.len() < self.demand.batch_rows() && !memory.is_full_batch(run.host.share()) {
             if !run.pull(&plan.main.root, &mut self.root, self.demand.less(rows.len())).await? {
                 self.progress = Progress::Done;
                 break;
             }
             let row = run.values(&plan.main.outputs).await?;
-            bytes += row_size(&row);
+            memory.grow(row_size(&row), run.host.share())?;
             rows.push(row);
         }
         if runs_changes {

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use quorate_sql_functions::FunctionContext;
-use quorate_sql_schema::{Pending, Row, Storage, TemporaryFile, VirtualScan};
-use quorate_sql_types::{Oid, Result, Value};
+use quorate_sql_resources::{Reservation, Share};
+use quorate_sql_schema::{Pending, Row, Storage, VirtualScan};
+use quorate_sql_types::{Oid, Value};
 
-use crate::{MemoryPool, SequenceValues};
+use crate::SequenceValues;
 
 /// The surroundings of one call to an [`Execution`](crate::Execution).
 pub struct Context<'a> {
@@ -48,14 +49,16 @@ pub trait Host: FunctionContext + Send {
     /// What `currval` and `lastval` return in this session.
     fn sequences(&mut self) -> &mut SequenceValues;
 
-    /// Creates an empty file.
-    fn temporary_file(&mut self) -> Result<Box<dyn TemporaryFile>>;
-
     /// The bytes that one operator may hold before it spills.
     fn work_mem(&self) -> usize;
 
-    /// The memory that all statements of the node share.
-    fn memory(&self) -> &MemoryPool;
+    /// The session's part of the node's memory and temporary files.
+    fn share(&self) -> &Share;
+
+    /// Whether an operator with this memory should move its rows to a file.
+    fn should_spill(&self, memory: &Reservation) -> bool {
+        memory.bytes() > self.work_mem() || memory.should_shrink(self.share())
+    }
 }
 
 /// The rows of a feed.

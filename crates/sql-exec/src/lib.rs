@@ -4,7 +4,6 @@
 mod effect;
 mod execution;
 mod host;
-mod memory;
 mod operator;
 mod program;
 mod run;
@@ -14,10 +13,8 @@ mod subquery;
 pub use effect::SequenceValues;
 pub use execution::Execution;
 pub use host::{Context, Host, RowStream};
-pub use memory::MemoryPool;
 pub use program::{SentProgram, load_program};
 pub use quorate_sql_plan::ExplainOptions;
-pub use quorate_sql_schema::TemporaryFile;
 pub use spill::{BufferPosition, RowBuffer};
 
 /// A fixed seed keeps executions deterministic.
@@ -25,5 +22,3 @@ type Hasher = foldhash::quality::FixedState;
 
 /// The most rows in a batch, for the client or for the storage.
 const BATCH_ROWS_MAX: usize = 1_024;
-/// A batch also ends when its rows take this much memory.
-const BATCH_BYTES_MAX: usize = 1 << 20;

@@ -7,12 +7,12 @@ use quorate_sql_functions::Effect;
 use quorate_sql_plan::expr::{Evaluator, Expr, Request, Stop, Var, Vars, Wanted, check_row_size};
 use quorate_sql_plan::tree::Definition;
 use quorate_sql_plan::{Measured, Plan};
+use quorate_sql_resources::Reservation;
 use quorate_sql_schema::{KeySpan, Pending, Row, Storage};
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Oid, Result, Value};
 
 use crate::Host;
-use crate::memory::Reservation;
 use crate::operator::common::CommonRows;
 use crate::spill::{RowTable, Sorter};
 use crate::subquery::Remembered;
@@ -21,7 +21,7 @@ use crate::subquery::Remembered;
 const STEPS_PER_YIELD: usize = 20_000;
 /// Passing a row on costs about this many simple operations.
 pub(crate) const ROW_STEPS: usize = 8;
-/// A computed value of this size is charged to the pool while a variable holds it.
+/// A computed value of this size is charged to the session while a variable holds it.
 const LARGE_VALUE_BYTES: usize = 4 << 10;
 
 /// The state of a statement that outlives a restart of any operator.
@@ -51,7 +51,7 @@ pub(crate) struct State {
     pub(crate) drawn: BTreeMap<Oid, vec::IntoIter<i64>>,
     /// The rest of a batch of COPY.
     pub(crate) fed: vec::IntoIter<Row>,
-    /// For each variable, the largest value that was computed for it.
+    /// For each variable, the last large value that was computed for it.
     large_values: BTreeMap<Var, Reservation>,
 }
 
@@ -142,7 +142,7 @@ impl Run<'_> {
         self.state.parameters.truncate(self.plan.parameters.len());
         for list in &self.plan.lists {
             let mut value = self.value(list).await?;
-            self.state.lists_memory.grow(value.memory_size(), self.host)?;
+            self.state.lists_memory.grow(value.memory_size(), self.host.share())?;
             if let Some(array) = value.as_array() {
                 // Unlike a plain sort, the sorter yields.
                 let mut sorter = Sorter::by_first(1);
@@ -236,11 +236,11 @@ impl Run<'_> {
             let value = self.value(expr).await?;
             let bytes = if expr.args.is_empty() { 0 } else { value.memory_size() };
             if bytes >= LARGE_VALUE_BYTES {
-                self.state.large_values.entry(*var).or_default().resize(
-                    usize::MAX,
-                    bytes,
-                    self.host,
-                )?;
+                self.state
+                    .large_values
+                    .entry(*var)
+                    .or_default()
+                    .resize(bytes, self.host.share())?;
             }
             self.state.row.set(*var, value);
         }

@@ -2,9 +2,9 @@
 
 use quorate_sql_plan::expr::SubqueryRef;
 use quorate_sql_plan::{SubqueryKind, Tree};
+use quorate_sql_resources::Reservation;
 use quorate_sql_types::{ARRAY_ELEMENTS_MAX, Array, Result, SqlError, SqlState, Value};
 
-use crate::memory::Reservation;
 use crate::operator::{Cursor, Demand};
 use crate::run::Run;
 
@@ -42,7 +42,7 @@ impl Run<'_> {
             }
         };
         let mut memory = Reservation::default();
-        memory.grow(result.memory_size(), self.host)?;
+        memory.grow(result.memory_size(), self.host.share())?;
         self.state.subqueries.insert(
             reference.id,
             Remembered { arguments, result: result.clone(), _memory: memory },
@@ -68,7 +68,7 @@ impl Run<'_> {
             (Cursor::default(), Reservation::default(), Vec::new());
         while self.pull(&tree.root, &mut cursor, Demand::All).await? {
             let element = self.value(&tree.outputs[0]).await?;
-            memory.grow(element.memory_size(), self.host)?;
+            memory.grow(element.memory_size(), self.host.share())?;
             if elements.len() == ARRAY_ELEMENTS_MAX {
                 let message =
                     format!("array size exceeds the maximum allowed ({ARRAY_ELEMENTS_MAX})");

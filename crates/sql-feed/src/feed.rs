@@ -189,7 +189,7 @@ impl Reader {
             let catalog = self.shared.store.catalog_after(&self.schema.catalog, &ddl)?;
             self.change_schema(Schema::new(catalog, &self.selector), at).await?;
         }
-        let rows = Transaction::read(&mut window, at, &self.schema, &self.shared.files).await?;
+        let rows = Transaction::read(&mut window, at, &self.schema, &self.shared.share).await?;
         if !self.queue.is_empty() || !rows.is_empty() {
             self.queue.push_front(Event::Begin { at, catalog: Arc::clone(&self.schema.catalog) });
             self.transaction = Some(rows);

@@ -17,4 +17,3 @@ pub use event::{Event, Options, Selector, Start};
 pub use feed::Feed;
 pub use notify::{Listener, Notifier, NotifierStats};
 pub use service::{FeedStats, Feeds};
-pub use sorter::Files;

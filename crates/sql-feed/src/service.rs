@@ -5,13 +5,14 @@ use std::sync::{Arc, Mutex};
 
 use quorate_range_placement::Timestamp;
 use quorate_range_txn::Error;
+use quorate_sql_resources::Share;
 use quorate_sql_schema::Catalog;
 use quorate_sql_store::Store;
 use quorate_sql_types::work::{self, Locked};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use crate::recent::Recent;
-use crate::{Feed, Files, Options};
+use crate::{Feed, Options};
 
 /// Milliseconds before a feed asks an unavailable range again.
 const RETRY_MS: u64 = 200;
@@ -22,7 +23,7 @@ pub struct Feeds(pub(crate) Arc<Shared>);
 
 pub(crate) struct Shared {
     pub(crate) store: Store,
-    pub(crate) files: Files,
+    pub(crate) share: Share,
     recent: Mutex<Recent>,
     pub(crate) rows: AtomicU64,
     pub(crate) own_reads: AtomicU64,
@@ -47,10 +48,10 @@ pub struct FeedStats {
 }
 
 impl Feeds {
-    /// Large transactions and backlogs are sorted in these files.
-    pub fn new(store: Store, files: Files) -> Self {
+    /// Large transactions and backlogs are sorted within this share.
+    pub fn new(store: Store, share: Share) -> Self {
         let (recent, rows, own_reads, expired) = Default::default();
-        Self(Arc::new(Shared { store, files, recent, rows, own_reads, expired }))
+        Self(Arc::new(Shared { store, share, recent, rows, own_reads, expired }))
     }
 
     /// Opens a feed. It checks no rights, and takes no locks.

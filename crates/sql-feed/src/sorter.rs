@@ -1,27 +1,21 @@
 //! Sorts any number of changes in bounded memory.
 //!
 //! A full buffer becomes a sorted *run* in the file of level 0. A full level merges into one run of
-//! the next, and gives its file back. The files never outlive the process, so they have no version.
+//! the next, and gives its file back. In a file, each change is two records: its rank, and its body.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::mem::take;
 use std::ops::Range;
-use std::sync::Arc;
 
 use quorate_range_txn::KeyChange;
-use quorate_sql_schema::TemporaryFile;
+use quorate_sql_resources::{Reservation, Share, SpillFile, SpillReader};
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, SqlError};
 
-const BUFFER_BYTES: usize = 1 << 20;
 const RUNS_PER_LEVEL: usize = 32;
-const WRITE_BYTES: usize = 64 << 10;
-const READ_BYTES: usize = 8 << 10;
-/// In a file, each change follows its rank and its length.
-const HEADER_BYTES: usize = size_of::<Rank>() + size_of::<u64>();
-
-/// Creates temporary files.
-pub type Files = Arc<dyn Fn() -> Result<Box<dyn TemporaryFile>> + Send + Sync>;
+/// A merge lets other tasks run after this many bytes.
+const BYTES_PER_YIELD: u64 = 64 << 10;
 
 /// The key of the sort. Equal ranks come in any order.
 pub(crate) type Rank = [u64; 4];
@@ -37,74 +31,71 @@ pub(crate) fn memory_size(change: &KeyChange) -> usize {
 }
 
 pub(crate) struct Sorter {
-    files: Files,
+    share: Share,
     buffer: Vec<Ranked>,
-    buffer_bytes: usize,
-    levels: Vec<Option<Level>>,
+    memory: Reservation,
+    levels: Vec<Level>,
 }
 
+#[derive(Default)]
 struct Level {
-    file: Box<dyn TemporaryFile>,
+    file: SpillFile,
     runs: Vec<Range<u64>>,
 }
 
 impl Sorter {
-    pub(crate) fn new(files: &Files) -> Self {
-        Self { files: Arc::clone(files), buffer: Vec::new(), buffer_bytes: 0, levels: Vec::new() }
+    pub(crate) fn new(share: &Share) -> Self {
+        let (buffer, memory, levels) = Default::default();
+        Self { share: share.clone(), buffer, memory, levels }
     }
 
     pub(crate) async fn push(&mut self, rank: Rank, change: KeyChange) -> Result<()> {
-        if self.buffer_bytes >= BUFFER_BYTES {
+        if self.memory.is_full_batch(&self.share) {
             Box::pin(self.spill()).await?;
         }
-        self.buffer_bytes += memory_size(&change);
+        self.memory.record(self.memory.bytes() + memory_size(&change), &self.share);
         self.buffer.push(Ranked { rank, change });
         Ok(())
     }
 
     async fn spill(&mut self) -> Result<()> {
-        self.buffer_bytes = 0;
-        let mut run = Sorted::new(std::mem::take(&mut self.buffer), Vec::new())?;
+        let mut run = Sorted::new(take(&mut self.buffer), take(&mut self.memory), Vec::new())?;
         for depth in 0.. {
             if depth == self.levels.len() {
-                self.levels.push(None);
+                self.levels.push(Level::default());
             }
-            let mut level = match self.levels[depth].take() {
-                Some(level) => level,
-                None => Level { file: (self.files)()?, runs: Vec::new() },
-            };
-            level.append(run).await?;
+            let level = &mut self.levels[depth];
+            level.append(run, &self.share).await?;
             if level.runs.len() < RUNS_PER_LEVEL {
-                self.levels[depth] = Some(level);
                 break;
             }
-            run = Sorted::new(Vec::new(), vec![level])?;
+            run = Sorted::new(Vec::new(), Reservation::default(), vec![take(level)])?;
         }
         Ok(())
     }
 
-    pub(crate) fn finish(self) -> Result<Sorted> {
-        Sorted::new(self.buffer, self.levels.into_iter().flatten().collect())
+    pub(crate) fn finish(mut self) -> Result<Sorted> {
+        self.levels.retain(|level| !level.runs.is_empty());
+        Sorted::new(self.buffer, self.memory, self.levels)
     }
 }
 
 impl Level {
-    async fn append(&mut self, mut run: Sorted) -> Result<()> {
-        let start = self.runs.last().map_or(0, |last| last.end);
-        let (mut end, mut pending) = (start, Vec::new());
+    async fn append(&mut self, mut run: Sorted, share: &Share) -> Result<()> {
+        let start = self.file.end();
+        let mut yielded_at = start;
         while let Some(Ranked { rank, change: KeyChange { key, at, old, new } }) = run.next()? {
-            let body = postcard::to_extend(&(key, at, old, new), Vec::new());
-            let body = body.expect("postcard encodes our types");
-            pending.extend(rank.into_iter().chain([body.len() as u64]).flat_map(u64::to_le_bytes));
-            pending.extend(body);
-            if pending.len() >= WRITE_BYTES || run.peek().is_none() {
-                self.file.append(&pending)?;
-                end += pending.len() as u64;
-                pending.clear();
+            self.file.push(share, |out| out.extend(rank.into_iter().flat_map(u64::to_le_bytes)))?;
+            self.file.push(share, |out| {
+                *out =
+                    postcard::to_extend(&(key, at, old, new), take(out)).expect("it is plain data");
+            })?;
+            if self.file.end() - yielded_at >= BYTES_PER_YIELD {
+                yielded_at = self.file.end();
                 yield_now().await;
             }
         }
-        self.runs.push(start..end);
+        self.runs.push(start..self.file.end());
         Ok(())
     }
 }
@@ -114,6 +105,7 @@ impl Level {
 pub(crate) struct Sorted {
     /// Descending.
     buffer: Vec<Ranked>,
+    _memory: Reservation,
     levels: Vec<Level>,
     runs: Vec<RunReader>,
     heads: BinaryHeap<Reverse<Head>>,
@@ -124,26 +116,26 @@ pub(crate) struct Sorted {
 struct Head {
     rank: Rank,
     run: usize,
-    length: usize,
 }
 
 struct RunReader {
     level: usize,
-    unread: Range<u64>,
-    /// Ends with the first unread bytes, from `used` on.
-    ahead: Vec<u8>,
-    used: usize,
+    reader: SpillReader,
+    end: u64,
 }
 
 impl Sorted {
-    fn new(mut buffer: Vec<Ranked>, levels: Vec<Level>) -> Result<Self> {
+    fn new(mut buffer: Vec<Ranked>, memory: Reservation, levels: Vec<Level>) -> Result<Self> {
         buffer.sort_unstable_by_key(|it| Reverse(it.rank));
         let mut runs = Vec::new();
         for (level, Level { runs: ranges, .. }) in levels.iter().enumerate() {
-            let reader = |unread| RunReader { level, unread, ahead: Vec::new(), used: 0 };
-            runs.extend(ranges.iter().cloned().map(reader));
+            runs.extend(ranges.iter().map(|range| RunReader {
+                level,
+                reader: SpillReader::at(range.start),
+                end: range.end,
+            }));
         }
-        let mut sorted = Self { buffer, levels, runs, heads: BinaryHeap::new() };
+        let mut sorted = Self { buffer, _memory: memory, levels, runs, heads: BinaryHeap::new() };
         (0..sorted.runs.len()).try_for_each(|run| sorted.read_head(run)).map(|()| sorted)
     }
 
@@ -156,8 +148,8 @@ impl Sorted {
         if self.buffer.last().map(|it| it.rank) == self.peek() {
             return Ok(self.buffer.pop());
         }
-        let Reverse(Head { rank, run, length }) = self.heads.pop().expect("a file has the least");
-        let body = postcard::from_bytes(self.take(run, length)?);
+        let Reverse(Head { rank, run }) = self.heads.pop().expect("a file has the least");
+        let body = postcard::from_bytes(self.read(run)?);
         let (key, at, old, new) = body.map_err(|_| damaged())?;
         self.read_head(run)?;
         Ok(Some(Ranked { rank, change: KeyChange { key, at, old, new } }))
@@ -173,29 +165,20 @@ impl Sorted {
     }
 
     fn read_head(&mut self, run: usize) -> Result<()> {
-        if self.runs[run].unread.is_empty() {
-            self.runs[run].ahead = Vec::new();
+        let RunReader { reader, end, .. } = &mut self.runs[run];
+        if reader.offset == *end {
+            // This frees its memory.
+            *reader = SpillReader::at(*end);
             return Ok(());
         }
-        let (words, _) = self.take(run, HEADER_BYTES)?.as_chunks();
-        let [rank @ .., length]: [u64; 5] = std::array::from_fn(|at| u64::from_le_bytes(words[at]));
-        self.heads.push(Reverse(Head { rank, run, length: length as usize }));
+        let words: [_; 4] = self.read(run)?.as_chunks().0.try_into().map_err(|_| damaged())?;
+        self.heads.push(Reverse(Head { rank: words.map(u64::from_le_bytes), run }));
         Ok(())
     }
 
-    fn take(&mut self, run: usize, length: usize) -> Result<&[u8]> {
-        let RunReader { level, unread, ahead, used } = &mut self.runs[run];
-        let rest = unread.end - unread.start;
-        if length as u64 > rest {
-            return Err(damaged());
-        }
-        if ahead.len() - *used < length {
-            (*ahead, *used) = (vec![0; rest.min(length.max(READ_BYTES) as u64) as usize], 0);
-            self.levels[*level].file.read_at(unread.start, ahead)?;
-        }
-        unread.start += length as u64;
-        *used += length;
-        Ok(&ahead[*used - length..*used])
+    fn read(&mut self, run: usize) -> Result<&[u8]> {
+        let RunReader { level, reader, .. } = &mut self.runs[run];
+        self.levels[*level].file.read(reader)
     }
 }
 
@@ -206,32 +189,21 @@ fn damaged() -> SqlError {
 #[cfg(test)]
 mod tests {
     use std::pin::pin;
+    use std::sync::Arc;
 
     use futures_util::FutureExt as _;
     use quorate_range_placement::Timestamp;
+    use quorate_sql_resources::{Account, Budget, FilesInMemory};
 
     use super::*;
-
-    struct Memory(Vec<u8>);
-
-    impl TemporaryFile for Memory {
-        fn append(&mut self, bytes: &[u8]) -> Result<()> {
-            self.0.extend_from_slice(bytes);
-            Ok(())
-        }
-
-        fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> Result<()> {
-            buffer.copy_from_slice(&self.0[offset as usize..][..buffer.len()]);
-            Ok(())
-        }
-    }
 
     #[test]
     fn changes_of_all_sizes_return_in_order_from_several_levels() {
         const COUNT: u64 = 4001;
         let value = |number| Some(vec![number as u8; number as usize * 31 % 20_000].into());
-        let files: Files = Arc::new(|| Ok(Box::new(Memory(Vec::new()))));
-        let mut sorter = Sorter::new(&files);
+        let budget =
+            Budget { sessions_max: 1, share_bytes: 4 << 20, common_bytes: 0, files_max: 8 };
+        let mut sorter = Sorter::new(&Account::new(budget, Arc::new(FilesInMemory)).open_share());
         for number in (0..COUNT).map(|step| step * 1237 % COUNT) {
             let change =
                 KeyChange { key: "k".into(), at: Timestamp(number), old: None, new: value(number) };

@@ -10,15 +10,16 @@ use std::sync::Arc;
 
 use quorate_range_placement::Timestamp;
 use quorate_range_txn::KeyChange;
+use quorate_sql_resources::Share;
 use quorate_sql_schema::{Index, IndexKind, Table};
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, Value};
 
+use crate::Event;
 use crate::feed::STEPS_PER_YIELD;
 use crate::schema::{Followed, Schema};
 use crate::sorter::{Ranked, Sorted, Sorter};
 use crate::window::{RowVersions, Window};
-use crate::{Event, Files};
 
 /// If updates take this many keys, every key counts as taken.
 const TAKEN_KEYS_MAX: usize = 32_768;
@@ -50,9 +51,9 @@ impl Transaction {
         window: &mut Window,
         at: Timestamp,
         schema: &Schema,
-        files: &Files,
+        share: &Share,
     ) -> Result<Self> {
-        let (mut sorter, mut taken, mut number) = (Sorter::new(files), BTreeMap::new(), 0);
+        let (mut sorter, mut taken, mut number) = (Sorter::new(share), BTreeMap::new(), 0);
         while let Some(RowVersions { change, has_new_key }) = window.next_row(at)? {
             number += 1;
             if number % STEPS_PER_YIELD == 0 {

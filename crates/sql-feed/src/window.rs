@@ -94,7 +94,7 @@ struct Gatherer<'a> {
 
 impl Gatherer<'_> {
     async fn gather(&mut self, schema: &Schema, selector: &Selector) -> Result<Sorted> {
-        let [mut ddl, mut all] = [(); 2].map(|()| Sorter::new(&self.shared.files));
+        let [mut ddl, mut all] = [(); 2].map(|()| Sorter::new(&self.shared.share));
         if self.period.after == self.period.until {
             return all.finish();
         }

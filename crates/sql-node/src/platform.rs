@@ -8,26 +8,23 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant, SystemTime};
 
 use quorate_range_node::Premises;
-use quorate_sql::{Platform, TemporaryFile};
+use quorate_sql::Platform;
+use quorate_sql_resources::{TemporaryFile, TemporaryStorage};
 use quorate_sql_types::work::Upcoming;
 use quorate_sql_types::{Result, SqlError, SqlState};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// A temporary file checks the free space each time it has grown by this much.
-const SPACE_CHECK_BYTES: usize = 1 << 20;
+use crate::ThreadBytes;
 
 pub(crate) struct System {
     premises: Premises,
     started: Instant,
     is_closing: AtomicBool,
-    /// One permit for each temporary file that may still be opened.
-    files: Arc<Semaphore>,
+    thread_bytes: ThreadBytes,
 }
 
 impl System {
-    pub(crate) fn new(premises: Premises, temporary_files_max: usize) -> Self {
-        let files = Arc::new(Semaphore::new(temporary_files_max.min(Semaphore::MAX_PERMITS)));
-        Self { premises, started: Instant::now(), is_closing: AtomicBool::new(false), files }
+    pub(crate) fn new(premises: Premises, thread_bytes: ThreadBytes) -> Self {
+        Self { premises, started: Instant::now(), is_closing: AtomicBool::new(false), thread_bytes }
     }
 }
 
@@ -38,14 +35,6 @@ impl Drop for CloseOnDrop {
     fn drop(&mut self) {
         self.0.is_closing.store(true, Relaxed);
     }
-}
-
-/// Has no name, so nothing remains after a crash.
-struct SpillFile {
-    file: File,
-    premises: Premises,
-    unchecked_bytes: usize,
-    _permit: OwnedSemaphorePermit,
 }
 
 impl Platform for System {
@@ -69,40 +58,38 @@ impl Platform for System {
         self.is_closing.load(Relaxed)
     }
 
-    fn temporary_file(&self) -> Result<Box<dyn TemporaryFile>> {
-        let permit = Arc::clone(&self.files).try_acquire_owned().map_err(|_| {
-            SqlError::new(SqlState::INSUFFICIENT_RESOURCES, "the node has too many temporary files")
-                .with_hint(
-                    "Close some cursors, or raise work_mem or the node's limit of open files.",
-                )
-        })?;
-        let file =
-            tempfile::tempfile_in(self.premises.directory()).map_err(|error| failed(&error))?;
-        let premises = self.premises.clone();
-        Ok(Box::new(SpillFile {
-            file,
-            premises,
-            unchecked_bytes: SPACE_CHECK_BYTES,
-            _permit: permit,
-        }))
+    fn thread_bytes(&self) -> isize {
+        (self.thread_bytes)()
+    }
+
+    fn temporary_storage(&self) -> Arc<dyn TemporaryStorage> {
+        Arc::new(DataDirectory(self.premises.clone()))
     }
 }
 
-impl TemporaryFile for SpillFile {
+struct DataDirectory(Premises);
+
+/// Has no name, so nothing remains after a crash.
+struct UnnamedFile(File);
+
+impl TemporaryStorage for DataDirectory {
+    fn create_file(&self) -> Result<Box<dyn TemporaryFile>> {
+        let file = tempfile::tempfile_in(self.0.directory()).map_err(|error| failed(&error))?;
+        Ok(Box::new(UnnamedFile(file)))
+    }
+
+    fn spare_bytes(&self) -> u64 {
+        self.0.spare_bytes()
+    }
+}
+
+impl TemporaryFile for UnnamedFile {
     fn append(&mut self, bytes: &[u8]) -> Result<()> {
-        self.unchecked_bytes += bytes.len();
-        if self.unchecked_bytes >= SPACE_CHECK_BYTES {
-            // One query must not bring the node to refuse all writes.
-            if !self.premises.has_spare_space() {
-                return Err(failed(&ErrorKind::StorageFull.into()));
-            }
-            self.unchecked_bytes = 0;
-        }
-        self.file.write_all(bytes).map_err(|error| failed(&error))
+        self.0.write_all(bytes).map_err(|error| failed(&error))
     }
 
     fn read_at(&mut self, offset: u64, bytes: &mut [u8]) -> Result<()> {
-        self.file.read_exact_at(bytes, offset).map_err(|error| failed(&error))
+        self.0.read_exact_at(bytes, offset).map_err(|error| failed(&error))
     }
 }
 

@@ -19,10 +19,12 @@ use quorate_range_txn::Task;
 use quorate_sql::{Limits, Password, Service};
 use quorate_sql_backup::{Agent, Health};
 use quorate_sql_console::{Console, Exposure};
+use quorate_sql_resources::Budget;
 use quorate_sql_store::KeyNames;
 use quorate_sql_wire::{FirstUser, PROTOCOL_NAME, Server, Settings};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::ThreadBytes;
 use crate::backups::health;
 use crate::descriptors::Descriptors;
 use crate::flags::PortFlags;
@@ -39,6 +41,7 @@ const PASSWORD_CHECK_PAUSE: Duration = Duration::from_secs(1);
 
 pub(crate) struct SqlPort {
     flags: PortFlags,
+    thread_bytes: ThreadBytes,
     open: OnceLock<Open>,
     serving: Mutex<Option<Serving>>,
     backups: Mutex<Weak<Agent>>,
@@ -54,8 +57,14 @@ struct Open {
 }
 
 impl SqlPort {
-    pub(crate) fn new(flags: PortFlags) -> Self {
-        Self { flags, open: OnceLock::new(), serving: Mutex::default(), backups: Mutex::default() }
+    pub(crate) fn new(flags: PortFlags, thread_bytes: ThreadBytes) -> Self {
+        Self {
+            flags,
+            thread_bytes,
+            open: OnceLock::new(),
+            serving: Mutex::default(),
+            backups: Mutex::default(),
+        }
     }
 
     fn opened(&self) -> &Open {
@@ -122,7 +131,7 @@ impl SqlPort {
             refuses_first_user,
             console: Arc::new(Console::new(server.authenticator(), exposure)),
             server,
-            limits: Limits { work_bytes: memory / 5, cache_bytes: memory / 32, connections_max },
+            limits: limits(memory, connections_max, descriptors),
             descriptors,
             premises,
         })
@@ -130,7 +139,8 @@ impl SqlPort {
 
     async fn accept(self: Arc<Self>, listener: Listener) {
         let Open { limits, descriptors, .. } = self.opened();
-        let places = Arc::new(Semaphore::new(limits.connections_max + descriptors.visitors_max));
+        let places =
+            Arc::new(Semaphore::new(limits.budget.sessions_max + descriptors.visitors_max));
         let failures = RateLimit::default();
         while let Ok(place) = Arc::clone(&places).acquire_owned().await {
             let socket = match next_socket(&listener).await {
@@ -161,6 +171,17 @@ impl SqlPort {
             drop(place);
         });
     }
+}
+
+/// The storage has its own limits, and takes the rest of the memory.
+fn limits(memory: usize, sessions_max: usize, descriptors: Descriptors) -> Limits {
+    let budget = Budget {
+        sessions_max,
+        share_bytes: memory / 8 / sessions_max,
+        common_bytes: memory / 8 * 3,
+        files_max: descriptors.temporary_files_max,
+    };
+    Limits { budget, cache_bytes: memory / 32 }
 }
 
 async fn next_socket(listener: &Listener) -> io::Result<TcpStream> {
@@ -225,7 +246,7 @@ impl Guest for SqlPort {
     fn run(self: Arc<Self>, node: Node) -> Task<()> {
         Box::pin(async move {
             let open = self.opened();
-            let system = System::new(open.premises.clone(), open.descriptors.temporary_files_max);
+            let system = System::new(open.premises.clone(), self.thread_bytes);
             let system = CloseOnDrop(Arc::new(system));
             let service = Service::start(node, Arc::<System>::clone(&system.0), open.limits);
             let agent = Agent::start(service.store().clone());
@@ -289,12 +310,19 @@ impl Guest for SqlPort {
         page.gauge(
             "sessions_max",
             "Sessions that --max-connections and the limit of open files permit",
-            self.opened().limits.connections_max,
+            self.opened().limits.budget.sessions_max,
         );
         let Some(service) = self.service() else {
             return;
         };
-        page.gauge("work_bytes", "Memory of sorts, joins and aggregates", service.work_bytes());
+        let account = service.account();
+        page.gauge(
+            "work_bytes",
+            "Memory that sessions hold for rows, statements and writes",
+            account.bytes(),
+        );
+        let help = "Files for rows that exceeded the memory";
+        page.counter("temporary_files", help, account.files_created());
         add_feed_metrics(&service, page);
         let slots = service.store().slot_figures();
         for (name, help, value) in [
@@ -311,7 +339,6 @@ impl Guest for SqlPort {
             ("errors", "Errors that sessions reported", &counters.errors),
             ("plans", "Plans that were made, and not found in a cache", &counters.plans),
             ("retries", "Statements that the node repeated after a failover", &counters.retries),
-            ("temporary_files", "Files for rows that exceeded the memory", &counters.files),
         ] {
             page.counter(name, help, counter.load(Relaxed));
         }

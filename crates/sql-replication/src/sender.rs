@@ -3,12 +3,13 @@
 use bytes::{BufMut as _, BytesMut};
 use quorate_range_placement::Timestamp;
 use quorate_sql_feed::Event;
+use quorate_sql_resources::Share;
 use quorate_sql_store::{Lsn, SlotProgress, StreamReport};
 use quorate_sql_types::{self as types, FormatSettings, Result, SqlError, SqlState};
 
 use crate::feedback::next_status;
 use crate::pgoutput::{self, Encoder};
-use crate::spool::{Files, Spool};
+use crate::spool::Spool;
 use crate::{Selection, position};
 
 /// How a stream begins.
@@ -27,8 +28,8 @@ pub struct SenderSettings {
     pub current: Lsn,
     /// The milliseconds for which the consumer may be silent.
     pub timeout_ms: Option<u64>,
-    /// Creates the file for a transaction of more than 1 MiB.
-    pub files: Files,
+    /// Holds the messages of a transaction, in memory or in a file.
+    pub share: Share,
 }
 
 /// Turns the events of a feed into the contents of `CopyData` messages. After an error, drop it.
@@ -58,9 +59,9 @@ struct Transaction {
 impl Sender {
     /// Its feed must begin at the position [`StreamReport::sent`].
     pub fn new(settings: SenderSettings) -> Self {
-        let SenderSettings { selection, is_binary, format, slot, requested, files, .. } = settings;
+        let SenderSettings { selection, is_binary, format, slot, requested, share, .. } = settings;
         Self {
-            encoder: Encoder::new(selection, is_binary, format, Spool::new(files)),
+            encoder: Encoder::new(selection, is_binary, format, Spool::new(share)),
             sending: None,
             report: StreamReport { sent: slot.needed.max(requested), ..StreamReport::default() },
             backlog_end: settings.current,

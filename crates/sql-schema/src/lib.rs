@@ -33,7 +33,7 @@ pub use relation::{ColumnRef, Relation, Sequence, View, VirtualScan, VirtualTabl
 pub use rules::{NamedRule, Rule};
 pub use storage::{
     Conflict, Cursor, Direction, Evaluator, KeySpan, Locked, Locking, Pending, Program, Pushed,
-    Reads, Row, RowChange, Scan, Storage, TemporaryFile,
+    Reads, Row, RowChange, Scan, Storage,
 };
 pub use stored::{Binding, ColumnName, Literal, StoredSql, TypeBinding};
 pub use table::{

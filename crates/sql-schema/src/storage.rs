@@ -211,15 +211,6 @@ pub trait Program: Send + Sync {
     fn finish(&mut self) -> Result<Vec<Row>>;
 }
 
-/// A file that disappears when it is dropped.
-pub trait TemporaryFile: Send + Sync {
-    /// Writes at the end.
-    fn append(&mut self, bytes: &[u8]) -> Result<()>;
-
-    /// Fills the buffer with bytes that were written before.
-    fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> Result<()>;
-}
-
 /// Why and how a statement locks rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Locking {

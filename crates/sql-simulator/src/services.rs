@@ -9,10 +9,12 @@ use std::time::Duration;
 use quorate_range_cluster::Runtime;
 use quorate_range_placement::NodeNumber;
 use quorate_range_simulator::{Cluster, Rng, Violation};
-use quorate_sql::{Limits, Platform, Service, TemporaryFile};
-use quorate_sql_types::Result;
+use quorate_sql::{Limits, Platform, Service};
+use quorate_sql_resources::{Budget, FilesInMemory, TemporaryStorage};
 
-const LIMITS: Limits = Limits { work_bytes: 64 << 20, cache_bytes: 1 << 20, connections_max: 100 };
+const BUDGET: Budget =
+    Budget { sessions_max: 100, share_bytes: 384 << 10, common_bytes: 96 << 20, files_max: 1000 };
+const LIMITS: Limits = Limits { budget: BUDGET, cache_bytes: 1 << 20 };
 
 pub(crate) type Checked<T = ()> = Result<T, Violation>;
 
@@ -58,21 +60,7 @@ impl Platform for Simulated {
         self.rng.lock().expect("no holder panics").number()
     }
 
-    fn temporary_file(&self) -> Result<Box<dyn TemporaryFile>> {
-        Ok(Box::new(MemoryFile(Vec::new())))
-    }
-}
-
-struct MemoryFile(Vec<u8>);
-
-impl TemporaryFile for MemoryFile {
-    fn append(&mut self, bytes: &[u8]) -> Result<()> {
-        self.0.extend_from_slice(bytes);
-        Ok(())
-    }
-
-    fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> Result<()> {
-        buffer.copy_from_slice(&self.0[offset as usize..][..buffer.len()]);
-        Ok(())
+    fn temporary_storage(&self) -> Arc<dyn TemporaryStorage> {
+        Arc::new(FilesInMemory)
     }
 }

@@ -73,7 +73,12 @@ impl SqlTransaction {
     /// # Errors
     /// 72000 before the kept history, and 22023 in the future.
     pub async fn import_snapshot(&mut self, at: Timestamp) -> Result<()> {
-        let probe = Self::new(Arc::clone(&self.shared), Isolation::RepeatableRead, self.user());
+        let probe = Self::new(
+            Arc::clone(&self.shared),
+            &self.share,
+            Isolation::RepeatableRead,
+            self.user(),
+        );
         probe.with_read_mode(ReadMode::At(at)).await?;
         self.inner.import_snapshot(at).await.map_err(|error| self.explain(error))
     }

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use quorate_sql_schema::{Catalog, Evaluator, Index, Row, Table, TemporaryFile};
+use quorate_sql_resources::Share;
+use quorate_sql_schema::{Catalog, Evaluator, Index, Row, Table};
 use quorate_sql_types::{
     EnumLabel, FormatContext, FormatSettings, Oid, Result, Type, Value, quote_identifier,
 };
@@ -13,12 +14,11 @@ pub struct Services {
     pub evaluator: Evaluator,
     /// Compiles the expressions and the predicate of an index.
     pub compiler: Compiler,
-    /// Creates a file for the pending checks of a large transaction.
-    pub files: Box<FileSource>,
+    /// The memory and files of transactions that belong to no session.
+    pub share: Share,
 }
 
 type Compiler = fn(&Catalog, &Table, &Index) -> Result<Arc<dyn IndexProgram>>;
-pub(crate) type FileSource = dyn Fn() -> Result<Box<dyn TemporaryFile>> + Send + Sync;
 
 /// Computes the keys of an index. The result depends only on the row.
 pub trait IndexProgram: Send + Sync {

@@ -95,7 +95,7 @@ impl Store {
 
     /// Begins a transaction with the rights of a role. That sends no message.
     pub fn begin(&self, isolation: Isolation, user: Oid) -> SqlTransaction {
-        SqlTransaction::new(self.shared.clone(), isolation, user)
+        SqlTransaction::new(self.shared.clone(), &self.shared.services.share, isolation, user)
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_range_placement::Timestamp;
 use quorate_range_txn::{self as txn, Conflict, Epoch, Isolation};
+use quorate_sql_resources::{Need, Reservation, Share};
 use quorate_sql_schema::{
     Catalog, CatalogVersion, Relation, RelationUse, StorageId, Table, ValidFrom, Wait,
 };
@@ -28,6 +29,8 @@ use crate::{Position, ReadMode};
 pub struct SqlTransaction {
     pub(crate) shared: Arc<Shared>,
     pub(crate) inner: txn::Transaction,
+    /// That of its session, or else of the node.
+    pub(crate) share: Share,
     pub(crate) locks: HeldLocks,
     pub(crate) session: Option<Arc<Session>>,
     /// Its advisory locks, oldest first.
@@ -105,10 +108,28 @@ pub struct Savepoint {
     growth: BTreeMap<StorageId, i64>,
 }
 
+/// Charges what a transaction keeps for its commit.
+struct Buffers {
+    share: Share,
+    memory: Reservation,
+}
+
+impl txn::Allowance for Buffers {
+    fn permits(&mut self, bytes: usize) -> bool {
+        self.memory.try_resize(bytes, Need::Speed, &self.share)
+    }
+}
+
 impl SqlTransaction {
-    pub(crate) fn new(shared: Arc<Shared>, isolation: Isolation, user: Oid) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>, share: &Share, isolation: Isolation, user: Oid) -> Self {
+        let mut inner = shared.node.transactions().begin(isolation);
+        inner.set_allowance(Box::new(Buffers {
+            share: share.clone(),
+            memory: Reservation::default(),
+        }));
         Self {
-            inner: shared.node.transactions().begin(isolation),
+            inner,
+            share: share.clone(),
             locks: HeldLocks::new(shared.clone()),
             session: None,
             holds: Vec::new(),

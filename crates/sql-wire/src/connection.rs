@@ -1,17 +1,15 @@
 //! Reads and writes one client's stream, within bounded memory.
 
 use std::pin::Pin;
-use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use quorate_net::tls::Stream;
 use quorate_sql::{Client, Pending, Request, Response};
+use quorate_sql_resources::Reservation;
 use quorate_sql_types::{Result, SqlError, SqlState};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
 
+use crate::admission::Admission;
 use crate::incoming::{Incoming, Input};
 use crate::outgoing::Output;
 use crate::startup::STARTUP_BYTES_MAX;
@@ -22,47 +20,46 @@ const READ_BYTES_MIN: usize = 1 << 10;
 const READ_BYTES: usize = 8 << 10;
 /// The queue at which a statement waits for the client.
 const OUTPUT_BYTES_MAX: usize = 32 << 10;
-/// A larger message needs room in the budget that all connections share.
+/// A larger message needs room in its session's share.
 const SMALL_BYTES_MAX: usize = 64 << 10;
-/// The holders of that room may wait for this session's locks, so its own wait must end.
-const ROOM_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Connection {
     pub(crate) stream: Stream,
     pub(crate) input: Input,
     pub(crate) output: Output,
-    /// One permit for each byte.
-    budget: Arc<Semaphore>,
-    room: Option<OwnedSemaphorePermit>,
-    /// Whether the message that has the room was passed on.
-    is_room_used: bool,
+    /// Present from the login on. Before it, all messages are small.
+    pub(crate) admission: Option<Admission>,
+    /// For the large message that is arriving.
+    room: Option<Reservation>,
+    /// For the last request, until the session asks for the next.
+    request_memory: Reservation,
 }
 
 impl Connection {
-    pub(crate) fn new(stream: Stream, budget: Arc<Semaphore>) -> Self {
+    pub(crate) fn new(stream: Stream) -> Self {
         let (input, output) = (Input::new(STARTUP_BYTES_MAX), Output::default());
-        Self { stream, input, output, budget, room: None, is_room_used: false }
+        let (admission, room, request_memory) = Default::default();
+        Self { stream, input, output, admission, room, request_memory }
     }
 
     /// Sends the queue before it waits. So the answers to a pipeline share one write.
     pub(crate) async fn receive(&mut self) -> Result<Incoming> {
-        if std::mem::take(&mut self.is_room_used) {
-            (self.input.buffer, self.room) = (BytesMut::from(&self.input.buffer[..]), None);
-        }
+        self.request_memory = Reservation::default();
         loop {
             if let Some(incoming) = self.input.next()? {
-                self.is_room_used = self.room.is_some();
+                if let (Some(room), Some(admission)) = (self.room.take(), &self.admission) {
+                    self.request_memory = admission.hand_over(room);
+                    self.input.buffer = BytesMut::from(&self.input.buffer[..]);
+                }
                 return Ok(incoming);
             }
             self.write_queue().await?;
             let large = self.input.announced_bytes().filter(|&bytes| bytes > SMALL_BYTES_MAX);
-            if let (Some(bytes), None) = (large, &self.room) {
-                let room = Arc::clone(&self.budget).acquire_many_owned(bytes as u32);
-                let Ok(Ok(room)) = timeout(ROOM_TIMEOUT, room).await else {
-                    let message = "the node is busy with too many large statements";
-                    return Ok(self.input.refuse(SqlError::new(SqlState::OUT_OF_MEMORY, message)));
-                };
-                self.room = Some(room);
+            if let (Some(bytes), None, Some(admission)) = (large, &self.room, &self.admission) {
+                match admission.await_room(bytes).await {
+                    Ok(room) => self.room = Some(room),
+                    Err(error) => return Ok(self.input.refuse(error)),
+                }
                 self.input.buffer.reserve(bytes + READ_BYTES);
             }
             self.read().await?;

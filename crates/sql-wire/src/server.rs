@@ -15,9 +15,9 @@ use quorate_sql::{Cause, Client as _, Login, Service, Session};
 use quorate_sql_types::{Result, SqlError, SqlState};
 use ring::digest::{SHA256, digest};
 use tokio::io::AsyncWriteExt as _;
-use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::admission::Admission;
 use crate::authentication::Authenticator;
 use crate::connection::Connection;
 use crate::incoming::Incoming;
@@ -46,7 +46,7 @@ pub struct Settings {
     pub first_user: FirstUser,
     /// Open sessions.
     pub connections_max: usize,
-    /// The size of a message, below 2 GiB. The large messages of all clients share twice as much.
+    /// The size of a message, below 2 GiB.
     pub message_bytes_max: usize,
 }
 
@@ -55,7 +55,6 @@ pub struct Server {
     settings: Settings,
     authenticator: Arc<Authenticator>,
     sessions: Registry,
-    large_messages: Arc<Semaphore>,
     is_draining: AtomicBool,
     warnings: RateLimit,
 }
@@ -72,7 +71,6 @@ impl Server {
         Self {
             authenticator: Arc::new(Authenticator::new(&settings.first_user)),
             sessions: Registry::default(),
-            large_messages: Arc::new(Semaphore::new(2 * settings.message_bytes_max)),
             is_draining: AtomicBool::new(false),
             warnings: RateLimit::default(),
             settings,
@@ -124,7 +122,7 @@ impl Server {
         let opening = startup::open(configure(&socket).map_err(lost)?, self.settings.tls.as_ref());
         let Opened { stream, certificate, packet } =
             timeout(LOGIN_TIMEOUT, Box::pin(opening)).await.map_err(lost)??;
-        let connection = Connection::new(stream, Arc::clone(&self.large_messages));
+        let connection = Connection::new(stream);
         let mut visitor = Visitor { connection, certificate };
         let admitted = Box::pin(self.admit(&mut visitor, packet, socket, service)).await;
         let connection = &mut visitor.connection;
@@ -181,6 +179,7 @@ impl Server {
         let key = SecretKey::Bytes(key.into());
         visitor.connection.output.push(&BackendKeyData::new(session.process_id(), key));
         visitor.connection.input.message_bytes_max = self.settings.message_bytes_max;
+        visitor.connection.admission = Some(Admission::of(&session));
         session.send_ready(&mut visitor.connection);
         Ok(Some((session, registration)))
     }
@@ -229,6 +228,7 @@ impl Server {
                 return Err(Cause::Shutdown.into());
             }
             let deadline = session.idle_deadline();
+            connection.admission.iter_mut().for_each(|admission| admission.follow(&session));
             let expired = async {
                 sleep(deadline?.after).await;
                 Some(deadline?.cause)

@@ -10,8 +10,6 @@ use quorate_sql_plan::Plan;
 use quorate_sql_schema::{CatalogVersion, SearchPath};
 use quorate_sql_types::Type;
 
-/// About the size of a syntax tree, for each byte of its text.
-const TREE_BYTES_PER_BYTE: usize = 24;
 /// Longer texts hold data, and seldom return.
 const TEXT_BYTES_MAX: usize = 16 << 10;
 /// The hashes of texts that were seen once.
@@ -25,6 +23,7 @@ pub(crate) struct Source {
     pub(crate) text: String,
     pub(crate) statement: Statement,
     pub(crate) declared: Declared,
+    tree_bytes: usize,
     planned: Mutex<Option<Planned>>,
     fingerprint: OnceLock<i64>,
 }
@@ -33,14 +32,21 @@ struct Planned {
     version: CatalogVersion,
     path: SearchPath,
     plan: Arc<Plan>,
+    bytes: usize,
 }
 
 impl Source {
-    pub(crate) fn new(text: String, statement: Statement, declared: Declared) -> Arc<Self> {
+    pub(crate) fn new(
+        text: String,
+        statement: Statement,
+        declared: Declared,
+        tree_bytes: usize,
+    ) -> Arc<Self> {
         Arc::new(Self {
             text,
             statement,
             declared,
+            tree_bytes,
             planned: Mutex::default(),
             fingerprint: OnceLock::new(),
         })
@@ -73,17 +79,27 @@ impl Source {
         Some(Arc::clone(&valid.plan))
     }
 
-    pub(crate) fn keep_plan(&self, version: CatalogVersion, path: &SearchPath, plan: &Arc<Plan>) {
+    pub(crate) fn keep_plan(
+        &self,
+        version: CatalogVersion,
+        path: &SearchPath,
+        plan: &Arc<Plan>,
+        bytes: usize,
+    ) {
         if plan.is_cacheable {
-            *lock(&self.planned) =
-                Some(Planned { version, path: path.clone(), plan: plan.clone() });
+            *lock(&self.planned) = Some(Planned {
+                version,
+                path: path.clone(),
+                plan: plan.clone(),
+                bytes: bytes.max(plan.size),
+            });
         }
     }
 
     /// About its size in memory.
     pub(crate) fn bytes(&self) -> usize {
-        let plan = lock(&self.planned).as_ref().map_or(0, |planned| planned.plan.size);
-        size_of::<Self>() + self.text.len() * TREE_BYTES_PER_BYTE + plan
+        let plan = lock(&self.planned).as_ref().map_or(0, |planned| planned.bytes);
+        size_of::<Self>() + self.text.len() + self.tree_bytes + plan
     }
 }
 

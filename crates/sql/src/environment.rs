@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use quorate_sql_bind::Scope;
 use quorate_sql_catalog::Viewer;
-use quorate_sql_exec::{Host, MemoryPool, RowStream, SequenceValues, TemporaryFile};
+use quorate_sql_exec::{Host, RowStream, SequenceValues};
 use quorate_sql_functions::{Fact, FunctionContext, SeededRandom, SettingScope};
 use quorate_sql_plan::ResultColumn;
+use quorate_sql_resources::{Reservation, Share};
 use quorate_sql_schema::{
     Catalog, Pending, Rights, Role, Row, SearchPath, Storage, StorageId, VirtualScan,
 };
@@ -19,12 +20,13 @@ use quorate_sql_types::{
 };
 
 use crate::channels::Channels;
-use crate::service::{Service, count};
+use crate::service::Service;
 use crate::settings::{Definition, SERVER_VERSION, Settings, Values};
 use crate::{Format, Formats, Interrupt, Login};
 
 pub(crate) struct Environment {
     pub(crate) service: Arc<Service>,
+    pub(crate) share: Share,
     pub(crate) login: Login,
     pub(crate) connection: Connection,
     pub(crate) slots: Slots,
@@ -55,6 +57,8 @@ pub(crate) struct Environment {
 pub(crate) struct StepState {
     /// Zero unless the session has a timeout, and the step is the first of a simple query.
     pub(crate) parsing_time: Duration,
+    /// The plans that it has made.
+    pub(crate) plan_memory: Reservation,
     pub(crate) warnings: Vec<Notice>,
     /// A rollback would not undo everything, so the session must not repeat the statement.
     pub(crate) has_lasting_effect: bool,
@@ -71,7 +75,7 @@ impl Environment {
         interrupt: Arc<Interrupt>,
     ) -> Self {
         let fixed = [
-            ("max_connections", service.limits.connections_max.to_string()),
+            ("max_connections", service.limits.budget.sessions_max.to_string()),
             ("max_replication_slots", SLOTS_MAX.to_string()),
             ("max_wal_senders", SLOTS_MAX.to_string()),
             ("quorate.node_id", service.store.node().process().node.to_string()),
@@ -79,6 +83,7 @@ impl Environment {
         let settings = Settings::new(Values::new(role.into(), fixed));
         let mut environment = Self {
             service: Arc::clone(service),
+            share: service.account.open_share(),
             authenticated: role.oid,
             slots: Slots::new(&service.store, &connection),
             drawn_id: None,
@@ -272,16 +277,11 @@ impl Host for Environment {
         &mut self.sequences
     }
 
-    fn temporary_file(&mut self) -> Result<Box<dyn TemporaryFile>> {
-        count(&self.service.counters.files);
-        self.service.platform.temporary_file()
-    }
-
     fn work_mem(&self) -> usize {
         self.settings.current.work_bytes
     }
 
-    fn memory(&self) -> &MemoryPool {
-        &self.service.memory
+    fn share(&self) -> &Share {
+        &self.share
     }
 }

@@ -76,6 +76,7 @@ pub struct Interrupt {
     is_raised: Arc<AtomicBool>,
     is_committing: AtomicBool,
     streams: AtomicUsize,
+    requests: AtomicUsize,
     waker: AtomicWaker,
 }
 
@@ -94,7 +95,13 @@ impl Interrupt {
         let mut strongest = self.lock();
         *strongest = strongest.max(Some(cause));
         self.is_raised.store(true, SeqCst);
+        self.requests.fetch_add(1, SeqCst);
         self.waker.wake();
+    }
+
+    /// How often it was raised. A wait outside any statement can watch this for a change.
+    pub fn requests(&self) -> usize {
+        self.requests.load(SeqCst)
     }
 
     /// Waits until the session must end. Only the session's own task may call this.
@@ -145,7 +152,11 @@ impl Interrupt {
 
     /// The cause for which the running step must end now.
     pub(crate) fn due_cause(&self) -> Option<Cause> {
-        self.cause().filter(|_| !self.is_committing.load(SeqCst))
+        self.cause().filter(|_| !self.is_committing())
+    }
+
+    pub(crate) fn is_committing(&self) -> bool {
+        self.is_committing.load(SeqCst)
     }
 
     pub(crate) fn wake_on_raise(&self, waker: &Waker) {

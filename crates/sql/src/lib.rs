@@ -25,7 +25,6 @@ pub use answer::Answer;
 pub use backups::{BackupKind, BackupProgress, Backups, Completion, ListedBackup, RestoreRequest};
 pub use interrupt::{Cause, Interrupt, StreamGuard};
 pub use protocol::{Bind, Client, Format, Formats, Named, Request, Response, Status};
-pub use quorate_sql_exec::TemporaryFile;
 pub use quorate_sql_plan::ResultColumn;
 pub use quorate_sql_schema::Pending;
 pub use service::{Counters, Limits, Password, Platform, Service};

@@ -9,9 +9,10 @@ use futures_util::future::{BoxFuture, Either, select};
 use quorate_range_cluster::Node;
 use quorate_range_placement::RangeId;
 use quorate_sql_constraints::compile_index;
-use quorate_sql_exec::{MemoryPool, TemporaryFile, load_program};
-use quorate_sql_feed::{Feeds, Files, Notifier};
+use quorate_sql_exec::load_program;
+use quorate_sql_feed::{Feeds, Notifier};
 use quorate_sql_parser::{Parsed, parse_within};
+use quorate_sql_resources::{Account, Budget, TemporaryStorage};
 use quorate_sql_schema::{Catalog, Role};
 use quorate_sql_store::{Permit, Services, Signal, Store};
 use quorate_sql_types::work::Upcoming;
@@ -21,8 +22,8 @@ use crate::cache::StatementCache;
 use crate::session::remove_abandoned_schemas;
 use crate::{Login, views};
 
-/// About the memory of a statement's tree and plan, for each token.
-const TOKEN_BYTES: usize = 200;
+/// About twice the memory of a statement's tree and plan, for each token.
+const TOKEN_BYTES: usize = 375;
 /// A login waits this long for a quorum. Then its client should try another node.
 const QUORUM_PATIENCE: Duration = Duration::from_secs(1);
 
@@ -46,19 +47,23 @@ pub trait Platform: Send + Sync {
         false
     }
 
-    /// A file for rows that do not fit into memory.
-    fn temporary_file(&self) -> Result<Box<dyn TemporaryFile>>;
+    /// The bytes that the calling thread has allocated, less those that it has freed. Only differences
+    /// have a meaning. Without it, only the estimates of rows count towards a session's memory.
+    fn thread_bytes(&self) -> isize {
+        0
+    }
+
+    /// The place for rows that do not fit into memory.
+    fn temporary_storage(&self) -> Arc<dyn TemporaryStorage>;
 }
 
 /// The resources of all sessions together.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Memory for running statements. Beyond it, they use files.
-    pub work_bytes: usize,
-    /// Memory for cached statements. Each session may keep as much in prepared ones.
+    /// Memory and temporary files. The server enforces the number of sessions.
+    pub budget: Budget,
+    /// Further memory, for the statements that sessions share.
     pub cache_bytes: usize,
-    /// What SHOW prints. The server enforces it.
-    pub connections_max: usize,
 }
 
 /// What a login is checked against.
@@ -83,8 +88,6 @@ pub struct Counters {
     pub plans: AtomicU64,
     /// Statements that the node repeated by itself.
     pub retries: AtomicU64,
-    /// Temporary files.
-    pub files: AtomicU64,
 }
 
 pub(crate) fn count(counter: &AtomicU64) {
@@ -97,7 +100,7 @@ pub struct Service {
     pub(crate) platform: Arc<dyn Platform>,
     pub(crate) backups: OnceLock<Arc<dyn crate::Backups>>,
     pub(crate) limits: Limits,
-    pub(crate) memory: MemoryPool,
+    pub(crate) account: Account,
     pub(crate) cache: StatementCache,
     pub(crate) started: Timestamp,
     feeds: Feeds,
@@ -112,20 +115,19 @@ impl Service {
         let mut tables = quorate_sql_catalog::virtual_tables();
         tables.extend(views::descriptors());
         tables.extend(crate::backups::descriptors());
-        let source = platform.clone();
-        let files = Box::new(move || source.temporary_file());
-        let feed_files: Files = Arc::new(files.clone());
-        let services = Services { evaluator: load_program, compiler: compile_index, files };
+        let account = Account::new(limits.budget, platform.temporary_storage());
+        let (evaluator, compiler, share) = (load_program, compile_index, account.open_share());
+        let services = Services { evaluator, compiler, share };
         let store = Store::start(node, tables, services);
         let service = Arc::new(Self {
-            feeds: Feeds::new(store.clone(), Arc::clone(&feed_files)),
-            notifier: Notifier::new(store.clone(), feed_files),
+            feeds: Feeds::new(store.clone(), account.open_share()),
+            notifier: Notifier::new(store.clone(), account.open_share()),
             store,
             started: Timestamp::from_unix_micros(platform.unix_micros()),
             platform,
             limits,
             backups: OnceLock::new(),
-            memory: MemoryPool::new(limits.work_bytes),
+            account,
             cache: StatementCache::new(limits.cache_bytes),
             counters: Counters::default(),
         });
@@ -152,9 +154,9 @@ impl Service {
         &self.notifier
     }
 
-    /// The bytes that running statements hold.
-    pub fn work_bytes(&self) -> usize {
-        self.memory.used()
+    /// The memory and files that its sessions hold.
+    pub fn account(&self) -> &Account {
+        &self.account
     }
 
     /// Ends the statement of a session on any node, if the hash is that of its login.
@@ -211,7 +213,14 @@ impl Service {
     }
 
     pub(crate) fn parse(&self, text: &str) -> Result<Vec<Parsed>> {
-        parse_within(text, self.limits.work_bytes / TOKEN_BYTES)
+        parse_within(text, self.limits.budget.common_bytes / TOKEN_BYTES)
+    }
+
+    /// Also returns the memory of the result.
+    pub(crate) fn measure<T>(&self, make: impl FnOnce() -> T) -> (T, usize) {
+        let before = self.platform.thread_bytes();
+        let made = make();
+        (made, self.platform.thread_bytes().wrapping_sub(before).try_into().unwrap_or(0))
     }
 
     pub(crate) fn now(&self) -> Timestamp {

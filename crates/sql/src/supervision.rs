@@ -3,23 +3,44 @@
 //! A waiting step ends by the drop of its future. A computing step ends at its next
 //! [checkpoint](quorate_sql_types::work). A commit must end in neither way, because it could still
 //! succeed after the client has read an error.
+//!
+//! Checkpoints also charge the memory of a computation, such as a syntax tree or the intermediate
+//! values of an expression. No estimate would cover all of those, so the allocator measures them.
 
 use std::future::poll_fn;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::Duration;
 
-use quorate_sql_types::Result;
+use quorate_sql_resources::{Reservation, Share};
 use quorate_sql_types::work::{self, Supervisor, Upcoming};
+use quorate_sql_types::{Result, SqlError};
 
+use crate::environment::Environment;
 use crate::{Cause, Deadline, Interrupt, Service};
+
+/// A computation may use this much without a charge, so that the pages of a full node can be decoded.
+const FREE_BYTES: usize = 256 << 10;
 
 pub(crate) struct Supervision {
     service: Arc<Service>,
     interrupt: Arc<Interrupt>,
     /// The timeout of the running step. A computing step polls no timer, so it reads the clock.
     expiry: Mutex<Option<Expiry>>,
+    share: Share,
+    /// Present from the first checkpoint of a computation until it waits or ends.
+    computation: Mutex<Option<Computation>>,
+    /// Whether there is one. Short steps need not take the lock.
+    is_computing: AtomicBool,
+}
+
+/// One poll of a step. It stays on its thread, so that thread's allocations are its own.
+struct Computation {
+    thread_bytes_before: isize,
+    share_bytes_before: usize,
+    memory: Reservation,
 }
 
 #[derive(Clone, Copy)]
@@ -30,9 +51,15 @@ struct Expiry {
 }
 
 impl Supervision {
-    pub(crate) fn new(service: &Arc<Service>, interrupt: &Arc<Interrupt>) -> Arc<Self> {
-        let (service, interrupt) = (Arc::clone(service), Arc::clone(interrupt));
-        Arc::new(Self { service, interrupt, expiry: Mutex::default() })
+    pub(crate) fn new(environment: &Environment) -> Arc<Self> {
+        Arc::new(Self {
+            service: Arc::clone(&environment.service),
+            interrupt: Arc::clone(&environment.interrupt),
+            expiry: Mutex::default(),
+            share: environment.share.clone(),
+            computation: Mutex::default(),
+            is_computing: AtomicBool::new(false),
+        })
     }
 
     /// Runs a step that never waits.
@@ -75,7 +102,33 @@ impl Supervision {
     }
 
     fn watch<T>(self: &Arc<Self>, work: impl FnOnce() -> T) -> Result<T> {
-        work::supervise(Arc::<Self>::clone(self), work)
+        let result = work::supervise(Arc::<Self>::clone(self), work);
+        if self.is_computing.swap(false, Relaxed) {
+            *work::lock(&self.computation) = None;
+        }
+        result
+    }
+
+    /// Charges what the computation has allocated, unless it has already reserved that by itself.
+    fn charge_computation(&self, upcoming_bytes: usize) -> Result<()> {
+        let thread_bytes = self.service.platform.thread_bytes();
+        self.is_computing.store(true, Relaxed);
+        let mut computation = work::lock(&self.computation);
+        let Computation { thread_bytes_before, share_bytes_before, memory } = computation
+            .get_or_insert_with(|| Computation {
+                thread_bytes_before: thread_bytes,
+                share_bytes_before: self.share.bytes(),
+                memory: Reservation::default(),
+            });
+        let allocated =
+            usize::try_from(thread_bytes.wrapping_sub(*thread_bytes_before)).unwrap_or(0);
+        let reserved = self.share.bytes().saturating_sub(*share_bytes_before + memory.bytes());
+        let unreserved = (allocated + upcoming_bytes).saturating_sub(reserved + FREE_BYTES);
+        if self.interrupt.is_committing() {
+            memory.record(unreserved, &self.share);
+            return Ok(());
+        }
+        memory.resize(unreserved, &self.share)
     }
 
     fn due_cause(&self) -> Option<Cause> {
@@ -92,7 +145,10 @@ impl Supervision {
 
 impl Supervisor for Supervision {
     fn check(&self, next: Upcoming) -> Result<()> {
+        // The pause can be long, so the memory so far must count during it.
+        self.charge_computation(0)?;
         self.service.platform.share_processor(next, &|| self.due_cause().is_some());
-        self.due_cause().map_or(Ok(()), |cause| Err(cause.into()))
+        self.due_cause().map_or(Ok(()), |cause| Err(SqlError::from(cause)))?;
+        if next.bytes > 0 { self.charge_computation(next.bytes) } else { Ok(()) }
     }
 }

@@ -59,10 +59,16 @@ async fn a_session_survives_its_limits() {
         (format!("SELECT {}1{}", "(".repeat(50_000), ")".repeat(50_000)), "54001"),
         (many("DECLARE c# CURSOR FOR SELECT;"), "54000"),
         (many(&format!("SET my.s# = '{}';", "x".repeat(200))), "54000"),
-        (many(&format!("PREPARE p# AS {};", long(200))), "53200"),
     ] {
         assert_eq!(code(session.query(&sql).await), expected, "{}", &sql[..30]);
     }
+    let mut codes = Vec::new();
+    while codes.last().is_none_or(|last| last == "ok") {
+        let statement = format!("PREPARE p{} AS {}", codes.len(), long(60_000));
+        codes.push(code(session.query(&statement).await));
+    }
+    assert!(codes.len() > 100 && codes.ends_with(&["53200".into()]), "{codes:?}");
+    rows(session, "DEALLOCATE ALL").await;
     // Together these exceed the room for large messages, so each must return its share.
     for _ in 0..3 {
         assert_eq!(rows(session, &long(4 << 20)).await, ["4194304"]);
@@ -126,4 +132,97 @@ async fn clients_cannot_use_up_the_files_of_the_storage() {
     let before = flushes().await;
     rows(writer, "INSERT INTO t VALUES (1)").await;
     eventually("a flush", async || flushes().await > before).await;
+}
+
+#[tokio::test]
+async fn idle_cursors_leave_memory_for_other_sessions() {
+    let cluster = start(1, &["--memory=128MiB"]).await;
+    let reader = &mut cluster.connect(0).await;
+    rows(reader, "CREATE TABLE t AS SELECT repeat('x', 2000) s FROM generate_series(1, 600)").await;
+    let mut hoarders = Vec::new();
+    for _ in 0..6 {
+        let session = hoarders.push_mut(cluster.connect(0).await);
+        rows(session, "BEGIN").await;
+        // Each takes ever smaller parts, until it gets nothing more.
+        let mut cursors = (0..).map(|number| format!("c{number}"));
+        for bytes in [4_000_000, 200_000] {
+            let refusal = loop {
+                let (name, value) =
+                    (cursors.next().unwrap(), format!("repeat(left(s, 1), {bytes})"));
+                let open =
+                    format!("DECLARE {name} CURSOR FOR SELECT {value} FROM t LIMIT 2; MOVE {name}");
+                if let refused @ Err(_) = session.query(&format!("SAVEPOINT s; {open}")).await {
+                    break code(refused);
+                }
+            };
+            assert_eq!(refusal, "53200");
+            rows(session, "ROLLBACK TO s").await;
+        }
+    }
+    assert_eq!(rows(reader, "SELECT s FROM t ORDER BY s").await.len(), 600);
+    assert_eq!(rows(reader, "SELECT length(repeat(s, 1000)) FROM t LIMIT 1").await, ["2000000"]);
+    drop(hoarders);
+    eventually("free memory", async || cluster.nodes[0].metric("work_bytes").await == 0).await;
+}
+
+#[tokio::test]
+async fn prepared_statements_work_without_room_for_their_plans() {
+    let cluster = start(1, &["--memory=128MiB"]).await;
+    let session = &mut cluster.connect(0).await;
+    rows(session, "CREATE TABLE t AS SELECT 1 a").await;
+    // Each plan has a constant of 1 MB.
+    for number in 0..40 {
+        let query = format!("SELECT {number} + $1, * FROM t WHERE a::text < repeat('x', 1000000)");
+        rows(session, &format!("PREPARE p{number} AS {query}")).await;
+    }
+    assert!(cluster.nodes[0].metric("work_bytes").await < 12 << 20);
+    for number in [0, 39, 39, 39] {
+        let expected = format!("{}|1", number + 2);
+        assert_eq!(rows(session, &format!("EXECUTE p{number} (2)")).await, [expected]);
+    }
+    // The client still relies on the columns that it was told at first.
+    rows(session, "ALTER TABLE t ADD b int").await;
+    assert_eq!(code(session.query("EXECUTE p39 (2)").await), "0A000");
+    rows(session, "DEALLOCATE p39; DEALLOCATE ALL").await;
+    assert_eq!(cluster.nodes[0].metric("work_bytes").await, 0);
+}
+
+#[tokio::test]
+async fn large_statements_that_wait_delay_only_large_ones_and_can_be_ended() {
+    let cluster = start(1, &["--memory=128MiB"]).await;
+    let (holder, other) = (&mut cluster.connect(0).await, &mut cluster.connect(0).await);
+    rows(holder, "CREATE TABLE locked (s text); CREATE TABLE other (s text)").await;
+    rows(holder, "BEGIN; LOCK locked").await;
+    let insert = |table, bytes| format!("INSERT INTO {table} VALUES ('{}')", "x".repeat(bytes));
+    let mut waiters = Vec::new();
+    for _ in 0..6 {
+        let waiter = waiters.push_mut(cluster.connect(0).await);
+        begin(&cluster, waiter, &insert("locked", 1_000_000)).await;
+    }
+    rows(other, "SET statement_timeout = '3s'").await;
+    rows(other, &insert("other", 70_000)).await;
+    rows(other, "SET statement_timeout = 50").await;
+    assert_eq!(code(other.query(&insert("other", 5_000_000)).await), "57014");
+    rows(holder, "COMMIT").await;
+    for waiter in &mut waiters {
+        assert_eq!(code(waiter.answer().await), "ok");
+    }
+}
+
+#[tokio::test]
+async fn a_computation_beyond_the_memory_fails_alone() {
+    let cluster = start(1, &["--memory=128MiB"]).await;
+    let session = &mut cluster.connect(0).await;
+    rows(session, "CREATE TABLE t AS SELECT 'ab' s FROM generate_series(1, 60)").await;
+    for sql in [
+        "SELECT length(repeat('x', 60000000))",
+        "SELECT length(repeat(s, 30000000)) FROM t",
+        // No estimate covers the tree into which the text is parsed.
+        "SELECT jsonb_typeof(('[' || repeat('[],', 900000) || '0]')::jsonb)",
+    ] {
+        assert_eq!(code(session.query(sql).await), "53200", "{sql}");
+    }
+    // One page of these rows would take 60 MB.
+    rows(session, "ALTER TABLE t ADD g text GENERATED ALWAYS AS (repeat(s, 500000)) STORED").await;
+    assert_eq!(cluster.nodes[0].metric("work_bytes").await, 0);
 }

@@ -10,7 +10,7 @@ use quorate_range_placement::{Span, Timestamp};
 use super::Transaction;
 use super::buffer::Buffer;
 use super::registry::Phase;
-use super::transaction::Footprint;
+use super::transaction::{Footprint, SHRINKABLE_BYTES_MIN};
 use crate::call::Call;
 use crate::message::{Operation, Reply, Stage, Want};
 use crate::{Conflict, Error, Limit};
@@ -270,6 +270,9 @@ impl Transaction {
         self.spilled_before = self.next_sequence;
         self.prepare(&meta, &slices, Stage::Spill).await?;
         self.buffer = Buffer::default();
+        if !self.fits_allowance() && self.spilled.bytes() >= SHRINKABLE_BYTES_MIN {
+            self.spilled.join_neighbours();
+        }
         Ok(())
     }
 

@@ -18,6 +18,6 @@ pub use deadlock::ExternalWait;
 pub use lock_all::{BusyKeys, Granted};
 pub(crate) use registry::Registry;
 pub use savepoint::{Savepoint, Statement};
-pub use scan::{Batch, Cursor, ScanOptions, Snapshot};
-pub use transaction::{Isolation, Transaction};
+pub use scan::{Batch, Cursor, PageLimit, ScanOptions, Snapshot};
+pub use transaction::{Allowance, Isolation, Transaction};
 pub use write::{Existing, Locked, Purpose, Wait};

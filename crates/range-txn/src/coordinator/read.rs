@@ -6,7 +6,7 @@ use quorate_range_mvcc::{
 };
 use quorate_range_placement::{Span, Timestamp};
 
-use super::transaction::check_key;
+use super::transaction::{SHRINKABLE_BYTES_MIN, check_key};
 use super::{Isolation, Transaction};
 use crate::call::Call;
 use crate::follower::Source;
@@ -92,6 +92,9 @@ impl Transaction {
     pub(super) fn note_read(&mut self, span: Span) {
         if self.isolation == Isolation::Serializable {
             self.reads.insert(span);
+            if self.reads.bytes() >= SHRINKABLE_BYTES_MIN && !self.fits_allowance() {
+                self.reads.join_neighbours();
+            }
         }
     }
 

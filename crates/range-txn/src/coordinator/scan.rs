@@ -50,6 +50,20 @@ pub enum Batch {
     Reduced(Bytes),
 }
 
+/// Makes pages smaller than the node's settings do. A page still has one row of any size.
+#[derive(Clone, Copy, Debug)]
+pub struct PageLimit {
+    /// Its rows.
+    pub rows: usize,
+    /// Its keys and values.
+    pub bytes: usize,
+}
+
+impl PageLimit {
+    /// Leaves the size to the settings.
+    pub const NONE: Self = Self { rows: usize::MAX, bytes: usize::MAX };
+}
+
 /// The position of a scan. It keeps its snapshot through later statements, and hides their writes.
 #[derive(Debug)]
 pub struct Cursor {
@@ -61,6 +75,8 @@ pub struct Cursor {
     at: Option<Timestamp>,
     opened: Savepoint,
     output: Output,
+    /// It applies from the next request on.
+    pub page_limit: PageLimit,
     pub(super) ahead: ReadAhead,
 }
 
@@ -221,6 +237,7 @@ impl Transaction {
             at: None,
             opened,
             output: Output::Unknown,
+            page_limit: PageLimit::NONE,
             ahead: ReadAhead::default(),
         })
     }
@@ -287,7 +304,8 @@ impl Transaction {
             let operation = match program.filter(|_| self.may_reduce(cursor, &route, &query)) {
                 Some(program) => {
                     query.keys_max *= cursor.output.pages();
-                    query.bytes_max *= cursor.output.pages();
+                    query.bytes_max =
+                        cursor.page_limit.bytes.min(query.bytes_max * cursor.output.pages());
                     Operation::Reduce { query, program: program.clone() }
                 }
                 None => Operation::Read(query),
@@ -347,7 +365,8 @@ impl Transaction {
             spans,
             direction: cursor.options.direction,
             selection: Selection::Rows(cursor.options.filter.clone()),
-            rows_max: cursor.rows_left().min(rows_max),
+            rows_max: cursor.rows_left().min(rows_max).min(cursor.page_limit.rows),
+            bytes_max: self.node.config.page_bytes_max.min(cursor.page_limit.bytes),
             ..self.node.query(cursor.at, self.pass())
         }
     }

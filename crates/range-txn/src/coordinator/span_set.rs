@@ -47,9 +47,19 @@ impl SpanSet {
         }
         self.unite(span);
         if self.bytes > self.bytes_max {
-            for [left, right] in self.spans().as_chunks().0 {
-                self.unite(Span::new(left.start.clone(), right.end.clone()));
-            }
+            self.join_neighbours();
+        }
+    }
+
+    /// About its memory.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Halves the number of spans.
+    pub(super) fn join_neighbours(&mut self) {
+        for [left, right] in self.spans().as_chunks().0 {
+            self.unite(Span::new(left.start.clone(), right.end.clone()));
         }
     }
 

@@ -17,6 +17,9 @@ use crate::follower::Source;
 use crate::node::Node;
 use crate::{Error, Limit};
 
+/// An allowance shrinks no buffer and no set of spans that is smaller than this.
+pub(super) const SHRINKABLE_BYTES_MIN: usize = 32 << 10;
+
 /// PostgreSQL's isolation levels.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Isolation {
@@ -27,6 +30,12 @@ pub enum Isolation {
     RepeatableRead,
     /// Strictly serializable: a commit also fails if a key that was read has changed.
     Serializable,
+}
+
+/// Permits the memory of a transaction, below the limits of the node's settings.
+pub trait Allowance: Send + Sync {
+    /// Whether the transaction may hold this much from now on. If not, it shrinks, and asks again.
+    fn permits(&mut self, bytes: usize) -> bool;
 }
 
 /// A running transaction. Dropping it rolls it back.
@@ -63,6 +72,7 @@ pub struct Transaction {
     pub(super) progress: Progress,
     pub(super) epoch: Option<Epoch>,
     pub(super) interrupt: Option<Arc<AtomicBool>>,
+    pub(super) allowance: Option<Box<dyn Allowance>>,
     pub(super) round_trips: u64,
     /// Dropped once the transaction has committed, or never will.
     pub(super) kept: Option<Box<dyn Send + Sync>>,
@@ -110,6 +120,7 @@ impl Transaction {
             progress: Progress::default(),
             epoch: None,
             interrupt: None,
+            allowance: None,
             round_trips: 0,
             kept: None,
             node,
@@ -168,6 +179,18 @@ impl Transaction {
         if let Some(start) = self.start {
             self.set_start(start);
         }
+    }
+
+    /// Beyond the allowance, the buffer becomes intents early, and the spans that the transaction has
+    /// read are joined.
+    pub fn set_allowance(&mut self, allowance: Box<dyn Allowance>) {
+        self.allowance = Some(allowance);
+    }
+
+    pub(super) fn fits_allowance(&mut self) -> bool {
+        // While the buffer becomes intents, a copy of it travels.
+        let bytes = 2 * self.buffer.bytes() + self.reads.bytes() + self.spilled.bytes();
+        self.allowance.as_mut().is_none_or(|allowance| allowance.permits(bytes))
     }
 
     /// The limit that [`set_lock_timeout_ms`](Self::set_lock_timeout_ms) has set.

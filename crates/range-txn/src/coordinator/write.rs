@@ -5,7 +5,7 @@ use quorate_range_mvcc::{Change, Expect, Filter, LockMode, Row, Sequence, Step, 
 use quorate_range_placement::Span;
 
 use super::cleanup::Leftovers;
-use super::transaction::{Footprint, check_key};
+use super::transaction::{Footprint, SHRINKABLE_BYTES_MIN, check_key};
 use super::{Isolation, Transaction};
 use crate::call::Call;
 use crate::message::{Confirm, Grant, LockRequest, Operation, Reply, Terms, Want};
@@ -252,7 +252,10 @@ impl Transaction {
             return Err(Error::ReadOnly);
         }
         check_key(key)?;
-        if self.buffer.bytes() >= self.node.config.buffer_bytes_max {
+        let bytes = self.buffer.bytes();
+        if bytes >= self.node.config.buffer_bytes_max
+            || (bytes >= SHRINKABLE_BYTES_MIN && !self.fits_allowance())
+        {
             self.flush().await?;
             self.node.stats().spills += 1;
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quorate_sql_bind::plan_validation;
 use quorate_sql_constraints::Formula;
 use quorate_sql_exec::Execution;
+use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::{
     Check, ColumnId, KeySpan, Operation, Row, Scan, Storage, Table, ValidFrom,
 };
@@ -41,14 +42,24 @@ impl Editor<'_, '_> {
         let required =
             Vec::from_iter((0..all.len()).filter(|it| new.columns[*it].not_null.is_some()));
         let mut cursor = self.context.transaction.scan(Scan::all(old, &all))?;
-        while let Some(mut rows) = self.context.transaction.next(&mut cursor).await? {
-            for row in &mut rows {
-                self.context.enforcer().assign(formulas, row).await?;
-                self.context.enforcer().assign(&generated, row).await?;
+        let share = self.context.host.share().clone();
+        while let Some(page) = self.context.transaction.next(&mut cursor).await? {
+            // The new rows can be far larger than the old, so a page can need many batches.
+            let mut old_rows = page.into_iter();
+            while old_rows.len() > 0 {
+                let (mut rows, mut memory) = (Vec::new(), Reservation::default());
+                while !memory.is_full_batch(&share)
+                    && let Some(mut row) = old_rows.next()
+                {
+                    self.context.enforcer().assign(formulas, &mut row).await?;
+                    self.context.enforcer().assign(&generated, &mut row).await?;
+                    memory.grow(row_size(&row), &share)?;
+                    rows.push(row);
+                }
+                yield_now().await;
+                self.check_not_null(&rows, &required)?;
+                self.context.transaction.insert(&new, &rows).await.map_err(of_build)?;
             }
-            yield_now().await;
-            self.check_not_null(&rows, &required)?;
-            self.context.transaction.insert(&new, &rows).await.map_err(of_build)?;
         }
         self.context.transaction.check_keys().await.map_err(of_build)?;
         for place in 0..new.indexes.len() {

@@ -7,12 +7,12 @@ use indexmap::IndexMap;
 use quorate_sql_functions::AggregateState;
 use quorate_sql_plan::expr::Var;
 use quorate_sql_plan::tree::{Aggregate, AggregateCall, Node};
+use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::Row;
 use quorate_sql_types::key::Order;
 use quorate_sql_types::{Result, Value};
 
 use super::{Cursor, Demand, Pull};
-use crate::memory::{Reservation, row_size};
 use crate::run::Run;
 use crate::spill::{SortColumn, Sorter};
 use crate::{Hasher, Host};
@@ -103,8 +103,8 @@ impl Groups {
                     let bytes = row_size(&key)
                         + 2 * size_of::<Group>()
                         + aggregate.calls.len() * size_of::<Accumulator>();
-                    self.shared.memory.grow(bytes, run.host)?;
-                    is_closed = self.shared.memory.should_spill(run.host);
+                    self.shared.memory.grow(bytes, run.host.share())?;
+                    is_closed = run.host.should_spill(&self.shared.memory);
                     groups.insert_full(key, Group::new(aggregate)?).0
                 }
             };
@@ -199,5 +199,5 @@ pub(super) fn tracked(
 ) -> Result<()> {
     let before = state.memory_size();
     change(state)?;
-    memory.resize(before, state.memory_size(), host)
+    memory.resize(memory.bytes().saturating_sub(before) + state.memory_size(), host.share())
 }

@@ -4,12 +4,11 @@ use std::collections::VecDeque;
 
 use quorate_sql_plan::expr::Var;
 use quorate_sql_plan::tree::Node;
+use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::Row;
 use quorate_sql_types::Result;
 
 use super::{Cursor, Demand};
-use crate::BATCH_BYTES_MAX;
-use crate::memory::{Reservation, row_size};
 use crate::run::Run;
 
 #[derive(Default)]
@@ -37,7 +36,8 @@ impl Batch {
         self.memory = Reservation::default();
         while !self.is_last {
             if self.rows.len() == demand.batch_rows()
-                || self.memory.bytes() >= BATCH_BYTES_MAX.min(run.host.work_mem().max(1))
+                || self.memory.is_full_batch(run.host.share())
+                || self.memory.bytes() >= run.host.work_mem().max(1)
             {
                 self.suspended = run.state.row.save(overwritten);
                 break;
@@ -45,7 +45,7 @@ impl Batch {
             self.is_last = !run.pull(input, &mut self.input, demand.less(self.rows.len())).await?;
             if !self.is_last {
                 let row = run.state.row.save(&input.output);
-                self.memory.grow(row_size(&row), run.host)?;
+                self.memory.grow(row_size(&row), run.host.share())?;
                 self.rows.push_back(row);
             }
         }

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use quorate_sql_functions::{Effect, FunctionKind};
 use quorate_sql_plan::expr::Op;
 use quorate_sql_plan::tree::{Action, Change, Definition, Node, OnConflict};
+use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::{Conflict, Row, RowChange};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
 
 use super::batch::Batch;
 use super::lock::Locker;
 use super::{Cursor, Demand, Pull, constraint};
-use crate::memory::row_size;
 use crate::run::Run;
-use crate::{BATCH_BYTES_MAX, BATCH_ROWS_MAX, BufferPosition, RowBuffer};
+use crate::{BATCH_ROWS_MAX, BufferPosition, RowBuffer};
 
 /// The rows of RETURNING. They wait until all changes are made.
 #[derive(Default)]
@@ -35,7 +35,7 @@ pub(super) async fn apply(
         cursor,
         rows: Vec::new(),
         updates: Vec::new(),
-        bytes: 0,
+        memory: Reservation::default(),
         count: 0,
     };
     let (input, draws) = (pull.input(), draws_per_row(&change.action));
@@ -109,7 +109,7 @@ pub(super) struct Writer<'a> {
     rows: Vec<Row>,
     updates: Vec<RowChange>,
     /// The memory of those two.
-    bytes: usize,
+    memory: Reservation,
     count: u64,
 }
 
@@ -172,22 +172,23 @@ impl Writer<'_> {
                 constraint::check(change, &row, run).await?;
                 match on_conflict {
                     Some(clause) => return Box::pin(self.upsert(row, clause, run)).await,
-                    None => self.queue(row),
+                    None => self.queue(row, run)?,
                 }
             }
             Action::Update(assignments) => self.update(assignments, run).await?,
             Action::Merge(_) => unreachable!("each row takes the action of an arm"),
-            Action::Delete => self.queue(run.state.row.slice(change.old).to_vec()),
+            Action::Delete => self.queue(run.state.row.slice(change.old).to_vec(), run)?,
         }
-        if self.rows.len() >= BATCH_ROWS_MAX || self.bytes >= BATCH_BYTES_MAX {
+        if self.rows.len() >= BATCH_ROWS_MAX || self.memory.is_full_batch(run.host.share()) {
             self.flush(run).await?;
         }
         self.report(run).await
     }
 
-    fn queue(&mut self, row: Row) {
-        self.bytes += row_size(&row);
+    fn queue(&mut self, row: Row, run: &Run<'_>) -> Result<()> {
+        self.memory.grow(row_size(&row), run.host.share())?;
         self.rows.push(row);
+        Ok(())
     }
 
     async fn update(&mut self, assignments: &[Definition], run: &mut Run<'_>) -> Result<()> {
@@ -197,7 +198,7 @@ impl Writer<'_> {
         run.define(&self.change.generated).await?;
         let new = run.state.row.slice(self.change.new).to_vec();
         constraint::check(self.change, &new, run).await?;
-        self.bytes += row_size(&new);
+        self.memory.grow(row_size(&new), run.host.share())?;
         self.updates.push(RowChange { old, new });
         Ok(())
     }
@@ -209,7 +210,7 @@ impl Writer<'_> {
         match (conflict, &clause.update) {
             (Conflict::None, _) => {
                 run.state.row.slice(*old).fill(Value::Null);
-                self.queue(row);
+                self.queue(row, run)?;
             }
             (Conflict::Found, _) | (_, None) => return Ok(()),
             (Conflict::Locked(existing), Some(update)) => {
@@ -258,7 +259,7 @@ impl Writer<'_> {
         }
         self.rows.clear();
         self.updates.clear();
-        self.bytes = 0;
+        self.memory = Reservation::default();
         Ok(())
     }
 }

@@ -5,11 +5,11 @@ use std::collections::HashSet;
 use quorate_sql_plan::Timing;
 use quorate_sql_plan::expr::Var;
 use quorate_sql_plan::tree::{CommonScan, Recursive, With};
+use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::Row;
 use quorate_sql_types::Result;
 
 use super::{Cursor, Demand, Pull};
-use crate::memory::{Reservation, row_size};
 use crate::run::Run;
 use crate::{BufferPosition, Hasher, RowBuffer};
 
@@ -113,7 +113,7 @@ impl Rounds {
                     if !self.seen.insert(row.clone()) {
                         continue;
                     }
-                    self.memory.grow(row_size(&row), run.host)?;
+                    self.memory.grow(row_size(&row), run.host.share())?;
                 }
                 return self.found.add(row, run).map(|()| true);
             }

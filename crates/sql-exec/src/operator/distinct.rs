@@ -3,12 +3,12 @@
 use std::collections::HashSet;
 
 use quorate_sql_plan::expr::Expr;
+use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::Row;
 use quorate_sql_types::Result;
 
 use super::{Cursor, Pull};
 use crate::Hasher;
-use crate::memory::{Reservation, row_size};
 use crate::run::Run;
 use crate::spill::Sorter;
 
@@ -35,8 +35,8 @@ impl Seen {
                 if self.keys.contains(&key) {
                     continue;
                 }
-                if self.overflow.is_none() && !self.memory.should_spill(run.host) {
-                    self.memory.grow(row_size(&key), run.host)?;
+                if self.overflow.is_none() && !run.host.should_spill(&self.memory) {
+                    self.memory.grow(row_size(&key), run.host.share())?;
                     self.keys.insert(key);
                     return Ok(true);
                 }

@@ -3,11 +3,11 @@
 use quorate_sql_functions::Rows;
 use quorate_sql_plan::expr::Op;
 use quorate_sql_plan::tree::{Definition, Expand};
+use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_types::Result;
 
 use super::{Cursor, Pull};
 use crate::RowStream;
-use crate::memory::{Reservation, row_size};
 use crate::run::Run;
 
 #[derive(Default)]
@@ -77,7 +77,7 @@ impl Expanding {
                     (Box::new(std::iter::once(Ok(value))), bytes)
                 }
             };
-            self.memory.grow(bytes, run.host)?;
+            self.memory.grow(bytes, run.host.share())?;
             self.sets.push(Set::Computed(set.fuse()));
         }
         Ok(())

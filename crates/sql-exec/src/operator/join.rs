@@ -1,12 +1,12 @@
 //! All joins. The methods differ only in where the left rows and their candidates come from.
 
 use quorate_sql_plan::tree::{Join, JoinKind, JoinMethod, Node};
+use quorate_sql_resources::Reservation;
 use quorate_sql_types::Result;
 
 use super::batch::Batch;
 use super::{Cursor, Demand, Pull, scan};
 use crate::BATCH_ROWS_MAX;
-use crate::memory::Reservation;
 use crate::run::Run;
 use crate::spill::{RowTable, Sorter, Wanted, hash_of};
 
@@ -127,7 +127,7 @@ impl Joining {
         }
         let table = self.table.insert(RowTable::build(right, &join.keys.stored, run).await?);
         if join.kind == JoinKind::Full {
-            self.memory.grow(table.count(), run.host)?;
+            self.memory.grow(table.count(), run.host.share())?;
             self.matched = vec![false; table.count()];
         }
         if !table.is_spilled()

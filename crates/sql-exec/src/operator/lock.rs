@@ -5,12 +5,12 @@ use std::slice;
 
 use quorate_sql_plan::expr::Var;
 use quorate_sql_plan::tree::{Lock, Node, Recheck};
+use quorate_sql_resources::row_size;
 use quorate_sql_schema::{Locked, Locking, Row};
 use quorate_sql_types::{Result, Value};
 
 use super::batch::Batch;
 use super::{Demand, Pull};
-use crate::memory::row_size;
 use crate::run::Run;
 
 #[derive(Default)]
@@ -83,7 +83,7 @@ impl Locker {
                 candidate.versions.push(row);
                 true
             });
-            self.batch.memory.grow(bytes, run.host)?;
+            self.batch.memory.grow(bytes, run.host.share())?;
         }
         Ok(true)
     }

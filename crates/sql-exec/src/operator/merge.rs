@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::mem::discriminant;
 
 use quorate_sql_plan::tree::{Action, Merge, MergeArm, Node};
+use quorate_sql_resources::row_size;
 use quorate_sql_schema::{Locked, Locking, RowLock};
 use quorate_sql_types::{Result, SqlError, SqlState, Value};
 
 use super::Demand;
 use super::batch::Batch;
 use super::change::Writer;
-use crate::memory::row_size;
 use crate::run::Run;
 
 async fn choose<'a>(arms: &'a [MergeArm], run: &mut Run<'_>) -> Result<Option<&'a Action>> {
@@ -58,7 +58,7 @@ impl<'a> Writer<'a> {
             let sizes = locks
                 .iter()
                 .map(|it| if let Locked::Row { row, .. } = it { row_size(row) } else { 0 });
-            batch.memory.grow(sizes.sum(), run.host)?;
+            batch.memory.grow(sizes.sum(), run.host.share())?;
             let (mut locks, mut changed) = (locks.into_iter(), BTreeSet::new());
             for action in actions {
                 batch.advance(input, run);

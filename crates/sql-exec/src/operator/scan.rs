@@ -5,34 +5,20 @@ use std::ops::Bound;
 
 use quorate_sql_plan::expr::Vars;
 use quorate_sql_plan::tree::{Access, KeyBound, KeyMatch, KeyRange, Scan, TermSearch};
+use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::{self as schema, KeySpan, Pending, Reads, Row, Sequence};
 use quorate_sql_types::inverted::Search;
 use quorate_sql_types::{Result, Value};
 
 use super::{Pull, ready};
-use crate::memory::{Reservation, row_size};
 use crate::program;
 use crate::run::Run;
-
-/// Rows that have arrived together.
-#[derive(Default)]
-pub(super) struct Page {
-    pub(super) rows: std::vec::IntoIter<Row>,
-    _memory: Reservation,
-}
-
-impl Page {
-    pub(super) fn new(rows: Vec<Row>, run: &Run<'_>) -> Result<Self> {
-        let mut memory = Reservation::default();
-        memory.grow(rows.iter().map(|row| row_size(row)).sum(), run.host)?;
-        Ok(Self { rows: rows.into_iter(), _memory: memory })
-    }
-}
 
 #[derive(Default)]
 pub(super) struct Scanning {
     cursor: Option<schema::Cursor>,
-    page: Page,
+    /// The cursor holds the reservation for these rows.
+    page: std::vec::IntoIter<Row>,
 }
 
 impl Scanning {
@@ -46,7 +32,7 @@ impl Scanning {
     }
 
     fn advance(&mut self, scan: &Scan, run: &mut Run<'_>) -> bool {
-        let Some(row) = self.page.rows.next() else { return false };
+        let Some(row) = self.page.next() else { return false };
         match &scan.aggregate {
             None => run.state.row.load(scan.vars, row),
             Some(partial) => {
@@ -61,8 +47,8 @@ impl Scanning {
             Some(cursor) => cursor,
             none => none.insert(open(scan, pull, run).await?),
         };
-        self.page = Page::default();
-        self.page = Page::new(run.storage.next(cursor).await?.unwrap_or_default(), run)?;
+        self.page = std::vec::IntoIter::default();
+        self.page = run.storage.next(cursor).await?.unwrap_or_default().into_iter();
         Ok(self.advance(scan, run))
     }
 }
@@ -118,7 +104,10 @@ pub(super) async fn add_spans(
                         for element in array.elements() {
                             if !element.is_null() {
                                 let prefix = [&span.prefix, std::slice::from_ref(element)].concat();
-                                memory.grow(size_of::<KeySpan>() + row_size(&prefix), run.host)?;
+                                memory.grow(
+                                    size_of::<KeySpan>() + row_size(&prefix),
+                                    run.host.share(),
+                                )?;
                                 spans.push(KeySpan { prefix, range: span.range.clone() });
                             }
                             run.pace().await;

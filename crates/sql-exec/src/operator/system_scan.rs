@@ -1,14 +1,16 @@
 //! Reads a built-in table from the host.
 
 use quorate_sql_plan::tree::{Definition, VirtualScan};
+use quorate_sql_resources::{Reservation, row_size};
+use quorate_sql_schema::Row;
 use quorate_sql_types::{Result, Value};
 
-use super::scan::Page;
 use crate::run::Run;
 
 #[derive(Default)]
 pub(super) struct Lookups {
-    page: Page,
+    page: std::vec::IntoIter<Row>,
+    memory: Reservation,
     /// The positions and values of the columns that are the same in each call.
     equal: Vec<(usize, Value)>,
     /// One for each remaining call, with its element of the scan's list. `None` before the start.
@@ -21,7 +23,7 @@ impl Lookups {
             self.calls = Some(self.prepare(scan, run).await?.into_iter());
         }
         loop {
-            if let Some(row) = self.page.rows.next() {
+            if let Some(row) = self.page.next() {
                 run.state.row.load(scan.vars, row);
                 return Ok(true);
             }
@@ -37,7 +39,8 @@ impl Lookups {
             let mut rows = run.host.virtual_rows(wanted, run.storage).await?;
             // The host may return more, and the next call would then repeat a row.
             rows.retain(|row| equal.iter().all(|(position, value)| row[*position] == *value));
-            self.page = Page::new(rows, run)?;
+            self.memory.resize(rows.iter().map(|row| row_size(row)).sum(), run.host.share())?;
+            self.page = rows.into_iter();
             run.pace().await;
         }
     }

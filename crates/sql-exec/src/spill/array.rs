@@ -1,10 +1,10 @@
 //! Rows that are read by their number.
 
+use quorate_sql_resources::{Reservation, SpillReader, row_size};
 use quorate_sql_schema::Row;
 use quorate_sql_types::Result;
 
-use super::file::{Reader, RowFile};
-use crate::memory::{Reservation, row_size};
+use super::file::RowFile;
 use crate::run::Run;
 
 /// A read in the file skips fewer rows than this.
@@ -23,7 +23,7 @@ pub(crate) struct RowArray {
 /// One reader's place in one [`RowArray`]. Reading the same row or the next is cheapest.
 #[derive(Default)]
 pub(crate) struct Finger {
-    reader: Reader,
+    reader: SpillReader,
     /// The rows of the file that lie before the reader.
     passed: usize,
     /// The last of those.
@@ -38,13 +38,13 @@ impl RowArray {
     pub(crate) fn push(&mut self, row: Row, run: &mut Run<'_>) -> Result<()> {
         let (in_file, end) = (self.count - self.rows.len(), self.file.end());
         self.count += 1;
-        if in_file == 0 && !self.memory.should_spill(run.host) {
-            self.memory.grow(row_size(&row), run.host)?;
+        if in_file == 0 && !run.host.should_spill(&self.memory) {
+            self.memory.grow(row_size(&row), run.host.share())?;
             self.rows.push(row);
             return Ok(());
         }
         if in_file.is_multiple_of(ROWS_PER_LANDMARK) {
-            self.memory.grow(size_of::<u64>(), run.host)?;
+            self.memory.grow(size_of::<u64>(), run.host.share())?;
             self.landmarks.push(end);
         }
         self.file.push(&row, run.host)?;

@@ -1,12 +1,12 @@
 //! A list of rows.
 
+use quorate_sql_resources::{Reservation, SpillReader, row_size};
 use quorate_sql_schema::Row;
 use quorate_sql_types::Result;
 
-use super::file::{Reader, RowFile};
-use crate::memory::{Reservation, row_size};
+use super::file::RowFile;
 use crate::run::Run;
-use crate::{BATCH_BYTES_MAX, BATCH_ROWS_MAX, Host};
+use crate::{BATCH_ROWS_MAX, Host};
 
 /// Keeps its first rows in memory, and the rest in a file. It can be read while it grows.
 #[derive(Default)]
@@ -20,7 +20,7 @@ pub struct RowBuffer {
 #[derive(Clone, Debug, Default)]
 pub struct BufferPosition {
     in_memory: usize,
-    in_file: Reader,
+    in_file: SpillReader,
 }
 
 impl RowBuffer {
@@ -28,23 +28,28 @@ impl RowBuffer {
     ///
     /// # Errors
     /// Those of the temporary file, and 53200 if the node's memory is exhausted.
-    pub fn push(&mut self, row: Row, host: &mut dyn Host) -> Result<()> {
-        if self.file.end() > 0 || self.memory.should_spill(host) {
+    pub fn push(&mut self, row: Row, host: &dyn Host) -> Result<()> {
+        if self.file.end() > 0 || host.should_spill(&self.memory) {
             return self.file.push(&row, host);
         }
-        self.memory.grow(row_size(&row), host)?;
+        self.memory.grow(row_size(&row), host.share())?;
         self.rows.push(row);
         Ok(())
     }
 
     /// The next rows, at least one, or `None` at the end.
-    pub fn read(&mut self, position: &mut BufferPosition) -> Result<Option<Vec<Row>>> {
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+    pub fn read(
+        &mut self,
+        position: &mut BufferPosition,
+        host: &dyn Host,
+    ) -> Result<Option<Vec<Row>>> {
+        let (mut rows, mut memory) = (Vec::new(), Reservation::default());
         while rows.len() < BATCH_ROWS_MAX
-            && bytes < BATCH_BYTES_MAX
+            && !memory.is_full_batch(host.share())
             && let Some(row) = self.next(position)?
         {
-            bytes += row_size(&row);
+            // The statement may have committed, so it must not fail for lack of memory.
+            memory.record(memory.bytes() + row_size(&row), host.share());
             rows.push(row);
         }
         Ok(Some(rows).filter(|rows| !rows.is_empty()))

@@ -6,12 +6,12 @@
 use std::cmp::Ordering;
 use std::mem::take;
 
+use quorate_sql_resources::{Reservation, SpillReader, row_size};
 use quorate_sql_schema::Row;
 use quorate_sql_types::key::Order;
 use quorate_sql_types::{Result, Value};
 
-use super::file::{READ_BYTES, Reader, RowFile};
-use crate::memory::{Reservation, row_size};
+use super::file::RowFile;
 use crate::run::{ROW_STEPS, Run};
 
 const CHUNK_ROWS: usize = 2_048;
@@ -45,7 +45,7 @@ pub(crate) struct Sorter {
 /// Sorted rows.
 enum Stretch {
     Memory(std::vec::IntoIter<Row>),
-    File { reader: Reader, end: u64 },
+    File { reader: SpillReader, end: u64 },
 }
 
 struct Head {
@@ -76,19 +76,16 @@ impl Sorter {
 
     pub(crate) async fn push(&mut self, row: Row, run: &mut Run<'_>) -> Result<()> {
         let bytes = row_size(&row);
-        self.memory.grow(bytes, run.host)?;
+        self.memory.grow(bytes, run.host.share())?;
         self.row_bytes_max = self.row_bytes_max.max(bytes);
         self.unsorted.push(row);
         run.state.steps += ROW_STEPS + bytes / size_of::<Value>();
         if let Some(limit) = self.limit.filter(|limit| self.unsorted.len() / 2 > *limit) {
             self.unsorted.sort_by(|a, b| compare(&self.columns, a, b));
-            self.memory.resize(
-                self.unsorted.drain(limit..).map(|row| row_size(&row)).sum(),
-                0,
-                run.host,
-            )?;
+            let freed: usize = self.unsorted.drain(limit..).map(|row| row_size(&row)).sum();
+            self.memory.resize(self.memory.bytes() - freed, run.host.share())?;
         }
-        if self.memory.should_spill(run.host) {
+        if run.host.should_spill(&self.memory) {
             Box::pin(self.spill(run)).await?;
         } else if self.unsorted.len() == CHUNK_ROWS {
             self.close_chunk();
@@ -111,8 +108,7 @@ impl Sorter {
 
     async fn merge_to_file(&mut self, stretches: Vec<Stretch>, run: &mut Run<'_>) -> Result<()> {
         self.start_merge(stretches)?;
-        let mut reader = Reader::default();
-        reader.offset = self.file.end();
+        let reader = SpillReader::at(self.file.end());
         while let Some(row) = self.next()? {
             self.file.push(&row, run.host)?;
             run.state.steps += row_size(&row) / size_of::<Value>();
@@ -136,12 +132,12 @@ impl Sorter {
     /// Merges neighbours until there is memory to read all stretches at once.
     async fn reduce_stretches(&mut self, run: &mut Run<'_>) -> Result<Vec<Stretch>> {
         self.spill(run).await?;
-        let reader_bytes = READ_BYTES + 2 * self.row_bytes_max;
+        let reader_bytes = SpillReader::BYTES + 2 * self.row_bytes_max;
         let mut fan_in = 0;
         while fan_in < 2
-            || fan_in < FAN_IN_MAX.min(self.spilled.len()) && !self.memory.should_spill(run.host)
+            || fan_in < FAN_IN_MAX.min(self.spilled.len()) && !run.host.should_spill(&self.memory)
         {
-            self.memory.grow(reader_bytes, run.host)?;
+            self.memory.grow(reader_bytes, run.host.share())?;
             fan_in += 1;
         }
         while self.spilled.len() > fan_in {

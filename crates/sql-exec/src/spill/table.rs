@@ -10,13 +10,13 @@ use std::hash::BuildHasher;
 
 use quorate_sql_plan::expr::{Expr, Var};
 use quorate_sql_plan::tree::Node;
+use quorate_sql_resources::{Reservation, SpillReader, row_size};
 use quorate_sql_schema::Row;
 use quorate_sql_types::{Result, Value, codec};
 
 use super::Sorter;
-use super::file::{Reader, RowFile, decode};
+use super::file::{RowFile, decode};
 use crate::Hasher;
-use crate::memory::{Reservation, row_size};
 use crate::operator::{Cursor, Demand};
 use crate::run::{Run, Variables};
 
@@ -61,7 +61,7 @@ pub(crate) struct RowTable {
     wanted_hash: Option<i64>,
     /// The number of the next row that the search looks at. It has ended at `count` or above.
     position: usize,
-    reader: Reader,
+    reader: SpillReader,
 }
 
 struct Chain {
@@ -82,11 +82,11 @@ impl RowTable {
     /// Stores all rows of `input`.
     pub(crate) async fn build(input: &Node, keys: &[Expr], run: &mut Run<'_>) -> Result<Box<Self>> {
         let (mut table, mut cursor) = (Box::<Self>::default(), Cursor::default());
-        while !table.memory.should_spill(run.host) {
+        while !run.host.should_spill(&table.memory) {
             let Some(row) = next_row(input, keys, &mut cursor, run).await? else {
                 return Ok(table);
             };
-            table.memory.grow(row_size(&row) + LINK_BYTES, run.host)?;
+            table.memory.grow(row_size(&row) + LINK_BYTES, run.host.share())?;
             table.link(row);
         }
         let mut sorter = Sorter::by_first(1);
@@ -101,7 +101,7 @@ impl RowTable {
         sorter.finish(run).await?;
         while let Some(row) = sorter.next()? {
             if table.count.is_multiple_of(ROWS_PER_LANDMARK) {
-                table.memory.grow(size_of::<Landmark>(), run.host)?;
+                table.memory.grow(size_of::<Landmark>(), run.host.share())?;
                 table
                     .landmarks
                     .push(Landmark { hash: stored_hash(&row[0]), offset: table.file.end() });

@@ -4,10 +4,9 @@ use std::task::{self, Poll, Waker};
 use std::time::Duration;
 
 use quorate_sql_bind::{Parameters, Scope, plan};
-use quorate_sql_exec::{
-    Context, Execution, Host, MemoryPool, RowStream, SequenceValues, TemporaryFile, load_program,
-};
+use quorate_sql_exec::{Context, Execution, Host, RowStream, SequenceValues, load_program};
 use quorate_sql_functions::{Fact, FunctionContext, SettingScope};
+use quorate_sql_resources::{Account, Budget, FilesInMemory, Share};
 use quorate_sql_schema::*;
 use quorate_sql_types::{FormatContext, FormatSettings, Oid, Result, SqlError, Type, Value, text};
 
@@ -32,14 +31,20 @@ pub(crate) struct OneTable {
 pub(crate) struct Session {
     settings: FormatSettings,
     sequences: SequenceValues,
-    pub(crate) pool: MemoryPool,
+    pub(crate) account: Account,
+    share: Share,
     pub(crate) work_mem: usize,
-    pub(crate) files_created: usize,
     pub(crate) randoms_drawn: u64,
 }
 
 impl Fixture {
     pub(crate) fn new() -> Self {
+        Self::with_memory(usize::MAX)
+    }
+
+    pub(crate) fn with_memory(common_bytes: usize) -> Self {
+        let budget = Budget { sessions_max: 1, share_bytes: 0, common_bytes, files_max: 100 };
+        let account = Account::new(budget, Arc::new(FilesInMemory));
         let mut catalog = Catalog::built_in(Vec::new());
         Catalog::first_objects().into_iter().for_each(|object| catalog.put(object));
         let columns = vec![Column::new(1, "id", Type::INT4), Column::new(2, "n", Type::INT4)];
@@ -50,9 +55,9 @@ impl Fixture {
         let session = Session {
             settings: FormatSettings::default(),
             sequences: SequenceValues::default(),
-            pool: MemoryPool::new(usize::MAX),
+            share: account.open_share(),
+            account,
             work_mem: usize::MAX,
-            files_created: 0,
             randoms_drawn: 0,
         };
         Self { catalog, storage: OneTable::default(), session, yields_max: usize::MAX }
@@ -201,20 +206,6 @@ impl Storage for OneTable {
     }
 }
 
-struct MemoryFile(Vec<u8>);
-
-impl TemporaryFile for MemoryFile {
-    fn append(&mut self, bytes: &[u8]) -> Result<()> {
-        self.0.extend_from_slice(bytes);
-        Ok(())
-    }
-
-    fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> Result<()> {
-        buffer.copy_from_slice(&self.0[offset as usize..][..buffer.len()]);
-        Ok(())
-    }
-}
-
 impl Host for Session {
     fn open_feed<'a>(&'a mut self, _: &'a [Value]) -> Pending<'a, Box<dyn RowStream>> {
         unreachable!("these tests read no feed")
@@ -247,17 +238,12 @@ impl Host for Session {
         &mut self.sequences
     }
 
-    fn temporary_file(&mut self) -> Result<Box<dyn TemporaryFile>> {
-        self.files_created += 1;
-        Ok(Box::new(MemoryFile(Vec::new())))
-    }
-
     fn work_mem(&self) -> usize {
         self.work_mem
     }
 
-    fn memory(&self) -> &MemoryPool {
-        &self.pool
+    fn share(&self) -> &Share {
+        &self.share
     }
 }
 

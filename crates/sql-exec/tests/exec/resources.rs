@@ -1,6 +1,5 @@
 use std::task::Poll;
 
-use quorate_sql_exec::MemoryPool;
 use quorate_sql_types::SqlState;
 
 use crate::fixture::Fixture;
@@ -26,17 +25,16 @@ fn spilling_changes_no_result_and_stays_within_the_pool() {
     ] {
         let sql = sql.replace("WIDE", WIDE);
         let run = |work_mem, pool_bytes| {
-            let mut fixture = Fixture::new();
-            (fixture.session.work_mem, fixture.session.pool) =
-                (work_mem, MemoryPool::new(pool_bytes));
+            let mut fixture = Fixture::with_memory(pool_bytes);
+            fixture.session.work_mem = work_mem;
             let mut rows = fixture.rows(&sql);
             rows.sort();
             assert_eq!(
-                fixture.session.files_created > 0,
+                fixture.session.account.files_created() > 0,
                 work_mem.min(pool_bytes) < usize::MAX,
                 "{sql}"
             );
-            assert_eq!(fixture.session.pool.used(), 0);
+            assert_eq!(fixture.session.account.bytes(), 0);
             rows
         };
         let expected = run(usize::MAX, usize::MAX);
@@ -53,7 +51,7 @@ fn a_sort_under_a_limit_keeps_only_the_first_rows() {
         fixture.rows(&format!("SELECT g FROM {WIDE} w ORDER BY s LIMIT 2 OFFSET 1")),
         ["(1)", "(1101)"]
     );
-    assert_eq!(fixture.session.files_created, 0);
+    assert_eq!(fixture.session.account.files_created(), 0);
 }
 
 #[test]
@@ -63,11 +61,10 @@ fn what_cannot_spill_fails_and_frees_its_memory() {
         "SELECT ARRAY(SELECT s FROM WIDE w)",
         "WITH RECURSIVE r (n) AS (SELECT 1 UNION SELECT n + 1 FROM r) SELECT count(*) FROM r",
     ] {
-        let mut fixture = Fixture::new();
-        fixture.session.pool = MemoryPool::new(POOL_BYTES);
+        let mut fixture = Fixture::with_memory(POOL_BYTES);
         let result = fixture.poll(&sql.replace("WIDE", WIDE)).map_err(|error| error.code);
         assert!(result == Poll::Ready(Err(SqlState::OUT_OF_MEMORY)), "{sql}");
-        assert_eq!(fixture.session.pool.used(), 0);
+        assert_eq!(fixture.session.account.bytes(), 0);
     }
 }
 
@@ -81,7 +78,7 @@ fn long_statements_yield_and_can_be_dropped() {
     ] {
         let mut fixture = Fixture { yields_max: 5, ..Fixture::new() };
         assert!(fixture.poll(sql).is_pending(), "{sql}");
-        assert_eq!(fixture.session.pool.used(), 0);
+        assert_eq!(fixture.session.account.bytes(), 0);
     }
 }
 

@@ -15,6 +15,7 @@ use std::task::Poll;
 use futures_util::future::select;
 use futures_util::task::AtomicWaker;
 use quorate_range_placement::Timestamp;
+use quorate_sql_resources::Share;
 use quorate_sql_store::{Notification, Store};
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::work::{self, Locked};
@@ -22,7 +23,6 @@ use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use self::inboxes::{InboxId, Inboxes, QUEUED_BYTES_MAX};
 use self::nudges::Nudges;
-use crate::Files;
 use crate::sorter::{Ranked, Sorted, Sorter};
 
 /// Milliseconds between two rounds without a nudge, and with a steady stream of them.
@@ -48,7 +48,7 @@ pub struct NotifierStats {
 
 struct Shared {
     store: Store,
-    files: Files,
+    share: Share,
     state: Mutex<State>,
     poller: AtomicWaker,
 }
@@ -66,10 +66,10 @@ struct State {
 }
 
 impl Notifier {
-    /// A backlog is sorted in these files.
-    pub fn new(store: Store, files: Files) -> Self {
+    /// A backlog is sorted within this share.
+    pub fn new(store: Store, share: Share) -> Self {
         let (state, poller) = Default::default();
-        let shared = Arc::new(Shared { store: store.clone(), files, state, poller });
+        let shared = Arc::new(Shared { store: store.clone(), share, state, poller });
         let nudged = Arc::downgrade(&shared);
         store.on_nudge(Box::new(move || nudged.upgrade().is_some_and(|it| it.nudge())));
         Self { shared, nudges: Nudges::new(store) }
@@ -226,7 +226,7 @@ impl Shared {
     async fn read(&self, after: Timestamp, until: Timestamp) -> Result<Sorted> {
         let (store, spans) = (&self.store, vec![Notification::span()]);
         let mut changes = store.node().transactions().changes(spans, after, until).in_key_order();
-        let (mut sorter, mut number) = (Sorter::new(&self.files), 0);
+        let (mut sorter, mut number) = (Sorter::new(&self.share), 0);
         while let Some(page) = changes.next_page().await.map_err(|it| store.explain_past(it))? {
             for change in page {
                 if change.new.is_some() {

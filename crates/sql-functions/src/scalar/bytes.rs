@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
+use quorate_sql_types::work::stepping;
 use quorate_sql_types::{Result, SqlError, SqlState, Timestamp, Value, text};
 
 use super::extensions::digest;
@@ -132,7 +133,7 @@ fn encode(call: &mut Call<'_>) -> Result<Value> {
             BASE64.encode_string(line, &mut out);
             out.extend((line.len() == BASE64_LINE_BYTES).then_some('\n'));
         }),
-        "escape" => bytes.iter().for_each(|byte| match byte {
+        "escape" => stepping(bytes).for_each(|byte| match byte {
             b'\\' => out.push_str("\\\\"),
             1..0x80 => out.push((*byte).into()),
             _ => out.push_str(&format!("\\{byte:03o}")),

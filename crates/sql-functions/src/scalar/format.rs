@@ -55,6 +55,7 @@ pub(super) fn join(
             out.extend_from_slice(separator.as_bytes());
         }
         text::output(value, ty, call.context, &mut out)?;
+        work::read(separator.len());
         check_size(out.len())?;
     }
     Ok(text::from_utf8(&out)?.into())

@@ -203,7 +203,7 @@ fn every_function_and_cast_reaches_checkpoints_with_large_arguments() {
         let types = fields[1].split_terminator(' ').map(|name| match name {
             "anyarray" | "anycompatiblearray" => Some(Type::TEXT_ARRAY),
             "any" | "anyelement" | "anynonarray" | "anycompatible" => Some(Type::TEXT),
-            _ => Type::from_name(name),
+            _ => Type::from_name(name).ok(),
         });
         let Some(types) = types.collect::<Option<Vec<_>>>() else { continue };
         let resolved = resolve_function(fields[0], &types).or_else(|error| match types[..] {

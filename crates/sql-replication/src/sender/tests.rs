@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Buf as _;
+use quorate_sql_resources::{Account, Budget, FilesInMemory};
 use quorate_sql_schema::{Catalog, Column, Object, Operation, Publication, Table, oids};
 use quorate_sql_types::Type;
 
 use super::*;
 
 fn sender(requested: u64) -> Sender {
+    let budget = Budget { sessions_max: 1, share_bytes: 4 << 20, common_bytes: 0, files_max: 0 };
     Sender::new(SenderSettings {
         selection: Selection { database: oids::FIRST_DATABASE, names: vec!["p".into()] },
         is_binary: false,
@@ -17,7 +19,7 @@ fn sender(requested: u64) -> Sender {
         requested: Lsn(requested),
         current: Lsn(1000),
         timeout_ms: Some(4000),
-        files: Box::new(|| unreachable!("the transactions are small")),
+        share: Account::new(budget, Arc::new(FilesInMemory)).open_share(),
     })
 }
 

@@ -61,11 +61,7 @@ impl SqlTransaction {
     pub(crate) fn record(&mut self, recorder: Recorder) -> Result<()> {
         for event in recorder.into_events() {
             if !self.defer_event(&event)? {
-                self.events.spool.push(
-                    &event,
-                    &mut self.events.due,
-                    &*self.shared.services.files,
-                )?;
+                self.events.spool.push(&event, &mut self.events.due, &self.share)?;
             }
         }
         Ok(())
@@ -118,7 +114,7 @@ impl SqlTransaction {
         let EventQueue { spool, agenda, .. } = &mut self.events;
         let is_deferred = agenda.defers(&event.cause);
         if is_deferred {
-            spool.push(event, &mut agenda.deferred, &*self.shared.services.files)?;
+            spool.push(event, &mut agenda.deferred, &self.share)?;
             agenda.causes.insert(event.cause);
             agenda.end = spool.end();
         }

@@ -45,7 +45,7 @@ impl SqlTransaction {
         while let Some(page) = self.next_rows(&mut scan).await? {
             let mut rows = &page[..];
             while !rows.is_empty() {
-                let mut edits = Edits::new(table, slice::from_ref(&indexer));
+                let mut edits = Edits::new(table, slice::from_ref(&indexer), &self.share);
                 while let Some(row) = edits.admit(&mut rows) {
                     let handle = Handle::of_row(table, row)?;
                     edits.index(handle.header.id, row, &handle.key)?;
@@ -102,7 +102,7 @@ impl SqlTransaction {
         self.set_lock_timeout_ms(Some(BATCH_WAIT_MS));
         let projection = Projection::of_rows(indexer.table, indexer.inputs());
         let (mut edits, mut row) =
-            (Edits::new(indexer.table, slice::from_ref(indexer)), Row::new());
+            (Edits::new(indexer.table, slice::from_ref(indexer), &self.share), Row::new());
         for stored in grants.into_iter().filter_map(|granted| granted.row) {
             let header = projection.read(&stored.value, &mut row)?;
             edits.index(header.id, &row, &stored.key)?;

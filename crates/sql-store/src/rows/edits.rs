@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use quorate_range_txn::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use quorate_sql_resources::{Reservation, Share};
 use quorate_sql_schema::{Index, IndexState, Row, RowChange, Table};
 use quorate_sql_types::{Result, SqlError, SqlState, Value, work};
 
@@ -19,7 +20,8 @@ pub(super) struct Edits<'a> {
     pub(super) list: Vec<Edit<'a>>,
     /// Deferrable keys that become free. A check of such a key must wait for this transaction.
     pub(super) freed: Vec<Bytes>,
-    bytes: usize,
+    share: Share,
+    memory: Reservation,
 }
 
 pub(super) struct Edit<'a> {
@@ -45,13 +47,16 @@ pub(super) enum Need<'a> {
 }
 
 impl<'a> Edits<'a> {
-    pub(super) fn new(table: &'a Table, indexers: &'a [Indexer<'a>]) -> Self {
-        Self { table, indexers, list: Vec::new(), freed: Vec::new(), bytes: 0 }
+    pub(super) fn new(table: &'a Table, indexers: &'a [Indexer<'a>], share: &Share) -> Self {
+        let (list, freed, memory) = Default::default();
+        Self { table, indexers, list, freed, share: share.clone(), memory }
     }
 
     /// Takes the next of the rows, unless it is time to write.
     pub(super) fn admit<'r, T>(&self, rows: &mut &'r [T]) -> Option<&'r T> {
-        if self.bytes < EDITS_BYTES_MAX { rows.split_off_first() } else { None }
+        let is_full =
+            self.memory.bytes() >= EDITS_BYTES_MAX || self.memory.should_shrink(&self.share);
+        if is_full { None } else { rows.split_off_first() }
     }
 
     /// Returns the key of the row.
@@ -177,7 +182,7 @@ impl<'a> Edits<'a> {
     fn push_edit(&mut self, edit: Edit<'a>) {
         let bytes = size_of_val(&edit) + edit.key.len() + edit.value.as_ref().map_or(0, Bytes::len);
         work::read(bytes);
-        self.bytes += bytes;
+        self.memory.record(self.memory.bytes() + bytes, &self.share);
         self.list.push(edit);
     }
 }

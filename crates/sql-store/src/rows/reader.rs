@@ -61,6 +61,11 @@ impl Reader {
         Self { recipe, evaluator, program: None, row: Row::new(), count: 0, results: Vec::new() }
     }
 
+    /// Whether each stored row can become a result.
+    pub(super) fn returns_rows(&self) -> bool {
+        matches!(self.recipe.work, Work::Project | Work::Filter(_))
+    }
+
     /// Stops after `limit` results, so that a later row cannot fail the statement.
     pub(super) fn read(&mut self, page: &[txn::Row], limit: usize) -> Result<Vec<Row>> {
         for stored in page {

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_range_placement::Span;
-use quorate_range_txn::{self as txn, Batch, KEY_BYTES_MAX, ScanOptions, Snapshot};
+use quorate_range_txn::{self as txn, Batch, KEY_BYTES_MAX, PageLimit, ScanOptions, Snapshot};
+use quorate_sql_resources::{BATCH_BYTES_MAX, Need, Reservation, Share, row_size};
 use quorate_sql_schema::{
     Cursor, Direction, Index, IndexMethod, Object, Reads, Row, Scan, Statistics, Table,
 };
@@ -29,6 +30,10 @@ const FETCHED_ROWS_MAX: usize = 2048;
 const FETCHED_BYTES: usize = 512 << 10;
 /// A larger program runs on this node, since it would travel with the request for each page.
 const PROGRAM_BYTES_MAX: usize = 128 << 10;
+/// The size of a page while the node is short of memory.
+const SMALL_PAGE_BYTES: usize = 64 << 10;
+/// A NULL takes no room on disk, but a whole value in memory. This bounds the pages of wide tables.
+const PAGE_VALUES_MAX: usize = 1 << 17;
 
 pub(super) struct OpenScan {
     table: Arc<Table>,
@@ -39,6 +44,24 @@ pub(super) struct OpenScan {
     program: Option<Bytes>,
     page_rows: usize,
     rows_left: usize,
+    /// That of the last page, which the caller keeps until it asks for the next.
+    memory: Reservation,
+}
+
+impl OpenScan {
+    /// Reserves the memory before the request, so that scans which ask at once cannot all count on it.
+    fn size_next_page(&mut self, share: &Share) {
+        let width = self.table.columns.len().max(1);
+        self.memory = Reservation::default();
+        self.cursor.page_limit = if !self.memory.try_resize(BATCH_BYTES_MAX, Need::Speed, share) {
+            let rows = SMALL_PAGE_BYTES.div_ceil(row_size(&[]) + width * size_of::<Value>());
+            PageLimit { rows, bytes: SMALL_PAGE_BYTES }
+        } else if self.reader.returns_rows() {
+            PageLimit { rows: PAGE_VALUES_MAX / width, ..PageLimit::NONE }
+        } else {
+            PageLimit::NONE
+        };
+    }
 }
 
 enum Access {
@@ -191,6 +214,7 @@ impl SqlTransaction {
             reader: Reader::new(recipe, self.shared.services.evaluator),
             page_rows: expected.map_or(usize::MAX, |rows| rows.max(FIRST_PAGE_ROWS_MIN)),
             rows_left: scan.limit.unwrap_or(usize::MAX),
+            memory: Reservation::default(),
         })
     }
 
@@ -201,15 +225,18 @@ impl SqlTransaction {
             rows.truncate(scan.rows_left);
             scan.rows_left -= rows.len();
             if !rows.is_empty() {
+                scan.memory.resize(rows.iter().map(|row| row_size(row)).sum(), &self.share)?;
                 self.contest.note_page(&scan.table, &rows);
                 return Ok(Some(rows));
             }
         }
+        scan.memory = Reservation::default();
         Ok(None)
     }
 
     /// Reads one page or batch, which may bring no result.
     async fn read_page(&mut self, scan: &mut OpenScan) -> Attempt<Option<Vec<Row>>> {
+        scan.size_next_page(&self.share);
         if let Access::Fetch(fetch) = &mut scan.access
             && !fetch.keys.is_empty()
         {
@@ -250,12 +277,14 @@ impl SqlTransaction {
         fetch: &mut Fetch,
         entries: &txn::Cursor,
     ) -> Attempt<Vec<txn::Row>> {
-        let wanted = ascending(fetch.keys.iter().take(fetch.batch_rows).cloned());
+        let limit = entries.page_limit;
+        let wanted = ascending(fetch.keys.iter().take(fetch.batch_rows.min(limit.rows)).cloned());
         let spans = wanted.iter().map(|key| Span::of_key(key)).collect();
         let mut cursor = self.inner.open(spans, ScanOptions::default(), Snapshot::Statement)?;
         cursor.align_with(entries);
+        cursor.page_limit = limit;
         let (mut rows, mut bytes) = (Vec::new(), 0);
-        while rows.len() < wanted.len() && bytes < FETCHED_BYTES {
+        while rows.len() < wanted.len() && bytes < FETCHED_BYTES.min(limit.bytes) {
             let Some(page) = self.inner.next_page(&mut cursor).await? else {
                 let message =
                     format!("an index of table \"{}\" has an entry without a row", table.name);

@@ -26,7 +26,7 @@ impl SqlTransaction {
         let mut recorder =
             if self.statement.is_ddl { Recorder::default() } else { Recorder::of_inserts(table) };
         while !rows.is_empty() {
-            let mut edits = Edits::new(table, &indexers);
+            let mut edits = Edits::new(table, &indexers, &self.share);
             while let Some(row) = edits.admit(&mut rows) {
                 let id = RowId { epoch: self.epoch().0, number: self.shared.new_number() };
                 recorder.insert(row, &edits.insert(id, row)?);
@@ -60,7 +60,7 @@ impl SqlTransaction {
         let indexers = self.shared.indexers(self.catalog(), table)?;
         let mut recorder = Recorder::of_updates(self.catalog(), table, changes);
         while !changes.is_empty() {
-            let mut edits = Edits::new(table, &indexers);
+            let mut edits = Edits::new(table, &indexers, &self.share);
             while let Some(change) = edits.admit(&mut changes) {
                 recorder.update(table, change, &edits.update(change)?)?;
             }
@@ -75,7 +75,7 @@ impl SqlTransaction {
         let indexers = self.shared.indexers(self.catalog(), table)?;
         let mut recorder = Recorder::of_deletes(self.catalog(), table);
         while !rows.is_empty() {
-            let mut edits = Edits::new(table, &indexers);
+            let mut edits = Edits::new(table, &indexers, &self.share);
             while let Some(row) = edits.admit(&mut rows) {
                 edits.delete(row)?;
                 recorder.delete(row);

@@ -19,7 +19,8 @@ impl SqlTransaction {
     /// Begins another transaction under the table locks that this one had at its first step. They last
     /// until all steps are decided. This transaction must have no savepoint.
     pub fn step(&mut self) -> Self {
-        let mut step = Self::new(self.shared.clone(), Isolation::ReadCommitted, self.user());
+        let mut step =
+            Self::new(self.shared.clone(), &self.share, Isolation::ReadCommitted, self.user());
         let own =
             || Arc::new(std::mem::replace(&mut self.locks, HeldLocks::new(self.shared.clone())));
         step.shared_locks = Some(self.shared_locks.get_or_insert_with(own).clone());
@@ -84,8 +85,12 @@ impl Shared {
     }
 
     async fn clean_table(self: &Arc<Self>, table: Oid) -> Result<()> {
-        let mut transaction =
-            SqlTransaction::new(self.clone(), Isolation::ReadCommitted, oids::FIRST_ROLE);
+        let mut transaction = SqlTransaction::new(
+            self.clone(),
+            &self.services.share,
+            Isolation::ReadCommitted,
+            oids::FIRST_ROLE,
+        );
         transaction.set_lock_timeout_ms(Some(SEARCH_MS));
         transaction.lock_object(table, TableLock::ShareUpdateExclusive, Wait::NoWait).await?;
         transaction.remove_unfinished_indexes(table).await?;

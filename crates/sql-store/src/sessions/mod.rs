@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex};
 
 use quorate_range_placement::NodeNumber;
 use quorate_range_txn::{Isolation, TransactionId};
+use quorate_sql_resources::Share;
 use quorate_sql_schema::{Role, Schema, TableLock, Wait, oids};
 use quorate_sql_types::work::Locked;
 pub(crate) use quorate_sql_types::work::lock;
@@ -248,8 +249,9 @@ impl Connection {
     }
 
     /// Begins the session's next transaction. That sends no message.
-    pub fn begin(&self, isolation: Isolation, user: Oid) -> SqlTransaction {
-        let mut transaction = self.store.begin(isolation, user);
+    pub fn begin(&self, share: &Share, isolation: Isolation, user: Oid) -> SqlTransaction {
+        let mut transaction =
+            SqlTransaction::new(self.store.shared.clone(), share, isolation, user);
         *lock(&self.session.transaction) = Some(transaction.inner.id());
         transaction.session = Some(self.session.clone());
         transaction

@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 
 use super::{Jsonb, Kind, Node, number};
+use crate::work;
 
 impl Jsonb {
     /// PostgreSQL sorts a document that is an empty array before all others.
@@ -30,6 +31,9 @@ impl<'a> Node<'a> {
 impl Ord for Node<'_> {
     fn cmp(&self, other: &Self) -> Ordering {
         let shape = (self.kind(), self.count()).cmp(&(other.kind(), other.count()));
+        if self.kind().is_scalar() {
+            work::read(self.size() + other.size());
+        }
         shape.then_with(|| match self.kind() {
             Kind::Number => number::compare(self.body(), other.body()),
             Kind::String => self.body().cmp(other.body()),

@@ -11,6 +11,7 @@ use quorate_sql_bind::plan_copy_from;
 use quorate_sql_exec::Execution;
 use quorate_sql_parser::utility::{Copy, CopyFlow};
 use quorate_sql_plan::{Plan, ResultColumn};
+use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::Row;
 use quorate_sql_store::Extent;
 use quorate_sql_types::work::yield_now;
@@ -23,9 +24,8 @@ use crate::protocol::await_feed;
 use crate::session::Invocation;
 use crate::{Client, Format, Formats, Response, Session};
 
-/// A batch of COPY FROM ends at either limit. Other sessions run between two batches.
+/// The rows in a batch of COPY FROM. Other sessions run between two batches.
 const BATCH_ROWS_MAX: usize = 1000;
-const BATCH_BYTES_MAX: usize = 512 << 10;
 
 /// The line that COPY FROM reads, for its errors.
 struct Place<'a> {
@@ -90,23 +90,25 @@ impl Session {
         client.flush().await?;
         let mut execution = Execution::new(Arc::clone(plan), Vec::new());
         let (mut reader, mut place) = (Reader::new(dialect), Place { table, line: 1 });
-        let (mut batch, mut batch_bytes) = (Vec::new(), 0);
+        let (mut batch, share) = (Vec::new(), self.environment.share.clone());
+        let [mut batch_memory, mut reader_memory] = [(); 2].map(|()| Reservation::default());
         loop {
             let data = client.copy_data().await?;
             reader.push(data.as_deref());
+            reader_memory.resize(reader.bytes(), &share)?;
             while reader.advance().map_err(|error| place.blame(error, None))? {
                 if place.line > 1 || dialect.header == Header::Absent {
                     let row = self.environment.read_row(&reader, dialect, &plan.columns, &place)?;
-                    batch_bytes += row.iter().map(Value::memory_size).sum::<usize>();
+                    batch_memory.grow(row_size(&row), &share)?;
                     batch.push(row);
                 } else if dialect.header == Header::Matching {
                     check_header(&reader, &plan.columns)
                         .map_err(|error| place.blame(error, None))?;
                 }
                 place.line += 1;
-                if batch.len() >= BATCH_ROWS_MAX || batch_bytes >= BATCH_BYTES_MAX {
+                if batch.len() >= BATCH_ROWS_MAX || batch_memory.is_full_batch(&share) {
                     execution.feed(std::mem::take(&mut batch), &mut self.context()).await?;
-                    batch_bytes = 0;
+                    batch_memory = Reservation::default();
                     yield_now().await;
                 }
             }

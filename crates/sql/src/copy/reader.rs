@@ -53,6 +53,11 @@ impl<'a> Reader<'a> {
         self.input.extend_from_slice(data.unwrap_or_default());
     }
 
+    /// The memory of its buffers.
+    pub(super) fn bytes(&self) -> usize {
+        self.input.capacity() + self.row.capacity()
+    }
+
     /// Reads the next row. Returns false if the input holds no further whole row.
     pub(super) fn advance(&mut self) -> Result<bool> {
         self.row.clear();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quorate_sql_exec::{Execution, RowBuffer};
 use quorate_sql_parser::Statement;
 use quorate_sql_parser::utility::{Declare, Distance, Fetch, Utility};
+use quorate_sql_resources::row_size;
 use quorate_sql_store::Extent;
 use quorate_sql_types::{Result, SqlError};
 
@@ -40,10 +41,12 @@ impl Session {
             self.storage().take_snapshot().await?;
         }
         let execution = Execution::new(Arc::clone(&plan), invocation.parameters.to_vec());
+        let plan_bytes = std::mem::take(&mut self.environment.step.plan_memory).bytes();
+        let bytes = plan_bytes.max(plan.size) + row_size(invocation.parameters);
         let mut rows = Rows::running(plan, execution);
         self.pause(&mut rows);
         let formats = Formats(Vec::from_iter(declare.is_binary.then_some(Format::Binary)));
-        self.open_portal(declare.name.clone(), formats, State::Started(rows))?.is_held =
+        self.open_portal(declare.name.clone(), formats, State::Started(rows), bytes)?.is_held =
             declare.is_held;
         Ok(())
     }
@@ -74,7 +77,7 @@ impl Session {
             portal.position += 1;
             count += u64::from(wanted.contains(&portal.position));
             if fetch.returns_rows && count > 0 {
-                buffer.push(row, &mut self.environment)?;
+                buffer.push(row, &self.environment)?;
             }
             // Only FETCH ALL may end early: drivers take fewer rows than their count for the end.
             if *wanted.end() == u64::MAX && rows.is_feed_drained() {
@@ -100,6 +103,7 @@ impl Session {
 
     /// Comes before a commit, when only the cursors WITH HOLD are left.
     pub(super) async fn store_held_cursors(&mut self) -> Result<()> {
+        let _may_rest = self.environment.share.may_rest();
         for name in Vec::from_iter(self.portals.keys().cloned()) {
             let mut portal = self.take_portal(&name)?;
             if let State::Started(rows) = &mut portal.state {

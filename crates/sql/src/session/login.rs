@@ -8,7 +8,7 @@ use quorate_sql_schema::{Privileges, Role};
 use quorate_sql_store::{Activity, Visitor};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
-use super::prepared::PreparedStatements;
+use super::statements::PreparedStatements;
 use super::{Phase, Session};
 use crate::environment::Environment;
 use crate::supervision::Supervision;
@@ -78,9 +78,11 @@ impl Session {
             on_signal: Box::new(move |signal| signalled.raise(signal.into())),
         };
         let connection = service.store.connect(visitor).await?;
+        let environment =
+            Environment::new(service, connection, role, login, Arc::clone(&interrupt));
         Ok(Self {
-            environment: Environment::new(service, connection, role, login, Arc::clone(&interrupt)),
-            supervision: Supervision::new(service, &interrupt),
+            supervision: Supervision::new(&environment),
+            environment,
             interrupt,
             phase: Phase::Ready,
             status: Status::Idle,

@@ -21,6 +21,7 @@ mod rows;
 mod slot_stream;
 mod snapshot;
 mod statement;
+mod statements;
 mod temporary;
 mod transaction;
 
@@ -28,14 +29,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_sql_resources::Share;
 use quorate_sql_store::SqlTransaction;
 use quorate_sql_types::{Notice, Severity};
 
 pub use self::login::Login;
 use self::portal::Portal;
-use self::prepared::PreparedStatements;
 pub use self::query::CHANGED_RESULT_TYPE;
 pub(crate) use self::statement::Invocation;
+use self::statements::PreparedStatements;
 pub(crate) use self::temporary::remove_abandoned_schemas;
 use self::transaction::Block;
 use crate::environment::Environment;
@@ -84,6 +86,16 @@ impl Session {
     /// Ends its statements from another task.
     pub fn interrupt(&self) -> &Arc<Interrupt> {
         &self.interrupt
+    }
+
+    /// Its part of the node's memory, which also covers its client's messages.
+    pub fn share(&self) -> &Share {
+        &self.environment.share
+    }
+
+    /// How long the next request may wait for memory before a timeout would end it.
+    pub fn patience(&self) -> Option<Duration> {
+        self.step_deadline().map(|deadline| deadline.after)
     }
 
     /// Whether its last message was `Ready`.

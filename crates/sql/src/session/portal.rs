@@ -3,17 +3,20 @@
 use std::sync::Arc;
 
 use quorate_sql_plan::ResultColumn;
+use quorate_sql_resources::{Need, Reservation, row_size};
 use quorate_sql_types::{Result, SqlError, SqlState, Typmod, Value, binary, text};
 
 use super::Session;
-use super::prepared::Prepared;
 use super::query::check_columns;
 use super::rows::Rows;
 use super::statement::{Invocation, Outcome, Place};
+use super::statements::Prepared;
 use crate::{Bind, Client, Format, Formats, Response};
 
 /// For each session. Each can hold a batch of rows.
 const PORTALS_MAX: usize = 1000;
+/// About what the operators of a paused statement hold in parts that are too small for a charge.
+const PORTAL_BYTES: usize = 8 << 10;
 
 pub(super) struct Portal {
     pub(super) number: u64,
@@ -22,6 +25,8 @@ pub(super) struct Portal {
     /// The rows that it has passed.
     pub(super) position: u64,
     pub(super) state: State,
+    /// Its plan and parameters.
+    _memory: Reservation,
 }
 
 pub(super) enum State {
@@ -48,6 +53,7 @@ impl Session {
         name: String,
         formats: Formats,
         state: State,
+        bytes: usize,
     ) -> Result<&mut Portal> {
         if !name.is_empty() && self.portals.contains_key(&name) {
             let message = format!("cursor \"{name}\" already exists");
@@ -57,9 +63,11 @@ impl Session {
             let message = format!("a session can have at most {PORTALS_MAX} open cursors");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
+        let own_bytes = if name.is_empty() { 0 } else { PORTAL_BYTES };
+        let _memory = Reservation::exactly(own_bytes + bytes, Need::Keep, &self.environment.share)?;
         self.portals_opened += 1;
-        let portal =
-            Portal { number: self.portals_opened, formats, is_held: false, position: 0, state };
+        let number = self.portals_opened;
+        let portal = Portal { number, formats, is_held: false, position: 0, state, _memory };
         Ok(self.portals.entry(name).insert_entry(portal).into_mut())
     }
 
@@ -96,7 +104,8 @@ impl Session {
                 value.map_err(|error| error.with_context(format!("parameter ${}", index + 1)))?,
             );
         }
-        self.open_portal(bind.portal, bind.result_formats, State::Bound { prepared, parameters })?;
+        let (bytes, state) = (row_size(&parameters), State::Bound { prepared, parameters });
+        self.open_portal(bind.portal, bind.result_formats, state, bytes)?;
         Ok(())
     }
 

@@ -1,6 +1,5 @@
-//! Prepared statements. The protocol and PREPARE share their names.
+//! Prepares and describes statements, and evaluates the arguments of EXECUTE.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_sql_bind::{plan_arguments, resolve_type};
@@ -8,32 +7,17 @@ use quorate_sql_exec::Execution;
 use quorate_sql_parser::utility::Utility;
 use quorate_sql_parser::{Expr, Query, Sourced, Statement, TypeName};
 use quorate_sql_plan::ResultColumn;
+use quorate_sql_resources::Reservation;
 use quorate_sql_store::Extent;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
 
 use super::rows::Rows;
 use super::statement::{Invocation, show_columns};
+use super::statements::Prepared;
 use super::{Session, explain};
 use crate::cache::{Key, Source};
 use crate::environment::Environment;
 use crate::{Client, Formats, Response};
-
-/// A statement with the types that its client relies on.
-#[derive(Default)]
-pub(super) struct Prepared {
-    /// `None` if the text is empty.
-    pub(super) source: Option<Arc<Source>>,
-    pub(super) parameters: Vec<Type>,
-    pub(super) columns: Option<Vec<ResultColumn>>,
-    /// What it adds to the session's total.
-    bytes: usize,
-}
-
-#[derive(Default)]
-pub(super) struct PreparedStatements {
-    by_name: BTreeMap<String, Arc<Prepared>>,
-    bytes: usize,
-}
 
 /// The statement that EXECUTE names, and its arguments.
 pub(super) struct Call {
@@ -50,39 +34,6 @@ impl Call {
             parameters: &self.arguments,
             ..outer
         }
-    }
-}
-
-impl PreparedStatements {
-    pub(super) fn get(&self, name: &str) -> Result<&Arc<Prepared>> {
-        self.by_name.get(name).ok_or_else(|| {
-            let message = format!("prepared statement \"{name}\" does not exist");
-            SqlError::new(SqlState::INVALID_SQL_STATEMENT_NAME, message)
-        })
-    }
-
-    pub(super) fn remove(&mut self, name: &str) {
-        self.bytes -= self.by_name.remove(name).map_or(0, |prepared| prepared.bytes);
-    }
-
-    fn insert(&mut self, name: String, mut prepared: Prepared, bytes_max: usize) -> Result<()> {
-        if self.by_name.contains_key(&name) {
-            let message = format!("prepared statement \"{name}\" already exists");
-            return Err(SqlError::new(SqlState::DUPLICATE_PREPARED_STATEMENT, message));
-        }
-        if !name.is_empty() {
-            if self.bytes >= bytes_max {
-                let message =
-                    format!("the prepared statements of this session exceed {bytes_max} bytes");
-                return Err(SqlError::new(SqlState::OUT_OF_MEMORY, message)
-                    .with_hint("Deallocate some, or raise the node's --memory."));
-            }
-            let source = prepared.source.as_ref().map_or(0, |source| source.bytes());
-            prepared.bytes = size_of::<Prepared>() + name.len() + source;
-        }
-        self.bytes += prepared.bytes;
-        self.by_name.insert(name, Arc::new(prepared));
-        Ok(())
     }
 }
 
@@ -109,15 +60,16 @@ impl Session {
         if let Some(source) = key.and_then(|key| service.cache.get(key, &text, &declared)) {
             return self.prepare(name, &source).await;
         }
-        let mut parsed = service.parse(&text)?;
+        let (parsed, tree_bytes) = service.measure(|| service.parse(&text));
+        let mut parsed = parsed?;
         let Some(only) = parsed.pop() else {
-            return self.statements.insert(name, Prepared::default(), service.limits.cache_bytes);
+            return self.statements.insert(name, Prepared::default(), &self.environment.share);
         };
         if !parsed.is_empty() {
             let message = "cannot insert multiple commands into a prepared statement";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
-        let source = Source::new(text, only.statement, declared);
+        let source = Source::new(text, only.statement, declared, tree_bytes);
         self.prepare(name, &source).await?;
         if let Some(key) = key {
             service.cache.offer(key, &source);
@@ -135,8 +87,9 @@ impl Session {
             declared_type(resolve_type(name, &self.environment.scope())?.0.oid(), &self.environment)
         };
         let declared = Some(types.iter().map(resolve).collect::<Result<_>>()?);
-        let statement = Statement::Query(query.tree.clone());
-        self.prepare(name.into(), &Source::new(query.text.clone(), statement, declared)).await
+        let (tree, tree_bytes) = self.environment.service.measure(|| query.tree.clone());
+        let source = Source::new(query.text.clone(), Statement::Query(tree), declared, tree_bytes);
+        self.prepare(name.into(), &source).await
     }
 
     async fn prepare(&mut self, name: String, source: &Arc<Source>) -> Result<()> {
@@ -155,14 +108,16 @@ impl Session {
         if let Statement::Utility(utility) = &source.statement {
             prepared.columns = self.columns_of(utility);
         }
-        self.statements.insert(name, prepared, self.environment.service.limits.cache_bytes)
+        // From here on, the statement has the charge for its plan.
+        self.environment.step.plan_memory = Reservation::default();
+        self.statements.insert(name, prepared, &self.environment.share)
     }
 
     fn columns_of(&self, utility: &Utility) -> Option<Vec<ResultColumn>> {
         match utility {
             Utility::Show(name) => Some(show_columns(name.as_deref())),
             Utility::Explain { options, .. } => Some(explain::columns(options)),
-            Utility::Execute { name, .. } => self.statements.get(name).ok()?.columns.clone(),
+            Utility::Execute { name, .. } => self.statements.columns(name).ok()?.map(Into::into),
             Utility::Fetch(fetch) if fetch.returns_rows => {
                 self.portals.get(&fetch.name)?.columns().map(Into::into)
             }
@@ -172,16 +127,17 @@ impl Session {
 
     /// A prepared FETCH or EXECUTE follows the object that has its name now.
     pub(super) fn current_statement(&self, name: &str) -> Result<Arc<Prepared>> {
-        let prepared = self.statements.get(name)?;
+        let prepared = self.statements.get(name, &self.environment)?;
         let statement = prepared.source.as_ref().map(|source| &source.statement);
         self.admit(statement)?;
         let Some(Statement::Utility(utility @ (Utility::Fetch(_) | Utility::Execute { .. }))) =
             statement
         else {
-            return Ok(Arc::clone(prepared));
+            return Ok(prepared);
         };
         let (source, parameters) = (prepared.source.clone(), prepared.parameters.clone());
-        Ok(Arc::new(Prepared { source, parameters, columns: self.columns_of(utility), bytes: 0 }))
+        let columns = self.columns_of(utility);
+        Ok(Arc::new(Prepared { source, parameters, columns, ..Prepared::default() }))
     }
 
     pub(super) fn describe_statement(&self, name: &str, client: &mut dyn Client) -> Result<()> {
@@ -194,7 +150,7 @@ impl Session {
 
     /// Evaluates the arguments of EXECUTE.
     pub(super) async fn call(&mut self, name: &str, arguments: &[Expr]) -> Result<Call> {
-        let prepared = Arc::clone(self.statements.get(name)?);
+        let prepared = self.statements.get(name, &self.environment)?;
         let source =
             prepared.source.clone().filter(|it| matches!(it.statement, Statement::Query(_)));
         let source =

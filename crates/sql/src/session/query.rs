@@ -33,9 +33,14 @@ impl Environment {
             return Ok(plan);
         }
         let parameters = source.declared.as_deref().map_or(Parameters::None, Parameters::Inferred);
-        let plan = self.plan_anew(source, parameters)?;
-        source.keep_plan(self.catalog.version(), &self.path, &plan);
-        Ok(plan)
+        let (plan, bytes) = self.service.measure(|| self.plan_anew(source, parameters));
+        plan.inspect(|plan| source.keep_plan(self.catalog.version(), &self.path, plan, bytes))
+    }
+
+    /// Charges a new plan to the running step. A cached one has no charge.
+    fn run_planner(&mut self, planner: Planner<'_>) -> Result<Arc<Plan>> {
+        let (plan, bytes) = self.service.measure(|| planner(self));
+        self.step.plan_memory.resize(bytes, &self.share).and(plan)
     }
 
     fn plan_anew(&self, source: &Source, parameters: Parameters<'_>) -> Result<Arc<Plan>> {
@@ -80,7 +85,8 @@ impl Session {
     pub(super) async fn plan_with(&mut self, planner: Planner<'_>) -> Result<Arc<Plan>> {
         self.enter_read_mode().await?;
         self.refresh();
-        let (first, version) = (planner(&self.environment), self.environment.catalog.version());
+        let (first, version) =
+            (self.environment.run_planner(planner), self.environment.catalog.version());
         // The storage confirms the catalog by itself before it reads a virtual table.
         let is_virtual = |it: &RelationUse| {
             matches!(self.environment.catalog.relation(it.oid), Some(Relation::Virtual(_)))
@@ -95,7 +101,8 @@ impl Session {
         if self.environment.catalog.version() == version {
             first
         } else {
-            planner(&self.environment)
+            drop(first);
+            self.environment.run_planner(planner)
         }
     }
 

@@ -116,7 +116,7 @@ impl Session {
         if snapshot == SnapshotUse::Use {
             let text = format!("SET TRANSACTION SNAPSHOT '{snapshot_name}'");
             let statement = self.environment.service.parse(&text)?.remove(0).statement;
-            let source = &Source::new(text, statement, None);
+            let source = &Source::new(text, statement, None, 0);
             let invocation = Invocation {
                 source,
                 prepared: None,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_sql_parser::Parsed;
 use quorate_sql_replication::Command;
+use quorate_sql_resources::Reservation;
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, SqlError};
 
@@ -88,13 +89,13 @@ impl Session {
         {
             return self.guarded(Step::Statement(&source, Place::Alone), client).await;
         }
-        let mut parsed = self.parse_text(&text)?;
+        let (mut parsed, memory) = self.parse_text(&text)?;
         let Some(last) = parsed.pop() else {
             client.send(Response::Empty);
             return self.guarded(Step::Request(Request::Sync), client).await;
         };
         if parsed.is_empty() {
-            let source = Source::new(text, last.statement, None);
+            let source = Source::new(text, last.statement, None, memory.bytes());
             self.guarded(Step::Statement(&source, Place::Alone), client).await?;
             if let Some(key) = key {
                 self.environment.service.cache.offer(key, &source);
@@ -103,7 +104,7 @@ impl Session {
         }
         let earlier = parsed.into_iter().map(|parsed| (parsed, Place::WithinText));
         for (parsed, place) in earlier.chain([(last, Place::EndOfText)]) {
-            let source = Source::new(text[parsed.span].into(), parsed.statement, None);
+            let source = Source::new(text[parsed.span].into(), parsed.statement, None, 0);
             self.guarded(Step::Statement(&source, place), client).await?;
             yield_now().await;
         }
@@ -120,19 +121,23 @@ impl Session {
     }
 
     /// As in PostgreSQL, parsing a text counts towards the timeout of its first statement.
-    fn step_deadline(&self) -> Option<Deadline> {
+    pub(super) fn step_deadline(&self) -> Option<Deadline> {
         let parsing_ms = self.environment.step.parsing_time.as_millis() as u64;
         let timeout_ms = self.environment.settings.current.timeouts.statement;
         self.deadline(timeout_ms.map(|ms| ms.saturating_sub(parsing_ms)), Cause::StatementTimeout)
     }
 
-    fn parse_text(&mut self, text: &str) -> Result<Vec<Parsed>> {
+    /// Also returns the charge for the trees.
+    fn parse_text(&mut self, text: &str) -> Result<(Vec<Parsed>, Reservation)> {
         let (service, deadline) = (&self.environment.service, self.step_deadline());
         let began = deadline.map(|_| service.platform.clock());
-        let parsed = self.supervision.compute(deadline, || service.parse(text))?;
+        let (parsed, bytes) =
+            service.measure(|| self.supervision.compute(deadline, || service.parse(text)));
+        let (parsed, mut memory) = (parsed?, Reservation::default());
+        memory.grow(bytes, &self.environment.share)?;
         self.environment.step.parsing_time =
             began.map_or(Duration::ZERO, |began| service.platform.clock().saturating_sub(began));
-        Ok(parsed)
+        Ok((parsed, memory))
     }
 
     pub(super) fn send_warnings(&mut self, client: &mut dyn Client) {

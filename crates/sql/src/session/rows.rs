@@ -6,6 +6,7 @@ use std::vec;
 
 use quorate_sql_exec::{BufferPosition, Execution, RowBuffer};
 use quorate_sql_plan::{Command, Plan, ResultColumn};
+use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::Row;
 use quorate_sql_store::Suspended;
 use quorate_sql_types::work::yield_now;
@@ -21,6 +22,8 @@ const NO_LIMIT: u32 = 0;
 pub(super) struct Rows {
     origin: Origin,
     batch: vec::IntoIter<Row>,
+    /// That of the batch, unless a running execution has the charge.
+    memory: Reservation,
     supply: Supply,
 }
 
@@ -58,7 +61,12 @@ impl Rows {
     pub(super) fn running(plan: Arc<Plan>, execution: Execution) -> Box<Self> {
         let supply = Supply::Running { execution, paused: None };
         let origin = Origin::Query { plan, affected: 0 };
-        Box::new(Self { origin, batch: vec::IntoIter::default(), supply })
+        Box::new(Self {
+            origin,
+            batch: vec::IntoIter::default(),
+            memory: Reservation::default(),
+            supply,
+        })
     }
 
     pub(super) fn listed(
@@ -67,7 +75,12 @@ impl Rows {
         tag: Cow<'static, str>,
     ) -> Box<Self> {
         let origin = Origin::Command { columns, tag };
-        Box::new(Self { origin, batch: rows.into_iter(), supply: Supply::Exhausted })
+        Box::new(Self {
+            origin,
+            batch: rows.into_iter(),
+            memory: Reservation::default(),
+            supply: Supply::Exhausted,
+        })
     }
 
     /// Replaces an exhausted supply.
@@ -107,18 +120,24 @@ impl Session {
     /// Gets the next batch, if the last is used up. The caller needs at most `wanted` rows, so a
     /// locking query should lock no more.
     pub(super) async fn fill(&mut self, rows: &mut Rows, wanted: u64) -> Result<()> {
+        let wanted = u32::try_from(wanted).unwrap_or(NO_LIMIT);
+        let _may_rest = (wanted != NO_LIMIT).then(|| self.environment.share.may_rest());
         while rows.batch.len() == 0 {
+            rows.memory = Reservation::default();
             let batch = match &mut rows.supply {
                 Supply::Exhausted => break,
                 Supply::Stored { buffer, position } => {
                     yield_now().await;
-                    buffer.read(position)?
+                    let batch = buffer.read(position, &self.environment)?;
+                    let bytes = batch.iter().flatten().map(|row| row_size(row)).sum();
+                    rows.memory.record(bytes, &self.environment.share);
+                    batch
                 }
                 Supply::Running { execution, paused } => {
                     if let Some(statement) = paused.take() {
                         self.storage().resume_statement(statement);
                     }
-                    execution.set_batch_rows(u32::try_from(wanted).unwrap_or(NO_LIMIT) as usize);
+                    execution.set_batch_rows(wanted as usize);
                     let batch = execution.next(&mut self.context()).await?;
                     if let (None, Origin::Query { affected, .. }) = (&batch, &mut rows.origin) {
                         *affected = execution.rows_affected();
@@ -169,11 +188,16 @@ impl Session {
         }
         self.fill(rows, u64::MAX).await?;
         let (first, mut rest) = (std::mem::take(&mut rows.batch), None);
+        let mut memory = Reservation::default();
+        memory.record(
+            first.as_slice().iter().map(|row| row_size(row)).sum(),
+            &self.environment.share,
+        );
         while let Some(row) = self.next_row(rows, u64::MAX).await? {
             let buffer = rest.get_or_insert_with(RowBuffer::default);
-            buffer.push(row, &mut self.environment)?;
+            buffer.push(row, &self.environment)?;
         }
-        rows.batch = first;
+        (rows.batch, rows.memory) = (first, memory);
         if let Some(buffer) = rest {
             rows.continue_with(buffer);
         }
@@ -197,6 +221,9 @@ impl Session {
             client.send(Response::Row(&message));
             sent += 1;
             if client.is_full() {
+                // A client that does not read keeps the row in its queue.
+                let mut memory = Reservation::default();
+                memory.record(std::mem::take(&mut message).len(), &self.environment.share);
                 client.flush().await?;
             }
             // Many drivers show no row before the portal pauses.

@@ -2,7 +2,6 @@
 
 use std::future::pending;
 use std::pin::pin;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -99,7 +98,6 @@ impl Stream {
             )));
         }
         let slot = environment.slots.acquire(slot).await?;
-        let platform = Arc::clone(&environment.service.platform);
         let sender = Sender::new(SenderSettings {
             selection: selection.clone(),
             is_binary: options.is_binary,
@@ -108,7 +106,7 @@ impl Stream {
             requested,
             current,
             timeout_ms: environment.settings.current.timeouts.silent_consumer,
-            files: Box::new(move || platform.temporary_file()),
+            share: environment.share.clone(),
         });
         let options = Options {
             start: Start::After(sender.report().sent.timestamp()),

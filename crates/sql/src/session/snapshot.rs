@@ -25,7 +25,10 @@ impl Session {
     async fn enter_past(&mut self, mode: ReadMode) -> Result<()> {
         self.enter_transaction();
         let (connection, user) = (&self.environment.connection, self.environment.user());
-        let past = connection.begin(Isolation::RepeatableRead, user).with_read_mode(mode).await?;
+        let past = connection
+            .begin(&self.environment.share, Isolation::RepeatableRead, user)
+            .with_read_mode(mode)
+            .await?;
         if past.catalog().database(connection.database()).is_none() {
             let name = &self.environment.login.database;
             let message = format!("database \"{name}\" did not exist at the moment of this read");

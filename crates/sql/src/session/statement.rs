@@ -11,8 +11,8 @@ use quorate_sql_plan::ResultColumn;
 use quorate_sql_types::{Notice, Result, Severity, SqlError, SqlState, Value};
 
 use super::Session;
-use super::prepared::{Prepared, PreparedStatements};
 use super::rows::{Rows, text_columns};
+use super::statements::{Prepared, PreparedStatements};
 use super::transaction::needs_block;
 use crate::cache::Source;
 use crate::identity::{AUTHORIZATION, names_a_role};
@@ -169,7 +169,7 @@ impl Session {
                 return self.run_query(call.within(invocation)).await;
             }
             Utility::Deallocate(Some(name)) => {
-                self.statements.get(name)?;
+                self.statements.columns(name)?;
                 self.statements.remove(name);
                 "DEALLOCATE"
             }

@@ -64,7 +64,7 @@ impl Session {
     pub(super) fn storage(&mut self) -> &mut SqlTransaction {
         let (environment, user) = (&self.environment, self.environment.user());
         let Settings { modes, current, .. } = &environment.settings;
-        let begin = || environment.connection.begin(modes.isolation, user);
+        let begin = || environment.connection.begin(&environment.share, modes.isolation, user);
         let transaction = self.transaction.get_or_insert_with(begin);
         transaction.set_user(user);
         transaction.set_lock_timeout_ms(current.timeouts.lock);

@@ -2,6 +2,7 @@
 //! only for wrong data or without progress. See `docs/internals/benchmarks.md`.
 
 mod backup;
+mod clients;
 mod feeds;
 mod growth;
 mod idle;

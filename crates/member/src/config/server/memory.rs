@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use quorate_process::limits::{cgroup_memory, read_text};
 use quorate_process::units::parse_size;
 
 use super::super::flags::Flags;
@@ -25,7 +26,7 @@ pub struct MemoryBudget {
 impl MemoryBudget {
     pub(super) fn from_flags(flags: &Flags) -> Result<Self, ConfigError> {
         let bytes = match flags.value("memory-budget") {
-            "" => default_bytes(|path| std::fs::read_to_string(path).ok()),
+            "" => default_bytes(read_text),
             text => parse_size(text)
                 .filter(|&bytes| bytes >= BYTES_MIN)
                 .ok_or_else(|| ConfigError::MemoryBudget(text.to_owned()))?,
@@ -71,23 +72,8 @@ fn default_bytes(read: impl Fn(&Path) -> Option<String>) -> u64 {
         let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
         total.trim().strip_suffix(" kB")?.parse::<u64>().ok()?.checked_mul(1024)
     });
-    let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
-    let limits = groups.lines().filter_map(|line| cgroup_limit(line, &read));
-    let available = limits.chain(machine).min().unwrap_or(u64::MAX);
+    let available = cgroup_memory(&read).into_iter().chain(machine).min().unwrap_or(u64::MAX);
     (available / DEFAULT_DIVISOR).clamp(BYTES_MIN, DEFAULT_BYTES_MAX)
-}
-
-/// The lowest memory limit of a cgroup and its parents. The line has the form `ID:controllers:path`,
-/// without controllers in version 2 (cgroups(7)).
-fn cgroup_limit(line: &str, read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
-    let (controllers, path) = line.split_once(':')?.1.split_once(":/")?;
-    let (root, file) = match controllers {
-        "" => ("/sys/fs/cgroup", "memory.max"),
-        "memory" => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
-        _ => return None,
-    };
-    let limit = |group| read(&Path::new(root).join(group).join(file))?.trim().parse().ok();
-    Path::new(path).ancestors().filter_map(limit).min()
 }
 
 #[cfg(test)]

@@ -10,9 +10,9 @@
 use std::ops::Range;
 
 use quorate_sql_functions::{AggregateState, Function};
+use quorate_sql_resources::Reservation;
 use quorate_sql_types::{Result, Value};
 
-use crate::memory::Reservation;
 use crate::operator::aggregate::tracked;
 use crate::run::Run;
 use crate::spill::{Finger, RowArray};
