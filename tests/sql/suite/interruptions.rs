@@ -6,12 +6,13 @@ use testkit::process::until;
 use crate::{begin, code, send, start};
 
 const ENDLESS: &str = "SELECT count(*) FROM generate_series(1, 1e15::bigint)";
+const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0)";
+const MANY: &str = "CREATE TABLE many AS SELECT generate_series(1, 2000) id";
 const UPDATE: &str = "UPDATE t SET n = n + 1 WHERE id = 1";
 
 async fn with_table(nodes: usize) -> Cluster {
     let cluster = start(nodes, &[]).await;
-    let table = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0)";
-    rows(&mut cluster.connect(0).await, table).await;
+    rows(&mut cluster.connect(0).await, TABLE).await;
     cluster
 }
 
@@ -127,7 +128,10 @@ fn costly_statements() -> Vec<String> {
     vec![
         format!("SELECT {on_row} FROM t WHERE id = 1"),
         format!("SELECT {}", sum("sign(factorial(30000))")),
-        format!("SELECT count(*) FROM t WHERE {on_row} > 0"),
+        format!(
+            "SELECT count(*) FROM many WHERE {} > 0",
+            vec!["id * 1e9000 / 7e4000"; 60].join("+")
+        ),
         format!("CREATE INDEX ON t (({on_row}))"),
         format!("CREATE INDEX CONCURRENTLY ON t (({on_row}))"),
         format!("ALTER TABLE t ADD g numeric GENERATED ALWAYS AS ({on_row}) STORED"),
@@ -141,7 +145,7 @@ fn costly_statements() -> Vec<String> {
 async fn a_timeout_ends_a_statement_that_never_yields() {
     let cluster = with_table(1).await;
     let session = &mut cluster.connect(0).await;
-    rows(session, "SET statement_timeout = 200").await;
+    rows(session, &format!("{MANY}; SET statement_timeout = 200")).await;
     for sql in costly_statements() {
         assert_eq!(code(session.query(&sql).await), "57014", "{sql:.40}");
     }
@@ -154,15 +158,15 @@ async fn a_timeout_ends_a_statement_that_never_yields() {
 #[tokio::test]
 async fn statements_that_never_yield_stop_no_login_read_or_cancel() {
     let cluster = start(3, &["--client-threads=1"]).await;
-    let table = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0)";
-    rows(&mut cluster.connect(0).await, table).await;
-    // On two of the nodes, the filter of the third statement would run at a remote range.
+    rows(&mut cluster.connect(0).await, &format!("{TABLE}; {MANY}")).await;
+    // Two of the nodes send the filter of the third statement to a remote range.
     let (statements, mut sessions) = (costly_statements(), Vec::new());
     for (node, statement) in [(0, 0), (0, 2), (1, 1), (1, 2), (2, 2)] {
         let session = sessions.push_mut(cluster.connect(node).await);
         send(session, &statements[statement]).await;
     }
-    let running = "SELECT count(*) FROM pg_stat_activity WHERE query LIKE '%sign(fac' || 't%'";
+    let running =
+        "SELECT count(*) FROM pg_stat_activity WHERE length(query) > 500 AND state = 'active'";
     for node in 0..3 {
         let session = &mut cluster.connect(node).await;
         until("the statements", async || rows(session, running).await == ["5"]).await;
@@ -171,5 +175,17 @@ async fn statements_that_never_yield_stop_no_login_read_or_cancel() {
     for session in &mut sessions {
         session.canceller().unwrap().cancel().await.unwrap();
         assert_eq!(code(session.answer().await), "57014");
+    }
+}
+
+#[tokio::test]
+async fn a_filter_that_is_too_costly_for_a_range_gives_the_same_rows() {
+    let cluster = start(3, &[]).await;
+    let table = "CREATE TABLE t AS SELECT repeat('x', 1000000 + n) s FROM generate_series(1, 3) n";
+    rows(&mut cluster.connect(0).await, table).await;
+    for (node, terms) in (0..3).flat_map(|node| [1, 10, 100].map(|terms| (node, terms))) {
+        let sum = vec!["length(s)"; terms].join(" + ");
+        let query = format!("SELECT count(*) FROM t WHERE {sum} > {}", terms * 1_000_001);
+        assert_eq!(rows(&mut cluster.connect(node).await, &query).await, ["2"]);
     }
 }

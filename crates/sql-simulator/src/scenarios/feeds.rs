@@ -8,8 +8,8 @@ use quorate_range_simulator::MS;
 use quorate_range_txn::ScanOptions;
 use quorate_sql::{Login, Session};
 use quorate_sql_feed::{Event, Feeds, Options, Start};
+use quorate_sql_resources::{Account, Budget, FilesInMemory};
 use quorate_sql_store::Notification;
-use quorate_sql_types::{SqlError, SqlState};
 use sql_cases::script::Server as _;
 
 use super::scene::{ONE_WAY, Scene, play};
@@ -108,8 +108,10 @@ fn a_backlog_that_exceeds_the_temporary_files_arrives_in_parts() {
             }
             let store = scene.services.on(NodeNumber(1)).store().clone();
             let commits = scene.call(async move {
-                let full = || Err(SqlError::new(SqlState::DISK_FULL, "no space"));
-                let feeds = Feeds::new(store, Arc::new(full));
+                let budget =
+                    Budget { sessions_max: 1, share_bytes: 8 << 20, common_bytes: 0, files_max: 0 };
+                let feeds =
+                    Feeds::new(store, Account::new(budget, Arc::new(FilesInMemory)).open_share());
                 let options = Options {
                     start: Start::After(Timestamp::ZERO),
                     until: feeds.current_position().await.ok(),

@@ -18,12 +18,13 @@ const MEMORY_MIB: usize = 256;
 fn endless_statements() -> Vec<(&'static str, String)> {
     let sum = |term: &str| vec![term; 900].join("+");
     let costly = sum("sign(factorial(30000 + id % 2))");
+    let at_ranges = vec!["id * 1e9000 / 7e4000"; 60].join("+");
     vec![
         ("an expression", format!("SELECT {costly} FROM t WHERE id = 1")),
         ("constants", format!("SELECT {}", sum("sign(factorial(30000))"))),
         ("rows", "SELECT count(*) FROM generate_series(1, 1e15::bigint)".into()),
         ("large values", "SELECT max(md5(repeat(s, 300000))) FROM t".into()),
-        ("a filter at ranges", format!("SELECT count(*) FROM t WHERE {costly} > 0")),
+        ("a filter at ranges", format!("SELECT count(*) FROM t WHERE {at_ranges} > 0")),
         ("scans", "SELECT max((SELECT sum(id) FROM t WHERE id % 7 <> a.id)) FROM t a".into()),
         ("an index", "CREATE INDEX ON t (md5(repeat(s, 300000)))".into()),
     ]
