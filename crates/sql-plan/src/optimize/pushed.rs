@@ -1,6 +1,6 @@
 //! Decides which expressions may run at a range.
 //!
-//! A range has no session, and its thread serves many clients. So it runs only small expressions
+//! A range has no session, and gives a program only a short time. So it runs only small expressions
 //! of immutable, cheap operations. The executor first computes the parts that ignore the row.
 
 use quorate_sql_functions::Volatility;
