@@ -80,7 +80,8 @@ impl Directory {
 
     /// Removes the tables that the manifest does not name.
     pub(crate) fn remove_leftovers(&self, manifest: &Manifest) -> Result<(), EngineError> {
-        let live: BTreeSet<_> = manifest.runs.iter().flatten().map(|table| table.number).collect();
+        let used = manifest.runs.iter().flatten().map(|table| table.number);
+        let live: BTreeSet<_> = used.chain(manifest.losses.iter().map(|loss| loss.table)).collect();
         for name in self.disk.list(&self.path)? {
             let number = name.strip_suffix(TABLE_SUFFIX).and_then(|digits| digits.parse().ok());
             if number.is_some_and(|number| !live.contains(&number)) {
@@ -115,7 +116,11 @@ impl Directory {
     }
 
     pub(crate) fn remove_table(&self, number: u64) -> Result<(), DiskError> {
-        self.disk.remove(&self.table_path(number))
+        match self.disk.remove(&self.table_path(number)) {
+            // No reader needs the file of a loss, so the operator may have taken it away.
+            Err(DiskError::NotFound { .. }) => Ok(()),
+            removed => removed,
+        }
     }
 
     /// The bytes of all open tables. A removed file keeps its space until it is closed.

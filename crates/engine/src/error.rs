@@ -17,6 +17,9 @@ pub enum EngineError {
     /// A file does not hold what the engine wrote.
     #[error("{} is damaged: {damage}", file.display())]
     Damaged { file: PathBuf, damage: Damage },
+    /// A read needs keys that a [`Salvage`](crate::Salvage) has lost.
+    #[error("the keys were lost with a damaged block of {table:010}.table")]
+    Lost { table: u64 },
     /// A newer program wrote the files.
     #[error("{} has format {found}, but this program reads formats up to {known}; use a newer program", file.display())]
     NewerFormat { file: PathBuf, found: u32, known: u32 },
@@ -42,7 +45,7 @@ pub enum Damage {
 impl EngineError {
     /// Whether stored data is lost, so that a restart cannot help.
     pub fn is_damage(&self) -> bool {
-        matches!(self, Self::Damaged { .. })
+        matches!(self, Self::Damaged { .. } | Self::Lost { .. })
     }
 
     /// Whether the disk, or the quota, is full.

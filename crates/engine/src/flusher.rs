@@ -28,7 +28,7 @@ const KEPT_TABLES_MAX: u64 = 2;
 pub struct Flusher {
     reader: Reader,
     directory: Arc<Directory>,
-    config: Config,
+    pub(crate) config: Config,
     tree: Tree,
     flushes: u64,
     /// Flushes may come between its steps. They only add newer runs and delete spans, so its

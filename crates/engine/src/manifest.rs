@@ -1,7 +1,8 @@
 //! The format of the manifest. No table has a later format than the manifest that names it.
 //!
 //! ```text
-//! manifest   "QRTE" | version u32 | next table number | run | run | ... | CRC-32C u32
+//! manifest   "QRTE" | version u32 | next table number | losses | run | run | ... | CRC-32C u32
+//! losses     from format 2 on: count | number of a table | lost spans | number of a table | ...
 //! run        count of tables | table | table | ...
 //! table      number | root's offset | root's length | values | tombstones | first key | last key
 //!            and from format 2 on: format u32 | length without compression | hidden spans
@@ -18,6 +19,7 @@ use bytes::Bytes;
 use quorate_codec::{Decoder, Malformed, put_bytes, put_varint};
 
 use crate::error::{Damage, EngineError};
+use crate::salvage::Loss;
 use crate::spans::Spans;
 use crate::table::{Extent, Summary};
 
@@ -28,7 +30,7 @@ pub(crate) const LEVELS: usize = 7;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Format {
     One = 1,
-    /// Adds compression and hidden spans.
+    /// Adds compression, hidden spans and losses.
     Two = 2,
 }
 
@@ -44,12 +46,18 @@ impl Format {
 pub(crate) struct Manifest {
     pub(crate) format: Format,
     pub(crate) next_table: u64,
+    pub(crate) losses: Vec<Loss>,
     pub(crate) runs: Vec<Vec<Summary>>,
 }
 
 impl Default for Manifest {
     fn default() -> Self {
-        Self { format: Format::One, next_table: 0, runs: vec![Vec::new(); LEVELS] }
+        Self {
+            format: Format::One,
+            next_table: 0,
+            losses: Vec::new(),
+            runs: vec![Vec::new(); LEVELS],
+        }
     }
 }
 
@@ -57,6 +65,13 @@ impl Manifest {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = [MAGIC, (self.format as u32).to_le_bytes()].concat();
         put_varint(&mut out, self.next_table);
+        if self.format == Format::Two {
+            put_varint(&mut out, self.losses.len() as u64);
+            for loss in &self.losses {
+                put_varint(&mut out, loss.table);
+                put_spans(&mut out, &loss.spans);
+            }
+        }
         for run in &self.runs {
             put_varint(&mut out, run.len() as u64);
             for table in run {
@@ -69,11 +84,7 @@ impl Manifest {
                 if self.format == Format::Two {
                     out.extend((table.format as u32).to_le_bytes());
                     put_varint(&mut out, table.plain_bytes);
-                    put_varint(&mut out, table.hidden.len() as u64);
-                    for span in table.hidden.iter() {
-                        put_bytes(&mut out, &span.start);
-                        put_bytes(&mut out, &span.end);
-                    }
+                    put_spans(&mut out, &table.hidden);
                 }
             }
         }
@@ -103,7 +114,12 @@ impl Manifest {
     fn decode_body(version: u32, mut input: Decoder<'_>) -> Result<Self, Damage> {
         let format = Format::numbered(version)?;
         let next_table = input.varint()?;
-        let mut runs = Vec::new();
+        let (mut losses, mut runs) = (Vec::new(), Vec::new());
+        if format == Format::Two {
+            for _ in 0..input.varint()? {
+                losses.push(Loss { table: input.varint()?, spans: decode_spans(&mut input)? });
+            }
+        }
         while !input.is_empty() {
             let mut run = Vec::new();
             for _ in 0..input.varint()? {
@@ -128,15 +144,24 @@ impl Manifest {
             }
             runs.push(run);
         }
-        Ok(Self { format, next_table, runs })
+        Ok(Self { format, next_table, losses, runs })
     }
 
     fn is_consistent(&self) -> bool {
         let Some((fresh, _)) = self.runs.split_last_chunk::<LEVELS>() else { return false };
         let mut tables = self.runs.iter().flatten();
         fresh.iter().all(|run| !run.is_empty())
+            && self.losses.iter().all(|loss| loss.table < self.next_table && !loss.spans.is_empty())
             && tables.all(|table| table.number < self.next_table && table.first <= table.last)
             && self.runs.iter().all(|run| run.is_sorted_by(|left, right| left.last < right.first))
+    }
+}
+
+fn put_spans(out: &mut Vec<u8>, spans: &Spans) {
+    put_varint(out, spans.len() as u64);
+    for span in spans.iter() {
+        put_bytes(out, &span.start);
+        put_bytes(out, &span.end);
     }
 }
 

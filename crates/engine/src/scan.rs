@@ -1,6 +1,7 @@
 //! The iterator over a span of keys.
 
 use std::marker::PhantomData;
+use std::ops::Range;
 
 use bytes::Bytes;
 
@@ -10,7 +11,10 @@ use crate::error::EngineError;
 /// The keys and values of a span, in order. It ends after its first error.
 pub struct Scan<'a> {
     merge: Merge,
+    direction: Direction,
     limit: Vec<u8>,
+    /// Set if lost keys begin at the limit: the table that has lost them.
+    lost_table: Option<u64>,
     /// Keeps the writer from writing during its own scan, which would miss those writes.
     source: PhantomData<&'a ()>,
 }
@@ -28,8 +32,21 @@ impl Scan<'_> {
         };
         Self {
             merge: Merge::new(cursors, direction, from),
+            direction,
             limit: limit.to_vec(),
+            lost_table: None,
             source: PhantomData,
+        }
+    }
+
+    /// Lets the scan fail when it reaches these keys of its span, which this table has lost.
+    pub(crate) fn fail_at(&mut self, lost: Range<&[u8]>, table: u64) {
+        let (edge, is_nearer) = match self.direction {
+            Direction::Ascending => (lost.start, *lost.start < *self.limit),
+            Direction::Descending => (lost.end, *lost.end > *self.limit),
+        };
+        if is_nearer && !lost.is_empty() {
+            (self.limit, self.lost_table) = (edge.to_vec(), Some(table));
         }
     }
 
@@ -50,7 +67,11 @@ impl Scan<'_> {
     /// # Errors
     /// If the disk fails or holds damaged data.
     pub fn next_entry(&mut self) -> Result<Option<Entry>, EngineError> {
-        self.merge.next(Some(&self.limit))
+        let next = self.merge.next(Some(&self.limit));
+        match self.lost_table.take_if(|_| !matches!(next, Ok(Some(_)))) {
+            Some(table) => next.and(Err(EngineError::Lost { table })),
+            None => next,
+        }
     }
 
     /// Shows some of the next values in place, which costs far less than a step for each. The scan

@@ -14,6 +14,11 @@ use crate::error::EngineError;
 
 pub(crate) type Span = Range<Bytes>;
 
+/// The lowest key above this one.
+pub(crate) fn key_after(key: &[u8]) -> Bytes {
+    [key, &[0]].concat().into()
+}
+
 /// Ascending spans. None is empty, and no two touch. Nearly all sets are empty, and `None` spares
 /// them a reference count.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -22,6 +27,19 @@ pub(crate) struct Spans(Option<Arc<[Span]>>);
 impl Spans {
     pub(crate) fn with(&self, more: impl IntoIterator<Item = Span>) -> Self {
         self.iter().cloned().chain(more).collect()
+    }
+
+    pub(crate) fn without(&self, others: &Self) -> Self {
+        let mut rest = Vec::new();
+        for span in self.iter() {
+            let mut start = span.start.clone();
+            for hole in others.within(&span.start, &span.end) {
+                rest.push(start..hole.start);
+                start = hole.end;
+            }
+            rest.push(start..span.end.clone());
+        }
+        rest.into()
     }
 
     pub(crate) fn containing(&self, key: &[u8]) -> Option<&Span> {
@@ -33,7 +51,7 @@ impl Spans {
         let spans = self.ending_above(first).iter().take_while(|span| *span.start <= *last);
         spans.map(move |span| Span {
             start: span.start.clone().max(Bytes::copy_from_slice(first)),
-            end: span.end.clone().min([last, &[0]].concat().into()),
+            end: span.end.clone().min(key_after(last)),
         })
     }
 

@@ -24,6 +24,7 @@ mod builder;
 mod compression;
 mod cursor;
 mod filter;
+mod intact;
 
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};

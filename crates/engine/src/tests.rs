@@ -4,6 +4,7 @@ mod faults;
 mod format;
 mod model;
 mod resources;
+mod salvage;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -7,6 +7,7 @@ use crate::directory::Directory;
 use crate::error::EngineError;
 use crate::manifest::{LEVELS, Manifest};
 use crate::run::Run;
+use crate::salvage::Loss;
 use crate::spans::Spans;
 use crate::table::{Summary, Table};
 
@@ -16,6 +17,8 @@ pub(crate) struct Tree {
     pub(crate) fresh: Vec<Run>,
     /// `LEVELS` runs, the top one first. A small tree uses only the last ones.
     pub(crate) levels: Vec<Run>,
+    /// Keys for which no run can be trusted.
+    pub(crate) losses: Vec<Loss>,
 }
 
 impl Tree {
@@ -29,7 +32,7 @@ impl Tree {
             fresh.push(Run::new(run.iter().map(open).collect::<Result<_, _>>()?));
         }
         let levels = fresh.split_off(fresh.len() - LEVELS);
-        Ok(Self { fresh, levels })
+        Ok(Self { fresh, levels, losses: manifest.losses.clone() })
     }
 
     pub(crate) fn manifest(&self, directory: &Directory) -> Manifest {
@@ -37,6 +40,7 @@ impl Tree {
         Manifest {
             format: directory.format(),
             next_table: directory.next_table_number(),
+            losses: self.losses.clone(),
             runs: self.runs().map(summaries).collect(),
         }
     }
@@ -46,10 +50,25 @@ impl Tree {
         self.fresh.iter().chain(&self.levels)
     }
 
-    /// Deletes spans from all runs. Adds the numbers of the tables that vanish to `dropped`.
+    /// Deletes spans from all runs and losses. Adds the numbers of the tables that vanish to `dropped`.
     pub(crate) fn delete(&mut self, spans: &Spans, dropped: &mut BTreeSet<u64>) {
         for run in self.fresh.iter_mut().chain(&mut self.levels) {
             run.delete(spans, dropped);
+        }
+        self.fresh.retain(|run| !run.is_empty());
+        self.losses.iter_mut().for_each(|loss| loss.spans = loss.spans.without(spans));
+        let ended = self.losses.extract_if(.., |loss| loss.spans.is_empty());
+        dropped.extend(ended.map(|loss| loss.table));
+    }
+
+    /// Puts `copy` in the place of the table with this number.
+    pub(crate) fn exchange(&mut self, number: u64, mut copy: Option<Arc<Table>>) {
+        for run in self.fresh.iter_mut().chain(&mut self.levels) {
+            let tables = run.iter().filter_map(|table| match table.summary.number == number {
+                true => copy.take(),
+                false => Some(Arc::clone(table)),
+            });
+            *run = Run::new(tables.collect());
         }
         self.fresh.retain(|run| !run.is_empty());
     }

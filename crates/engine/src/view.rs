@@ -20,7 +20,8 @@ use crate::tree::Tree;
 /// that you keep for long.
 ///
 /// # Errors
-/// [`EngineError::Damaged`] and [`EngineError::Disk`]. They do not affect other reads.
+/// [`EngineError::Damaged`], [`EngineError::Lost`] and [`EngineError::Disk`]. They do not affect
+/// other reads.
 pub trait Read {
     /// The value of a key.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
@@ -107,6 +108,11 @@ impl Base {
                 return Ok(None);
             }
         }
+        if let Some(loss) =
+            self.tree.losses.iter().find(|loss| loss.spans.containing(key).is_some())
+        {
+            return Err(EngineError::Lost { table: loss.table });
+        }
         for table in self.tree.runs().filter_map(|run| run.table_for(key)) {
             if let Some(entry) = table.get(key)? {
                 return Ok(entry.value);
@@ -134,7 +140,24 @@ impl Base {
         let runs = self.tree.runs().filter(|run| !run.overlapping(start, end).is_empty());
         cursors
             .extend(runs.map(|run| deleted.mask(run.cursor(direction, Caching::Keep), direction)));
-        Scan::new(cursors, direction, start, end)
+        let mut scan = Scan::new(cursors, direction, start, end);
+        for loss in &self.tree.losses {
+            for lost in loss.spans.without(&deleted).iter() {
+                scan.fail_at(
+                    lost.start.as_ref().max(start)..lost.end.as_ref().min(end),
+                    loss.table,
+                );
+            }
+        }
+        scan
+    }
+
+    /// The lost keys that no buffer has deleted.
+    pub(crate) fn lost_spans(&self, top: &Buffer) -> Spans {
+        let lost = self.tree.losses.iter().flat_map(|loss| loss.spans.iter().cloned()).collect();
+        once(top)
+            .chain(&self.sealed)
+            .fold(lost, |lost: Spans, buffer| lost.without(&buffer.deleted))
     }
 }
 

@@ -1,5 +1,6 @@
 //! The one handle that changes the key space. Its writes never wait for the disk.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -61,6 +62,12 @@ impl Writer {
         if start < end {
             self.buffer.delete_span(Bytes::copy_from_slice(start)..Bytes::copy_from_slice(end));
         }
+    }
+
+    /// The ascending spans that a [`Salvage`](crate::Salvage) has lost. Reads of their keys fail until
+    /// [`delete_span`](Self::delete_span) removes them.
+    pub fn lost_spans(&self) -> Vec<Range<Bytes>> {
+        self.reader.base().lost_spans(&self.buffer).to_vec()
     }
 
     /// Switches the engine to format 2, which programs with only format 1 refuse. New tables are

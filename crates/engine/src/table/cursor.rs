@@ -7,7 +7,7 @@ use crate::error::EngineError;
 use crate::run::Run;
 
 /// Root, index and data.
-const TIERS: usize = 3;
+pub(super) const TIERS: usize = 3;
 
 pub(crate) struct RunCursor {
     run: Run,

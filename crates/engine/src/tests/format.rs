@@ -33,8 +33,13 @@ const MANIFEST_CONTENT: &[u8] = b"QRTE\x01\0\0\0\x02\
     \0\0\0\0\0\0\0";
 
 /// Format 2, with the same tables of format 1. The span from `b` to `c` is hidden.
-const HIDING_MANIFEST: &[u8] = b"QRTE\x02\0\0\0\x02\
+const HIDING_MANIFEST: &[u8] = b"QRTE\x02\0\0\0\x02\0\
     \x01\x01\xc1\x01\x10\x02\x01\x01a\x01c\x01\0\0\0\xd1\x01\x01\x01b\x01c\
+    \x01\x00\x25\x0e\x01\x00\x01a\x01a\x01\0\0\0\x33\0\
+    \0\0\0\0\0\0\0";
+
+/// Format 2, after the second table has lost its only data block, with the keys from `a` to `c`.
+const LOSS_MANIFEST: &[u8] = b"QRTE\x02\0\0\0\x02\x01\x01\x01\x01a\x02c\0\
     \x01\x00\x25\x0e\x01\x00\x01a\x01a\x01\0\0\0\x33\0\
     \0\0\0\0\0\0\0";
 
@@ -47,7 +52,7 @@ const PACKED_PARTS: [&[u8]; 5] = [
     b"\x01c\x34\x0d\x41\x0f\x06\0\0\0\0",
 ];
 
-const PACKED_MANIFEST: &[u8] = b"QRTE\x02\0\0\0\x02\
+const PACKED_MANIFEST: &[u8] = b"QRTE\x02\0\0\0\x02\0\
     \x01\x01\x50\x0f\x02\x01\x01a\x01c\x02\0\0\0\xcd\x01\0\
     \0\0\0\0\0\0\0";
 
@@ -89,6 +94,16 @@ fn the_bytes_of_a_hidden_span() {
     assert_eq!(files(&disk)[Path::new(MANIFEST)], manifest_file(HIDING_MANIFEST));
 }
 
+#[test]
+fn the_bytes_of_a_loss() {
+    let disk = sample();
+    disk.flip_bit(Path::new(TABLE), 140, 0).unwrap();
+    let engine = open(&disk).unwrap();
+    engine.writer.upgrade_format();
+    engine.salvage(Path::new(TABLE)).unwrap().unwrap().commit().unwrap();
+    assert_eq!(files(&disk)[Path::new(MANIFEST)], manifest_file(LOSS_MANIFEST));
+}
+
 /// Another version of the compressor may write other bytes, so this only reads.
 #[test]
 fn the_bytes_of_a_compressed_table() {
@@ -120,8 +135,9 @@ fn read_with(sample: &MemoryDisk, path: &str, bytes: &[u8]) -> Result<(), Engine
 #[test]
 fn fuzz_engine_manifest() {
     let disk = sample();
-    quorate_fuzz::fuzz(5, &[MANIFEST_CONTENT, HIDING_MANIFEST], |input| {
-        read_with(&disk, MANIFEST, &manifest_file(input)).is_ok()
+    quorate_fuzz::fuzz(5, &[MANIFEST_CONTENT, HIDING_MANIFEST, LOSS_MANIFEST], |input| {
+        let read = read_with(&disk, MANIFEST, &manifest_file(input));
+        matches!(read, Ok(()) | Err(EngineError::Lost { .. }))
     });
 }
 
