@@ -1,6 +1,6 @@
 //! Why a node must stop.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use quorate_disk::DiskError;
 use quorate_engine::EngineError;
@@ -67,6 +67,15 @@ impl HostError {
             | Self::Mismatch(_)
             | Self::LogLost(_) => true,
             Self::Disk(_) | Self::NewerFormat { .. } | Self::EntryLost { .. } => false,
+        }
+    }
+
+    pub(crate) fn damaged_engine_file(&self) -> Option<&Path> {
+        match self {
+            Self::Engine(EngineError::Damaged { file, .. })
+            | Self::System(SystemError::Engine(EngineError::Damaged { file, .. }))
+            | Self::Data(StorageError::Engine(EngineError::Damaged { file, .. })) => Some(file),
+            _ => None,
         }
     }
 

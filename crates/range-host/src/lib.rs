@@ -16,7 +16,7 @@
 //!   Do so at [`Host::next_deadline`] at the latest.
 //! - Give each worker the jobs of its lane in order, and pass its results to [`Host::done`] in
 //!   order. Lanes run at any speed relative to each other.
-//! - After any [`HostError`], stop the node.
+//! - After any [`HostError`], stop the node. After damage, try [`salvage()`] before the next start.
 #![forbid(unsafe_code)]
 
 mod checkpoint;
@@ -28,6 +28,7 @@ mod host;
 mod message;
 mod record;
 mod request;
+mod salvage;
 #[cfg(test)]
 mod samples;
 mod snapshot_file;
@@ -45,6 +46,7 @@ pub use error::HostError;
 pub use host::{Duty, Host, Outputs, Pressure, Stats};
 pub use message::PeerMessage;
 pub use request::{Change, News, Notice, RangeStatus, Refusal, Reply, Request, SplitAt};
+pub use salvage::{SalvageError, salvage};
 pub use start::{Setup, Started, found, start};
 pub use states::{Applied, States};
 pub use tombstone::Proof;

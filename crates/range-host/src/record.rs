@@ -1,5 +1,6 @@
 //! What the engine stores about a replica beside its data.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -86,6 +87,14 @@ impl Record {
         self.merge == Some(MergeRole::Frozen)
             && self.descriptor.generation == generation
             && self.replacing.is_none()
+    }
+
+    /// Whether any of its rows can have one of these keys of the engine.
+    pub(crate) fn has_rows_in(&self, keys: &[Range<Bytes>]) -> bool {
+        keys.iter().any(|keys| {
+            let stored = stored_spans(self.id(), &self.descriptor.span);
+            stored.iter().any(|span| span.start < keys.end && keys.start < span.end)
+        })
     }
 
     /// The neighbour whose rows a later entry may need.

@@ -98,6 +98,8 @@ pub struct RangeStatus {
     pub merge: Option<MergeRole>,
     /// Whether a recovery has forced it, and has not resumed it.
     pub is_suspended: bool,
+    /// Whether it has lost rows to damage, and only votes and appends until a snapshot replaces them.
+    pub is_fenced: bool,
 }
 
 impl RangeStatus {
@@ -148,6 +150,9 @@ pub enum Notice {
 #[expect(missing_docs, reason = "`Display` describes the variants")]
 pub enum News {
     Installed { range: RangeId, from: NodeNumber },
+    Fenced(RangeId),
+    Healed { range: RangeId, from: NodeNumber },
+    Unfenced(RangeId),
     LogDamaged(quorate_wal::WalError),
     CopyRestored(quorate_wal::Repair),
     Repair { range: RangeId, report: Report },
@@ -157,7 +162,12 @@ pub enum News {
 impl News {
     /// Whether it points at a failing disk, or needs the operator.
     pub fn is_warning(&self) -> bool {
-        !matches!(self, Self::Installed { .. } | Self::Repair { report: Report::LogRestored, .. })
+        !matches!(
+            self,
+            Self::Installed { .. }
+                | Self::Healed { .. }
+                | Self::Repair { report: Report::LogRestored, .. }
+        )
     }
 }
 
@@ -167,6 +177,16 @@ impl fmt::Display for News {
             Self::Installed { range, from } => {
                 write!(f, "range {range}: installed a snapshot from node {from}")
             }
+            Self::Fenced(range) => {
+                write!(f, "range {range}: the damaged replica waits for a copy from another node")
+            }
+            Self::Healed { range, from } => {
+                write!(f, "range {range}: replaced the damaged replica by a copy from node {from}")
+            }
+            Self::Unfenced(range) => write!(
+                f,
+                "range {range}: the damaged replica is the only copy, and serves its remaining rows"
+            ),
             Self::LogDamaged(error) => write!(f, "repairing the log from other nodes: {error}"),
             Self::CopyRestored(repair) => repair.fmt(f),
             Self::Repair { range, report } => write!(f, "range {range}: {}", describe(report)),

@@ -135,6 +135,11 @@ pub fn start(setup: &Setup, now_ms: impl FnOnce() -> u64) -> Result<Started, Hos
 
     let mut host = Host::new(config.clone(), *process, logs, opened.log.bytes(), now_ms());
     applier.records().for_each(|record| host.start_flushed(record));
+    applier.fence_damaged_replicas().into_iter().for_each(|range| host.fence(range));
+    if applier.buffered_bytes() > 0 {
+        // Lost keys without a replica were deleted, and the node may have no other write.
+        host.flush_within(1);
+    }
     applier.tombstones().for_each(|tombstone| host.note_tombstone(tombstone));
     opened.problem.into_iter().for_each(|problem| host.report(News::LogDamaged(problem)));
     let files = FileWorker::new(opened.log.reader(), states.clone(), snapshots);

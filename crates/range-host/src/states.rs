@@ -36,7 +36,7 @@ impl Applied {
 }
 
 /// Gives readers the rows of a replica together with its descriptor. A replica is missing here
-/// while a snapshot replaces it.
+/// while it is fenced, and while a snapshot replaces it.
 #[derive(Clone)]
 pub struct States {
     reader: Reader,
@@ -107,6 +107,11 @@ impl States {
     /// The size of the engine's files.
     pub fn disk_bytes(&self) -> u64 {
         self.reader.disk_bytes()
+    }
+
+    /// Hides these replicas from readers, until a publication names them as changed.
+    pub(crate) fn hide(&self, ranges: &BTreeSet<RangeId>) {
+        self.replicas.write().expect("no holder panics").retain(|range, _| !ranges.contains(range));
     }
 
     /// Shows readers all writes so far, and the records that those have changed.

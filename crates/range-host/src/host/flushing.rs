@@ -47,7 +47,7 @@ impl Host {
         }
     }
 
-    fn flush_within(&mut self, intervals: u64) {
+    pub(crate) fn flush_within(&mut self, intervals: u64) {
         let due = self.now.after(self.config.flush_interval_ms.saturating_mul(intervals));
         self.pipeline.flush_due = Some(self.pipeline.flush_due.map_or(due, |set| set.min(due)));
     }

@@ -54,6 +54,8 @@ pub(super) struct Group {
     pub(super) after_installation: Option<Vec<ApplyJob>>,
     pub(super) barriers: Barriers,
     pub(super) damage: Option<Damage>,
+    /// Whether it has lost rows, and applies nothing until a snapshot has replaced them.
+    pub(super) is_fenced: bool,
     unapplied: Option<Unapplied>,
     /// The status that the node's tasks know.
     reported: Option<RangeStatus>,
@@ -97,6 +99,7 @@ impl Group {
             after_installation: None,
             barriers: Barriers::default(),
             damage: None,
+            is_fenced: false,
             unapplied: None,
             reported: None,
         }
@@ -150,6 +153,7 @@ impl Group {
         // A repair and a snapshot delay applying too, but they need the leader's entries.
         self.unapplied.is_some_and(|watched| now.since(watched.since) > APPLY_LAG_MS_MAX)
             && self.damage.is_none()
+            && !self.is_fenced
             && self.after_installation.is_none()
             && !self.leads()
     }
@@ -172,6 +176,7 @@ impl Group {
             is_steady: self.serves(term) && self.is_steady(),
             merge: self.merge.clone(),
             is_suspended: self.is_suspended,
+            is_fenced: self.is_fenced,
         };
         if self.reported.as_ref() == Some(&status) {
             return;

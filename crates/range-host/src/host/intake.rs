@@ -8,6 +8,7 @@
 //! 4. Copy the rows into the engine, and flush it. Then the replica continues, and the file goes.
 
 use std::collections::BTreeMap;
+use std::mem;
 
 use bytes::Bytes;
 use quorate_raft::{
@@ -110,6 +111,10 @@ impl Intake {
 
     pub(super) fn has_record(&self) -> bool {
         self.current.as_ref().is_some_and(|receiving| receiving.opened.is_some())
+    }
+
+    pub(super) fn is_receiving(&self, range: RangeId) -> bool {
+        self.current.as_ref().is_some_and(|receiving| receiving.range == range)
     }
 
     pub(super) fn next_deadline(&self) -> Option<Millis> {
@@ -284,12 +289,17 @@ impl Host {
         if !names_us || last.index < wanted.at_least || !self.has_room_for(descriptor) {
             return false;
         }
+        if self.awaits_merge(record) {
+            return false;
+        }
         let Some(group) = self.groups.touch(range) else {
             let base = self.dormant.get(&range).map(|log| log.recovered.snapshot.last.index);
             return base <= Some(last.index);
         };
         let handed_out = group.node().handed_out();
-        if last.index <= handed_out || !(wanted.is_repair || group.node().needs_snapshot(last)) {
+        // An idle range has no later state than the one that a fenced replica has lost.
+        let oldest_useful = if group.is_fenced { handed_out } else { handed_out.next() };
+        if last.index < oldest_useful || !(wanted.is_repair || group.node().needs_snapshot(last)) {
             return false;
         }
         // The snapshot deletes the rows of the ranges that were split off meanwhile. If this replica
@@ -298,7 +308,7 @@ impl Host {
         let mut needed = LogIndex(1);
         if let Some(entry) = last_entry_before(&record.splits, &group.node().entry_ids()) {
             group.raft.learn_commit(entry);
-            let is_blocked = wanted.is_repair && group.damage.is_some();
+            let is_blocked = group.is_fenced || (wanted.is_repair && group.damage.is_some());
             needed = if is_blocked { entry.index.min(handed_out) } else { entry.index };
         }
         let is_flushed = group.flushed >= needed;
@@ -367,8 +377,12 @@ impl Host {
         };
         let Some((record, _)) = receiving.opened.take_if(is_flushed) else { return };
         let from = receiving.wanted.from;
+        let mut news = News::Installed { range, from };
         match self.groups.touch(range) {
             Some(group) => {
+                if mem::take(&mut group.is_fenced) {
+                    news = News::Healed { range, from };
+                }
                 group.applied(record.summary());
                 for job in group.after_installation.take().unwrap_or_default() {
                     self.queue_apply(job);
@@ -380,7 +394,7 @@ impl Host {
         if self.groups.running(range).votes() {
             self.lagged_at = self.now;
         }
-        self.report(News::Installed { range, from });
+        self.report(news);
         self.end_intake();
     }
 

@@ -4,6 +4,7 @@ mod actions;
 mod barriers;
 mod births;
 mod exports;
+mod fences;
 mod flushing;
 mod group;
 mod groups;
@@ -301,6 +302,7 @@ impl Host {
             {
                 self.lagged_at = self.now;
             }
+            quorate_raft::Message::TimeoutNow if group.is_fenced => return,
             quorate_raft::Message::TimeoutNow => {
                 self.outputs.notices.push(Notice::TakingOver(range));
             }

@@ -52,7 +52,8 @@ impl Host {
         {
             group.raft.learn_commit(entry);
         }
-        if group.node().handed_out() >= group.node().status().commit || group.damage.is_some() {
+        let cannot_apply = group.damage.is_some() || group.is_fenced;
+        if group.node().handed_out() >= group.node().status().commit || cannot_apply {
             self.queue_apply(ApplyJob::Retire { range, proof: proof.descriptor });
         }
     }

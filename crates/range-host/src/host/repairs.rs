@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use quorate_raft::{GroupId, LogIndex, Millis};
 use quorate_range_placement::{NodeNumber, RangeId};
 use quorate_replica::Event;
-use quorate_replica::repair::{Answer, Question, RepairAction, RepairEvent, Round};
+use quorate_replica::repair::{Answer, Question, RepairAction, RepairEvent, Report, Round};
 use quorate_wal::shared::GroupWrite;
 
 use super::group::Group;
@@ -65,9 +65,12 @@ impl Host {
             RepairAction::FetchState { peer, at_least } => {
                 self.intake.want_for_repair(range, node_of(peer), at_least);
             }
+            RepairAction::MendState { .. } => self.review_fence(range),
+            // It comes when the installation begins. The host reports its end.
+            RepairAction::Report(Report::StateMended) => {}
             RepairAction::Restart(entry) => return Err(HostError::EntryLost { range, entry }),
             RepairAction::Report(report) => self.report(News::Repair { range, report }),
-            other => unreachable!("a range repairs only its log: {other:?}"),
+            other => unreachable!("a range borrows no parts of a state: {other:?}"),
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 mod installation;
 mod lifecycle;
+mod losses;
 mod shares;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -55,6 +56,8 @@ pub(crate) enum ApplyJob {
         from: Bytes,
     },
     Create(Box<Record>, Recovery),
+    /// Shows a fenced replica to readers again, with the rows that it has left.
+    Unfence(RangeId),
     /// Fixes a view of a range for a peer.
     Export {
         range: RangeId,
@@ -218,6 +221,11 @@ impl Applier {
                 ApplyJob::Create(record, recovery) => {
                     self.create(*record, recovery)?;
                     ApplyDone::Copied(Copying::Complete)
+                }
+                ApplyJob::Unfence(range) => {
+                    let replica = self.record(range).map(Record::summary);
+                    self.unpublished.extend(replica.is_some().then_some(range));
+                    ApplyDone::Applied { replica, bytes: 0 }
                 }
                 ApplyJob::Export { range, to, transfer } => {
                     ApplyDone::Exported { to, transfer, export: self.export(range) }

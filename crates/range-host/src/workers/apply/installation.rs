@@ -32,7 +32,10 @@ impl Applier {
         self.unpublished.insert(range);
         let old = self.records.get(&range);
         // The rows are the same, and the left neighbour may take them at any moment.
-        if old.is_some_and(|old| old.is_frozen_in(record.descriptor.generation)) {
+        if let Some(old) = old
+            && old.is_frozen_in(record.descriptor.generation)
+            && !old.has_rows_in(&self.writer.lost_spans())
+        {
             self.records.insert(range, record);
             return Ok(Copying::Complete);
         }

@@ -140,7 +140,8 @@ impl Applier {
         if self.writer.is_upgraded() {
             for stored in stored_spans(range, span) {
                 // Each deletion leaves a mark in the engine, and a new replica has no rows at all.
-                if self.writer.scan(&stored.start, &stored.end).next().transpose()?.is_some() {
+                // Unreadable rows count too: only their deletion ends a loss.
+                if self.writer.scan(&stored.start, &stored.end).next().is_some() {
                     self.writer.delete_span(&stored.start, &stored.end);
                 }
             }
