@@ -66,6 +66,7 @@ pub(crate) fn report(mut world: World, run: impl FnOnce(&mut World) -> Checked) 
 fn run(world: &mut World, seed: u64, mut rng: Rng) -> Checked {
     let (mut workload, mut nemesis) =
         (Workload::new(rng.split()), Nemesis::new(rng.split(), world, Membership::Changing));
+    world.settings.salvages = nemesis.salvages;
     let (mut client_due, mut fault_due) = (0, rng.below(1000 * MS));
     let mut change_due = 100 * MS;
     let mut upgrade_due =
@@ -97,7 +98,7 @@ fn run(world: &mut World, seed: u64, mut rng: Rng) -> Checked {
             fault_due += nemesis.strike(world, |_| workload.key());
         }
     }
-    let has_disaster = seed.is_multiple_of(RECOVERY_ONE_IN) && !nemesis.rots_logs();
+    let has_disaster = seed.is_multiple_of(RECOVERY_ONE_IN) && !nemesis.needs_all_disks();
     let mut lost = if has_disaster { doomed_nodes(world, &mut rng) } else { None };
     if lost.is_none() {
         world.heal()?;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
-use quorate_engine::{Read, View};
+use quorate_engine::{EngineError, Read, View};
 use quorate_range_cluster::Node;
 use quorate_range_mvcc::stored_spans;
 use quorate_range_placement::{RangeId, ReplicaId, Span, system};
@@ -46,7 +46,11 @@ pub(crate) fn check_no_orphans(node: &Node, rows: &View) -> Checked {
     let owned = Vec::from_iter(node.states().all().iter().flat_map(|it| spans_of(&it.descriptor)));
     for table in stored_spans(&Span::all()).into_iter().chain([system::stored_span()]) {
         for row in rows.scan(&table.start, &table.end) {
-            let (key, _) = row.map_err(|error| Checker::Replicas.violation(error))?;
+            let (key, _) = row.map_err(|error| match error {
+                // Their deletion may not be flushed yet.
+                EngineError::Lost { .. } => Checker::Liveness.violation(error),
+                _ => Checker::Replicas.violation(error),
+            })?;
             let is_owned = owned.iter().any(|span| span.contains(&key));
             ensure!(is_owned, Liveness, "n{} keeps the row {key:?}", node.process().node);
         }

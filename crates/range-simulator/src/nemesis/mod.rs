@@ -87,6 +87,8 @@ pub(crate) struct Nemesis {
     rng: Rng,
     faults: Vec<Fault>,
     changes: Changes,
+    /// Whether the rotting node drops damaged blocks.
+    pub(crate) salvages: bool,
     gap_ms_max: u64,
     change_gap_ms_max: u64,
     /// The only node whose disk rots.
@@ -108,7 +110,14 @@ impl Nemesis {
         faults.retain(|fault| nodes.len() > 1 || !matches!(fault, Fault::LogRot));
         let mut kinds = rng.subset(&Change::OF_RANGES, 600);
         kinds.push(rng.pick(&Change::OF_RANGES));
-        let mut loses_data = faults.contains(&Fault::LogRot);
+        let salvages = membership == Membership::Changing
+            && faults.contains(&Fault::EngineRot)
+            && nodes.len() >= SAFE_VOTERS
+            && rng.chance(500);
+        if salvages {
+            faults.extend([Fault::EngineRot; 4]);
+        }
+        let mut loses_data = faults.contains(&Fault::LogRot) || salvages;
         if membership == Membership::Changing {
             kinds.extend(rng.subset(&Change::OF_NODES, 500));
             // A rotten log and a lost disk together could take both copies of an entry.
@@ -127,6 +136,7 @@ impl Nemesis {
             rng,
             faults,
             changes,
+            salvages,
             gap_ms_max,
             change_gap_ms_max,
             rotting,
@@ -135,9 +145,9 @@ impl Nemesis {
         }
     }
 
-    /// Whether a log may have lost entries, so that the cluster needs all its disks.
-    pub(crate) fn rots_logs(&self) -> bool {
-        self.faults.contains(&Fault::LogRot)
+    /// Whether a node may have lost entries or rows, so that the cluster needs all its disks.
+    pub(crate) fn needs_all_disks(&self) -> bool {
+        self.faults.contains(&Fault::LogRot) || self.salvages
     }
 
     /// Starts one change of the placement, or a split at the key. Returns the time until the next.
@@ -266,6 +276,7 @@ impl Nemesis {
             // Until the next start, a torn batch may have only one copy of its votes.
             Fault::LogRot if world.node(node).is_none() || node != self.rotting => {}
             Fault::LogRot => world.storage(node).rot_log(rng),
+            Fault::EngineRot if self.salvages => self.rot_for_salvage(time, world),
             Fault::EngineRot => world.storage(node).rot_engine(rng),
             Fault::ClockJump => {
                 world.set_wall_clock(node, rng.pick(&[-1, 1]) * 100 * rng.spread(1 << 20) as i64);
@@ -279,6 +290,20 @@ impl Nemesis {
         }
         if matches!(fault, Fault::LowSpace | Fault::NoSpace | Fault::EngineRot) {
             self.ailing.push((node, until));
+        }
+    }
+
+    /// A seed is so short that its nodes would meet few damaged blocks by themselves.
+    fn rot_for_salvage(&mut self, time: Micros, world: &mut World) {
+        // Fenced replicas on several nodes could be all copies of a range.
+        if self.victim != self.rotting {
+            return;
+        }
+        world.storage(self.victim).restore_engine();
+        world.storage(self.victim).rot_engine(&mut self.rng);
+        if self.rng.chance(700) {
+            world.storage(self.victim).is_salvage_due = true;
+            world.crash(self.victim, Crash::Kill, time / 8);
         }
     }
 

@@ -147,6 +147,31 @@ fn rise(failing: &Failing<'_>) -> Checked<Scene> {
     failing.run(scene, |world| !world.is_rising())
 }
 
+/// Node 3 drops a damaged block, fences its replica, and replaces it.
+fn repair(failing: &Failing<'_>) -> Checked<Scene> {
+    let (mut scene, [_, range, _]) = Scene::thirds(with_quick_flushes(3), 0)?;
+    scene.damage(N3, "m");
+    scene.settings.host.flush_bytes = 2 << 10;
+    failing.arm(&mut scene);
+    scene.salvage_rotten_block(N3)?;
+    if !has_failed(&scene) {
+        scene.start(N3)?;
+    }
+    scene.run_until("n3 heals", 5, |world| has_failed(world) || world.has_healed(N3, range))?;
+    Ok(scene)
+}
+
+#[test]
+fn a_repair_survives_some_crashes() -> Checked {
+    crash_in(repair, &[N3], 37)
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_repair_survives_every_crash() -> Checked {
+    crash_in(repair, &[N3], 1)
+}
+
 #[test]
 #[ignore = "slow"]
 fn a_rise_survives_every_crash() -> Checked {

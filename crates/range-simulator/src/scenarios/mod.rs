@@ -6,6 +6,7 @@ mod checkers;
 mod clocks;
 mod costs;
 mod crashes;
+mod damage;
 mod guards;
 mod levels;
 mod merges;

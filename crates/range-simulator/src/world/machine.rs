@@ -93,6 +93,9 @@ impl World {
             return Ok(());
         }
         self.journal.note(format_args!("n{node} starts"));
+        if std::mem::take(&mut self.storage(node).is_salvage_due) {
+            self.salvage_rotten_block(node)?;
+        }
         self.check_way_back(node)?;
         let setup = self.setup(node);
         let paces = self.paces_of(node);
@@ -117,6 +120,9 @@ impl World {
         let excuse = self.storage(node).excuse(error).ok_or(Checker::Stop.violation(event))?;
         self.journal.count(format_args!("stops: {excuse}"), 1);
         self.storage(node).is_known_damaged |= error.is_damage();
+        if error.is_damage() && self.settings.salvages {
+            self.salvage(node, error)?;
+        }
         let down = (1 + self.rng.below(RESTART_MS_MAX)) * MS;
         self.crash(node, Crash::Kill, down);
         Ok(())

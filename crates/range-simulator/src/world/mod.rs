@@ -7,6 +7,7 @@ mod membership;
 mod network;
 mod operator;
 mod process;
+mod salvage;
 mod storage;
 mod upgrades;
 
@@ -49,6 +50,8 @@ pub(crate) struct Settings {
     pub(crate) latency: Pace,
     pub(crate) host: quorate_range_host::Config,
     pub(crate) cluster: quorate_range_cluster::Config,
+    /// Whether nodes drop damaged blocks. Nothing can undo that, so the ranges then need other copies.
+    pub(crate) salvages: bool,
 }
 
 impl Settings {
@@ -65,6 +68,7 @@ impl Settings {
                 plan_interval_ms: NEVER_MS,
                 ..Default::default()
             },
+            salvages: false,
         }
     }
 
@@ -296,6 +300,7 @@ impl World {
                     "log: reports of repairs"
                 }
                 Report::Host(News::Dropped { .. }) => "log: torn ends dropped",
+                Report::Host(News::Healed { .. }) => "salvages: replicas replaced",
                 Report::LevelRose(_) => "levels: nodes that saw the rise",
                 Report::Health(Some(Sickness::Stalled(_))) => "watchdog: stalls",
                 Report::Health(Some(Sickness::Withdrawn(_))) => "watchdog: withdrawals",

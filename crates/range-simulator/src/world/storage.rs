@@ -25,6 +25,8 @@ pub(crate) struct Storage {
     pub(crate) disk: MemoryDisk,
     /// Whether the node has stopped for damage that is still there.
     pub(crate) is_known_damaged: bool,
+    /// Whether the next start acts as if the node had stopped for its rotten table.
+    pub(crate) is_salvage_due: bool,
     is_full: bool,
     /// Whether the running process may get an error from the disk.
     may_fail: bool,
@@ -38,6 +40,7 @@ impl Storage {
         Self {
             disk: MemoryDisk::new(seed),
             is_known_damaged: false,
+            is_salvage_due: false,
             is_full: false,
             may_fail: false,
             rotten_segments: BTreeSet::new(),
@@ -94,6 +97,49 @@ impl Storage {
             self.rotten_table = Some(Flip { path, offset, content });
             self.has_had_rotten_table = true;
         }
+    }
+
+    /// Damages a block from which a read gets this key of the engine, and whose loss stays within the
+    /// span. The node must be down.
+    #[cfg(test)]
+    pub(crate) fn rot_block(&mut self, key: &[u8], within: &quorate_range_placement::Span) {
+        use quorate_engine::Read;
+        // Removes the files of an unfinished compaction.
+        open_engine(self.disk.clone()).unwrap();
+        let trial = self.disk.fork();
+        let fits = |path: &Path| {
+            let engine = open_engine(trial.clone()).unwrap();
+            engine.writer.upgrade_format();
+            engine.writer.get(key).is_err()
+                && engine
+                    .salvage(path)
+                    .unwrap()
+                    .unwrap()
+                    .lost_spans()
+                    .iter()
+                    .any(|lost| within.start <= lost.start && lost.end <= within.end)
+        };
+        for (path, mut content) in self.files("data", ".table") {
+            for offset in (0..content.len()).step_by(16) {
+                trial.flip_bit(&path, offset as u64, 0).unwrap();
+                if fits(&path) {
+                    self.flip(&path, offset);
+                    content[offset] ^= 1;
+                    self.rotten_table = Some(Flip { path, offset, content });
+                    self.has_had_rotten_table = true;
+                    return;
+                }
+                trial.flip_bit(&path, offset as u64, 0).unwrap();
+            }
+        }
+        panic!("no block with {} lies within {within:?}", key.escape_ascii());
+    }
+
+    /// The error of a read that meets the rotten table.
+    pub(super) fn engine_damage(&self) -> Option<EngineError> {
+        let Flip { path, offset, .. } = self.rotten_table.as_ref()?;
+        let damage = quorate_engine::Damage::Checksum(*offset as u64);
+        Some(EngineError::Damaged { file: path.clone(), damage })
     }
 
     /// Undoes the damage, for a cluster that cannot spare the disk.

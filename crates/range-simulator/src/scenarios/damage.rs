@@ -1,0 +1,354 @@
+//! Damaged blocks in the engine, and the replicas that they cost.
+
+use quorate_range_cluster::Lane;
+use quorate_range_placement::Span;
+
+use super::*;
+use crate::world::open_engine;
+
+/// The rows under each prefix. They fill several blocks.
+const ROWS: usize = 24;
+const SALVAGES: &str = "salvages: done";
+
+fn keys(prefix: &str) -> impl Iterator<Item = Bytes> {
+    (0..ROWS).map(move |number| format!("{prefix}{number:02}").into())
+}
+
+/// The first row of the second half.
+fn middle(prefix: &str) -> Bytes {
+    keys(prefix).nth(ROWS / 2).unwrap()
+}
+
+/// The engine's keys for the newest versions of these keys.
+fn heads(span: &Span) -> Span {
+    quorate_range_mvcc::stored_spans(span).swap_remove(0)
+}
+
+fn salvaging(mut settings: Settings) -> Settings {
+    settings.salvages = true;
+    settings
+}
+
+impl Scene {
+    /// Three ranges, with the prefixes `a`, `m` and `x`. Node 1 leads all.
+    pub(super) fn thirds(settings: Settings, seed: u64) -> Checked<(Self, [RangeId; 3])> {
+        let mut scene = Self::with(salvaging(settings), seed)?;
+        let ranges = [FIRST, scene.split("m")?, scene.split("x")?];
+        ranges.into_iter().try_for_each(|range| scene.lead(range, N1))?;
+        ["a", "m", "x"].into_iter().try_for_each(|prefix| scene.write_twice(prefix))?;
+        Ok((scene, ranges))
+    }
+
+    /// Flushes rows, and then deletes or overwrites each. So a dropped block can revive old values.
+    fn write_twice(&mut self, prefix: &str) -> Checked {
+        for writes in [[Write::Put; 2], [Write::Put, Write::Delete]] {
+            let steps = keys(prefix).zip(writes.into_iter().cycle());
+            let steps = steps.map(|(key, write)| Step::WriteBlind(write, key));
+            self.run(N1, Script::new(Isolation::ReadCommitted, steps))?.unwrap();
+            self.await_flush()?;
+        }
+        Ok(())
+    }
+
+    fn await_flush(&mut self) -> Checked {
+        let interval_ms = self.settings.host.flush_interval_ms;
+        self.run_for((interval_ms + 200) * MS)
+    }
+
+    /// Stops the node, and damages the block with the middle row of the prefix.
+    pub(super) fn damage(&mut self, node: NodeNumber, prefix: &str) {
+        self.kill(node);
+        let rows = Span::new(prefix.to_owned(), format!("{prefix}~"));
+        self.storage(node).rot_block(&heads(&Span::of_key(&middle(prefix))).start, &heads(&rows));
+    }
+
+    /// Starts the node, and lets a comparison of replicas meet its damage.
+    fn reveal(&mut self, node: NodeNumber, prefix: &str) -> Checked {
+        self.start(node)?;
+        let before = self.count("stops: damaged table");
+        for _ in 0..100 {
+            let key = middle(prefix);
+            self.spawn(node, async |client| client.node.check(key).await);
+            for _ in 0..200 {
+                self.run_for(MS)?;
+                if self.count("stops: damaged table") > before {
+                    return Ok(());
+                }
+            }
+        }
+        panic!("n{node} does not meet its damage");
+    }
+
+    /// Leaves the node with a fenced replica. It stages no snapshot until its lane `Files` continues.
+    fn fence(&mut self, node: NodeNumber, prefix: &str) -> Checked {
+        self.damage(node, prefix);
+        self.reveal(node, prefix)?;
+        self.start(node)?;
+        self.stall(node, Lane::Files, LONG);
+        self.run_for(50 * MS)
+    }
+
+    /// Ends like a seed, and checks that no engine still has lost keys.
+    fn finish_healed(&mut self) -> Checked {
+        self.finish()?;
+        self.await_flush()?;
+        for node in self.nodes() {
+            assert_eq!(self.fenced(node), []);
+            let engine = open_engine(self.storage(node).disk.fork()).unwrap();
+            assert_eq!(engine.writer.lost_spans(), []);
+        }
+        Ok(())
+    }
+}
+
+impl World {
+    fn count(&self, name: &str) -> u64 {
+        self.journal.counters.borrow().get(name)
+    }
+
+    fn fenced(&self, node: NodeNumber) -> Vec<RangeId> {
+        let replicas = self.node(node).into_iter().flat_map(|node| node.status().replicas);
+        replicas.filter(|replica| replica.is_fenced).map(|replica| replica.descriptor.id).collect()
+    }
+
+    pub(super) fn has_healed(&self, node: NodeNumber, range: RangeId) -> bool {
+        self.has_logged(&format!("n{node} logs: range {range}: replaced the damaged replica"))
+    }
+}
+
+#[test]
+fn different_ranges_heal_on_all_nodes_at_once() -> Checked {
+    let (mut scene, ranges) = Scene::thirds(large_log(3), 0)?;
+    let victims = [(N1, "a"), (N2, "m"), (N3, "x")];
+    for (node, prefix) in victims {
+        scene.fence(node, prefix)?;
+    }
+    assert_eq!([N1, N2, N3].map(|node| scene.fenced(node)), ranges.map(|range| vec![range]));
+    assert!(scene.nodes().into_iter().all(|node| scene.status(node).host.is_catching_up));
+    // The fences outlast a power failure.
+    scene.black_out();
+    scene.finish_healed()?;
+    for ((node, _), range) in victims.into_iter().zip(ranges) {
+        assert!(scene.has_healed(node, range));
+        assert_eq!(scene.status(node).host.snapshots, 1);
+    }
+    assert_eq!(scene.count("stops: damaged table"), 3);
+    Ok(())
+}
+
+#[test]
+fn a_read_a_write_an_export_and_a_compaction_each_lead_to_a_repair() -> Checked {
+    let meetings: [fn(&mut Scene, RangeId) -> Checked; 4] = [
+        |scene, range| {
+            scene.lead(range, N3)?;
+            scene.insist(N2, &single(Step::Get(middle("m"))))
+        },
+        |scene, _| scene.insist(N1, &Script::put([middle("m")])),
+        |scene, range| {
+            scene.lead(range, N3)?;
+            scene.begin(range, Action::Move { add: Some(N4), remove: None });
+            Ok(())
+        },
+        |scene, _| {
+            while scene.count(SALVAGES) == 0 && scene.now() < 60_000 * MS {
+                scene.insist(N1, &Script::put(keys("a").chain(keys("x"))))?;
+            }
+            Ok(())
+        },
+    ];
+    for meet in meetings {
+        let (mut scene, [_, range, _]) = Scene::thirds(large_log(4), 0)?;
+        scene.damage(N3, "m");
+        scene.start(N3)?;
+        meet(&mut scene, range)?;
+        scene.run_until("n3 heals", 20, |world| world.has_healed(N3, range))?;
+        scene.finish_healed()?;
+        assert_eq!(scene.count("stops: damaged table"), 1);
+        scene.journal.lines.take();
+    }
+    Ok(())
+}
+
+/// In the end, the fenced replica has the only log with the last writes.
+#[test]
+fn a_fenced_replica_keeps_its_range_alive_but_never_serves() -> Checked {
+    let (mut scene, [_, range, _]) = Scene::thirds(large_log(3), 0)?;
+    scene.fence(N2, "m")?;
+    scene.kill(N3);
+    for _ in 0..3 {
+        scene.put(N1, &["m12", "m13"])?;
+        scene.run_for(600 * MS)?;
+    }
+    scene.transfer(range, N2);
+    scene.run_for(100 * MS)?;
+    assert_eq!(scene.leader(range), Some(N1));
+    assert_eq!(scene.fenced(N2), [range]);
+    assert!(scene.node(N2).unwrap().states().view(range).is_none());
+
+    scene.black_out();
+    [N2, N3].into_iter().try_for_each(|node| scene.start(node))?;
+    scene.insist(N3, &get("m13"))?;
+    scene.run_until("n2 heals", 20, |world| world.has_healed(N2, range))?;
+    scene.finish_healed()
+}
+
+#[test]
+fn one_block_costs_each_replica_that_it_can_cover() -> Checked {
+    let mut scene = Scene::with(salvaging(large_log(3)), 0)?;
+    let [_, left, gap, right, _] =
+        ["m", "m10", "m11", "m12", "m13"].map(|key| scene.split(key).unwrap());
+    scene.execute(gap, removal(N3))?;
+    scene.await_flush()?;
+    ["m", "a", "x"].into_iter().try_for_each(|prefix| scene.write_twice(prefix))?;
+    // The block with `m12` can have held anything after `m10`.
+    scene.fence(N3, "m")?;
+    let fenced = scene.fenced(N3);
+    assert!(fenced.contains(&left) && fenced.contains(&right) && !fenced.contains(&FIRST));
+    scene.stall(N3, Lane::Files, 0);
+    scene.finish_healed()?;
+    assert_eq!(scene.status(N3).host.snapshots, fenced.len() as u64);
+    Ok(())
+}
+
+#[test]
+fn a_fenced_replica_follows_a_split_and_its_own_removal() -> Checked {
+    for is_removed in [false, true] {
+        let (mut scene, [_, range, _]) = Scene::thirds(large_log(3), 0)?;
+        scene.fence(N3, "m")?;
+        if is_removed {
+            scene.execute(range, removal(N3))?;
+            scene.run_until("n3 removes it", 20, |world| world.replica(N3, range).is_none())?;
+        } else {
+            scene.split(middle("m"))?;
+            scene.put(N1, &["m00", "m20"])?;
+        }
+        // A restart ends the transfer of a snapshot from before the change.
+        scene.crash(N3, Crash::PowerFailure, 0);
+        scene.finish_healed()?;
+        assert_eq!(scene.count("stops: damaged table"), 1);
+    }
+    Ok(())
+}
+
+/// Node 3 has agreed to the merge, and then loses rows of one half.
+#[test]
+fn a_merge_takes_no_damaged_rows() -> Checked {
+    for (prefix, fenced_halves) in [("a", 1), ("m", 2)] {
+        let (mut scene, [_, right, _]) = Scene::thirds(large_log(3), 0)?;
+        scene.merge_without_n3(right)?;
+        scene.damage(N3, prefix);
+        scene.salvage_rotten_block(N3)?;
+        scene.start(N3)?;
+        scene.stall(N3, Lane::Files, LONG);
+        scene.put(N1, &["a12", "m12"])?;
+        scene.run_for(1500 * MS)?;
+        assert_eq!(scene.fenced(N3), [FIRST, right][..fenced_halves]);
+        scene.stall(N3, Lane::Files, 0);
+        scene.finish_healed()?;
+        assert_eq!(scene.count("stops: damaged table"), 0);
+    }
+    Ok(())
+}
+
+/// Node 3 returns before the merge is committed, so its peers still offer both halves.
+#[test]
+fn a_fenced_half_takes_no_snapshot_from_within_its_merge() -> Checked {
+    let (mut scene, [_, right, _]) = Scene::thirds(large_log(3), 0)?;
+    let merge = scene.freeze(right)?;
+    scene.damage(N3, "m");
+    scene.salvage_rotten_block(N3)?;
+    scene.start(N3)?;
+    let end = scene.now() + 500 * MS;
+    scene.run_until("n3 has asked", 1, |world| world.now() > end || world.has_healed(N3, FIRST))?;
+    scene.stall(N2, Lane::Flush, 0);
+    assert_eq!(scene.join(&merge)?, Some(Ok(())));
+    scene.put(N1, &["m12"])?;
+    scene.finish_healed()?;
+    assert_eq!(scene.count("stops: damaged table"), 0);
+    Ok(())
+}
+
+/// A frozen replica usually keeps its rows when it gets a snapshot from the same generation.
+#[test]
+fn a_frozen_replica_heals_after_its_merge_is_cancelled() -> Checked {
+    let (mut scene, [_, right, _]) = Scene::thirds(large_log(3), 0)?;
+    scene.freeze(right)?;
+    // The left half cancels the merge, but the right half's leader cannot thaw it yet.
+    scene.lead(right, N2)?;
+    scene.stall_tasks(N2, 2800 * MS);
+    scene.damage(N3, "m");
+    scene.salvage_rotten_block(N3)?;
+    scene.start(N3)?;
+    scene.run_until("n3 heals", 20, |world| world.has_healed(N3, right))?;
+    assert!(scene.is_frozen(N3, right));
+    scene.stall(N2, Lane::Flush, 0);
+    scene.finish_healed()?;
+    assert_eq!((scene.range_count(), scene.count("stops: damaged table")), (3, 0));
+    Ok(())
+}
+
+#[test]
+fn a_range_without_an_intact_copy_keeps_its_rows_for_a_recovery() -> Checked {
+    let (mut scene, [_, range, _]) = Scene::thirds(large_log(3), 0)?;
+    for node in [N1, N2, N3] {
+        scene.damage(node, "m");
+        scene.salvage_rotten_block(node)?;
+    }
+    scene.heal()?;
+    scene.run_for(10_000 * MS)?;
+    assert!(scene.nodes().into_iter().all(|node| scene.fenced(node) == [range]));
+    assert_eq!(scene.leader(range), None);
+    scene.put(N1, &["a00", "x00"])?;
+
+    scene.lose(&[N1, N2])?;
+    scene.force_recovery()?;
+    scene.insist(N3, &get("m00"))?;
+    scene.history.borrow().check(&scene.journal)?;
+    assert_eq!(scene.count("stops: damaged table"), 0);
+    assert_eq!(scene.run(N3, get("m22"))?.map(drop).ok(), Some(()));
+    // A lost row is an error, and never an older version.
+    let reader = scene.spawn(N3, async |client| client.run(single(Step::Get(middle("m")))).await);
+    assert!(scene.join(&reader)?.is_none());
+    assert!(scene.has_logged("n3 stops: the keys were lost"));
+    Ok(())
+}
+
+/// Node 1 has a damaged block, which it must leave as it is.
+fn expect_refusal(mut scene: Scene, obstacle: &str) -> Checked {
+    let manifest = scene.storage(N1).files("data", "manifest");
+    scene.salvage_rotten_block(N1)?;
+    assert!(scene.has_logged(&format!("n1 cannot salvage: {obstacle}")));
+    assert_eq!(scene.storage(N1).files("data", "manifest"), manifest);
+    // The disk returns the right bytes again.
+    scene.finish_healed()?;
+    assert_eq!(scene.status(N1).host.snapshots, 0);
+    Ok(())
+}
+
+#[test]
+fn a_block_that_can_hold_the_records_or_tombstones_is_not_dropped() -> Checked {
+    let record = [&[0][..], &FIRST.0.to_be_bytes()].concat().into();
+    // The tombstones would lie just before the first row.
+    let first_row = heads(&Span::of_key(b"a00")).start;
+    for (key, within) in [(record, Span::all()), (first_row, Span::new(vec![1], vec![0xff]))] {
+        let (mut scene, _) = Scene::thirds(large_log(3), 0)?;
+        scene.kill(N1);
+        scene.storage(N1).rot_block(&key, &within);
+        expect_refusal(scene, "the damage may concern any replica")?;
+    }
+    Ok(())
+}
+
+#[test]
+fn no_block_is_dropped_at_level_1_or_from_the_only_copy() -> Checked {
+    let old_program = levels::with_old_program(large_log(3));
+    for (settings, obstacle) in [
+        (old_program, "the replacement of single replicas needs format level 2"),
+        (large_log(1), "range 3 has no other copy"),
+    ] {
+        let (mut scene, _) = Scene::thirds(settings, 0)?;
+        scene.damage(N1, "m");
+        expect_refusal(scene, obstacle)?;
+    }
+    Ok(())
+}
