@@ -97,7 +97,7 @@ groups:
           description: "Start all other nodes, and keep the data directory."
 
       - alert: QuorateSqlDataReplaced
-        expr: delta(quorate_sql_recent_healings[1h]) > 0
+        expr: delta(quorate_sql_recent_healings[1h]) > 0 or delta(quorate_sql_recent_salvages[1h]) > 0
         labels: { severity: warning }
         annotations:
           summary: "Quorate node {{ $labels.instance }} has replaced damaged data"

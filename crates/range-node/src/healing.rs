@@ -1,4 +1,8 @@
-//! Replaces a node whose data is damaged by a new node in the same directory.
+//! Heals a node whose data is damaged.
+//!
+//! If the damage lies in known rows, the node drops the damaged blocks and opens its data again. The
+//! host then replaces the replicas that have lost rows. Otherwise a new node replaces this one, in the
+//! same directory:
 //!
 //! 1. The node closes its data, and stores the incarnation of its *successor*.
 //! 2. It applies for the successor's admission at its own address. The cluster refuses while any
@@ -13,24 +17,82 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
+use quorate_disk::RealDisk;
 use quorate_net::random_u64;
 use quorate_net::rate_limit::RateLimit;
 use quorate_range_cluster::{HostError, Node};
+use quorate_range_host::SalvageError;
 use tokio::time::{Instant, sleep};
 
 use crate::admin::doctor::safe_to_stop;
-use crate::error::NodeError;
+use crate::error::{NodeError, join};
 use crate::joining::{self, APPLICATION_INTERVAL};
-use crate::node_file::{HEALINGS_MAX, Successor};
-use crate::peers;
+use crate::node_file::{HEALING_DAYS, HEALINGS_MAX, Successor};
 use crate::shared::{Data, Shared};
 use crate::tasks::{in_pool, unix_ms};
+use crate::{peers, service};
 
 /// How long the node applies before it serves again, and how often it then looks for a better moment.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// Damaged tables within [`HEALING_DAYS`] after which the node no longer trusts its other files.
+const SALVAGES_MAX: usize = 16;
 
-/// Returns once the cluster has admitted the successor, or keeps refusing. The data must be closed.
-pub(crate) async fn replace_node(shared: &Arc<Shared>, damage: HostError) -> Result<(), NodeError> {
+/// When this process has salvaged tables. Only the last [`SALVAGES_MAX`] can be recent.
+#[derive(Clone, Default)]
+pub(crate) struct Salvages(Vec<Instant>);
+
+impl Salvages {
+    /// Those within the last [`HEALING_DAYS`].
+    pub(crate) fn recent(&self) -> usize {
+        self.0.iter().filter(|&&at| Self::is_recent(at)).count()
+    }
+
+    fn add(&mut self) {
+        self.0.retain(|&at| Self::is_recent(at));
+        self.0.push(Instant::now());
+    }
+
+    fn is_recent(at: Instant) -> bool {
+        at.elapsed().as_secs() < HEALING_DAYS * 86_400
+    }
+}
+
+/// Returns once it is worth opening the data again. The data must be closed.
+pub(crate) async fn heal(shared: &Arc<Shared>, damage: HostError) -> Result<(), NodeError> {
+    if shared.state().salvages.recent() >= SALVAGES_MAX {
+        tracing::error!(
+            "this node has already had {SALVAGES_MAX} damaged tables in {HEALING_DAYS} days, so it \
+             no longer replaces single replicas"
+        );
+        return replace_node(shared, damage).await;
+    }
+    let file = shared.state().file.clone();
+    let setup = service::setup(shared, &file, Arc::new(RealDisk));
+    let (salvaged, damage) =
+        in_pool(move || (quorate_range_host::salvage(&setup, &damage), damage)).await;
+    match salvaged {
+        Ok(ranges) => {
+            shared.state().salvages.add();
+            let cost = match &ranges[..] {
+                [] => "It costs no replica".to_owned(),
+                _ => format!("It costs the replicas of these ranges: {}", join(&ranges, ", ")),
+            };
+            tracing::error!("{damage}. {cost}; check the disk");
+            Ok(())
+        }
+        Err(SalvageError::Failed(error)) => {
+            tracing::error!("{damage}. The disk has also failed during the repair");
+            Err(error.into())
+        }
+        Err(obstacle) => {
+            tracing::warn!("cannot replace only the damaged replicas: {obstacle}");
+            replace_node(shared, damage).await
+        }
+    }
+}
+
+/// Returns once the cluster has admitted the successor, or keeps refusing.
+async fn replace_node(shared: &Arc<Shared>, damage: HostError) -> Result<(), NodeError> {
     let roster = shared.roster();
     if roster.members().count() == 1 || peers::contacts(shared).is_empty() {
         return Err(damage.into());

@@ -80,6 +80,8 @@ impl MetricsPage {
         self.gauge("damaged", help, state.file.successor.is_some());
         let help = "Replacements of this directory's damaged data in the last 7 days";
         self.gauge("recent_healings", help, state.file.recent_healings(unix_ms()));
+        let help = "Damaged table files that this process has repaired in the last 7 days";
+        self.gauge("recent_salvages", help, state.salvages.recent());
         let help = "Other clusters that shared an address with this one in the last 15 minutes";
         self.gauge("other_clusters", help, state.other_clusters.recent(Instant::now()).len());
         let help = "When --cert-file expires, in seconds since 1970; 0 without a certificate";
@@ -128,6 +130,8 @@ impl MetricsPage {
         let full = nodes.values().filter(|node| node.is_disk_full).count();
         self.gauge("nodes_disk_full", "Reachable nodes whose disk is nearly full", full);
         self.gauge("replicas", "Ranges with a replica on this node", replicas.len());
+        let fenced = replicas.iter().filter(|replica| replica.is_fenced).count();
+        self.gauge("replicas_fenced", "Damaged replicas that wait for a copy", fenced);
         let led = replicas.iter().filter(|replica| replica.serves).count();
         self.gauge("leaders", "Ranges that this node leads", led);
         let leaderless = replicas.iter().filter(|replica| replica.leader.is_none()).count();

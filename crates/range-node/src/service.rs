@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use quorate_disk::RealDisk;
+use quorate_disk::{Disk, RealDisk};
 use quorate_net::random_u64;
 use quorate_range_cluster::{Input, Node, Setup, Started};
 use quorate_range_placement::{Process, Roster};
@@ -70,7 +70,7 @@ pub(crate) async fn keep_serving(shared: &Arc<Shared>) -> Result<Infallible, Nod
                 Ok(())
             } else if error.needs_restart() || error.is_damage() {
                 repairs = 0;
-                healing::replace_node(shared, error).await
+                healing::heal(shared, error).await
             } else {
                 Err(error.into())
             };
@@ -151,20 +151,25 @@ async fn serve(shared: &Arc<Shared>) -> Result<(), NodeError> {
     Ok(result?)
 }
 
-fn open(shared: &Shared, file: &NodeFile) -> Result<Opened, NodeError> {
-    let Shared { flags, directory, .. } = shared;
-    let Seat { number, roster } = file.seat().expect("the node has entered its cluster").clone();
-    let watch = DiskWatch::default();
-    let setup = Setup {
-        disk: Arc::new(Watched { inner: RealDisk, watch: watch.clone() }),
+pub(crate) fn setup(shared: &Shared, file: &NodeFile, disk: Arc<dyn Disk>) -> Setup {
+    let flags = &shared.flags;
+    let Seat { number, roster } = file.seat().expect("the node has entered its cluster");
+    Setup {
+        disk,
         directory: flags.data_dir.join(RANGES),
-        process: Process { node: number, boot: random_u64() },
-        roster: Roster::clone(&roster),
+        process: Process { node: *number, boot: random_u64() },
+        roster: Roster::clone(roster),
         config: quorate_range_host::Config {
             apply_threads: apply_threads(),
             ..quorate_range_host::Config::new(flags.memory())
         },
-    };
+    }
+}
+
+fn open(shared: &Shared, file: &NodeFile) -> Result<Opened, NodeError> {
+    let Shared { flags, directory, .. } = shared;
+    let watch = DiskWatch::default();
+    let setup = setup(shared, file, Arc::new(Watched { inner: RealDisk, watch: watch.clone() }));
     directory.furnish(file, &setup)?;
 
     let thread_count = flags.client_threads.try_into().ok();
@@ -177,7 +182,7 @@ fn open(shared: &Shared, file: &NodeFile) -> Result<Opened, NodeError> {
         Arc::<Tasks>::clone(&tasks),
     )?;
     Ok(Opened {
-        roster,
+        roster: setup.roster.into(),
         node,
         driver: Driver::new(core, watch, receiver, flags.memory() / UNSENT_SHARE),
         lanes: Lanes::start(workers, &tasks.events).map_err(NodeError::Threads)?,

@@ -16,6 +16,7 @@ use crate::flags::StartFlags;
 use crate::founding::other_clusters::OtherClusters;
 use crate::founding::{Obstacle, Profile, Standing};
 use crate::guest::Guest;
+use crate::healing::Salvages;
 use crate::hello::Dialer;
 use crate::joining::Recall;
 use crate::metrics::Metrics;
@@ -50,6 +51,7 @@ pub(crate) struct State {
     pub(crate) data: Data,
     pub(crate) is_stopping: bool,
     pub(crate) reopenings: u64,
+    pub(crate) salvages: Salvages,
 }
 
 #[derive(Clone)]
@@ -83,6 +85,7 @@ impl State {
             data,
             is_stopping,
             reopenings,
+            salvages: Salvages::default(),
         };
         state.update_profile();
         state

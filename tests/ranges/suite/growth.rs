@@ -19,7 +19,7 @@ fn join(sponsor: &Node) -> Node {
 }
 
 /// Three nodes that all have the key `kept`, and no flags.
-async fn three() -> [Node; 3] {
+pub(crate) async fn three() -> [Node; 3] {
     let mut nodes = Node::group();
     nodes.iter_mut().for_each(Node::start);
     assert_ended(&nodes[0].init(&[]).await, 0, "is founded");
@@ -38,7 +38,7 @@ fn column(rows: &Value, name: &str) -> Value {
 }
 
 /// Waits until the cluster has exactly these nodes, and both ranges have voters on all of them.
-async fn until_held_by(witness: &Node, nodes: [u32; 3]) {
+pub(crate) async fn until_held_by(witness: &Node, nodes: [u32; 3]) {
     until(&format!("replicas on {nodes:?}"), async || {
         let status = witness.status().await;
         let is_full = |range: &Value| range["replicas"].as_array().unwrap().len() == 3;
@@ -49,7 +49,7 @@ async fn until_held_by(witness: &Node, nodes: [u32; 3]) {
     .await;
 }
 
-async fn until_diagnosed(witness: &Node, finding: &str) {
+pub(crate) async fn until_diagnosed(witness: &Node, finding: &str) {
     until(finding, async || witness.run("doctor").await.stdout.contains(finding)).await;
 }
 

@@ -3,6 +3,7 @@
 #[cfg(target_os = "linux")]
 mod chaos;
 mod commands;
+mod damage;
 mod growth;
 mod history;
 mod operator;

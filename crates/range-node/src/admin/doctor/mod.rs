@@ -16,11 +16,12 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::ranges::safe_to_stop;
 use super::client::{Client, say};
 use super::flags::{DoctorFlags, Format};
-use super::words::{counted, listed, size};
+use super::words::{self, counted, listed, size};
 use super::{Order, Refusal, check_numbers};
 use crate::error::NodeError;
 use crate::founding::other_clusters;
 use crate::guest::Guest;
+use crate::node_file::HEALING_DAYS;
 use crate::shared::Shared;
 use crate::tasks::unix_ms;
 use crate::{health, hello};
@@ -118,6 +119,8 @@ impl Description {
         let node = shared.state().serving_node().cloned();
         findings.extend(node.iter().filter_map(own_sickness));
         findings.extend(node.iter().flat_map(own_time));
+        findings.extend(node.iter().filter_map(|node| fenced_replicas(node, &*shared.guest)));
+        findings.extend(salvages(shared));
         Self { report: SelfReport::of(shared), findings }
     }
 }
@@ -129,6 +132,26 @@ fn own_sickness(node: &Node) -> Option<Finding> {
         problem: sickness.to_string(),
         remedy: "check its disk and its load, and stop no other node (docs/sql/failures.md)".into(),
     })
+}
+
+fn fenced_replicas(node: &Node, guest: &dyn Guest) -> Option<Finding> {
+    let replicas = node.status().replicas;
+    let fenced = replicas.iter().filter(|replica| replica.is_fenced);
+    let ranges = Vec::from_iter(fenced.map(|replica| &*replica.descriptor));
+    (!ranges.is_empty()).then(|| {
+        Finding::failure(
+            format!("has a damaged copy of {}", words::ranges(guest, &ranges)),
+            "start the missing nodes, and stop none: it fetches an intact copy by itself. If all \
+             copies are damaged, see docs/sql/failures.md",
+        )
+    })
+}
+
+fn salvages(shared: &Shared) -> Option<Finding> {
+    let count = shared.state().salvages.recent();
+    let files = counted(count, "damaged table file");
+    let problem = format!("has repaired {files} in {HEALING_DAYS} days");
+    (count > 0).then(|| Finding::warning(problem, "check its disk"))
 }
 
 /// Of the findings about the whole cluster, only the leader of the system range reports its own.
