@@ -106,7 +106,10 @@ impl Shared {
             room_bytes: known.room_bytes,
             is_disk_full: known.nodes.get(&self.process.node).is_some_and(|own| own.is_disk_full),
             is_draining: known.is_draining(),
-            is_catching_up: host.is_catching_up,
+            // A fenced replica does not make its node unready, since no copy may ever come. But the
+            // planner and `doctor --can-stop` must not count on that node.
+            is_catching_up: host.is_catching_up
+                || known.replicas.values().any(|replica| replica.is_fenced),
         };
         let mut rest = known.replicas.range(from..).map(|(_, status)| status);
         let statuses = Vec::from_iter(rest.by_ref().take(PAGE_REPLICAS_MAX).cloned());

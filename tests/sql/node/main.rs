@@ -10,5 +10,5 @@ struct Arguments {
 
 fn main() -> std::process::ExitCode {
     quorate_allocator::start_purging();
-    quorate_sql_node::run(Arguments::parse().command, quorate_allocator::thread_bytes)
+    quorate_sql_node::run(Arguments::parse().command)
 }

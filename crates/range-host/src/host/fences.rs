@@ -37,7 +37,6 @@ impl Host {
             self.report(News::Unfenced(range));
             Mending::Done
         } else {
-            self.lagged_at = self.now;
             Mending::Lost
         };
         self.repair_event(range, RepairEvent::StateWorked(mending));

@@ -124,7 +124,6 @@ fn different_ranges_heal_on_all_nodes_at_once() -> Checked {
         scene.fence(node, prefix)?;
     }
     assert_eq!([N1, N2, N3].map(|node| scene.fenced(node)), ranges.map(|range| vec![range]));
-    assert!(scene.nodes().into_iter().all(|node| scene.status(node).host.is_catching_up));
     // The fences outlast a power failure.
     scene.black_out();
     scene.finish_healed()?;
@@ -298,6 +297,8 @@ fn a_range_without_an_intact_copy_keeps_its_rows_for_a_recovery() -> Checked {
     scene.run_for(10_000 * MS)?;
     assert!(scene.nodes().into_iter().all(|node| scene.fenced(node) == [range]));
     assert_eq!(scene.leader(range), None);
+    // Otherwise a load balancer would drop all nodes, also for the other ranges.
+    assert!(scene.nodes().into_iter().all(|node| !scene.status(node).host.is_catching_up));
     scene.put(N1, &["a00", "x00"])?;
 
     scene.lose(&[N1, N2])?;

@@ -211,9 +211,7 @@ pub fn run() -> ExitCode {
         Command::Split(command) => finish("split", split::run(&command)),
         Command::RaftNode(arguments) => raft_node::run(arguments),
         #[cfg(feature = "sql")]
-        Command::Sql(command) => {
-            return quorate_sql_node::run(command, quorate_allocator::thread_bytes);
-        }
+        Command::Sql(command) => return quorate_sql_node::run(command),
         Command::Server { flags } => server::run(flags, None),
         Command::Consul { words } => consul::run(&words),
     };
