@@ -6,6 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use mimalloc::MiMalloc;
+use quorate_process::allocator::Allocator;
 
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
@@ -50,12 +51,6 @@ unsafe impl GlobalAlloc for Counting {
     }
 }
 
-/// The bytes that the calling thread has allocated, less those that it has freed. Threads free each
-/// other's memory, so only the difference across one piece of work has a meaning.
-pub fn thread_bytes() -> isize {
-    BALANCE.get()
-}
-
 /// mimalloc's default `purge_delay`: it keeps freed memory for reuse at least this long.
 const PURGE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -65,8 +60,9 @@ unsafe extern "C" {
     safe fn mi_collect(force: bool);
 }
 
-/// Starts a thread that returns freed memory to the system.
-pub fn start_purging() {
+/// Lets libraries ask this allocator, and starts a thread that returns freed memory to the system.
+pub fn start() {
+    Allocator { thread_bytes: || BALANCE.get(), purge: || mi_collect(true) }.announce();
     // Without this thread the program works as well, and only keeps more memory.
     let _ = thread::Builder::new().name("purge".to_owned()).spawn(purge_freed_memory);
 }

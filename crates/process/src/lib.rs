@@ -1,5 +1,6 @@
 #![doc = include_str!("../README.md")]
 
+pub mod allocator;
 pub mod duration;
 pub mod keep_alive;
 pub mod limits;

@@ -3,7 +3,7 @@
 use quorate_range_placement::Release;
 use quorate_range_txn::Task;
 
-/// Runs the tasks of a node, and tells the time. No other method than `run_aside` may block, or poll a task.
+/// Runs the tasks of a node, and tells the time. No method may poll a task, and only one may block.
 pub trait Runtime: Send + Sync + 'static {
     /// Milliseconds on a monotonic clock.
     fn now_ms(&self) -> u64;
@@ -13,8 +13,8 @@ pub trait Runtime: Send + Sync + 'static {
     fn sleep(&self, ms: u64) -> Task<()>;
     /// Polls a task until it ends, or the node stops.
     fn spawn(&self, task: Task<()>);
-    /// See [`Environment::run_aside`](quorate_range_txn::Environment::run_aside).
-    fn run_aside(&self, work: &mut dyn FnMut()) {
+    /// See [`Environment::maybe_run_aside`](quorate_range_txn::Environment::maybe_run_aside).
+    fn maybe_run_aside(&self, work: &mut dyn FnMut()) {
         work();
     }
     /// Requests a [`Core::step`](crate::Core::step) that begins after this call.

@@ -48,8 +48,8 @@ impl Environment for NodeEnvironment {
         self.0.runtime.spawn(task);
     }
 
-    fn run_aside(&self, work: &mut dyn FnMut()) {
-        self.0.runtime.run_aside(work);
+    fn maybe_run_aside(&self, work: &mut dyn FnMut()) {
+        self.0.runtime.maybe_run_aside(work);
     }
 
     fn timestamp(&self) -> Task<Result<Timestamp, Unavailable>> {

@@ -26,7 +26,7 @@ pub(crate) struct Tasks {
     pub(crate) handle: Handle,
     pub(crate) epoch: Instant,
     pub(crate) events: Events,
-    /// One permit for each call of `run_aside` that may begin.
+    /// One permit for each call of `maybe_run_aside` that may begin.
     long_programs: Semaphore,
 }
 
@@ -82,7 +82,7 @@ impl quorate_range_cluster::Runtime for Tasks {
         self.handle.spawn(task);
     }
 
-    fn run_aside(&self, work: &mut dyn FnMut()) {
+    fn maybe_run_aside(&self, work: &mut dyn FnMut()) {
         if let Ok(_permit) = self.long_programs.try_acquire() {
             tokio::task::block_in_place(work);
         }

@@ -32,7 +32,7 @@ pub trait Environment: Send + Sync + 'static {
 
     /// Calls long work, while the other tasks of this thread continue on another. Does nothing if
     /// the node already runs much such work. Unlike the other methods, it blocks.
-    fn run_aside(&self, work: &mut dyn FnMut()) {
+    fn maybe_run_aside(&self, work: &mut dyn FnMut()) {
         work();
     }
 

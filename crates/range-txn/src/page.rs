@@ -42,7 +42,7 @@ impl Node {
         // One page of a simple program is not worth a thread of its own.
         let mut reduced = if query.keys_max <= keys_max { reduce(Effort::Brief) } else { Ok(None) };
         if matches!(reduced, Ok(None)) {
-            self.environment.run_aside(&mut || reduced = reduce(Effort::Long));
+            self.environment.maybe_run_aside(&mut || reduced = reduce(Effort::Long));
         }
         match reduced? {
             Some(Ok(Reply::Reduced { output, .. })) if output.len() > bytes_max => {}

@@ -55,6 +55,11 @@ pub trait Host: FunctionContext + Send {
     /// The session's part of the node's memory and temporary files.
     fn share(&self) -> &Share;
 
+    /// The bytes that the calling thread has allocated, less those that it has freed, if that is known.
+    fn thread_bytes(&self) -> isize {
+        0
+    }
+
     /// Whether an operator with this memory should move its rows to a file.
     fn should_spill(&self, memory: &Reservation) -> bool {
         memory.bytes() > self.work_mem() || memory.should_shrink(self.share())

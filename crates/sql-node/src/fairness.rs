@@ -42,8 +42,9 @@ const WORKER_STEPS_MAX: usize = 60_000;
 /// The time for which work keeps a slot. Work that does not yield gets twice as much, so that a late
 /// yield does not cost a waiting thread.
 const SLICE: Duration = Duration::from_millis(8);
-/// tokio gives the tasks back to a thread that returns before the new worker has taken them.
+/// The time that a new worker usually needs to start, and the longest wait for it.
 const HANDOVER: Duration = Duration::from_micros(500);
+const HANDOVER_MAX: Duration = Duration::from_millis(100);
 /// How often a waiting thread looks for a cancel or a timeout.
 const INTERRUPT_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -215,7 +216,7 @@ pub(crate) fn share_processor(next: Upcoming, is_interrupted: &dyn Fn() -> bool)
         let (took, is_large) = (turn.began.elapsed(), next.steps >= WORKER_STEPS_MAX);
         if !turn.is_aside && (took >= WORKER_TIME_MAX || is_large) {
             turn.is_aside = true;
-            block_in_place(|| thread::sleep(HANDOVER));
+            block_in_place(await_worker);
         }
         if took >= 2 * SLICE || (is_large && turn.slot.is_none()) {
             turn.slot = None;
@@ -223,6 +224,15 @@ pub(crate) fn share_processor(next: Upcoming, is_interrupted: &dyn Fn() -> bool)
             turn.began = Instant::now();
         }
     });
+}
+
+/// tokio gives the tasks back to a thread that returns before the new worker has taken them, and does
+/// not tell. So wait a moment, and then make sure that some worker is free.
+fn await_worker() {
+    thread::sleep(HANDOVER);
+    let (sender, has_run) = std::sync::mpsc::sync_channel(1);
+    tokio::spawn(async move { sender.send(()) });
+    let _ = has_run.recv_timeout(HANDOVER_MAX);
 }
 
 #[cfg(test)]
@@ -263,8 +273,8 @@ mod tests {
 
     #[test]
     fn work_that_never_yields_leaves_its_worker_and_shares_its_slot() {
-        ends_beside(async |progress| {
-            for checkpoint in 0.. {
+        ends_beside(|progress| async move {
+            for checkpoint in 0_u64.. {
                 // Each task gets this far only if the others give the slot up.
                 progress.started.fetch_add(usize::from(checkpoint == 40), SeqCst);
                 if progress.must_end.load(SeqCst) {
@@ -278,8 +288,8 @@ mod tests {
 
     #[test]
     fn work_that_yields_continues_only_with_a_slot() {
-        ends_beside(async |progress| {
-            for turn in 0.. {
+        ends_beside(|progress| async move {
+            for turn in 0_u64.. {
                 progress.started.fetch_add(usize::from(turn == 20), SeqCst);
                 if progress.must_end.load(SeqCst) {
                     return;

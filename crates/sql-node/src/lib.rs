@@ -24,18 +24,14 @@ use crate::port::SqlPort;
 const RANGES: &str = "SELECT id, table_name, start_key, end_key, replicas, leader, bytes, health, \
     learners FROM quorate.ranges";
 
-/// Asks the program's allocator for the balance of the calling thread. See
-/// [`Platform::thread_bytes`](quorate_sql::Platform::thread_bytes).
-pub type ThreadBytes = fn() -> isize;
-
 /// Runs a command to its end, and prints its error.
-pub fn run(command: SqlCommand, thread_bytes: ThreadBytes) -> ExitCode {
+pub fn run(command: SqlCommand) -> ExitCode {
     let list = |name, ListFlags { url, csv }, query: &str| {
         shell::run(name, &ShellFlags { url, url_flag: None, command: vec![query.into()], csv })
     };
     match command {
         SqlCommand::Start(flags) => {
-            quorate_range_node::start(flags.node, Arc::new(SqlPort::new(flags.port, thread_bytes)))
+            quorate_range_node::start(flags.node, Arc::new(SqlPort::new(flags.port)))
         }
         SqlCommand::Init(flags) => quorate_range_node::init(&flags),
         SqlCommand::Shell(flags) => shell::run("shell", &flags),

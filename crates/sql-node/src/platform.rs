@@ -7,24 +7,24 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant, SystemTime};
 
+use quorate_process::allocator::{self, Purger};
 use quorate_range_node::Premises;
 use quorate_sql::Platform;
 use quorate_sql_resources::{TemporaryFile, TemporaryStorage};
 use quorate_sql_types::work::Upcoming;
 use quorate_sql_types::{Result, SqlError, SqlState};
 
-use crate::ThreadBytes;
-
 pub(crate) struct System {
     premises: Premises,
     started: Instant,
     is_closing: AtomicBool,
-    thread_bytes: ThreadBytes,
+    purger: Purger,
 }
 
 impl System {
-    pub(crate) fn new(premises: Premises, thread_bytes: ThreadBytes) -> Self {
-        Self { premises, started: Instant::now(), is_closing: AtomicBool::new(false), thread_bytes }
+    pub(crate) fn new(premises: Premises) -> Self {
+        let purger = Purger::new(premises.memory_bytes());
+        Self { premises, started: Instant::now(), is_closing: AtomicBool::new(false), purger }
     }
 }
 
@@ -52,6 +52,7 @@ impl Platform for System {
 
     fn share_processor(&self, next: Upcoming, is_interrupted: &dyn Fn() -> bool) {
         crate::fairness::share_processor(next, is_interrupted);
+        self.purger.maybe_purge();
     }
 
     fn is_closing(&self) -> bool {
@@ -59,7 +60,7 @@ impl Platform for System {
     }
 
     fn thread_bytes(&self) -> isize {
-        (self.thread_bytes)()
+        allocator::thread_bytes()
     }
 
     fn temporary_storage(&self) -> Arc<dyn TemporaryStorage> {

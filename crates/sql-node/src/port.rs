@@ -24,7 +24,6 @@ use quorate_sql_store::KeyNames;
 use quorate_sql_wire::{FirstUser, PROTOCOL_NAME, Server, Settings};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::ThreadBytes;
 use crate::backups::health;
 use crate::descriptors::Descriptors;
 use crate::flags::PortFlags;
@@ -41,7 +40,6 @@ const PASSWORD_CHECK_PAUSE: Duration = Duration::from_secs(1);
 
 pub(crate) struct SqlPort {
     flags: PortFlags,
-    thread_bytes: ThreadBytes,
     open: OnceLock<Open>,
     serving: Mutex<Option<Serving>>,
     backups: Mutex<Weak<Agent>>,
@@ -57,14 +55,8 @@ struct Open {
 }
 
 impl SqlPort {
-    pub(crate) fn new(flags: PortFlags, thread_bytes: ThreadBytes) -> Self {
-        Self {
-            flags,
-            thread_bytes,
-            open: OnceLock::new(),
-            serving: Mutex::default(),
-            backups: Mutex::default(),
-        }
+    pub(crate) fn new(flags: PortFlags) -> Self {
+        Self { flags, open: OnceLock::new(), serving: Mutex::default(), backups: Mutex::default() }
     }
 
     fn opened(&self) -> &Open {
@@ -181,7 +173,7 @@ fn limits(memory: usize, sessions_max: usize, descriptors: Descriptors) -> Limit
         common_bytes: memory / 8 * 3,
         files_max: descriptors.temporary_files_max,
     };
-    Limits { budget, cache_bytes: memory / 32 }
+    Limits { budget, cache_bytes: memory / 16 }
 }
 
 async fn next_socket(listener: &Listener) -> io::Result<TcpStream> {
@@ -246,7 +238,7 @@ impl Guest for SqlPort {
     fn run(self: Arc<Self>, node: Node) -> Task<()> {
         Box::pin(async move {
             let open = self.opened();
-            let system = System::new(open.premises.clone(), self.thread_bytes);
+            let system = System::new(open.premises.clone());
             let system = CloseOnDrop(Arc::new(system));
             let service = Service::start(node, Arc::<System>::clone(&system.0), open.limits);
             let agent = Agent::start(service.store().clone());

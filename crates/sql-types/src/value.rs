@@ -27,7 +27,8 @@ pub fn check_size(bytes: usize) -> Result<()> {
 
 /// Like [`check_size`], for a value that is built at once from far smaller arguments.
 pub fn announce_size(bytes: usize) -> Result<()> {
-    check_size(bytes).map(|()| work::allocate(bytes))
+    // It is built in a buffer, and then copied into a shared allocation.
+    check_size(bytes).map(|()| work::allocate(2 * bytes))
 }
 
 /// A value of any type. Cloning allocates nothing.

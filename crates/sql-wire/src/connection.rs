@@ -6,6 +6,7 @@ use bytes::{Bytes, BytesMut};
 use quorate_net::tls::Stream;
 use quorate_sql::{Client, Pending, Request, Response};
 use quorate_sql_resources::Reservation;
+use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, SqlError, SqlState};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -22,6 +23,8 @@ const READ_BYTES: usize = 8 << 10;
 const OUTPUT_BYTES_MAX: usize = 32 << 10;
 /// A larger message needs room in its session's share.
 const SMALL_BYTES_MAX: usize = 64 << 10;
+/// A client that never pauses must not keep its thread. tokio's own budget is off for work aside.
+const INPUTS_PER_YIELD: usize = 64;
 
 pub(crate) struct Connection {
     pub(crate) stream: Stream,
@@ -33,18 +36,21 @@ pub(crate) struct Connection {
     room: Option<Reservation>,
     /// For the last request, until the session asks for the next.
     request_memory: Reservation,
+    /// Counts messages and reads.
+    inputs: usize,
 }
 
 impl Connection {
     pub(crate) fn new(stream: Stream) -> Self {
         let (input, output) = (Input::new(STARTUP_BYTES_MAX), Output::default());
         let (admission, room, request_memory) = Default::default();
-        Self { stream, input, output, admission, room, request_memory }
+        Self { stream, input, output, admission, room, request_memory, inputs: 0 }
     }
 
     /// Sends the queue before it waits. So the answers to a pipeline share one write.
     pub(crate) async fn receive(&mut self) -> Result<Incoming> {
         self.request_memory = Reservation::default();
+        self.pace().await;
         loop {
             if let Some(incoming) = self.input.next()? {
                 if let (Some(room), Some(admission)) = (self.room.take(), &self.admission) {
@@ -66,7 +72,15 @@ impl Connection {
         }
     }
 
+    async fn pace(&mut self) {
+        self.inputs += 1;
+        if self.inputs.is_multiple_of(INPUTS_PER_YIELD) {
+            yield_now().await;
+        }
+    }
+
     async fn read(&mut self) -> Result<()> {
+        self.pace().await;
         let buffer = &mut self.input.buffer;
         if buffer.capacity() - buffer.len() < READ_BYTES_MIN {
             buffer.reserve(READ_BYTES);

@@ -235,11 +235,10 @@ impl Server {
             };
             let (interrupt, idle) = (Arc::clone(session.interrupt()), &mut session);
             let received = async {
-                // A long pipeline must neither fill the memory, nor keep the thread.
+                // A long pipeline must not fill the memory.
                 if must_flush || connection.is_full() {
                     connection.write_queue().await?;
                 }
-                tokio::task::coop::consume_budget().await;
                 next_request(idle, connection).await
             };
             let incoming = tokio::select! {

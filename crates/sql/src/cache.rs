@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use quorate_sql_parser::utility::{CopyFlow, Utility};
@@ -14,18 +15,23 @@ use quorate_sql_types::Type;
 const TEXT_BYTES_MAX: usize = 16 << 10;
 /// The hashes of texts that were seen once.
 const SEEN_MAX: usize = 4096;
+/// A statement stays out if the cache could not hold this many of its size.
+const ENTRIES_MIN: usize = 4;
 
 /// The types that a client gave to parameters. `None` for a simple query, which can have none.
 pub(crate) type Declared = Option<Vec<Option<Type>>>;
 
 /// A statement, and its latest plan.
 pub(crate) struct Source {
-    pub(crate) text: String,
+    /// Prepared statements share it.
+    pub(crate) text: Arc<String>,
     pub(crate) statement: Statement,
     pub(crate) declared: Declared,
     tree_bytes: usize,
     planned: Mutex<Option<Planned>>,
     fingerprint: OnceLock<i64>,
+    /// What it counts for in the cache. Zero if it has never been there.
+    cached_bytes: AtomicUsize,
 }
 
 struct Planned {
@@ -37,23 +43,27 @@ struct Planned {
 
 impl Source {
     pub(crate) fn new(
-        text: String,
+        text: impl Into<Arc<String>>,
         statement: Statement,
         declared: Declared,
         tree_bytes: usize,
     ) -> Arc<Self> {
         Arc::new(Self {
-            text,
+            text: text.into(),
             statement,
             declared,
             tree_bytes,
             planned: Mutex::default(),
             fingerprint: OnceLock::new(),
+            cached_bytes: AtomicUsize::new(0),
         })
     }
 
     pub(crate) fn fingerprint(&self) -> i64 {
-        *self.fingerprint.get_or_init(|| quorate_sql_parser::fingerprint(&self.text))
+        // The lexer can pause at a checkpoint, so it must not run where other sessions wait for it.
+        let known = self.fingerprint.get().copied();
+        let fingerprint = known.unwrap_or_else(|| quorate_sql_parser::fingerprint(&self.text));
+        *self.fingerprint.get_or_init(|| fingerprint)
     }
 
     /// The part that has a plan.
@@ -96,10 +106,13 @@ impl Source {
         }
     }
 
-    /// About its size in memory.
-    pub(crate) fn bytes(&self) -> usize {
-        let plan = lock(&self.planned).as_ref().map_or(0, |planned| planned.bytes);
-        size_of::<Self>() + self.text.len() + self.tree_bytes + plan
+    /// About the memory of its tree and plan.
+    pub(crate) fn derived_bytes(&self) -> usize {
+        self.tree_bytes + lock(&self.planned).as_ref().map_or(0, |planned| planned.bytes)
+    }
+
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + self.text.len() + self.derived_bytes()
     }
 }
 
@@ -125,9 +138,12 @@ pub(crate) struct Key(u64);
 impl Key {
     /// `None` if the text is too long. Each search path has its own entry, since it has its own plan.
     pub(crate) fn of(text: &str, declared: &Declared, path: &SearchPath) -> Option<Self> {
-        let parts = (text, declared, path);
-        let hash = || Self(BuildHasherDefault::<DefaultHasher>::new().hash_one(parts));
-        (text.len() <= TEXT_BYTES_MAX).then(hash)
+        (text.len() <= TEXT_BYTES_MAX).then(|| Self::of_any_length(text, declared, path))
+    }
+
+    /// For a prepared statement, which returns however long it is.
+    pub(crate) fn of_any_length(text: &str, declared: &Declared, path: &SearchPath) -> Self {
+        Self(BuildHasherDefault::<DefaultHasher>::new().hash_one((text, declared, path)))
     }
 }
 
@@ -142,28 +158,55 @@ impl StatementCache {
         if let Some(source) = state.old.remove(&key) {
             state.insert(key, source, self.bytes_max);
         }
-        state.young.get(&key).filter(|it| it.text == text && it.declared == *declared).cloned()
+        state.young.get(&key).filter(|it| *it.text == text && it.declared == *declared).cloned()
     }
 
     /// Offers a statement that `get` did not find, after it was planned.
     pub(crate) fn offer(&self, key: Key, source: &Arc<Source>) {
         let mut state = lock(&self.state);
         let was_seen = std::mem::replace(&mut state.seen[key.0 as usize % SEEN_MAX], key) == key;
-        // DDL can hold a password.
-        if was_seen && !matches!(source.statement, Statement::Ddl(_)) {
+        if was_seen {
             state.insert(key, Arc::clone(source), self.bytes_max);
         }
+    }
+
+    /// Takes a statement that is known to return.
+    pub(crate) fn keep(&self, key: Key, source: &Arc<Source>) {
+        lock(&self.state).insert(key, Arc::clone(source), self.bytes_max);
+    }
+
+    /// Follows a new plan of a statement, which may be in the cache.
+    pub(crate) fn recount(&self, source: &Source) {
+        let (before, bytes) = (source.cached_bytes.load(Relaxed), source.bytes());
+        if before == 0 || bytes <= before {
+            return;
+        }
+        if bytes > self.bytes_max / ENTRIES_MIN {
+            *lock(&source.planned) = None;
+            return;
+        }
+        source.cached_bytes.store(bytes, Relaxed);
+        lock(&self.state).count(bytes - before, self.bytes_max);
     }
 }
 
 impl Generations {
     fn insert(&mut self, key: Key, source: Arc<Source>, bytes_max: usize) {
         let bytes = source.bytes();
+        // DDL can hold a password.
+        if bytes > bytes_max / ENTRIES_MIN || matches!(source.statement, Statement::Ddl(_)) {
+            return;
+        }
+        self.count(bytes, bytes_max);
+        source.cached_bytes.store(bytes, Relaxed);
+        self.young.insert(key, source);
+    }
+
+    fn count(&mut self, bytes: usize, bytes_max: usize) {
         if self.young_bytes + bytes > bytes_max / 2 {
             (self.old, self.young_bytes) = (std::mem::take(&mut self.young), 0);
         }
         self.young_bytes += bytes;
-        self.young.insert(key, source);
     }
 }
 

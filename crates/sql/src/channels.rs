@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_sql_feed::Listener;
+use quorate_sql_resources::{Reservation, Share};
 use quorate_sql_store::Notification;
 use quorate_sql_types::{Result, SqlError, SqlState, Value};
 
@@ -25,7 +26,7 @@ pub(crate) struct Channels {
     pub(crate) listener: Option<Listener>,
     /// The commands of the open transaction.
     pending: Vec<Command>,
-    pending_bytes: usize,
+    pending_memory: Reservation,
     /// The notifications among them.
     distinct: BTreeSet<Arc<Notification>>,
 }
@@ -45,18 +46,19 @@ impl Command {
 }
 
 impl Channels {
-    fn push(&mut self, command: Command) -> Result<()> {
+    fn push(&mut self, command: Command, share: &Share) -> Result<()> {
         if matches!(&command, Command::Notify(it) if !self.distinct.insert(Arc::clone(it))) {
             return Ok(());
         }
-        self.pending_bytes += command.memory_size();
+        let bytes = self.pending_memory.bytes() + command.memory_size();
         self.pending.push(command);
-        if self.pending_bytes > PENDING_BYTES_MAX {
+        if bytes > PENDING_BYTES_MAX {
             let message = "too many notifications in one transaction";
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
                 .with_detail(format!("They can take at most {PENDING_BYTES_MAX} bytes.")));
         }
-        Ok(())
+        let _may_rest = share.may_rest();
+        self.pending_memory.resize(bytes, share)
     }
 
     pub(crate) fn pending_count(&self) -> usize {
@@ -64,10 +66,13 @@ impl Channels {
     }
 
     /// Forgets all but the first commands, and any channel that a failed commit has added.
-    pub(crate) fn truncate(&mut self, count: usize) {
+    pub(crate) fn truncate(&mut self, count: usize, share: &Share) {
         let mut concerns_channels = false;
+        if count < self.pending.len() {
+            let kept = self.pending[..count].iter().map(Command::memory_size);
+            self.pending_memory.record(kept.sum(), share);
+        }
         for command in self.pending.split_off(count) {
-            self.pending_bytes -= command.memory_size();
             match command {
                 Command::Notify(notification) => drop(self.distinct.remove(&notification)),
                 Command::Listen(_) | Command::Unlisten(_) => concerns_channels = true,
@@ -105,25 +110,26 @@ impl Channels {
 
 impl Environment {
     pub(crate) fn listen(&mut self, channel: &str) -> Result<()> {
-        self.channels.push(Command::Listen(channel.into()))
+        self.channels.push(Command::Listen(channel.into()), &self.share)
     }
 
     pub(crate) fn unlisten(&mut self, channel: Option<&str>) -> Result<()> {
-        self.channels.push(Command::Unlisten(channel.map(Into::into)))
+        self.channels.push(Command::Unlisten(channel.map(Into::into)), &self.share)
     }
 
     pub(crate) fn queue_notification(&mut self, channel: &str, payload: &str) -> Result<()> {
         self.require_present("execute NOTIFY")?;
         match (channel.len(), payload.len()) {
             (0, _) => Err(SqlError::invalid_parameter("channel name cannot be empty")),
-            (..=CHANNEL_BYTES_MAX, ..=PAYLOAD_BYTES_MAX) => {
-                self.channels.push(Command::Notify(Arc::new(Notification {
+            (..=CHANNEL_BYTES_MAX, ..=PAYLOAD_BYTES_MAX) => self.channels.push(
+                Command::Notify(Arc::new(Notification {
                     database: self.path.database,
                     process_id: self.connection.process_id(),
                     channel: channel.into(),
                     payload: payload.into(),
-                })))
-            }
+                })),
+                &self.share,
+            ),
             (..=CHANNEL_BYTES_MAX, _) => {
                 Err(SqlError::invalid_parameter("payload string too long"))
             }
@@ -175,7 +181,7 @@ impl Environment {
         if !notified.is_empty() {
             self.service.notifier().announce();
         }
-        channels.truncate(0);
+        channels.truncate(0, &self.share);
         if hears_itself && let Some(listener) = &channels.listener {
             listener.catch_up().await;
         }

@@ -281,6 +281,10 @@ impl Host for Environment {
         self.settings.current.work_bytes
     }
 
+    fn thread_bytes(&self) -> isize {
+        self.service.platform.thread_bytes()
+    }
+
     fn share(&self) -> &Share {
         &self.share
     }

@@ -37,7 +37,7 @@ impl Guest for Workloads {
 }
 
 fn main() -> ExitCode {
-    quorate_allocator::start_purging();
+    quorate_allocator::start();
     match Command::parse() {
         Command::Start(flags) => quorate_range_node::start(*flags, Arc::new(Workloads)),
         Command::Init(flags) => quorate_range_node::init(&flags),

@@ -9,6 +9,6 @@ struct Arguments {
 }
 
 fn main() -> std::process::ExitCode {
-    quorate_allocator::start_purging();
+    quorate_allocator::start();
     quorate_sql_node::run(Arguments::parse().command)
 }

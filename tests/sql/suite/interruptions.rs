@@ -2,6 +2,8 @@
 
 use sql_tests::cluster::{Cluster, rows};
 use testkit::process::until;
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::TcpStream;
 
 use crate::{begin, code, send, start};
 
@@ -188,4 +190,20 @@ async fn a_filter_that_is_too_costly_for_a_range_gives_the_same_rows() {
         let query = format!("SELECT count(*) FROM t WHERE {sum} > {}", terms * 1_000_001);
         assert_eq!(rows(&mut cluster.connect(node).await, &query).await, ["2"]);
     }
+}
+
+#[tokio::test]
+async fn a_client_that_never_pauses_passes_its_slot_on() {
+    let cluster = start(1, &["--client-threads=1"]).await;
+    let mut socket = TcpStream::connect(("127.0.0.1", cluster.nodes[0].port)).await.unwrap();
+    socket.write_all(b"\0\0\0\x17\0\x03\0\0user\0postgres\0\0").await.unwrap();
+    // Flush has no answer, so the node never waits for this client.
+    let flushes = b"H\0\0\0\x04".repeat(1 << 16);
+    let flood = tokio::spawn(async move { while socket.write_all(&flushes).await.is_ok() {} });
+    let long = "SELECT count(*) FROM generate_series(1, 100000)";
+    for _ in 0..3 {
+        assert_eq!(rows(&mut cluster.connect(0).await, long).await, ["100000"]);
+    }
+    assert!(!flood.is_finished());
+    flood.abort();
 }

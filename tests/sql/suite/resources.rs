@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-use quorate_sql_client::{Backend, Connection};
+use quorate_sql_client::messages::extendedquery::{Bind, Execute, Parse, Sync};
+use quorate_sql_client::{Backend, Connection, Frontend};
 use sql_tests::cluster::{Cluster, eventually, rows, url};
 
 use crate::{begin, code, program, start};
@@ -166,7 +167,7 @@ async fn idle_cursors_leave_memory_for_other_sessions() {
 }
 
 #[tokio::test]
-async fn prepared_statements_work_without_room_for_their_plans() {
+async fn prepared_statements_keep_only_their_texts() {
     let cluster = start(1, &["--memory=128MiB"]).await;
     let session = &mut cluster.connect(0).await;
     rows(session, "CREATE TABLE t AS SELECT 1 a").await;
@@ -175,7 +176,7 @@ async fn prepared_statements_work_without_room_for_their_plans() {
         let query = format!("SELECT {number} + $1, * FROM t WHERE a::text < repeat('x', 1000000)");
         rows(session, &format!("PREPARE p{number} AS {query}")).await;
     }
-    assert!(cluster.nodes[0].metric("work_bytes").await < 12 << 20);
+    assert!(cluster.nodes[0].metric("work_bytes").await < 1 << 20);
     for number in [0, 39, 39, 39] {
         let expected = format!("{}|1", number + 2);
         assert_eq!(rows(session, &format!("EXECUTE p{number} (2)")).await, [expected]);
@@ -218,11 +219,60 @@ async fn a_computation_beyond_the_memory_fails_alone() {
         "SELECT length(repeat('x', 60000000))",
         "SELECT length(repeat(s, 30000000)) FROM t",
         // No estimate covers the tree into which the text is parsed.
-        "SELECT jsonb_typeof(('[' || repeat('[],', 900000) || '0]')::jsonb)",
+        "SELECT jsonb_typeof(('{' || repeat('\"\":0,', 490000) || '\"\":0}')::jsonb)",
     ] {
         assert_eq!(code(session.query(sql).await), "53200", "{sql}");
     }
     // One page of these rows would take 60 MB.
     rows(session, "ALTER TABLE t ADD g text GENERATED ALWAYS AS (repeat(s, 500000)) STORED").await;
     assert_eq!(cluster.nodes[0].metric("work_bytes").await, 0);
+}
+
+#[tokio::test]
+async fn all_that_a_transaction_keeps_counts_and_it_can_always_end() {
+    let cluster = start(1, &["--memory=128MiB"]).await;
+    let session = &mut cluster.connect(0).await;
+    rows(
+        session,
+        &format!("CREATE TABLE t AS SELECT 1 a; SET my.large = '{}'", "x".repeat(60_000)),
+    )
+    .await;
+    let constant = "SELECT a FROM t WHERE a::text < repeat('x', 4000000)";
+    let split = "SELECT string_to_table(repeat('x', 30000), NULL)";
+    // Each holds about 4 MB: a plan, the rows of a function, and copies of the settings.
+    for holder in ["portal", "function", "savepoints"] {
+        rows(session, "BEGIN").await;
+        let mut outcome = String::from("ok");
+        for number in 0..30 {
+            let sql = match holder {
+                "portal" => constant.into(),
+                "function" => format!("DECLARE c{number} CURSOR FOR {split}; MOVE c{number}"),
+                _ => "SAVEPOINT s; SET my.small = 1;".repeat(30),
+            };
+            outcome = match holder {
+                "portal" => run_extended(session, &format!("p{number}"), &sql).await,
+                _ => code(session.query(&sql).await),
+            };
+            if outcome != "ok" {
+                break;
+            }
+        }
+        assert_eq!(outcome, "53200", "{holder}");
+        assert_eq!(run_extended(session, "", "ROLLBACK").await, "ok");
+    }
+}
+
+/// Asks for one row, as a driver with a fetch size does. Returns the SQLSTATE, or `ok`.
+async fn run_extended(session: &mut Connection, portal: &str, sql: &str) -> String {
+    let portal = || Some(portal.to_owned());
+    for message in [
+        Frontend::Parse(Parse::new(None, sql.into(), Vec::new())),
+        Frontend::Bind(Bind::new(portal(), None, Vec::new(), Vec::new(), Vec::new())),
+        Frontend::Execute(Execute::new(portal(), 1)),
+        Frontend::Sync(Sync::new()),
+    ] {
+        session.send(&message).unwrap();
+    }
+    session.flush().await.unwrap();
+    code(session.answer().await)
 }

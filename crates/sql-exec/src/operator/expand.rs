@@ -69,7 +69,11 @@ impl Expanding {
                 }
                 Op::Call(function) if expr.returns_set() => {
                     let arguments = run.values(&expr.args).await?;
-                    (function.rows(&arguments, run.host)?, row_size(&arguments))
+                    // Some functions compute all their rows at once.
+                    let before = run.host.thread_bytes();
+                    let rows = function.rows(&arguments, run.host)?;
+                    let state_bytes = run.host.thread_bytes().wrapping_sub(before).max(0) as usize;
+                    (rows, row_size(&arguments) + state_bytes)
                 }
                 _ => {
                     let value = run.value(expr).await?;

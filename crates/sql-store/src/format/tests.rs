@@ -280,7 +280,8 @@ fn reduced_page(work: impl serde::Serialize) -> Option<bytes::Bytes> {
     let (key, value) = (keys::row(&table, HEADER.id, &row), encode_row(&table, HEADER, &row));
     let recipe = record::encode(&(Projection::whole(&table), work, true));
     let refuse = |_: &[u8]| Err(quorate_sql_types::SqlError::unsupported("this function"));
-    let mut reader = Box::new(PushedReader::load(refuse, &recipe).unwrap());
+    let mut reader =
+        Box::new(PushedReader::load(refuse, &recipe, quorate_range_txn::Effort::Brief).unwrap());
     reader.add(RowRef { key: &key, value: &value, version: Some(Timestamp(9)) });
     reader.finish()
 }

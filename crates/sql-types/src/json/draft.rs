@@ -82,7 +82,11 @@ impl<'a> Draft<'a> {
                 Kind::String => put_scalar(Kind::String, &part.unquoted(), out),
                 Kind::Number => put_scalar(Kind::Number, &number::to_plain(part.text)?, out),
                 Kind::Array => {
-                    Self::Array(part.elements().iter().map(Self::Text).collect()).write(out)?;
+                    let start = open(Kind::Array, part.elements().len(), out);
+                    part.elements()
+                        .iter()
+                        .try_for_each(|element| Self::Text(element).write(out))?;
+                    close(start, out);
                 }
                 Kind::Object => {
                     let members = part.members().map(|(key, value)| (key, Self::Text(value)));

@@ -41,7 +41,7 @@ impl Session {
     /// The tag ends with the number of rows, if the statement has any.
     pub(super) fn report_success(&self, source: &Source, measurement: Measurement, tag: &str) {
         if self.block.is_none() {
-            // The statement has taken effect, so no checkpoint below may turn it into an error.
+            // The statement has taken effect. A checkpoint below may pause it, but not end it.
             self.interrupt.begin_commit();
         }
         let service = &self.environment.service;

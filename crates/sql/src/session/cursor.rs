@@ -42,7 +42,8 @@ impl Session {
         }
         let execution = Execution::new(Arc::clone(&plan), invocation.parameters.to_vec());
         let plan_bytes = std::mem::take(&mut self.environment.step.plan_memory).bytes();
-        let bytes = plan_bytes.max(plan.size) + row_size(invocation.parameters);
+        let bytes =
+            plan_bytes.max(invocation.source.derived_bytes()) + row_size(invocation.parameters);
         let mut rows = Rows::running(plan, execution);
         self.pause(&mut rows);
         let formats = Formats(Vec::from_iter(declare.is_binary.then_some(Format::Binary)));

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use quorate_sql_plan::ResultColumn;
-use quorate_sql_resources::{Need, Reservation, row_size};
+use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_types::{Result, SqlError, SqlState, Typmod, Value, binary, text};
 
 use super::Session;
+use super::prepared::Loaded;
 use super::query::check_columns;
 use super::rows::Rows;
 use super::statement::{Invocation, Outcome, Place};
-use super::statements::Prepared;
+use super::statements::reserve_for;
 use crate::{Bind, Client, Format, Formats, Response};
 
 /// For each session. Each can hold a batch of rows.
@@ -26,18 +27,18 @@ pub(super) struct Portal {
     pub(super) position: u64,
     pub(super) state: State,
     /// Its plan and parameters.
-    _memory: Reservation,
+    memory: Reservation,
 }
 
 pub(super) enum State {
-    Bound { prepared: Arc<Prepared>, parameters: Vec<Value> },
+    Bound { statement: Loaded, parameters: Vec<Value> },
     Started(Box<Rows>),
 }
 
 impl Portal {
     pub(super) fn columns(&self) -> Option<&[ResultColumn]> {
         match &self.state {
-            State::Bound { prepared, .. } => prepared.columns.as_deref(),
+            State::Bound { statement, .. } => statement.prepared.columns.as_deref(),
             State::Started(rows) => Some(rows.columns()),
         }
     }
@@ -64,10 +65,10 @@ impl Session {
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
         let own_bytes = if name.is_empty() { 0 } else { PORTAL_BYTES };
-        let _memory = Reservation::exactly(own_bytes + bytes, Need::Keep, &self.environment.share)?;
+        let memory = reserve_for(&name, own_bytes + bytes, &self.environment.share)?;
         self.portals_opened += 1;
         let number = self.portals_opened;
-        let portal = Portal { number, formats, is_held: false, position: 0, state, _memory };
+        let portal = Portal { number, formats, is_held: false, position: 0, state, memory };
         Ok(self.portals.entry(name).insert_entry(portal).into_mut())
     }
 
@@ -77,7 +78,8 @@ impl Session {
     }
 
     pub(super) fn bind(&mut self, bind: Bind) -> Result<()> {
-        let prepared = self.current_statement(&bind.statement)?;
+        let statement = self.current_statement(&bind.statement)?;
+        let prepared = &statement.prepared;
         let (given, needed) = (bind.parameters.len(), prepared.parameters.len());
         if given != needed {
             let message = format!(
@@ -104,7 +106,11 @@ impl Session {
                 value.map_err(|error| error.with_context(format!("parameter ${}", index + 1)))?,
             );
         }
-        let (bytes, state) = (row_size(&parameters), State::Bound { prepared, parameters });
+        // The portal may now be the only holder of the tree and the plan.
+        self.statements.drop_latest_if_large();
+        let source_bytes = statement.source.as_ref().map_or(0, |source| source.derived_bytes());
+        let bytes = source_bytes + row_size(&parameters);
+        let state = State::Bound { statement, parameters };
         self.open_portal(bind.portal, bind.result_formats, state, bytes)?;
         Ok(())
     }
@@ -129,8 +135,8 @@ impl Session {
         let (mut portal, mut measured) = (self.take_portal(&name)?, None);
         let outcome = match portal.state {
             State::Started(rows) => Outcome::Rows(rows),
-            State::Bound { ref prepared, ref parameters } => {
-                let Some(source) = &prepared.source else {
+            State::Bound { statement: Loaded { ref prepared, ref source }, ref parameters } => {
+                let Some(source) = source else {
                     client.send(Response::Empty);
                     return Ok(());
                 };
@@ -152,6 +158,13 @@ impl Session {
                 portal.position += sent;
                 portal.state = State::Started(rows);
                 if self.block.is_some() {
+                    // A plan that was made for this run lives as long as the portal.
+                    let plan_bytes = std::mem::take(&mut self.environment.step.plan_memory).bytes();
+                    let share = &self.environment.share;
+                    if plan_bytes > 0 {
+                        let _may_rest = share.may_rest();
+                        portal.memory.grow(plan_bytes, share)?;
+                    }
                     self.portals.insert(name, portal);
                 }
                 tag

@@ -19,6 +19,13 @@ use crate::cache::{Key, Source};
 use crate::environment::Environment;
 use crate::{Client, Formats, Response};
 
+/// A prepared statement with its tree.
+pub(super) struct Loaded {
+    pub(super) prepared: Arc<Prepared>,
+    /// `None` if the text has no statement.
+    pub(super) source: Option<Arc<Source>>,
+}
+
 /// The statement that EXECUTE names, and its arguments.
 pub(super) struct Call {
     source: Arc<Source>,
@@ -94,7 +101,8 @@ impl Session {
 
     async fn prepare(&mut self, name: String, source: &Arc<Source>) -> Result<()> {
         self.admit(Some(&source.statement))?;
-        let mut prepared = Prepared { source: Some(Arc::clone(source)), ..Prepared::default() };
+        let (text, declared) = (Some(Arc::clone(&source.text)), source.declared.clone());
+        let mut prepared = Prepared { text, declared, ..Prepared::default() };
         if source.query().is_some() {
             let plan = self.plan_with(&|environment| environment.plan(source)).await?;
             prepared.parameters.clone_from(&plan.parameters);
@@ -110,14 +118,16 @@ impl Session {
         }
         // From here on, the statement has the charge for its plan.
         self.environment.step.plan_memory = Reservation::default();
-        self.statements.insert(name, prepared, &self.environment.share)
+        self.statements.insert(name, prepared, &self.environment.share)?;
+        self.statements.keep_latest(source, &self.environment.share);
+        Ok(())
     }
 
     fn columns_of(&self, utility: &Utility) -> Option<Vec<ResultColumn>> {
         match utility {
             Utility::Show(name) => Some(show_columns(name.as_deref())),
             Utility::Explain { options, .. } => Some(explain::columns(options)),
-            Utility::Execute { name, .. } => self.statements.columns(name).ok()?.map(Into::into),
+            Utility::Execute { name, .. } => self.statements.get(name).ok()?.columns.clone(),
             Utility::Fetch(fetch) if fetch.returns_rows => {
                 self.portals.get(&fetch.name)?.columns().map(Into::into)
             }
@@ -126,22 +136,22 @@ impl Session {
     }
 
     /// A prepared FETCH or EXECUTE follows the object that has its name now.
-    pub(super) fn current_statement(&self, name: &str) -> Result<Arc<Prepared>> {
-        let prepared = self.statements.get(name, &self.environment)?;
-        let statement = prepared.source.as_ref().map(|source| &source.statement);
+    pub(super) fn current_statement(&self, name: &str) -> Result<Loaded> {
+        let mut prepared = Arc::clone(self.statements.get(name)?);
+        let source = self.statements.source(&prepared, &self.environment)?;
+        let statement = source.as_ref().map(|source| &source.statement);
         self.admit(statement)?;
-        let Some(Statement::Utility(utility @ (Utility::Fetch(_) | Utility::Execute { .. }))) =
+        if let Some(Statement::Utility(utility @ (Utility::Fetch(_) | Utility::Execute { .. }))) =
             statement
-        else {
-            return Ok(prepared);
-        };
-        let (source, parameters) = (prepared.source.clone(), prepared.parameters.clone());
-        let columns = self.columns_of(utility);
-        Ok(Arc::new(Prepared { source, parameters, columns, ..Prepared::default() }))
+        {
+            let (parameters, columns) = (prepared.parameters.clone(), self.columns_of(utility));
+            prepared = Arc::new(Prepared { parameters, columns, ..Prepared::default() });
+        }
+        Ok(Loaded { prepared, source })
     }
 
     pub(super) fn describe_statement(&self, name: &str, client: &mut dyn Client) -> Result<()> {
-        let (prepared, formats) = (self.current_statement(name)?, Formats::default());
+        let (prepared, formats) = (self.current_statement(name)?.prepared, Formats::default());
         client.send(Response::Parameters(&prepared.parameters));
         let columns = prepared.columns.as_deref();
         client.send(columns.map_or(Response::NoColumns, |it| Response::Columns(it, &formats)));
@@ -150,9 +160,9 @@ impl Session {
 
     /// Evaluates the arguments of EXECUTE.
     pub(super) async fn call(&mut self, name: &str, arguments: &[Expr]) -> Result<Call> {
-        let prepared = self.statements.get(name, &self.environment)?;
-        let source =
-            prepared.source.clone().filter(|it| matches!(it.statement, Statement::Query(_)));
+        let prepared = Arc::clone(self.statements.get(name)?);
+        let source = self.statements.source(&prepared, &self.environment)?;
+        let source = source.filter(|it| matches!(it.statement, Statement::Query(_)));
         let source =
             source.ok_or_else(|| SqlError::unsupported("EXECUTE of this kind of statement"))?;
         let (expected, given) = (prepared.parameters.len(), arguments.len());

@@ -34,7 +34,10 @@ impl Environment {
         }
         let parameters = source.declared.as_deref().map_or(Parameters::None, Parameters::Inferred);
         let (plan, bytes) = self.service.measure(|| self.plan_anew(source, parameters));
-        plan.inspect(|plan| source.keep_plan(self.catalog.version(), &self.path, plan, bytes))
+        let plan = plan?;
+        source.keep_plan(self.catalog.version(), &self.path, &plan, bytes);
+        self.service.cache.recount(source);
+        Ok(plan)
     }
 
     /// Charges a new plan to the running step. A cached one has no charge.

@@ -104,7 +104,7 @@ impl Session {
         }
         let earlier = parsed.into_iter().map(|parsed| (parsed, Place::WithinText));
         for (parsed, place) in earlier.chain([(last, Place::EndOfText)]) {
-            let source = Source::new(text[parsed.span].into(), parsed.statement, None, 0);
+            let source = Source::new(text[parsed.span].to_owned(), parsed.statement, None, 0);
             self.guarded(Step::Statement(&source, place), client).await?;
             yield_now().await;
         }

@@ -169,7 +169,7 @@ impl Session {
                 return self.run_query(call.within(invocation)).await;
             }
             Utility::Deallocate(Some(name)) => {
-                self.statements.columns(name)?;
+                self.statements.get(name)?;
                 self.statements.remove(name);
                 "DEALLOCATE"
             }

@@ -1,12 +1,12 @@
 //! The prepared statements of one session. The protocol and PREPARE share their names.
 //!
-//! A tree and a plan take far more memory than their text. So a statement keeps them only if the node
-//! can spare that. Otherwise each use finds them in the node's cache, or makes them again.
+//! A tree and a plan take far more memory than their text, and most sessions of a pool prepare the same
+//! statements. So a session keeps only texts and types. Each use finds the rest in the node's cache, or
+//! makes it again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_sql_parser::Statement;
 use quorate_sql_plan::ResultColumn;
 use quorate_sql_resources::{Need, Reservation, Share};
 use quorate_sql_types::{Result, SqlError, SqlState, Type};
@@ -16,70 +16,62 @@ use crate::environment::Environment;
 
 /// About the memory of a statement apart from its texts: its entry, and the heads of its allocations.
 const ENTRY_BYTES: usize = 256;
+/// A session keeps the tree and plan of its latest statement up to this size, also while it rests.
+const LATEST_BYTES_MAX: usize = 64 << 10;
 
 /// A statement with the types that its client relies on.
 #[derive(Default)]
 pub(super) struct Prepared {
-    /// `None` if the text is empty.
-    pub(super) source: Option<Arc<Source>>,
+    /// `None` if it has no statement.
+    pub(super) text: Option<Arc<String>>,
+    pub(super) declared: Declared,
     pub(super) parameters: Vec<Type>,
     pub(super) columns: Option<Vec<ResultColumn>>,
-    /// A portal can outlive its statement's name, so the charge stays with the statement.
     pub(super) memory: Reservation,
 }
 
 #[derive(Default)]
-pub(super) struct PreparedStatements(BTreeMap<String, Entry>);
-
-struct Entry {
-    prepared: Arc<Prepared>,
-    /// Present instead of the statement's source.
-    text: Option<Text>,
+pub(super) struct PreparedStatements {
+    by_name: BTreeMap<String, Arc<Prepared>>,
+    /// Its first use usually follows at once, and the cache does not take a text at first sight.
+    latest: Option<Latest>,
 }
 
-struct Text {
-    sql: String,
-    declared: Declared,
+struct Latest {
+    source: Arc<Source>,
+    memory: Reservation,
 }
 
 impl Prepared {
-    /// Without the source.
     fn bytes(&self) -> usize {
         let column = |column: &ResultColumn| size_of::<ResultColumn>() + column.name.len();
         ENTRY_BYTES
+            + self.text.as_ref().map_or(0, |text| text.len())
             + 2 * size_of_val(&self.parameters[..])
             + self.columns.iter().flatten().map(column).sum::<usize>()
     }
 }
 
+/// Charges a statement or a portal. A small unnamed one is free: a session has only one, and needs it
+/// to end its transaction however little memory there is.
+pub(super) fn reserve_for(name: &str, bytes: usize, share: &Share) -> Result<Reservation> {
+    let mut memory = Reservation::default();
+    if name.is_empty() && memory.try_resize(bytes, Need::Keep, share) {
+        return Ok(memory);
+    }
+    Reservation::exactly(bytes, Need::Keep, share)
+}
+
 impl PreparedStatements {
-    fn entry(&self, name: &str) -> Result<&Entry> {
-        self.0.get(name).ok_or_else(|| {
+    pub(super) fn get(&self, name: &str) -> Result<&Arc<Prepared>> {
+        self.by_name.get(name).ok_or_else(|| {
             let message = format!("prepared statement \"{name}\" does not exist");
             SqlError::new(SqlState::INVALID_SQL_STATEMENT_NAME, message)
         })
     }
 
-    /// The columns of a statement's result.
-    pub(super) fn columns(&self, name: &str) -> Result<Option<&[ResultColumn]>> {
-        Ok(self.entry(name)?.prepared.columns.as_deref())
-    }
-
-    /// A statement with its source.
-    pub(super) fn get(&self, name: &str, environment: &Environment) -> Result<Arc<Prepared>> {
-        let Entry { prepared, text } = self.entry(name)?;
-        let Some(text) = text else { return Ok(Arc::clone(prepared)) };
-        let source = text.source(environment)?;
-        Ok(Arc::new(Prepared {
-            memory: Reservation::exactly(source.bytes(), Need::Run, &environment.share)?,
-            source: Some(source),
-            parameters: prepared.parameters.clone(),
-            columns: prepared.columns.clone(),
-        }))
-    }
-
     pub(super) fn remove(&mut self, name: &str) {
-        self.0.remove(name);
+        self.by_name.remove(name);
     }
 
     pub(super) fn insert(
@@ -88,41 +80,51 @@ impl PreparedStatements {
         mut prepared: Prepared,
         share: &Share,
     ) -> Result<()> {
-        if self.0.contains_key(&name) {
+        if self.by_name.contains_key(&name) {
             let message = format!("prepared statement \"{name}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_PREPARED_STATEMENT, message));
         }
-        let own_bytes = name.len() + prepared.bytes();
-        let source_bytes = prepared.source.as_ref().map_or(0, |source| source.bytes());
-        let is_dispensable = |source: &mut Arc<Source>| {
-            matches!(source.statement, Statement::Query(_))
-                && !share.admits(own_bytes + source_bytes, Need::Cache)
-        };
-        let text = (prepared.source.take_if(is_dispensable))
-            .map(|source| Text { sql: source.text.clone(), declared: source.declared.clone() });
-        let bytes = own_bytes + text.as_ref().map_or(source_bytes, |text| text.sql.len());
-        prepared.memory = Reservation::exactly(bytes, Need::Keep, share)?;
-        self.0.insert(name, Entry { prepared: Arc::new(prepared), text });
+        prepared.memory = reserve_for(&name, name.len() + prepared.bytes(), share)?;
+        self.by_name.insert(name, Arc::new(prepared));
         Ok(())
     }
-}
 
-impl Text {
-    fn source(&self, environment: &Environment) -> Result<Arc<Source>> {
-        let (Self { sql, declared }, service) = (self, &environment.service);
-        let key = Key::of(sql, declared, &environment.path);
-        if let Some(source) = key.and_then(|key| service.cache.get(key, sql, declared)) {
-            return Ok(source);
-        }
-        let (parsed, tree_bytes) = service.measure(|| service.parse(sql));
-        let statement = parsed?.pop().expect("the text was a statement before").statement;
-        let source = Source::new(sql.clone(), statement, declared.clone(), tree_bytes);
-        // The plan belongs to the size. If it fails, the run of the statement reports that.
-        if environment.plan(&source).is_ok()
-            && let Some(key) = key
+    /// The memory of its tree and plan has passed a check while they were made.
+    pub(super) fn keep_latest(&mut self, source: &Arc<Source>, share: &Share) {
+        let mut memory = Reservation::default();
+        memory.record(source.derived_bytes(), share);
+        self.latest = Some(Latest { source: Arc::clone(source), memory });
+    }
+
+    /// Call it when the latest statement has been used, or the session may rest.
+    pub(super) fn drop_latest_if_large(&mut self) {
+        self.latest.take_if(|Latest { source, memory }| {
+            // A new plan can be larger than the one that was charged.
+            memory.bytes().max(source.derived_bytes()) > LATEST_BYTES_MAX
+        });
+    }
+
+    /// The tree and plan of a statement, unless it is empty.
+    pub(super) fn source(
+        &self,
+        prepared: &Prepared,
+        environment: &Environment,
+    ) -> Result<Option<Arc<Source>>> {
+        let Prepared { text: Some(text), declared, .. } = prepared else { return Ok(None) };
+        if let Some(Latest { source, .. }) = &self.latest
+            && Arc::ptr_eq(&source.text, text)
         {
-            service.cache.offer(key, &source);
+            return Ok(Some(Arc::clone(source)));
         }
-        Ok(source)
+        let service = &environment.service;
+        let key = Key::of_any_length(text, declared, &environment.path);
+        if let Some(source) = service.cache.get(key, text, declared) {
+            return Ok(Some(source));
+        }
+        let (parsed, tree_bytes) = service.measure(|| service.parse(text));
+        let statement = parsed?.pop().expect("the text was a statement before").statement;
+        let source = Source::new(Arc::clone(text), statement, declared.clone(), tree_bytes);
+        service.cache.keep(key, &source);
+        Ok(Some(source))
     }
 }

@@ -8,6 +8,7 @@ use quorate_sql_exec::Context;
 use quorate_sql_functions::SettingScope;
 use quorate_sql_parser::Statement;
 use quorate_sql_parser::utility::{Chain, Control, Utility};
+use quorate_sql_resources::{Need, Reservation};
 use quorate_sql_store::{ReadMode, Savepoint, SqlTransaction};
 use quorate_sql_types::{Notice, Result, SqlError, SqlState};
 
@@ -37,6 +38,7 @@ struct Saved {
     name: String,
     data: Savepoint,
     mark: Mark,
+    _memory: Reservation,
 }
 
 pub(super) fn needs_block(command: &str) -> SqlError {
@@ -136,10 +138,7 @@ impl Session {
             _ if self.status == Status::Idle => Err(needs_block("a savepoint")),
             Control::Savepoint(name) => {
                 self.enter_read_mode().await?;
-                let data = self.storage().savepoint()?;
-                let saved = Saved { name: name.clone(), data, mark: self.mark() };
-                self.enter_transaction().savepoints.push(saved);
-                Ok("SAVEPOINT")
+                self.add_savepoint(name).map(|()| "SAVEPOINT")
             }
             Control::Release(name) => {
                 let released = self.savepoints_through(name)?.pop().expect("it was found");
@@ -153,6 +152,17 @@ impl Session {
                 Ok("ROLLBACK")
             }
         }
+    }
+
+    fn add_savepoint(&mut self, name: &str) -> Result<()> {
+        let (data, mark) = (self.storage().savepoint()?, self.mark());
+        let share = self.environment.share.clone();
+        let block = self.enter_transaction();
+        let earlier = block.savepoints.last().map_or(&block.before, |saved| &saved.mark);
+        let bytes = size_of::<Saved>() + name.len() + mark.settings.bytes_beyond(&earlier.settings);
+        let _memory = Reservation::exactly(bytes, Need::Keep, &share)?;
+        block.savepoints.push(Saved { name: name.into(), data, mark, _memory });
+        Ok(())
     }
 
     async fn end_block(
@@ -232,7 +242,7 @@ impl Session {
         let mark = block.savepoints.last().map_or(&block.before, |saved| &saved.mark);
         self.portals.retain(|_, portal| portal.number <= mark.portals_opened);
         self.environment.settings = mark.settings.clone();
-        self.environment.channels.truncate(mark.channel_commands);
+        self.environment.channels.truncate(mark.channel_commands, &self.environment.share);
         match (block.savepoints.last(), &mut self.transaction) {
             (Some(saved), Some(transaction)) => transaction.rollback_to(&saved.data),
             _ => self.transaction = None,

@@ -40,6 +40,13 @@ impl Settings {
         mode.or_else(|| self.current.get(name)).ok_or_else(|| unrecognized(name))
     }
 
+    /// The memory of the values that it does not share with an earlier state.
+    pub(crate) fn bytes_beyond(&self, earlier: &Self) -> usize {
+        let pairs = [(&self.current, &earlier.current), (&self.lasting, &earlier.lasting)];
+        let changed = pairs.into_iter().filter(|(values, before)| !Arc::ptr_eq(values, before));
+        changed.map(|(values, _)| values.bytes()).sum()
+    }
+
     /// `None` resets.
     pub(crate) fn set(
         &mut self,

@@ -82,6 +82,14 @@ impl Modes {
 }
 
 impl Values {
+    /// About its memory.
+    pub(crate) fn bytes(&self) -> usize {
+        const ENTRY_BYTES: usize = 96;
+        let texts = self.texts.iter().map(|(name, text)| ENTRY_BYTES + name.len() + text.len());
+        let path = self.search_path.iter().map(|schema| size_of::<String>() + schema.len());
+        size_of::<Self>() + texts.chain(path).sum::<usize>()
+    }
+
     /// The defaults, and the values that the node fixes.
     pub(crate) fn new(
         identity: Identity,

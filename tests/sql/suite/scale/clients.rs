@@ -78,7 +78,12 @@ async fn work(kind: &str, number: usize, session: &mut Connection) -> String {
             format!("BEGIN; {}", repeated(5, "DECLARE c# CURSOR FOR TABLE t; MOVE 2000 c#;"))
         }
         "prepared statements" => {
-            repeated(30, &format!("PREPARE p# AS SELECT #, s FROM t WHERE id IN ({parameters});"))
+            for place in 0..70 {
+                let query =
+                    format!("SELECT {number}, {place}, s FROM t WHERE id IN ({parameters})");
+                rows(session, &format!("PREPARE p{place} AS {query}")).await;
+            }
+            format!("EXECUTE p0 ({})", parameters.replace('$', ""))
         }
         "COPY" => format!("COPY {own} FROM STDIN"),
         "rewrites" => format!("ALTER TABLE {own} ADD g text GENERATED ALWAYS AS (s || id) STORED"),
