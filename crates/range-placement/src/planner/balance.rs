@@ -115,6 +115,7 @@ fn offers(draft: &Draft<'_>, measure: Measure) -> Vec<Vec<usize>> {
         let holders = match measure {
             Measure::Load if range.weight(measure) <= load_min => &[],
             Measure::Load | Measure::Leaders => range.leader.as_slice(),
+            _ if draft.has_draining_voter(range) => &[],
             _ if measure == range.size_class && draft.is_whole(range) => &range.voters,
             _ => &[],
         };

@@ -107,6 +107,11 @@ impl<'a> Draft<'a> {
         self.answering_voters(range) == range.voters.len()
     }
 
+    /// Whether a voter is sick or about to stop. An optional step could then wait for it.
+    pub(super) fn has_draining_voter(&self, range: &Range<'_>) -> bool {
+        range.voters.iter().any(|&voter| self.nodes[voter].is_draining())
+    }
+
     pub(super) fn has_quorum(&self, range: &Range<'_>) -> bool {
         self.answering_voters(range) * 2 > range.voters.len()
     }

@@ -43,6 +43,10 @@ pub(super) fn reserve_runs(draft: &mut Draft<'_>) -> Vec<ops::Range<usize>> {
 
 pub(super) fn merge(draft: &mut Draft<'_>, runs: &[ops::Range<usize>]) {
     draft.begin_stage();
+    let mut runs = runs.to_vec();
+    runs.retain(|run| {
+        !draft.ranges[run.clone()].iter().any(|range| draft.has_draining_voter(range))
+    });
     for at in runs.iter().flat_map(|run| run.start + 1..run.end) {
         let (left, right) = (&draft.ranges[at - 1], &draft.ranges[at]);
         if draft.is_ready(left) && draft.is_ready(right) && is_aligned(left, right) {
@@ -50,7 +54,7 @@ pub(super) fn merge(draft: &mut Draft<'_>, runs: &[ops::Range<usize>]) {
             draft.ranges[at].is_busy = true;
         }
     }
-    for run in runs {
+    for run in &runs {
         for at in run.start + 1..run.end {
             if draft.is_stage_full() {
                 return;

@@ -87,9 +87,9 @@ impl<'a> Nodes<'a> {
         self.zones[self[slot].zone].name
     }
 
-    /// Whether a node is down, sick or about to stop, and will probably return.
+    /// Whether a node is down, and will probably return.
     pub(super) fn is_any_away(&self) -> bool {
-        self.nodes.iter().any(|node| node.liveness == Liveness::Away || node.is_draining())
+        self.nodes.iter().any(|node| node.liveness == Liveness::Away)
     }
 
     /// Restores the order within the zones, after shares have changed.
