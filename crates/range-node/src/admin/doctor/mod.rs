@@ -26,6 +26,9 @@ use crate::shared::Shared;
 use crate::tasks::unix_ms;
 use crate::{health, hello};
 
+/// Also marks a node's own finding about clocks.
+const CLOCKS_REMEDY: &str = "synchronise the clocks (NTP): now() and certificates depend on them";
+
 /// What only a node's process knows.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct SelfReport {
@@ -159,7 +162,7 @@ fn own_time(node: &Node) -> Vec<Finding> {
     let (mut findings, agreement) = (Vec::new(), node.clock_agreement());
     let leads = node.collected().is_some();
     if matches!(agreement, Agreement::Without(_)) || (leads && agreement == Agreement::Disputed) {
-        findings.push(Finding::warning(agreement.to_string(), "synchronise the clocks (NTP)"));
+        findings.push(Finding::warning(agreement.to_string(), CLOCKS_REMEDY));
     }
     if let (true, ahead_s @ 1..) = (leads, node.timestamps_ahead_ms() / 1000) {
         findings.push(Finding::warning(

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_range_cluster::CLOCKS_APART_MS_MAX;
 use quorate_range_placement::{LevelTooLow, NodeRecord, NodeReport, NodeState};
 
-use super::{Facts, Finding, SelfReport};
+use super::{CLOCKS_REMEDY, Facts, Finding, SelfReport};
 use crate::admin::has_outage;
 use crate::admin::words::{counted, listed, size};
 use crate::node_file::HEALING_DAYS;
@@ -160,7 +160,12 @@ fn format_level(facts: &Facts<'_>) -> Option<Finding> {
         .then(|| Finding::warning(problem, LevelTooLow::new(roster, newest, release_of).remedy()))
 }
 
+/// A node that has compared its clock with the majority's says more. An older program cannot do that.
 fn clocks(facts: &Facts<'_>) -> Option<Finding> {
+    let mut reported = facts.visits.values().flatten().flat_map(|visit| &visit.findings);
+    if reported.any(|finding| finding.remedy == CLOCKS_REMEDY) {
+        return None;
+    }
     let clocks =
         facts.visits.iter().filter_map(|(node, it)| Some((it.as_ref().ok()?.ahead_ms, node)));
     let ((behind_ms, behind), (ahead_ms, ahead)) = (clocks.clone().min()?, clocks.max()?);
@@ -168,7 +173,7 @@ fn clocks(facts: &Facts<'_>) -> Option<Finding> {
     (apart_ms > CLOCKS_APART_MS_MAX).then(|| {
         Finding::warning(
             format!("the clock of node {ahead} is {} s ahead of node {behind}", apart_ms / 1000),
-            "synchronise them (NTP): now() and certificates depend on them",
+            CLOCKS_REMEDY,
         )
     })
 }

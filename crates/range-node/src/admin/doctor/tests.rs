@@ -131,6 +131,14 @@ fn problems_of_nodes_name_the_node() {
 }
 
 #[test]
+fn one_wrong_clock_is_one_problem() {
+    finds("1 problem\nWARNING: node 2 (n:2) has a clock that is 60 s ahead", |facts| {
+        let own = Finding::warning(Agreement::Without(60).to_string(), CLOCKS_REMEDY);
+        *facts.visit() = Visit { ahead_ms: 60_000, findings: vec![own], ..Visit::default() };
+    });
+}
+
+#[test]
 fn the_report_of_an_older_program_has_no_findings() {
     let Description { report, findings } = postcard::from_bytes(&[0, 9, 0, 0, 0, 0, 0]).unwrap();
     assert!(report.unix_ms == 9 && findings.is_empty());
