@@ -176,6 +176,8 @@ impl Core {
         let frames = self.take_frames();
         let stats = self.host.stats();
         self.health.watchdog.submitted(&outputs.jobs, stats.backlog_bytes, now);
+        let buffer = if self.host.waits_for_flush() { Pulse::Stuck } else { Pulse::Moving };
+        self.health.watchdog.observe(Part::WriteBuffer, buffer, now);
         *lock(&self.shared.figures) = (stats, self.traffic);
         let deadlines = self.peers.values().map(Peer::next_deadline);
         let deadline_ms =
@@ -201,11 +203,8 @@ impl Core {
                 self.health.watchdog.finished(&done, self.now);
                 self.host.done(done);
             }
-            Input::Disk(access, Pulse::Moving) => {
-                self.health.watchdog.advanced(Part::Disk(access), self.now);
-            }
-            Input::Disk(access, Pulse::Stuck) => {
-                self.health.watchdog.waits(Part::Disk(access), self.now);
+            Input::Disk(access, pulse) => {
+                self.health.watchdog.observe(Part::Disk(access), pulse, self.now);
             }
             Input::Room(bytes) => self.shared.learn().room_bytes = Some(bytes),
             Input::Roster(roster) => self.learn_roster(&roster),
@@ -374,6 +373,7 @@ impl Core {
                 is_disk_full,
                 is_draining,
                 oldest_start,
+                withdrawn_since: None,
             },
         );
         let detour_after_ms = self.shared.config.detour_after_ms;
@@ -386,9 +386,9 @@ impl Core {
     }
 
     fn update_health(&mut self) {
-        let answering = self.peers_with(|status| status.boot.is_some());
+        let peers = self.peers.iter().map(|(&node, peer)| (node, peer.status())).collect();
         let before = self.health.sickness;
-        self.health.examine(&self.shared, &answering, self.now);
+        self.health.examine(&self.shared, &peers, self.now);
         let sickness = self.health.sickness;
         if sickness != before {
             self.shared.learn().sickness = sickness;
@@ -400,18 +400,11 @@ impl Core {
             None if !self.condition.is_disk_full => Duty::Full,
             _ => Duty::Reduced,
         };
-        self.host.set_duty(duty, self.peers_with(PeerStatus::is_healthy));
+        let healthy = peers.iter().filter(|(_, peer)| peer.is_healthy());
+        self.host.set_duty(duty, healthy.map(|(&node, _)| node).collect());
         for node in Vec::from_iter(self.peers.keys().copied()) {
             self.with_peer(node, |peer| peer.follow(duty));
         }
-    }
-
-    fn peers_with(&self, condition: fn(&PeerStatus) -> bool) -> BTreeSet<NodeNumber> {
-        self.peers
-            .iter()
-            .filter(|(_, peer)| condition(&peer.status()))
-            .map(|(&node, _)| node)
-            .collect()
     }
 
     /// The callers then repeat them, at the new leader if there is one.

@@ -1,20 +1,23 @@
 //! Turns the findings of the [watchdog](crate::watchdog) into what this node does and says.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_channel::oneshot;
 use quorate_range_placement::{NodeNumber, RangeId};
 
 use crate::node::Node;
+use crate::peer::PeerStatus;
 use crate::shared::Shared;
-use crate::watchdog::{Part, Sickness, Watchdog};
+use crate::watchdog::{Finding, Part, Severity, Sickness, Watchdog};
 
 /// Milliseconds between two empty tasks, which show that the threads for tasks still run.
 const PROBE_MS: u64 = 500;
 /// Two sick nodes may withdraw at once, and then both return. Each waits these milliseconds for every
 /// peer with a lower number before it tries again, so that one goes first.
 const TURN_MS: u64 = 500;
+/// Milliseconds that a withdrawn node gets to end its sessions, before peers take their locks.
+const NOTICE_MS: u64 = 200;
 
 #[derive(Default)]
 pub(crate) struct Health {
@@ -29,25 +32,28 @@ pub(crate) struct Health {
 }
 
 impl Health {
-    /// Renews the sickness. `answering` are the peers that run and have not withdrawn.
+    /// Renews the sickness.
     pub(crate) fn examine(
         &mut self,
         shared: &Arc<Shared>,
-        answering: &BTreeSet<NodeNumber>,
+        peers: &BTreeMap<NodeNumber, PeerStatus>,
         now: u64,
     ) {
         self.probe_tasks(shared, now);
         self.are_tasks_blocked = self.watchdog.is_stalled(Part::Tasks, now);
-        self.sickness = self.watchdog.examine(now);
-        if let Some(Sickness::Withdrawn(part)) = self.sickness {
-            if is_needed(shared, answering) {
-                self.needed_at = Some(now);
+        self.sickness = self.watchdog.examine(now).map(|finding| match finding {
+            Finding::Recovering(part) => Sickness::Recovering(part),
+            Finding::Stalled(part, Severity::Mild) => Sickness::Stalled(part),
+            Finding::Stalled(part, severity) => {
+                if is_needed(shared, peers, severity) {
+                    self.needed_at = Some(now);
+                }
+                let earlier = peers.range(..shared.process.node);
+                let turns = earlier.filter(|(_, peer)| peer.boot.is_some()).count() as u64;
+                let stays = self.needed_at.is_some_and(|at| now <= at + turns * TURN_MS);
+                if stays { Sickness::Stalled(part) } else { Sickness::Withdrawn(part) }
             }
-            let wait_ms = answering.range(..shared.process.node).count() as u64 * TURN_MS;
-            if self.needed_at.is_some_and(|at| now <= at + wait_ms) {
-                self.sickness = Some(Sickness::Stalled(part));
-            }
-        }
+        });
     }
 
     pub(crate) fn is_stalled(&self) -> bool {
@@ -67,15 +73,23 @@ impl Health {
     }
 }
 
-/// Whether one of this node's ranges has no quorum without it. A table with a single copy does not
-/// count: it is stalled anyway, and must not keep the node's locks from passing on.
-fn is_needed(shared: &Shared, answering: &BTreeSet<NodeNumber>) -> bool {
+/// Whether one of this node's ranges has no quorum without it.
+fn is_needed(
+    shared: &Shared,
+    peers: &BTreeMap<NodeNumber, PeerStatus>,
+    severity: Severity,
+) -> bool {
+    let is_total = severity == Severity::Total;
+    let counts = |peer: &PeerStatus| if is_total { peer.boot.is_some() } else { peer.is_healthy() };
     let known = shared.known();
     known.replicas.values().map(|status| &status.descriptor).any(|range| {
         let voters = range.voters().count();
-        (voters > 1 || range.id == RangeId::SYSTEM)
+        // A table with a single copy is then stalled anyway, and must not keep locks from passing on.
+        let is_lost = is_total && voters == 1 && range.id != RangeId::SYSTEM;
+        let others = range.voters().filter(|node| peers.get(node).is_some_and(counts));
+        !is_lost
             && range.voters().any(|node| node == shared.process.node)
-            && 2 * range.voters().filter(|node| answering.contains(node)).count() <= voters
+            && 2 * others.count() <= voters
     })
 }
 
@@ -83,5 +97,12 @@ impl Node {
     /// `None` while the node is well. A full disk shows in its [status](Self::status).
     pub fn sickness(&self) -> Option<Sickness> {
         self.shared.known().sickness
+    }
+
+    /// Whether another node has said that it counts as down. Unlike silence, that leaves no doubt, so
+    /// its locks can pass on without a further wait.
+    pub fn has_withdrawn(&self, node: NodeNumber) -> bool {
+        let since = self.shared.known().nodes.get(&node).and_then(|peer| peer.withdrawn_since);
+        since.is_some_and(|since| self.shared.runtime.now_ms() >= since + NOTICE_MS)
     }
 }

@@ -319,7 +319,7 @@ impl Node {
         let (known, own) = (self.shared.known(), self.process().node);
         let remaining = known.replicas.values().filter(|status| {
             let has_successor =
-                status.descriptor.voters().any(|node| node != own && known.can_lead(node));
+                status.descriptor.voters().any(|node| node != own && known.is_healthy(node));
             has_successor && status.leader.is_none_or(|leader| leader == own)
         });
         remaining.map(|status| status.descriptor.id).collect()

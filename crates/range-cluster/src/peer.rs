@@ -42,6 +42,8 @@ pub struct PeerStatus {
     pub is_draining: bool,
     /// The start of its oldest transaction, while it answers.
     pub oldest_start: Option<Timestamp>,
+    /// Since when it has refused calls because it is sick, on this node's monotonic clock.
+    pub withdrawn_since: Option<u64>,
 }
 
 impl PeerStatus {
@@ -67,6 +69,8 @@ pub(crate) struct Peer {
     heard: Option<(Header, u64)>,
     /// This node claims not to hear the peer, which then treats it as failed.
     is_withdrawn: bool,
+    /// Since when the peer has claimed the same about this node.
+    peer_withdrawn_since: Option<u64>,
     losses: u64,
     sent: u64,
     /// What the last frame acknowledged.
@@ -92,12 +96,15 @@ impl Peer {
     }
 
     pub(crate) fn status(&self) -> PeerStatus {
-        self.mutual().map_or_else(PeerStatus::default, |header| PeerStatus {
+        let silent =
+            PeerStatus { withdrawn_since: self.peer_withdrawn_since, ..PeerStatus::default() };
+        self.mutual().map_or(silent, |header| PeerStatus {
             boot: Some(header.boot),
             is_relayed: self.detour.is_in_use,
             is_disk_full: header.condition.is_disk_full,
             is_draining: header.condition.is_draining,
             oldest_start: header.condition.oldest_start,
+            withdrawn_since: None,
         })
     }
 
@@ -200,6 +207,7 @@ impl Peer {
         if self.runs.len() > RUNS_MAX {
             self.runs.pop_front();
         }
+        self.notice_withdrawal(&header, now);
         let before = self.heard.replace((header, now));
         let has_missed = is_other_run || header.position > expected;
         let peer_has_missed = before.is_some_and(|(before, _)| before.losses != header.losses);
@@ -215,9 +223,24 @@ impl Peer {
         }
     }
 
+    /// A withdrawn peer claims not to hear this node, but still acknowledges its frames. A broken link
+    /// stops the acknowledgements too.
+    fn notice_withdrawal(&mut self, header: &Header, now: u64) {
+        let refuses = |header: &Header| !header.hears && header.condition.is_draining;
+        let before = self.heard.map(|(before, _)| before);
+        match before.filter(|before| refuses(before) && refuses(header)) {
+            None => self.peer_withdrawn_since = None,
+            Some(before) if before.acknowledged < header.acknowledged => {
+                self.peer_withdrawn_since.get_or_insert(now);
+            }
+            Some(_) => {}
+        }
+    }
+
     /// The peer counts as failed until its next frame.
     pub(crate) fn lose(&mut self) {
         self.heard = None;
+        self.peer_withdrawn_since = None;
         self.calls.clear();
     }
 

@@ -40,7 +40,7 @@ pub struct Planned {
 struct Circumstances {
     term: u64,
     roster: RosterVersion,
-    fit_nodes: Vec<NodeNumber>,
+    healthy_nodes: Vec<NodeNumber>,
 }
 
 impl Shared {
@@ -62,13 +62,8 @@ impl Shared {
     fn circumstances(&self) -> Option<Circumstances> {
         let term = self.leadership(RangeId::SYSTEM)?.term;
         let known = self.known();
-        let fit =
-            known.nodes.iter().filter(|(node, it)| known.can_lead(**node) && !it.is_disk_full);
-        Some(Circumstances {
-            term,
-            roster: known.roster.version,
-            fit_nodes: fit.map(|(&node, _)| node).collect(),
-        })
+        let healthy = known.nodes.keys().copied().filter(|&node| known.is_healthy(node));
+        Some(Circumstances { term, roster: known.roster.version, healthy_nodes: healthy.collect() })
     }
 
     /// Returns when the next round is due.

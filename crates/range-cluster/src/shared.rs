@@ -110,8 +110,8 @@ impl Knowledge {
         self.is_stopping || self.sickness.is_some()
     }
 
-    pub(crate) fn can_lead(&self, node: NodeNumber) -> bool {
-        self.nodes.get(&node).is_some_and(|status| status.boot.is_some() && !status.is_draining)
+    pub(crate) fn is_healthy(&self, node: NodeNumber) -> bool {
+        self.nodes.get(&node).is_some_and(PeerStatus::is_healthy)
     }
 
     pub(crate) fn replica_changed(&mut self, status: RangeStatus, own: NodeNumber, now: u64) {
@@ -144,7 +144,11 @@ impl Knowledge {
 
     pub(crate) fn unavailable(&self, range: &Descriptor) -> Unavailable {
         let missing = range.voters().filter(|&node| !self.reaches(node)).collect();
-        Unavailable { range: range.id, nodes: range.voters().collect(), missing }
+        let own_sickness = match self.sickness {
+            Some(Sickness::Withdrawn(part)) => Some(part.symptom()),
+            _ => None,
+        };
+        Unavailable { range: range.id, nodes: range.voters().collect(), missing, own_sickness }
     }
 }
 

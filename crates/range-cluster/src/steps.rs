@@ -205,7 +205,7 @@ impl Shared {
             Action::Lead(node) if !now.voters().any(|voter| voter == node) => {
                 Err(StepError::Outdated)
             }
-            Action::Lead(node) if !self.known().can_lead(node) => Err(StepError::Unfit(node)),
+            Action::Lead(node) if !self.known().is_healthy(node) => Err(StepError::Unfit(node)),
             Action::Lead(node) => {
                 self.order(Order::Host(Request::Transfer { range: now.id, to: Some(node) }));
                 Ok(Progress::Pending)

@@ -5,8 +5,8 @@
 //!
 //! 1. It hands its ranges to healthy nodes, and fails the calls that wait for it. It says that it is
 //!    draining, so that it gets no range back. Its own transactions continue.
-//! 2. If the stall lasts, it *withdraws*: it fails all calls in both directions, as in a partition.
-//!    Its transactions end, and its locks pass on as those of a dead node do.
+//! 2. It *withdraws*: it fails all calls in both directions, as in a partition. Its transactions end,
+//!    and its locks pass on as those of a dead node do. The [`Severity`] of the stall decides when.
 //!
 //! It votes and acknowledges entries in both stages, and withdraws only while no range needs it.
 
@@ -18,10 +18,16 @@ use quorate_range_host::{Done, Job, Lane};
 const STALL_MS: u64 = 3000;
 /// The same for the lanes whose steps are long. A stall of their disk shows earlier.
 const LONG_STALL_MS: u64 = 60_000;
+/// Milliseconds between the two stages. Peers that suffer from the same load report it meanwhile.
+const GRACE_MS: u64 = 500;
 /// Milliseconds after which any stall makes the node withdraw, so that the cluster replaces it in time.
 const WITHDRAWAL_MS: u64 = 30_000;
-/// Milliseconds from which a step of the log is slow. Slow steps in a row add up to a stall.
-const SLOW_STEP_MS: u64 = 500;
+/// Milliseconds from which a sync or a read is slow. Slow steps in a row add up to a stall.
+const SLOW_STEP_MS: u64 = 250;
+/// Steps of this length add up to a withdrawal too.
+const VERY_SLOW_STEP_MS: u64 = 1000;
+/// Quick steps in a row that end a series of slow steps. A single one may not have used the disk.
+const QUICK_STEPS_MIN: u32 = 3;
 /// The log gets more time for a large backlog, and the applier for many jobs.
 const LOG_BYTES_PER_MS_MIN: usize = 8 << 10;
 const APPLY_MS_PER_JOB_MAX: u64 = 20;
@@ -41,7 +47,7 @@ pub enum Access {
     Write,
 }
 
-/// Whether the disk completes one kind of operation.
+/// Whether a part completes its operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pulse {
     /// All that were under way at the driver's last look have ended.
@@ -59,26 +65,34 @@ pub enum Part {
     Tasks,
     /// The thread of a worker.
     Lane(Lane),
+    /// The speed of reads that do end.
+    ReadSpeed,
+    /// The room in the write buffer, without which no entry is applied.
+    WriteBuffer,
 }
 
 impl Part {
     /// Causes come before their effects, and the first that stalls is reported.
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 9] = [
         Self::Disk(Access::Read),
+        Self::ReadSpeed,
         Self::Tasks,
         Self::Disk(Access::Write),
         Self::Lane(Lane::Log),
         Self::Lane(Lane::Apply),
         Self::Lane(Lane::Flush),
         Self::Lane(Lane::Files),
+        Self::WriteBuffer,
     ];
 
     fn position(self) -> usize {
         match self {
             Self::Disk(Access::Read) => 0,
-            Self::Tasks => 1,
-            Self::Disk(Access::Write) => 2,
-            Self::Lane(lane) => 3 + lane as usize,
+            Self::ReadSpeed => 1,
+            Self::Tasks => 2,
+            Self::Disk(Access::Write) => 3,
+            Self::Lane(lane) => 4 + lane as usize,
+            Self::WriteBuffer => 8,
         }
     }
 
@@ -89,25 +103,62 @@ impl Part {
         }
     }
 
-    /// Milliseconds of a stall after which the node withdraws. A heavy load can stall the other parts
-    /// of a sound node, and must not abort its transactions.
-    fn withdrawal_ms(self) -> u64 {
-        if self == Self::Disk(Access::Read) { 0 } else { WITHDRAWAL_MS }
+    /// Whether its steps are short on a sound disk, whatever the load.
+    fn has_short_steps(self) -> bool {
+        matches!(self, Self::ReadSpeed | Self::Lane(Lane::Log))
+    }
+
+    fn severity_of_hang(self) -> Severity {
+        match self {
+            Self::Disk(Access::Read) | Self::ReadSpeed | Self::Tasks => Severity::Total,
+            Self::Lane(Lane::Log | Lane::Apply) => Severity::Grave,
+            // A bulk load can delay the flushes of a sound node, and must not abort itself by that.
+            // A disk that completes no write stalls the log too.
+            Self::Disk(Access::Write)
+            | Self::Lane(Lane::Flush | Lane::Files)
+            | Self::WriteBuffer => Severity::Mild,
+        }
+    }
+
+    /// Describes its stall.
+    pub(crate) fn symptom(self) -> &'static str {
+        match self {
+            Self::Disk(Access::Read) => "a read from the disk hangs",
+            Self::Disk(Access::Write) => "a write to the disk hangs",
+            Self::ReadSpeed => "reads from the disk are too slow",
+            Self::Tasks => "all threads for tasks are blocked",
+            Self::Lane(Lane::Log) => "writes to the log are too slow",
+            Self::Lane(Lane::Apply) => "the thread that applies entries is too slow",
+            Self::Lane(Lane::Flush) | Self::WriteBuffer => {
+                "the thread that flushes data is too slow"
+            }
+            Self::Lane(Lane::Files) => "the thread for snapshots is too slow",
+        }
     }
 }
 
 impl fmt::Display for Part {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Disk(Access::Read) => "a read from the disk hangs",
-            Self::Disk(Access::Write) => "a write to the disk hangs",
-            Self::Tasks => "all threads for statements are blocked",
-            Self::Lane(Lane::Log) => "writes to the log are too slow",
-            Self::Lane(Lane::Apply) => "the thread that applies entries is too slow",
-            Self::Lane(Lane::Flush) => "the thread that flushes data is too slow",
-            Self::Lane(Lane::Files) => "the thread for snapshots is too slow",
-        })
+        f.write_str(self.symptom())
     }
+}
+
+/// Decides whether a stalled node withdraws.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Severity {
+    /// It does not. Its sessions work through other leaders, and free their locks themselves.
+    Mild,
+    /// It does if its peers are healthy. Otherwise the cluster is overloaded, and needs every node.
+    Grave,
+    /// It does if its peers answer.
+    Total,
+}
+
+/// The result of an examination.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Finding {
+    Stalled(Part, Severity),
+    Recovering(Part),
 }
 
 /// Why a node leads no range that a healthy node can lead.
@@ -119,6 +170,17 @@ pub enum Sickness {
     Withdrawn(Part),
     /// The part works again, but has not done so for long.
     Recovering(Part),
+}
+
+impl Sickness {
+    /// Whether the node still answers its clients, if perhaps slowly.
+    pub fn makes_progress(self) -> bool {
+        match self {
+            Self::Stalled(part) => part.has_short_steps(),
+            Self::Withdrawn(_) => false,
+            Self::Recovering(_) => true,
+        }
+    }
 }
 
 /// Continues a sentence that begins with the node.
@@ -136,9 +198,44 @@ impl fmt::Display for Sickness {
 struct Watch {
     /// When its present step began, plus the extra time for a large one.
     waiting_since: Option<u64>,
-    /// The time of the slow steps that came just before.
-    slow_ms: u64,
+    slow_steps: SlowSteps,
     jobs: usize,
+}
+
+/// The latest series of slow steps.
+#[derive(Clone, Copy, Default)]
+struct SlowSteps {
+    count: u32,
+    total_ms: u64,
+    very_slow_ms: u64,
+    last_ended_at: u64,
+    /// The quick steps since then.
+    quick_count: u32,
+}
+
+impl SlowSteps {
+    fn after_step(self, took_ms: u64, now: u64) -> Self {
+        if took_ms >= SLOW_STEP_MS {
+            let very_slow_ms = if took_ms >= VERY_SLOW_STEP_MS { took_ms } else { 0 };
+            Self {
+                count: self.count.saturating_add(1),
+                total_ms: self.total_ms + took_ms,
+                very_slow_ms: self.very_slow_ms + very_slow_ms,
+                last_ended_at: now,
+                quick_count: 0,
+            }
+        } else if self.quick_count + 1 < QUICK_STEPS_MIN {
+            Self { quick_count: self.quick_count + 1, ..self }
+        } else {
+            Self::default()
+        }
+    }
+
+    /// A single long step is a hang, which is over when the step ends.
+    fn severity(self) -> Option<Severity> {
+        let severity = if self.very_slow_ms >= STALL_MS { Severity::Grave } else { Severity::Mild };
+        (self.count > 1 && self.total_ms >= STALL_MS).then_some(severity)
+    }
 }
 
 struct Episode {
@@ -152,6 +249,8 @@ pub(crate) struct Watchdog {
     /// In the order of [`Part::ALL`].
     watches: [Watch; Part::ALL.len()],
     latest: Option<Episode>,
+    /// Since when some part has been stalled without a break.
+    stalled_since: Option<u64>,
 }
 
 impl Watchdog {
@@ -163,8 +262,20 @@ impl Watchdog {
     pub(crate) fn advanced(&mut self, part: Part, now: u64) {
         let watch = &mut self.watches[part.position()];
         let took_ms = watch.waiting_since.take().map_or(0, |since| now.saturating_sub(since));
-        let adds_up = part == Part::Lane(Lane::Log) && took_ms >= SLOW_STEP_MS;
-        watch.slow_ms = if adds_up { watch.slow_ms + took_ms } else { 0 };
+        if part.has_short_steps() {
+            watch.slow_steps = watch.slow_steps.after_step(took_ms, now);
+        }
+    }
+
+    /// Takes a look at a part that reports no steps of its own.
+    pub(crate) fn observe(&mut self, part: Part, pulse: Pulse, now: u64) {
+        match pulse {
+            Pulse::Moving => self.advanced(part, now),
+            Pulse::Stuck => self.waits(part, now),
+        }
+        if part == Part::Disk(Access::Read) {
+            self.observe(Part::ReadSpeed, pulse, now);
+        }
     }
 
     /// Takes the new jobs of a step.
@@ -193,14 +304,21 @@ impl Watchdog {
         waits.for_each(|since| *since += ms);
     }
 
-    /// Returns [`Sickness::Withdrawn`] if the node should withdraw, provided that no range needs it.
-    pub(crate) fn examine(&mut self, now: u64) -> Option<Sickness> {
-        let stalled =
-            Part::ALL.into_iter().find_map(|part| Some((part, self.overdue_ms(part, now)?)));
-        let Some((part, overdue_ms)) = stalled else {
+    /// Returns `None` while the node is well.
+    pub(crate) fn examine(&mut self, now: u64) -> Option<Finding> {
+        // An idle disk has no quick steps that could end a series.
+        for watch in self.watches.iter_mut().filter(|watch| watch.waiting_since.is_none()) {
+            if now >= watch.slow_steps.last_ended_at + STALL_MS {
+                watch.slow_steps = SlowSteps::default();
+            }
+        }
+        let severities = Part::ALL.map(|part| self.severity(part, now));
+        let cause = severities.iter().position(Option::is_some).map(|at| Part::ALL[at]);
+        let Some((part, severity)) = cause.zip(severities.into_iter().flatten().max()) else {
+            self.stalled_since = None;
             let latest = self.latest.as_ref()?;
             let is_recent = now < latest.last_stalled_at + latest.probation_ms;
-            return is_recent.then_some(Sickness::Recovering(latest.part));
+            return is_recent.then_some(Finding::Recovering(latest.part));
         };
         let probation_ms =
             match self.latest.as_ref().map(|it| (now - it.last_stalled_at, it.probation_ms)) {
@@ -209,27 +327,35 @@ impl Watchdog {
                 _ => PROBATION_MS_MIN,
             };
         self.latest = Some(Episode { part, last_stalled_at: now, probation_ms });
-        let withdraws = overdue_ms >= part.withdrawal_ms();
-        Some(if withdraws { Sickness::Withdrawn(part) } else { Sickness::Stalled(part) })
+        let is_early = now < *self.stalled_since.get_or_insert(now) + GRACE_MS;
+        let waits_for_peers = severity == Severity::Grave && is_early;
+        Some(Finding::Stalled(part, if waits_for_peers { Severity::Mild } else { severity }))
     }
 
     pub(crate) fn is_stalled(&self, part: Part, now: u64) -> bool {
-        self.overdue_ms(part, now).is_some()
+        self.severity(part, now).is_some()
     }
 
-    /// For how long the part has counted as stalled.
-    fn overdue_ms(&self, part: Part, now: u64) -> Option<u64> {
-        let watch = self.watches[part.position()];
-        let waited_ms = now.checked_sub(watch.waiting_since?).filter(|&ms| ms >= SLOW_STEP_MS)?;
-        // Slow steps still end, so they never make the node withdraw.
-        (watch.slow_ms + waited_ms >= part.stall_ms())
-            .then(|| waited_ms.saturating_sub(part.stall_ms()))
+    /// `None` unless the part is stalled.
+    fn severity(&self, part: Part, now: u64) -> Option<Severity> {
+        let Watch { waiting_since, mut slow_steps, .. } = self.watches[part.position()];
+        let waited_ms = waiting_since.map_or(0, |since| now.saturating_sub(since));
+        match waited_ms.checked_sub(part.stall_ms()) {
+            Some(WITHDRAWAL_MS..) => return Some(Severity::Total),
+            Some(_) => return Some(part.severity_of_hang()),
+            None => {}
+        }
+        if waited_ms >= SLOW_STEP_MS {
+            slow_steps = slow_steps.after_step(waited_ms, now);
+        }
+        slow_steps.severity()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Sickness::{Recovering, Stalled, Withdrawn};
+    use super::Finding::{Recovering, Stalled};
+    use super::Severity::{Grave, Mild, Total};
     use super::*;
 
     const WRITE: Part = Part::Disk(Access::Write);
@@ -240,10 +366,27 @@ mod tests {
         watchdog.waits(WRITE, now);
         assert_eq!(watchdog.examine(now + STALL_MS - 1), None);
         let ended = now + STALL_MS;
-        assert_eq!(watchdog.examine(ended), Some(Stalled(WRITE)));
+        assert_eq!(watchdog.examine(ended), Some(Stalled(WRITE, Mild)));
         watchdog.advanced(WRITE, ended);
         assert_eq!(watchdog.examine(ended), Some(Recovering(WRITE)));
         (ended..).step_by(1000).find(|&now| watchdog.examine(now).is_none()).unwrap()
+    }
+
+    /// The findings during these steps of the log and `idle_ms` after them, each with its first time.
+    fn findings(steps_ms: &[u64], idle_ms: u64) -> Vec<(u64, Finding)> {
+        let (mut watchdog, mut now, mut found) = (Watchdog::default(), 0, Vec::new());
+        for (step, &took_ms) in steps_ms.iter().chain([&idle_ms]).enumerate() {
+            if step < steps_ms.len() {
+                watchdog.waits(LOG, now);
+            }
+            for at in (now..now + took_ms).step_by(50) {
+                found.extend(watchdog.examine(at).map(|finding| (at, finding)));
+            }
+            now += took_ms;
+            watchdog.advanced(LOG, now);
+        }
+        found.dedup_by_key(|(_, finding)| *finding);
+        found
     }
 
     #[test]
@@ -259,32 +402,48 @@ mod tests {
     }
 
     #[test]
-    fn a_node_withdraws_if_a_read_hangs_or_a_stall_lasts() {
+    fn the_severity_of_a_hang_grows_with_its_length() {
         for part in Part::ALL {
             assert_eq!(Part::ALL[part.position()], part);
             let mut watchdog = Watchdog::default();
             watchdog.waits(part, 0);
-            let first =
-                if part == Part::Disk(Access::Read) { Withdrawn(part) } else { Stalled(part) };
-            assert_eq!(watchdog.examine(part.stall_ms()), Some(first));
-            assert_eq!(watchdog.examine(part.stall_ms() + WITHDRAWAL_MS), Some(Withdrawn(part)));
+            let expected = match part {
+                Part::Disk(Access::Read) | Part::ReadSpeed | Part::Tasks => [Total; 3],
+                Part::Lane(Lane::Log | Lane::Apply) => [Mild, Grave, Total],
+                _ => [Mild, Mild, Total],
+            };
+            let found =
+                [0, GRACE_MS, WITHDRAWAL_MS].map(|ms| watchdog.examine(part.stall_ms() + ms));
+            assert_eq!(found, expected.map(|severity| Some(Stalled(part, severity))));
         }
     }
 
     #[test]
-    fn slow_writes_to_the_log_add_up_until_one_is_quick() {
-        let (mut watchdog, mut now) = (Watchdog::default(), 0);
-        let found = [1200, 1200, 5, 1200, 1200, 1200, 5].map(|took_ms| {
-            watchdog.waits(LOG, now);
-            now += took_ms;
-            let found = watchdog.examine(now);
-            watchdog.advanced(LOG, now);
-            found
-        });
-        assert_eq!(
-            found,
-            [None, None, None, None, None, Some(Stalled(LOG)), Some(Recovering(LOG))]
-        );
+    fn a_steadily_slow_log_is_sick_without_a_break() {
+        let expected = [(3050, Stalled(LOG, Mild)), (11_000, Recovering(LOG))];
+        assert_eq!(findings(&[400; 20], 4000), expected);
+        let expected = [(3000, Stalled(LOG, Mild)), (3500, Stalled(LOG, Grave))];
+        assert_eq!(findings(&[1500, 1500, 50, 1500, 1500], 0), expected);
+    }
+
+    #[test]
+    fn quick_steps_end_a_series_of_slow_steps() {
+        assert_eq!(findings(&[1200, 1200, 50, 50, 50, 1200, 1200], 4000), []);
+    }
+
+    #[test]
+    fn a_single_hang_ends_with_its_step() {
+        assert_eq!(findings(&[3200], 4000), [(3000, Stalled(LOG, Mild)), (3200, Recovering(LOG))]);
+    }
+
+    #[test]
+    fn slow_reads_add_up() {
+        let mut watchdog = Watchdog::default();
+        for tick in 0..50 {
+            let pulse = if tick % 15 < 2 { Pulse::Moving } else { Pulse::Stuck };
+            watchdog.observe(Part::Disk(Access::Read), pulse, tick * 100);
+        }
+        assert_eq!(watchdog.examine(5000), Some(Stalled(Part::ReadSpeed, Mild)));
     }
 
     #[test]

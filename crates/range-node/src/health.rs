@@ -48,11 +48,12 @@ pub(crate) fn reasons(state: &State, guest: &dyn Guest) -> Vec<String> {
     reasons
 }
 
-/// A node that works again stays ready unless most nodes are healthy, and so can take its clients.
+/// A node that is slow or works again stays ready unless most nodes are healthy, and so can take its
+/// clients.
 fn sickness(node: &Node, status: &Status) -> Option<String> {
     let sickness = node.sickness()?;
     let healthy = status.nodes.values().filter(|peer| peer.is_healthy()).count();
-    (2 * healthy > status.nodes.len() || !matches!(sickness, Sickness::Recovering(_)))
+    (2 * healthy > status.nodes.len() || !sickness.makes_progress())
         .then(|| format!("the node {sickness}"))
 }
 

@@ -139,6 +139,9 @@ pub struct Unavailable {
     pub nodes: Vec<NodeNumber>,
     /// The nodes among them that do not answer.
     pub missing: Vec<NodeNumber>,
+    /// The stall for which the asking node counts as down. The other nodes are then not at fault.
+    #[serde(skip)]
+    pub own_sickness: Option<&'static str>,
 }
 
 impl Unavailable {
@@ -156,6 +159,12 @@ impl Unavailable {
 
 impl fmt::Display for Unavailable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(symptom) = self.own_sickness {
+            return write!(
+                f,
+                "this node is sick ({symptom}), and counts as down: use another node"
+            );
+        }
         let list = |nodes: &[NodeNumber]| {
             let numbers = Vec::from_iter(nodes.iter().map(NodeNumber::to_string)).join(", ");
             format!("{} {numbers}", if nodes.len() == 1 { "node" } else { "nodes" })

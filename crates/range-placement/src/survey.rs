@@ -124,7 +124,12 @@ impl Survey {
     /// The voters of a range, and which of them have not answered.
     pub fn availability(&self, range: &Descriptor) -> Unavailable {
         let missing = range.voters().filter(|&node| self.report(node).is_none()).collect();
-        Unavailable { range: range.id, nodes: range.voters().collect(), missing }
+        Unavailable {
+            range: range.id,
+            nodes: range.voters().collect(),
+            missing,
+            own_sickness: None,
+        }
     }
 
     /// Sets `ranges` and `gaps` from the reports of all replicas.

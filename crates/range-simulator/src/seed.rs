@@ -9,6 +9,7 @@ use quorate_range_placement::{NodeNumber, NodeState};
 use crate::checks::{Checked, Checker, Violation};
 use crate::clients::Workload;
 use crate::journal::{Counters, Detail};
+use crate::nemesis::sickness::sicken_one_node;
 use crate::nemesis::{Membership, Nemesis, advance_upgrade};
 use crate::rng::Rng;
 use crate::world::{MS, Micros, Pace, Program, Settings, World};
@@ -17,6 +18,8 @@ use crate::world::{MS, Micros, Pace, Program, Settings, World};
 const LENGTH: Micros = 7000 * MS;
 /// One of this many seeds ends with the loss of most nodes.
 const RECOVERY_ONE_IN: u64 = 4;
+/// One of this many other seeds ends with one sick node.
+const SICKNESS_ONE_IN: u64 = 2;
 /// One of this many seeds begins with the old program, and upgrades it.
 const UPGRADE_ONE_IN: u64 = 3;
 
@@ -119,6 +122,8 @@ fn run(world: &mut World, seed: u64, mut rng: Rng) -> Checked {
     if lost.is_some() {
         world.calm_down()?;
         world.restart_history()?;
+    } else if rng.below(SICKNESS_ONE_IN) == 0 {
+        sicken_one_node(world, &mut rng)?;
     }
     world.finish()?;
     world.await_rest()

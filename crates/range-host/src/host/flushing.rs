@@ -90,6 +90,11 @@ impl Host {
         }
     }
 
+    /// Whether committed entries wait for room in the write buffer.
+    pub fn waits_for_flush(&self) -> bool {
+        self.pipeline.buffered_bytes >= self.config.flush_bytes && !self.pipeline.queue.is_empty()
+    }
+
     pub(super) fn begin_apply(&mut self, job: ApplyJob) {
         self.pipeline.applying_jobs += 1;
         self.pipeline.applying_bytes += entry_bytes(&job);

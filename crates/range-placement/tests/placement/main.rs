@@ -145,7 +145,12 @@ fn a_split_leaves_keys_on_both_sides() {
 #[test]
 fn a_lost_quorum_names_the_range_and_its_missing_nodes() {
     let nodes = [1, 2, 3].map(NodeNumber);
-    let lost = Unavailable { range: RangeId(7), nodes: nodes.into(), missing: nodes[1..].into() };
+    let lost = Unavailable {
+        range: RangeId(7),
+        nodes: nodes.into(),
+        missing: nodes[1..].into(),
+        own_sickness: None,
+    };
     assert_eq!(lost.to_string(), "range 7 on nodes 1, 2, 3 has no quorum: cannot reach nodes 2, 3");
 }
 

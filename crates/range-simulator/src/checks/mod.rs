@@ -3,6 +3,7 @@
 mod history;
 mod model;
 mod order;
+mod progress;
 mod removals;
 mod replicas;
 
@@ -11,6 +12,7 @@ use std::fmt::Display;
 pub(crate) use self::history::{
     ChangesRead, Claim, Commit, Found, History, Interval, Moment, Outcome, Read,
 };
+pub(crate) use self::progress::check_pauses;
 pub(crate) use self::removals::{Removals, check_no_orphans};
 pub(crate) use self::replicas::{Replicas, has_intents};
 
@@ -41,6 +43,8 @@ pub enum Checker {
     Leaders,
     /// A node stops only after a fault of its disk, and never panics.
     Stop,
+    /// While one node is sick, clients of the others pause at most once, for up to 5 s.
+    Progress,
     /// Without faults, the cluster recovers completely.
     Liveness,
 }

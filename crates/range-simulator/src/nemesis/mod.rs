@@ -1,6 +1,7 @@
 //! Chooses the faults of a seed. Each seed has its own subset, because one fault often hides another.
 
 mod changes;
+pub(crate) mod sickness;
 mod upgrade;
 
 use bytes::Bytes;

@@ -23,7 +23,12 @@ fn a_range_without_a_quorum_names_itself_and_its_missing_nodes() -> Checked {
         assert!(error.ends_with(cause), "{error}");
     }
     assert!(scene.now() - began < 5000 * MS);
-    let lost = Unavailable { range: FIRST, nodes: vec![N1, N2, N3], missing: vec![N2, N3] };
+    let lost = Unavailable {
+        range: FIRST,
+        nodes: vec![N1, N2, N3],
+        missing: vec![N2, N3],
+        own_sickness: None,
+    };
     assert_eq!(scene.status(N1).without_quorum, [lost]);
     scene.call(NodeNumber(4), async |client| client.timestamp().await)?.unwrap();
     scene.finish()

@@ -84,7 +84,7 @@ fn timestamps_that_are_ahead_still_age_and_meet_the_clocks_again() -> Checked {
     let mut scene = collecting()?;
     [N1, N2, N3].into_iter().for_each(|node| scene.set_wall_clock(node, 20_000));
     scene.run_for(2500 * MS)?;
-    scene.heal()?;
+    [N1, N2, N3].into_iter().for_each(|node| scene.set_wall_clock(node, 0));
     scene.run_for(2500 * MS)?;
     let (began, ahead) = (scene.now(), scene.new_timestamp()?);
     assert!(scene.running().all(|node| node.timestamps_ahead_ms() > 15_000));

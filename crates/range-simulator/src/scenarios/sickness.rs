@@ -1,59 +1,33 @@
 //! Progress while one node is sick (cockroach #81100, #104262).
 
-use quorate_range_cluster::{Access, Lane, Part, Sickness, Space};
+use quorate_range_cluster::{Access, Lane, Part, Sickness};
 
 use super::*;
+use crate::checks::check_pauses;
+use crate::nemesis::sickness::Ailment;
 use crate::world::Pending;
 
 const READS: Part = Part::Disk(Access::Read);
-/// The longest pause that clients of the healthy nodes may see, once.
-const PAUSE_MAX: Micros = 5000 * MS;
 /// A transaction that takes longer counts as a pause.
 const USUAL_MAX: Micros = 500 * MS;
 
-#[derive(Clone, Copy, Debug)]
-enum Ailment {
-    Hung(Access),
-    SlowLog,
-    Stalled(Lane),
-    BlockedTasks,
-    FullDisk,
-}
-
 impl Ailment {
-    const ALL: [Self; 7] = [
-        Self::Hung(Access::Read),
-        Self::Hung(Access::Write),
-        Self::SlowLog,
-        Self::Stalled(Lane::Log),
-        Self::Stalled(Lane::Apply),
-        Self::BlockedTasks,
-        Self::FullDisk,
-    ];
+    fn ends_leaderships(self) -> bool {
+        !matches!(self, Self::Stalled(Lane::Flush | Lane::Files) | Self::WrongClock(_))
+    }
 
-    fn strike(self, world: &mut World, node: NodeNumber) {
-        match self {
-            Self::Hung(access) => world.hang_disk(node, access, LONG),
-            Self::SlowLog => world.slow_log(node, 1500 * MS),
-            Self::Stalled(lane) => world.stall(node, lane, LONG),
-            Self::BlockedTasks => world.stall_tasks(node, LONG),
-            Self::FullDisk => world.report_space(node, Space::Low),
-        }
+    fn ends_transactions(self) -> bool {
+        self.ends_leaderships() && self != Self::FullDisk && self != Self::SlowLog(400 * MS)
     }
 }
 
 impl Scene {
-    /// Commits in both halves for this long, through one node. Returns the start and end of each pause.
-    fn pauses(&mut self, node: NodeNumber, time: Micros) -> Checked<Vec<[Micros; 2]>> {
-        let (end, mut pauses) = (self.now() + time, Vec::new());
-        while self.now() < end {
-            let began = self.now();
-            let steps = update("a").into_iter().chain(update("x"));
-            self.insist(node, &Script::new(Isolation::ReadCommitted, steps))?;
-            pauses.extend((self.now() - began > USUAL_MAX).then_some([began, self.now()]));
-            self.run_for(200 * MS)?;
-        }
-        Ok(pauses)
+    /// Commits in both halves for this long, through one node. Checks the pauses, and returns the
+    /// length of the only one, or 0.
+    fn pause_of(&mut self, node: NodeNumber, time: Micros) -> Checked<Micros> {
+        let steps = update("a").into_iter().chain(update("x"));
+        let script = Script::new(Isolation::ReadCommitted, steps);
+        check_pauses(&self.repeat(node, &script, time)?, USUAL_MAX)
     }
 
     fn sickness(&self, node: NodeNumber) -> Option<Sickness> {
@@ -71,25 +45,24 @@ fn check_progress(ailment: Ailment, duties: u64, time: Micros) -> Checked {
     for (bit, range) in [SYSTEM, FIRST, right].into_iter().enumerate() {
         scene.lead(range, if duties >> bit & 1 == 1 { N1 } else { N3 })?;
     }
-    let began = scene.now();
+    println!("{ailment:?} with the duties {duties}");
     ailment.strike(&mut scene, N1);
-    let pauses = scene.pauses(N2, time)?;
-    let is_over = pauses.iter().all(|&[_, end]| end <= began + PAUSE_MAX);
-    assert!(is_over, "{ailment:?} from {began} with the duties {duties}: {pauses:?}");
-    assert!(!scene.leads_any(N1), "{ailment:?} with the duties {duties}");
+    scene.pause_of(N2, time)?;
+    assert!(!ailment.ends_leaderships() || !scene.leads_any(N1));
     scene.finish()
 }
 
 #[test]
 fn clients_of_other_nodes_pause_once_if_the_leader_of_all_ranges_is_sick() -> Checked {
-    Ailment::ALL.into_iter().try_for_each(|ailment| check_progress(ailment, 0b111, 6000 * MS))
+    let mut ailments = Ailment::ALL.into_iter().filter(|ailment| ailment.ends_leaderships());
+    ailments.try_for_each(|ailment| check_progress(ailment, 0b111, 5000 * MS))
 }
 
 #[test]
 #[ignore = "slow"]
 fn clients_of_other_nodes_pause_once_whatever_the_sick_node_leads() -> Checked {
     for duties in 0..=0b111 {
-        // The longer run includes the withdrawal.
+        // The longer run includes a late withdrawal.
         let time = if duties == 0b111 { 40_000 } else { 9000 } * MS;
         Ailment::ALL.into_iter().try_for_each(|ailment| check_progress(ailment, duties, time))?;
     }
@@ -98,10 +71,10 @@ fn clients_of_other_nodes_pause_once_whatever_the_sick_node_leads() -> Checked {
 
 type Holder = Pending<Result<Option<Timestamp>, Failure>>;
 
-/// Node 3 holds the lock of `a` for a second.
-fn with_lock_holder() -> Checked<(Scene, Holder)> {
+/// Node 3 holds the lock of `a` for this long.
+fn with_lock_holder(time: Micros) -> Checked<(Scene, Holder)> {
     let mut scene = Scene::new(3)?;
-    let steps = update("a").into_iter().chain([Step::Flush, Step::Think(1000 * MS)]);
+    let steps = update("a").into_iter().chain([Step::Flush, Step::Think(time)]);
     let holder = Script::new(Isolation::ReadCommitted, steps);
     let holder = scene.spawn(N3, async |client| client.run(holder).await);
     scene.run_for(50 * MS)?;
@@ -109,23 +82,75 @@ fn with_lock_holder() -> Checked<(Scene, Holder)> {
 }
 
 #[test]
-fn a_long_statement_aborts_no_transaction_of_its_node() -> Checked {
-    let (mut scene, holder) = with_lock_holder()?;
-    scene.stall_tasks(N3, 6000 * MS);
-    scene.join(&holder)?.unwrap().unwrap();
-    assert!(scene.has_logged("n3 logs: this node is sick, and gives up its leaderships"));
+fn the_locks_of_a_sick_node_pass_on_or_its_transactions_continue() -> Checked {
+    for ailment in Ailment::ALL {
+        let held = if ailment.ends_transactions() { 8000 } else { 4500 } * MS;
+        let (mut scene, holder) = with_lock_holder(held)?;
+        ailment.strike(&mut scene, N3);
+        let pause = scene.pause_of(N1, 6000 * MS)?;
+        println!("{ailment:?} causes a pause of {} ms", pause / MS);
+        assert_eq!(scene.node(N1).unwrap().has_withdrawn(N3), ailment.ends_transactions());
+        scene.heal()?;
+        assert_eq!(scene.join(&holder)?.unwrap().is_err(), ailment.ends_transactions());
+        scene.finish()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_stall_of_all_nodes_aborts_no_transaction() -> Checked {
+    for lane in [Lane::Log, Lane::Apply] {
+        let (mut scene, holder) = with_lock_holder(7000 * MS)?;
+        [N1, N2, N3].into_iter().for_each(|node| scene.stall(node, lane, 6000 * MS));
+        scene.join(&holder)?.unwrap().unwrap();
+        assert!(scene.has_logged("this node is sick") && !scene.has_logged("counts as down"));
+        scene.finish()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_slow_node_keeps_serving_a_range_with_a_single_copy() -> Checked {
+    let mut scene = Scene::with(with_planner(large_log(3)), 0)?;
+    scene.set_policy(|policy| policy.default.replicas = 1)?;
+    scene.settle()?;
+    let owner = scene.leader(FIRST).unwrap();
+    scene.slow_log(owner, 1500 * MS);
+    for _ in 0..5 {
+        scene.put(if owner == N1 { N2 } else { N1 }, &["a"])?;
+    }
+    assert_eq!(scene.sickness(owner), Some(Sickness::Stalled(Part::Lane(Lane::Log))));
+    scene.finish()
+}
+
+#[test]
+fn the_clients_of_a_withdrawn_node_learn_the_cause() -> Checked {
+    let mut scene = Scene::new(3)?;
+    scene.hang_disk(N3, Access::Write, LONG);
+    scene.run_for(5000 * MS)?;
+    let error = scene.run(N3, get("a"))?.unwrap_err().to_string();
+    assert!(error.contains("this node is sick (a write to the disk hangs)"), "{error}");
+    scene.finish()
+}
+
+#[test]
+fn a_broken_link_is_no_withdrawal() -> Checked {
+    let mut scene = Scene::with(without_detours(large_log(3)), 0)?;
+    scene.slow_log(N3, 400 * MS);
+    scene.pause_of(N1, 4000 * MS)?;
+    scene.cut(N1, N3, LONG);
+    scene.run_for(1500 * MS)?;
+    assert!(scene.sickness(N3).is_some() && !scene.node(N1).unwrap().has_withdrawn(N3));
     scene.finish()
 }
 
 #[test]
 fn the_locks_of_a_node_whose_reads_hang_pass_on() -> Checked {
-    let (mut scene, holder) = with_lock_holder()?;
+    let (mut scene, holder) = with_lock_holder(1000 * MS)?;
     // A peer that is recovering still votes.
     scene.hang_disk(N2, Access::Write, 3200 * MS);
     scene.hang_disk(N3, Access::Read, LONG);
-    let began = scene.now();
-    scene.put(N1, &["a"])?;
-    assert!(scene.now() - began < PAUSE_MAX);
+    scene.pause_of(N1, 1000 * MS)?;
     assert_eq!(scene.sickness(N3), Some(Sickness::Withdrawn(READS)));
     // Advisory locks need both sides to notice.
     assert!(
@@ -145,8 +170,7 @@ fn a_sick_node_returns_when_a_range_needs_it() -> Checked {
     scene.run_for(4000 * MS)?;
     assert_eq!(scene.sickness(N3), Some(Sickness::Withdrawn(READS)));
     scene.kill(N1);
-    let pauses = scene.pauses(N2, 2000 * MS)?;
-    assert!(pauses.iter().all(|[began, end]| end - began < 2000 * MS), "{pauses:?}");
+    assert!(scene.pause_of(N2, 2000 * MS)? < 2000 * MS);
     assert_eq!(scene.sickness(N3), Some(Sickness::Stalled(READS)));
     scene.finish()
 }
@@ -172,8 +196,18 @@ fn commits_stop_waiting_for_a_leader_that_cannot_flush() -> Checked {
     scene.hang_disk(N1, Access::Write, LONG);
     // Only the engine's files hang.
     scene.stall(N1, Lane::Log, 0);
-    let pauses = scene.pauses(N2, 6000 * MS)?;
-    assert!(matches!(pauses[..], [[began, end]] if end - began < PAUSE_MAX), "{pauses:?}");
+    assert!(scene.pause_of(N2, 6000 * MS)? > 0);
+    scene.finish()
+}
+
+#[test]
+fn commits_stop_waiting_for_a_leader_whose_flush_thread_stalls() -> Checked {
+    let mut settings = large_log(3);
+    settings.host.flush_bytes = 256;
+    let mut scene = Scene::with(settings, 0)?;
+    scene.stall(N1, Lane::Flush, LONG);
+    assert!(scene.pause_of(N2, 6000 * MS)? > 0);
+    assert_eq!(scene.sickness(N1), Some(Sickness::Stalled(Part::WriteBuffer)));
     scene.finish()
 }
 
@@ -182,8 +216,7 @@ fn calls_do_not_wait_for_blocked_tasks_of_a_node_that_is_needed() -> Checked {
     let mut scene = Scene::new(3)?;
     scene.kill(N3);
     scene.stall_tasks(N1, LONG);
-    let pauses = scene.pauses(N2, 6000 * MS)?;
-    assert!(matches!(pauses[..], [[began, end]] if end - began < PAUSE_MAX), "{pauses:?}");
+    assert!(scene.pause_of(N2, 6000 * MS)? > 0);
     scene.finish()
 }
 
@@ -193,7 +226,7 @@ fn a_node_leads_while_it_recovers_only_if_no_healthy_one_can() -> Checked {
     [N1, N2, N3].into_iter().for_each(|node| scene.hang_disk(node, Access::Read, 4000 * MS));
     scene.run_for(6000 * MS)?;
     assert!(scene.running().all(|node| matches!(node.sickness(), Some(Sickness::Recovering(_)))));
-    assert!(scene.pauses(N2, 2000 * MS)?.is_empty());
+    assert_eq!(scene.pause_of(N2, 2000 * MS)?, 0);
 
     scene.crash(N3, Crash::Kill, 0);
     scene.run_for(3000 * MS)?;

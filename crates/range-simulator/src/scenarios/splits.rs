@@ -113,6 +113,8 @@ fn a_comparison_corrects_the_size_that_a_split_has_estimated() -> Checked {
     scene.spawn(N1, async |client| client.run(Script::put(["b"])).await);
     scene.run_for(10 * MS)?;
     let right = scene.split("m")?;
+    // A comparison fails until the leader has started both halves.
+    scene.lead(right, N1)?;
     let is_exact = |scene: &Scene, range| {
         let (applied, rows) = scene.node(N1).unwrap().states().view(range).unwrap();
         let stored = quorate_range_mvcc::stored_bytes(&rows, &applied.descriptor.span).unwrap();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::ops::Range;
 
 use quorate_range_cluster::Node;
 use quorate_range_placement::planner::{self, Health};
@@ -9,7 +10,7 @@ use quorate_range_placement::{NodeNumber, RangeId, Settings, Span};
 use quorate_range_txn::{Isolation, ScanOptions};
 
 use super::machine::MISMATCHES;
-use super::{MS, NEVER_MS, PATIENCE_MS, World, open_engine, position};
+use super::{MS, Micros, NEVER_MS, PATIENCE_MS, World, open_engine, position};
 use crate::checks::{Checked, Checker, check_no_orphans, ensure, has_intents};
 use crate::clients::{Script, Step};
 
@@ -81,6 +82,23 @@ impl World {
             ensure!(self.now() < deadline, Liveness, "n{node} fails {script:?} with {result:?}");
             self.run_for(100 * MS)?;
         }
+    }
+
+    /// Commits a transaction again and again for this long. Returns when each began and succeeded.
+    pub(crate) fn repeat(
+        &mut self,
+        node: NodeNumber,
+        script: &Script,
+        time: Micros,
+    ) -> Checked<Vec<Range<Micros>>> {
+        let (end, mut transactions) = (self.now() + time, Vec::new());
+        while self.now() < end {
+            let began = self.now();
+            self.insist(node, script)?;
+            transactions.push(began..self.now());
+            self.run_for(200 * MS)?;
+        }
+        Ok(transactions)
     }
 
     /// Runs until nothing moves, all replicas have caught up, and no transaction has left anything.

@@ -189,7 +189,7 @@ impl World {
         self.with_process(node, |process, now| process.stall(lane, now + time));
     }
 
-    /// Holds up all tasks, as statements do that never yield.
+    /// Holds up all tasks, as threads do that never yield.
     pub(crate) fn stall_tasks(&mut self, node: NodeNumber, time: Micros) {
         self.journal.note(format_args!("n{node} stalls its tasks for {} ms", time / MS));
         self.with_process(node, |process, now| process.tasks_stalled_until = now + time);
@@ -201,7 +201,6 @@ impl World {
     }
 
     /// Lets each write to the log take this long, until the faults end or the node restarts.
-    #[cfg(test)]
     pub(crate) fn slow_log(&mut self, node: NodeNumber, time: Micros) {
         self.journal.note(format_args!("n{node} takes {} ms for each sync", time / MS));
         let pace = super::Pace { least: time / 2, ..super::Pace::steady(1) };
@@ -258,7 +257,7 @@ impl World {
         Err(Checker::Liveness.violation(format_args!("n{node} does not get r{range}")))
     }
 
-    /// Ends all faults, except damaged logs.
+    /// Ends all faults, except damaged logs and wrong clocks.
     pub(crate) fn heal(&mut self) -> Checked {
         self.journal.note(format_args!("all faults end"));
         self.network.heal();
@@ -267,7 +266,6 @@ impl World {
                 self.crash(node, Crash::PowerFailure, 0);
             }
             self.storage(node).heal();
-            self.machines[position(node)].wall_clock_error_ms.store(0, Ordering::Relaxed);
             self.report_space(node, Space::Enough);
             let log_pace = self.paces_of(node).lanes[Lane::Log as usize];
             self.with_process(node, |process, _| {

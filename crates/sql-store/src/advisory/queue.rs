@@ -67,7 +67,7 @@ impl Shared {
     pub(super) fn has_grace(&self, member: Member) -> bool {
         let (now_ms, is_member) = (self.now_ms(), self.state().members.contains(&member));
         is_member
-            && !self.is_excluded(member)
+            && !self.is_known_gone(member)
             && now_ms < *lock(&self.tickets).heard_ms.entry(member).or_insert(now_ms) + SILENCE_MS
     }
 

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use quorate_range_cluster::Sickness;
 use quorate_range_txn::{Epoch, LockMode};
 use quorate_sql_schema::{Catalog, oids};
 use quorate_sql_types::{Result, SqlError, SqlState};
@@ -34,6 +35,10 @@ impl Shared {
             if self.state().serving.is_none() {
                 let failure = self.join().await.err().map(|fault| fault.explain(&self.built_in));
                 self.state().join_failure = failure;
+            }
+            // Peers are about to take its advisory locks.
+            if matches!(self.node.sickness(), Some(Sickness::Withdrawn(_))) {
+                lock(&self.tickets).give_up();
             }
             self.sleep(WATCH_MS).await;
         }
@@ -115,7 +120,7 @@ impl Shared {
             let seems_gone = match self.ask(member.process.node, &question).await {
                 Some(Answer::Replaced) => true,
                 Some(answer) => return Ok(Some(answer)),
-                None => self.now_ms() >= deadline_ms || self.is_excluded(member),
+                None => self.now_ms() >= deadline_ms || self.is_known_gone(member),
             };
             if seems_gone && Box::pin(self.expel(member)).await? {
                 return Ok(None);
@@ -137,6 +142,11 @@ impl Shared {
             head.commit(transaction).await?;
         }
         Ok(true)
+    }
+
+    /// Whether the member's silence is no passing fault of the network, so that a wait is useless.
+    pub(crate) fn is_known_gone(&self, member: Member) -> bool {
+        self.is_excluded(member) || self.node.has_withdrawn(member.process.node)
     }
 
     /// Whether the member's node has left the cluster for good.
