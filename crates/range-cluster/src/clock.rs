@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use quorate_range_placement::NodeNumber;
+use quorate_range_placement::{ClockReading, NodeNumber};
 
 use crate::node::Node;
 use crate::report::Report;
@@ -24,6 +24,8 @@ const UNSTEADY_MS: u64 = 1000;
 const COMPARED_MIN: usize = 3;
 /// An answer that took longer says too little about a clock.
 const ANSWER_MS_MAX: u64 = 1000;
+/// Milliseconds for which readings mention a jump. They outlast a change of the leader.
+const JUMP_RECENT_MS: u64 = 10_000;
 
 /// A wall clock minus this node's monotonic clock, in milliseconds.
 type Offset = i128;
@@ -71,6 +73,8 @@ pub(crate) struct Clock {
     /// `None` until a majority has answered.
     offset: Option<Offset>,
     agreement: Agreement,
+    /// When the majority's clocks last jumped ahead.
+    jumped_at: Option<u64>,
 }
 
 impl Clock {
@@ -82,16 +86,18 @@ impl Clock {
         let agreeing = descending.windows(last + 1).find(|group| agree(group[0], group[last]));
         match (agreeing.map(|group| group[last]), descending.get(last)) {
             (Some(agreed), _) if agree(agreed, own) => {
-                Self { offset: Some(agreed), agreement: Agreement::Whole }
+                Self { offset: Some(agreed), agreement: Agreement::Whole, ..self }
             }
             (Some(agreed), _) => {
                 let seconds = i64::try_from((own - agreed) / 1000).unwrap_or(i64::MAX);
-                Self { offset: Some(agreed), agreement: Agreement::Without(seconds) }
+                Self { offset: Some(agreed), agreement: Agreement::Without(seconds), ..self }
             }
             // A majority has at least reached this time. Timestamps that are behind can catch up.
-            (None, Some(&reached)) => {
-                Self { offset: self.offset.or(Some(reached)), agreement: Agreement::Disputed }
-            }
+            (None, Some(&reached)) => Self {
+                offset: self.offset.or(Some(reached)),
+                agreement: Agreement::Disputed,
+                ..self
+            },
             (None, None) => Self { agreement: Agreement::Unknown, ..self },
         }
     }
@@ -126,6 +132,14 @@ impl Shared {
         Some(if agree(expected, own.into()) { own } else { u64::try_from(expected).ok()? })
     }
 
+    /// `None` until a majority has answered.
+    pub(crate) fn read_clock(&self) -> Option<ClockReading> {
+        let unix_ms = self.cluster_unix_ms()?;
+        let jumped_at = lock(&self.clock).jumped_at;
+        let has_jumped = jumped_at.is_some_and(|at| self.runtime.now_ms() < at + JUMP_RECENT_MS);
+        Some(ClockReading { unix_ms, has_jumped })
+    }
+
     fn own_offset(&self) -> Offset {
         Offset::from(self.runtime.unix_ms()) - Offset::from(self.runtime.now_ms())
     }
@@ -134,7 +148,7 @@ impl Shared {
         let (mut due, mut reported) = (0, Agreement::Whole);
         loop {
             self.tick(UNSTEADY_MS).await;
-            let Clock { offset, agreement } = *lock(&self.clock);
+            let Clock { offset, agreement, .. } = *lock(&self.clock);
             let is_steady = agreement == Agreement::Whole
                 && offset.is_some_and(|agreed| agree(agreed, self.own_offset()));
             if is_steady && self.runtime.now_ms() < due {
@@ -161,7 +175,11 @@ impl Shared {
             let (own, mut clock) = (self.own_offset(), lock(&self.clock));
             let found = clock.after(&answers, voters.len(), own);
             if found.agreement.permits_deletion() || answer.is_none() {
+                let offsets = clock.offset.zip(found.offset);
                 *clock = found;
+                if offsets.is_some_and(|(old, new)| new > old && !agree(old, new)) {
+                    clock.jumped_at = Some(self.runtime.now_ms());
+                }
                 return found.agreement;
             }
         }
@@ -198,7 +216,7 @@ mod tests {
     const HOUR: Offset = 3_600_000;
 
     fn compare(before: Option<Offset>, answers: &[Offset], voters: usize) -> Clock {
-        Clock { offset: before, agreement: Unknown }.after(answers, voters, answers[0])
+        Clock { offset: before, ..Clock::default() }.after(answers, voters, answers[0])
     }
 
     #[test]

@@ -124,6 +124,7 @@ pub fn start(
     shared.spawn(Shared::check_ranges);
     shared.spawn(Shared::raise_levels);
     shared.spawn(Shared::watch_clocks);
+    shared.spawn(Shared::follow_timeline);
     let mut core = Core {
         host,
         peers: BTreeMap::new(),

@@ -52,6 +52,7 @@ mod splits;
 mod steps;
 mod survey;
 mod system;
+mod timeline;
 mod timestamps;
 mod unnested;
 mod watchdog;

@@ -10,8 +10,8 @@ use quorate_range_host::{
     Command, HostError, Outcome, Proposal, RangeStatus, Refusal, Reply, Request, States, Stats,
 };
 use quorate_range_placement::{
-    Descriptor, FormatLevel, NodeNumber, Process, RangeId, Release, Roster, Step, Timestamp,
-    Unavailable, Witness,
+    Descriptor, FormatLevel, NodeNumber, Process, RangeId, Release, Roster, Step, Timeline,
+    Timestamp, Unavailable, Witness,
 };
 use quorate_range_txn::{Leadership, Task, Transactions};
 
@@ -96,6 +96,7 @@ pub(crate) struct Knowledge {
     pub(crate) range_bytes_max: Option<u64>,
     /// The horizon of the last collection that this node has completed.
     pub(crate) collected: Timestamp,
+    pub(crate) timeline: Timeline,
     /// They own a reference to all of this, so the core takes them out when it stops.
     pub(crate) transactions: Option<Transactions>,
 }
@@ -196,6 +197,7 @@ impl Shared {
             directory: Directory::new(Arc::clone(&roster.system)),
             range_bytes_max: None,
             collected: Timestamp::ZERO,
+            timeline: Timeline::default(),
             transactions: None,
         };
         Self {

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_engine::View;
 use quorate_range_host::{Command, Outcome};
-use quorate_range_placement::{Descriptor, RangeId, Timestamp, Unavailable, Witness, system};
+use quorate_range_placement::{
+    Descriptor, RangeId, Timeline, Timestamp, Unavailable, Witness, system,
+};
 use quorate_range_txn::Leadership;
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +26,8 @@ pub(crate) enum SystemCall {
     Timestamps(u16),
     LookUp(Bytes),
     Change(system::Command),
+    /// Needs format level 2.
+    Timeline,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -32,6 +36,7 @@ pub(crate) enum SystemAnswer {
     Timestamps(Timestamp),
     Ranges(Vec<Arc<Descriptor>>),
     Changed(system::Outcome),
+    Timeline(Box<Timeline>),
 }
 
 impl Shared {
@@ -99,6 +104,10 @@ impl Shared {
             }
             SystemCall::Change(command) => {
                 self.propose_system(&leadership, command).await.map(SystemAnswer::Changed)
+            }
+            SystemCall::Timeline => {
+                self.barrier(&leadership, witness).await.ok()?;
+                Some(SystemAnswer::Timeline(self.read_system(system::timeline)?.into()))
             }
             // A route is only a hint, so it needs no barrier.
             SystemCall::LookUp(key) => self

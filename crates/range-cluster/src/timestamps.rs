@@ -13,7 +13,9 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 use futures_channel::oneshot;
-use quorate_range_placement::{RangeId, Timestamp, Unavailable, Witness, system};
+use quorate_range_placement::{
+    FormatLevel, LEAD_MS_MAX, RESERVED_MS, RangeId, Timestamp, Unavailable, Witness, system,
+};
 use quorate_range_txn::Leadership;
 
 use crate::clock::CLOCKS_APART_MS_MAX;
@@ -21,15 +23,11 @@ use crate::node::Node;
 use crate::shared::{Shared, lock};
 use crate::system::{SystemAnswer, SystemCall};
 
-/// Milliseconds by which a reservation reaches beyond the clock. A new leader's timestamps are at
-/// most this far ahead of it.
-const RESERVED_MS: u64 = 3000;
 /// Milliseconds between two reservations.
 const RENEWAL_MS: u64 = 1000;
 /// Milliseconds for which a timestamp counts as recent.
 const RECENT_MS: u64 = 3 * RENEWAL_MS;
-/// Milliseconds by which timestamps can lead the clock after a mere change of the leader.
-const LEAD_MS_MAX: u64 = RESERVED_MS + CLOCKS_APART_MS_MAX + RENEWAL_MS;
+const _: () = assert!(LEAD_MS_MAX == RESERVED_MS + CLOCKS_APART_MS_MAX + RENEWAL_MS);
 /// The least distance between two timestamps. Logical replication numbers the rows of a commit in it.
 const STEP: u64 = 256;
 
@@ -189,9 +187,14 @@ impl Shared {
         if self.cluster_unix_ms().is_none() {
             self.compare_clocks().await;
         }
-        let until_ms = self.cluster_unix_ms().unwrap_or(0).saturating_add(RESERVED_MS);
+        let clock = self.read_clock();
+        let until_ms = clock.map_or(0, |clock| clock.unix_ms).saturating_add(RESERVED_MS);
         let until = Timestamp::of_unix_ms(until_ms.max(at_least_ms));
-        let outcome = self.propose_system(leadership, system::Command::Reserve(until)).await;
+        let command = match clock.filter(|_| self.roster().level >= FormatLevel::TWO) {
+            Some(clock) => system::Command::ReserveAt { until, clock },
+            None => system::Command::Reserve(until),
+        };
+        let outcome = self.propose_system(leadership, command).await;
         if let Some(system::Outcome::Reserved(reserved)) = outcome {
             lock(&self.timestamps.reservation).add(leadership.term, reserved);
         }

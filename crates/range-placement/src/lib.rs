@@ -11,6 +11,7 @@ mod roster;
 mod span;
 mod survey;
 pub mod system;
+mod timeline;
 mod timestamp;
 
 pub use descriptor::{Descriptor, MergeRole, Redirect, Route, Unavailable, Witness};
@@ -22,4 +23,5 @@ pub use roster::{
 };
 pub use span::{KEY_END, Span};
 pub use survey::{Action, NodeReport, Presence, RangeReport, Step, Survey};
+pub use timeline::{ClockReading, LEAD_MS_MAX, RESERVED_MS, Timeline};
 pub use timestamp::Timestamp;

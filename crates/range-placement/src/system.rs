@@ -7,6 +7,7 @@
 //! | `1 h` ID | a hold |
 //! | `1 p` | the policy |
 //! | `1 r` | the roster |
+//! | `1 t` | the timeline, from format level 2 on |
 
 mod nodes;
 
@@ -18,7 +19,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 pub use self::nodes::{NodeChange, NodeRefusal, Recovery};
-use crate::{Descriptor, FormatLevel, Policy, RangeId, Roster, RosterVersion, Span, Timestamp};
+use crate::{
+    ClockReading, Descriptor, FormatLevel, Policy, RangeId, Roster, RosterVersion, Span, Timeline,
+    Timestamp,
+};
 
 /// Timestamps that a reservation has at least, however far the clock is behind.
 pub const RESERVED_MIN: u64 = 1 << 26;
@@ -35,6 +39,7 @@ enum Table {
     Holds = b'h',
     Policy = b'p',
     Roster = b'r',
+    Timeline = b't',
 }
 
 /// A change of the system range. Each may be applied more than once.
@@ -69,6 +74,14 @@ pub enum Command {
         level: FormatLevel,
         /// The roster whose members all require it.
         checked: RosterVersion,
+    },
+    /// As `Reserve`, and notes in the [`Timeline`] how the timestamps relate to the clocks. Needs
+    /// format level 2.
+    ReserveAt {
+        /// The least end of the reservation.
+        until: Timestamp,
+        /// The cluster's time.
+        clock: ClockReading,
     },
 }
 
@@ -124,6 +137,14 @@ pub struct Counters {
     last_range: RangeId,
 }
 
+impl Counters {
+    fn reserve(&mut self, until: Timestamp) -> Outcome {
+        let from = self.limit;
+        self.limit = Timestamp(from.0 + RESERVED_MIN).max(until);
+        Outcome::Reserved(from..self.limit)
+    }
+}
+
 /// The engine's keys that hold the system range.
 pub fn stored_span() -> Span {
     Span::new(vec![PREFIX], vec![PREFIX + 1])
@@ -146,10 +167,10 @@ pub fn found(writer: &mut Writer, roster: &Roster) {
 pub fn apply(writer: &mut Writer, command: &Command) -> Result<Outcome, SystemError> {
     let mut counters: Counters = Table::Counters.only_row(writer)?;
     let outcome = match command {
-        Command::Reserve(until) => {
-            let from = counters.limit;
-            counters.limit = Timestamp(from.0 + RESERVED_MIN).max(*until);
-            Outcome::Reserved(from..counters.limit)
+        Command::Reserve(until) => counters.reserve(*until),
+        Command::ReserveAt { until, clock } => {
+            note_clock(writer, *clock, counters.limit)?;
+            counters.reserve(*until)
         }
         Command::NameRange => {
             counters.last_range.0 += 1;
@@ -201,6 +222,20 @@ pub fn apply(writer: &mut Writer, command: &Command) -> Result<Outcome, SystemEr
     };
     Table::Counters.put(writer, &[], &counters);
     Ok(outcome)
+}
+
+fn note_clock(
+    writer: &mut Writer,
+    clock: ClockReading,
+    limit: Timestamp,
+) -> Result<(), SystemError> {
+    let before = timeline(writer)?;
+    let mut after = before.clone();
+    after.note(clock, limit.unix_ms());
+    if after != before {
+        Table::Timeline.put(writer, &[], &after);
+    }
+    Ok(())
 }
 
 fn replace_roster(writer: &mut Writer, mut roster: Roster) -> Outcome {
@@ -269,6 +304,14 @@ pub fn roster(rows: &impl Read) -> Result<Roster, SystemError> {
 /// If a row cannot be read.
 pub fn policy(rows: &impl Read) -> Result<Policy, SystemError> {
     Table::Policy.only_row(rows)
+}
+
+/// The record of doubtful times. It is empty below format level 2.
+///
+/// # Errors
+/// If a row cannot be read.
+pub fn timeline(rows: &impl Read) -> Result<Timeline, SystemError> {
+    rows.get(&Table::Timeline.key(&[]))?.map_or_else(|| Ok(Timeline::default()), |row| decode(&row))
 }
 
 impl Table {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;
 
-use quorate_range_placement::{Span, Timestamp};
+use quorate_range_placement::{FormatLevel, Span, Timeline, Timestamp};
 use quorate_range_txn::{Changes, Cursor, Error as RangeError, ScanOptions, Snapshot, Transaction};
 use quorate_sql::{BackupKind, Completion};
 use quorate_sql_schema::{ObjectId, StorageId};
@@ -32,6 +32,8 @@ struct Backup<'a> {
     /// The name that it has as a full backup.
     full: Name,
     unix_ms: u64,
+    /// `None` at format level 1.
+    timeline: Option<Timeline>,
     notices: Vec<Notice>,
 }
 
@@ -53,7 +55,9 @@ pub(crate) async fn back_up(job: &Job, target: &Target, kind: BackupKind) -> Res
     // It keeps the horizon back until the hold takes over.
     let mut snapshot = retry!(node.transactions().begin_at(at))?;
     let (full, unix_ms) = (Name { series, at, chain: at }, node.unix_ms());
-    let mut backup = Backup { job, target, full, unix_ms, notices: Vec::new() };
+    let timeline = retry!(node.confirmed_timeline())?;
+    let timeline = (node.format_level() >= FormatLevel::TWO).then_some(timeline);
+    let mut backup = Backup { job, target, full, unix_ms, timeline, notices: Vec::new() };
     let has_chain = match ledger.base(&target.to_string()).filter(|base| base.name.series == series)
     {
         Some(base) => backup.continue_chain(&listing, base.name).await?,
@@ -165,7 +169,8 @@ impl Backup<'_> {
             sleep_until(rested).await;
             self.job.keep_rate(began, bytes).await;
         }
-        let manifest = Manifest { name, after, files: writer.finish().await? };
+        let files = writer.finish().await?;
+        let manifest = Manifest { name, after, files, timeline: self.timeline.clone() };
         let encoded = manifest.encode();
         self.target.put(name.manifest(), encoded.clone()).await?;
         // Otherwise a successor may have deleted the data files as unfinished.

@@ -1,17 +1,7 @@
 //! Times, sizes and notices for operators.
 
-use quorate_range_placement::Timestamp;
-use quorate_sql_types::datetime::Civil;
+pub use quorate_sql::position_time as time;
 use quorate_sql_types::{Notice, SqlState};
-
-/// Such as `2027-01-02 03:04:05.678+00`, which a restore accepts.
-pub fn time(at: Timestamp) -> String {
-    let ms = at.unix_ms();
-    let days = quorate_sql_types::Timestamp::from_unix_micros(ms.cast_signed() * 1000).days();
-    let Civil { year, month, day } = Civil::from_days(days);
-    let (hour, minute, second) = (ms / 3_600_000 % 24, ms / 60_000 % 60, ms / 1000 % 60);
-    format!("{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}.{:03}+00", ms % 1000)
-}
 
 /// Such as `12 MiB`.
 pub fn size(bytes: u64) -> String {

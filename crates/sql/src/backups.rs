@@ -12,6 +12,7 @@ use quorate_sql_types::{Notice, Oid, Result, SqlError, SqlState, Type, Value};
 use crate::Service;
 use crate::environment::Environment;
 use crate::functions::denied;
+use crate::reads::Moment;
 use crate::views::view;
 
 const BACKUPS: Oid = oids::QUORATE + 20;
@@ -64,7 +65,7 @@ pub struct RestoreRequest {
     /// Another name for that database.
     pub new_name: Option<String>,
     /// By default the moment of the newest backup.
-    pub at: Option<Timestamp>,
+    pub at: Option<Moment>,
     /// Chooses among the backups of several clusters.
     pub series: Option<String>,
     /// Whether rules for replicas and zones return too.
@@ -220,7 +221,7 @@ impl Environment {
             location: text_at(arguments, 0),
             database: text_at(arguments, 1),
             new_name: text_at(arguments, 2),
-            at: text_at(arguments, 3).map(|text| self.position_of(&text)).transpose()?,
+            at: text_at(arguments, 3).map(|text| self.moment_of(&text)).transpose()?,
             series: text_at(arguments, 4),
             keeps_placement: arguments.get(5) != Some(&Value::Bool(false)),
             is_dry_run: arguments.get(6) == Some(&Value::Bool(true)),

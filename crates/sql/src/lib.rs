@@ -27,6 +27,7 @@ pub use interrupt::{Cause, Interrupt, StreamGuard};
 pub use protocol::{Bind, Client, Format, Formats, Named, Request, Response, Status};
 pub use quorate_sql_plan::ResultColumn;
 pub use quorate_sql_schema::Pending;
+pub use reads::{Moment, position_time};
 pub use service::{Counters, Limits, Password, Platform, Service};
 pub use session::{CHANGED_RESULT_TYPE, Deadline, Login, Session};
 

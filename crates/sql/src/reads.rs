@@ -1,13 +1,57 @@
 //! Positions in the order of commits, as users and PostgreSQL's tools write them.
 
-use quorate_range_placement::Timestamp as Position;
+use quorate_range_placement::{Timeline, Timestamp as Position};
 use quorate_sql_store::ReadMode;
+use quorate_sql_types::datetime::Civil;
 use quorate_sql_types::{Result, SqlError, SqlState, Timestamp, Type, Typmod, Value, text};
 
 use crate::environment::Environment;
 
 /// A shorter number is a compact date, or a mistake.
 const POSITION_DIGITS_MIN: usize = 17;
+
+/// A moment in the past, as a user has named it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Moment {
+    /// A place in the order of commits.
+    Position(Position),
+    /// Milliseconds since 1970.
+    Time(u64),
+}
+
+impl Moment {
+    /// Its position in the cluster that has this timeline.
+    ///
+    /// # Errors
+    /// 55000 for a time that the cluster's timestamps do not reflect.
+    pub fn position(self, timeline: &Timeline) -> Result<Position> {
+        let unix_ms = match self {
+            Self::Position(position) => return Ok(position),
+            Self::Time(unix_ms) => unix_ms,
+        };
+        let Some(period) = timeline.doubt_about(unix_ms) else {
+            return Ok(Position::of_unix_ms(unix_ms));
+        };
+        let [given, start, end] =
+            [unix_ms, period.start, period.end].map(|ms| position_time(Position::of_unix_ms(ms)));
+        let message = format!("cannot find the position of the time {given}");
+        Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .with_detail(format!(
+                "After a jump of the clocks or a recovery, the cluster's timestamps do not reflect \
+                 the times from {start} to {end}."
+            ))
+            .with_hint("Name the moment by a position, such as one from `quorate sql backups`."))
+    }
+}
+
+/// The time in a position, such as `2027-01-02 03:04:05.678+00`, which a restore accepts.
+pub fn position_time(at: Position) -> String {
+    let ms = at.unix_ms();
+    let days = Timestamp::from_unix_micros(ms.cast_signed() * 1000).days();
+    let Civil { year, month, day } = Civil::from_days(days);
+    let (hour, minute, second) = (ms / 3_600_000 % 24, ms / 60_000 % 60, ms / 1000 % 60);
+    format!("{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}.{:03}+00", ms % 1000)
+}
 
 /// The name of an exported snapshot. Its form is PostgreSQL's, because clients check it.
 pub(crate) fn snapshot_name(at: Position) -> String {
@@ -33,12 +77,17 @@ impl Environment {
         }
     }
 
-    /// Reads a position, an LSN, a snapshot's name, a time, or an interval such as `5 minutes ago`.
+    /// The position of a moment in this cluster.
     pub(crate) fn position_of(&self, given: &str) -> Result<Position> {
+        self.moment_of(given)?.position(&self.service.store().node().timeline())
+    }
+
+    /// Reads a position, an LSN, a snapshot's name, a time, or an interval such as `5 minutes ago`.
+    pub(crate) fn moment_of(&self, given: &str) -> Result<Moment> {
         let given = given.trim();
         let number = given.parse().ok().filter(|_| given.len() >= POSITION_DIGITS_MIN);
         if let Some(at) = number.map(Position).or(of_halves(given, '/')).or(snapshot_named(given)) {
-            return Ok(at);
+            return Ok(Moment::Position(at));
         }
         let read = |ty| text::input(given, ty, Typmod::NONE, self);
         let node = self.service.store().node();
@@ -56,18 +105,8 @@ impl Environment {
                 return Err(SqlError::invalid_parameter(message).with_hint(hint));
             }
         };
-        if let ahead_s @ 1.. = node.timestamps_ahead_ms() / 1000 {
-            let message = format!(
-                "cannot find the position of \"{given}\": the cluster's timestamps are {ahead_s} s \
-                 ahead of its clocks"
-            );
-            let hint = "Name the moment by a position, such as one from `quorate sql backups`.";
-            return Err(
-                SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint(hint)
-            );
-        }
         let unix_ms = (micros / 1000 - i128::from(Timestamp::UNIX_EPOCH.0 / 1000)).max(0);
-        Ok(Position::of_unix_ms(u64::try_from(unix_ms).unwrap_or(u64::MAX)))
+        Ok(Moment::Time(u64::try_from(unix_ms).unwrap_or(u64::MAX)))
     }
 
     /// A snapshot is only a timestamp, so the export stores nothing.

@@ -108,3 +108,32 @@ fn one_of_two_clocks_moves_no_timestamp() -> Checked {
     assert!(at.unix_ms() <= scene.clock.unix_ms());
     scene.finish()
 }
+
+#[test]
+fn every_node_remembers_the_times_that_timestamps_did_not_reflect() -> Checked {
+    // The fourth node has no replica of the system range.
+    let mut scene = Scene::new(4)?;
+    let set_clocks = |scene: &mut Scene, error_ms| {
+        scene.nodes().into_iter().for_each(|node| scene.set_wall_clock(node, error_ms));
+        scene.run_for(3000 * MS)
+    };
+    let doubts = |world: &World, unix_ms: u64| {
+        Vec::from_iter(world.running().map(|node| node.timeline().doubt_about(unix_ms).is_some()))
+    };
+    scene.run_for(2000 * MS)?;
+    let before = scene.clock.unix_ms();
+    scene.run_for(3000 * MS)?;
+    set_clocks(&mut scene, 15_000)?;
+    let skipped = scene.clock.unix_ms();
+    set_clocks(&mut scene, 0)?;
+    let behind = scene.clock.unix_ms();
+    assert_eq!([before, behind].map(|time| doubts(&scene, time)), [[false; 4], [true; 4]]);
+
+    scene.run_for(40_000 * MS)?;
+    scene.black_out();
+    scene.heal()?;
+    scene.run_for(5000 * MS)?;
+    let found = [before, skipped, behind, scene.clock.unix_ms()].map(|time| doubts(&scene, time));
+    assert_eq!(found, [[false; 4], [true; 4], [true; 4], [false; 4]]);
+    scene.finish()
+}

@@ -1,7 +1,8 @@
 //! The bytes of a backup. Does no IO.
 //!
 //! ```text
-//! manifest    "QRTSQLBK", format u32, postcard of `Manifest`, SHA-256 of all that
+//! manifest    "QRTSQLBK", format u32, postcard of `Manifest`, in format 2 also of its
+//!             `Timeline`, SHA-256 of all that
 //! data file   blocks, each a length u32 and that many bytes of DEFLATE
 //! block       postcard of one `Entry` after the other
 //! ```
@@ -20,7 +21,7 @@ use bytes::{Buf as _, Bytes};
 use flate2::Compression;
 use flate2::bufread::DeflateDecoder;
 use flate2::write::DeflateEncoder;
-use quorate_range_placement::Timestamp;
+use quorate_range_placement::{Timeline, Timestamp};
 use quorate_sql_schema::StorageId;
 use quorate_sql_store::{history, transfer};
 use serde::{Deserialize, Serialize};
@@ -28,7 +29,9 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::name::{Name, Series};
 
 const MAGIC: &[u8; 8] = b"QRTSQLBK";
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
+/// A cluster at format level 1 writes this, which has no timeline.
+const FIRST_FORMAT: u32 = 1;
 const _: () = assert!(transfer::FORMAT == 1, "backups contain rows, so raise FORMAT too");
 
 /// A block ends once its keys and values have this size.
@@ -61,7 +64,9 @@ pub enum Flaw {
     #[error("is damaged: it has other content than its name says")]
     Content,
     /// A later release has written it.
-    #[error("has format {0}, but this release reads only format {FORMAT}: use a newer release")]
+    #[error(
+        "has format {0}, but this release reads only formats up to {FORMAT}: use a newer release"
+    )]
     Newer(u32),
 }
 
@@ -72,6 +77,9 @@ pub(crate) struct Manifest {
     /// The position of an incremental backup's predecessor.
     pub(crate) after: Option<Timestamp>,
     pub(crate) files: Vec<DataFile>,
+    /// The doubtful times of the cluster up to this backup. `None` in format 1.
+    #[serde(skip)]
+    pub(crate) timeline: Option<Timeline>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,8 +119,12 @@ pub(crate) fn checksum(bytes: &[u8]) -> Checksum {
 
 impl Manifest {
     pub(crate) fn encode(&self) -> Bytes {
-        let header = [&MAGIC[..], &FORMAT.to_le_bytes()].concat();
-        let mut bytes = postcard::to_extend(self, header).expect("postcard encodes our types");
+        let header = |format: u32| [&MAGIC[..], &format.to_le_bytes()].concat();
+        let encoded = match &self.timeline {
+            Some(timeline) => postcard::to_extend(&(self, timeline), header(FORMAT)),
+            None => postcard::to_extend(self, header(FIRST_FORMAT)),
+        };
+        let mut bytes = encoded.expect("postcard encodes our types");
         bytes.extend(checksum(&bytes));
         bytes.into()
     }
@@ -123,9 +135,16 @@ impl Manifest {
             return Err(Flaw::Checksum);
         }
         let mut body = content.strip_prefix(MAGIC).ok_or(Flaw::Content)?;
-        match (body.try_get_u32_le(), postcard::take_from_bytes::<Self>(body)) {
-            (Ok(format), _) if format > FORMAT => Err(Flaw::Newer(format)),
-            (Ok(FORMAT), Ok((manifest, []))) if manifest.is_valid_as(name) => Ok(manifest),
+        let decoded = match body.try_get_u32_le() {
+            Ok(FIRST_FORMAT) => postcard::take_from_bytes(body),
+            Ok(FORMAT) => postcard::take_from_bytes(body).map(|((manifest, timeline), rest)| {
+                (Self { timeline: Some(timeline), ..manifest }, rest)
+            }),
+            Ok(format) if format > FORMAT => return Err(Flaw::Newer(format)),
+            _ => return Err(Flaw::Content),
+        };
+        match decoded {
+            Ok((manifest, [])) if Self::is_valid_as(&manifest, name) => Ok(manifest),
             _ => Err(Flaw::Content),
         }
     }

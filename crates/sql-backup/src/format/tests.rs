@@ -17,11 +17,15 @@ fn entries() -> [Entry; 2] {
 fn manifest() -> Manifest {
     let file =
         DataFile { number: 1, bytes: 200, checksum: [9; 32], storages: CATALOG..=StorageId(7) };
-    Manifest { name: name(), after: Some(name().chain), files: vec![file] }
+    Manifest { name: name(), after: Some(name().chain), files: vec![file], timeline: None }
 }
 
-fn unsealed() -> Vec<u8> {
-    manifest().encode().split_last_chunk::<32>().unwrap().0.into()
+fn with_timeline() -> Manifest {
+    Manifest { timeline: Some(Timeline::default().with_present(1000, 9000)), ..manifest() }
+}
+
+fn unsealed(manifest: &Manifest) -> Vec<u8> {
+    manifest.encode().split_last_chunk::<32>().unwrap().0.into()
 }
 
 fn decode_sealed(content: &[u8]) -> Result<Manifest, Flaw> {
@@ -42,12 +46,21 @@ fn format_1_stays_readable() {
     let byte = |at| u8::from_str_radix(&block[at..at + 2], 16).unwrap();
     let mut block = Bytes::from_iter((0..block.len()).step_by(2).map(byte));
     assert_eq!(decode_block(&mut block).unwrap(), entries());
-    assert_eq!(decode_sealed(&unsealed()), Ok(manifest()));
+    assert_eq!(decode_sealed(&unsealed(&manifest())), Ok(manifest()));
+}
+
+#[test]
+fn format_2_adds_the_timeline() {
+    let mut bytes = unsealed(&manifest());
+    bytes[MAGIC.len()] = 2;
+    bytes.extend(b"\x00\x01\x00\xa9\x46\x00\x00");
+    assert_eq!(unsealed(&with_timeline()), bytes);
+    assert_eq!(decode_sealed(&bytes), Ok(with_timeline()));
 }
 
 #[test]
 fn a_newer_format_is_refused_by_its_number() {
-    assert_eq!(decode_sealed(b"QRTSQLBK\x02\0\0\0other"), Err(Flaw::Newer(2)));
+    assert_eq!(decode_sealed(b"QRTSQLBK\x03\0\0\0other"), Err(Flaw::Newer(3)));
 }
 
 #[test]
@@ -82,7 +95,8 @@ fn the_largest_block_is_read_and_a_larger_one_is_not() {
 
 #[test]
 fn fuzz_manifests() {
-    quorate_fuzz::fuzz(2, &[unsealed()], |bytes| decode_sealed(bytes).is_ok());
+    let seeds = [manifest(), with_timeline()].map(|manifest| unsealed(&manifest));
+    quorate_fuzz::fuzz(2, &seeds, |bytes| decode_sealed(bytes).is_ok());
 }
 
 #[test]

@@ -9,6 +9,7 @@
 
 mod contents;
 mod load;
+mod moment;
 mod numbering;
 mod placement;
 mod plan;
@@ -24,6 +25,7 @@ use quorate_sql_types::Notice;
 
 use self::contents::Contents;
 use self::load::Loader;
+use self::moment::Source;
 use self::numbering::Numbering;
 use self::plan::Plan;
 use crate::error::{BackupError, Result, retry};
@@ -44,8 +46,13 @@ pub(crate) async fn restore(
     let is_in_use = plan::first_used_database(&catalog).is_some();
     let own = is_in_use.then(|| Series::of(&store.node().roster()));
     let series = listing.series(request.series.as_deref(), own)?;
-    let last = listing.covering(series, request.at)?;
-    let at = request.at.map_or(last.at, |at| at.max(last.chain).min(last.at));
+    let (source, mut notices) = (Source { target, listing: &listing, series }, Vec::new());
+    let wanted = match request.at {
+        Some(moment) => Some(source.position(job, moment, &mut notices).await?),
+        None => None,
+    };
+    let last = listing.covering(series, wanted)?;
+    let at = wanted.map_or(last.at, |at| at.max(last.chain).min(last.at));
     let mut chain = target.chain(&listing, last).await?;
     let contents = Contents::select(read_objects(target, &chain, at).await?, request)?;
     let trial = Numbering::trial(&contents);
@@ -53,7 +60,7 @@ pub(crate) async fn restore(
     for object in plan.objects {
         store.require_level_for(&object).await?;
     }
-    let mut notices = plan.warnings;
+    let mut warnings = plan.warnings;
 
     let is_needed =
         |file: &DataFile| contents.storages.range(file.storages.clone()).next().is_some();
@@ -68,11 +75,12 @@ pub(crate) async fn restore(
         job.begin_phase(Phase::Finishing, None);
         retry!(store.raise_row_numbers(row_number))?;
         retry!(async {
-            publish(job, &contents, &numbering, &mut notices).await.map_err(BackupError::of_writer)
+            publish(job, &contents, &numbering, &mut warnings).await.map_err(BackupError::of_writer)
         })?;
-        notices.extend(numbering.warning(&contents));
+        warnings.extend(numbering.warning(&contents));
         tracing::info!(backup = %last, at = time(at), "restored {}", contents.subject);
     }
+    notices.append(&mut warnings);
     if let Some(later) = listing.backups(series).rfind(|it| request.at.is_none() && it.at > at) {
         notices.push(warning(format!(
             "the later backup of {} is unfinished, and was not used",

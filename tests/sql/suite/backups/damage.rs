@@ -8,10 +8,10 @@ use sql_tests::cluster::{eventually, rows};
 use super::{fails, position, set, succeeds};
 use crate::{code, start};
 
-/// A manifest of format 2, with its checksum.
-const NEWER: &[u8] = b"QRTSQLBK\x02\0\0\0\
-    \x72\xe9\x0c\x29\xb6\xe7\xf5\xf1\xde\xed\x3f\x08\x36\x0f\x8a\x18\
-    \x22\x86\x50\xc0\x46\xe8\x27\x9e\xb0\x0b\x5c\x64\x6d\x61\x5e\xb5";
+/// A manifest of format 3, with its checksum.
+const NEWER: &[u8] = b"QRTSQLBK\x03\0\0\0\
+    \x2b\xba\x67\x03\x46\xda\xa6\x30\x14\xa6\x93\x73\x16\x87\x0b\x0f\
+    \x82\x51\x0e\xef\xbb\xaf\x8b\x33\xd0\x54\x88\xf4\x67\x00\xec\x54";
 
 #[tokio::test]
 async fn each_kind_of_damage_is_refused_before_anything_is_written() {
@@ -43,7 +43,7 @@ async fn each_kind_of_damage_is_refused_before_anything_is_written() {
         (3, None, "manifest is missing"),
         (1, None, "full.manifest is missing"),
         (5, Some(intact[3].clone()), "other content"),
-        (5, Some(NEWER.to_vec()), "has format 2"),
+        (5, Some(NEWER.to_vec()), "has format 3"),
     ] {
         content
             .map_or_else(|| fs::remove_file(&files[file]), |it| fs::write(&files[file], it))

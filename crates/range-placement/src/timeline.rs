@@ -1,0 +1,219 @@
+//! Which times of day the timestamps do not reflect.
+//!
+//! A time names the commits whose timestamps have earlier milliseconds. That is true only for a time
+//! that the cluster's clocks have shown once, while the timestamps followed them. The system range
+//! records all other times, and each backup has a copy of that record.
+
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+/// Milliseconds by which timestamps can lead the clock after a mere change of the leader.
+pub const LEAD_MS_MAX: u64 = 7000;
+/// Milliseconds by which a reservation reaches beyond the clock. A new leader's timestamps are at
+/// most this far ahead of it.
+pub const RESERVED_MS: u64 = 3000;
+/// Milliseconds that can pass until a jump of the clocks shows in a reading.
+const NOTICE_MS: u64 = 3000;
+/// Beyond this many doubtful periods, the two oldest become one.
+const DOUBTFUL_MAX: usize = 64;
+/// Beyond this many outages, the shortest is forgotten.
+const OUTAGES_MAX: usize = 16;
+
+/// The cluster's time at a reservation of timestamps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClockReading {
+    /// Milliseconds since 1970.
+    pub unix_ms: u64,
+    /// Whether the clocks have just jumped ahead, by the leader's monotonic clock.
+    pub has_jumped: bool,
+}
+
+/// The record of doubtful times. All values are milliseconds since 1970.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Timeline {
+    /// The first reading. `None` below format level 2.
+    since_ms: Option<u64>,
+    /// Ascending and disjoint.
+    doubtful: Vec<Range<u64>>,
+    /// Periods without timestamps. The cluster was down, or has started with clocks that were ahead.
+    outages: Vec<Range<u64>>,
+    /// The last reading, if the timestamps were ahead of it.
+    behind_at_ms: Option<u64>,
+}
+
+impl Timeline {
+    /// The doubtful period that includes this time, if there is one.
+    pub fn doubt_about(&self, unix_ms: u64) -> Option<Range<u64>> {
+        self.doubtful.iter().find(|period| period.contains(&unix_ms)).cloned()
+    }
+
+    /// Whether the record had begun at this time. Otherwise a doubt may be missing.
+    pub fn covers(&self, unix_ms: u64) -> bool {
+        self.since_ms.is_some_and(|since_ms| since_ms <= unix_ms)
+    }
+
+    /// Adds what a node sees now. While timestamps are ahead, the times up to the latest one are
+    /// doubtful, although the clocks have yet to show them.
+    #[must_use]
+    pub fn with_present(mut self, clock_ms: u64, latest_timestamp_ms: u64) -> Self {
+        if latest_timestamp_ms > clock_ms.saturating_add(LEAD_MS_MAX) {
+            let from_ms = if self.since_ms.is_some() { clock_ms } else { 0 };
+            self.doubt(from_ms.saturating_sub(NOTICE_MS)..latest_timestamp_ms + 1);
+        }
+        self
+    }
+
+    /// Takes a reading. `limit_ms` is the end of all earlier reservations.
+    pub(crate) fn note(&mut self, clock: ClockReading, limit_ms: u64) {
+        let (now_ms, is_first) = (clock.unix_ms, self.since_ms.is_none());
+        self.since_ms.get_or_insert(now_ms);
+        // The clocks have passed these times, also if the cluster was down meanwhile.
+        if let Some(before_ms) = self.behind_at_ms.take().filter(|_| !clock.has_jumped) {
+            self.doubt(before_ms..now_ms.min(limit_ms));
+        }
+        if limit_ms > now_ms.saturating_add(LEAD_MS_MAX) {
+            self.behind_at_ms = Some(now_ms);
+            // Commits of this moment miss the time that the clocks show, and count for a later one.
+            let from_ms = if is_first { 0 } else { now_ms.saturating_sub(NOTICE_MS) };
+            self.doubt(from_ms..now_ms + NOTICE_MS);
+            self.doubt(limit_ms - LEAD_MS_MAX..limit_ms + RESERVED_MS);
+            // Clocks that return into an outage show that it was a jump.
+            let jumps = self.outages.extract_if(.., |outage| outage.contains(&now_ms));
+            Vec::from_iter(jumps).into_iter().for_each(|jump| self.doubt(jump));
+        } else if now_ms > limit_ms + LEAD_MS_MAX && !is_first {
+            let skipped = limit_ms.saturating_sub(RESERVED_MS)..now_ms;
+            if clock.has_jumped { self.doubt(skipped) } else { self.note_outage(skipped) }
+        }
+    }
+
+    fn note_outage(&mut self, outage: Range<u64>) {
+        self.outages.push(outage);
+        self.outages.sort_by_key(|outage| std::cmp::Reverse(outage.end - outage.start));
+        self.outages.truncate(OUTAGES_MAX);
+    }
+
+    fn doubt(&mut self, mut period: Range<u64>) {
+        if period.is_empty() {
+            return;
+        }
+        let Range { start, end } = period;
+        for other in self.doubtful.extract_if(.., |other| other.start <= end && start <= other.end)
+        {
+            period = period.start.min(other.start)..period.end.max(other.end);
+        }
+        let place = self.doubtful.partition_point(|other| other.start < period.start);
+        self.doubtful.insert(place, period);
+        if self.doubtful.len() > DOUBTFUL_MAX {
+            self.doubtful[0].end = self.doubtful.remove(1).end;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR_S: u64 = 3600;
+
+    /// A leader that reserves once a second.
+    #[derive(Default)]
+    struct Leader {
+        timeline: Timeline,
+        limit_ms: u64,
+    }
+
+    impl Leader {
+        fn run(&mut self, seconds: Range<u64>) -> &mut Self {
+            seconds.for_each(|second| self.read(ClockReading::at(second)));
+            self
+        }
+
+        fn jump_to(&mut self, second: u64) -> &mut Self {
+            self.read(ClockReading { has_jumped: true, ..ClockReading::at(second) });
+            self
+        }
+
+        fn read(&mut self, clock: ClockReading) {
+            self.timeline.note(clock, self.limit_ms);
+            self.limit_ms = (self.limit_ms + 500).max(clock.unix_ms + RESERVED_MS);
+        }
+
+        fn doubts<const N: usize>(&self, seconds: [u64; N]) -> [bool; N] {
+            seconds.map(|second| self.timeline.doubt_about(second * 1000).is_some())
+        }
+    }
+
+    impl ClockReading {
+        fn at(second: u64) -> Self {
+            Self { unix_ms: second * 1000, has_jumped: false }
+        }
+    }
+
+    #[test]
+    fn an_outage_leaves_no_doubt() {
+        let mut leader = Leader::default();
+        leader.run(100..200).run(HOUR_S..HOUR_S + 100);
+        assert!(leader.timeline.doubtful.is_empty());
+        assert!(leader.timeline.covers(100_000) && !leader.timeline.covers(99_000));
+    }
+
+    #[test]
+    fn times_stay_doubtful_after_the_clocks_have_caught_up() {
+        let mut leader = Leader::default();
+        leader.run(100..300).run(200..500);
+        assert_eq!(leader.doubts([190, 200, 299, 380, 410]), [false, true, true, true, false]);
+        assert_eq!(leader.timeline.doubtful.len(), 1);
+    }
+
+    #[test]
+    fn a_jump_ahead_makes_the_skipped_times_doubtful() {
+        let mut leader = Leader::default();
+        leader.run(100..200).jump_to(HOUR_S).run(HOUR_S..HOUR_S + 100);
+        assert_eq!(leader.doubts([198, 200, HOUR_S - 1, HOUR_S]), [false, true, true, false]);
+    }
+
+    #[test]
+    fn a_start_with_wrong_clocks_shows_when_they_are_corrected() {
+        let mut leader = Leader::default();
+        leader.run(100..200).run(HOUR_S..HOUR_S + 100).run(310..320);
+        assert_eq!(leader.doubts([198, 250, 315]), [false, true, true]);
+    }
+
+    #[test]
+    fn a_brief_jump_back_leaves_the_times_between_alone() {
+        let mut leader = Leader::default();
+        leader.run(100..HOUR_S).run(200..260).jump_to(HOUR_S + 60);
+        assert_eq!(
+            leader.doubts([230, 1000, HOUR_S + 20, HOUR_S + 61]),
+            [true, false, true, false]
+        );
+    }
+
+    #[test]
+    fn an_outage_while_timestamps_are_ahead_is_doubtful() {
+        let mut leader = Leader::default();
+        leader.run(100..HOUR_S).run(200..210).run(2 * HOUR_S..2 * HOUR_S + 10);
+        assert_eq!(leader.doubts([150, 1000, 2 * HOUR_S]), [false, true, false]);
+    }
+
+    #[test]
+    fn a_lead_from_before_the_record_makes_all_earlier_times_doubtful() {
+        let present = Timeline::default().with_present(200_000, 900_000);
+        assert_eq!(present.doubt_about(5), Some(0..900_001));
+        let mut leader = Leader { limit_ms: HOUR_S * 1000, ..Leader::default() };
+        assert_eq!(leader.run(200..210).doubts([5, 205, 1000]), [true, true, false]);
+        let present = leader.timeline.with_present(210_000, leader.limit_ms);
+        assert!(present.doubt_about(1_000_000).is_some());
+    }
+
+    #[test]
+    fn the_limit_on_periods_forgets_no_doubt() {
+        let mut leader = Leader::default();
+        for hour in 1..200 {
+            leader.jump_to(hour * HOUR_S).run(hour * HOUR_S..hour * HOUR_S + 20);
+        }
+        assert_eq!(leader.timeline.doubtful.len(), DOUBTFUL_MAX);
+        assert!((1..199).all(|hour| leader.doubts([hour * HOUR_S + 100]) == [true]));
+    }
+}
