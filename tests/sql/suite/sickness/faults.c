@@ -22,6 +22,12 @@ static void hang_during(const char *fault) {
     }
 }
 
+static void delay_during(const char *fault) {
+    if (is_active(fault)) {
+        usleep(1500000);
+    }
+}
+
 ssize_t pread64(int file, void *buffer, size_t bytes, off64_t offset) {
     hang_during("hung-reads");
     return NEXT(pread64)(file, buffer, bytes, offset);
@@ -29,11 +35,13 @@ ssize_t pread64(int file, void *buffer, size_t bytes, off64_t offset) {
 
 ssize_t pwritev2(int file, const struct iovec *parts, int count, off_t offset, int flags) {
     hang_during("hung-syncs");
+    delay_during("slow-syncs");
     return NEXT(pwritev2)(file, parts, count, offset, flags);
 }
 
 int fdatasync(int file) {
     hang_during("hung-syncs");
+    delay_during("slow-syncs");
     return NEXT(fdatasync)(file);
 }
 
@@ -45,6 +53,9 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
     int result = next(clock, now);
     if (clock == CLOCK_REALTIME && is_active("month-ahead")) {
         now->tv_sec += 30 * 24 * 3600;
+    }
+    if (clock == CLOCK_REALTIME && is_active("seconds-behind")) {
+        now->tv_sec -= 10;
     }
     return result;
 }
