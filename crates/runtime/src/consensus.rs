@@ -14,8 +14,8 @@ use quorate_net::threads::{Pace, Reply};
 use quorate_net::transport::Transport;
 use quorate_raft::repair::Remains;
 use quorate_raft::{
-    Configuration, DropReason, Entry, Envelope, Member, Message, NodeId, Payload, ProposalOutcome,
-    Role, RoleStatus, StepDown,
+    Configuration, DropReason, Entry, Envelope, Member, Message, Millis, NodeId, Payload,
+    ProposalOutcome, Role, RoleStatus, StepDown,
 };
 use quorate_replica::repair::RepairStatus;
 use quorate_replica::{Action, Event, Host, HostConfig, Reinstatement, Replica, StopCause};
@@ -29,6 +29,7 @@ use super::input::{ApplyItem, Input, LogItem, Reader, StagedState, StoreItem, Wa
 use super::mailbox::{Mailbox, Taken};
 use super::shared::Shared;
 use super::snapshots::Outgoing;
+use super::watchdog::Watchdog;
 
 /// A leader whose timer is later than this has missed a heartbeat at etcd's default interval.
 const HEARTBEAT_DELAY_MAX: std::time::Duration = std::time::Duration::from_millis(100);
@@ -45,6 +46,7 @@ pub(super) struct Consensus<M: HostedMachine, T> {
     /// As it was published last.
     repair_status: RepairStatus,
     notices: CommitNotices,
+    watchdog: Watchdog,
 }
 
 /// The new record of a learner that was added to become a voter, once it is one.
@@ -85,8 +87,18 @@ impl<M: HostedMachine, T: Transport> Consensus<M, T> {
             host.lack_state();
         }
         let repair_status = RepairStatus::default();
-        let notices = CommitNotices::default();
-        Self { shared, host, transport, clock, member, has_reborn, repair_status, notices }
+        let (notices, watchdog) = Default::default();
+        Self {
+            shared,
+            host,
+            transport,
+            clock,
+            member,
+            has_reborn,
+            repair_status,
+            notices,
+            watchdog,
+        }
     }
 
     pub(super) async fn run(mut self) -> Result<(), StopReason> {
@@ -141,7 +153,8 @@ impl<M: HostedMachine, T: Transport> Consensus<M, T> {
     fn pass_to_host(&mut self, inputs: &mut Vec<Input<M>>) {
         let waiting_writes = self.shared.writes.waiting();
         let log_is_behind = waiting_writes >= self.shared.config.log_writes_waiting_max;
-        self.host.begin(self.clock.now(), log_is_behind);
+        let now = self.clock.now();
+        self.host.begin(now, log_is_behind);
         let reinstates = self.has_reborn && self.shared.reinstates.load(Ordering::Relaxed);
         self.host.set_reinstating(reinstates && self.transport.peers_know_reinstatement());
         if inputs.is_empty() {
@@ -180,6 +193,17 @@ impl<M: HostedMachine, T: Transport> Consensus<M, T> {
                 Input::Adopt { term, meta, staged } => self.host.adopt(term, meta, staged),
                 Input::Staged { announcement, staged } => self.host.stage(announcement, staged),
             }
+        }
+        self.hand_over_if_sick(now);
+    }
+
+    /// A leader's heartbeats make this run often enough.
+    fn hand_over_if_sick(&mut self, now: Millis) {
+        let log_reads = self.shared.log_reads.load(Ordering::Relaxed);
+        let log_read = (log_reads % 2 == 1).then_some(log_reads);
+        if let Some((to, why)) = self.watchdog.examine(self.host.replica().node(), log_read, now) {
+            tracing::warn!(to = %format_args!("{:x}", to.0), "transferring leadership: {why}");
+            self.host.event(Event::TransferLeadership(to));
         }
     }
 

@@ -30,6 +30,8 @@
 //! A member that was started with [`Repairs`] has one more thread, which mends damaged
 //! entries and records with the copies of its peers.
 //!
+//! A leader hands over if its apply thread or its log reader stands still, or if its log lags.
+//!
 //! Every error after which the member must not continue stops it with one [`StopReason`]: a failed
 //! write to the log or store, a failed check in the replica, a command of a later version, or a
 //! panic. [`upkeep`] decides whether the member starts again.
@@ -67,6 +69,7 @@ mod store;
 #[cfg(test)]
 mod tests;
 pub mod upkeep;
+mod watchdog;
 
 pub use clock::Clock;
 pub use config::{HostedMachine, Parts, RuntimeConfig};

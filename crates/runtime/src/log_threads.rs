@@ -1,6 +1,7 @@
 //! The two threads that use the log. One only writes, because every acknowledged write waits for a
 //! sync. The other reads old entries back, so that a follower far behind delays no write.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quorate_raft::{Load, LogIndex, Persist};
@@ -110,7 +111,10 @@ pub(super) fn run_reader<M: StateMachine>(
 ) -> Result<(), StopReason> {
     shared.loads.handle_all(|load| {
         let Load { id, from, to, bytes_max } = load;
-        let entries = match log.read(from, to, bytes_max) {
+        shared.log_reads.fetch_add(1, Ordering::Relaxed);
+        let result = log.read(from, to, bytes_max);
+        shared.log_reads.fetch_add(1, Ordering::Relaxed);
+        let entries = match result {
             Ok(entries) => entries,
             // They may have been deleted since the request, which the core knows.
             Err(LogError::Missing { .. } | LogError::Wal(WalError::OutOfRange { .. })) => {

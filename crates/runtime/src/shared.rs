@@ -45,6 +45,8 @@ pub(super) struct Shared<M: StateMachine> {
     pub(super) installs: AtomicU64,
     pub(super) writes: Mailbox<LogItem>,
     pub(super) loads: Mailbox<Load>,
+    /// Rises before and after each read of the log, so it is odd during one.
+    pub(super) log_reads: AtomicU64,
     pub(super) jobs: Mailbox<StoreItem<M>>,
     /// Reads that only need the disk any more.
     pub(super) finishes: Mailbox<BoxedRead<M>>,
@@ -98,6 +100,7 @@ impl<M: StateMachine> Shared<M> {
             installs: 0.into(),
             writes: Mailbox::new(),
             loads: Mailbox::new(),
+            log_reads: 0.into(),
             jobs: Mailbox::new(),
             finishes: Mailbox::new(),
             source: Mutex::new(None),

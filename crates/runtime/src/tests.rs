@@ -1,5 +1,6 @@
 //! Members on real threads: a group of three in one process, and each reason to stop.
 
+mod sickness;
 mod stored;
 
 use std::collections::BTreeMap;
