@@ -22,6 +22,9 @@ use crate::sorter::{Rank, Ranked, Sorted, Sorter, memory_size};
 /// Only a single transaction may exceed this. Each window of the distant past scans its tables, so
 /// small ones would be slow.
 const BYTES_MAX: u64 = 1 << 30;
+/// A shorter period may need less disk space, fewer files or less memory.
+const LACKS_OF_ROOM: [SqlState; 3] =
+    [SqlState::DISK_FULL, SqlState::INSUFFICIENT_RESOURCES, SqlState::OUT_OF_MEMORY];
 
 pub(crate) struct Window {
     changes: Sorted,
@@ -52,7 +55,7 @@ impl Window {
             let result = gatherer.gather(schema, selector).await;
             let middle = Timestamp(gatherer.earliest.0.midpoint(gatherer.latest.0));
             match result {
-                Err(error) if error.code == SqlState::DISK_FULL && middle < period.until => {
+                Err(error) if LACKS_OF_ROOM.contains(&error.code) && middle < period.until => {
                     period.until = middle;
                 }
                 result => return Ok(Self { changes: result?, until: period.until }),
