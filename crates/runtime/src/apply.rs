@@ -93,6 +93,7 @@ impl<M: HostedMachine> ApplyThread<M> {
                 let applied: Result<(), StopReason> =
                     entries.into_iter().try_for_each(|(entry, waiter)| {
                         answers.extend(self.apply(&entry, waiter, committed)?);
+                        self.shared.applied_entries.fetch_add(1, Ordering::Relaxed);
                         Ok(())
                     });
                 Reply::send_all(answers);

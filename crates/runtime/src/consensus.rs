@@ -29,7 +29,7 @@ use super::input::{ApplyItem, Input, LogItem, Reader, StagedState, StoreItem, Wa
 use super::mailbox::{Mailbox, Taken};
 use super::shared::Shared;
 use super::snapshots::Outgoing;
-use super::watchdog::Watchdog;
+use super::watchdog::{Steps, Watchdog};
 
 /// A leader whose timer is later than this has missed a heartbeat at etcd's default interval.
 const HEARTBEAT_DELAY_MAX: std::time::Duration = std::time::Duration::from_millis(100);
@@ -200,8 +200,11 @@ impl<M: HostedMachine, T: Transport> Consensus<M, T> {
     /// A leader's heartbeats make this run often enough.
     fn hand_over_if_sick(&mut self, now: Millis) {
         let log_reads = self.shared.log_reads.load(Ordering::Relaxed);
-        let log_read = (log_reads % 2 == 1).then_some(log_reads);
-        if let Some((to, why)) = self.watchdog.examine(self.host.replica().node(), log_read, now) {
+        let steps = Steps {
+            applied: self.shared.applied_entries.load(Ordering::Relaxed),
+            log_read: (log_reads % 2 == 1).then_some(log_reads),
+        };
+        if let Some((to, why)) = self.watchdog.examine(self.host.replica().node(), steps, now) {
             tracing::warn!(to = %format_args!("{:x}", to.0), "transferring leadership: {why}");
             self.host.event(Event::TransferLeadership(to));
         }

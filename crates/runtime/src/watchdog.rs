@@ -9,10 +9,13 @@
 
 use std::fmt;
 
-use quorate_raft::{LogIndex, Millis, Node, NodeId, ProgressState, Status};
+use quorate_raft::{LogIndex, Millis, Node, NodeId, ProgressState, Role, Status};
 
 /// Milliseconds without progress after which a member is sick.
 const STALL_MS: u64 = 3000;
+/// The same for a state machine that stood still before its member began to lead. A long command or
+/// snapshot stalls all members alike, and each transfer would only cost their clients more.
+const INHERITED_STALL_MS: u64 = 30_000;
 /// Milliseconds from which the log lags behind a quorum. Such lags in a row add up to a stall.
 const LAG_MS: u64 = 250;
 /// Milliseconds between two examinations, at least.
@@ -40,9 +43,20 @@ impl fmt::Display for Sickness {
     }
 }
 
+/// What the other threads have done so far.
+#[derive(Clone, Copy)]
+pub(super) struct Steps {
+    /// The entries that the state machine has applied. Raft learns of them only in large batches.
+    pub(super) applied: u64,
+    /// Identifies the read of the log that is under way.
+    pub(super) log_read: Option<u64>,
+}
+
 #[derive(Default)]
 pub(super) struct Watchdog {
     examination_due: Millis,
+    /// The last examination at which the member did not lead.
+    followed_at: Millis,
     applying: Step,
     reading: Step,
     log_lag: LogLag,
@@ -51,12 +65,11 @@ pub(super) struct Watchdog {
 }
 
 impl Watchdog {
-    /// Returns the voter to which this member should hand over now, and why. `log_read` identifies the
-    /// read of the log that is under way.
+    /// Returns the voter to which this member should hand over now, and why.
     pub(super) fn examine(
         &mut self,
         node: &Node,
-        log_read: Option<u64>,
+        steps: Steps,
         now: Millis,
     ) -> Option<(NodeId, Sickness)> {
         if now < self.examination_due {
@@ -64,8 +77,10 @@ impl Watchdog {
         }
         self.examination_due = now.after(INTERVAL_MS);
         let status = node.status();
-        let sickness =
-            self.sickness(&status, log_read, now).filter(|_| now >= self.transfer_due)?;
+        if node.role().role != Role::Leader {
+            self.followed_at = now;
+        }
+        let sickness = self.sickness(&status, steps, now).filter(|_| now >= self.transfer_due)?;
         // Only a leader has the progress of its peers.
         let current = node.progress().filter(|peer| {
             node.configuration().is_voter(peer.id)
@@ -81,19 +96,19 @@ impl Watchdog {
         Some((successor, sickness))
     }
 
-    fn sickness(
-        &mut self,
-        status: &Status,
-        log_read: Option<u64>,
-        now: Millis,
-    ) -> Option<Sickness> {
-        let applying = (status.applied < status.commit).then_some(status.applied.0);
-        let waits = [
-            (Sickness::HungRead, self.reading.waited_ms(log_read, now)),
-            (Sickness::StalledMachine, self.applying.waited_ms(applying, now)),
-            (Sickness::SlowLog, self.log_lag.total_ms(status.commit, status.durable, now)),
-        ];
-        waits.into_iter().find(|&(_, ms)| ms >= STALL_MS).map(|(sickness, _)| sickness)
+    fn sickness(&mut self, status: &Status, steps: Steps, now: Millis) -> Option<Sickness> {
+        let applying = (status.applied < status.commit).then_some(steps.applied);
+        let applying_ms = self.applying.waited_ms(applying, now);
+        let is_inherited = self.applying.since <= self.followed_at;
+        let reading_ms = self.reading.waited_ms(steps.log_read, now);
+        let lag_ms = self.log_lag.total_ms(status.commit, status.durable, now);
+        if reading_ms >= STALL_MS {
+            Some(Sickness::HungRead)
+        } else if applying_ms >= if is_inherited { INHERITED_STALL_MS } else { STALL_MS } {
+            Some(Sickness::StalledMachine)
+        } else {
+            (lag_ms >= STALL_MS).then_some(Sickness::SlowLog)
+        }
     }
 }
 

@@ -155,6 +155,24 @@ async fn a_leader_whose_apply_thread_stalls_hands_over() {
 
 #[tokio::test]
 #[ignore = "slow"]
+async fn a_stall_of_all_state_machines_causes_at_most_one_transfer() {
+    let trio = Trio::start().await;
+    let term = trio.handle(1).role().term;
+    trio.applies.set(HANG_MS);
+    for id in 1..=3 {
+        let (member, delay) = (trio.handle(id).clone(), trio.applies.clone());
+        tokio::spawn(async move { member.read_local(move |_| delay.wait()).await });
+    }
+    let until = Instant::now() + Duration::from_secs(8);
+    while Instant::now() < until {
+        let _ = tokio::time::timeout(RETRY, trio.handle(2).propose(vec![1])).await;
+        tokio::time::sleep(RETRY).await;
+    }
+    assert_eq!(trio.handle(1).role().term.0, term.0 + 1);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
 async fn a_leader_whose_log_is_far_slower_than_the_others_hands_over() {
     let trio = Trio::start().await;
     trio.writes.set(600);
