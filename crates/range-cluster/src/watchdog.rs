@@ -110,14 +110,21 @@ impl Part {
 
     fn severity_of_hang(self) -> Severity {
         match self {
-            Self::Disk(Access::Read) | Self::ReadSpeed | Self::Tasks => Severity::Total,
-            Self::Lane(Lane::Log | Lane::Apply) => Severity::Grave,
+            Self::Disk(Access::Read) => Severity::Total,
+            Self::Tasks | Self::Lane(Lane::Log | Lane::Apply) => Severity::Grave,
             // A bulk load can delay the flushes of a sound node, and must not abort itself by that.
             // A disk that completes no write stalls the log too.
             Self::Disk(Access::Write)
             | Self::Lane(Lane::Flush | Lane::Files)
+            | Self::ReadSpeed
             | Self::WriteBuffer => Severity::Mild,
         }
+    }
+
+    /// Whether load alone can hold it up on a sound node, which must then not end its transactions. If
+    /// something hangs, another part shows that.
+    fn only_shows_load(self) -> bool {
+        matches!(self, Self::ReadSpeed | Self::WriteBuffer)
     }
 
     /// Describes its stall.
@@ -176,7 +183,7 @@ impl Sickness {
     /// Whether the node still answers its clients, if perhaps slowly.
     pub fn makes_progress(self) -> bool {
         match self {
-            Self::Stalled(part) => part.has_short_steps(),
+            Self::Stalled(part) => part.has_short_steps() || part.only_shows_load(),
             Self::Withdrawn(_) => false,
             Self::Recovering(_) => true,
         }
@@ -207,6 +214,7 @@ struct Watch {
 struct SlowSteps {
     count: u32,
     total_ms: u64,
+    very_slow_count: u32,
     very_slow_ms: u64,
     last_ended_at: u64,
     /// The quick steps since then.
@@ -220,6 +228,7 @@ impl SlowSteps {
             Self {
                 count: self.count.saturating_add(1),
                 total_ms: self.total_ms + took_ms,
+                very_slow_count: self.very_slow_count.saturating_add((very_slow_ms > 0).into()),
                 very_slow_ms: self.very_slow_ms + very_slow_ms,
                 last_ended_at: now,
                 quick_count: 0,
@@ -233,7 +242,8 @@ impl SlowSteps {
 
     /// A single long step is a hang, which is over when the step ends.
     fn severity(self) -> Option<Severity> {
-        let severity = if self.very_slow_ms >= STALL_MS { Severity::Grave } else { Severity::Mild };
+        let is_very_slow = self.very_slow_count > 1 && self.very_slow_ms >= STALL_MS;
+        let severity = if is_very_slow { Severity::Grave } else { Severity::Mild };
         (self.count > 1 && self.total_ms >= STALL_MS).then_some(severity)
     }
 }
@@ -341,14 +351,16 @@ impl Watchdog {
         let Watch { waiting_since, mut slow_steps, .. } = self.watches[part.position()];
         let waited_ms = waiting_since.map_or(0, |since| now.saturating_sub(since));
         match waited_ms.checked_sub(part.stall_ms()) {
-            Some(WITHDRAWAL_MS..) => return Some(Severity::Total),
+            Some(WITHDRAWAL_MS..) if !part.only_shows_load() => return Some(Severity::Total),
             Some(_) => return Some(part.severity_of_hang()),
             None => {}
         }
         if waited_ms >= SLOW_STEP_MS {
             slow_steps = slow_steps.after_step(waited_ms, now);
         }
-        slow_steps.severity()
+        slow_steps
+            .severity()
+            .map(|found| if part.only_shows_load() { Severity::Mild } else { found })
     }
 }
 
@@ -408,8 +420,9 @@ mod tests {
             let mut watchdog = Watchdog::default();
             watchdog.waits(part, 0);
             let expected = match part {
-                Part::Disk(Access::Read) | Part::ReadSpeed | Part::Tasks => [Total; 3],
-                Part::Lane(Lane::Log | Lane::Apply) => [Mild, Grave, Total],
+                Part::Disk(Access::Read) => [Total; 3],
+                Part::ReadSpeed | Part::WriteBuffer => [Mild; 3],
+                Part::Tasks | Part::Lane(Lane::Log | Lane::Apply) => [Mild, Grave, Total],
                 _ => [Mild, Mild, Total],
             };
             let found =
@@ -434,6 +447,11 @@ mod tests {
     #[test]
     fn a_single_hang_ends_with_its_step() {
         assert_eq!(findings(&[3200], 4000), [(3000, Stalled(LOG, Mild)), (3200, Recovering(LOG))]);
+    }
+
+    #[test]
+    fn a_slow_step_after_a_hang_ends_no_transaction() {
+        assert!(!findings(&[3200, 900], 0).iter().any(|(_, found)| *found == Stalled(LOG, Grave)));
     }
 
     #[test]

@@ -121,8 +121,14 @@ fn different_ranges_heal_on_all_nodes_at_once() -> Checked {
     let (mut scene, ranges) = Scene::thirds(large_log(3), 0)?;
     let victims = [(N1, "a"), (N2, "m"), (N3, "x")];
     for (node, prefix) in victims {
-        scene.fence(node, prefix)?;
+        scene.damage(node, prefix);
+        scene.salvage_rotten_block(node)?;
     }
+    for (node, _) in victims {
+        scene.start(node)?;
+        scene.stall(node, Lane::Files, LONG);
+    }
+    scene.run_for(50 * MS)?;
     assert_eq!([N1, N2, N3].map(|node| scene.fenced(node)), ranges.map(|range| vec![range]));
     // The fences outlast a power failure.
     scene.black_out();
@@ -131,7 +137,7 @@ fn different_ranges_heal_on_all_nodes_at_once() -> Checked {
         assert!(scene.has_healed(node, range));
         assert_eq!(scene.status(node).host.snapshots, 1);
     }
-    assert_eq!(scene.count("stops: damaged table"), 3);
+    assert_eq!(scene.count("stops: damaged table"), 0);
     Ok(())
 }
 

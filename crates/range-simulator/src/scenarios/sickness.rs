@@ -55,7 +55,7 @@ fn check_progress(ailment: Ailment, duties: u64, time: Micros) -> Checked {
 #[test]
 fn clients_of_other_nodes_pause_once_if_the_leader_of_all_ranges_is_sick() -> Checked {
     let mut ailments = Ailment::ALL.into_iter().filter(|ailment| ailment.ends_leaderships());
-    ailments.try_for_each(|ailment| check_progress(ailment, 0b111, 5000 * MS))
+    ailments.try_for_each(|ailment| check_progress(ailment, 0b111, 6000 * MS))
 }
 
 #[test]
@@ -99,9 +99,12 @@ fn the_locks_of_a_sick_node_pass_on_or_its_transactions_continue() -> Checked {
 
 #[test]
 fn a_stall_of_all_nodes_aborts_no_transaction() -> Checked {
-    for lane in [Lane::Log, Lane::Apply] {
+    for lane in [Some(Lane::Log), Some(Lane::Apply), None] {
         let (mut scene, holder) = with_lock_holder(7000 * MS)?;
-        [N1, N2, N3].into_iter().for_each(|node| scene.stall(node, lane, 6000 * MS));
+        [N1, N2, N3].into_iter().for_each(|node| match lane {
+            Some(lane) => scene.stall(node, lane, 6000 * MS),
+            None => scene.stall_tasks(node, 6000 * MS),
+        });
         scene.join(&holder)?.unwrap().unwrap();
         assert!(scene.has_logged("this node is sick") && !scene.has_logged("counts as down"));
         scene.finish()?;
