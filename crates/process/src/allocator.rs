@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 
 /// How often a [`Purger`] looks at the memory of the process.
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+/// The same if a purge did not help, because the memory is in use.
+const FUTILE_INTERVAL: Duration = Duration::from_millis(100);
 
 static ALLOCATOR: OnceLock<Allocator> = OnceLock::new();
 
@@ -34,25 +36,28 @@ pub fn thread_bytes() -> isize {
 /// second, in pieces that may not fit the next large requests.
 pub struct Purger {
     bytes_max: usize,
-    looked: Mutex<Instant>,
+    next_look: Mutex<Instant>,
 }
 
 impl Purger {
     /// For this much anonymous memory.
     pub fn new(bytes_max: usize) -> Self {
-        Self { bytes_max, looked: Mutex::new(Instant::now()) }
+        Self { bytes_max, next_look: Mutex::new(Instant::now()) }
     }
 
     /// Call it often during heavy work.
     pub fn maybe_purge(&self) {
         if let Some(allocator) = ALLOCATOR.get()
-            && let Ok(mut looked) = self.looked.try_lock()
-            && looked.elapsed() >= LOOK_INTERVAL
+            && let Ok(mut next_look) = self.next_look.try_lock()
+            && Instant::now() >= *next_look
         {
-            if anonymous_bytes().is_some_and(|bytes| bytes > self.bytes_max) {
+            let is_above = || anonymous_bytes().is_some_and(|bytes| bytes > self.bytes_max);
+            let mut interval = LOOK_INTERVAL;
+            if is_above() {
                 (allocator.purge)();
+                interval = if is_above() { FUTILE_INTERVAL } else { interval };
             }
-            *looked = Instant::now();
+            *next_look = Instant::now() + interval;
         }
     }
 }

@@ -18,6 +18,9 @@ const STACK_BYTES: usize = 256 << 20;
 /// Each statement that computes without a pause keeps a thread. If the pool had no further one, the
 /// tasks of a worker would wait for such a statement. So this exceeds any number of sessions.
 const SPARE_THREADS_MAX: usize = 1 << 16;
+/// An idle thread keeps megabytes in its heap and stack until it ends. The pool uses its threads in
+/// turn, so with a long time, one burst of costly statements would leave all of theirs alive.
+const SPARE_THREAD_IDLE_MAX: Duration = Duration::from_millis(20);
 /// Long programs of scans that may run at once, also with fewer workers. One scan reads this many
 /// ranges at a time.
 const LONG_PROGRAMS_MIN: usize = 4;
@@ -48,6 +51,7 @@ pub(crate) fn start_threads(count: Option<NonZeroU16>) -> io::Result<Runtime> {
     Builder::new_multi_thread()
         .worker_threads(threads)
         .max_blocking_threads(SPARE_THREADS_MAX)
+        .thread_keep_alive(SPARE_THREAD_IDLE_MAX)
         .thread_name("tasks")
         .thread_stack_size(STACK_BYTES)
         .enable_all()

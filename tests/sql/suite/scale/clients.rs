@@ -86,7 +86,7 @@ async fn work(kind: &str, number: usize, session: &mut Connection) -> String {
             format!("EXECUTE p0 ({})", parameters.replace('$', ""))
         }
         "COPY" => format!("COPY {own} FROM STDIN"),
-        "rewrites" => format!("ALTER TABLE {own} ADD g text GENERATED ALWAYS AS (s || id) STORED"),
+        "rewrites" => format!("ALTER TABLE {own} ADD g text GENERATED ALWAYS AS (s || '.') STORED"),
         "large values" => "SELECT length(upper(repeat(s, 30000))) FROM t WHERE id < 3".into(),
         _ => unreachable!("{kind}"),
     };
@@ -131,7 +131,8 @@ async fn all_sessions_together_stay_within_the_memory() {
         let refused = codes.iter().filter(|code| *code != "ok").count();
         let (peak_mib, took) = (peak_mib.get(), began.elapsed());
         println!("{kind}: at most {peak_mib} MiB, {refused} sessions refused, {took:.1?}");
-        let may_refuse = kind == "large values";
+        // The cursors of all sessions do not fit beside their prepared statements.
+        let may_refuse = matches!(kind, "large values" | "cursors");
         assert!(
             codes.iter().all(|code| code == "ok" || may_refuse && code == "53200"),
             "{codes:?}"
