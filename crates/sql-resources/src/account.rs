@@ -114,7 +114,7 @@ impl Share {
 
     fn lowered(&self, need: Need) -> Need {
         match need {
-            Need::Speed if self.0.may_rest.load(Relaxed) => Need::CursorSpeed,
+            Need::Speed if self.0.may_rest.load(Relaxed) => Need::Comfort,
             Need::Run if self.0.may_rest.load(Relaxed) => Need::Keep,
             _ => need,
         }

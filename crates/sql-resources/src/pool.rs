@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 /// Why a session wants more. The number is the ceiling, in quarters of the common amount.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
-    /// It makes a cursor faster, and may be held while the session rests.
-    CursorSpeed = 1,
+    /// It saves time, and may be held while the session rests, like a cursor's full page.
+    Comfort = 1,
     /// It makes a running statement faster, like the memory of a sort.
     Speed = 2,
     /// The session cannot do without it, and may hold it while it rests or waits.
@@ -106,8 +106,8 @@ mod tests {
     #[test]
     fn any_number_of_holders_leave_room_for_a_greater_need() {
         let pool = Pool::new(0, 1000);
-        for (need, ceiling) in [(Need::CursorSpeed, 250), (Need::Speed, 500), (Need::Keep, 750)] {
-            (0..20).for_each(|_| drop(take_all(&pool, need)));
+        for (need, ceiling) in [(Need::Comfort, 250), (Need::Speed, 500), (Need::Keep, 750)] {
+            let _holdings = [(); 20].map(|()| take_all(&pool, need));
             assert_eq!(pool.held(), ceiling);
         }
         assert_eq!(take_all(&pool, Need::Run).amount(), 200);

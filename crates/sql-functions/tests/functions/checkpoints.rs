@@ -99,7 +99,7 @@ fn large_values() -> BTreeMap<Type, Vec<Value>> {
     let numbers = [nines.clone(), format!("1.{}", "3".repeat(16_000)), "5999.5".into()];
     let integers = || vec!["32177".to_owned(), BYTES.to_string(), format!("-{BYTES}")];
     let inputs = [
-        (Type::TEXT, Vec::from_iter(texts.clone().chain(documents.clone()))),
+        (Type::TEXT, Vec::from_iter(texts.chain(documents.clone()))),
         (Type::BPCHAR, vec![repeated(" "), repeated("é")]),
         (Type::BYTEA, vec![repeated("a"), repeated("é")]),
         (Type::NUMERIC, numbers.into()),

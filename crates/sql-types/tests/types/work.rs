@@ -16,7 +16,7 @@ impl Supervisor for Cancels {
 #[test]
 fn a_supervisor_ends_only_its_own_long_work() {
     assert_eq!(work::supervise(Arc::new(Cancels), || work::spend(10)), Ok(()));
-    let endless = work::supervise(Arc::new(Cancels), || (0_u64..).for_each(|_| work::spend(1)));
+    let endless = work::supervise(Arc::new(Cancels), || (0..u64::MAX).for_each(|_| work::spend(1)));
     assert_eq!(endless.unwrap_err().code, SqlState::QUERY_CANCELED);
     work::spend(MANY_STEPS);
 }

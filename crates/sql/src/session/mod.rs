@@ -145,7 +145,7 @@ impl Session {
             }
         }
         self.phase = Phase::Ready;
-        self.statements.drop_latest_if_large();
+        self.statements.review_latest(&self.environment.share);
         self.report_ready();
         self.send_notifications(client);
         client.send(Response::Ready(self.status));

@@ -106,8 +106,6 @@ impl Session {
                 value.map_err(|error| error.with_context(format!("parameter ${}", index + 1)))?,
             );
         }
-        // The portal may now be the only holder of the tree and the plan.
-        self.statements.drop_latest_if_large();
         let source_bytes = statement.source.as_ref().map_or(0, |source| source.derived_bytes());
         let bytes = source_bytes + row_size(&parameters);
         let state = State::Bound { statement, parameters };

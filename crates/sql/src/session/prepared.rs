@@ -138,7 +138,7 @@ impl Session {
     /// A prepared FETCH or EXECUTE follows the object that has its name now.
     pub(super) fn current_statement(&self, name: &str) -> Result<Loaded> {
         let mut prepared = Arc::clone(self.statements.get(name)?);
-        let source = self.statements.source(&prepared, &self.environment)?;
+        let source = self.statements.source(name, &self.environment)?;
         let statement = source.as_ref().map(|source| &source.statement);
         self.admit(statement)?;
         if let Some(Statement::Utility(utility @ (Utility::Fetch(_) | Utility::Execute { .. }))) =
@@ -161,7 +161,7 @@ impl Session {
     /// Evaluates the arguments of EXECUTE.
     pub(super) async fn call(&mut self, name: &str, arguments: &[Expr]) -> Result<Call> {
         let prepared = Arc::clone(self.statements.get(name)?);
-        let source = self.statements.source(&prepared, &self.environment)?;
+        let source = self.statements.source(name, &self.environment)?;
         let source = source.filter(|it| matches!(it.statement, Statement::Query(_)));
         let source =
             source.ok_or_else(|| SqlError::unsupported("EXECUTE of this kind of statement"))?;

@@ -16,8 +16,6 @@ use crate::environment::Environment;
 
 /// About the memory of a statement apart from its texts: its entry, and the heads of its allocations.
 const ENTRY_BYTES: usize = 256;
-/// A session keeps the tree and plan of its latest statement up to this size, also while it rests.
-const LATEST_BYTES_MAX: usize = 64 << 10;
 
 /// A statement with the types that its client relies on.
 #[derive(Default)]
@@ -96,21 +94,25 @@ impl PreparedStatements {
         self.latest = Some(Latest { source: Arc::clone(source), memory });
     }
 
-    /// Call it when the latest statement has been used, or the session may rest.
-    pub(super) fn drop_latest_if_large(&mut self) {
+    /// Drops the latest statement's tree and plan unless the node can spare their memory. Call it
+    /// before the session rests.
+    pub(super) fn review_latest(&mut self, share: &Share) {
         self.latest.take_if(|Latest { source, memory }| {
             // A new plan can be larger than the one that was charged.
-            memory.bytes().max(source.derived_bytes()) > LATEST_BYTES_MAX
+            memory.record(source.derived_bytes(), share);
+            !share.admits(0, Need::Comfort)
         });
     }
 
     /// The tree and plan of a statement, unless it is empty.
     pub(super) fn source(
         &self,
-        prepared: &Prepared,
+        name: &str,
         environment: &Environment,
     ) -> Result<Option<Arc<Source>>> {
-        let Prepared { text: Some(text), declared, .. } = prepared else { return Ok(None) };
+        let Prepared { text: Some(text), declared, .. } = &**self.get(name)? else {
+            return Ok(None);
+        };
         if let Some(Latest { source, .. }) = &self.latest
             && Arc::ptr_eq(&source.text, text)
         {
@@ -124,7 +126,10 @@ impl PreparedStatements {
         let (parsed, tree_bytes) = service.measure(|| service.parse(text));
         let statement = parsed?.pop().expect("the text was a statement before").statement;
         let source = Source::new(Arc::clone(text), statement, declared.clone(), tree_bytes);
-        service.cache.keep(key, &source);
+        // The unnamed statement may never return, and must not displace those that do.
+        if !name.is_empty() {
+            service.cache.keep(key, &source);
+        }
         Ok(Some(source))
     }
 }
