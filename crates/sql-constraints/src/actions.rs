@@ -95,7 +95,7 @@ impl Enforcer<'_> {
             for child in &found {
                 if self.transaction.is_after_snapshot(child.handle())?
                     || !self
-                        .lock_children(&children, slice::from_ref(child), locking)
+                        .lock_children(&children, &mut slice::from_ref(child), locking)
                         .await?
                         .is_empty()
                 {
@@ -109,10 +109,14 @@ impl Enforcer<'_> {
     async fn delete_children(&mut self, link: &Link, moves: &Moves) -> Result<()> {
         let mut children = self.open_children(link, moves)?;
         while let Some(found) = self.next_children(&mut children).await? {
-            let locked =
-                self.lock_children(&children, &found, Locking::Write(RowLock::Update)).await?;
-            let rows = Vec::from_iter(locked.into_iter().map(|child| child.row));
-            self.transaction.delete(&link.child, &rows).await?;
+            let mut rest = &found[..];
+            while !rest.is_empty() {
+                let locked = self
+                    .lock_children(&children, &mut rest, Locking::Write(RowLock::Update))
+                    .await?;
+                let rows = Vec::from_iter(locked.into_iter().map(|child| child.row));
+                self.transaction.delete(&link.child, &rows).await?;
+            }
         }
         Ok(())
     }
@@ -127,16 +131,23 @@ impl Enforcer<'_> {
         let update = Update::new(self.transaction.catalog(), link, kind, action)?;
         let mut children = self.open_children(link, moves)?;
         while let Some(found) = self.next_children(&mut children).await? {
-            let mut changes = Vec::with_capacity(found.len());
-            for child in
-                self.lock_children(&children, &found, Locking::Write(RowLock::NoKeyUpdate)).await?
-            {
-                // The child's owner wrote its defaults and checks, and must not gain the caller's rights.
-                let new =
-                    self.as_role(link.child.owner).enforcer.updated(link, &update, &child).await?;
-                changes.push(RowChange { new, old: child.row });
+            let mut rest = &found[..];
+            while !rest.is_empty() {
+                let mut changes = Vec::new();
+                for child in self
+                    .lock_children(&children, &mut rest, Locking::Write(RowLock::NoKeyUpdate))
+                    .await?
+                {
+                    // The child's owner wrote its defaults and checks, and must not gain the caller's rights.
+                    let new = self
+                        .as_role(link.child.owner)
+                        .enforcer
+                        .updated(link, &update, &child)
+                        .await?;
+                    changes.push(RowChange { new, old: child.row });
+                }
+                self.transaction.update(&link.child, &changes).await?;
             }
-            self.transaction.update(&link.child, &changes).await?;
         }
         Ok(())
     }

@@ -97,15 +97,16 @@ impl Enforcer<'_> {
         Ok(Some(rows.into_iter().filter_map(|row| self.as_child(children, row)).collect()))
     }
 
-    /// Returns the whole rows that are still children after the wait.
+    /// Takes one batch from `found`, and returns the whole rows that are still children after the wait.
     pub(crate) async fn lock_children<'a>(
         &mut self,
         children: &Children<'a>,
-        found: &[Child<'a>],
+        found: &mut &[Child<'a>],
         locking: Locking,
     ) -> Result<Vec<Child<'a>>> {
         let handles = Vec::from_iter(found.iter().map(|child| child.handle().clone()));
         let locked = self.transaction.lock(&children.link.child, &handles, locking).await?;
+        *found = &found[locked.len()..];
         let remaining = locked.into_iter().filter_map(|locked| match locked {
             Locked::Row { row, .. } => self.as_child(children, row),
             Locked::Gone | Locked::Skipped | Locked::ChangedByStatement => None,

@@ -48,8 +48,9 @@ pub trait Storage: Send {
         locking: Locking,
     ) -> Pending<'a, Option<Row>>;
 
-    /// Locks scanned rows, and follows those whose primary key has changed. Returns one result for
-    /// each handle. A repeated handle has the same result; the caller must change its row once.
+    /// Locks scanned rows, and follows those whose primary key has changed. Returns the results for
+    /// the first handles, at least one, until their rows fill a batch. The caller must then ask for the
+    /// rest. A repeated handle has the same result; the caller must change its row once.
     fn lock<'a>(
         &'a mut self,
         table: &'a Arc<Table>,

@@ -276,3 +276,42 @@ async fn run_extended(session: &mut Connection, portal: &str, sql: &str) -> Stri
     session.flush().await.unwrap();
     code(session.answer().await)
 }
+
+/// A lock returns the whole row, however few columns the statement reads.
+#[tokio::test]
+async fn wide_rows_are_locked_a_few_at_a_time() {
+    let cluster = start(1, &["--memory=128MiB"]).await;
+    let session = &mut cluster.connect(0).await;
+    let tables = "CREATE TABLE parent (id int PRIMARY KEY); INSERT INTO parent VALUES (1); \
+        CREATE TABLE wide (id int PRIMARY KEY, n int, body text, \
+            parent int REFERENCES parent ON UPDATE CASCADE ON DELETE CASCADE); \
+        INSERT INTO wide SELECT g, -g, repeat('x', 1000000), 1 FROM generate_series(1, 48) g";
+    rows(session, tables).await;
+    for order in ["id", "n", "id * 7 % 48"] {
+        let select = format!("SELECT id FROM wide ORDER BY {order}");
+        let expected = rows(session, &select).await;
+        for wait in ["", "SKIP LOCKED"] {
+            assert_eq!(rows(session, &format!("{select} FOR UPDATE {wait}")).await, expected);
+        }
+    }
+    let twice = "generate_series(1, 96) g";
+    let update =
+        format!("UPDATE wide SET n = n + 1 FROM {twice} WHERE id = 1 + g % 48 RETURNING 1");
+    assert_eq!(rows(session, &update).await.len(), 48);
+    let merge = "MERGE INTO wide USING generate_series(1, 50) g ON id = g \
+        WHEN MATCHED THEN UPDATE SET n = n + id WHEN NOT MATCHED THEN INSERT VALUES (g, 1, '', 1)";
+    rows(session, merge).await;
+    rows(session, "UPDATE parent SET id = 2").await;
+    assert_eq!(rows(session, "SELECT sum(n), sum(parent) FROM wide").await, ["50|100"]);
+    let children = "CREATE TABLE child (id int REFERENCES wide ON DELETE CASCADE); \
+        INSERT INTO child SELECT generate_series(1, 50)";
+    rows(session, children).await;
+    assert_eq!(
+        code(session.query("INSERT INTO child SELECT generate_series(1, 51)").await),
+        "23503"
+    );
+    rows(session, "CREATE INDEX CONCURRENTLY ON wide (n)").await;
+    assert_eq!(rows(session, "SELECT count(*) FROM wide WHERE n = 1").await, ["50"]);
+    rows(session, "DELETE FROM parent").await;
+    assert_eq!(rows(session, "SELECT count(*) FROM wide").await, ["0"]);
+}

@@ -45,6 +45,14 @@ impl BusyKeys {
     }
 }
 
+/// How many of its keys a call locks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Extent {
+    All,
+    /// The first ones, until their rows fill a page.
+    Page,
+}
+
 impl Transaction {
     /// Locks keys in order, and waits for each. A row in the way of [`Purpose::Insert`] is a result,
     /// not an error. Returns one result for each key.
@@ -57,17 +65,30 @@ impl Transaction {
         mode: LockMode,
         purpose: Purpose,
     ) -> Result<Vec<Granted>, Error> {
-        Ok(self.lock_each(keys, mode, purpose, None, None).await?.into_iter().flatten().collect())
+        let grants = self.lock_each(keys, mode, purpose, Extent::All, None, None).await?;
+        Ok(grants.into_iter().flatten().collect())
     }
 
-    /// Like `lock_all` for [`Purpose::Read`], but returns `None` for a key instead of waiting. A key
+    /// Like `lock_all`, but stops once the rows fill a page. Returns the results for the keys so far,
+    /// at least for the first.
+    pub async fn lock_page(
+        &mut self,
+        keys: &[Bytes],
+        mode: LockMode,
+        purpose: Purpose,
+    ) -> Result<Vec<Granted>, Error> {
+        let grants = self.lock_each(keys, mode, purpose, Extent::Page, None, None).await?;
+        Ok(grants.into_iter().flatten().collect())
+    }
+
+    /// Like `lock_page` for [`Purpose::Read`], but returns `None` for a key instead of waiting. A key
     /// that is known to be busy needs no request.
     pub async fn lock_free(
         &mut self,
         keys: &[Bytes],
         busy: &mut BusyKeys,
     ) -> Result<Vec<Option<Granted>>, Error> {
-        self.lock_each(keys, busy.mode, Purpose::Read, Some(busy), None).await
+        self.lock_each(keys, busy.mode, Purpose::Read, Extent::Page, Some(busy), None).await
     }
 
     /// Lets the first key's leader choose and lock up to `count` of the keys, and returns those. It passes
@@ -80,7 +101,8 @@ impl Transaction {
     ) -> Result<Vec<Bytes>, Error> {
         let quota = Some(Quota { keys: count, snapshot: self.snapshot().await? });
         busy.keys.clear();
-        let grants = self.lock_each(keys, busy.mode, Purpose::Read, Some(busy), quota).await?;
+        let grants =
+            self.lock_each(keys, busy.mode, Purpose::Read, Extent::All, Some(busy), quota).await?;
         Ok(keys
             .iter()
             .zip(grants)
@@ -93,6 +115,7 @@ impl Transaction {
         keys: &[Bytes],
         mode: LockMode,
         purpose: Purpose,
+        extent: Extent,
         busy: Option<&mut BusyKeys>,
         quota: Option<Quota>,
     ) -> Result<Vec<Option<Granted>>, Error> {
@@ -112,12 +135,17 @@ impl Transaction {
         );
         let wants = Vec::from_iter(unknown.iter().map(|place| self.want(&keys[*place], mode)));
         let mut pending = PendingLocks { transaction: self, first, wants: &wants };
-        let mut grants = pending.transaction.request_all(&wants, purpose, busy, quota).await?;
+        let mut grants =
+            pending.transaction.request_all(&wants, purpose, extent, busy, quota).await?;
+        let (answered, beyond) = wants.split_at(grants.len());
         if mode == LockMode::KeyShare && purpose != Purpose::Reference {
-            Box::pin(pending.transaction.read_again(&wants, &mut grants)).await?;
+            Box::pin(pending.transaction.read_again(answered, &mut grants)).await?;
         }
-        pending.wants = &[];
+        // The leader has also granted the keys beyond the page. They must not stay locked unnoticed.
+        let mut new = beyond.iter().map(|want| want.ticket.sequence).filter(|it| *it >= first);
+        (pending.first, pending.wants) = new.next().map_or((first, &[][..]), |next| (next, beyond));
         drop(pending);
+        results.truncate(unknown.get(grants.len()).copied().unwrap_or(keys.len()));
 
         let mut skipped = Vec::new();
         for ((place, Want { key, ticket }), grant) in unknown.into_iter().zip(wants).zip(grants) {
@@ -209,6 +237,7 @@ impl Transaction {
         &mut self,
         wants: &[Want],
         purpose: Purpose,
+        extent: Extent,
         mut known: Option<&mut BusyKeys>,
         quota: Option<Quota>,
     ) -> Result<Vec<Option<Grant>>, Error> {
@@ -218,7 +247,9 @@ impl Transaction {
         let wait_ms = if known.is_some() { Some(0) } else { self.lock_timeout_ms };
         let mut call = Call::locking(&node, self.id, wait_ms);
         let mut grants = Vec::with_capacity(wants.len());
-        while let rest @ [first, ..] = &wants[grants.len()..] {
+        while let rest @ [first, ..] = &wants[grants.len()..]
+            && (extent == Extent::All || row_bytes(&grants) < node.config.page_bytes_max)
+        {
             let route = call.route(&first.key).await?;
             let slice = &rest[..node.slice_len(rest, &route)];
             let request = LockAllRequest { wants: slice.to_vec(), terms: terms.clone() };
@@ -264,7 +295,11 @@ impl Transaction {
     }
 }
 
-/// Withdraws the new tickets of a call that has failed, or whose future was dropped.
+fn row_bytes(grants: &[Option<Grant>]) -> usize {
+    grants.iter().filter_map(|grant| Some(grant.as_ref()?.row.as_ref()?.value.len())).sum()
+}
+
+/// Withdraws the new tickets that a call does not keep, also if it fails or its future is dropped.
 struct PendingLocks<'a> {
     transaction: &'a mut Transaction,
     first: Sequence,

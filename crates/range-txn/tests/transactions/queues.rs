@@ -145,6 +145,22 @@ fn one_request_finds_all_busy_keys() {
 }
 
 #[test]
+fn a_full_page_leaves_the_further_keys_free() {
+    run_with(&Config { page_bytes_max: 2, ..Config::default() }, async |cluster| {
+        cluster.write("a=1 b=1 c=1 d=1").await;
+        let (keys, mut holder) = (["a", "b", "c", "d"].map(Bytes::from), cluster.begin(1));
+        let page = holder.lock_page(&keys, Update, Purpose::Read).await;
+        assert_eq!(text(page.map(|page| page.into_iter().filter_map(|it| it.row))), "a=1 b=1");
+        cluster.write("c=2 d=2").await;
+        let (mut worker, mut busy) = (cluster.begin(4), BusyKeys::new(Span::all(), Update));
+        assert_eq!(take(&mut worker, &mut busy, "a b").await, "");
+        let page = holder.lock_page(&keys[2..], Update, Purpose::Read).await;
+        assert_eq!(text(page.map(|page| page.into_iter().filter_map(|it| it.row))), "c=2 d=2");
+        holder.commit().await.unwrap();
+    });
+}
+
+#[test]
 fn a_reference_holds_a_row_whose_commit_is_not_resolved() {
     run(async |cluster| {
         let _resolution = cluster.hold("4>3 Resolve");

@@ -80,12 +80,16 @@ impl Context<'_> {
         let transaction = &mut *self.transaction;
         let mut cursor = transaction.scan(Scan { with_handles: true, ..Scan::all(table, &[]) })?;
         while let Some(rows) = transaction.next(&mut cursor).await? {
-            let handles = Vec::from_iter(rows.into_iter().filter_map(|mut row| row.pop()));
-            let locked = transaction.lock(table, &handles, Locking::Write(RowLock::Update)).await?;
-            let rows = locked
-                .into_iter()
-                .filter_map(|it| if let Locked::Row { row, .. } = it { Some(row) } else { None });
-            transaction.delete(table, &Vec::from_iter(rows)).await?;
+            let mut handles = Vec::from_iter(rows.into_iter().filter_map(|mut row| row.pop()));
+            while !handles.is_empty() {
+                let locked =
+                    transaction.lock(table, &handles, Locking::Write(RowLock::Update)).await?;
+                handles.drain(..locked.len());
+                let rows = locked.into_iter().filter_map(|it| {
+                    if let Locked::Row { row, .. } = it { Some(row) } else { None }
+                });
+                transaction.delete(table, &Vec::from_iter(rows)).await?;
+            }
         }
         transaction.end_statement().await
     }

@@ -5,7 +5,7 @@ use std::slice;
 
 use quorate_sql_plan::expr::Var;
 use quorate_sql_plan::tree::{Lock, Node, Recheck};
-use quorate_sql_resources::row_size;
+use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::{Locked, Locking, Row};
 use quorate_sql_types::{Result, Value};
 
@@ -17,6 +17,8 @@ use crate::run::Run;
 pub(super) struct Locker {
     batch: Batch,
     candidates: VecDeque<Candidate>,
+    /// The memory of their versions.
+    memory: Reservation,
     overwritten: Vec<Var>,
     /// The handles of this batch that were yielded for a change. A join can find a row twice.
     taken: BTreeSet<Value>,
@@ -55,7 +57,10 @@ impl Locker {
         if self.overwritten.is_empty() {
             self.overwritten = overwritten(lock, input);
         }
-        if !self.batch.fill(input, &self.overwritten, demand, run).await? {
+        self.memory = Reservation::default();
+        if self.batch.rows.is_empty()
+            && !self.batch.fill(input, &self.overwritten, demand, run).await?
+        {
             return Ok(false);
         }
         self.taken.clear();
@@ -75,6 +80,10 @@ impl Locker {
             );
             let mut results =
                 run.storage.lock(&target.table, &handles, target.locking).await?.into_iter();
+            // Wide rows are locked a few at a time. The others wait in the batch, in their order.
+            for candidate in self.candidates.drain(results.len()..).rev() {
+                self.batch.rows.push_front(candidate.input);
+            }
             let mut bytes = 0;
             self.candidates.retain_mut(|candidate| {
                 let Some(Locked::Row { row, has_changed }) = results.next() else { return false };
@@ -83,7 +92,7 @@ impl Locker {
                 candidate.versions.push(row);
                 true
             });
-            self.batch.memory.grow(bytes, run.host.share())?;
+            self.memory.grow(bytes, run.host.share())?;
         }
         Ok(true)
     }

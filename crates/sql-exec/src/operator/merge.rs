@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::mem::discriminant;
 
 use quorate_sql_plan::tree::{Action, Merge, MergeArm, Node};
-use quorate_sql_resources::row_size;
+use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::{Locked, Locking, RowLock};
 use quorate_sql_types::{Result, SqlError, SqlState, Value};
 
@@ -51,26 +51,30 @@ impl<'a> Writer<'a> {
                 handles.extend(needs_lock(action).then_some(handle));
                 actions.push(action);
             }
-            let locks = run
-                .storage
-                .lock(&self.change.table, &handles, Locking::Write(lock_mode(merge)))
-                .await?;
-            let sizes = locks
-                .iter()
-                .map(|it| if let Locked::Row { row, .. } = it { row_size(row) } else { 0 });
-            batch.memory.grow(sizes.sum(), run.host.share())?;
-            let (mut locks, mut changed) = (locks.into_iter(), BTreeSet::new());
-            for action in actions {
-                batch.advance(input, run);
-                match needs_lock(action).then(|| locks.next()).flatten() {
-                    Some(locked) => {
-                        self.merge_locked(merge, action, locked, &mut changed, run).await?;
+            let (mut actions, mut handles) = (actions.into_iter().peekable(), &handles[..]);
+            // Wide rows are locked a few at a time.
+            while actions.peek().is_some() {
+                let locking = Locking::Write(lock_mode(merge));
+                let locks = run.storage.lock(&self.change.table, handles, locking).await?;
+                handles = &handles[locks.len()..];
+                let sizes = locks
+                    .iter()
+                    .map(|it| if let Locked::Row { row, .. } = it { row_size(row) } else { 0 });
+                let mut memory = Reservation::default();
+                memory.grow(sizes.sum(), run.host.share())?;
+                let (mut locks, mut changed) = (locks.into_iter(), BTreeSet::new());
+                while let Some(action) = actions.next_if(|it| !needs_lock(*it) || locks.len() > 0) {
+                    batch.advance(input, run);
+                    match needs_lock(action).then(|| locks.next()).flatten() {
+                        Some(locked) => {
+                            self.merge_locked(merge, action, locked, &mut changed, run).await?;
+                        }
+                        None => self.perform(action, run).await?,
                     }
-                    None => self.perform(action, run).await?,
                 }
+                // The storage must know these rows as changed, in case later handles repeat them.
+                self.flush(run).await?;
             }
-            // The storage must know these rows as changed, in case the next batch has them again.
-            self.flush(run).await?;
         }
         Ok(())
     }

@@ -72,11 +72,11 @@ impl SqlTransaction {
             let keys = page.iter().map(|row| Ok(Handle::of_row(table, row)?.key));
             let mut keys = &keys.collect::<Result<Vec<_>>>()?[..];
             while !keys.is_empty() {
-                let (batch, rest) = keys.split_at(batch_rows.min(keys.len()));
+                let batch = &keys[..batch_rows.min(keys.len())];
                 match Box::pin(self.step().fill_batch(&indexer, batch)).await {
-                    Ok(()) => {
+                    Ok(count) => {
                         (keys, batch_rows, failures) =
-                            (rest, BATCH_ROWS_MAX.min(2 * batch_rows), 0);
+                            (&keys[count..], BATCH_ROWS_MAX.min(2 * batch_rows), 0);
                     }
                     Err(Fault::Range(Error::LockNotAvailable(_) | Error::Deadlock(_))) => {
                         // The holder may be waiting for this transaction's table lock. Only a wait
@@ -95,10 +95,12 @@ impl SqlTransaction {
         Ok(())
     }
 
-    /// The locks keep each row as it is until its entries have committed.
-    async fn fill_batch(mut self, indexer: &Indexer<'_>, keys: &[Bytes]) -> Attempt {
+    /// The locks keep each row as it is until its entries have committed. Returns how many of the
+    /// first keys it has served.
+    async fn fill_batch(mut self, indexer: &Indexer<'_>, keys: &[Bytes]) -> Attempt<usize> {
         self.set_lock_timeout_ms(Some(if keys.len() == 1 { ROW_WAIT_MS } else { BATCH_WAIT_MS }));
-        let grants = self.inner.lock_all(keys, LockMode::Share, Purpose::Modify).await?;
+        let grants = self.inner.lock_page(keys, LockMode::Share, Purpose::Modify).await?;
+        let count = grants.len();
         self.set_lock_timeout_ms(Some(BATCH_WAIT_MS));
         let projection = Projection::of_rows(indexer.table, indexer.inputs());
         let (mut edits, mut row) =
@@ -108,6 +110,6 @@ impl SqlTransaction {
             edits.index(header.id, &row, &stored.key)?;
         }
         self.write_checked(edits).await?;
-        self.inner.commit().await.map(drop).map_err(Fault::of_side_commit)
+        self.inner.commit().await.map(|_| count).map_err(Fault::of_side_commit)
     }
 }

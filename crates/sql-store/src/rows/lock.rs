@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::{Either, select};
 use quorate_range_txn::{self as txn, Filter, Granted, Isolation, LockMode, Purpose};
+use quorate_sql_resources::BATCH_BYTES_MAX;
 use quorate_sql_schema::{Conflict, Index, Locked, Locking, Row, RowLock, Table, Wait};
 use quorate_sql_types::{Result, Value};
 
@@ -81,6 +82,14 @@ struct Sought {
     /// Its place among the results.
     place: usize,
     handle: Handle,
+}
+
+/// The results for some handles. Wide rows fill a batch before each handle has one.
+struct Results {
+    by_place: Vec<Option<Locked>>,
+    /// The stored size of their rows.
+    bytes: usize,
+    is_full: bool,
 }
 
 fn with_handle(whole: &Projection, stored: &txn::Row) -> Result<Row> {
@@ -169,10 +178,28 @@ impl SqlTransaction {
     pub(super) async fn lock_rows(
         &mut self,
         table: &Table,
-        handles: &[Value],
+        mut handles: &[Value],
         locking: Locking,
     ) -> Attempt<Vec<Locked>> {
-        let mut results = vec![Locked::Gone; handles.len()];
+        loop {
+            let results = self.lock_batch(table, handles, locking).await?;
+            let count = results.iter().flatten().count();
+            if results[..count].iter().all(Option::is_some) {
+                return Ok(results.into_iter().flatten().collect());
+            }
+            // The batch was filled in the order of the keys. About as many of the first handles fit.
+            handles = &handles[..count];
+        }
+    }
+
+    /// Returns the results by place. At least one handle gets its result.
+    async fn lock_batch(
+        &mut self,
+        table: &Table,
+        handles: &[Value],
+        locking: Locking,
+    ) -> Attempt<Vec<Option<Locked>>> {
+        let mut results = Results { by_place: vec![None; handles.len()], bytes: 0, is_full: false };
         let mut sought = Vec::with_capacity(handles.len());
         for (place, handle) in handles.iter().enumerate() {
             sought.push(Sought { place, handle: Handle::of_value(handle)? });
@@ -183,7 +210,11 @@ impl SqlTransaction {
             let mut vanished = Vec::new();
             for batch in sought.chunk_by(|one, next| may_sort || one.handle.key <= next.handle.key)
             {
-                vanished.extend(self.lock_in_place(table, batch, locking, &mut results).await?);
+                if results.is_full {
+                    batch.iter().for_each(|row| results.by_place[row.place] = None);
+                } else {
+                    vanished.extend(self.lock_in_place(table, batch, locking, &mut results).await?);
+                }
             }
             // Such a row was deleted, unless a forward names its new primary key.
             let forwards =
@@ -198,8 +229,10 @@ impl SqlTransaction {
                 }
             }
             if sought.is_empty() {
-                return Ok(results);
+                return Ok(results.by_place);
             }
+            // Rows that have moved get a new chance, so that the call has at least one result.
+            results.is_full = false;
         }
         Err(txn::Conflict::Write(sought.swap_remove(0).handle.key).into())
     }
@@ -210,27 +243,34 @@ impl SqlTransaction {
         table: &Table,
         sought: &[Sought],
         locking: Locking,
-        results: &mut [Locked],
+        results: &mut Results,
     ) -> Attempt<Vec<Sought>> {
         let wanted = ascending(sought.iter().map(|row| row.handle.key.clone()));
         let mut grants = self.lock_keys(table, &wanted, Terms::of(locking)).await?;
         let (whole, mut vanished) = (Projection::whole(table), Vec::new());
         for row in sought {
             let Handle { header, read_at, key } = &row.handle;
-            let Some(granted) = &mut grants[place_of(key, &wanted)] else {
-                results[row.place] = Locked::Skipped;
-                continue;
+            let result = &mut results.by_place[row.place];
+            let granted = match grants.get_mut(place_of(key, &wanted)) {
+                Some(Some(granted)) => granted,
+                skipped => {
+                    *result = skipped.map(|_| Locked::Skipped);
+                    continue;
+                }
             };
             match &granted.row {
                 Some(stored) if Header::of(&stored.value)?.id == header.id => {
                     granted.is_new = false;
                     self.locked_rows.remember(stored, locking);
-                    results[row.place] = match granted.is_from_statement {
-                        true => Locked::ChangedByStatement,
-                        false => Locked::Row {
-                            row: with_handle(&whole, stored)?,
-                            has_changed: stored.version > Some(*read_at),
-                        },
+                    *result = match granted.is_from_statement {
+                        true => Some(Locked::ChangedByStatement),
+                        // A join can repeat a handle, and each result has its own copy of the row.
+                        false if results.bytes >= BATCH_BYTES_MAX => None,
+                        false => {
+                            results.bytes += stored.value.len();
+                            let has_changed = stored.version > Some(*read_at);
+                            Some(Locked::Row { row: with_handle(&whole, stored)?, has_changed })
+                        }
                     };
                 }
                 // A deposed leader has returned a predecessor of the row.
@@ -239,19 +279,21 @@ impl SqlTransaction {
                 }
                 _ => {
                     if granted.is_from_statement {
-                        results[row.place] = Locked::ChangedByStatement;
+                        *result = Some(Locked::ChangedByStatement);
                     }
+                    result.get_or_insert(Locked::Gone);
                     vanished.push(row.clone());
                 }
             }
         }
+        results.is_full = grants.len() < wanted.len() || results.bytes >= BATCH_BYTES_MAX;
         let is_needless = |granted: &Option<Granted>| granted.as_ref().is_some_and(|it| it.is_new);
         let needless = wanted.into_iter().zip(&grants).filter(|(_, granted)| is_needless(granted));
         self.inner.unlock(needless.map(|(key, _)| key).collect());
         Ok(vanished)
     }
 
-    /// `None` stands for a skipped key.
+    /// Stops at a full page. `None` stands for a skipped key.
     async fn lock_keys(
         &mut self,
         table: &Table,
@@ -260,7 +302,7 @@ impl SqlTransaction {
     ) -> Attempt<Vec<Option<Granted>>> {
         self.contest.keep(wanted);
         if terms.wait == Wait::Block {
-            let grants = self.inner.lock_all(wanted, terms.mode, terms.purpose).await?;
+            let grants = self.inner.lock_page(wanted, terms.mode, terms.purpose).await?;
             return Ok(grants.into_iter().map(Some).collect());
         }
         Box::pin(self.lock_without_wait(table, wanted, terms.mode, terms.wait)).await

@@ -7,7 +7,7 @@ use quorate_range_txn::{Conflict, Error, Isolation, KEY_BYTES_MAX, LockMode, Pur
 use quorate_sql_schema::{Index, KeySpan, Row, Scan, Storage, Table};
 use quorate_sql_types::{Result, Value};
 
-use super::lock::{ATTEMPTS_MAX, ascending, place_of, row_key};
+use super::lock::{ATTEMPTS_MAX, ascending, row_key};
 use crate::SqlTransaction;
 use crate::errors::{Attempt, Fault, not_serializable};
 use crate::format::keys;
@@ -96,19 +96,24 @@ impl SqlTransaction {
         found: &mut [bool],
     ) -> Attempt {
         let wanted = ascending(sought.iter().map(|it| it.row.clone()));
-        let mut grants =
-            self.inner.lock_all(&wanted, LockMode::KeyShare, Purpose::Reference).await?;
         let (projection, mut row) = (Projection::of_rows(table, index.positions()), Row::new());
-        for parent in sought {
-            let granted = &mut grants[place_of(&parent.row, &wanted)];
-            let Some(stored) = &granted.row else { continue };
-            projection.read(&stored.value, &mut row)?;
-            if keys::of_values(index, keys::values(index, &row)) == parent.entry {
-                (found[parent.place], granted.is_new) = (true, false);
+        let mut rest = &wanted[..];
+        while !rest.is_empty() {
+            let mut grants =
+                self.inner.lock_page(rest, LockMode::KeyShare, Purpose::Reference).await?;
+            let locked;
+            (locked, rest) = rest.split_at(grants.len());
+            for parent in sought {
+                let Ok(place) = locked.binary_search(&parent.row) else { continue };
+                let Some(stored) = &grants[place].row else { continue };
+                projection.read(&stored.value, &mut row)?;
+                if keys::of_values(index, keys::values(index, &row)) == parent.entry {
+                    (found[parent.place], grants[place].is_new) = (true, false);
+                }
             }
+            let needless = locked.iter().zip(grants).filter(|(_, granted)| granted.is_new);
+            self.inner.unlock(needless.map(|(key, _)| key.clone()).collect());
         }
-        let needless = wanted.into_iter().zip(grants).filter(|(_, granted)| granted.is_new);
-        self.inner.unlock(needless.map(|(key, _)| key).collect());
         Ok(())
     }
 

@@ -54,7 +54,7 @@ impl SqlTransaction {
         self.inner.unlock(std::mem::take(&mut self.contest).reserved);
     }
 
-    /// `None` stands for a skipped key.
+    /// Stops at a full page. `None` stands for a skipped key.
     pub(super) async fn lock_without_wait(
         &mut self,
         table: &Table,

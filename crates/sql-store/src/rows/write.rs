@@ -127,10 +127,13 @@ impl SqlTransaction {
         let mut owners = BTreeMap::new();
         for (keys, purpose) in [(usual, Purpose::Insert), (newest, Purpose::Newest)] {
             let keys = ascending(keys.into_iter());
-            let grants = self.inner.lock_all(&keys, mode, purpose).await?;
-            for (key, granted) in keys.into_iter().zip(grants) {
-                let header = granted.row.map(|row| Header::of(&row.value)).transpose()?;
-                owners.insert(key, header.map(|it| it.id));
+            let mut keys = keys.into_iter();
+            while keys.len() > 0 {
+                let grants = self.inner.lock_page(keys.as_slice(), mode, purpose).await?;
+                for (granted, key) in grants.into_iter().zip(&mut keys) {
+                    let header = granted.row.map(|row| Header::of(&row.value)).transpose()?;
+                    owners.insert(key, header.map(|it| it.id));
+                }
             }
         }
         Ok(owners)
