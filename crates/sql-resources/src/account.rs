@@ -130,10 +130,11 @@ impl Share {
 
     pub(crate) fn out_of_memory(&self, bytes: usize) -> SqlError {
         let (own, all) = (self.bytes(), self.0.totals.memory.held());
+        let most = self.0.totals.memory.holding_max();
         SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
             .with_detail(format!(
                 "Failed on a request of {bytes} bytes. This session holds {own} bytes, and all \
-                 sessions of the node hold {all}."
+                 sessions of the node hold {all}. One session can hold at most {most}."
             ))
             .with_hint(
                 "Close cursors and prepared statements, use smaller values or batches, or raise \

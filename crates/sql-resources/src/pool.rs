@@ -61,6 +61,11 @@ impl Pool {
         loan == 0 || lent.saturating_add(loan / OWN_LOAN_DIVISOR) <= self.common / 4 * need as usize
     }
 
+    /// What one holder gets while no other has a loan.
+    pub(crate) fn holding_max(&self) -> usize {
+        self.guaranteed + self.common / (OWN_LOAN_DIVISOR + 1) * OWN_LOAN_DIVISOR
+    }
+
     pub(crate) fn take(&self, holding: &Holding, amount: usize) {
         let before = holding.0.fetch_add(amount, Relaxed);
         self.held.fetch_add(amount, Relaxed);
