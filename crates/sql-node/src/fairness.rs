@@ -170,7 +170,7 @@ impl<F: Future + Unpin> Driver<F> {
             // The work has yielded. That has also scheduled the task, which then joins the queue.
             self.queued.get_or_insert_with(|| self.slots.acquire().boxed());
         } else {
-            // A slot that was granted to a sleeping session would serve nobody.
+            // A slot that was granted to a sleeping session would stay unused.
             self.queued = None;
         }
         polled

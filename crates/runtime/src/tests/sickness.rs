@@ -164,9 +164,10 @@ async fn a_stall_of_all_state_machines_causes_at_most_one_transfer() {
         tokio::spawn(async move { member.read_local(move |_| delay.wait()).await });
     }
     let until = Instant::now() + Duration::from_secs(8);
+    let mut attempts = tokio::time::interval(RETRY);
     while Instant::now() < until {
+        attempts.tick().await;
         let _ = tokio::time::timeout(RETRY, trio.handle(2).propose(vec![1])).await;
-        tokio::time::sleep(RETRY).await;
     }
     assert_eq!(trio.handle(1).role().term.0, term.0 + 1);
 }

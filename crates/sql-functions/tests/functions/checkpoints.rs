@@ -96,7 +96,7 @@ fn large_values() -> BTreeMap<Type, Vec<Value>> {
         format!("[{}]", vec![nines.as_str(); BYTES / nines.len()].join(",")),
     ];
     let paths = ["$.**.keyvalue()", "$[*] * 2 == $[*]", "$[*].abs()", "$.** like_regex \"(.*)x\""];
-    let numbers = [nines.clone(), format!("1.{}", "3".repeat(16_000)), "5999.5".into()];
+    let numbers = [nines, format!("1.{}", "3".repeat(16_000)), "5999.5".into()];
     let integers = || vec!["32177".to_owned(), BYTES.to_string(), format!("-{BYTES}")];
     let inputs = [
         (Type::TEXT, Vec::from_iter(texts.chain(documents.clone()))),
@@ -186,7 +186,7 @@ fn describe(arguments: &[Value]) -> String {
 }
 
 #[test]
-#[ignore = "needs an optimised build"]
+#[ignore = "needs an optimised build: cargo xtask ci --only sql-checkpoints"]
 fn every_function_and_cast_reaches_checkpoints_with_large_arguments() {
     let (large, mut faults, mut tested) = (large_values(), BTreeMap::new(), 0);
     let mut measure = |subject: &str, arguments: &[Value], work: &dyn Fn()| {
