@@ -130,10 +130,14 @@ impl Shared {
             }
         };
         loop {
-            let sum = checkpoint
-                .advance(SLICE_BYTES)
-                .map_err(|error| self.order(Order::Fail(error)))
-                .ok()?;
+            let sum = match checkpoint.advance(SLICE_BYTES) {
+                Ok(sum) => sum,
+                Err(error) if error.is_lost_rows() => return None,
+                Err(error) => {
+                    self.order(Order::Fail(error));
+                    return None;
+                }
+            };
             if let Some(checksum) = sum {
                 return Some(Sum { checksum, missed_bytes: checkpoint.missed_bytes() });
             }

@@ -45,7 +45,8 @@ pub struct Status {
     pub replicas: Vec<RangeStatus>,
     /// Of those ranges and the system range, each that lacks a reachable quorum.
     pub without_quorum: Vec<Unavailable>,
-    /// Its ranges that have had no working leader for longer than an election takes.
+    /// Its ranges that have had no working leader for longer than an election takes. A fenced
+    /// replica does not count, since its node must stay ready for the other ranges.
     pub without_leader: Vec<RangeId>,
     /// The figures of its replicas.
     pub host: Stats,
@@ -146,7 +147,8 @@ impl Node {
         let replicas = known.replicas.values().cloned().collect();
         let now = self.shared.runtime.now_ms();
         let unled = known.unled_since.iter().filter(|(_, since)| now >= *since + ELECTION_MS_MAX);
-        let without_leader = unled.map(|(&range, _)| range).collect();
+        let is_intact = |range: &_| known.replicas.get(range).is_none_or(|it| !it.is_fenced);
+        let without_leader = unled.map(|(&range, _)| range).filter(is_intact).collect();
         Status {
             nodes: known.nodes.clone(),
             replicas,

@@ -108,6 +108,11 @@ impl RangeStatus {
         self.is_suspended || self.merge == Some(MergeRole::Frozen)
     }
 
+    /// Whether this replica, on the node `own`, knows of no leader that could serve.
+    pub fn lacks_leader(&self, own: NodeNumber) -> bool {
+        self.leader.is_none_or(|leader| leader == own && self.is_fenced)
+    }
+
     /// Whether a call needs no barrier at this leader, which is on the node `own`. If the caller's
     /// replica was still in the leader's term, and the two are a quorum, the call itself is a round of
     /// heartbeats.
@@ -185,7 +190,8 @@ impl fmt::Display for News {
             }
             Self::Unfenced(range) => write!(
                 f,
-                "range {range}: the damaged replica is the only copy, and serves its remaining rows"
+                "range {range}: the damaged replica is the only copy, and serves its remaining rows. \
+                 Requests for its lost rows fail (docs/sql/failures.md)"
             ),
             Self::LogDamaged(error) => write!(f, "repairing the log from other nodes: {error}"),
             Self::CopyRestored(repair) => repair.fmt(f),

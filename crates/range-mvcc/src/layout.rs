@@ -30,7 +30,7 @@ const FORMAT: u8 = 1;
 #[derive(Serialize, Deserialize)]
 pub struct StoredRows(Head, Version, Vec<Intent>, Batch, StoredRecord);
 
-/// Stored data cannot be read. The node must stop.
+/// Stored data cannot be read. The node must stop, unless a read has only met lost rows.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
     /// The engine failed.
@@ -51,6 +51,11 @@ pub enum StorageError {
 }
 
 impl StorageError {
+    /// Whether the read needs rows that an earlier salvage has given up. Other rows stay readable.
+    pub fn is_lost_rows(&self) -> bool {
+        matches!(self, Self::Engine(EngineError::Lost { .. }))
+    }
+
     /// Whether the stored data is wrong, so that only another replica can restore it.
     pub fn is_damage(&self) -> bool {
         match self {

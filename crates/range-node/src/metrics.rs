@@ -12,7 +12,7 @@ use quorate_net::tls::certificate_expires;
 use quorate_process::metrics::ProcessMetrics;
 use quorate_range_cluster::{Agreement, Node, Status};
 use quorate_range_placement::planner::{self, Health};
-use quorate_range_placement::{Action, FormatLevel, NodeState};
+use quorate_range_placement::{Action, FormatLevel, NodeNumber, NodeState};
 
 use crate::shared::{Shared, State};
 use crate::tasks::unix_ms;
@@ -39,7 +39,7 @@ impl Metrics {
         shared.guest.metrics(&mut page);
         if let Some(node) = state.serving_node() {
             let status = node.status();
-            page.cluster(&status);
+            page.cluster(node.process().node, &status);
             page.placement(node, &status);
             page.plan(node);
             page.levels(node);
@@ -76,7 +76,7 @@ impl MetricsPage {
         self.gauge("memory_budget_bytes", "The value of --memory", flags.memory());
         let help = "Attempts to open the data again after a full disk, damage or a recovery";
         self.counter("reopenings", help, state.reopenings);
-        let help = "1 while the data is damaged and the cluster cannot replace it, else 0";
+        let help = "1 while this node waits to replace all its data after damage, else 0";
         self.gauge("damaged", help, state.file.successor.is_some());
         let help = "Replacements of this directory's damaged data in the last 7 days";
         self.gauge("recent_healings", help, state.file.recent_healings(unix_ms()));
@@ -120,7 +120,7 @@ impl MetricsPage {
         self.gauge("timestamps_ahead_seconds", help, node.timestamps_ahead_ms() / 1000);
     }
 
-    fn cluster(&mut self, status: &Status) {
+    fn cluster(&mut self, own: NodeNumber, status: &Status) {
         let Status { nodes, replicas, without_quorum, traffic, .. } = status;
         self.gauge("nodes", "Nodes in the cluster", nodes.len());
         let silent = nodes.values().filter(|node| node.boot.is_none()).count();
@@ -134,8 +134,9 @@ impl MetricsPage {
         self.gauge("replicas_fenced", "Damaged replicas that wait for a copy", fenced);
         let led = replicas.iter().filter(|replica| replica.serves).count();
         self.gauge("leaders", "Ranges that this node leads", led);
-        let leaderless = replicas.iter().filter(|replica| replica.leader.is_none()).count();
-        self.gauge("ranges_without_leader", "Replicas that know no leader", leaderless);
+        let leaderless = replicas.iter().filter(|it| it.lacks_leader(own)).count();
+        let help = "Replicas that know no leader, or that are damaged and find no other leader";
+        self.gauge("ranges_without_leader", help, leaderless);
         let help = "Ranges of this node whose quorum it cannot reach";
         self.gauge("ranges_without_quorum", help, without_quorum.len());
         self.counter("peer_calls", "Requests to other nodes", traffic.calls);

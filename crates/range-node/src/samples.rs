@@ -13,6 +13,6 @@ fn stored_and_sent_types_match_their_samples() {
     samples.add::<decommission::Progress>();
     samples.add::<doctor::Diagnosis>();
     samples.add::<doctor::Description>();
-    samples.add::<recover::Report>();
+    samples.add::<recover::Cost>();
     samples.check();
 }

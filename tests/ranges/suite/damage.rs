@@ -121,7 +121,10 @@ async fn the_doctor_names_a_range_without_an_intact_copy() {
         .await;
     }
 
-    until_diagnosed(&nodes[0], "has a damaged copy of range").await;
+    until_diagnosed(&nodes[0], "no intact copy of range").await;
+    for node in &nodes {
+        node.until_ready().await;
+    }
     append(&nodes[0], "a").await;
     assert_no_node_was_replaced(&nodes);
 }

@@ -104,10 +104,12 @@ impl FileWorker {
             FileJob::Scrub => self.scrub()?,
             FileJob::ReadRows { to, transfer, export, from, bytes } => {
                 let range = &export.record.descriptor;
-                let rows = read_rows(&export.rows, range.id, &range.span, &from, bytes)?;
-                let last = export.record.applied.last;
-                let message = Message::Transfer(transfer, Transfer::Rows { last, from, rows });
-                self.done.push(FileDone::Send(to, message));
+                let answer = match read_rows(&export.rows, range.id, &range.span, &from, bytes) {
+                    Ok(rows) => Transfer::Rows { last: export.record.applied.last, from, rows },
+                    Err(error) if error.is_lost_rows() => Transfer::Refused,
+                    Err(error) => return Err(error),
+                };
+                self.done.push(FileDone::Send(to, Message::Transfer(transfer, answer)));
             }
             FileJob::BeginSnapshot(record) => self.staging = Some(self.snapshots.create(&record)?),
             FileJob::StageRows(rows) => {
@@ -123,7 +125,11 @@ impl FileWorker {
                 self.snapshots.clear()?;
             }
             FileJob::Measure { range, at, reply } => {
-                let _ = reply.send(self.measure(range, at)?);
+                let point = match self.measure(range, at) {
+                    Err(error) if error.is_lost_rows() => Ok(None),
+                    measured => measured?,
+                };
+                let _ = reply.send(point);
             }
         }
         Ok(())

@@ -38,7 +38,7 @@ pub(crate) enum Order {
     Admit(Profile),
     /// Returns a [`decommission::Progress`].
     Decommission(decommission::Action, Vec<NodeNumber>),
-    /// Returns a [`recover::Report`].
+    /// Returns a [`recover::Cost`].
     Recover(recover::Action, Vec<NodeNumber>),
     /// Returns a [`doctor::Diagnosis`], which also says whether these nodes can stop together.
     Examine(Vec<NodeNumber>),
@@ -149,7 +149,7 @@ async fn carry_out(shared: &Shared, node: &Node, order: Order) -> Vec<u8> {
             hello::encode(&decommission::serve(node, guest, action, &nodes).await)
         }
         Order::Recover(action, nodes) => {
-            hello::encode(&recover::serve(node, guest, action, nodes).await)
+            hello::encode(&recover::serve(shared, node, action, nodes).await)
         }
         Order::Examine(stopping) => hello::encode(&doctor::serve(shared, node, &stopping).await),
         Order::Describe => describe(shared),

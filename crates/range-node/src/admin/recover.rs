@@ -1,19 +1,22 @@
 //! `quorate sql recover`: gives up lost nodes, after it has shown what that may cost.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use futures_util::future::join_all;
 use quorate_range_cluster::{AdminError, Node};
 use quorate_range_placement::recovery::Loss;
-use quorate_range_placement::{NodeNumber, RangeId};
+use quorate_range_placement::{NodeNumber, RangeId, Roster};
 use serde::{Deserialize, Serialize};
 
 use super::client::{Client, say};
 use super::flags::RecoverFlags;
 use super::words::{abridged, listed};
-use super::{Order, Refusal, check_numbers};
+use super::{Order, Refusal, check_numbers, doctor};
 use crate::error::{NodeError, join};
-use crate::guest::{Guest, SpanName};
+use crate::guest::SpanName;
+use crate::hello;
+use crate::shared::Shared;
 
 /// How often, and after which pause, a recovery continues when a node has joined in its middle.
 const ATTEMPTS_MAX: u32 = 30;
@@ -25,8 +28,17 @@ pub(crate) enum Action {
     Apply,
 }
 
+/// A node's answer to [`Order::Recover`].
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Report {
+pub(crate) struct Cost {
+    report: Report,
+    /// The ranges that continue from a replica which has lost rows to damage.
+    #[serde(deserialize_with = "hello::appended")]
+    damaged: Vec<RangeId>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Report {
     lost: Vec<NodeNumber>,
     losses: Vec<NamedLoss>,
     /// Whether an earlier recovery has not finished.
@@ -42,11 +54,11 @@ struct NamedLoss {
 }
 
 pub(super) async fn serve(
+    shared: &Shared,
     node: &Node,
-    guest: &dyn Guest,
     action: Action,
     mut lost: Vec<NodeNumber>,
-) -> Result<Report, Refusal> {
+) -> Result<Cost, Refusal> {
     let roster = node.roster();
     check_numbers(&roster, &lost)?;
     if lost.is_empty() && matches!(action, Action::Plan) {
@@ -54,6 +66,8 @@ pub(super) async fn serve(
     }
     lost.sort();
     lost.dedup();
+    // A recovery ends the fences.
+    let fenced = fenced_replicas(shared, &roster, &lost).await;
     let losses = match action {
         _ if lost.is_empty() => Vec::new(),
         Action::Plan => node.plan_recovery(&lost).await?,
@@ -62,7 +76,13 @@ pub(super) async fn serve(
             apply(node, &lost).await?
         }
     };
-    let names = guest.name_spans(&Vec::from_iter(losses.iter().map(|loss| loss.span.clone())));
+    let damaged = losses.iter().filter_map(|loss| {
+        let (range, survivor) = loss.range.zip(loss.survivor)?;
+        fenced.get(&survivor)?.contains(&range).then_some(range)
+    });
+    let damaged = damaged.collect();
+    let spans = Vec::from_iter(losses.iter().map(|loss| loss.span.clone()));
+    let names = shared.guest.name_spans(&spans);
     let losses = losses.iter().zip(names);
     let losses = losses.map(|(it, keys)| NamedLoss {
         range: it.range,
@@ -71,7 +91,17 @@ pub(super) async fn serve(
         survivor: it.survivor,
     });
     let is_interrupted = roster.recovered < roster.version.recoveries;
-    Ok(Report { is_interrupted, lost, losses: losses.collect() })
+    Ok(Cost { report: Report { is_interrupted, lost, losses: losses.collect() }, damaged })
+}
+
+async fn fenced_replicas(
+    shared: &Shared,
+    roster: &Roster,
+    lost: &[NodeNumber],
+) -> BTreeMap<NodeNumber, Vec<RangeId>> {
+    let survivors = Vec::from_iter(roster.members().filter(|it| !lost.contains(&it.number)));
+    let visits = survivors.iter().map(|it| doctor::fenced_on(shared, roster.cluster, it));
+    survivors.iter().map(|it| it.number).zip(join_all(visits).await).collect()
 }
 
 /// An application that has waited for the quorum succeeds as soon as the system range serves again.
@@ -92,17 +122,18 @@ async fn apply(node: &Node, lost: &[NodeNumber]) -> Result<Vec<Loss>, AdminError
 pub(crate) async fn run(flags: &RecoverFlags) -> Result<(), NodeError> {
     let mut client = Client::new(&flags.cluster)?;
     // The plan comes first in any case: if the recovery is interrupted, its repetition finds less.
-    let plan: Report = client.ask(&Order::Recover(Action::Plan, flags.nodes.clone())).await?;
+    let cost: Cost = client.ask(&Order::Recover(Action::Plan, flags.nodes.clone())).await?;
+    let plan = &cost.report;
     let (lost, numbers) = (listed("node", &plan.lost), join(&plan.lost, " "));
     if plan.lost.is_empty() {
         say("All nodes answer, so there is nothing to recover.");
         return Ok(());
     }
-    say(&plan);
+    say(&cost);
     if flags.accept_data_loss {
-        let done: Report = client.ask(&Order::Recover(Action::Apply, plan.lost)).await?;
+        let done: Cost = client.ask(&Order::Recover(Action::Apply, plan.lost.clone())).await?;
         // A survivor may apply a split that its log had, and so reveal another range.
-        for loss in done.losses.iter().filter(|loss| !plan.losses.contains(loss)) {
+        for loss in done.report.losses.iter().filter(|loss| !plan.losses.contains(loss)) {
             say(format_args!("Also found: {loss}"));
         }
         say(format_args!(
@@ -125,23 +156,29 @@ pub(crate) async fn run(flags: &RecoverFlags) -> Result<(), NodeError> {
     Ok(())
 }
 
-impl fmt::Display for Report {
+impl fmt::Display for Cost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let lost = listed("node", &self.lost);
-        if self.losses.is_empty() {
+        let Report { lost, losses, .. } = &self.report;
+        let lost = listed("node", lost);
+        if losses.is_empty() {
             return write!(f, "All ranges have a quorum without {lost}.");
         }
         writeln!(f, "These ranges have no quorum without {lost}:")?;
-        self.losses.iter().try_for_each(|loss| writeln!(f, "  {loss}"))?;
-        let tables = BTreeSet::from_iter(self.losses.iter().flat_map(|loss| &loss.keys.tables));
+        let is_damaged = |it: &&NamedLoss| it.range.is_some_and(|it| self.damaged.contains(&it));
+        for loss in losses {
+            match is_damaged(&loss) {
+                true => writeln!(f, "  {loss}. That copy is damaged, so SOME ROWS ARE LOST")?,
+                false => writeln!(f, "  {loss}")?,
+            }
+        }
+        let tables = BTreeSet::from_iter(losses.iter().flat_map(|loss| &loss.keys.tables));
         if !tables.is_empty() {
             writeln!(f, "May lose writes: {}", join(&Vec::from_iter(tables), ", "))?;
         }
-        let emptied = self
-            .losses
-            .iter()
-            .filter(|it| it.survivor.is_none() && it.range != Some(RangeId::SYSTEM));
-        let tables = BTreeSet::from_iter(emptied.clone().flat_map(|loss| &loss.keys.tables));
+        let emptied =
+            losses.iter().filter(|it| it.survivor.is_none() && it.range != Some(RangeId::SYSTEM));
+        let incomplete = emptied.clone().chain(losses.iter().filter(is_damaged));
+        let tables = BTreeSet::from_iter(incomplete.flat_map(|loss| &loss.keys.tables));
         if !tables.is_empty() {
             writeln!(f, "Will lose rows of any age: {}", join(&Vec::from_iter(tables), ", "))?;
         }
@@ -182,12 +219,20 @@ mod tests {
 
     #[test]
     fn the_summary_names_what_has_no_copy_left() {
-        let summary = |survivor| {
+        let range = Some(RangeId::FIRST);
+        let summary = |survivor, damaged| {
             let keys = SpanName { tables: vec!["t".into()], ..SpanName::raw(&Span::all()) };
-            let losses = vec![NamedLoss { range: None, keys, has_first_key: true, survivor }];
-            Report { lost: vec![NodeNumber(2)], losses, is_interrupted: false }.to_string()
+            let losses = vec![NamedLoss { range, keys, has_first_key: true, survivor }];
+            let report = Report { lost: vec![NodeNumber(2)], losses, is_interrupted: false };
+            Cost { report, damaged }.to_string()
         };
-        assert!(summary(None).contains("Will lose rows of any age: t\nWithout the catalog"));
-        assert!(summary(Some(NodeNumber(1))).contains("May lose writes: t\nA transaction"));
+        assert!(
+            summary(None, vec![]).contains("Will lose rows of any age: t\nWithout the catalog")
+        );
+        let survivor = Some(NodeNumber(1));
+        assert!(summary(survivor, vec![]).contains("May lose writes: t\nA transaction"));
+        assert!(summary(survivor, vec![RangeId::FIRST]).contains(
+            "SOME ROWS ARE LOST\nMay lose writes: t\nWill lose rows of any age: t\nA transaction"
+        ));
     }
 }

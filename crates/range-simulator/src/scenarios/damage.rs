@@ -305,6 +305,9 @@ fn a_range_without_an_intact_copy_keeps_its_rows_for_a_recovery() -> Checked {
     assert_eq!(scene.leader(range), None);
     // Otherwise a load balancer would drop all nodes, also for the other ranges.
     assert!(scene.nodes().into_iter().all(|node| !scene.status(node).host.is_catching_up));
+    assert!(scene.nodes().into_iter().all(|node| scene.status(node).without_leader.is_empty()));
+    let shows = |node| scene.status(node).replicas.iter().any(|it| it.lacks_leader(node));
+    assert!(scene.nodes().into_iter().any(shows));
     scene.put(N1, &["a00", "x00"])?;
 
     scene.lose(&[N1, N2])?;
@@ -314,9 +317,14 @@ fn a_range_without_an_intact_copy_keeps_its_rows_for_a_recovery() -> Checked {
     assert_eq!(scene.count("stops: damaged table"), 0);
     assert_eq!(scene.run(N3, get("m22"))?.map(drop).ok(), Some(()));
     // A lost row is an error, and never an older version.
-    let reader = scene.spawn(N3, async |client| client.run(single(Step::Get(middle("m")))).await);
-    assert!(scene.join(&reader)?.is_none());
-    assert!(scene.has_logged("n3 stops: the keys were lost"));
+    let began = scene.now();
+    assert!(scene.run(N3, single(Step::Get(middle("m"))))?.is_err());
+    assert!(scene.now() < began + 1000 * MS);
+    let check = scene.spawn(N3, async |client| client.node.check(middle("m")).await);
+    assert!(scene.join(&check)?.is_some_and(|result| result.is_err()));
+    scene.run_for(30_000 * MS)?;
+    scene.put(N3, &["m00"])?;
+    assert!(!scene.has_logged("n3 stops: the keys were lost"));
     Ok(())
 }
 

@@ -10,13 +10,13 @@ use std::time::Instant;
 use futures_util::future::{join, join_all};
 use quorate_net::tls::certificate_expires;
 use quorate_range_cluster::{Agreement, Node, Sickness};
-use quorate_range_placement::{NodeNumber, NodeRecord, Survey};
+use quorate_range_placement::{Descriptor, NodeNumber, NodeRecord, RangeId, Survey};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::ranges::safe_to_stop;
 use super::client::{Client, say};
 use super::flags::{DoctorFlags, Format};
-use super::words::{self, counted, listed, size};
+use super::words::{counted, listed, size};
 use super::{Order, Refusal, check_numbers};
 use crate::error::NodeError;
 use crate::founding::other_clusters;
@@ -53,6 +53,9 @@ pub(crate) struct Description {
     /// What it has judged itself. Each problem continues a sentence that begins with the node's name.
     #[serde(deserialize_with = "hello::appended")]
     findings: Vec<Finding>,
+    /// The ranges whose replicas have lost rows, and wait for a copy.
+    #[serde(deserialize_with = "hello::appended")]
+    fenced: Vec<RangeId>,
 }
 
 /// The answer of a node's peer port.
@@ -60,6 +63,7 @@ pub(crate) struct Description {
 struct Visit {
     report: SelfReport,
     findings: Vec<Finding>,
+    fenced: Vec<RangeId>,
     /// How far its clock is at least ahead of the examining node's.
     ahead_ms: i64,
 }
@@ -97,6 +101,15 @@ impl Facts<'_> {
             visits.filter(|(_, visit)| visit.as_ref().is_ok_and(|it| it.report.is_damaged));
         damaged.map(|(&node, _)| node).collect()
     }
+
+    fn is_fenced(&self, range: &Descriptor, node: NodeNumber) -> bool {
+        matches!(self.visits.get(&node), Some(Ok(visit)) if visit.fenced.contains(&range.id))
+    }
+
+    /// A silent node may still have an intact copy.
+    fn lacks_intact_copy(&self, range: &Descriptor) -> bool {
+        range.voters().all(|node| self.is_fenced(range, node))
+    }
 }
 
 impl Finding {
@@ -122,9 +135,10 @@ impl Description {
         let node = shared.state().serving_node().cloned();
         findings.extend(node.iter().filter_map(own_sickness));
         findings.extend(node.iter().flat_map(own_time));
-        findings.extend(node.iter().filter_map(|node| fenced_replicas(node, &*shared.guest)));
         findings.extend(salvages(shared));
-        Self { report: SelfReport::of(shared), findings }
+        let replicas = node.iter().flat_map(|node| node.status().replicas);
+        let fenced = replicas.filter(|it| it.is_fenced).map(|it| it.descriptor.id).collect();
+        Self { report: SelfReport::of(shared), findings, fenced }
     }
 }
 
@@ -134,19 +148,6 @@ fn own_sickness(node: &Node) -> Option<Finding> {
         is_failure: !matches!(sickness, Sickness::Recovering(_)),
         problem: sickness.to_string(),
         remedy: "check its disk and its load, and stop no other node (docs/sql/failures.md)".into(),
-    })
-}
-
-fn fenced_replicas(node: &Node, guest: &dyn Guest) -> Option<Finding> {
-    let replicas = node.status().replicas;
-    let fenced = replicas.iter().filter(|replica| replica.is_fenced);
-    let ranges = Vec::from_iter(fenced.map(|replica| &*replica.descriptor));
-    (!ranges.is_empty()).then(|| {
-        Finding::failure(
-            format!("has a damaged copy of {}", words::ranges(guest, &ranges)),
-            "start the missing nodes, and stop none: it fetches an intact copy by itself. If all \
-             copies are damaged, see docs/sql/failures.md",
-        )
     })
 }
 
@@ -211,15 +212,21 @@ pub(super) async fn serve(
     Ok(examine(&Facts { survey, visits, unix_ms: unix_ms(), guest: &*shared.guest }, stopping))
 }
 
+/// The ranges whose replicas on this node are fenced. Empty if the node does not answer.
+pub(super) async fn fenced_on(shared: &Shared, cluster: u64, node: &NodeRecord) -> Vec<RangeId> {
+    visit(shared, cluster, node).await.unwrap_or_default().fenced
+}
+
 async fn visit(shared: &Shared, cluster: u64, node: &NodeRecord) -> Result<Visit, Refusal> {
     let address = node.address.parse().map_err(|_| Refusal::UnknownNode(node.number))?;
     let sent = unix_ms();
     let reply = super::ask(&shared.dialer, &address, Some(cluster), &Order::Describe).await;
-    let Description { report, findings } =
+    let Description { report, findings, fenced } =
         reply.map_err(|error| Refusal::Failed(error.to_string()))?.result?;
     // The node has read its clock at some moment of the call.
     let closest = report.unix_ms.max(sent).min(unix_ms());
-    Ok(Visit { ahead_ms: report.unix_ms.wrapping_sub(closest).cast_signed(), report, findings })
+    let ahead_ms = report.unix_ms.wrapping_sub(closest).cast_signed();
+    Ok(Visit { report, findings, fenced, ahead_ms })
 }
 
 fn examine(facts: &Facts<'_>, stopping: &[NodeNumber]) -> Diagnosis {

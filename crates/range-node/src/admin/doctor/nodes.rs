@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use quorate_range_cluster::CLOCKS_APART_MS_MAX;
-use quorate_range_placement::{LevelTooLow, NodeRecord, NodeReport, NodeState};
+use quorate_range_placement::{LevelTooLow, NodeRecord, NodeReport, NodeState, RangeReport};
 
+use super::ranges::select;
 use super::{CLOCKS_REMEDY, Facts, Finding, SelfReport};
 use crate::admin::has_outage;
 use crate::admin::words::{counted, listed, size};
@@ -22,8 +23,9 @@ pub(super) fn examine(facts: &Facts<'_>) -> Vec<Finding> {
         let name = format!("node {} ({})", record.number, record.address);
         match facts.survey.report(record.number) {
             None => findings.push(silence(facts, record, &name)),
-            Some(report) => findings.extend(condition(record, report, &name)),
+            Some(report) => findings.extend(condition(facts, record, report, &name)),
         }
+        findings.extend(fenced_replicas(facts, record, &name));
         if let Some(Ok(visit)) = facts.visits.get(&record.number) {
             findings.extend(
                 visit.findings.iter().map(|own| Finding {
@@ -63,7 +65,23 @@ fn silence(facts: &Facts<'_>, record: &NodeRecord, name: &str) -> Finding {
     Finding { is_failure, problem: format!("{name} does not answer: {cause}"), remedy }
 }
 
-fn condition(record: &NodeRecord, report: &NodeReport, name: &str) -> Vec<Finding> {
+/// A range without any intact copy has its own finding.
+fn fenced_replicas(facts: &Facts<'_>, record: &NodeRecord, name: &str) -> Option<Finding> {
+    let ranges = select(facts, |RangeReport { descriptor, .. }| {
+        facts.is_fenced(descriptor, record.number) && !facts.lacks_intact_copy(descriptor)
+    })?;
+    Some(Finding::failure(
+        format!("{name} has a damaged copy of {ranges}"),
+        "stop no node, and start any that is down: it fetches an intact copy by itself",
+    ))
+}
+
+fn condition(
+    facts: &Facts<'_>,
+    record: &NodeRecord,
+    report: &NodeReport,
+    name: &str,
+) -> Vec<Finding> {
     let mut findings = Vec::new();
     let room_min = ROOM_BYTES_MIN.max(report.stored_bytes / ROOM_PART_MIN);
     let remedy = "enlarge the disk, or add a node";
@@ -74,7 +92,9 @@ fn condition(record: &NodeRecord, report: &NodeReport, name: &str) -> Vec<Findin
         let problem = format!("the disk of {name} is nearly full: it has room for {}", size(room));
         findings.push(Finding::warning(problem, remedy));
     }
-    if report.is_catching_up {
+    // A fenced replica sets the same flag, but has another remedy.
+    let is_fenced = |range: &RangeReport| facts.is_fenced(&range.descriptor, record.number);
+    if report.is_catching_up && !facts.survey.ranges.iter().any(is_fenced) {
         let remedy = "stop no other node yet. If this lasts, its disk or network is too slow";
         findings.push(Finding::warning(format!("{name} is catching up"), remedy));
     }

@@ -13,7 +13,8 @@ const RESTORE_QUORUM: &str = "start the missing nodes, and delete no data direct
     are lost, `quorate sql recover` shows what a recovery would cost (docs/sql/recovery.md)";
 
 pub(super) fn examine(facts: &Facts<'_>) -> Vec<Finding> {
-    let mut findings = quorums(facts);
+    let mut findings = Vec::from_iter(without_intact_copy(facts));
+    findings.extend(quorums(facts));
     let roster = &facts.survey.roster;
     if roster.recovered < roster.version.recoveries {
         findings.push(Finding::failure(
@@ -34,7 +35,7 @@ pub(super) fn examine(facts: &Facts<'_>) -> Vec<Finding> {
 }
 
 /// Names the matching ranges, if there are any.
-fn select(facts: &Facts<'_>, matches: impl Fn(&RangeReport) -> bool) -> Option<String> {
+pub(super) fn select(facts: &Facts<'_>, matches: impl Fn(&RangeReport) -> bool) -> Option<String> {
     let ranges = facts.survey.ranges.iter().filter(|range| matches(range));
     let ranges = Vec::from_iter(ranges.map(|range| &*range.descriptor));
     (!ranges.is_empty()).then(|| words::ranges(facts.guest, &ranges))
@@ -45,9 +46,23 @@ fn has_quorum_without(survey: &Survey, range: &Descriptor, gone: &[NodeNumber]) 
     left.count() * 2 > range.voters().count()
 }
 
+/// A range that cannot has a failure, and needs no warnings.
+fn can_serve(facts: &Facts<'_>, range: &Descriptor) -> bool {
+    has_quorum_without(&facts.survey, range, &[]) && !facts.lacks_intact_copy(range)
+}
+
 /// Whether the range has a quorum only with these nodes.
 fn needs(survey: &Survey, range: &Descriptor, nodes: &[NodeNumber]) -> bool {
     has_quorum_without(survey, range, &[]) && !has_quorum_without(survey, range, nodes)
+}
+
+fn without_intact_copy(facts: &Facts<'_>) -> Option<Finding> {
+    let ranges = select(facts, |range| facts.lacks_intact_copy(&range.descriptor))?;
+    Some(Finding::failure(
+        format!("no intact copy of {ranges} is left: all replicas have lost rows to damage"),
+        "waiting does not help. Keep all data directories, and restore a backup into a new \
+         cluster. Or save the remaining rows with `quorate sql recover` (docs/sql/failures.md)",
+    ))
 }
 
 fn quorums(facts: &Facts<'_>) -> Vec<Finding> {
@@ -67,8 +82,7 @@ fn quorums(facts: &Facts<'_>) -> Vec<Finding> {
         let problem = format!("no answering node has a replica of some keys of {owner}");
         findings.push(Finding::failure(problem, RESTORE_QUORUM));
     }
-    let is_unled =
-        |it: &RangeReport| it.leader.is_none() && has_quorum_without(survey, &it.descriptor, &[]);
+    let is_unled = |it: &RangeReport| it.leader.is_none() && can_serve(facts, &it.descriptor);
     findings.extend(select(facts, is_unled).map(|ranges| {
         let remedy = "an election takes a moment. If this lasts, check the nodes' logs and disks";
         Finding::warning(format!("no leader for {ranges}"), remedy)
@@ -78,7 +92,7 @@ fn quorums(facts: &Facts<'_>) -> Vec<Finding> {
 
 fn copies(facts: &Facts<'_>) -> Vec<Finding> {
     let Facts { survey, guest, .. } = facts;
-    let lost = survey.ranges.iter().filter(|it| !has_quorum_without(survey, &it.descriptor, &[]));
+    let lost = survey.ranges.iter().filter(|it| !can_serve(facts, &it.descriptor));
     let lost = BTreeSet::from_iter(lost.map(|range| range.descriptor.id));
     let mut obstacles = planner::plan(survey).obstacles;
     obstacles.retain(|obstacle| !lost.contains(&obstacle.range));
@@ -169,8 +183,11 @@ pub(super) fn stop(facts: &Facts<'_>, nodes: &[NodeNumber]) -> Option<Finding> {
     let ranges = select(facts, |RangeReport { descriptor, .. }| {
         descriptor.voters().any(|it| nodes.contains(&it)) && needs(&facts.survey, descriptor, &gone)
     })?;
-    Some(Finding::failure(
-        format!("a stop of {} would stop {ranges}", listed("node", nodes)),
-        "wait until the other nodes are ready, or give these ranges more replicas",
-    ))
+    let safe = safe_to_stop(&facts.survey, &facts.damaged());
+    let remedy = match nodes.iter().all(|node| safe.contains(node)) {
+        true => "stop them one at a time, and wait until each is ready again",
+        false => "wait until the other nodes are ready, or give these ranges more replicas",
+    };
+    let problem = format!("a stop of {} would stop {ranges}", listed("node", nodes));
+    Some(Finding::failure(problem, remedy))
 }

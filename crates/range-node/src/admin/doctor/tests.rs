@@ -62,6 +62,16 @@ impl Facts<'_> {
         self.visits.get_mut(&NodeNumber(2)).unwrap().as_mut().unwrap()
     }
 
+    /// Their replicas of range 2 have lost rows.
+    fn fence(&mut self, nodes: &[u32]) {
+        for node in nodes.iter().copied().map(NodeNumber) {
+            let report = NodeReport { is_catching_up: true, ..NodeReport::default() };
+            self.survey.nodes.insert(node, Presence::Answers(report));
+            self.visits
+                .insert(node, Ok(Visit { fenced: vec![RangeId::FIRST], ..Visit::default() }));
+        }
+    }
+
     fn silence(&mut self, nodes: &[u32]) {
         self.survey
             .nodes
@@ -108,6 +118,32 @@ fn a_stop_is_unsafe_while_another_node_is_away_or_behind() {
 }
 
 #[test]
+fn healthy_nodes_that_cannot_stop_together_can_stop_in_turn() {
+    let text = examine(&healthy(), &[2, 3].map(NodeNumber)).to_string();
+    assert!(text.contains("(the system range, t)\n    stop them one at a time"), "{text}");
+    finds("\n    wait until the other nodes are ready", |it| it.second().is_catching_up = true);
+}
+
+#[test]
+fn a_range_without_an_intact_copy_is_one_problem() {
+    let mut facts = healthy();
+    facts.fence(&[1, 2, 3]);
+    facts.survey.ranges[1].leader = None;
+    let text = examine(&facts, &[]).to_string();
+    assert!(text.contains("1 problem\nFAILURE: no intact copy of range 2 (t) is left"), "{text}");
+}
+
+#[test]
+fn a_silent_node_may_have_the_intact_copy() {
+    let mut facts = healthy();
+    facts.fence(&[1, 2]);
+    facts.silence(&[3]);
+    let text = examine(&facts, &[]).to_string();
+    assert!(text.contains("node 2 (n:2) has a damaged copy of range 2 (t)"), "{text}");
+    assert!(!text.contains("no intact copy") && !text.contains("catching up"), "{text}");
+}
+
+#[test]
 fn problems_of_nodes_name_the_node() {
     finds("FAILURE: node 2 (n:2) does not answer", |it| it.silence(&[2]));
     finds("WARNING: node 2 (n:2) does not answer", |it| {
@@ -140,6 +176,7 @@ fn one_wrong_clock_is_one_problem() {
 
 #[test]
 fn the_report_of_an_older_program_has_no_findings() {
-    let Description { report, findings } = postcard::from_bytes(&[0, 9, 0, 0, 0, 0, 0]).unwrap();
-    assert!(report.unix_ms == 9 && findings.is_empty());
+    let Description { report, findings, fenced } =
+        postcard::from_bytes(&[0, 9, 0, 0, 0, 0, 0]).unwrap();
+    assert!(report.unix_ms == 9 && findings.is_empty() && fenced.is_empty());
 }
