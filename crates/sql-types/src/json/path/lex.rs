@@ -3,7 +3,7 @@
 use super::syntax_error;
 use crate::json::parse::{character, hexadecimal};
 use crate::json::print::ESCAPES;
-use crate::{Numeric, Result, SqlState};
+use crate::{Numeric, Result, SqlState, work};
 
 #[derive(PartialEq)]
 pub(super) enum Token {
@@ -36,7 +36,9 @@ impl<'a> Lexer<'a> {
 
     pub(super) fn next(&mut self) -> Result<Token> {
         self.rest = self.rest.trim_ascii_start();
+        work::spend(1);
         while self.eat("/*") {
+            work::spend(1);
             let unended = || syntax_error("unexpected end of comment", "");
             self.rest = self.rest.split_once("*/").ok_or_else(unended)?.1.trim_ascii_start();
         }
@@ -64,9 +66,9 @@ impl<'a> Lexer<'a> {
     }
 
     fn take(&mut self, belongs: fn(char) -> bool) -> &'a str {
+        let end = work::stepping(self.rest.char_indices()).find(|(_, c)| !belongs(*c));
         let taken;
-        (taken, self.rest) =
-            self.rest.split_at(self.rest.find(|c| !belongs(c)).unwrap_or(self.rest.len()));
+        (taken, self.rest) = self.rest.split_at(end.map_or(self.rest.len(), |(place, _)| place));
         taken
     }
 
