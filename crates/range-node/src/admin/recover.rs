@@ -67,7 +67,7 @@ pub(super) async fn serve(
     lost.sort();
     lost.dedup();
     // A recovery ends the fences.
-    let fenced = fenced_replicas(shared, &roster, &lost).await;
+    let mut fenced = fenced_replicas(shared, &roster, &lost).await;
     let losses = match action {
         _ if lost.is_empty() => Vec::new(),
         Action::Plan => node.plan_recovery(&lost).await?,
@@ -76,9 +76,16 @@ pub(super) async fn serve(
             apply(node, &lost).await?
         }
     };
+    // A plan that passed over a silent survivor could understate the loss.
+    let mut survivors = losses.iter().filter_map(|loss| loss.survivor);
+    if matches!(action, Action::Plan)
+        && let Some(silent) = survivors.find(|node| fenced.get(node).is_some_and(Result::is_err))
+    {
+        fenced.remove(&silent).transpose()?;
+    }
     let damaged = losses.iter().filter_map(|loss| {
         let (range, survivor) = loss.range.zip(loss.survivor)?;
-        fenced.get(&survivor)?.contains(&range).then_some(range)
+        fenced.get(&survivor)?.as_ref().ok()?.contains(&range).then_some(range)
     });
     let damaged = damaged.collect();
     let spans = Vec::from_iter(losses.iter().map(|loss| loss.span.clone()));
@@ -98,7 +105,7 @@ async fn fenced_replicas(
     shared: &Shared,
     roster: &Roster,
     lost: &[NodeNumber],
-) -> BTreeMap<NodeNumber, Vec<RangeId>> {
+) -> BTreeMap<NodeNumber, Result<Vec<RangeId>, Refusal>> {
     let survivors = Vec::from_iter(roster.members().filter(|it| !lost.contains(&it.number)));
     let visits = survivors.iter().map(|it| doctor::fenced_on(shared, roster.cluster, it));
     survivors.iter().map(|it| it.number).zip(join_all(visits).await).collect()

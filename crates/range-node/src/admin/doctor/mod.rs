@@ -212,9 +212,13 @@ pub(super) async fn serve(
     Ok(examine(&Facts { survey, visits, unix_ms: unix_ms(), guest: &*shared.guest }, stopping))
 }
 
-/// The ranges whose replicas on this node are fenced. Empty if the node does not answer.
-pub(super) async fn fenced_on(shared: &Shared, cluster: u64, node: &NodeRecord) -> Vec<RangeId> {
-    visit(shared, cluster, node).await.unwrap_or_default().fenced
+/// The ranges whose replicas on this node are fenced.
+pub(super) async fn fenced_on(
+    shared: &Shared,
+    cluster: u64,
+    node: &NodeRecord,
+) -> Result<Vec<RangeId>, Refusal> {
+    Ok(visit(shared, cluster, node).await?.fenced)
 }
 
 async fn visit(shared: &Shared, cluster: u64, node: &NodeRecord) -> Result<Visit, Refusal> {
