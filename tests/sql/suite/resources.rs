@@ -315,3 +315,24 @@ async fn wide_rows_are_locked_a_few_at_a_time() {
     rows(session, "DELETE FROM parent").await;
     assert_eq!(rows(session, "SELECT count(*) FROM wide").await, ["0"]);
 }
+
+#[tokio::test]
+async fn updates_of_wide_rows_through_one_index_do_not_deadlock() {
+    let cluster = start(1, &[]).await;
+    let (first, second) = (&mut cluster.connect(0).await, &mut cluster.connect(0).await);
+    let table = "CREATE TABLE t (id int PRIMARY KEY, k int, n int, body text); CREATE INDEX ON t (k); \
+        INSERT INTO t SELECT g, 4 - g, 0, repeat('x', 1100000) FROM generate_series(1, 3) g; \
+        INSERT INTO t SELECT g, g, 0, '' FROM generate_series(10, 2000) g; ANALYZE t";
+    rows(first, table).await;
+    // The first update stops at its first row, and must have locked the others by then.
+    rows(second, "SELECT pg_advisory_lock(1)").await;
+    let update =
+        "UPDATE t SET n = length(pg_advisory_xact_lock(1 + n)::text) WHERE k BETWEEN 1 AND 3";
+    crate::send(first, update).await;
+    let waits = "SELECT count(*) FROM pg_locks WHERE NOT granted";
+    let observer = || async { rows(&mut cluster.connect(0).await, waits).await == ["1"] };
+    eventually("the update waits", observer).await;
+    assert_eq!(code(second.query("SELECT FROM t WHERE id = 2 FOR UPDATE NOWAIT").await), "55P03");
+    rows(second, "SELECT pg_advisory_unlock(1)").await;
+    assert_eq!(code(first.answer().await), "ok");
+}

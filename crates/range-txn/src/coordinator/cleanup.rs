@@ -32,6 +32,8 @@ pub(super) struct Leftovers {
     pub(super) locks: Vec<Bytes>,
     pub(super) intents: Vec<Bytes>,
     pub(super) spans: Vec<Span>,
+    /// How many keys of the spans one entry may resolve, if the rows are wide.
+    pub(super) keys_max: Option<usize>,
 }
 
 impl Leftovers {
@@ -65,7 +67,11 @@ impl Drop for Transaction {
             return;
         }
         let Progress { footprint, is_in_doubt, decision } = std::mem::take(&mut self.progress);
-        let mut leftovers = Leftovers { spans: self.spilled.spans(), ..Leftovers::default() };
+        let mut leftovers = Leftovers {
+            spans: self.spilled.spans(),
+            keys_max: self.row_sizes.keys_max(),
+            ..Leftovers::default()
+        };
         match footprint {
             Footprint::Nothing => {}
             Footprint::Locks => leftovers.locks.extend(self.buffer.keys().cloned()),
@@ -133,8 +139,9 @@ impl Node {
             jobs.push(Box::pin(async move { Call::new(self).send_each(keys, resolve).await }));
         }
         let part_spans = leftovers.spans.len().div_ceil(SPAN_PARTS_MAX).max(PART_SPANS_MIN);
+        let keys_max = self.config.slice_keys_max.min(leftovers.keys_max.unwrap_or(usize::MAX));
         for spans in leftovers.spans.chunks(part_spans) {
-            jobs.push(Box::pin(self.resolve_spans(id, verdict, spans)));
+            jobs.push(Box::pin(self.resolve_spans(id, verdict, spans, keys_max)));
         }
         // A range that fails must not stop the others.
         let jobs = Vec::from_iter(jobs.into_iter().map(|job| job.map(Ok::<_, Infallible>).boxed()));
@@ -147,6 +154,7 @@ impl Node {
         id: TransactionId,
         verdict: &Verdict,
         spans: &[Span],
+        keys_max: usize,
     ) -> Result<(), Error> {
         let mut call = Call::new(self);
         for span in spans {
@@ -155,7 +163,7 @@ impl Node {
                 let route = call.route(&start).await?;
                 let end = (&span.end).min(&route.descriptor.span.end).clone();
                 let span = Span::new(start.clone(), end.clone());
-                let target = Target::Span { span, keys_max: self.config.slice_keys_max };
+                let target = Target::Span { span, keys_max };
                 if let Some(reply) = call.attempt(&route, resolution(id, verdict, target)).await? {
                     start = reply.into_resume(end)?;
                 }

@@ -103,13 +103,19 @@ impl Transaction {
         reads
     }
 
+    /// Whether the keys are committed after the record, a slice at a time.
+    fn commits_by_spans(&self) -> bool {
+        let exceeds = |keys_max| self.buffer.keys().count() > keys_max;
+        !self.spilled.is_empty() || self.row_sizes.keys_max().is_some_and(exceeds)
+    }
+
     /// Returns `None` if the transaction needs two rounds.
     async fn commit_in_one_round(
         &mut self,
         meta: &TransactionMeta,
         reads: &[Span],
     ) -> Result<Option<Decision>, Error> {
-        if !self.spilled.is_empty() {
+        if self.commits_by_spans() {
             return Ok(None);
         }
         let mut call = Call::locking(&self.node, self.id, self.lock_timeout_ms);
@@ -146,7 +152,7 @@ impl Transaction {
         meta: &TransactionMeta,
         reads: &[Span],
     ) -> Result<Decision, Error> {
-        if self.buffer.is_bulk || !self.spilled.is_empty() {
+        if self.buffer.is_bulk || self.commits_by_spans() {
             self.spill().await?;
         }
         let claims = self.buffer.claims();

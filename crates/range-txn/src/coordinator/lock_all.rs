@@ -196,6 +196,11 @@ impl Transaction {
         self.buffer.lock(key, mode).is_some()
     }
 
+    /// Like `holds`, but also true for all keys among the spilled ones.
+    pub fn may_hold(&self, key: &Bytes, mode: LockMode) -> bool {
+        self.holds(key, mode) || self.spilled.contains(key)
+    }
+
     /// Whether the buffer shows that the key has a row, which no other transaction can delete.
     pub fn holds_row(&self, key: &Bytes) -> bool {
         let had_row = |held: &Step| matches!(held.expect, Expect::Seen(Seen { exists: true, .. }));

@@ -8,6 +8,7 @@ mod lock_all;
 mod read;
 mod read_ahead;
 mod registry;
+mod row_sizes;
 mod savepoint;
 mod scan;
 mod span_set;

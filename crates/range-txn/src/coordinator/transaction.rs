@@ -11,6 +11,7 @@ use quorate_range_placement::{KEY_END, Timestamp};
 
 use super::Savepoint;
 use super::buffer::Buffer;
+use super::row_sizes::RowSizes;
 use super::savepoint::Boundaries;
 use super::span_set::SpanSet;
 use crate::follower::Source;
@@ -61,6 +62,7 @@ pub struct Transaction {
     pub(super) statement: Option<Savepoint>,
     pub(super) boundaries: Boundaries,
     pub(super) buffer: Buffer,
+    pub(super) row_sizes: RowSizes,
     /// What a serializable transaction has read. Rollbacks keep it, since the client saw the rows.
     pub(super) reads: SpanSet,
     /// Covers all intents that spills may have written.
@@ -113,6 +115,7 @@ impl Transaction {
             statement: None,
             boundaries: Boundaries::default(),
             buffer: Buffer::default(),
+            row_sizes: RowSizes::default(),
             reads: SpanSet::new(node.config.spans_bytes_max),
             spilled: SpanSet::new(node.config.spans_bytes_max),
             spilled_before: Sequence::default(),

@@ -342,6 +342,7 @@ impl Transaction {
             self.home.get_or_insert_with(|| key.clone());
         }
         self.progress.footprint = Footprint::Locks;
+        self.row_sizes.add(grant.row.as_ref().map_or(0, |row| row.value.len()));
         let expect = Expect::Seen(grant.seen);
         self.push(key.clone(), Step { sequence, mode, change: Change::Lock, expect });
         grant.row

@@ -172,3 +172,21 @@ fn a_reference_holds_a_row_whose_commit_is_not_resolved() {
         child.commit().await.unwrap();
     });
 }
+
+#[test]
+fn locks_on_wide_rows_are_committed_in_several_entries() {
+    run(async |cluster| {
+        let keys = Vec::from_iter((0..12).map(|number| Bytes::from(format!("a{number:02}"))));
+        for key in &keys {
+            let mut writer = cluster.begin(1);
+            writer.put_blind(key.clone(), Bytes::from(vec![b'x'; 1 << 20])).await.unwrap();
+            writer.commit().await.unwrap();
+        }
+        let mut holder = cluster.begin(1);
+        holder.lock_all(&keys, Update, Purpose::Read).await.unwrap();
+        cluster.take_events();
+        holder.commit().await.unwrap();
+        cluster.sleep(1000).await;
+        assert_eq!(cluster.take_events().matches("1>2 Resolve").count(), 3);
+    });
+}

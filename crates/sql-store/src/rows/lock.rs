@@ -288,9 +288,30 @@ impl SqlTransaction {
         }
         results.is_full = grants.len() < wanted.len() || results.bytes >= BATCH_BYTES_MAX;
         let is_needless = |granted: &Option<Granted>| granted.as_ref().is_some_and(|it| it.is_new);
-        let needless = wanted.into_iter().zip(&grants).filter(|(_, granted)| is_needless(granted));
-        self.inner.unlock(needless.map(|(key, _)| key).collect());
+        let needless = wanted.iter().zip(&grants).filter(|(_, granted)| is_needless(granted));
+        self.inner.unlock(needless.map(|(key, _)| key.clone()).collect());
+        let further = &wanted[grants.len()..];
+        if matches!(locking, Locking::Write(_))
+            && !further.is_empty()
+            && !sought.is_sorted_by_key(|row| &row.handle.key)
+        {
+            Box::pin(self.lock_ahead(further, Terms::of(locking))).await?;
+        }
         Ok(vanished)
+    }
+
+    /// Locks the rest of a batch now, and drops the rows. The caller asks for them in the order of its
+    /// handles, and a mix of that order and the order of the keys could deadlock.
+    async fn lock_ahead(&mut self, keys: &[Bytes], terms: Terms) -> Attempt {
+        let unlocked = keys.iter().filter(|key| !self.inner.may_hold(key, terms.mode));
+        let mut keys = Vec::from_iter(unlocked.cloned()).into_iter();
+        while keys.len() > 0 {
+            let grants = self.inner.lock_page(keys.as_slice(), terms.mode, terms.purpose).await?;
+            let absent =
+                grants.iter().zip(&mut keys).filter(|(it, _)| it.is_new && it.row.is_none());
+            self.inner.unlock(absent.map(|(_, key)| key).collect());
+        }
+        Ok(())
     }
 
     /// Stops at a full page. `None` stands for a skipped key.

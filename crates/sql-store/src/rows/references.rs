@@ -13,6 +13,9 @@ use crate::errors::{Attempt, Fault, not_serializable};
 use crate::format::keys;
 use crate::format::row::{Handle, Projection};
 
+/// The entries of a primary key are whole rows, which can be wide.
+const ROWS_PER_READ: usize = 8;
+
 /// A parent that is not locked yet.
 struct Sought {
     /// Its place among the results.
@@ -62,21 +65,27 @@ impl SqlTransaction {
             let detail = format!("Index \"{}\" was built after the snapshot.", index.name);
             return Err(not_serializable("concurrent DDL", detail).into());
         }
+        let mut keys_per_read = usize::MAX;
         // The parent usually exists, so a primary key needs no read before its lock.
         if index.is_primary() {
             match self.share(table, index, &sought, found).await {
                 // The row may be too new for the snapshot, and then counts as missing.
-                Err(Fault::Range(Error::Serialization(Conflict::Write(_)))) => {}
+                Err(Fault::Range(Error::Serialization(Conflict::Write(_)))) => {
+                    keys_per_read = ROWS_PER_READ
+                }
                 result => result?,
             }
         }
         for _ in 0..ATTEMPTS_MAX {
             sought.retain(|it| !found[it.place]);
-            let entries = Vec::from_iter(sought.iter().map(|it| it.entry.clone()));
-            let entries = self.inner.get_many_latest(&entries).await?;
-            for (parent, entry) in std::mem::take(&mut sought).into_iter().zip(entries) {
-                if let Some(entry) = entry {
-                    sought.push(Sought { row: row_key(table, index, &entry)?, ..parent });
+            for parents in std::mem::take(&mut sought).chunks(keys_per_read) {
+                let entries = Vec::from_iter(parents.iter().map(|it| it.entry.clone()));
+                let entries = self.inner.get_many_latest(&entries).await?;
+                for (Sought { place, entry, .. }, stored) in parents.iter().zip(entries) {
+                    let Some(stored) = stored else { continue };
+                    // A copy, since the key may be a slice of the whole reply.
+                    let row = Bytes::copy_from_slice(&row_key(table, index, &stored)?);
+                    sought.push(Sought { place: *place, entry: entry.clone(), row });
                 }
             }
             if sought.is_empty() {
