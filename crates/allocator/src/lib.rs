@@ -21,7 +21,7 @@ struct Counting;
 
 #[inline]
 fn count(bytes: isize) {
-    BALANCE.set(BALANCE.get().wrapping_add(bytes));
+    BALANCE.with(|balance| balance.update(|before| before.wrapping_add(bytes)));
 }
 
 // SAFETY: each method passes its arguments and its caller's promises on to mimalloc.

@@ -56,7 +56,7 @@ type Slot = OwnedSemaphorePermit;
 
 /// One poll of a session, as its checkpoints see it.
 struct Turn {
-    slots: Slots,
+    slots: Arc<Slots>,
     /// The start of the poll, or of its latest slice.
     began: Instant,
     is_aside: bool,
@@ -88,7 +88,8 @@ impl Wake for Alarm {
 /// Polls the work of one client.
 struct Driver<F> {
     work: F,
-    slots: Slots,
+    /// Each turn clones this. With its own count of references, sessions share no cache line for that.
+    slots: Arc<Slots>,
     alarm: Arc<Alarm>,
     waker: Waker,
     strain: u8,
@@ -106,7 +107,7 @@ impl Slots {
         let alarm = Arc::<Alarm>::default();
         let waker = Waker::from(Arc::clone(&alarm));
         let mut driver =
-            Driver { work, slots: self.clone(), alarm, waker, strain: 0, queued: None };
+            Driver { work, slots: Arc::new(self.clone()), alarm, waker, strain: 0, queued: None };
         let mut pause = pin!(None);
         poll_fn(|context| {
             if let Some(pause) = pause.as_mut().as_pin_mut() {
@@ -183,7 +184,7 @@ impl<F: Future + Unpin> Driver<F> {
     /// With a slot, the work passes its yields until the slice is over.
     fn take_turn(&mut self, slot: Option<Slot>) -> Poll<F::Output> {
         let (began, is_aside) = (Instant::now(), slot.is_some());
-        TURN.set(Some(Turn { slots: self.slots.clone(), began, is_aside, slot }));
+        TURN.set(Some(Turn { slots: Arc::clone(&self.slots), began, is_aside, slot }));
         let _end = EndOfTurn;
         let polled = loop {
             let polled = Pin::new(&mut self.work).poll(&mut Context::from_waker(&self.waker));

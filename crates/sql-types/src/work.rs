@@ -64,10 +64,7 @@ thread_local! {
 /// Announces steps. Call it before the work, so that a large step is preceded by a checkpoint.
 #[inline]
 pub fn spend(steps: usize) {
-    match STEPS_LEFT.get().checked_sub(steps) {
-        Some(left) => STEPS_LEFT.set(left),
-        None => checkpoint(Upcoming { steps, bytes: 0 }),
-    }
+    announce(Upcoming { steps, bytes: 0 });
 }
 
 /// Announces one pass over this many bytes.
@@ -87,10 +84,16 @@ pub fn stepping<I: IntoIterator>(items: I) -> Inspect<I::IntoIter, impl FnMut(&I
 pub fn allocate(bytes: usize) {
     // Memory from the system costs a fault for each page.
     let steps = bytes / (BYTES_PER_STEP / 4);
-    match STEPS_LEFT.get().checked_sub(steps) {
-        Some(left) => STEPS_LEFT.set(left),
-        None => checkpoint(Upcoming { steps, bytes }),
-    }
+    announce(Upcoming { steps, bytes });
+}
+
+/// Uses `with`, because a build for size does not inline `LocalKey::set`.
+#[inline]
+fn announce(next: Upcoming) {
+    STEPS_LEFT.with(|steps_left| match steps_left.get().checked_sub(next.steps) {
+        Some(left) => steps_left.set(left),
+        None => checkpoint(next),
+    });
 }
 
 #[cold]
@@ -165,7 +168,7 @@ struct Shield;
 impl Shield {
     #[inline]
     fn raise() -> Self {
-        SHIELDS.set(SHIELDS.get() + 1);
+        SHIELDS.with(|count| count.update(|count| count + 1));
         Self
     }
 }
@@ -173,7 +176,7 @@ impl Shield {
 impl Drop for Shield {
     #[inline]
     fn drop(&mut self) {
-        SHIELDS.set(SHIELDS.get() - 1);
+        SHIELDS.with(|count| count.update(|count| count - 1));
     }
 }
 

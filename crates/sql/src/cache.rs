@@ -29,6 +29,8 @@ pub(crate) struct Source {
     pub(crate) declared: Declared,
     tree_bytes: usize,
     planned: Mutex<Option<Planned>>,
+    /// Outside the lock, because each execution reads it.
+    plan_bytes: AtomicUsize,
     fingerprint: OnceLock<i64>,
     /// What it counts for in the cache. Zero if it has never been there.
     cached_bytes: AtomicUsize,
@@ -38,7 +40,6 @@ struct Planned {
     version: CatalogVersion,
     path: SearchPath,
     plan: Arc<Plan>,
-    bytes: usize,
 }
 
 impl Source {
@@ -54,6 +55,7 @@ impl Source {
             declared,
             tree_bytes,
             planned: Mutex::default(),
+            plan_bytes: AtomicUsize::new(0),
             fingerprint: OnceLock::new(),
             cached_bytes: AtomicUsize::new(0),
         })
@@ -97,18 +99,15 @@ impl Source {
         bytes: usize,
     ) {
         if plan.is_cacheable {
-            *lock(&self.planned) = Some(Planned {
-                version,
-                path: path.clone(),
-                plan: plan.clone(),
-                bytes: bytes.max(plan.size),
-            });
+            self.plan_bytes.store(bytes.max(plan.size), Relaxed);
+            *lock(&self.planned) =
+                Some(Planned { version, path: path.clone(), plan: plan.clone() });
         }
     }
 
     /// About the memory of its tree and plan.
     pub(crate) fn derived_bytes(&self) -> usize {
-        self.tree_bytes + lock(&self.planned).as_ref().map_or(0, |planned| planned.bytes)
+        self.tree_bytes + self.plan_bytes.load(Relaxed)
     }
 
     fn bytes(&self) -> usize {
