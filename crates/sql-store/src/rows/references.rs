@@ -71,7 +71,7 @@ impl SqlTransaction {
             match self.share(table, index, &sought, found).await {
                 // The row may be too new for the snapshot, and then counts as missing.
                 Err(Fault::Range(Error::Serialization(Conflict::Write(_)))) => {
-                    keys_per_read = ROWS_PER_READ
+                    keys_per_read = ROWS_PER_READ;
                 }
                 result => result?,
             }
