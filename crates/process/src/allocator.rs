@@ -26,7 +26,7 @@ impl Allocator {
     }
 }
 
-/// The bytes that the calling thread has allocated, less those that it has freed. Threads free each
+/// The bytes that the calling thread has allocated, less the bytes it has freed. Threads free each
 /// other's memory, so only the difference across one piece of work has a meaning.
 pub fn thread_bytes() -> isize {
     ALLOCATOR.get().map_or(0, |allocator| (allocator.thread_bytes)())

@@ -20,7 +20,7 @@ const INHERITED_STALL_MS: u64 = 30_000;
 const LAG_MS: u64 = 250;
 /// Milliseconds between two examinations, at least.
 const INTERVAL_MS: u64 = 50;
-/// Milliseconds between two transfers. The group takes no proposals during one that fails.
+/// Milliseconds between two transfers. A failing transfer blocks the group's proposals.
 const RETRY_MS: u64 = 3000;
 /// Milliseconds of silence after which a peer is no successor.
 const SILENCE_MS: u64 = 1000;

@@ -55,7 +55,7 @@ pub trait Host: FunctionContext + Send {
     /// The session's part of the node's memory and temporary files.
     fn share(&self) -> &Share;
 
-    /// The bytes that the calling thread has allocated, less those that it has freed, if that is known.
+    /// The bytes that the calling thread has allocated, less the bytes it has freed, if that is known.
     fn thread_bytes(&self) -> isize {
         0
     }

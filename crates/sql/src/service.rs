@@ -47,7 +47,7 @@ pub trait Platform: Send + Sync {
         false
     }
 
-    /// The bytes that the calling thread has allocated, less those that it has freed. Only differences
+    /// The bytes that the calling thread has allocated, less the bytes it has freed. Only differences
     /// have a meaning. Without it, only the estimates of rows count towards a session's memory.
     fn thread_bytes(&self) -> isize {
         0

@@ -297,7 +297,7 @@ impl Host {
             return base <= Some(last.index);
         };
         let handed_out = group.node().handed_out();
-        // An idle range has no later state than the one that a fenced replica has lost.
+        // In an idle range, the state that a fenced replica has lost is still the latest.
         let oldest_useful = if group.is_fenced { handed_out } else { handed_out.next() };
         if last.index < oldest_useful || !(wanted.is_repair || group.node().needs_snapshot(last)) {
             return false;

@@ -98,7 +98,7 @@ impl PreparedStatements {
     /// before the session rests.
     pub(super) fn review_latest(&mut self, share: &Share) {
         self.latest.take_if(|Latest { source, memory }| {
-            // A new plan can be larger than the one that was charged.
+            // A new plan can be larger than the charged plan.
             memory.record(source.derived_bytes(), share);
             !share.admits(0, Need::Comfort)
         });
@@ -126,7 +126,7 @@ impl PreparedStatements {
         let (parsed, tree_bytes) = service.measure(|| service.parse(text));
         let statement = parsed?.pop().expect("the text was a statement before").statement;
         let source = Source::new(Arc::clone(text), statement, declared.clone(), tree_bytes);
-        // The unnamed statement may never return, and must not displace those that do.
+        // The unnamed statement may never return, and must not displace named statements.
         if !name.is_empty() {
             service.cache.keep(key, &source);
         }
