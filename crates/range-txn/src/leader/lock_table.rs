@@ -1,4 +1,4 @@
-//! Row locks with first-come queues.
+//! Row locks with PostgreSQL's queues.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 ///
 /// - Locks decide only who waits. The log checks every commit, so a lost lock causes no anomaly.
 /// - A place in a queue belongs to a ticket, not to a request. It outlasts retries and redirects.
+/// - A new ticket waits only if it conflicts with a holder. Waiters then proceed in order. Queuing a
+///   compatible ticket would cause deadlocks that applications for PostgreSQL do not expect.
 /// - Every waiter conflicts with a holder or with an earlier waiter.
 #[derive(Debug, Default)]
 pub struct LockTable {
@@ -76,7 +78,7 @@ impl LockTable {
             return None;
         }
         let queued = lock.queue.iter().position(|waiter| waiter.ticket == ticket);
-        if queued.is_none() && lock.obstacles(ticket, lock.queue.len()).next().is_none() {
+        if queued.is_none() && lock.obstacles(ticket, 0).next().is_none() {
             lock.hold(ticket);
             // The transaction's other tickets have just become upgrades.
             lock.promote();

@@ -95,7 +95,7 @@ fn an_upgrade_goes_ahead_of_the_queue() {
     run(async |cluster| {
         let mut holder = holding(cluster, 1, "a", Share).await;
         let waiter = cluster.start(lock_and_commit(cluster.begin(4), "a", Update)).await;
-        assert!(!is_free(cluster, "a", Share).await, "a new reader must not starve the writer");
+        assert!(is_free(cluster, "a", Share).await, "a reader conflicts with no holder");
         holder.lock("a", Update, Wait::NoWait).await.unwrap();
         holder.commit().await.unwrap();
         assert_eq!(waiter.end().await, "ok");
@@ -138,11 +138,11 @@ fn only_the_youngest_transaction_of_a_cycle_fails() {
 fn a_probe_follows_every_holder_and_earlier_waiters() {
     run(async |cluster| {
         let idle = holding(cluster, 1, "a", Share).await;
-        let sharer = holding(cluster, 1, "a", Share).await;
+        let sharer = holding(cluster, 1, "a", KeyShare).await;
         let writer = cluster.start(lock_and_commit(cluster.begin(1), "a", Update)).await;
         let young = holding(cluster, 1, "x", Update).await;
         let sharer = cluster.start(lock_and_commit(sharer, "x", Update)).await;
-        assert_eq!(lock_and_commit(young, "a", Share).await, "40P01");
+        assert_eq!(lock_and_commit(young, "a", NoKeyUpdate).await, "40P01");
         drop(idle);
         assert_eq!([sharer.end().await, writer.end().await], ["ok", "ok"]);
     });
