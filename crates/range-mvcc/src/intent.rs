@@ -43,6 +43,14 @@ pub struct Seen {
     pub exists: bool,
 }
 
+impl Seen {
+    /// Whether a conflicting transaction has committed between this state and a later one, both seen
+    /// for the same mode.
+    pub fn is_outdated_by(self, later: Self) -> bool {
+        later.stamp > self.stamp || (self.exists && !later.exists)
+    }
+}
+
 /// The condition of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expect {

@@ -120,7 +120,7 @@ impl KeyState {
                 return Err(Refusal::Blocked(key()));
             }
             match step.expect {
-                Expect::Seen(seen) if self.is_past(seen, step.mode) => {
+                Expect::Seen(seen) if seen.is_outdated_by(self.seen(step.mode)) => {
                     return Err(Refusal::LockLost(key()));
                 }
                 Expect::Absent if value.is_some() => return Err(Refusal::Duplicate(key())),
@@ -134,11 +134,6 @@ impl KeyState {
             }
         }
         Ok(())
-    }
-
-    fn is_past(&self, seen: Seen, mode: LockMode) -> bool {
-        let now = self.seen(mode);
-        now.stamp > seen.stamp || (seen.exists && !now.exists)
     }
 }
 

@@ -20,8 +20,8 @@ mod writers;
 pub use changes::Changes;
 pub use config::Config;
 pub use coordinator::{
-    Allowance, Batch, BusyKeys, Cursor, Existing, ExternalWait, Granted, Isolation, Locked,
-    PageLimit, Purpose, Savepoint, ScanOptions, Snapshot, Statement, Transaction, Wait,
+    Allowance, Answers, Batch, BusyKeys, Cursor, Existing, ExternalWait, Granted, Isolation,
+    Locked, PageLimit, Purpose, Savepoint, ScanOptions, Snapshot, Statement, Transaction, Wait,
 };
 pub use environment::{
     Deposed, Environment, Leadership, ProposeError, RangeView, Task, Unreachable, Urgency,

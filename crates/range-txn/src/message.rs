@@ -209,7 +209,7 @@ pub(crate) struct Terms {
     pub(crate) confirm: Confirm,
 }
 
-/// When a grant needs a barrier: whenever no commit will check its result.
+/// When a grant needs a barrier: whenever no commit checks its result before the client learns it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Confirm {
     Always,

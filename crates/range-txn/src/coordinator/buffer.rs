@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_range_mvcc::{Change, Claim, Expect, LockMode, Sequence, Step, prune};
+use quorate_range_mvcc::{Change, Claim, Expect, LockMode, Seen, Sequence, Step, prune};
 use quorate_range_placement::Span;
 
 /// About the memory of an entry, without its key and steps.
@@ -20,6 +20,14 @@ pub(super) struct Buffer {
     pub(super) has_uncovered_writes: bool,
 }
 
+/// A step that a leader has granted.
+#[derive(Clone, Copy)]
+pub(super) struct GrantedStep {
+    pub(super) sequence: Sequence,
+    pub(super) mode: LockMode,
+    pub(super) seen: Seen,
+}
+
 impl Buffer {
     pub(super) fn is_empty(&self) -> bool {
         self.steps.is_empty()
@@ -32,6 +40,10 @@ impl Buffer {
 
     pub(super) fn contains(&self, key: &[u8]) -> bool {
         self.steps.contains_key(key)
+    }
+
+    pub(super) fn key_count(&self) -> usize {
+        self.steps.len()
     }
 
     pub(super) fn keys(&self) -> impl Iterator<Item = &Bytes> {
@@ -64,6 +76,20 @@ impl Buffer {
     /// A granted lock on the key that is at least as strong as `mode`.
     pub(super) fn lock(&self, key: &[u8], mode: LockMode) -> Option<&Step> {
         self.steps.get(key)?.iter().find(|step| is_granted(step) && step.mode >= mode)
+    }
+
+    pub(super) fn grants(&self, key: &[u8]) -> impl Iterator<Item = GrantedStep> {
+        self.steps.get(key).into_iter().flatten().filter_map(as_granted)
+    }
+
+    /// One for each key of a span that has a granted lock.
+    pub(super) fn strongest_grants(
+        &self,
+        span: &Span,
+    ) -> impl Iterator<Item = (&Bytes, GrantedStep)> {
+        self.steps.range::<Bytes, _>(&span.start..&span.end).filter_map(|(key, steps)| {
+            Some((key, steps.iter().filter_map(as_granted).max_by_key(|granted| granted.mode)?))
+        })
     }
 
     pub(super) fn has_locks(&self) -> bool {
@@ -122,6 +148,11 @@ impl Buffer {
 
 fn is_granted(step: &Step) -> bool {
     matches!(step.expect, Expect::Seen(_))
+}
+
+fn as_granted(step: &Step) -> Option<GrantedStep> {
+    let Expect::Seen(seen) = step.expect else { return None };
+    Some(GrantedStep { sequence: step.sequence, mode: step.mode, seen })
 }
 
 fn last_write(steps: &[Step], before: Sequence) -> Option<&Change> {

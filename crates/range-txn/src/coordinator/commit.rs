@@ -105,7 +105,7 @@ impl Transaction {
 
     /// Whether the keys are committed after the record, a slice at a time.
     fn commits_by_spans(&self) -> bool {
-        let exceeds = |keys_max| self.buffer.keys().count() > keys_max;
+        let exceeds = |keys_max| self.buffer.key_count() > keys_max;
         !self.spilled.is_empty() || self.row_sizes.keys_max().is_some_and(exceeds)
     }
 
@@ -276,6 +276,7 @@ impl Transaction {
         self.spilled_before = self.next_sequence;
         self.prepare(&meta, &slices, Stage::Spill).await?;
         self.buffer = Buffer::default();
+        self.verification.key_count = 0;
         if !self.fits_allowance() && self.spilled.bytes() >= SHRINKABLE_BYTES_MIN {
             self.spilled.join_neighbours();
         }

@@ -13,6 +13,7 @@ mod savepoint;
 mod scan;
 mod span_set;
 mod transaction;
+mod verify;
 mod write;
 
 pub use deadlock::ExternalWait;
@@ -21,4 +22,5 @@ pub(crate) use registry::Registry;
 pub use savepoint::{Savepoint, Statement};
 pub use scan::{Batch, Cursor, PageLimit, ScanOptions, Snapshot};
 pub use transaction::{Allowance, Isolation, Transaction};
+pub use verify::Answers;
 pub use write::{Existing, Locked, Purpose, Wait};

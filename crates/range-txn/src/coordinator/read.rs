@@ -109,14 +109,16 @@ impl Transaction {
 
     /// Follows a read that relied on own intents. Another node may have aborted the transaction and
     /// removed them. The client must then get an error, not the old rows.
-    pub(super) async fn confirm_intents(&self, own: Option<&OwnWrites>) -> Result<(), Error> {
+    pub(super) async fn confirm_intents(&mut self, own: Option<&OwnWrites>) -> Result<(), Error> {
         let Some(meta) = own.and_then(|_| self.meta()) else { return Ok(()) };
         let record = Call::new(&self.node).record(&meta.home, Operation::Record(meta.clone()));
         match Box::pin(record).await? {
-            Record::Pending { .. } => Ok(()),
-            Record::Decided(_) => Err(Conflict::Aborted.into()),
-            Record::Forgotten => Err(Error::TooOld),
+            Record::Pending { .. } => {}
+            Record::Decided(_) => return Err(Conflict::Aborted.into()),
+            Record::Forgotten => return Err(Error::TooOld),
         }
+        self.verification.intents_confirmed_at = Some(self.round_trips);
+        Ok(())
     }
 }
 

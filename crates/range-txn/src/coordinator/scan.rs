@@ -116,6 +116,11 @@ impl Cursor {
         (self.snapshot, self.at, self.opened) = (other.snapshot, other.at, other.opened.clone());
     }
 
+    /// Whether it has got its timestamp, or returned a page without one.
+    pub fn has_read(&self) -> bool {
+        self.at.is_some() || !matches!(self.output, Output::Unknown)
+    }
+
     /// Whether the program has made little of many pages.
     pub(super) fn is_long_and_reduced(&self) -> bool {
         self.output.pages() == REDUCED_PAGES_MAX

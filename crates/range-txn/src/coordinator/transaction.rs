@@ -7,13 +7,14 @@ use bytes::Bytes;
 use quorate_range_mvcc::{
     Decision, Epoch, KEY_BYTES_MAX, Pass, Sequence, TransactionId, TransactionMeta, Void,
 };
-use quorate_range_placement::{KEY_END, Timestamp};
+use quorate_range_placement::{KEY_END, Span, Timestamp};
 
 use super::Savepoint;
 use super::buffer::Buffer;
 use super::row_sizes::RowSizes;
 use super::savepoint::Boundaries;
 use super::span_set::SpanSet;
+use super::verify::Verification;
 use crate::follower::Source;
 use crate::node::Node;
 use crate::{Error, Limit};
@@ -71,6 +72,7 @@ pub struct Transaction {
     pub(super) spilled_before: Sequence,
     /// The undone sequences among those.
     pub(super) void: Void,
+    pub(super) verification: Verification,
     pub(super) progress: Progress,
     pub(super) epoch: Option<Epoch>,
     pub(super) interrupt: Option<Arc<AtomicBool>>,
@@ -120,6 +122,7 @@ impl Transaction {
             spilled: SpanSet::new(node.config.spans_bytes_max),
             spilled_before: Sequence::default(),
             void: Void::default(),
+            verification: Verification::default(),
             progress: Progress::default(),
             epoch: None,
             interrupt: None,
@@ -162,6 +165,11 @@ impl Transaction {
     /// Whether it has locked or written a key, so that its commit has work to do.
     pub fn has_steps(&self) -> bool {
         !self.buffer.is_empty() || !self.spilled.is_empty()
+    }
+
+    /// Whether its commit may validate a read in this span.
+    pub fn has_read(&self, span: &Span) -> bool {
+        self.reads.overlaps(span)
     }
 
     /// Drops the value only when the transaction has committed, or never will. After a commit with

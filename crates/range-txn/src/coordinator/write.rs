@@ -6,7 +6,7 @@ use quorate_range_placement::Span;
 
 use super::cleanup::Leftovers;
 use super::transaction::{Footprint, SHRINKABLE_BYTES_MIN, check_key};
-use super::{Isolation, Transaction};
+use super::{Answers, Isolation, Transaction};
 use crate::call::Call;
 use crate::message::{Confirm, Grant, LockRequest, Operation, Reply, Terms, Want};
 use crate::{Conflict, Error, Limit, Ticket};
@@ -91,8 +91,8 @@ impl Transaction {
         }
     }
 
-    /// Like `lock`, for a row that the caller will change. It saves the leader's barrier. So a deposed
-    /// leader can return an outdated row, and then the commit fails.
+    /// Like `lock`, for a row that the caller will change. With [`Answers::AfterCommit`], it saves the
+    /// leader's barrier. So a deposed leader can return an outdated row, and then the commit fails.
     pub async fn lock_for_write(
         &mut self,
         key: impl Into<Bytes>,
@@ -377,6 +377,7 @@ impl Transaction {
         grant: &mut Grant,
         purpose: Purpose,
     ) -> Result<(), Error> {
+        self.check_earlier_grants(key, grant)?;
         if let Some(step) = self.buffer.last_write(key) {
             (grant.row, grant.written) = (Row::written(key, &step.change), Some(step.sequence));
         }
@@ -403,11 +404,13 @@ impl Transaction {
             Purpose::Overwrite => Confirm::Never,
             // A deposed leader can lack own intents. A savepoint can undo the step, with its check.
             _ if own.is_some() || self.boundaries.has_savepoint() => Confirm::Always,
-            Purpose::Read => Confirm::Always,
+            _ if self.verification.answers == Answers::BeforeCommit => Confirm::Always,
+            Purpose::Read | Purpose::Newest => Confirm::Always,
             Purpose::Modify | Purpose::Reference => Confirm::IfAbsent,
             Purpose::Insert => Confirm::IfPresent,
-            Purpose::Newest => Confirm::Always,
         };
+        self.verification.has_unconfirmed_rows |=
+            purpose == Purpose::Modify && confirm != Confirm::Always;
         let own = own.filter(|_| purpose != Purpose::Overwrite);
         Ok(Terms { start: self.start().await?, pass: self.pass(), own, confirm })
     }

@@ -14,7 +14,7 @@ fn a_lock_that_was_lost_and_regained_fails_the_commit() {
             transaction.lock_for_write("a", Update).await.unwrap();
             cluster.elect(2, 3, Succession::Crash);
             cluster.write("a=rival").await;
-            transaction.lock_for_write("a", Update).await.unwrap();
+            assert_eq!(code(transaction.lock_for_write("a", Update).await), "40001");
             transaction.put("a", "1").await.unwrap();
             transaction.put(other, "1").await.unwrap();
             assert_eq!(transaction.commit().await, Err(Conflict::LockLost("a".into()).into()));

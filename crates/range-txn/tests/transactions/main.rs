@@ -16,3 +16,4 @@ mod queues;
 mod random;
 mod read_ahead;
 mod reads;
+mod verify;

@@ -1,0 +1,139 @@
+//! Finds lost locks before the commit does.
+//!
+//! A commit checks every lock, so a lost one cannot damage data. But a client also acts on what it
+//! learns before the commit. Two things could mislead it:
+//!
+//! - A deposed leader grants a lock, with a row that another commit has replaced. So a grant
+//!   [passes the barrier](Answers) if the client learns of it first.
+//! - Another transaction takes a lost lock and commits, and a later read shows its writes together with
+//!   the own ones. So the caller [verifies](Transaction::verify_locks) the locks after such a read.
+
+use bytes::Bytes;
+use quorate_range_mvcc::{LockMode, Seen};
+use quorate_range_placement::Span;
+
+use super::Transaction;
+use crate::call::{Call, Keyed};
+use crate::message::{Confirm, Grant, LockAllRequest, Operation, Reply, Terms, Want};
+use crate::{Conflict, Error, Ticket};
+
+/// Turning a key into an intent costs about as much as verifying it this often.
+const VERIFICATIONS_PER_INTENT: usize = 16;
+/// A transaction that has verified fewer keys is not worth a second round in its commit.
+const VERIFIED_KEYS_MIN: usize = 2048;
+
+/// When the client learns the results of locks for writes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Answers {
+    /// After the commit has checked them. A grant then needs no barrier, and an error must wait for
+    /// [`Transaction::verify_locks`].
+    #[default]
+    AfterCommit,
+    /// At once.
+    BeforeCommit,
+}
+
+#[derive(Default)]
+pub(super) struct Verification {
+    pub(super) answers: Answers,
+    /// Whether a row that the caller may have changed was granted without a barrier.
+    pub(super) has_unconfirmed_rows: bool,
+    /// The keys in all verifications since the last spill.
+    pub(super) key_count: usize,
+    /// The transaction's round trips when its record last showed that the intents still count.
+    pub(super) intents_confirmed_at: Option<u64>,
+}
+
+/// A lock, and what its grant saw.
+struct Held {
+    want: Want,
+    seen: Seen,
+}
+
+impl Keyed for Held {
+    fn key(&self) -> &Bytes {
+        &self.want.key
+    }
+}
+
+impl Transaction {
+    /// Applies to all later locks.
+    pub fn set_answers(&mut self, answers: Answers) {
+        self.verification.answers = answers;
+    }
+
+    /// Whether a deposed leader may have supplied a row, so that an error about it needs
+    /// [`verify_locks`](Self::verify_locks).
+    pub fn has_unconfirmed_rows(&self) -> bool {
+        self.verification.has_unconfirmed_rows
+    }
+
+    /// Whether a [`flush`](Self::flush) would save work. Intents survive a failover, so one request
+    /// verifies all of them. Without it, the cost of a long transaction could grow quadratically.
+    pub fn should_flush(&self) -> bool {
+        let cost_of_flush = VERIFICATIONS_PER_INTENT * self.buffer.key_count();
+        self.verification.key_count > cost_of_flush.max(VERIFIED_KEYS_MIN)
+            && self.void.intervals().len() < self.node.config.void_intervals_max / 2
+    }
+
+    /// Fails if another transaction has taken one of the locks in these disjoint, ascending spans.
+    /// Otherwise no earlier read has seen a commit that those locks should have prevented.
+    pub async fn verify_locks(&mut self, spans: &[Span]) -> Result<(), Error> {
+        let strongest = spans.iter().flat_map(|span| self.buffer.strongest_grants(span));
+        let locks = Vec::from_iter(strongest.map(|(key, granted)| {
+            let ticket = Ticket { id: self.id, sequence: granted.sequence, mode: granted.mode };
+            Held { want: Want { key: key.clone(), ticket }, seen: granted.seen }
+        }));
+        if self.verification.intents_confirmed_at != Some(self.round_trips) {
+            self.confirm_intents(self.own_intents(spans, self.next_sequence).as_ref()).await?;
+        }
+        if locks.is_empty() {
+            return Ok(());
+        }
+        self.round_trips += 1;
+        self.verification.key_count += locks.len();
+        let start = self.start().await?;
+        let terms = Terms { start, pass: self.pass(), own: None, confirm: Confirm::Always };
+        let slices = self.node.slices(&locks).await?;
+        let jobs = Vec::from_iter(slices.into_iter().map(|locks| self.ask_again(locks, &terms)));
+        self.node.in_parallel(jobs).await.map(drop)
+    }
+
+    /// Requests the locks with their old tickets, which also regains those that are merely lost.
+    async fn ask_again(&self, mut locks: &[Held], terms: &Terms) -> Result<(), Error> {
+        let mut call = Call::locking(&self.node, self.id, Some(0));
+        while let Some(first) = locks.first() {
+            let route = call.route(first.key()).await?;
+            let slice = &locks[..self.node.slice_len(locks, &route)];
+            let wants = slice.iter().map(|held| held.want.clone()).collect();
+            let request = LockAllRequest { wants, terms: terms.clone() };
+            let grants = match call.attempt(&route, Operation::LockAll(request)).await {
+                Ok(Some(Reply::Grants { grants, .. }))
+                    if (1..=slice.len()).contains(&grants.len()) =>
+                {
+                    grants
+                }
+                Ok(Some(other)) => return Err(other.into_error()),
+                Ok(None) => continue,
+                Err(Error::LockNotAvailable(key)) => return Err(Conflict::LockLost(key).into()),
+                Err(error) => return Err(error),
+            };
+            for (held, grant) in slice.iter().zip(&grants) {
+                if held.seen.is_outdated_by(grant.seen) {
+                    return Err(Conflict::LockLost(held.key().clone()).into());
+                }
+            }
+            locks = &locks[grants.len()..];
+        }
+        Ok(())
+    }
+
+    /// Fails if a new grant shows a change that an earlier lock on its key should have prevented.
+    pub(super) fn check_earlier_grants(&self, key: &Bytes, grant: &Grant) -> Result<(), Error> {
+        let is_lost = self.buffer.grants(key).any(|earlier| {
+            (earlier.mode > LockMode::KeyShare && grant.changed > earlier.seen.stamp)
+                || (earlier.seen.exists && !grant.seen.exists)
+        });
+        if is_lost { Err(Conflict::LockLost(key.clone()).into()) } else { Ok(()) }
+    }
+}
