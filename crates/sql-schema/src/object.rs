@@ -171,7 +171,7 @@ pub struct Statistics {
     pub storage: StorageId,
     /// About how many rows it has.
     pub rows: u64,
-    /// How often ANALYZE has counted them.
+    /// How often ANALYZE has counted them. For a sequence with CACHE, how often it was set.
     pub analyses: u64,
 }
 

@@ -6,6 +6,7 @@ use quorate_range_txn::Transaction;
 use quorate_sql_schema::{Privileges, Relation, Sequence, StorageId, TableLock, Wait, oids};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
+use super::counter::{Cached, resets_of};
 use super::position::Series;
 use super::{Position, counter};
 use crate::SqlTransaction;
@@ -109,8 +110,11 @@ impl SqlTransaction {
     ) -> Attempt<Vec<i64>> {
         let sequence = self.open_for(oid, "nextval", needed).await?;
         let mut values = Vec::new();
-        if let Some(cached) = self.shared.state().counters.cached.get_mut(&sequence.storage) {
-            values.extend(std::iter::from_fn(|| cached.pop()).take(count));
+        let resets = resets_of(self.catalog(), sequence.storage);
+        if let Some(cached) = self.shared.state().counters.cached.get_mut(&sequence.storage)
+            && cached.resets >= resets
+        {
+            values.extend(std::iter::from_fn(|| cached.values.pop()).take(count));
         }
         if values.len() < count {
             let is_shared = !self.new_counters.contains_key(&sequence.storage);
@@ -119,7 +123,7 @@ impl SqlTransaction {
             values.extend(self.draw(sequence.storage, Series::of(&sequence), wanted).await?);
         }
         if values.len() > count {
-            let spare = values.drain(count..).rev().collect();
+            let spare = Cached { values: values.drain(count..).rev().collect(), resets };
             self.shared.state().counters.cached.insert(sequence.storage, spare);
         }
         if values.len() < count { Err(exhausted(&sequence).into()) } else { Ok(values) }
@@ -143,6 +147,11 @@ impl SqlTransaction {
         let mut transaction = self.shared.side_transaction();
         transaction.set_epoch(self.epoch());
         counter::write(&mut transaction, *storage, position).await?;
+        if sequence.cache > 1 && !self.catalog().is_temporary(sequence.schema) {
+            self.shared.commit_reset(transaction, *storage).await?;
+            // Another session of this node may be about to cache values from before the reset.
+            return self.confirm().await;
+        }
         transaction.commit().await.map_err(Fault::of_side_commit)?;
         self.shared.state().counters.cached.remove(storage);
         Ok(())

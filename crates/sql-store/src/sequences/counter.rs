@@ -11,7 +11,7 @@ use std::sync::Arc;
 use futures_util::lock::Mutex;
 use quorate_range_placement::{Process, Timestamp};
 use quorate_range_txn::{Conflict, Epoch, LockMode, Row, Transaction};
-use quorate_sql_schema::{Relation, StorageId};
+use quorate_sql_schema::{Catalog, Object, ObjectId, Relation, Statistics, StorageId};
 use quorate_sql_types::{Result, SqlError, SqlState};
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +20,7 @@ use super::position::Series;
 use crate::errors::{Attempt, Fault};
 use crate::format::{keys, record};
 use crate::message::{Answer, Question};
+use crate::schema::{Changes, Head};
 use crate::store::Shared;
 
 /// The values that a node's first block has beyond the request, as in PostgreSQL.
@@ -50,8 +51,21 @@ pub(crate) struct Draw {
 #[derive(Default)]
 pub(crate) struct Counters {
     blocks: BTreeMap<StorageId, Arc<Mutex<Option<Block>>>>,
-    /// The values that CACHE has fetched ahead, last first.
-    pub(super) cached: BTreeMap<StorageId, Vec<i64>>,
+    pub(super) cached: BTreeMap<StorageId, Cached>,
+}
+
+/// The values that CACHE has fetched ahead.
+pub(super) struct Cached {
+    /// Last first.
+    pub(super) values: Vec<i64>,
+    /// The [resets](resets_of) that the node knew before it drew them.
+    pub(super) resets: u64,
+}
+
+/// How often `setval` has voided the caches of a counter. The number is in the catalog, which each
+/// login brings up to date, so no new session draws from an older cache.
+pub(super) fn resets_of(catalog: &Catalog, storage: StorageId) -> u64 {
+    catalog.statistics(storage).map_or(0, |statistics| statistics.analyses)
 }
 
 #[derive(Clone, Copy)]
@@ -96,6 +110,21 @@ impl Shared {
         let message = format!("sequence \"{}\" has lost its value", sequence.name());
         SqlError::new(SqlState::DATA_CORRUPTED, message)
             .with_hint("After a forced recovery, call setval() with the highest value in use.")
+    }
+
+    /// Commits a transaction that has set a counter, and voids that counter's cache on all nodes.
+    pub(super) async fn commit_reset(
+        &self,
+        mut transaction: Transaction,
+        storage: StorageId,
+    ) -> Attempt {
+        let mut head = Head::lock(&mut transaction, LockMode::Update).await?;
+        self.reach(head.version).await?;
+        let analyses = resets_of(&self.catalog(), storage) + 1;
+        let statistics = Object::Statistics(Statistics { storage, rows: 1, analyses });
+        let changes = Changes::from([(ObjectId::Statistics(storage), Some(statistics))]);
+        head.add_version(&mut transaction, &changes, self.node.format_level()).await?;
+        head.commit(transaction).await
     }
 
     /// Takes `count` values, and returns the position before them. A count of zero writes nothing.
