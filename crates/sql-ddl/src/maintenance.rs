@@ -15,6 +15,7 @@ use crate::table::position_of;
 
 impl Context<'_> {
     pub(crate) async fn truncate(&mut self, truncate: &Truncate) -> Result<()> {
+        let mut former = Vec::new();
         for table in self.tables_to_truncate(truncate).await? {
             self.check_no_events(table, "TRUNCATE").await?;
             if truncate.restarts_identity {
@@ -24,10 +25,12 @@ impl Context<'_> {
                     self.alter_sequence(&sequence, &restart).await?;
                 }
             }
+            former.extend(self.catalog().table(table).cloned());
             let mut editor = self.edit(table)?;
             editor.renew_storage().await?;
             editor.save();
         }
+        self.transaction.log_truncation(&former);
         Ok(())
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_range_placement::Timestamp;
-use quorate_sql_schema::{Catalog, Row, Table};
+use quorate_sql_schema::{Catalog, Message, Row, Table};
 use quorate_sql_types::Oid;
 
 /// Lists the followed tables under a catalog. The result must depend on nothing else. An OID that
@@ -20,6 +20,18 @@ pub struct Options {
     pub progress_ms: u64,
     /// Its tables.
     pub tables: Selector,
+    /// How much it tells about each transaction.
+    pub detail: Detail,
+}
+
+/// What a feed has of a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Detail {
+    /// One change for each row at most.
+    NetEffect,
+    /// Each change and message in its order, as far as the transaction has logged them. It does that
+    /// for published tables.
+    EachChange,
 }
 
 /// The beginning of a feed.
@@ -32,7 +44,8 @@ pub enum Start {
 }
 
 /// A part of a feed. Within a transaction, the events of whole tables come first. Deletes, updates
-/// and inserts follow in this order, which violates no unique index.
+/// and inserts follow in this order, which violates no unique index. With [`Detail::EachChange`], the
+/// logged changes, truncations and messages come last, among the inserts.
 #[derive(Clone, Debug)]
 pub enum Event {
     /// A transaction with at least one event begins.
@@ -54,9 +67,11 @@ pub enum Event {
     },
     /// A table has lost all rows. After a rewrite, they return as inserts.
     Truncate(Arc<Table>),
+    /// One TRUNCATE among the logged changes has emptied these tables.
+    TruncateTogether(Vec<Arc<Table>>),
     /// A table was dropped.
     Drop(Arc<Table>),
-    /// The net change of one row.
+    /// A change of one row.
     Row {
         /// The descriptor at the commit. Both rows have its columns.
         table: Arc<Table>,
@@ -65,6 +80,8 @@ pub enum Event {
         /// `None` for a delete.
         new: Option<Row>,
     },
+    /// A message for the consumers of slots, in any database.
+    Message(Message),
     /// The transaction is complete.
     Commit(Timestamp),
     /// All transactions up to this position are complete.

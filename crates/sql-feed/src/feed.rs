@@ -16,8 +16,8 @@ use crate::schema::Schema;
 use crate::service::Shared;
 use crate::table_rows::{Direction, TableRows};
 use crate::transaction::Transaction;
-use crate::window::Window;
-use crate::{Event, Feeds, Options, Selector, Start};
+use crate::window::{Interest, Logged, Section, Window};
+use crate::{Event, Feeds, Options, Start};
 
 /// A step handles about one row.
 pub(crate) const STEPS_PER_YIELD: u64 = 256;
@@ -55,7 +55,7 @@ impl Feed {
 struct Reader {
     shared: Arc<Shared>,
     subscription: Subscription,
-    selector: Selector,
+    interest: Interest,
     schema: Schema,
     /// All commits up to here are queued or sent.
     position: Timestamp,
@@ -81,7 +81,7 @@ struct EarlierRows {
 
 impl Reader {
     async fn open(feeds: &Feeds, options: Options) -> Result<Self> {
-        let Options { start, until, progress_ms, tables: selector } = options;
+        let Options { start, until, progress_ms, tables: selector, detail } = options;
         let (Start::After(at) | Start::RowsAt(at)) = start;
         let shared = Arc::clone(&feeds.0);
         let schema = Schema::new(feeds.catalog_at(at).await?, &selector);
@@ -98,12 +98,12 @@ impl Reader {
         let end = until.unwrap_or(Timestamp::MAX).max(at);
         let is_past = until.is_some() && end <= feeds.current_position().await?;
         let subscription = Subscription::new(Arc::clone(&shared), at);
-        subscription.follow(schema.topics());
+        subscription.follow(schema.topics(detail));
         Ok(Self {
             progress_due_ms: shared.now_ms().saturating_add(progress_ms),
             shared,
             subscription,
-            selector,
+            interest: Interest { tables: selector, detail },
             schema,
             position: at,
             end,
@@ -174,7 +174,7 @@ impl Reader {
 
     async fn read_window(&mut self, Period { after, until }: Period) -> Result<()> {
         let period = Period { after: after.min(self.end), until: until.min(self.end) };
-        let window = Window::read(&self.shared, &self.schema, &self.selector, period);
+        let window = Window::read(&self.shared, &self.schema, &self.interest, period);
         self.window = Some(Box::pin(window).await?);
         Ok(())
     }
@@ -185,11 +185,15 @@ impl Reader {
             return Ok(());
         };
         let ddl = window.take_catalog(at)?;
+        let truncations = window.take(at, Section::Truncations)?;
         if !ddl.is_empty() {
             let catalog = self.shared.store.catalog_after(&self.schema.catalog, &ddl)?;
-            self.change_schema(Schema::new(catalog, &self.selector), at).await?;
+            self.change_schema(Schema::new(catalog, &self.interest.tables), &truncations, at)
+                .await?;
         }
-        let rows = Transaction::read(&mut window, at, &self.schema, &self.shared.share).await?;
+        let rows =
+            Transaction::read(&mut window, at, truncations, &self.schema, &self.shared.share)
+                .await?;
         if !self.queue.is_empty() || !rows.is_empty() {
             self.queue.push_front(Event::Begin { at, catalog: Arc::clone(&self.schema.catalog) });
             self.transaction = Some(rows);
@@ -199,10 +203,19 @@ impl Reader {
     }
 
     /// Queues what a commit has done to whole tables.
-    async fn change_schema(&mut self, schema: Schema, at: Timestamp) -> Result<()> {
-        let emptied = schema.emptied_by_row(&self.schema);
+    async fn change_schema(
+        &mut self,
+        schema: Schema,
+        truncations: &[Logged],
+        at: Timestamp,
+    ) -> Result<()> {
+        let logged = truncations.iter().filter_map(|logged| schema.table_of(&logged.change.key));
+        let logged = Vec::from_iter(logged.map(|followed| followed.table.oid));
+        // A transaction logs its truncations only if it has rewritten no published table.
+        let emptied =
+            if logged.is_empty() { schema.emptied_by_row(&self.schema) } else { Vec::new() };
         let created = schema.created_since(&self.schema);
-        self.queue.extend(schema.events_since(&self.schema, &emptied));
+        self.queue.extend(schema.events_since(&self.schema, &[&emptied[..], &logged].concat()));
         if !emptied.is_empty() {
             let former = Arc::clone(&self.schema.catalog);
             let tables = Schema::of_tables(&emptied, Arc::clone(&former));
@@ -219,7 +232,7 @@ impl Reader {
                 self.earlier = Some(Box::new(EarlierRows { rows, then: VecDeque::new() }));
             }
         }
-        self.subscription.follow(schema.topics());
+        self.subscription.follow(schema.topics(self.interest.detail));
         self.schema = schema;
         Ok(())
     }

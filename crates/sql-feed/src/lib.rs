@@ -13,7 +13,7 @@ mod table_rows;
 mod transaction;
 mod window;
 
-pub use event::{Event, Options, Selector, Start};
+pub use event::{Detail, Event, Options, Selector, Start};
 pub use feed::Feed;
 pub use notify::{Listener, Notifier, NotifierStats};
 pub use service::{FeedStats, Feeds};

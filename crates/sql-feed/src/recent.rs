@@ -9,8 +9,9 @@ use std::task::{Poll, Waker};
 use quorate_range_placement::{Span, Timestamp};
 use quorate_range_txn::KeyChange;
 use quorate_sql_schema::StorageId;
-use quorate_sql_store::history;
+use quorate_sql_store::{LogEntry, history};
 
+use crate::Detail;
 use crate::sorter::memory_size;
 
 /// The memory of all logs together, and of each.
@@ -23,18 +24,32 @@ const KEPT_MS: u64 = 5000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Topic {
     Catalog,
-    Rows(StorageId),
+    Storage(StorageId, Part),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Part {
+    Rows,
+    ChangeLog,
 }
 
 impl Topic {
     pub(crate) fn of(key: &[u8]) -> Self {
-        history::storage_of(key).map_or(Self::Catalog, Self::Rows)
+        let part = if LogEntry::has_key(key) { Part::ChangeLog } else { Part::Rows };
+        history::storage_of(key).map_or(Self::Catalog, |storage| Self::Storage(storage, part))
+    }
+
+    /// What a feed needs of the storage of a table.
+    pub(crate) fn of_table(storage: StorageId, detail: Detail) -> impl Iterator<Item = Self> {
+        let log = (detail == Detail::EachChange).then_some(Part::ChangeLog);
+        [Part::Rows].into_iter().chain(log).map(move |part| Self::Storage(storage, part))
     }
 
     pub(crate) fn span(self) -> Span {
         match self {
             Self::Catalog => history::catalog_span(),
-            Self::Rows(storage) => history::rows_span(storage),
+            Self::Storage(storage, Part::Rows) => history::rows_span(storage),
+            Self::Storage(storage, Part::ChangeLog) => LogEntry::span(storage),
         }
     }
 }
@@ -247,7 +262,7 @@ mod tests {
     const NEVER: Alarm = Alarm { due_ms: u64::MAX, position: Timestamp::MAX };
 
     fn topic(id: ReaderId) -> Topic {
-        Topic::Rows(StorageId(id as u32))
+        Topic::Storage(StorageId(id as u32), Part::Rows)
     }
 
     fn period(after: u64, until: u64) -> Period {

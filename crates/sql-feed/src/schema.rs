@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_sql_schema::{Catalog, Column, StorageId, Table};
+use quorate_sql_store::MESSAGES;
 use quorate_sql_store::history::{RowDecoder, storage_of};
 use quorate_sql_types::Oid;
 
-use crate::recent::Topic;
-use crate::{Event, Selector};
+use crate::recent::{Part, Topic};
+use crate::{Detail, Event, Selector};
 
 pub(crate) struct Schema {
     pub(crate) catalog: Arc<Catalog>,
@@ -37,8 +38,11 @@ impl Schema {
         self.tables.get(&storage_of(key)?)
     }
 
-    pub(crate) fn topics(&self) -> BTreeSet<Topic> {
-        self.tables.keys().copied().map(Topic::Rows).chain([Topic::Catalog]).collect()
+    pub(crate) fn topics(&self, detail: Detail) -> BTreeSet<Topic> {
+        let messages =
+            (detail == Detail::EachChange).then_some(Topic::Storage(MESSAGES, Part::ChangeLog));
+        let tables = self.tables.keys().flat_map(|storage| Topic::of_table(*storage, detail));
+        tables.chain(messages).chain([Topic::Catalog]).collect()
     }
 
     /// The rewritten tables whose rows the feed deletes one by one. A truncation would also take a
@@ -74,8 +78,9 @@ impl Schema {
         tables.filter(|oid| before.catalog.table(*oid).is_none()).collect()
     }
 
-    /// What a commit has done to whole tables, if this is the schema after it.
-    pub(crate) fn events_since(&self, before: &Self, emptied_by_row: &[Oid]) -> Vec<Event> {
+    /// What a commit has done to whole tables, if this is the schema after it. The caller reports by
+    /// itself how the `emptied` tables have lost their rows.
+    pub(crate) fn events_since(&self, before: &Self, emptied: &[Oid]) -> Vec<Event> {
         let former = before.tables.values().map(|followed| &followed.table);
         let dropped = former.filter(|table| self.catalog.table(table.oid).is_none());
         let mut events = Vec::from_iter(dropped.cloned().map(Event::Drop));
@@ -85,7 +90,7 @@ impl Schema {
             if before.name_of(old) != self.name_of(new) || !have_equal_columns(old, new) {
                 events.push(Event::Alter { old: Arc::clone(old), new: Arc::clone(new) });
             }
-            if old.storage != new.storage && !emptied_by_row.contains(&new.oid) {
+            if old.storage != new.storage && !emptied.contains(&new.oid) {
                 truncated.push(Event::Truncate(Arc::clone(new)));
             }
         }

@@ -18,7 +18,7 @@ const RUNS_PER_LEVEL: usize = 32;
 const BYTES_PER_YIELD: u64 = 64 << 10;
 
 /// The key of the sort. Equal ranks come in any order.
-pub(crate) type Rank = [u64; 4];
+pub(crate) type Rank = [u64; 5];
 
 pub(crate) struct Ranked {
     pub(crate) rank: Rank,
@@ -171,7 +171,7 @@ impl Sorted {
             *reader = SpillReader::at(*end);
             return Ok(());
         }
-        let words: [_; 4] = self.read(run)?.as_chunks().0.try_into().map_err(|_| damaged())?;
+        let words: [_; 5] = self.read(run)?.as_chunks().0.try_into().map_err(|_| damaged())?;
         self.heads.push(Reverse(Head { rank: words.map(u64::from_le_bytes), run }));
         Ok(())
     }
@@ -207,7 +207,7 @@ mod tests {
         for number in (0..COUNT).map(|step| step * 1237 % COUNT) {
             let change =
                 KeyChange { key: "k".into(), at: Timestamp(number), old: None, new: value(number) };
-            let mut push = pin!(sorter.push([number / 9, 0, 0, number], change));
+            let mut push = pin!(sorter.push([number / 9, 0, 0, 0, number], change));
             std::iter::repeat_with(|| push.as_mut().now_or_never())
                 .flatten()
                 .next()

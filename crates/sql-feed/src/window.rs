@@ -1,7 +1,8 @@
 //! Gathers all changes that a feed needs from one period, and orders them by commit.
 //!
 //! The rank of a row's change is its commit, its row ID and its storage. So the two halves of a
-//! changed primary key become neighbours, and a node's inserts keep their order.
+//! changed primary key become neighbours, and a node's inserts keep their order. The row's logged
+//! changes follow, by their ordinals. Changes of the catalog, truncations and messages precede all rows.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,15 +10,17 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use quorate_range_placement::Timestamp;
 use quorate_range_txn::KeyChange;
-use quorate_sql_store::history::{is_definition, row_id, storage_of};
+use quorate_sql_schema::StorageId;
+use quorate_sql_store::history::{is_definition, row_id, rows_span, storage_of};
+use quorate_sql_store::{LogEntry, LoggedChange};
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, SqlError, SqlState};
 
-use crate::Selector;
 use crate::recent::{Period, Topic};
 use crate::schema::Schema;
 use crate::service::Shared;
 use crate::sorter::{Rank, Ranked, Sorted, Sorter, memory_size};
+use crate::{Detail, Selector};
 
 /// Only a single transaction may exceed this. Each window of the distant past scans its tables, so
 /// small ones would be slow.
@@ -35,10 +38,42 @@ pub(crate) struct Window {
 pub(crate) struct RowVersions {
     pub(crate) change: KeyChange,
     pub(crate) has_new_key: bool,
+    /// Without an ordinal.
+    rank: Rank,
 }
 
-fn catalog_rank(at: Timestamp) -> Rank {
-    [at.0, 0, 0, 0]
+impl RowVersions {
+    /// If the transaction has inserted the row, the ordinal of that change.
+    pub(crate) fn insert_ordinal(&self) -> u64 {
+        self.rank[2]
+    }
+}
+
+/// An entry of a change log. For an update or deletion, `old` is the transaction's own version that it
+/// has replaced.
+pub(crate) struct Logged {
+    pub(crate) ordinal: u64,
+    pub(crate) change: KeyChange,
+}
+
+/// What a commit has apart from rows, in the order of the ranks.
+#[derive(Clone, Copy)]
+pub(crate) enum Section {
+    Catalog,
+    Truncations,
+    Messages,
+}
+
+impl Section {
+    fn rank(self, at: Timestamp, ordinal: u64) -> Rank {
+        [at.0, 0, 0, self as u64, ordinal]
+    }
+}
+
+/// What a feed follows.
+pub(crate) struct Interest {
+    pub(crate) tables: Selector,
+    pub(crate) detail: Detail,
 }
 
 impl Window {
@@ -46,13 +81,14 @@ impl Window {
     pub(crate) async fn read(
         shared: &Shared,
         schema: &Schema,
-        selector: &Selector,
+        interest: &Interest,
         mut period: Period,
     ) -> Result<Self> {
         loop {
             let (earliest, latest) = (period.until, period.after);
-            let mut gatherer = Gatherer { shared, period, bytes: 0, earliest, latest };
-            let result = gatherer.gather(schema, selector).await;
+            let truncated = BTreeSet::new();
+            let mut gatherer = Gatherer { shared, period, bytes: 0, earliest, latest, truncated };
+            let result = gatherer.gather(schema, interest).await;
             let middle = Timestamp(gatherer.earliest.0.midpoint(gatherer.latest.0));
             match result {
                 Err(error) if LACKS_OF_ROOM.contains(&error.code) && middle < period.until => {
@@ -69,20 +105,41 @@ impl Window {
 
     /// Takes what the next commit has changed in the catalog. That comes before its rows.
     pub(crate) fn take_catalog(&mut self, at: Timestamp) -> Result<Vec<KeyChange>> {
-        let ranked = std::iter::from_fn(|| self.changes.next_with(&catalog_rank(at)).transpose());
-        ranked.map(|it| Ok(it?.change)).collect()
+        Ok(self.take(at, Section::Catalog)?.into_iter().map(|logged| logged.change).collect())
     }
 
+    pub(crate) fn take(&mut self, at: Timestamp, section: Section) -> Result<Vec<Logged>> {
+        std::iter::from_fn(|| self.next_in(at, section).transpose()).collect()
+    }
+
+    pub(crate) fn next_in(&mut self, at: Timestamp, section: Section) -> Result<Option<Logged>> {
+        self.next_logged(section.rank(at, 0))
+    }
+
+    /// Both versions are missing if the transaction has inserted and deleted the row.
     pub(crate) fn next_row(&mut self, at: Timestamp) -> Result<Option<RowVersions>> {
-        let Some(Ranked { rank, mut change }) = self.changes.next_with(&[at.0])? else {
+        let Some([commit, high, low, storage, _]) = self.changes.peek().filter(|it| it[0] == at.0)
+        else {
             return Ok(None);
         };
-        let other_half = self.changes.next_with(&rank)?;
-        let has_new_key = other_half.is_some();
-        if let Some(Ranked { change: other, .. }) = other_half {
-            (change.old, change.new) = (change.old.or(other.old), change.new.or(other.new));
+        let rank = [commit, high, low, storage, 0];
+        let key = rows_span(StorageId(storage as u32)).start;
+        let (mut change, mut halves) = (KeyChange { key, at, old: None, new: None }, 0);
+        while let Some(Ranked { change: half, .. }) = self.changes.next_with(&rank)? {
+            (change.old, change.new) = (change.old.or(half.old), change.new.or(half.new));
+            halves += 1;
         }
-        Ok(Some(RowVersions { change, has_new_key }))
+        Ok(Some(RowVersions { change, has_new_key: halves > 1, rank }))
+    }
+
+    /// The next logged update or deletion of the last row.
+    pub(crate) fn next_change_of(&mut self, row: &RowVersions) -> Result<Option<Logged>> {
+        self.next_logged(row.rank)
+    }
+
+    fn next_logged(&mut self, [group @ .., _]: Rank) -> Result<Option<Logged>> {
+        let next = self.changes.next_with(&group)?;
+        Ok(next.map(|Ranked { rank: [.., ordinal], change }| Logged { ordinal, change }))
     }
 }
 
@@ -93,10 +150,12 @@ struct Gatherer<'a> {
     /// The first and the last commit that it has found.
     earliest: Timestamp,
     latest: Timestamp,
+    /// The storages that logged truncations have replaced.
+    truncated: BTreeSet<StorageId>,
 }
 
 impl Gatherer<'_> {
-    async fn gather(&mut self, schema: &Schema, selector: &Selector) -> Result<Sorted> {
+    async fn gather(&mut self, schema: &Schema, interest: &Interest) -> Result<Sorted> {
         let [mut ddl, mut all] = [(); 2].map(|()| Sorter::new(&self.shared.share));
         if self.period.after == self.period.until {
             return all.finish();
@@ -104,7 +163,8 @@ impl Gatherer<'_> {
         // Replay the catalog, to learn every storage that the tables have within the period.
         self.read([Topic::Catalog].into(), &mut ddl).await?;
         let mut ddl = Window { changes: ddl.finish()?, until: self.period.until };
-        let mut topics = BTreeSet::from_iter(schema.tables.keys().copied().map(Topic::Rows));
+        let mut topics = schema.topics(interest.detail);
+        topics.remove(&Topic::Catalog);
         let mut catalog = Arc::clone(&schema.catalog);
         while let Some(at) = ddl.next_commit() {
             let commit = ddl.take_catalog(at)?;
@@ -112,14 +172,19 @@ impl Gatherer<'_> {
                 continue;
             }
             catalog = self.shared.store.catalog_after(&catalog, &commit)?;
-            let tables = selector(&catalog).into_iter().filter_map(|oid| catalog.table(oid));
-            topics.extend(tables.map(|table| Topic::Rows(table.storage)));
+            let tables =
+                (interest.tables)(&catalog).into_iter().filter_map(|oid| catalog.table(oid));
+            topics.extend(tables.flat_map(|table| Topic::of_table(table.storage, interest.detail)));
             for change in commit {
-                all.push(catalog_rank(at), change).await?;
+                all.push(Section::Catalog.rank(at, 0), change).await?;
             }
             yield_now().await;
         }
-        self.read(topics, &mut all).await?;
+        self.read(topics.clone(), &mut all).await?;
+        // No committed catalog has a storage that one transaction has created and truncated.
+        let truncated = std::mem::take(&mut self.truncated).into_iter();
+        let further = truncated.flat_map(|storage| Topic::of_table(storage, interest.detail));
+        self.read(further.filter(|topic| !topics.contains(topic)).collect(), &mut all).await?;
         all.finish()
     }
 
@@ -162,10 +227,14 @@ impl Gatherer<'_> {
                 return Err(SqlError::new(SqlState::DISK_FULL, "the feed's backlog is too large"));
             }
             let Some(storage) = storage_of(&change.key) else {
-                sorter.push(catalog_rank(at), change).await?;
+                sorter.push(Section::Catalog.rank(at, 0), change).await?;
                 continue;
             };
-            let rank = |row| row_id(row).map(|[high, low]| [at.0, high, low, storage.0.into()]);
+            if LogEntry::has_key(&change.key) {
+                self.add_entry(storage, change, sorter).await?;
+                continue;
+            }
+            let rank = |row| row_id(row).map(|id| row_rank(at, id, storage, 0));
             let old_rank = change.old.as_deref().map(rank).transpose()?;
             let new_rank = change.new.as_deref().map(rank).transpose()?;
             let Some(rank) = new_rank.or(old_rank) else { continue };
@@ -178,4 +247,39 @@ impl Gatherer<'_> {
         }
         Ok(())
     }
+
+    async fn add_entry(
+        &mut self,
+        storage: StorageId,
+        change: KeyChange,
+        sorter: &mut Sorter,
+    ) -> Result<()> {
+        // Entries are deleted after a while, which changes no row.
+        let Some(value) = change.new.clone() else { return Ok(()) };
+        let at = change.at;
+        let replacing = |old| KeyChange { key: change.key.clone(), at, old, new: None };
+        match LogEntry::decode(&change.key, value)? {
+            LogEntry::Changes(changes) => {
+                for LoggedChange { ordinal, row } in changes {
+                    sorter.push(row_rank(at, row, storage, ordinal), replacing(None)).await?;
+                }
+                Ok(())
+            }
+            LogEntry::Overwrite { ordinal, version } => {
+                let rank = row_rank(at, row_id(&version)?, storage, ordinal);
+                sorter.push(rank, replacing(Some(version))).await
+            }
+            LogEntry::Truncation { ordinal, former } => {
+                self.truncated.insert(former);
+                sorter.push(Section::Truncations.rank(at, ordinal), change).await
+            }
+            LogEntry::Message { ordinal, .. } => {
+                sorter.push(Section::Messages.rank(at, ordinal), change).await
+            }
+        }
+    }
+}
+
+fn row_rank(at: Timestamp, [high, low]: [u64; 2], storage: StorageId, ordinal: u64) -> Rank {
+    [at.0, high, low, storage.0.into(), ordinal]
 }

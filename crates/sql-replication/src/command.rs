@@ -240,8 +240,11 @@ mod tests {
 
     #[test]
     fn old_and_new_forms_are_read() {
-        let options =
-            OutputOptions { publications: vec!["a'B".into(), "c".into()], is_binary: true };
+        let options = OutputOptions {
+            publications: vec!["a'B".into(), "c".into()],
+            is_binary: true,
+            has_messages: false,
+        };
         let start = Command::Start { slot: "s".into(), position: Lsn(0x1_0000_000a), options };
         assert_eq!(Command::parse(START), Ok(Some(start)));
         for text in CREATE {

@@ -27,6 +27,8 @@ pub struct OutputOptions {
     pub publications: Vec<String>,
     /// Whether values have their binary form.
     pub is_binary: bool,
+    /// Whether the consumer wants the messages of `pg_logical_emit_message`.
+    pub has_messages: bool,
 }
 
 impl TryFrom<Options> for OutputOptions {
@@ -35,14 +37,13 @@ impl TryFrom<Options> for OutputOptions {
     fn try_from(mut options: Options) -> Result<Self> {
         let missing = |name| SqlError::invalid_parameter(format!("option \"{name}\" missing"));
         // Later versions, and the next options, permit messages about things that never happen here:
-        // unfinished or prepared transactions, logical messages, and changes with another origin.
+        // unfinished or prepared transactions, and changes with another origin.
         let version = |text: &str| text.parse::<u8>().ok().filter(|it| (1..=4).contains(it));
         options.read("proto_version", version)?.ok_or_else(|| missing("proto_version"))?;
         options.read("streaming", |it| {
             parse_bool(it).or(it.eq_ignore_ascii_case("parallel").then_some(true))
         })?;
         options.flag("two_phase")?;
-        options.flag("messages")?;
         options.read("origin", |it| {
             ["any", "none"].into_iter().find(|word| word.eq_ignore_ascii_case(it))
         })?;
@@ -52,7 +53,8 @@ impl TryFrom<Options> for OutputOptions {
             .read("publication_names", names)?
             .ok_or_else(|| missing("publication_names"))?;
         let is_binary = options.flag("binary")?.unwrap_or(false);
-        options.finish().map(|()| Self { publications, is_binary })
+        let has_messages = options.flag("messages")?.unwrap_or(false);
+        options.finish().map(|()| Self { publications, is_binary, has_messages })
     }
 }
 

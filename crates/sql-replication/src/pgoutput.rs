@@ -1,11 +1,12 @@
 //! Encodes changes as `pgoutput` does.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::BufMut as _;
 use quorate_range_placement::Timestamp;
-use quorate_sql_schema::{Catalog, Operation, Table};
+use quorate_sql_schema::{Catalog, Message, Operation, Table};
 use quorate_sql_store::{Lsn, PlainFormat};
 use quorate_sql_types::{
     self as types, FormatSettings, Oid, Result, Value, binary, check_size, text,
@@ -18,6 +19,9 @@ use crate::spool::Spool;
 const NO_FLAGS: u8 = 0;
 const RELATION: u8 = b'R';
 const TYPE: u8 = b'Y';
+const MESSAGE: u8 = b'M';
+/// A logical message has its position after its kind and its flags.
+const MESSAGE_POSITION: Range<usize> = 2..10;
 /// The kinds of tuples.
 const NEW_ROW: u8 = b'N';
 const OLD_ROW: u8 = b'O';
@@ -88,6 +92,11 @@ impl Encoder {
         Ok(())
     }
 
+    pub(crate) fn truncate_together(&mut self, tables: &[Arc<Table>]) -> Result<()> {
+        tables.iter().try_for_each(|table| self.truncate(table))?;
+        self.push_truncation()
+    }
+
     pub(crate) fn change(
         &mut self,
         table: &Table,
@@ -126,6 +135,21 @@ impl Encoder {
         self.describe(table, &choice)?;
         self.change_count += 1;
         self.spool.push(&message)
+    }
+
+    /// Returns whether the stream has this message. The sender fills in its position.
+    pub(crate) fn logical_message(&mut self, logical: &Message) -> Result<bool> {
+        if !self.selection.has_messages || logical.database != self.selection.database {
+            return Ok(false);
+        }
+        let mut message = vec![MESSAGE, logical.is_transactional.into()];
+        message.put_u64(0);
+        put_string(&logical.prefix, &mut message);
+        message.put_u32(logical.content.len() as u32);
+        message.put_slice(&logical.content);
+        self.push_truncation()?;
+        self.change_count += 1;
+        self.spool.push(&message).map(|()| true)
     }
 
     fn choice(&mut self, table: &Table) -> Result<Arc<Choice>> {
@@ -232,6 +256,13 @@ fn put_string(text: &str, out: &mut Vec<u8>) {
 
 pub(crate) fn is_description(message: &[u8]) -> bool {
     matches!(message[0], RELATION | TYPE)
+}
+
+/// Changes only a logical message.
+pub(crate) fn set_position(message: &mut [u8], position: Lsn) {
+    if message[0] == MESSAGE {
+        message[MESSAGE_POSITION].copy_from_slice(&position.0.to_be_bytes());
+    }
 }
 
 pub(crate) fn put_begin(at: Timestamp, out: &mut Vec<u8>) {

@@ -15,6 +15,8 @@ pub struct Selection {
     pub database: Oid,
     /// Their names.
     pub names: Vec<String>,
+    /// Whether the stream also has the logical messages of that database.
+    pub has_messages: bool,
 }
 
 /// What a stream has of one table.

@@ -35,6 +35,8 @@ pub struct SenderSettings {
 /// Turns the events of a feed into the contents of `CopyData` messages. After an error, drop it.
 pub struct Sender {
     encoder: Encoder,
+    /// That of the commit in the encoder.
+    framing: Framing,
     sending: Option<Transaction>,
     report: StreamReport,
     /// The cluster's position at the start.
@@ -56,12 +58,20 @@ struct Transaction {
     remaining_changes: u64,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Framing {
+    BeginAndCommit,
+    /// The commit is one message that belongs to no transaction.
+    Bare,
+}
+
 impl Sender {
     /// Its feed must begin at the position [`StreamReport::sent`].
     pub fn new(settings: SenderSettings) -> Self {
         let SenderSettings { selection, is_binary, format, slot, requested, share, .. } = settings;
         Self {
             encoder: Encoder::new(selection, is_binary, format, Spool::new(share)),
+            framing: Framing::BeginAndCommit,
             sending: None,
             report: StreamReport { sent: slot.needed.max(requested), ..StreamReport::default() },
             backlog_end: settings.current,
@@ -91,8 +101,14 @@ impl Sender {
                 self.encoder.use_catalog(catalog);
             }
             Event::Truncate(table) => self.encoder.truncate(&table)?,
+            Event::TruncateTogether(tables) => self.encoder.truncate_together(&tables)?,
             Event::Row { table, old, new } => {
                 self.encoder.change(&table, old.as_deref(), new.as_deref())?;
+            }
+            Event::Message(message) => {
+                if self.encoder.logical_message(&message)? && !message.is_transactional {
+                    self.framing = Framing::Bare;
+                }
             }
             Event::Drop(_) | Event::Alter { .. } => {}
             Event::Commit(at) => match self.encoder.end()? {
@@ -127,10 +143,18 @@ impl Sender {
         let Some(transaction) = &mut self.sending else { return Ok(None) };
         let at = transaction.at;
         let next_change = position::of_change(at, transaction.remaining_changes);
-        if !std::mem::replace(&mut transaction.has_begun, true) {
+        if std::mem::replace(&mut self.framing, Framing::BeginAndCommit) == Framing::Bare {
+            let mut message = self.encoder.spool.pop()?.expect("the commit has a message");
+            (self.sending, self.report.sent, self.last_end) =
+                (None, Lsn::after(at), Lsn::after(at));
+            pgoutput::set_position(&mut message, self.last_end);
+            put_header(self.last_end, now, out);
+            out.put_slice(&message);
+        } else if !std::mem::replace(&mut transaction.has_begun, true) {
             put_header(next_change, now, out);
             pgoutput::put_begin(at, out);
-        } else if let Some(message) = self.encoder.spool.pop()? {
+        } else if let Some(mut message) = self.encoder.spool.pop()? {
+            pgoutput::set_position(&mut message, next_change);
             let is_change = !pgoutput::is_description(&message);
             transaction.remaining_changes -= u64::from(is_change);
             put_header(if is_change { next_change } else { Lsn(0) }, now, out);

@@ -28,7 +28,7 @@ pub use lock::{
 };
 pub use object::{Database, Extension, Object, ObjectId, Schema, Settings, Statistics, oids};
 pub use properties::{DefaultAcl, Owned, Part, Properties, SessionDefault};
-pub use publication::{Listing, Operation, Publication, PublishedSchema, ReplicaIdentity};
+pub use publication::{Listing, Message, Operation, Publication, PublishedSchema, ReplicaIdentity};
 pub use relation::{ColumnRef, Relation, Sequence, View, VirtualScan, VirtualTable};
 pub use rules::{NamedRule, Rule};
 pub use storage::{

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
+use serde::{Deserialize, Serialize};
 
 use crate::{Catalog, ColumnId, Index, Relation, StoredSql, Table};
 
@@ -62,6 +63,19 @@ pub enum Operation {
     Delete,
     /// An emptied table.
     Truncate,
+}
+
+/// What an application sends to the consumers of slots.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Message {
+    /// Only the slots of this database carry it.
+    pub database: Oid,
+    /// If not, it has a commit of its own.
+    pub is_transactional: bool,
+    /// Lets consumers recognise their messages.
+    pub prefix: String,
+    /// Any bytes.
+    pub content: Vec<u8>,
 }
 
 /// The columns by which a subscriber finds a row.
@@ -186,6 +200,11 @@ impl Catalog {
     /// Whether a publication can have this table.
     pub fn is_publishable(&self, table: &Table) -> bool {
         table.materialized.is_none() && !table.is_unlogged && !self.is_temporary(table.schema)
+    }
+
+    /// Whether a publication has this table.
+    pub fn is_published(&self, table: &Table) -> bool {
+        self.all_publications().any(|publication| publication.has_table(self, table))
     }
 
     /// Refuses an update or deletion whose row a subscriber could not find.

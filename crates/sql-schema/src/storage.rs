@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use quorate_sql_types::{Oid, Result, Value};
 
-use crate::{AdvisoryCall, RowLock, Table, Wait};
+use crate::{AdvisoryCall, Message, RowLock, Table, Wait};
 
 /// One value for each column of a table. A column that was not requested may be NULL.
 ///
@@ -96,6 +96,9 @@ pub trait Storage: Send {
     /// Takes or frees an advisory lock. False if another session has it and the call does not wait,
     /// or if there is nothing to unlock.
     fn advisory(&mut self, call: AdvisoryCall) -> Pending<'_, bool>;
+
+    /// Sends a message to the replication slots of a database. Returns its position, as an LSN.
+    fn emit_message(&mut self, message: Message) -> Pending<'_, u64>;
 
     /// How often the transaction has waited for ranges. Parallel requests count once.
     fn round_trips(&self) -> u64;

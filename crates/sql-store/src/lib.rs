@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 mod advisory;
+mod change_log;
 mod errors;
 mod events;
 mod format;
@@ -25,6 +26,7 @@ mod transaction;
 pub mod transfer;
 mod upkeep;
 
+pub use change_log::{LogEntry, LoggedChange, MESSAGES};
 pub use events::{Cause, Event, EventKind, Timing};
 pub use notifications::Notification;
 pub use past::ReadMode;

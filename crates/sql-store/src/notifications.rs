@@ -1,14 +1,11 @@
 //! The rows that carry NOTIFY, and the message that announces them to other nodes.
 
 use quorate_range_placement::{NodeNumber, Span};
-use quorate_range_txn::ScanOptions;
 use quorate_sql_types::{Oid, Result};
 use serde::{Deserialize, Serialize};
 
-use crate::errors::Attempt;
 use crate::format::{keys, record};
 use crate::message::{Answer, Question};
-use crate::store::Shared;
 use crate::{SqlTransaction, Store};
 
 /// With the largest payloads, a row then has half a MiB.
@@ -75,21 +72,5 @@ impl Store {
     /// The nodes that ran sessions at the last look.
     pub fn member_nodes(&self) -> Vec<NodeNumber> {
         self.shared.state().members.iter().map(|member| member.process.node).collect()
-    }
-}
-
-impl Shared {
-    /// Listeners read versions, so they still find a deleted row until collection removes it.
-    pub(crate) async fn delete_notifications(&self) -> Attempt {
-        let mut reader = self.side_transaction();
-        let mut cursor = reader.cursor(keys::all_notifications(), ScanOptions::default()).await?;
-        while let Some(page) = reader.next_page(&mut cursor).await? {
-            let mut transaction = self.side_transaction();
-            for row in page {
-                transaction.delete_blind(row.key).await?;
-            }
-            transaction.commit().await?;
-        }
-        Ok(())
     }
 }

@@ -1,13 +1,13 @@
 //! The roots of all that this crate stores or sends.
 
-use quorate_sql_schema::StoredObject;
+use quorate_sql_schema::{Message, StoredObject};
 
 use crate::advisory::Place;
 use crate::message::{Answer, Question};
 use crate::rows::Recipe;
 use crate::schema::Head;
 use crate::sequences::counter::Counter;
-use crate::{Claim, Notification, Slot};
+use crate::{Claim, LoggedChange, Notification, Slot};
 
 #[test]
 fn stored_and_sent_types_match_their_samples() {
@@ -22,6 +22,8 @@ fn stored_and_sent_types_match_their_samples() {
     samples.add::<Place>();
     samples.add::<Slot>();
     samples.add::<Notification>();
+    samples.add::<LoggedChange>();
+    samples.add::<Message>();
     samples.add::<Question>();
     samples.add::<Answer>();
     samples.add::<Recipe>();

@@ -13,6 +13,7 @@ use quorate_sql_schema::{
 use quorate_sql_types::{Oid, Result, SqlError};
 
 use crate::advisory::Hold;
+use crate::change_log::ChangeLog;
 use crate::errors::{self, Attempt, Fault};
 use crate::events::{Agenda, EventQueue};
 use crate::locks::{CATALOG, HeldLocks};
@@ -41,6 +42,7 @@ pub struct SqlTransaction {
     pub(crate) statement: StatementState,
     pub(crate) locked_rows: LockedRows,
     pub(crate) contest: Contest,
+    pub(crate) change_log: ChangeLog,
     pub(crate) events: EventQueue,
     /// Inserted minus deleted rows.
     pub(crate) growth: BTreeMap<StorageId, i64>,
@@ -88,6 +90,8 @@ pub(crate) struct StatementState {
     pub(crate) handles_conflicts: bool,
     pub(crate) has_unchecked_keys: bool,
     pub(crate) inserted_rows: usize,
+    /// All changes of published tables so far are its deletions from this one.
+    pub(crate) deletes_first_from: Option<Oid>,
 }
 
 /// A statement that pauses while its transaction runs others.
@@ -137,6 +141,7 @@ impl SqlTransaction {
             statement: StatementState::default(),
             locked_rows: LockedRows::default(),
             contest: Contest::default(),
+            change_log: ChangeLog::default(),
             events: EventQueue::default(),
             shared_locks: None,
             growth: BTreeMap::new(),
@@ -368,6 +373,9 @@ impl SqlTransaction {
     /// error it has not.
     pub async fn commit(mut self) -> Result<()> {
         assert!(!self.has_due_events() && !self.has_deferred_events(), "constraints come first");
+        if self.change_log.has_late_truncation() {
+            Box::pin(self.write_truncations()).await.map_err(|fault| self.explain(fault))?;
+        }
         if self.draft.change_count() > 0 || self.locks.has_strong() {
             Box::pin(self.write_catalog()).await.map_err(|fault| self.explain(fault))?;
         }

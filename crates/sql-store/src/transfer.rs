@@ -46,7 +46,8 @@ pub fn decode_object(value: &[u8]) -> Result<Object> {
     descriptor::decode(value)
 }
 
-/// The same key in another storage. `None` for a forward, which only running statements need.
+/// The same key in another storage. `None` for a forward, which only running statements need, and
+/// for an entry of a change log, which only slots need.
 pub fn moved_key(key: &[u8], to: StorageId) -> Option<Bytes> {
     keys::moved(key, to)
 }

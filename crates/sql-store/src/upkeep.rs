@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_range_placement::{Span, Timestamp};
-use quorate_range_txn::{Error, LockMode, ScanOptions};
+use quorate_range_txn::{Error, LockMode, ScanOptions, Snapshot};
 use quorate_sql_schema::{Catalog, Object, ObjectId, Relation, Statistics, StorageId};
 
+use crate::MESSAGES;
 use crate::errors::{Attempt, Fault};
 use crate::format::{keys, record};
 use crate::schema::{Changes, Head};
@@ -117,12 +118,35 @@ impl Shared {
         loop {
             self.sleep(INTERVAL_MS).await;
             if let Some(horizon) = self.node.collected().filter(|horizon| *horizon > done)
-                && self.delete_notifications().await.is_ok()
+                && self.delete_transient_rows().await.is_ok()
                 && self.erase_before(horizon).await.is_ok()
             {
                 done = horizon;
             }
         }
+    }
+
+    /// Deletes notifications and change logs. Listeners and slots read versions, so they still find a
+    /// deleted row until collection removes it.
+    async fn delete_transient_rows(&self) -> Attempt {
+        let catalog = self.catalog();
+        let tables = catalog.all_relations().filter_map(|relation| match relation {
+            Relation::Table(table) => Some(table.storage),
+            _ => None,
+        });
+        let mut spans = Vec::from_iter(tables.chain([MESSAGES]).map(keys::change_log));
+        spans.push(keys::all_notifications());
+        spans.sort();
+        let mut reader = self.side_transaction();
+        let mut cursor = reader.open(spans, ScanOptions::default(), Snapshot::Statement)?;
+        while let Some(page) = reader.next_page(&mut cursor).await? {
+            let mut transaction = self.side_transaction();
+            for row in page {
+                transaction.delete_blind(row.key).await?;
+            }
+            transaction.commit().await?;
+        }
+        Ok(())
     }
 
     async fn erase_before(&self, horizon: Timestamp) -> Attempt {

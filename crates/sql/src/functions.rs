@@ -59,6 +59,7 @@ impl Environment {
                 Value::TimestampTz(self.service.now())
             }
             "pg_stat_statements_reset" => return Err(denied("to reset statistics", "SUPERUSER")),
+            "pg_logical_emit_message" => self.emit_message(arguments, storage).await?,
             _ if name.contains("replication_slot") => self.slot_function(name, arguments).await?,
             _ if name.starts_with("pg_current_wal") => {
                 Value::Lsn(self.slots.current_position().await?.0)

@@ -2,7 +2,7 @@
 
 use quorate_sql_catalog::{Sink, emit, fill};
 use quorate_sql_replication::{PLUGIN, check_plugin, restart_position};
-use quorate_sql_schema::{Catalog, Row, oids};
+use quorate_sql_schema::{Catalog, Message, Row, Storage, oids};
 use quorate_sql_store::{Lsn, SlotOptions, SlotProgress};
 use quorate_sql_types::{Interval, Result, SqlError, SqlState, Timestamp, Type, Value};
 
@@ -56,6 +56,31 @@ impl Environment {
             _ => return Err(SqlError::internal(format!("the arguments do not fit {function}"))),
         };
         Ok(Value::record([Type::NAME, Type::PG_LSN], vec![arguments[0].clone(), value(position)]))
+    }
+
+    /// The argument `flush` changes nothing, because every commit is durable.
+    pub(crate) async fn emit_message(
+        &mut self,
+        arguments: &[Value],
+        storage: &mut dyn Storage,
+    ) -> Result<Value> {
+        self.require_present("execute pg_logical_emit_message()")?;
+        let misfit = || SqlError::internal("the arguments do not fit pg_logical_emit_message");
+        let [Value::Bool(is_transactional), Value::Text(prefix), content, ..] = arguments else {
+            return Err(misfit());
+        };
+        let content = match content {
+            Value::Bytea(bytes) => bytes.to_vec(),
+            text => text.as_str().ok_or_else(misfit)?.into(),
+        };
+        self.step.has_lasting_effect |= !is_transactional;
+        let message = Message {
+            database: self.path.database,
+            is_transactional: *is_transactional,
+            prefix: prefix.to_string(),
+            content,
+        };
+        storage.emit_message(message).await.map(Value::Lsn)
     }
 
     async fn advance_slot(&self, name: &str, target: Lsn) -> Result<Lsn> {

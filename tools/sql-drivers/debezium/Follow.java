@@ -3,7 +3,7 @@ import io.debezium.engine.DebeziumEngine;
 import java.util.Properties;
 import org.apache.kafka.connect.data.Struct;
 
-/** Prints each row's ID, and halts right after it has stored the offset of the given one. */
+/** Prints the ID of each new row or message, and halts right after it has stored the offset of the given one. */
 public class Follow {
     public static void main(String[] arguments) {
         var settings = new Properties();
@@ -20,9 +20,12 @@ public class Follow {
         int last = Integer.parseInt(arguments[1]);
         DebeziumEngine.create(Connect.class).using(settings).notifying((records, committer) -> {
             for (var record : records) {
-                int id = ((Struct) record.value().value()).getStruct("after").getInt32("id");
-                System.out.println(id);
+                Integer id = idOf((Struct) record.value().value());
                 committer.markProcessed(record);
+                if (id == null) {
+                    continue;
+                }
+                System.out.println(id);
                 if (id == last) {
                     committer.markBatchFinished();
                     Runtime.getRuntime().halt(0);
@@ -31,5 +34,14 @@ public class Follow {
             committer.markBatchFinished();
         }).build().run();
         System.exit(1);
+    }
+
+    /** Null for a deletion, and for the tombstone after it. */
+    private static Integer idOf(Struct event) {
+        return switch (event == null ? "d" : event.getString("op")) {
+            case "d" -> null;
+            case "m" -> Integer.valueOf(new String(event.getStruct("message").getBytes("content")));
+            default -> event.getStruct("after").getInt32("id");
+        };
     }
 }

@@ -201,6 +201,10 @@ impl Storage for OneTable {
         refuse()
     }
 
+    fn emit_message(&mut self, _: quorate_sql_schema::Message) -> Pending<'_, u64> {
+        refuse()
+    }
+
     fn round_trips(&self) -> u64 {
         0
     }

@@ -231,7 +231,7 @@ impl Shared {
             for change in page {
                 if change.new.is_some() {
                     number += 1;
-                    sorter.push([change.at.0, number, 0, 0], change).await?;
+                    sorter.push([change.at.0, number, 0, 0, 0], change).await?;
                 }
             }
         }

@@ -85,6 +85,7 @@ pub(crate) fn asks_cluster(name: &str) -> bool {
             "pg_blocking_pids"
                 | "pg_create_logical_replication_slot"
                 | "pg_drop_replication_slot"
+                | "pg_logical_emit_message"
                 | "pg_replication_slot_advance"
                 | "pg_current_wal_lsn"
                 | "pg_current_wal_flush_lsn"

@@ -12,7 +12,11 @@ use super::*;
 fn sender(requested: u64) -> Sender {
     let budget = Budget { sessions_max: 1, share_bytes: 4 << 20, common_bytes: 0, files_max: 0 };
     Sender::new(SenderSettings {
-        selection: Selection { database: oids::FIRST_DATABASE, names: vec!["p".into()] },
+        selection: Selection {
+            database: oids::FIRST_DATABASE,
+            names: vec!["p".into()],
+            has_messages: false,
+        },
         is_binary: false,
         format: FormatSettings::default(),
         slot: SlotProgress::at(Lsn(50)),

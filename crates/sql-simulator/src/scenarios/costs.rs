@@ -148,6 +148,35 @@ fn dropped_data_is_erased_after_the_kept_history() {
 }
 
 #[test]
+fn only_published_tables_log_their_changes_and_only_for_a_while() {
+    let configure = |config: &mut Config| {
+        (config.history_ms, config.collection_interval_ms) = (1000, 3000);
+    };
+    play(configure, |scene| {
+        scene.query(
+            'a',
+            "CREATE TABLE other (a int PRIMARY KEY); CREATE TABLE t (a int PRIMARY KEY)",
+        );
+        scene.query('a', "CREATE PUBLICATION p FOR TABLE t");
+        let start = scene.start_of("other");
+        // The rows and entries after each transaction.
+        for (statements, keys) in [
+            ("INSERT INTO other VALUES (1); DELETE FROM other", 0),
+            ("INSERT INTO t SELECT generate_series(1, 9); INSERT INTO t VALUES (0)", 10),
+            ("UPDATE t SET a = a WHERE a = 1", 10),
+            ("DELETE FROM t WHERE a > 4", 5),
+            ("UPDATE t SET a = a", 6),
+            ("INSERT INTO t VALUES (9); DELETE FROM t WHERE a = 9", 7),
+        ] {
+            scene.query('b', statements);
+            assert_eq!(scene.rows_from(&start), keys, "{statements}");
+        }
+        scene.cluster.run_for(5000 * MS).unwrap();
+        assert_eq!(scene.rows_from(&start), 5);
+    });
+}
+
+#[test]
 fn foreign_keys_and_skipped_rows_cost_no_exchange_for_each_row() {
     play(
         |_| {},

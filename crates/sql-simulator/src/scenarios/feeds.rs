@@ -113,6 +113,7 @@ fn a_backlog_that_exceeds_the_temporary_files_arrives_in_parts() {
                 let feeds =
                     Feeds::new(store, Account::new(budget, Arc::new(FilesInMemory)).open_share());
                 let options = Options {
+                    detail: quorate_sql_feed::Detail::NetEffect,
                     start: Start::After(Timestamp::ZERO),
                     until: feeds.current_position().await.ok(),
                     progress_ms: 1000,

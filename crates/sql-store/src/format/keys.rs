@@ -16,6 +16,7 @@
 //! 0x10 storage hash row        an entry of a hash index; the hash is an integer column
 //! 0x10 storage part term row   an entry of an inverted index; one byte, and eight
 //! 0x10 storage 0xff row ID     the present key of a row whose primary key has changed
+//! 0x10 storage 0xff 0xfe place an entry in the change log of a published table
 //! ```
 //!
 //! A storage has four bytes, big-endian. No encoded column begins with 0xff.
@@ -45,6 +46,8 @@ const SLOT: u8 = 0x08;
 const LEDGER: u8 = 0x09;
 const DATA: u8 = quorate_range_txn::FIRST_DATA_BYTE;
 const AFTER_COLUMNS: u8 = 0xff;
+/// Follows `AFTER_COLUMNS`. No row ID begins with it.
+const CHANGE_LOG: u8 = 0xfe;
 const PREFIX_BYTES: usize = 5;
 const TERM_BYTES: usize = 1 + size_of::<u64>();
 
@@ -143,7 +146,8 @@ pub(crate) fn split(key: &[u8]) -> Option<(StorageId, &[u8])> {
     Some((StorageId(u32::from_be_bytes(*storage)), rest))
 }
 
-/// The same key in another storage, unless it is a forward. No term has so high a part.
+/// The same key in another storage, unless it is a forward or in the change log. No term has so high
+/// a part.
 pub(crate) fn moved(key: &[u8], to: StorageId) -> Option<Bytes> {
     let (_, rest) = split(key).filter(|(_, rest)| rest.first() != Some(&AFTER_COLUMNS))?;
     Some([&[DATA], &to.0.to_be_bytes()[..], rest].concat().into())
@@ -221,6 +225,16 @@ pub(crate) fn rows_in(storage: StorageId) -> Span {
 
 pub(crate) fn forward(table: &Table, id: RowId) -> Bytes {
     with_id(followed_by(&prefix(table.storage), AFTER_COLUMNS), id)
+}
+
+pub(crate) fn change_log(storage: StorageId) -> Span {
+    let border = |byte| [&prefix(storage)[..], &[AFTER_COLUMNS, byte]].concat();
+    Span::new(border(CHANGE_LOG), border(CHANGE_LOG + 1))
+}
+
+/// The bytes of a key after the start of its storage's change log, if it lies there.
+pub(crate) fn place_in_change_log(key: &[u8]) -> Option<&[u8]> {
+    split(key)?.1.strip_prefix(&[AFTER_COLUMNS, CHANGE_LOG])
 }
 
 fn with_id(mut bytes: Vec<u8>, id: RowId) -> Bytes {

@@ -16,8 +16,8 @@ use std::sync::Arc;
 pub(crate) use indexer::Programs;
 pub(crate) use lock::LockedRows;
 use quorate_sql_schema::{
-    AdvisoryCall, Conflict, Cursor, Locked, Locking, Pending, Privileges, Row, RowChange, RowLock,
-    Scan, Storage, Table, TableLock,
+    AdvisoryCall, Conflict, Cursor, Locked, Locking, Message, Pending, Privileges, Row, RowChange,
+    RowLock, Scan, Storage, Table, TableLock,
 };
 use quorate_sql_types::{Oid, Result, SqlError, Value};
 pub(crate) use reader::PushedReader;
@@ -121,6 +121,13 @@ impl Storage for SqlTransaction {
 
     fn advisory(&mut self, call: AdvisoryCall) -> Pending<'_, bool> {
         Box::pin(async move { self.run_advisory(call).await.map_err(|it| self.explain(it)) })
+    }
+
+    fn emit_message(&mut self, message: Message) -> Pending<'_, u64> {
+        Box::pin(async move {
+            let position = self.log_message(message).await;
+            position.map(|position| position.0).map_err(|fault| self.explain(fault))
+        })
     }
 
     fn round_trips(&self) -> u64 {

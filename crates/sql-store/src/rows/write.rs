@@ -21,6 +21,7 @@ impl SqlTransaction {
     pub(super) async fn insert_rows(&mut self, table: &Arc<Table>, mut rows: &[Row]) -> Attempt {
         *self.growth.entry(table.storage).or_default() += rows.len() as i64;
         self.statement.inserted_rows += rows.len();
+        self.log_inserts(table);
         let indexers = self.shared.indexers(self.catalog(), table)?;
         // DDL validates the rows that it copies by itself.
         let mut recorder =
@@ -57,6 +58,8 @@ impl SqlTransaction {
         mut changes: &[RowChange],
     ) -> Attempt {
         self.catalog().check_replicable(table, Operation::Update)?;
+        self.log_changes(table, Operation::Update, changes.iter().map(|change| &change.old))
+            .await?;
         let indexers = self.shared.indexers(self.catalog(), table)?;
         let mut recorder = Recorder::of_updates(self.catalog(), table, changes);
         while !changes.is_empty() {
@@ -71,6 +74,7 @@ impl SqlTransaction {
 
     pub(super) async fn delete_rows(&mut self, table: &Arc<Table>, mut rows: &[Row]) -> Attempt {
         self.catalog().check_replicable(table, Operation::Delete)?;
+        self.log_changes(table, Operation::Delete, rows.iter()).await?;
         *self.growth.entry(table.storage).or_default() -= rows.len() as i64;
         let indexers = self.shared.indexers(self.catalog(), table)?;
         let mut recorder = Recorder::of_deletes(self.catalog(), table);

@@ -70,7 +70,15 @@ impl Environment {
         let selected = tables.clone();
         let selector = Box::new(move |catalog: &Catalog| selected.select(catalog));
         let mut rows = FeedRows {
-            feed: feeds.open(Options { start, until, progress_ms, tables: selector }).await?,
+            feed: feeds
+                .open(Options {
+                    start,
+                    until,
+                    progress_ms,
+                    tables: selector,
+                    detail: quorate_sql_feed::Detail::NetEffect,
+                })
+                .await?,
             style: Style::new(self, Arc::clone(&catalog), filter)?,
             former_catalog: Arc::clone(&catalog),
             shapes: BTreeMap::new(),
@@ -172,6 +180,8 @@ impl FeedRows {
                 let name = shape::qualified_name(&table, &self.former_catalog);
                 record(self.at, "drop", [name, Value::Null, Value::Null])
             }
+            // Only slots ask for these.
+            Event::Message(_) | Event::TruncateTogether(_) => return Ok(None),
             Event::Commit(_) if !self.needs_commit_row => return Ok(None),
             Event::Commit(at) => record(at, "commit", Default::default()),
             Event::Progress(at) => {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Either, select};
-use quorate_sql_feed::{Event, Feed, Options, Start};
+use quorate_sql_feed::{Detail, Event, Feed, Options, Start};
 use quorate_sql_replication::{OutputOptions, Selection, Sender, SenderSettings};
 use quorate_sql_store::{Lsn, SlotUse};
 use quorate_sql_types::work::yield_now;
@@ -86,8 +86,11 @@ impl Stream {
         options: OutputOptions,
     ) -> Result<Self> {
         // A misspelt name would otherwise move the slot past all changes.
-        let selection =
-            Selection { database: environment.path.database, names: options.publications };
+        let selection = Selection {
+            database: environment.path.database,
+            names: options.publications,
+            has_messages: options.has_messages,
+        };
         for name in &selection.names {
             environment.catalog.publication_named(selection.database, name)?;
         }
@@ -111,6 +114,7 @@ impl Stream {
         let options = Options {
             start: Start::After(sender.report().sent.timestamp()),
             until: None,
+            detail: Detail::EachChange,
             progress_ms: PROGRESS_MS,
             tables: Box::new(move |catalog| selection.tables(catalog)),
         };

@@ -28,7 +28,7 @@ impl Consumer {
     /// Streams from the slot `s`, at the last position.
     pub(crate) async fn start(&mut self, publications: &str) -> Result<(), ClientError> {
         let command = format!(
-            "START_REPLICATION SLOT s LOGICAL {:X}/{:X} (proto_version '1', publication_names '{publications}')",
+            "START_REPLICATION SLOT s LOGICAL {:X}/{:X} (proto_version '1', messages 'true', publication_names '{publications}')",
             self.position >> 32,
             self.position as u32
         );
@@ -78,6 +78,10 @@ impl Consumer {
 
 /// Leaves out positions, times and OIDs.
 fn describe(mut data: Bytes) -> String {
+    if data[0] == b'M' {
+        let kind = if data.split_to(10)[1] == 1 { "M" } else { "bare M" };
+        return format!("{kind} {} {}", string(&mut data), data[4..].escape_ascii());
+    }
     let (letter, number) = (char::from(data.get_u8()), data.get_u32());
     let mut words = vec![letter.to_string()];
     match letter {

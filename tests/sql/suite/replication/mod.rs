@@ -2,5 +2,6 @@
 
 pub(crate) mod consumer;
 mod messages;
+mod order;
 mod peers;
 mod slots;

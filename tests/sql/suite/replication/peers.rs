@@ -71,6 +71,8 @@ async fn under_writes(port: u16, sql: &str, work: impl Future<Output = ()>) {
 async fn postgresql_sends_the_same_messages() {
     let postgres = Postgres::start(0, "--fsync=off --wal-level=logical").await;
     super::messages::check_steps(postgres.port).await;
+    let postgres = Postgres::start(0, "--fsync=off --wal-level=logical").await;
+    super::order::check_order(postgres.port).await;
 }
 
 #[tokio::test]
@@ -134,24 +136,76 @@ async fn balancer(cluster: &Cluster) -> u16 {
     own.port()
 }
 
+/// Debezium's engine, with its offsets.
+struct Debezium {
+    port: u16,
+    home: tempfile::TempDir,
+}
+
+impl Debezium {
+    const SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tools/sql-drivers/debezium");
+
+    async fn install(cluster: &Cluster) -> Self {
+        let home = tempfile::tempdir().unwrap();
+        let (source, jars) = (Self::SOURCE, home.path().display());
+        let copy =
+            format!("mvn -q -f {source} dependency:copy-dependencies -DoutputDirectory={jars}");
+        output(command(&copy)).await;
+        Self { port: balancer(cluster).await, home }
+    }
+
+    /// The IDs of new rows and of messages, up to this one.
+    async fn follow_until(&self, last: i32) -> Vec<i32> {
+        let (source, port) = (Self::SOURCE, self.port);
+        let mut java = command(&format!(
+            "java -XX:TieredStopAtLevel=1 -cp * {source}/Follow.java {port} {last}"
+        ));
+        java.current_dir(&self.home);
+        output(java).await.lines().map_while(|line| line.parse().ok()).collect()
+    }
+}
+
+/// Kills the streaming node once the slot has moved, while the third node runs these transactions.
+async fn fail_over_under_writes(cluster: &mut Cluster, sql: &str) {
+    let session = &mut cluster.connect(2).await;
+    let stored = "SELECT confirmed_flush_lsn FROM pg_replication_slots";
+    let (before, writers) = (rows(session, stored).await, cluster.nodes[2].port);
+    let kill = async {
+        eventually("progress", async || rows(session, stored).await != before).await;
+        fail_over(cluster).await;
+    };
+    under_writes(writers, sql, kill).await;
+}
+
+#[tokio::test]
+#[ignore = "needs Java and Maven: cargo xtask sql-replication"]
+async fn debezium_delivers_every_event_of_an_outbox() {
+    let mut cluster = start(3, &[]).await;
+    let (debezium, session) = (Debezium::install(&cluster).await, &mut cluster.connect(2).await);
+    rows(session, "CREATE TABLE outbox (id serial PRIMARY KEY); CREATE PUBLICATION dbz_publication FOR TABLE outbox").await;
+    rows(session, "CREATE TABLE sent (id int)").await;
+    // Each transaction has one event in the table, and one in a message.
+    let writes = "INSERT INTO outbox DEFAULT VALUES;
+        INSERT INTO sent VALUES (lastval()), (-lastval());
+        DELETE FROM outbox WHERE id = lastval();
+        SELECT pg_logical_emit_message(true, 'outbox', (-lastval())::text)";
+    let disturb = async {
+        eventually("a stream", async || streams_on(session, 1).await).await;
+        fail_over_under_writes(&mut cluster, writes).await;
+        rows(session, "INSERT INTO outbox VALUES (0); INSERT INTO sent VALUES (0)").await;
+    };
+    let (received, ()) = tokio::join!(debezium.follow_until(0), disturb);
+    let distinct = Vec::from_iter(BTreeSet::from_iter(&received).iter().map(ToString::to_string));
+    assert_eq!(distinct, rows(session, "TABLE sent ORDER BY 1").await);
+    println!("{} events, {} repeated", distinct.len(), received.len() - distinct.len());
+}
+
 #[tokio::test]
 #[ignore = "needs Java and Maven: cargo xtask sql-replication"]
 async fn debezium_continues_within_a_transaction_and_on_another_node() {
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tools/sql-drivers/debezium");
-    let jars = concat!(env!("CARGO_TARGET_TMPDIR"), "/sql-drivers/debezium");
-    output(command(&format!(
-        "mvn -q -f {source} dependency:copy-dependencies -DoutputDirectory={jars}"
-    )))
-    .await;
-    let (mut cluster, offsets) = (start(3, &[]).await, tempfile::tempdir().unwrap());
-    let (port, session) = (balancer(&cluster).await, &mut cluster.connect(2).await);
-    let follow_until = async |last: i32| {
-        let mut java = command(&format!(
-            "java -XX:TieredStopAtLevel=1 -cp {jars}/* {source}/Follow.java {port} {last}"
-        ));
-        java.current_dir(&offsets);
-        Vec::from_iter(output(java).await.lines().map_while(|it| it.parse::<i32>().ok()))
-    };
+    let mut cluster = start(3, &[]).await;
+    let (debezium, session) = (Debezium::install(&cluster).await, &mut cluster.connect(2).await);
+    let follow_until = async |last| debezium.follow_until(last).await;
     let insert =
         |count| format!("INSERT INTO t (note) SELECT 'x' FROM generate_series(1, {count})");
     rows(session, "CREATE TABLE t (id serial PRIMARY KEY, note text)").await;
@@ -168,13 +222,7 @@ async fn debezium_continues_within_a_transaction_and_on_another_node() {
     assert_eq!(follow_until(600).await, Vec::from_iter(103..=600));
 
     let disturb = async {
-        let stored = "SELECT confirmed_flush_lsn FROM pg_replication_slots";
-        let (before, writers) = (rows(session, stored).await, cluster.nodes[2].port);
-        let kill = async {
-            eventually("progress", async || rows(session, stored).await != before).await;
-            fail_over(&mut cluster).await;
-        };
-        under_writes(writers, &insert(3), kill).await;
+        fail_over_under_writes(&mut cluster, &insert(3)).await;
         rows(session, "INSERT INTO t VALUES (0)").await;
     };
     let (received, ()) = tokio::join!(follow_until(0), disturb);

@@ -1,0 +1,150 @@
+//! The stored entries of a change log.
+//!
+//! ```text
+//! 0x10 storage 0xff 0xfe   epoch   ordinal   kind
+//! ```
+//!
+//! Epoch and ordinal have eight bytes each, big-endian, and make the key unique. The kind is one byte.
+//! It is not in the value, because a version alone can have the largest size.
+
+use bytes::{BufMut as _, Bytes};
+use quorate_range_placement::Span;
+use quorate_range_txn::Epoch;
+use quorate_sql_schema::{Message, StorageId};
+use quorate_sql_types::{Result, SqlError};
+use serde::{Deserialize, Serialize};
+
+use crate::format::{keys, record};
+use crate::history::row_id;
+
+/// The storage whose change log has the messages of all databases. No table has so low a number.
+pub const MESSAGES: StorageId = StorageId(1);
+
+const CHANGES: u8 = 0;
+const OVERWRITE: u8 = 1;
+const TRUNCATION: u8 = 2;
+const MESSAGE: u8 = 3;
+
+/// What one key of a change log says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LogEntry {
+    /// Updates or deletions of committed versions. At least one.
+    Changes(Vec<LoggedChange>),
+    /// An update or deletion of the transaction's own version.
+    Overwrite {
+        /// Its place in the transaction.
+        ordinal: u64,
+        /// The stored row that it has replaced.
+        version: Bytes,
+    },
+    /// A TRUNCATE. It is in the log of the storage that the table has at the commit.
+    Truncation {
+        /// Its place in the transaction. The tables of one statement share it.
+        ordinal: u64,
+        /// The storage with the earlier changes.
+        former: StorageId,
+    },
+    /// A call of `pg_logical_emit_message`.
+    Message {
+        /// Its place in the transaction.
+        ordinal: u64,
+        /// Its arguments.
+        message: Message,
+    },
+}
+
+/// An update or deletion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoggedChange {
+    /// Its place in the transaction.
+    pub ordinal: u64,
+    /// As from [`row_id`].
+    pub row: [u64; 2],
+}
+
+impl LogEntry {
+    /// The keys of a storage's change log. They follow those of its rows.
+    pub fn span(storage: StorageId) -> Span {
+        keys::change_log(storage)
+    }
+
+    /// Whether this key is in a change log.
+    pub fn has_key(key: &[u8]) -> bool {
+        keys::place_in_change_log(key).is_some()
+    }
+
+    /// Reads an entry. Fails if it is damaged.
+    pub fn decode(key: &[u8], value: Bytes) -> Result<Self> {
+        let damaged = || SqlError::corrupt("entry of a change log");
+        let (kind, place) =
+            keys::place_in_change_log(key).and_then(<[u8]>::split_last).ok_or_else(damaged)?;
+        let ordinal = u64::from_be_bytes(*place.last_chunk().ok_or_else(damaged)?);
+        Ok(match *kind {
+            CHANGES => Self::Changes(record::decode(&value)?),
+            OVERWRITE => row_id(&value).map(|_| Self::Overwrite { ordinal, version: value })?,
+            TRUNCATION => Self::Truncation { ordinal, former: record::decode(&value)? },
+            MESSAGE => Self::Message { ordinal, message: record::decode(&value)? },
+            _ => return Err(damaged()),
+        })
+    }
+
+    pub(super) fn key(&self, storage: StorageId, epoch: Epoch) -> Bytes {
+        let (ordinal, kind) = match self {
+            Self::Changes(changes) => (changes[0].ordinal, CHANGES),
+            Self::Overwrite { ordinal, .. } => (*ordinal, OVERWRITE),
+            Self::Truncation { ordinal, .. } => (*ordinal, TRUNCATION),
+            Self::Message { ordinal, .. } => (*ordinal, MESSAGE),
+        };
+        let mut key = keys::change_log(storage).start.to_vec();
+        key.put_u64(epoch.0);
+        key.put_u64(ordinal);
+        key.put_u8(kind);
+        key.into()
+    }
+
+    pub(super) fn into_value(self) -> Bytes {
+        match self {
+            Self::Changes(changes) => record::encode(&changes),
+            Self::Overwrite { version, .. } => version,
+            Self::Truncation { former, .. } => record::encode(&former),
+            Self::Message { message, .. } => record::encode(&message),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fmt::Write as _;
+
+    use super::*;
+
+    fn hex(bytes: &[u8]) -> String {
+        bytes.iter().fold(String::new(), |mut text, byte| {
+            write!(text, "{byte:02x}").unwrap();
+            text
+        })
+    }
+
+    #[test]
+    fn entries_match_their_samples_of_level_2() {
+        let content = b"c".into();
+        let message = Message { database: 5, is_transactional: true, prefix: "p".into(), content };
+        let changes = vec![LoggedChange { ordinal: 7, row: [2, 3] }];
+        let version = Bytes::from_static(&[1, 4, 3]);
+        for (entry, kind, value) in [
+            (LogEntry::Changes(changes), "00", "0101070203"),
+            (LogEntry::Overwrite { ordinal: 7, version }, "01", "010403"),
+            (LogEntry::Truncation { ordinal: 7, former: StorageId(9) }, "02", "0109"),
+            (LogEntry::Message { ordinal: 7, message }, "03", "01050101700163"),
+        ] {
+            let (key, stored) = (entry.key(StorageId(16), Epoch(2)), entry.clone().into_value());
+            assert_eq!(hex(&key), format!("1000000010fffe{:016x}{:016x}{kind}", 2, 7));
+            assert_eq!(hex(&stored), value);
+            assert!(keys::all_of(StorageId(16)).contains(&key));
+            assert_eq!(keys::moved(&key, StorageId(17)), None, "a restore leaves it out");
+            assert_eq!(LogEntry::decode(&key, stored.clone()).unwrap(), entry);
+            assert!(LogEntry::decode(&key, stored.slice(..1)).is_err());
+            assert!(LogEntry::decode(&key[..9], stored).is_err());
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! Decides which changes of a transaction need an entry, and writes it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use quorate_range_placement::{FormatLevel, Timestamp};
+use quorate_range_txn::{Epoch, Transaction, VALUE_BYTES_MAX};
+use quorate_sql_schema::{Message, Object, Operation, Row, StorageId, Table};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState};
+
+use super::{LogEntry, LoggedChange, MESSAGES};
+use crate::errors::{Attempt, Fault};
+use crate::format::row::{Handle, encode_row};
+use crate::{Lsn, SqlTransaction};
+
+/// The changes in one entry.
+const CHANGES_PER_ENTRY: usize = 4096;
+/// The prefix and the content of a message. The rest of a value is room for its other fields.
+const MESSAGE_BYTES_MAX: usize = VALUE_BYTES_MAX - 1024;
+
+/// What a transaction remembers about its changes to published tables. A rollback to a savepoint
+/// leaves it as it is, which can only cause a needless entry.
+#[derive(Default)]
+pub(crate) struct ChangeLog {
+    progress: Progress,
+    /// Changes without an entry count as the first ones. So once a table has an entry, all its later
+    /// changes need one, even if it leaves its publication for a while.
+    tables_with_entries: BTreeSet<Oid>,
+    truncations: Vec<Truncation>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Progress {
+    #[default]
+    Nothing,
+    OnlyTruncations,
+    Changes,
+}
+
+#[derive(Clone, Copy)]
+struct Truncation {
+    ordinal: u64,
+    former: StorageId,
+    successor: StorageId,
+    follows_changes: bool,
+}
+
+impl ChangeLog {
+    /// Truncations that precede all changes need no entries, so TRUNCATE works on a full disk.
+    pub(crate) fn has_late_truncation(&self) -> bool {
+        self.truncations.iter().any(|truncation| truncation.follows_changes)
+    }
+
+    /// The truncations that have led to a storage, last first. Those that were rolled back lead nowhere.
+    fn truncations_to(&self, storage: StorageId) -> Vec<Truncation> {
+        let mut wanted = storage;
+        let leads_there = |truncation: &Truncation| {
+            let does = truncation.successor == wanted;
+            if does {
+                wanted = truncation.former;
+            }
+            does
+        };
+        self.truncations.iter().rev().copied().filter(leads_there).collect()
+    }
+}
+
+impl SqlTransaction {
+    fn logs_changes_of(&self, table: &Table) -> bool {
+        self.change_log.tables_with_entries.contains(&table.oid)
+            || (self.catalog().is_published(table)
+                && self.shared.node.format_level() >= FormatLevel::TWO)
+    }
+
+    pub(crate) fn log_inserts(&mut self, table: &Table) {
+        if self.logs_changes_of(table) {
+            self.change_log.progress = Progress::Changes;
+            self.statement.deletes_first_from = None;
+        }
+    }
+
+    /// Takes the locked rows that are being updated or deleted, in order.
+    pub(crate) async fn log_changes<'a>(
+        &mut self,
+        table: &Table,
+        operation: Operation,
+        old_rows: impl Iterator<Item = &'a Row>,
+    ) -> Attempt {
+        if !self.logs_changes_of(table) {
+            return Ok(());
+        }
+        let mut changes = Vec::new();
+        for row in old_rows {
+            let Handle { header, read_at, .. } = Handle::of_row(table, row)?;
+            let is_among_first = self.is_among_first_changes(table, operation);
+            let ordinal = self.shared.new_number();
+            if read_at == Timestamp::ZERO {
+                let version = encode_row(table, header, row);
+                self.write_entry(table, LogEntry::Overwrite { ordinal, version }).await?;
+            } else if !is_among_first {
+                changes.push(LoggedChange { ordinal, row: [header.id.epoch, header.id.number] });
+            }
+        }
+        for part in changes.chunks(CHANGES_PER_ENTRY) {
+            self.write_entry(table, LogEntry::Changes(part.into())).await?;
+        }
+        Ok(())
+    }
+
+    /// Counts a change, and returns whether it needs no ordinal. The deletions of one statement have no
+    /// order of their own, and without entries they work on a full disk.
+    fn is_among_first_changes(&mut self, table: &Table, operation: Operation) -> bool {
+        let is_first = self.change_log.progress == Progress::Nothing;
+        self.change_log.progress = Progress::Changes;
+        let deletion = (operation == Operation::Delete).then_some(table.oid);
+        if is_first {
+            self.statement.deletes_first_from = deletion;
+        }
+        is_first || (deletion.is_some() && self.statement.deletes_first_from == deletion)
+    }
+
+    async fn write_entry(&mut self, table: &Table, entry: LogEntry) -> Attempt {
+        self.change_log.tables_with_entries.insert(table.oid);
+        self.statement.deletes_first_from = None;
+        let epoch = self.epoch();
+        write(&mut self.inner, table.storage, epoch, entry).await
+    }
+
+    /// Follows one TRUNCATE. The tables have the descriptors from before it.
+    pub fn log_truncation(&mut self, tables: &[Arc<Table>]) {
+        let (ordinal, progress) = (self.shared.new_number(), self.change_log.progress);
+        for table in tables {
+            if let Some(now) =
+                self.catalog().table(table.oid).filter(|_| self.logs_changes_of(table))
+            {
+                let (former, successor) = (table.storage, now.storage);
+                let follows_changes = progress == Progress::Changes;
+                self.change_log.truncations.push(Truncation {
+                    ordinal,
+                    former,
+                    successor,
+                    follows_changes,
+                });
+                self.change_log.progress = progress.max(Progress::OnlyTruncations);
+            }
+        }
+    }
+
+    /// Comes before the commit, when the last storage of each table is known.
+    pub(crate) async fn write_truncations(&mut self) -> Attempt {
+        let mut entries = Vec::new();
+        for object in self.draft.changes().into_values().flatten() {
+            let Object::Table(table) = object else { continue };
+            let truncations = self.change_log.truncations_to(table.storage);
+            let first = truncations.last().map_or(table.storage, |truncation| truncation.former);
+            let committed = self.draft.committed.table(table.oid);
+            // A slot begins with a rewrite, which may truncate. Tables that reference each other must be
+            // truncated together, so then all truncations come first.
+            if committed.is_some_and(|before| before.storage != first)
+                && self.logs_changes_of(&table)
+            {
+                return Ok(());
+            }
+            entries.extend(truncations.into_iter().map(
+                |Truncation { ordinal, former, .. }| {
+                    (table.storage, LogEntry::Truncation { ordinal, former })
+                },
+            ));
+        }
+        let epoch = self.epoch();
+        for (storage, entry) in entries {
+            write(&mut self.inner, storage, epoch, entry).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the position of a message with its own commit. That of a transactional one is not known
+    /// yet, so the result is a position before it.
+    pub(crate) async fn log_message(&mut self, message: Message) -> Attempt<Lsn> {
+        check_size(&message)?;
+        self.require_level(FormatLevel::TWO, "pg_logical_emit_message").await?;
+        self.enter().await?;
+        let (is_transactional, epoch) = (message.is_transactional, self.epoch());
+        let entry = LogEntry::Message { ordinal: self.shared.new_number(), message };
+        self.side_trips += 1;
+        if is_transactional {
+            self.change_log.progress = Progress::Changes;
+            self.statement.deletes_first_from = None;
+            write(&mut self.inner, MESSAGES, epoch, entry).await?;
+            let now = self.shared.node.timestamp().await;
+            return Ok(Lsn::after(now.map_err(quorate_range_txn::Error::from)?));
+        }
+        let mut transaction = self.shared.side_transaction();
+        transaction.set_epoch(epoch);
+        write(&mut transaction, MESSAGES, epoch, entry).await?;
+        let at = transaction.commit().await.map_err(Fault::of_side_commit)?;
+        Ok(Lsn::after(at.expect("the transaction has a write")))
+    }
+}
+
+async fn write(
+    transaction: &mut Transaction,
+    storage: StorageId,
+    epoch: Epoch,
+    entry: LogEntry,
+) -> Attempt {
+    Ok(transaction.write_covered(entry.key(storage, epoch), Some(entry.into_value())).await?)
+}
+
+fn check_size(message: &Message) -> Result<()> {
+    let size = message.prefix.len() + message.content.len();
+    if size <= MESSAGE_BYTES_MAX {
+        return Ok(());
+    }
+    let text = format!("logical message is too big: size {size}, maximum size {MESSAGE_BYTES_MAX}");
+    Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text))
+}

@@ -1,0 +1,131 @@
+//! A stream has each change and message of a transaction, in its order.
+
+use sql_tests::cluster::{connect, rows};
+
+use super::consumer::Consumer;
+use crate::{code, start};
+
+const SCHEMA: &str = "CREATE TABLE t (a int PRIMARY KEY, b int UNIQUE);
+    CREATE TABLE child (a int PRIMARY KEY, parent int REFERENCES t ON DELETE CASCADE);
+    CREATE TABLE unpublished (a int);
+    CREATE PUBLICATION p FOR TABLE t, child";
+
+/// Each transaction with its messages, apart from the descriptions of tables.
+const STEPS: &[(&str, &str)] = &[
+    ("INSERT INTO t VALUES (1, 1); DELETE FROM t WHERE a = 1", "I N(1,1); D K(1,null)"),
+    (
+        "INSERT INTO t VALUES (2, 2), (1, 1); UPDATE t SET b = 3 WHERE a = 2; UPDATE t SET b = 2 WHERE a = 2",
+        "I N(2,2); I N(1,1); U N(2,3); U N(2,2)",
+    ),
+    (
+        "UPDATE t SET b = 0 WHERE a = 1; UPDATE t SET b = 1 WHERE a = 2; UPDATE t SET b = 2 WHERE a = 1",
+        "U N(1,0); U N(2,1); U N(1,2)",
+    ),
+    (
+        "UPDATE t SET a = 5 WHERE a = 1; INSERT INTO t VALUES (1, 9); UPDATE t SET a = 6 WHERE a = 5; DELETE FROM t WHERE a = 6",
+        "U K(1,null) N(5,2); I N(1,9); U K(5,null) N(6,2); D K(6,null)",
+    ),
+    (
+        "INSERT INTO child VALUES (7, 1); UPDATE t SET b = 8 WHERE a = 2; DELETE FROM t WHERE a = 1",
+        "I N(7,1); U N(2,8); D K(1,null); D K(7,null)",
+    ),
+    (
+        "BEGIN; INSERT INTO t VALUES (3, 3); SAVEPOINT s; DELETE FROM t; TRUNCATE t, child;
+         SELECT pg_logical_emit_message(true, 'undone', 'x'); ROLLBACK TO s;
+         INSERT INTO t VALUES (3, 4) ON CONFLICT (a) DO UPDATE SET b = excluded.b; COMMIT",
+        "I N(3,3); U N(3,4)",
+    ),
+    ("DELETE FROM t WHERE a = 3; DELETE FROM t WHERE a = 2", "D K(3,null); D K(2,null)"),
+    (
+        "INSERT INTO t VALUES (1, 1); TRUNCATE t, child; INSERT INTO t VALUES (1, 2); DELETE FROM t;
+         TRUNCATE child; TRUNCATE t, child; INSERT INTO t VALUES (1, 3)",
+        "I N(1,1); T 2; I N(1,2); D K(1,null); T 1; T 2; I N(1,3)",
+    ),
+    (
+        "UPDATE t SET b = 4; SELECT pg_logical_emit_message(true, 'outbox', '\\x00ff'::bytea); UPDATE t SET b = 5",
+        "U N(1,4); M outbox \\x00\\xff; U N(1,5)",
+    ),
+    ("INSERT INTO unpublished VALUES (1); SELECT pg_logical_emit_message(true, '', 'alone', true)", "M  alone"),
+];
+
+async fn changes(consumer: &mut Consumer) -> Vec<String> {
+    let mut messages = consumer.transaction().await;
+    messages.retain(|message| !message.starts_with('R'));
+    messages
+}
+
+/// PostgreSQL passes this too.
+pub(super) async fn check_order(port: u16) {
+    let (session, mut consumer) = (&mut connect(port).await, Consumer::connect(port).await);
+    rows(session, SCHEMA).await;
+    rows(session, "SELECT pg_create_logical_replication_slot('s', 'pgoutput')").await;
+    for (sql, _) in STEPS {
+        rows(session, sql).await;
+    }
+    let emit = "SELECT pg_logical_emit_message(false, 'now', 'kept', true)";
+    rows(session, "BEGIN").await;
+    let position = rows(session, emit).await.remove(0);
+    rows(session, "ROLLBACK").await;
+
+    consumer.start("p").await.unwrap();
+    for (sql, expected) in STEPS {
+        assert_eq!(changes(&mut consumer).await.join("; "), *expected, "{sql}");
+    }
+    assert_eq!(consumer.message().await, "bare M now kept");
+    assert_eq!(position, format!("{:X}/{:X}", consumer.position >> 32, consumer.position as u32));
+    consumer.stop().await;
+}
+
+#[tokio::test]
+async fn a_stream_has_each_change_in_its_order() {
+    let cluster = start(1, &[]).await;
+    check_order(cluster.nodes[0].port).await;
+}
+
+#[tokio::test]
+async fn a_feed_keeps_the_net_effect_and_a_late_publication_gets_it() {
+    let cluster = start(1, &[]).await;
+    let (session, other) = (&mut cluster.connect(0).await, &mut cluster.connect(0).await);
+    let mut consumer = Consumer::connect(cluster.nodes[0].port).await;
+    rows(session, "CREATE TABLE t (a int PRIMARY KEY, b int UNIQUE); CREATE PUBLICATION p").await;
+    rows(session, "INSERT INTO t VALUES (1, 1), (2, 2)").await;
+    rows(session, "SELECT pg_create_logical_replication_slot('s', 'pgoutput')").await;
+    rows(session, "BEGIN; UPDATE t SET b = -b; UPDATE t SET b = 3 + b").await;
+    rows(other, "ALTER PUBLICATION p ADD TABLE t").await;
+    let after = rows(other, "SELECT quorate.current_position()").await.remove(0);
+    rows(session, "UPDATE t SET b = 7 WHERE a = 1; INSERT INTO t VALUES (3, 2)").await;
+    rows(session, "DELETE FROM t WHERE a = 3; COMMIT").await;
+
+    consumer.start("p").await.unwrap();
+    let swap = "D K(1,null); D K(2,null); I N(1,2); I N(2,1)";
+    let logged = "U N(1,7); I N(3,2); D K(3,null)";
+    assert_eq!(changes(&mut consumer).await.join("; "), format!("{swap}; {logged}"));
+    let feed = format!(
+        "SELECT operation, new FROM quorate.feed('t', after => {after}, until => quorate.current_position())
+         WHERE new IS NOT NULL"
+    );
+    assert_eq!(
+        rows(other, &feed).await,
+        [r#"update|{"a": 2, "b": 1}"#, r#"insert|{"a": 1, "b": 7}"#]
+    );
+}
+
+#[tokio::test]
+async fn messages_have_a_limit_and_stay_in_their_database() {
+    let cluster = start(1, &[]).await;
+    let (session, mut consumer) =
+        (&mut cluster.connect(0).await, Consumer::connect(cluster.nodes[0].port).await);
+    rows(session, "CREATE PUBLICATION p").await;
+    rows(session, "CREATE DATABASE other").await;
+    rows(session, "SELECT pg_create_logical_replication_slot('s', 'pgoutput')").await;
+    let emit = |content: &str| format!("SELECT pg_logical_emit_message(true, 'p', {content})");
+    assert_eq!(code(session.query(&emit("repeat('x', 3000000)")).await), "54000");
+    assert_eq!(rows(session, &format!("{} IS NULL", emit("NULL::text"))).await, ["t"]);
+    let url = sql_tests::cluster::url(cluster.nodes[0].port);
+    let elsewhere = format!("{}/other", url.rsplit_once('/').unwrap().0).parse().unwrap();
+    let mut elsewhere = quorate_sql_client::Connection::open(&elsewhere).await.unwrap();
+    rows(&mut elsewhere, &emit("'foreign'")).await;
+    rows(session, &emit("'own'")).await;
+    consumer.start("p").await.unwrap();
+    assert_eq!(changes(&mut consumer).await, ["M p own"]);
+}
