@@ -49,6 +49,7 @@ pub use quorate_sql_print::Style;
 pub use row_expression::{Described, Purpose, compile_expression, describe_expression};
 pub use statement::{
     plan, plan_arguments, plan_copy_from, plan_default, plan_validation, plan_view,
+    relations_reached,
 };
 pub use target::updatable_columns;
 pub use view::describe_view;

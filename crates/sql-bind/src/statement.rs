@@ -6,7 +6,9 @@ use quorate_sql_parser::ast::{self, Action, Body};
 use quorate_sql_plan::expr::{Expr, Op, Var};
 use quorate_sql_plan::tree::{Kind, Limit, Node};
 use quorate_sql_plan::{Command, Plan, ResultColumn, optimize};
-use quorate_sql_schema::{self as schema, Privileges, StoredSql, Table, TableLock, View};
+use quorate_sql_schema::{
+    self as schema, Privileges, RelationUse, StoredSql, Table, TableLock, View,
+};
 use quorate_sql_types::{CastContext, Result, Type};
 
 use crate::names::Clause;
@@ -29,6 +31,17 @@ pub fn plan(query: &ast::Query, scope: &Scope<'_>, parameters: Parameters<'_>) -
     }
     let rows = binder.query(query)?;
     binder.finish(rows)
+}
+
+/// The relations that [`plan`] opens before it ends, also if it fails.
+pub fn relations_reached(
+    query: &ast::Query,
+    scope: &Scope<'_>,
+    parameters: Parameters<'_>,
+) -> Vec<RelationUse> {
+    let mut binder = Binder::new(scope, parameters);
+    drop(binder.query(query));
+    binder.mentions.into_iter().map(|mention| mention.needs).collect()
 }
 
 /// Plans COPY FROM into these columns, or into all if there are none. Fails like [`plan`].

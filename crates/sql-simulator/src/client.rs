@@ -6,6 +6,9 @@
 //! - `generation` has one row, whose number rises. A new generation replaces the whole table, so a
 //!   node with an outdated catalog would read an old number.
 //! - `counter` has one row, which only an advisory lock protects between a read and a write.
+//! - `meter` has one row, whose number rises by one.
+//!
+//! Each answer must be true when it is given, so the checks do not wait for a commit.
 
 use std::cell::RefCell;
 use std::fmt::Display;
@@ -48,6 +51,7 @@ pub(crate) enum Job {
     AddEvents,
     Draw,
     Count,
+    Tick,
     Sum,
     ReadGeneration,
     RaiseGeneration,
@@ -79,6 +83,7 @@ impl Job {
         (Self::AddEvents, 4),
         (Self::Draw, 2),
         (Self::Count, 4),
+        (Self::Tick, 4),
         (Self::Sum, 2),
         (Self::ReadGeneration, 4),
         (Self::RaiseGeneration, 2),
@@ -153,7 +158,8 @@ impl Client {
             Job::AddEvents => self.add_events().await,
             Job::Draw => self.draw().await,
             Job::Count => self.count().await,
-            Job::Sum => self.sum().await,
+            Job::Tick => self.tick().await,
+            Job::Sum => self.sum(0).await,
             Job::ReadGeneration => self.read_generation().await.map(drop),
             Job::RaiseGeneration => self.raise_generation().await,
             Job::Alter => self.alter().await,
@@ -171,12 +177,13 @@ impl Client {
 
     async fn set_up(&mut self) -> Result<()> {
         let statements = format!(
-            "DROP TABLE IF EXISTS accounts, events, tally, generation, counter; \
+            "DROP TABLE IF EXISTS accounts, events, tally, generation, counter, meter; \
              CREATE TABLE accounts (id int PRIMARY KEY, owner int, code int UNIQUE, balance int); \
              INSERT INTO accounts SELECT n, n, n, 0 FROM generate_series(0, {OWNERS} - 1) n; \
              CREATE TABLE events (id serial UNIQUE, token int); \
              CREATE TABLE tally (name int UNIQUE, hits int); \
              CREATE TABLE counter AS SELECT 0 AS number; \
+             CREATE TABLE meter (id int PRIMARY KEY, number int); INSERT INTO meter VALUES (1, 0); \
              CREATE TABLE generation AS SELECT 0 AS number"
         );
         self.query(&statements).await?;
@@ -191,6 +198,11 @@ impl Client {
             let undone =
                 self.rng.pick(&["DELETE FROM accounts", "UPDATE accounts SET balance = 7"]);
             self.query(&format!("SAVEPOINT s; {undone}; ROLLBACK TO s")).await?;
+        }
+        if self.rng.chance(500) {
+            // Faults get time to take the lock away, and other transactions to change the row.
+            self.pause().await;
+            self.sum(-amount).await?;
         }
         self.update(&format!("balance = balance + {amount}")).await?;
         self.commit().await
@@ -211,10 +223,15 @@ impl Client {
         Ok(())
     }
 
-    async fn sum(&mut self) -> Result<()> {
+    /// `expected` is what the open transaction has added to the balances.
+    async fn sum(&mut self, expected: i64) -> Result<()> {
         let condition = self.rng.pick(&["true", "code >= 0", "balance > -99999", "owner >= 0"]);
         let statement = format!("SELECT count(*), sum(balance) FROM accounts WHERE {condition}");
-        assert_eq!(self.numbers(&statement).await?, [OWNERS.cast_signed(), 0], "{statement}");
+        assert_eq!(
+            self.numbers(&statement).await?,
+            [OWNERS.cast_signed(), expected],
+            "{statement}"
+        );
         Ok(())
     }
 
@@ -286,6 +303,26 @@ impl Client {
         result
     }
 
+    /// An update of an outdated row divides by zero, or returns a number that a commit has reached.
+    async fn tick(&mut self) -> Result<()> {
+        let (before, is_alone) = (self.ledger.borrow().meter, self.rng.chance(400));
+        if !is_alone {
+            self.begin().await?;
+        }
+        let step =
+            self.rng.pick(&["1", "1 / (number >= $)::int"]).replace('$', &before.to_string());
+        let update =
+            format!("UPDATE meter SET number = number + {step} WHERE id = 1 RETURNING number");
+        let number = self.numbers(&update).await?[0];
+        assert!(number > before, "an update returns {number} after a commit of {before}");
+        if !is_alone {
+            self.commit().await?;
+        }
+        let meter = &mut self.ledger.borrow_mut().meter;
+        *meter = number.max(*meter);
+        Ok(())
+    }
+
     async fn read_generation(&mut self) -> Result<i64> {
         let before = self.ledger.borrow().generation;
         match self.numbers("SELECT number FROM generation").await?[..] {
@@ -318,7 +355,7 @@ impl Client {
         let alteration = self.rng.pick(&ALTERATIONS);
         self.query(alteration).await?;
         if self.rng.chance(300) {
-            self.sum().await?;
+            self.sum(0).await?;
         }
         if self.rng.chance(150) {
             self.query("ROLLBACK").await.map(drop)

@@ -15,6 +15,8 @@ pub(crate) struct Ledger {
     pub(crate) drawn: BTreeSet<i64>,
     /// The highest generation that a client has committed or read.
     pub(crate) generation: i64,
+    /// The highest number that a client has committed to the meter.
+    pub(crate) meter: i64,
     /// The values that clients have committed to the counter.
     pub(crate) counted: BTreeSet<i64>,
     /// The changes of teams and players so far.

@@ -25,6 +25,7 @@ mod store;
 mod transaction;
 pub mod transfer;
 mod upkeep;
+mod verify;
 
 pub use change_log::{LogEntry, LoggedChange, MESSAGES};
 pub use events::{Cause, Event, EventKind, Timing};

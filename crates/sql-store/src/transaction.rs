@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_range_placement::Timestamp;
-use quorate_range_txn::{self as txn, Conflict, Epoch, Isolation};
+use quorate_range_txn::{self as txn, Answers, Conflict, Epoch, Isolation};
 use quorate_sql_resources::{Need, Reservation, Share};
 use quorate_sql_schema::{
     Catalog, CatalogVersion, Relation, RelationUse, StorageId, Table, ValidFrom, Wait,
@@ -21,6 +21,7 @@ use crate::rows::{Contest, LockedRows};
 use crate::schema::Draft;
 use crate::sessions::Session;
 use crate::store::{Shared, State};
+use crate::verify::Verified;
 use crate::{Position, ReadMode};
 
 /// A running transaction. Dropping it rolls it back.
@@ -42,6 +43,7 @@ pub struct SqlTransaction {
     pub(crate) statement: StatementState,
     pub(crate) locked_rows: LockedRows,
     pub(crate) contest: Contest,
+    pub(crate) verified: Verified,
     pub(crate) change_log: ChangeLog,
     pub(crate) events: EventQueue,
     /// Inserted minus deleted rows.
@@ -65,7 +67,8 @@ pub enum Extent {
     /// Other statements may follow.
     #[default]
     Part,
-    /// The commit follows at once, and may report its duplicate keys.
+    /// The commit follows at once, and may report its duplicate keys. The client learns nothing about
+    /// its changes before that, except a [verified error](SqlTransaction::verify_error).
     WholeTransaction,
 }
 
@@ -77,6 +80,15 @@ pub enum Begun {
     Ready,
     /// The catalog has changed. Plan with the new one, and begin again.
     PlanAgain,
+}
+
+/// How recent a statement needs its catalog.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CatalogAge {
+    /// As the node knows it under its table locks.
+    Cached,
+    /// As the catalog's range has it.
+    Confirmed,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -141,6 +153,7 @@ impl SqlTransaction {
             statement: StatementState::default(),
             locked_rows: LockedRows::default(),
             contest: Contest::default(),
+            verified: Verified::default(),
             change_log: ChangeLog::default(),
             events: EventQueue::default(),
             shared_locks: None,
@@ -166,6 +179,11 @@ impl SqlTransaction {
         let before = self.catalog().version();
         self.confirm().await.map_err(|fault| self.explain(fault))?;
         Ok(self.catalog().version() != before)
+    }
+
+    /// Its isolation level.
+    pub fn isolation(&self) -> Isolation {
+        self.inner.isolation()
     }
 
     /// The role whose rights count.
@@ -214,7 +232,8 @@ impl SqlTransaction {
             // The user needs its privileges both now and then.
             self.shared.catalog().check_rights(self.user, relations)?;
         } else {
-            self.lock_relations(relations).await.map_err(|fault| self.explain(fault))?;
+            let age = self.catalog_age_for(relations);
+            self.lock_relations(relations, age).await.map_err(|fault| self.explain(fault))?;
         }
         if self.catalog().version() == planned && self.inner.isolation() != Isolation::ReadCommitted
         {
@@ -228,8 +247,29 @@ impl SqlTransaction {
         if let Err(refusal) = self.catalog().check_rights(self.user, relations) {
             return if self.confirm_catalog().await? { Ok(Begun::PlanAgain) } else { Err(refusal) };
         }
+        if self.inner.should_flush() {
+            Box::pin(self.inner.flush()).await.map_err(|error| self.explain(error))?;
+        }
         self.open_statement(StatementState { extent, ..StatementState::default() })?;
         Ok(Begun::Ready)
+    }
+
+    /// Only locks the relations of a plan, and checks that the plan is current. DDL then cannot change
+    /// the plan's result before it runs.
+    ///
+    /// # Errors
+    /// 55P03 and 40P01.
+    pub async fn lock_plan(
+        &mut self,
+        relations: &[RelationUse],
+        planned: CatalogVersion,
+    ) -> Result<Begun> {
+        if !self.reads_past() {
+            let locked = self.lock_relations(relations, CatalogAge::Cached).await;
+            locked.map_err(|fault| self.explain(fault))?;
+        }
+        self.is_planning_again = self.catalog().version() != planned;
+        Ok(if self.is_planning_again { Begun::PlanAgain } else { Begun::Ready })
     }
 
     /// Begins a statement that takes its own locks. Its scans show the newest rows at every isolation
@@ -244,27 +284,39 @@ impl SqlTransaction {
 
     fn open_statement(&mut self, state: StatementState) -> Result<()> {
         self.statement = state;
+        self.verified.tables.clear();
+        self.inner.set_answers(match state.extent {
+            Extent::Part => Answers::BeforeCommit,
+            Extent::WholeTransaction => Answers::AfterCommit,
+        });
         self.end_contest();
         self.inner.begin_statement().map_err(|error| self.explain(error))
     }
 
-    async fn lock_relations(&mut self, relations: &[RelationUse]) -> Attempt {
+    /// Ranges refuse a node that has missed a change, but some statements may reach none.
+    fn catalog_age_for(&self, relations: &[RelationUse]) -> CatalogAge {
+        let (mut has_table, mut has_virtual) = (false, false);
+        for relation in relations.iter().map(|used| self.catalog().relation(used.oid)) {
+            has_table |= matches!(relation, Some(Relation::Table(_)));
+            has_virtual |= matches!(relation, Some(Relation::Virtual(_)));
+        }
+        let is_unguarded = has_virtual || (!has_table && !relations.is_empty());
+        if is_unguarded { CatalogAge::Confirmed } else { CatalogAge::Cached }
+    }
+
+    async fn lock_relations(&mut self, relations: &[RelationUse], age: CatalogAge) -> Attempt {
         self.enter().await?;
         // A second attempt keeps its catalog, so that a stream of DDL cannot starve it.
         let is_first = !std::mem::take(&mut self.is_planning_again);
-        let (mut has_new_lock, mut has_table, mut has_virtual) = (false, false, false);
+        let mut has_new_lock = false;
         for used in relations {
-            match self.catalog().relation(used.oid) {
-                Some(Relation::Virtual(_)) => has_virtual = true,
-                relation => {
-                    has_table |= matches!(relation, Some(Relation::Table(_)));
-                    has_new_lock |= self.acquire(used.oid, used.mode, Wait::Block).await?;
-                }
+            if !matches!(self.catalog().relation(used.oid), Some(Relation::Virtual(_))) {
+                has_new_lock |= self.acquire(used.oid, used.mode, Wait::Block).await?;
             }
         }
-        // Ranges refuse a node that has missed a change, but these statements may reach none.
-        let is_unguarded = has_virtual || (!has_table && !relations.is_empty());
-        if is_first && (is_unguarded || self.shared.state().locks.has_queue(CATALOG)) {
+        if is_first
+            && (age == CatalogAge::Confirmed || self.shared.state().locks.has_queue(CATALOG))
+        {
             return self.confirm().await;
         }
         if is_first || has_new_lock { self.catch_up() } else { Ok(()) }
@@ -303,7 +355,9 @@ impl SqlTransaction {
     /// 23505 if it has inserted many rows, and one of them is a duplicate.
     pub async fn end_statement(&mut self) -> Result<()> {
         self.end_contest();
-        if self.statement.extent == Extent::Part {
+        // A key that derives from an unconfirmed row may be no duplicate, so its error needs a
+        // transaction that can still verify it.
+        if self.statement.extent == Extent::Part || self.inner.has_unconfirmed_rows() {
             self.check_keys().await?;
         }
         self.inner.end_statement();
@@ -332,11 +386,12 @@ impl SqlTransaction {
     pub fn resume_statement(&mut self, statement: Suspended) {
         self.inner.resume_statement(statement.inner);
         self.statement = statement.state;
+        self.verified.tables.clear();
         self.end_contest();
         self.contest.is_resumed = true;
     }
 
-    /// Marks the present state. While the result lives, each row lock needs a barrier.
+    /// Marks the present state.
     ///
     /// # Errors
     /// 54000 if too many are open.
@@ -362,6 +417,7 @@ impl SqlTransaction {
         self.events.restore(&savepoint.agenda);
         self.growth.clone_from(&savepoint.growth);
         self.draft.truncate(savepoint.change_count, &self.shared);
+        self.note_unlocked_reads(savepoint.lock_count);
         self.locks.truncate(savepoint.lock_count);
         self.holds.truncate(savepoint.hold_count);
     }
@@ -373,10 +429,14 @@ impl SqlTransaction {
     /// error it has not.
     pub async fn commit(mut self) -> Result<()> {
         assert!(!self.has_due_events() && !self.has_deferred_events(), "constraints come first");
+        let changes_catalog = self.draft.change_count() > 0;
+        if self.has_unlocked_reads() && (changes_catalog || self.inner.has_steps()) {
+            Box::pin(self.verify_unlocked_reads()).await.map_err(|fault| self.explain(fault))?;
+        }
         if self.change_log.has_late_truncation() {
             Box::pin(self.write_truncations()).await.map_err(|fault| self.explain(fault))?;
         }
-        if self.draft.change_count() > 0 || self.locks.has_strong() {
+        if changes_catalog || self.locks.has_strong() {
             Box::pin(self.write_catalog()).await.map_err(|fault| self.explain(fault))?;
         }
         if !self.inner.has_steps() {

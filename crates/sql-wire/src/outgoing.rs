@@ -11,7 +11,7 @@ use pgwire::messages::response::{
     EmptyQueryResponse, ErrorResponse, NoticeResponse, ReadyForQuery, TransactionStatus,
 };
 use quorate_sql::{CHANGED_RESULT_TYPE, Format, Response, ResultColumn, Status};
-use quorate_sql_types::SqlError;
+use quorate_sql_types::{SqlError, SqlState};
 
 /// Errors quote their input, which can be very long.
 const FIELD_BYTES_MAX: usize = 8 << 10;
@@ -104,6 +104,21 @@ fn field(column: &ResultColumn, format: Format) -> FieldDescription {
     )
 }
 
+/// The function of PostgreSQL that raises this error, if drivers test for it before they prepare a
+/// statement again.
+fn routine(error: &SqlError) -> Option<&'static str> {
+    match error.code {
+        SqlState::FEATURE_NOT_SUPPORTED if error.message == CHANGED_RESULT_TYPE => {
+            Some("RevalidateCachedQuery")
+        }
+        SqlState::INVALID_SQL_STATEMENT_NAME => Some("FetchPreparedStatement"),
+        SqlState::DATATYPE_MISMATCH if error.message.contains(" but expression is of type ") => {
+            Some("transformAssignedExpr")
+        }
+        _ => None,
+    }
+}
+
 fn report(severity: &str, error: &SqlError) -> Vec<(u8, String)> {
     let position = error.position.map(|position| position.to_string());
     let fields = [
@@ -119,8 +134,7 @@ fn report(severity: &str, error: &SqlError) -> Vec<(u8, String)> {
         (b't', error.table.as_deref()),
         (b'c', error.column.as_deref()),
         (b'n', error.constraint.as_deref()),
-        // JDBC and asyncpg recognise this error by the name of PostgreSQL's function.
-        (b'R', (error.message == CHANGED_RESULT_TYPE).then_some("RevalidateCachedQuery")),
+        (b'R', routine(error)),
     ];
     let bounded =
         |text: &str| text[..text.floor_char_boundary(FIELD_BYTES_MAX)].replace('\0', "\\0");

@@ -5,6 +5,7 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
+use quorate_sql_bind::Parameters;
 use quorate_sql_parser::utility::{CopyFlow, Utility};
 use quorate_sql_parser::{Query, Statement};
 use quorate_sql_plan::Plan;
@@ -66,6 +67,10 @@ impl Source {
         let known = self.fingerprint.get().copied();
         let fingerprint = known.unwrap_or_else(|| quorate_sql_parser::fingerprint(&self.text));
         *self.fingerprint.get_or_init(|| fingerprint)
+    }
+
+    pub(crate) fn parameters(&self) -> Parameters<'_> {
+        self.declared.as_deref().map_or(Parameters::None, Parameters::Inferred)
     }
 
     /// The part that has a plan.

@@ -1,7 +1,8 @@
 //! CREATE and DROP INDEX CONCURRENTLY.
 //!
 //! Each state of the index commits in a step of its own. The next follows only when no transaction
-//! still writes with the state before. If the statement ends early, the store removes the index.
+//! still writes with the state before. The statement's own transaction commits the last state, because
+//! no cancel interrupts that commit. If the statement ends early, the store removes the index.
 
 use quorate_sql_parser::ddl::{Behavior, CreateIndex, DropObjects, ObjectKind};
 use quorate_sql_schema::{Index, IndexState, Object, Relation, TableLock, ValidFrom};
@@ -56,7 +57,9 @@ impl Context<'_> {
             return Err(vanished(index));
         };
         self.transaction.backfill_index(&whole, &whole.indexes[place]).await.map_err(of_build)?;
-        self.commit_state(table, index, IndexState::Ready).await
+        let ready = self.with_state(table, index, IndexState::Ready)?;
+        self.transaction.put(ready);
+        Ok(())
     }
 
     pub(crate) async fn drop_index_concurrently(&mut self, drop: &DropObjects) -> Result<()> {
@@ -83,13 +86,18 @@ impl Context<'_> {
     }
 
     async fn commit_state(&mut self, table: Oid, index: Oid, state: IndexState) -> Result<()> {
-        let (mut step, mut table) = (self.begin_step().await?, self.table(table)?);
+        let mut step = self.begin_step().await?;
+        step.put(self.with_state(table, index, state)?);
+        self.commit_step(step).await
+    }
+
+    fn with_state(&self, table: Oid, index: Oid, state: IndexState) -> Result<Object> {
+        let mut table = self.table(table)?;
         let index =
             table.indexes.iter_mut().find(|it| it.oid == index).ok_or_else(|| vanished(index))?;
         index.state = state;
         (index.is_readable, index.valid_from) = (index.is_ready(), ValidFrom::Commit);
-        step.put(Object::Table(table.into()));
-        self.commit_step(step).await
+        Ok(Object::Table(table.into()))
     }
 
     /// Removes the indexes that are not ready.

@@ -69,15 +69,16 @@ fn statements_take_no_needless_exchange() {
         let expected = [
             ('a', POINT_SELECT, 1),
             ('b', POINT_SELECT, 1),
-            ('a', TPC_B, 3),
+            // There, each lock waits for the barrier. Another node's request completes its quorum.
+            ('a', TPC_B, 6),
             ('b', TPC_B, 8),
             ('b', "SELECT sum(abalance) FROM accounts WHERE aid BETWEEN 1 AND 50", 1),
             ('b', "SELECT * FROM accounts WHERE aid IN (1, 20, 40)", 1),
             ('b', "INSERT INTO accounts VALUES (101, 1, 0)", 3),
             ('b', "BEGIN; SELECT * FROM accounts WHERE aid = 1 FOR UPDATE", 1),
             ('b', "UPDATE accounts SET bid = 2 WHERE aid = 1", 0),
-            // A snapshot, a scan, and all locks.
-            ('b', "UPDATE accounts SET bid = 3", 3),
+            // A snapshot, a scan, a check of the earlier lock, and all locks.
+            ('b', "UPDATE accounts SET bid = 3", 4),
             ('b', "INSERT INTO tellers VALUES (2, 0) ON CONFLICT DO NOTHING", 1),
         ];
         for (session, statement, exchanges) in expected {
@@ -195,10 +196,10 @@ fn foreign_keys_and_skipped_rows_cost_no_exchange_for_each_row() {
                     0,
                 ),
                 ("SET CONSTRAINTS ALL IMMEDIATE", 1),
-                // A snapshot, a scan and the locks, for each of the two tables.
-                ("DELETE FROM p WHERE id > 30", 6),
-                // A snapshot, a scan, the busy rows, and the first free one.
-                ("SELECT FROM p ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED", 4),
+                // A snapshot, a scan and the locks, for each of the two tables. One check of the locks on `p`.
+                ("DELETE FROM p WHERE id > 30", 7),
+                // A snapshot, a scan, that check, the busy rows, and the first free one.
+                ("SELECT FROM p ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED", 5),
             ];
             for (statement, exchanges) in expected {
                 assert_eq!(scene.exchanges('b', statement), exchanges, "{statement}");

@@ -45,6 +45,11 @@ impl HeldLocks {
         self.locks.iter().any(|lock| !lock.mode.is_weak())
     }
 
+    /// The objects of all but the first locks.
+    pub(crate) fn objects_after(&self, count: usize) -> impl Iterator<Item = Oid> {
+        self.locks.iter().skip(count).map(|lock| lock.id.object)
+    }
+
     pub(super) fn modes(&self, object: Oid) -> impl Iterator<Item = TableLock> {
         let held = self.locks.iter().filter(move |it| it.id.object == object && it.is_granted);
         held.map(|lock| lock.mode)

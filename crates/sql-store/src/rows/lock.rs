@@ -366,7 +366,13 @@ impl SqlTransaction {
             let new = wanted.iter().zip(&grants).filter(|(_, it)| it.is_new).map(|(key, _)| key);
             self.inner
                 .unlock(new.filter(|key| !keeps_row || **key != stored.key).cloned().collect());
-            let Some(mode) = mode else { return Ok(Conflict::Found) };
+            let Some(mode) = mode else {
+                // The entry may be another transaction's, for a row that this one has deleted.
+                if !indexer.index.is_primary() {
+                    self.verify_read(table).await?;
+                }
+                return Ok(Conflict::Found);
+            };
             if granted.is_from_statement {
                 return Ok(Conflict::ChangedByStatement);
             }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_range_placement::Span;
-use quorate_range_txn::{self as txn, Batch, KEY_BYTES_MAX, PageLimit, ScanOptions, Snapshot};
+use quorate_range_txn::{
+    self as txn, Batch, KEY_BYTES_MAX, LockMode, PageLimit, ScanOptions, Snapshot,
+};
 use quorate_sql_resources::{BATCH_BYTES_MAX, Need, Reservation, Share, row_size};
 use quorate_sql_schema::{
     Cursor, Direction, Index, IndexMethod, Object, Reads, Row, Scan, Statistics, Table,
@@ -147,9 +149,15 @@ impl SqlTransaction {
         let Some(key) = primary_key(table, key)? else { return Ok(None) };
         // A cursor has taken its snapshot ahead of the read.
         let stored = match self.inner.current_snapshot() {
-            Some(_) => self.inner.get(key).await?,
-            None => self.inner.get_latest(key).await?,
+            Some(_) => self.inner.get(key.clone()).await?,
+            None => self.inner.get_latest(key.clone()).await?,
         };
+        // An own write that is the statement's only read cannot contradict anything.
+        let is_own_alone = self.inner.current_snapshot().is_none()
+            && stored.as_ref().is_some_and(|row| row.version.is_none());
+        if !is_own_alone && self.inner.may_hold(&key, LockMode::KeyShare) {
+            self.verify_read(table).await?;
+        }
         let Some(stored) = stored else { return Ok(None) };
         let mut row = Row::new();
         Projection::of_rows(table, columns.iter().copied()).read(&stored.value, &mut row)?;
@@ -226,11 +234,16 @@ impl SqlTransaction {
             scan.rows_left -= rows.len();
             if !rows.is_empty() {
                 scan.memory.resize(rows.iter().map(|row| row_size(row)).sum(), &self.share)?;
+                self.verify_read(&scan.table).await?;
                 self.contest.note_page(&scan.table, &rows);
                 return Ok(Some(rows));
             }
         }
         scan.memory = Reservation::default();
+        // A scan without keys has not fixed the statement's snapshot, so a later one must verify.
+        if scan.cursor.has_read() || self.inner.current_snapshot().is_some() {
+            self.verify_read(&scan.table).await?;
+        }
         Ok(None)
     }
 

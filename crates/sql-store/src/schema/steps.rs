@@ -29,6 +29,11 @@ impl SqlTransaction {
         step
     }
 
+    /// Whether it has begun a [step](Self::step).
+    pub fn has_begun_steps(&self) -> bool {
+        self.shared_locks.is_some()
+    }
+
     /// Removes the indexes of a table that are not ready. The caller must have excluded all other changes
     /// of its descriptor.
     pub async fn remove_unfinished_indexes(&mut self, table: Oid) -> Result<()> {

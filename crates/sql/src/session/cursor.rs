@@ -26,7 +26,7 @@ impl Session {
         if !declare.is_held && !self.is_in_block(invocation.place) {
             return Err(needs_block("DECLARE CURSOR"));
         }
-        let plan = self.begin_statement(&|it| it.plan_for(invocation), Extent::Part).await?;
+        let plan = self.begin_query(invocation, Extent::Part).await?;
         self.admit_plan(&plan)?;
         if changes_rows(&plan) || (plan.writes && declare.is_held) {
             return Err(SqlError::unsupported(

@@ -71,7 +71,7 @@ impl Session {
         };
         let invocation = call.as_ref().map_or(invocation, |call| call.within(invocation));
         let began = self.environment.clock();
-        let plan = self.begin_statement(&|it| it.plan_for(invocation), Extent::Part).await?;
+        let plan = self.begin_query(invocation, Extent::Part).await?;
         let planned = self.environment.clock();
         let execution = if options.analyze {
             self.admit_plan(&plan)?;

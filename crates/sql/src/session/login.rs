@@ -88,6 +88,7 @@ impl Session {
             status: Status::Idle,
             block: None,
             transaction: None,
+            lock_holder: None,
             statements: PreparedStatements::default(),
             portals: BTreeMap::new(),
             portals_opened: 0,

@@ -12,6 +12,7 @@ mod cursor;
 mod explain;
 mod login;
 mod notifications;
+mod plan_locks;
 mod portal;
 mod prepared;
 mod query;
@@ -65,6 +66,9 @@ pub struct Session {
     block: Option<Block>,
     /// Present once a statement has needed it.
     transaction: Option<SqlTransaction>,
+    /// Has the table locks of Parse and Bind until a statement begins. It then becomes the transaction,
+    /// unless the isolation level or the read mode has changed.
+    lock_holder: Option<SqlTransaction>,
     statements: PreparedStatements,
     portals: BTreeMap<String, Portal>,
     /// Numbers the portals, so that a rollback finds the newer ones.
@@ -160,7 +164,8 @@ impl Session {
 
     /// Lets the next step see the latest catalog and settings.
     fn refresh(&mut self) {
-        let own = self.transaction.as_ref().map(|transaction| Arc::clone(transaction.catalog()));
+        let own = self.transaction.as_ref().or(self.lock_holder.as_ref());
+        let own = own.map(|transaction| Arc::clone(transaction.catalog()));
         self.environment.follow(own.unwrap_or_else(|| self.environment.service.store.catalog()));
     }
 }

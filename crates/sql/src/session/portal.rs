@@ -7,6 +7,7 @@ use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_types::{Result, SqlError, SqlState, Typmod, Value, binary, text};
 
 use super::Session;
+use super::plan_locks::Step;
 use super::prepared::Loaded;
 use super::query::check_columns;
 use super::rows::Rows;
@@ -77,7 +78,7 @@ impl Session {
         self.portals.remove(name).ok_or_else(|| missing(name))
     }
 
-    pub(super) fn bind(&mut self, bind: Bind) -> Result<()> {
+    pub(super) async fn bind(&mut self, bind: Bind) -> Result<()> {
         let statement = self.current_statement(&bind.statement)?;
         let prepared = &statement.prepared;
         let (given, needed) = (bind.parameters.len(), prepared.parameters.len());
@@ -106,6 +107,7 @@ impl Session {
                 value.map_err(|error| error.with_context(format!("parameter ${}", index + 1)))?,
             );
         }
+        self.check_prepared(&statement, Step::Bind).await?;
         let source_bytes = statement.source.as_ref().map_or(0, |source| source.derived_bytes());
         let bytes = source_bytes + row_size(&parameters);
         let state = State::Bound { statement, parameters };

@@ -11,6 +11,7 @@ use quorate_sql_resources::Reservation;
 use quorate_sql_store::Extent;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
 
+use super::plan_locks::Step;
 use super::rows::Rows;
 use super::statement::{Invocation, show_columns};
 use super::statements::Prepared;
@@ -104,7 +105,7 @@ impl Session {
         let (text, declared) = (Some(Arc::clone(&source.text)), source.declared.clone());
         let mut prepared = Prepared { text, declared, ..Prepared::default() };
         if source.query().is_some() {
-            let plan = self.plan_with(&|environment| environment.plan(source)).await?;
+            let plan = self.lock_plan(source, &|environment| environment.plan(source)).await?;
             prepared.parameters.clone_from(&plan.parameters);
             prepared.columns = plan.returns_rows.then(|| plan.columns.clone());
         } else {
@@ -150,10 +151,17 @@ impl Session {
         Ok(Loaded { prepared, source })
     }
 
-    pub(super) fn describe_statement(&self, name: &str, client: &mut dyn Client) -> Result<()> {
-        let (prepared, formats) = (self.current_statement(name)?.prepared, Formats::default());
-        client.send(Response::Parameters(&prepared.parameters));
-        let columns = prepared.columns.as_deref();
+    pub(super) async fn describe_statement(
+        &mut self,
+        name: &str,
+        client: &mut dyn Client,
+    ) -> Result<()> {
+        let (statement, formats) = (self.current_statement(name)?, Formats::default());
+        client.send(Response::Parameters(&statement.prepared.parameters));
+        let columns = statement.prepared.columns.as_deref();
+        if columns.is_some() {
+            self.check_prepared(&statement, Step::Describe).await?;
+        }
         client.send(columns.map_or(Response::NoColumns, |it| Response::Columns(it, &formats)));
         Ok(())
     }

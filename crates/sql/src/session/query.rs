@@ -11,8 +11,10 @@ use quorate_sql_store::{Begun, Extent, Isolation};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use super::Session;
+use super::plan_locks::is_about_schema;
 use super::rows::Rows;
 use super::statement::{Invocation, Outcome, Place};
+use super::statements::Prepared;
 use crate::cache::Source;
 use crate::environment::Environment;
 use crate::service::count;
@@ -22,9 +24,9 @@ pub const CHANGED_RESULT_TYPE: &str = "cached plan must not change result type";
 /// Runs of a statement that loses its locks in failovers.
 const ATTEMPTS_MAX: u32 = 5;
 /// Plans for one run, while the schema keeps changing.
-const PLANS_MAX: u32 = 100;
+pub(super) const PLANS_MAX: u32 = 100;
 
-type Planner<'a> = &'a (dyn Fn(&Environment) -> Result<Arc<Plan>> + Sync);
+pub(super) type Planner<'a> = &'a (dyn Fn(&Environment) -> Result<Arc<Plan>> + Sync);
 
 impl Environment {
     /// Uses the cached plan if catalog and search path are the same.
@@ -32,8 +34,7 @@ impl Environment {
         if let Some(plan) = source.plan(self.catalog.version(), &self.path) {
             return Ok(plan);
         }
-        let parameters = source.declared.as_deref().map_or(Parameters::None, Parameters::Inferred);
-        let (plan, bytes) = self.service.measure(|| self.plan_anew(source, parameters));
+        let (plan, bytes) = self.service.measure(|| self.plan_anew(source, source.parameters()));
         let plan = plan?;
         source.keep_plan(self.catalog.version(), &self.path, &plan, bytes);
         self.service.cache.recount(source);
@@ -52,11 +53,17 @@ impl Environment {
         quorate_sql_bind::plan(query, &self.scope(), parameters).map(Arc::new)
     }
 
+    pub(crate) fn plan_for(&self, invocation: Invocation<'_>) -> Result<Arc<Plan>> {
+        match invocation.prepared {
+            Some(prepared) => self.plan_as(invocation.source, prepared),
+            None => self.plan(invocation.source),
+        }
+    }
+
     /// The client encodes and decodes by the types that it learned when it prepared the statement,
     /// so a new plan must keep them.
-    pub(crate) fn plan_for(&self, invocation: Invocation<'_>) -> Result<Arc<Plan>> {
-        let (source, mut plan) = (invocation.source, self.plan(invocation.source)?);
-        let Some(prepared) = invocation.prepared else { return Ok(plan) };
+    pub(super) fn plan_as(&self, source: &Source, prepared: &Prepared) -> Result<Arc<Plan>> {
+        let mut plan = self.plan(source)?;
         if plan.parameters != prepared.parameters {
             let types = Vec::from_iter(prepared.parameters.iter().copied().map(Some));
             plan = self.plan_anew(source, Parameters::Inferred(&types))?;
@@ -76,6 +83,10 @@ pub(super) fn check_columns(described: &[ResultColumn], actual: &[ResultColumn])
         return Ok(());
     }
     Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, CHANGED_RESULT_TYPE))
+}
+
+pub(super) fn schema_keeps_changing() -> SqlError {
+    SqlError::new(SqlState::SERIALIZATION_FAILURE, "the schema keeps changing")
 }
 
 /// Unlike `Plan::writes`, this does not count row locks.
@@ -111,7 +122,7 @@ impl Session {
 
     pub(super) async fn confirm_catalog(&mut self) -> Result<()> {
         self.enter_read_mode().await?;
-        match &mut self.transaction {
+        match self.transaction.as_mut().or(self.lock_holder.as_mut()) {
             Some(transaction) => drop(transaction.confirm_catalog().await?),
             None => drop(self.environment.service.store.confirmed_catalog().await?),
         }
@@ -138,7 +149,31 @@ impl Session {
                 Begun::PlanAgain => {}
             }
         }
-        Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, "the schema keeps changing"))
+        Err(schema_keeps_changing())
+    }
+
+    /// Replaces an error that rests on a row whose lock is lost.
+    pub(super) async fn verify_error(&mut self, error: SqlError) -> SqlError {
+        match &mut self.transaction {
+            Some(transaction) => Box::pin(transaction.verify_error(error)).await,
+            None => error,
+        }
+    }
+
+    /// Like `begin_statement`, but an error waits for the migrations of the query's tables.
+    pub(crate) async fn begin_query(
+        &mut self,
+        invocation: Invocation<'_>,
+        extent: Extent,
+    ) -> Result<Arc<Plan>> {
+        let planner = |environment: &Environment| environment.plan_for(invocation);
+        match self.begin_statement(&planner, extent).await {
+            Err(error) if is_about_schema(&error) => {
+                Box::pin(self.lock_plan(invocation.source, &planner)).await?;
+                Box::pin(self.begin_statement(&planner, extent)).await
+            }
+            result => result,
+        }
     }
 
     pub(crate) async fn end_statement(&mut self) -> Result<()> {
@@ -168,23 +203,24 @@ impl Session {
             if is_whole && isolation == Isolation::ReadCommitted { ATTEMPTS_MAX } else { 1 };
         loop {
             attempts -= 1;
-            match self.attempt(invocation, extent).await {
-                Err(error)
-                    if error.code == SqlState::SERIALIZATION_FAILURE
-                        && attempts > 0
-                        && !self.environment.step.has_lasting_effect =>
-                {
-                    count(&self.environment.service.counters.retries);
-                    self.interrupt.permit();
-                    self.undo();
-                }
-                result => return result,
+            let error = match self.attempt(invocation, extent).await {
+                Ok(outcome) => return Ok(outcome),
+                Err(error) => self.verify_error(error).await,
+            };
+            if error.code != SqlState::SERIALIZATION_FAILURE
+                || attempts == 0
+                || self.environment.step.has_lasting_effect
+            {
+                return Err(error);
             }
+            count(&self.environment.service.counters.retries);
+            self.interrupt.permit();
+            self.undo();
         }
     }
 
     async fn attempt(&mut self, invocation: Invocation<'_>, extent: Extent) -> Result<Outcome> {
-        let plan = self.begin_statement(&|it| it.plan_for(invocation), extent).await?;
+        let plan = self.begin_query(invocation, extent).await?;
         self.admit_plan(&plan)?;
         let execution = Execution::new(Arc::clone(&plan), invocation.parameters.to_vec());
         let mut rows = Rows::running(Arc::clone(&plan), execution);

@@ -114,7 +114,13 @@ impl Session {
     async fn guarded(&mut self, step: Step<'_>, client: &mut dyn Client) -> Result<()> {
         self.enter_transaction();
         let (supervision, deadline) = (Arc::clone(&self.supervision), self.step_deadline());
-        let result = supervision.run(deadline, pin!(self.take_step(step, client))).await;
+        let verified = async {
+            match self.take_step(step, client).await {
+                Ok(()) => Ok(()),
+                Err(error) => Err(self.verify_error(error).await),
+            }
+        };
+        let result = supervision.run(deadline, pin!(verified)).await;
         self.send_warnings(client);
         self.environment.step = StepState::default();
         result
@@ -161,10 +167,12 @@ impl Session {
                 client.send(Response::Parsed);
             }
             Request::Bind(bind) => {
-                self.bind(bind)?;
+                self.bind(bind).await?;
                 client.send(Response::Bound);
             }
-            Request::Describe(Named::Statement(name)) => self.describe_statement(&name, client)?,
+            Request::Describe(Named::Statement(name)) => {
+                self.describe_statement(&name, client).await?
+            }
             Request::Describe(Named::Portal(name)) => self.describe_portal(&name, client)?,
             Request::Execute { portal, rows_max, is_last } => {
                 let place = if is_last { Place::Alone } else { Place::InPipeline };

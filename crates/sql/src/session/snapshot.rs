@@ -24,6 +24,7 @@ impl Session {
 
     async fn enter_past(&mut self, mode: ReadMode) -> Result<()> {
         self.enter_transaction();
+        self.lock_holder = None;
         let (connection, user) = (&self.environment.connection, self.environment.user());
         let past = connection
             .begin(&self.environment.share, Isolation::RepeatableRead, user)

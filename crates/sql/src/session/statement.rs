@@ -96,7 +96,12 @@ impl Session {
         let tag =
             self.execute_ddl(checked.as_ref().unwrap_or(ddl), Some(invocation), &mut notices).await;
         notices.iter().for_each(|notice| self.notify(notice, client));
-        Ok(Outcome::Done(tag?.into()))
+        let tag = tag?;
+        // A change in several steps ends with a commit, also in a pipeline.
+        if self.storage().has_begun_steps() {
+            self.commit_if_implicit().await?;
+        }
+        Ok(Outcome::Done(tag.into()))
     }
 
     /// The caller has prepared the storage. The session's own statements have no invocation.

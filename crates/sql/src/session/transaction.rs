@@ -13,6 +13,7 @@ use quorate_sql_store::{ReadMode, Savepoint, SqlTransaction};
 use quorate_sql_types::{Notice, Result, SqlError, SqlState};
 
 use super::Session;
+use crate::environment::Environment;
 use crate::settings::Settings;
 use crate::{Client, Status};
 
@@ -46,6 +47,12 @@ pub(super) fn needs_block(command: &str) -> SqlError {
     SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message)
 }
 
+impl Environment {
+    pub(super) fn begin_transaction(&self) -> SqlTransaction {
+        self.connection.begin(&self.share, self.settings.modes.isolation, self.user())
+    }
+}
+
 impl Session {
     /// Begins an implicit transaction, unless there is a transaction.
     pub(super) fn enter_transaction(&mut self) -> &mut Block {
@@ -66,7 +73,10 @@ impl Session {
     pub(super) fn storage(&mut self) -> &mut SqlTransaction {
         let (environment, user) = (&self.environment, self.environment.user());
         let Settings { modes, current, .. } = &environment.settings;
-        let begin = || environment.connection.begin(&environment.share, modes.isolation, user);
+        let begin = || {
+            let holder = self.lock_holder.take().filter(|it| it.isolation() == modes.isolation);
+            holder.unwrap_or_else(|| environment.begin_transaction())
+        };
         let transaction = self.transaction.get_or_insert_with(begin);
         transaction.set_user(user);
         transaction.set_lock_timeout_ms(current.timeouts.lock);
@@ -218,7 +228,7 @@ impl Session {
                 _ => error,
             })?;
         }
-        self.block = None;
+        (self.block, self.lock_holder) = (None, None);
         self.environment.settings.end_transaction();
         if uses_channels {
             Box::pin(self.environment.settle_channels()).await;
@@ -245,7 +255,7 @@ impl Session {
         self.environment.channels.truncate(mark.channel_commands, &self.environment.share);
         match (block.savepoints.last(), &mut self.transaction) {
             (Some(saved), Some(transaction)) => transaction.rollback_to(&saved.data),
-            _ => self.transaction = None,
+            _ => (self.transaction, self.lock_holder) = (None, None),
         }
     }
 

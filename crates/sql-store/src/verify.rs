@@ -1,0 +1,121 @@
+//! Keeps a transaction from answering, or committing, with what it has read without its locks.
+//!
+//! A failover can drop *row* locks. If another transaction then changes such a row, a later read could
+//! lay the own writes over that commit, and show a state that never existed: a deleted row, or an
+//! entry without a row. So such a read, and any error about data, verifies the locks first.
+//!
+//! A rollback to a savepoint frees *table* locks, but SERIALIZABLE still validates the reads. DDL can
+//! then replace a storage, and later writes would pass by the validated keys.
+
+use quorate_range_placement::Span;
+use quorate_range_txn::Isolation;
+use quorate_sql_schema::{Index, StorageId, Table, TableLock, Wait};
+use quorate_sql_types::{Oid, SqlError, SqlState};
+
+use crate::errors::{Attempt, Fault, not_serializable};
+use crate::format::keys;
+use crate::{Extent, SqlTransaction};
+
+/// The classes of SQLSTATE that can result from the contents of rows.
+const CLASSES_ABOUT_DATA: [&str; 8] = ["21", "22", "23", "27", "44", "54", "P0", "XX"];
+
+#[derive(Default)]
+pub(crate) struct Verified {
+    /// The tables whose row locks the open statement has verified. Its snapshot cannot get newer.
+    pub(crate) tables: Vec<Oid>,
+    /// The transaction's round trips when it last verified all row locks.
+    all_at: Option<u64>,
+    /// What SERIALIZABLE has read under table locks that it has since freed.
+    unlocked_reads: Vec<UnlockedRead>,
+}
+
+#[derive(PartialEq, Eq)]
+struct UnlockedRead {
+    table: Oid,
+    storage: StorageId,
+}
+
+/// The storages of the table, and of those indexes that pass the test.
+fn storages(table: &Table, counts: fn(&Index) -> bool) -> impl Iterator<Item = StorageId> {
+    let indexes = table.secondary_indexes().iter().filter(move |index| counts(index));
+    indexes.map(|index| index.storage).chain([table.storage])
+}
+
+impl SqlTransaction {
+    /// Returns 40001 instead of an error about data, if a lost lock or a deposed leader may have
+    /// caused it. Call it before the rollback.
+    pub async fn verify_error(&mut self, error: SqlError) -> SqlError {
+        let is_about_data = CLASSES_ABOUT_DATA.contains(&&error.code.as_str()[..2]);
+        if !is_about_data || self.verified.all_at == Some(self.inner.round_trips()) {
+            return error;
+        }
+        if let Err(failure) = self.inner.verify_locks(&[Span::all()]).await {
+            return self.explain(failure);
+        }
+        self.verified.all_at = Some(self.inner.round_trips());
+        error
+    }
+
+    /// Follows a read that could show both own writes and later commits of others.
+    pub(crate) async fn verify_read(&mut self, table: &Table) -> Attempt {
+        // Higher levels read a snapshot from before their locks. Constraints answer only with errors.
+        let sees_later_commits =
+            self.inner.isolation() == Isolation::ReadCommitted || self.statement.is_ddl;
+        let answers_first = self.statement.extent == Extent::Part && !self.statement.is_enforcing;
+        if !sees_later_commits || !answers_first || self.verified.tables.contains(&table.oid) {
+            return Ok(());
+        }
+        if self.inner.has_steps() {
+            let mut spans = Vec::from_iter(storages(table, |_| true).map(keys::all_of));
+            spans.sort();
+            Box::pin(self.inner.verify_locks(&spans)).await?;
+        }
+        self.verified.tables.push(table.oid);
+        Ok(())
+    }
+
+    /// Comes before a rollback frees all but the first table locks.
+    pub(crate) fn note_unlocked_reads(&mut self, kept_locks: usize) {
+        if self.inner.isolation() != Isolation::Serializable {
+            return;
+        }
+        let freed = self.locks.objects_after(kept_locks);
+        for table in freed.filter_map(|object| self.draft.committed.table(object)) {
+            for storage in storages(table, |_| true) {
+                let read = UnlockedRead { table: table.oid, storage };
+                if self.inner.has_read(&keys::all_of(storage))
+                    && !self.verified.unlocked_reads.contains(&read)
+                {
+                    self.verified.unlocked_reads.push(read);
+                }
+            }
+        }
+    }
+
+    pub(crate) fn has_unlocked_reads(&self) -> bool {
+        !self.verified.unlocked_reads.is_empty()
+    }
+
+    /// Locks those tables again for the commit, and fails unless writers still use the same storages.
+    pub(crate) async fn verify_unlocked_reads(&mut self) -> Attempt {
+        let conflict = || {
+            let detail = "Another transaction has changed a table that this one read before a \
+                          rollback to a savepoint.";
+            Fault::Sql(not_serializable("concurrent DDL", detail.into()))
+        };
+        for read in std::mem::take(&mut self.verified.unlocked_reads) {
+            match self.acquire(read.table, TableLock::AccessShare, Wait::NoWait).await {
+                Err(Fault::Sql(error)) if error.code == SqlState::LOCK_NOT_AVAILABLE => {
+                    return Err(conflict());
+                }
+                locked => locked?,
+            };
+            self.catch_up()?;
+            let table = self.draft.committed.table(read.table).ok_or_else(conflict)?;
+            if !storages(table, Index::is_ready).any(|storage| storage == read.storage) {
+                return Err(conflict());
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,93 @@
+//! Takes the table locks of a query at Parse, Describe and Bind, as PostgreSQL does.
+//!
+//! These steps tell the client the query's columns. Without the locks, a query that waits for a
+//! migration would promise the old columns, and then fail. Drivers also expect the error about a
+//! changed result at Bind, and prepare again only then.
+
+use std::sync::Arc;
+
+use quorate_sql_bind::relations_reached;
+use quorate_sql_parser::Statement;
+use quorate_sql_plan::Plan;
+use quorate_sql_schema::RelationUse;
+use quorate_sql_store::{Begun, ReadMode};
+use quorate_sql_types::{Result, SqlError};
+
+use super::Session;
+use super::prepared::Loaded;
+use super::query::{CHANGED_RESULT_TYPE, PLANS_MAX, Planner, changes_rows, schema_keeps_changing};
+use crate::cache::Source;
+use crate::environment::Environment;
+
+/// A message that uses a prepared statement without running it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Step {
+    Describe,
+    Bind,
+}
+
+/// Whether a migration in progress could remove the cause, such as a missing column.
+pub(super) fn is_about_schema(error: &SqlError) -> bool {
+    error.code.as_str().starts_with("42") || error.message == CHANGED_RESULT_TYPE
+}
+
+impl Session {
+    /// Returns a plan whose tables are locked. Reports an error only once the tables that the query has
+    /// reached are locked too.
+    pub(super) async fn lock_plan(
+        &mut self,
+        source: &Source,
+        planner: Planner<'_>,
+    ) -> Result<Arc<Plan>> {
+        for _ in 0..PLANS_MAX {
+            let planned = self.plan_with(planner).await;
+            let begun = match (&planned, source.query()) {
+                (Ok(plan), _) => self.lock_relations(&plan.relations).await?,
+                (Err(error), Some(query)) if is_about_schema(error) => {
+                    let reached =
+                        relations_reached(query, &self.environment.scope(), source.parameters());
+                    Box::pin(self.lock_relations(&reached)).await?
+                }
+                (Err(_), _) => Begun::Ready,
+            };
+            if begun == Begun::Ready {
+                return planned;
+            }
+        }
+        Err(schema_keeps_changing())
+    }
+
+    /// Fails if the result of a prepared query is no longer what the client has learned.
+    pub(super) async fn check_prepared(&mut self, statement: &Loaded, step: Step) -> Result<()> {
+        let Some(source) = statement.source.as_ref().filter(|it| it.query().is_some()) else {
+            return Ok(());
+        };
+        let planner = |environment: &Environment| {
+            let plan = environment.plan_as(source, &statement.prepared)?;
+            // PostgreSQL starts a SELECT at Bind, and any other statement at Execute.
+            if step == Step::Bind
+                && matches!(source.statement, Statement::Query(_))
+                && !changes_rows(&plan)
+                && environment.settings.current.read_mode() == ReadMode::Current
+            {
+                environment.catalog.check_rights(environment.user(), &plan.relations)?;
+            }
+            Ok(plan)
+        };
+        self.lock_plan(source, &planner).await.map(drop)
+    }
+
+    /// These steps do not count as a first query, so SET TRANSACTION may still follow.
+    async fn lock_relations(&mut self, relations: &[RelationUse]) -> Result<Begun> {
+        let environment = &self.environment;
+        if relations.is_empty() || environment.settings.current.read_mode() != ReadMode::Current {
+            return Ok(Begun::Ready);
+        }
+        let transaction = match &mut self.transaction {
+            Some(transaction) => transaction,
+            None => self.lock_holder.get_or_insert_with(|| environment.begin_transaction()),
+        };
+        transaction.set_lock_timeout_ms(environment.settings.current.timeouts.lock);
+        transaction.lock_plan(relations, environment.catalog.version()).await
+    }
+}
