@@ -16,10 +16,11 @@ pub(crate) fn tools(profile: Profile) -> Result<()> {
     ignored_tests(profile, "tools::", &[("QUORATE_SCALE", scale), ("QUORATE_ROUNDS", rounds)])
 }
 
-/// Runs a small program with each of five drivers.
+/// Runs a small program with each of five drivers, and then drivers beside migrations.
 pub(crate) fn drivers() -> Result<()> {
     tools::require(&["go", "java", "node", "python"])?;
-    ignored_tests(Profile::Debug, "drivers::", &[])
+    ignored_tests(Profile::Debug, "drivers::", &[])?;
+    ignored_tests(Profile::Debug, "migrations::", &[])
 }
 
 /// Replicates to PostgreSQL and to Debezium.

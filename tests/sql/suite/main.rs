@@ -9,6 +9,7 @@ mod dumps;
 mod feeds;
 mod interruptions;
 mod logic;
+mod migrations;
 mod operations;
 mod placement;
 mod reads;
