@@ -103,30 +103,27 @@ impl<'a> Binder<'a> {
             out.windows(&level.windows);
         });
         rows.push(Kind::Filter(filter));
+        // Sets expand last, unless the order or the choice of rows depends on their values.
+        let mut sorts_sets = order.orders.is_empty()
+            || distinct.as_ref().is_some_and(Vec::is_empty)
+            || order.places.iter().any(|&place| rows.columns[place].expr.any(&Expr::returns_set));
         if self.level().has_aggregates || !group_by.is_empty() || having.is_some() {
             let mut grouping = self.grouping_sets(&groups)?;
             if *distinct_sets {
                 grouping.sets.sort();
                 grouping.sets.dedup();
             }
+            sorts_sets |= grouping.keys.iter().any(|key| key.expr.any(&Expr::returns_set));
             self.group(&mut rows, grouping, group_filter)?;
         }
         if !self.level().windows.is_empty() {
             self.apply_windows(&mut rows)?;
         }
-        if self.level().set_calls > 0 {
-            let steps =
-                self.expand_sets(rows.columns.iter_mut().map(|column| &mut column.expr).collect());
-            steps.into_iter().for_each(|step| rows.push(step));
+        if sorts_sets {
+            self.expand_columns(&mut rows);
         }
         if distinct.as_ref().is_some_and(Vec::is_empty) {
-            if let Some(hidden) = rows.columns.get(order.width) {
-                let rule = "ORDER BY expressions must appear in select list";
-                return Err(error!(
-                    INVALID_COLUMN_REFERENCE,
-                    hidden.expr.position, "for SELECT DISTINCT, {rule}"
-                ));
-            }
+            check_no_hidden_key(&rows.columns[order.width..])?;
             rows = self.distinct(rows)?;
         }
         self.sort(&mut rows, &order)?;
@@ -135,8 +132,17 @@ impl<'a> Binder<'a> {
                 distinct_on.iter().map(|&place| rows.columns[place].expr.clone()).collect(),
             ));
         }
+        self.expand_columns(&mut rows);
         self.lock(&mut rows, &query.locking)?;
         self.limit(rows, &order, query)
+    }
+
+    /// Gives each row of a set-returning call in the columns a row of the query.
+    fn expand_columns(&mut self, rows: &mut Rows<'a>) {
+        if std::mem::take(&mut self.level().set_calls) > 0 {
+            let exprs = rows.columns.iter_mut().map(|column| &mut column.expr).collect();
+            self.expand_sets(exprs).into_iter().for_each(|step| rows.push(step));
+        }
     }
 
     pub(crate) fn distinct(&mut self, rows: Rows<'a>) -> Result<Rows<'a>> {
@@ -283,6 +289,12 @@ impl<'a> Binder<'a> {
         layers[below].push(self.extract(expr));
         below + 1
     }
+}
+
+fn check_no_hidden_key(hidden: &[Column<'_>]) -> Result<()> {
+    let Some(key) = hidden.first() else { return Ok(()) };
+    let rule = "ORDER BY expressions must appear in select list";
+    Err(error!(INVALID_COLUMN_REFERENCE, key.expr.position, "for SELECT DISTINCT, {rule}"))
 }
 
 pub(crate) fn check_column_count(count: usize) -> Result<()> {
