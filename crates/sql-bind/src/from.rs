@@ -44,7 +44,8 @@ impl<'a> Binder<'a> {
             },
             Source::Query(query) | Source::Lateral(query) => {
                 self.level().hidden = if matches!(source, Source::Query(_)) { earlier } else { 0 };
-                let Rows { node, columns, .. } = self.table_query(query)?;
+                let rows = self.table_query(query)?;
+                let Rows { node, columns, .. } = self.separate_twins(rows)?;
                 self.level().hidden = 0;
                 (node, Entry { columns, kind: EntryKind::Query, ..Entry::default() })
             }
@@ -108,6 +109,7 @@ impl<'a> Binder<'a> {
             }
             Relation::View(view) => {
                 let rows = self.view(view)?;
+                let rows = self.separate_twins(rows)?;
                 let mut vars = rows.columns.iter().filter_map(|column| column.expr.as_var());
                 entry.kind = EntryKind::Query;
                 entry.columns = columns(&mut vars);

@@ -7,7 +7,7 @@ use quorate_sql_types::Result;
 
 use crate::aggregate::misplaced_aggregate;
 use crate::coerce::check_ordered;
-use crate::grouping_sets::Grouping;
+use crate::grouping_sets::{Grouping, mark_repetition, unmarked};
 use crate::names::{Clause, Entry, EntryKind};
 use crate::order::{Written, referenced_column};
 use crate::select::check_column_count;
@@ -48,6 +48,11 @@ impl<'a> Binder<'a> {
             }
             _ => referenced_column(key, columns, written, "GROUP BY")?,
         };
+        let names_result = matches!(key.kind, ExprKind::Column(None, _) | ExprKind::Integer(_));
+        if let Some(place) = place.filter(|_| names_result && self.level().has_grouping_sets) {
+            self.settle(&mut columns[place].expr)?;
+            mark_repetition(&mut columns[..=place]);
+        }
         let expr = match place {
             Some(place) => &mut columns[place].expr,
             None => &mut self.expr(key)?,
@@ -72,11 +77,14 @@ impl<'a> Binder<'a> {
         &mut self,
         rows: &mut Rows<'a>,
         mut grouping: Grouping,
-        mut having: Vec<Expr>,
+        having: Vec<Expr>,
     ) -> Result<()> {
+        // The whole condition can be a key.
+        let mut having = Expr::connect(Op::And, having);
         let mut windows = std::mem::take(&mut self.level().windows);
         let columns = rows.columns.iter_mut().map(|column| &mut column.expr);
-        for expr in columns.chain(&mut having).chain(windows.iter_mut().flat_map(|it| it.keys())) {
+        for expr in columns.chain([&mut having]).chain(windows.iter_mut().flat_map(|it| it.keys()))
+        {
             self.regroup(expr, &mut grouping)?;
         }
         self.level().windows = windows;
@@ -97,15 +105,20 @@ impl<'a> Binder<'a> {
             merges: false,
             totals,
         }));
-        rows.push(Kind::Filter(having));
+        rows.push(Kind::Filter(having.into_conjuncts()));
         Ok(())
     }
 
     fn regroup(&mut self, expr: &mut Expr, grouping: &mut Grouping) -> Result<()> {
-        let is_key = || grouping.keys.iter().any(|key| key.expr == *expr);
+        let is_key = || grouping.place_of(expr).is_some();
         match expr.op {
             Op::Constant(_) | Op::Parameter(_) if grouping.set_number.is_none() => {}
-            _ if is_key() => *expr = self.define_once(&mut grouping.keys, expr),
+            // The text does not have this constant, so it cannot mean a key.
+            Op::Constant(_) if expr.position == 0 => {}
+            _ if is_key() => {
+                let place = grouping.place_of(expr).expect("it is a key");
+                *expr = expr.stand_in(grouping.keys[place].var);
+            }
             Op::Grouping(_) if self.is_own_aggregate(expr) => {
                 self.spend(grouping.sets.len())?;
                 *expr = grouping.absent_keys(&expr.args)?;
@@ -142,7 +155,7 @@ impl<'a> Binder<'a> {
     fn check_determined(&mut self, var: Var, position: u32, grouping: &Grouping) -> Result<()> {
         let is_key = |var| {
             grouping.keys.iter().enumerate().any(|(place, key)| {
-                key.expr.as_var() == Some(var) && grouping.is_in_all_sets(place)
+                unmarked(&key.expr).as_var() == Some(var) && grouping.is_in_all_sets(place)
             })
         };
         let grouped_key = |entry: &Entry<'a>| match entry.kind {

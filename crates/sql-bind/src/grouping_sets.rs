@@ -42,7 +42,38 @@ pub(crate) struct Grouping {
     pub(crate) aggregates: Vec<Definition>,
 }
 
+/// Two result columns with one expression are two keys. So the last of these columns gets a mark
+/// for each earlier one that it repeats. A mark changes no value.
+pub(crate) fn mark_repetition(columns: &mut [Column<'_>]) {
+    let Some((Column { expr, .. }, earlier)) = columns.split_last_mut() else { return };
+    if is_marked(expr) {
+        return;
+    }
+    for _ in 0..earlier.iter().filter(|column| unmarked(&column.expr) == expr).count() {
+        let operand = Expr::new(Op::Operand, Vec::new(), expr.ty);
+        let mark = Expr { op: Op::Let, args: Vec::new(), ..*expr };
+        *expr = Expr { args: vec![std::mem::take(expr), operand], ..mark };
+    }
+}
+
+pub(crate) fn is_marked(expr: &Expr) -> bool {
+    expr.op == Op::Let && expr.args[1].op == Op::Operand
+}
+
+pub(crate) fn unmarked(mut expr: &Expr) -> &Expr {
+    while is_marked(expr) {
+        expr = &expr.args[0];
+    }
+    expr
+}
+
 impl Grouping {
+    /// The key that an expression stands for.
+    pub(crate) fn place_of(&self, expr: &Expr) -> Option<usize> {
+        let keys = || self.keys.iter().map(|key| &key.expr);
+        keys().position(|key| key == expr).or_else(|| keys().position(|key| unmarked(key) == expr))
+    }
+
     pub(crate) fn is_in_all_sets(&self, key: usize) -> bool {
         key >= self.written_keys || self.sets.iter().all(|set| set.contains(&key))
     }
@@ -51,7 +82,7 @@ impl Grouping {
     pub(crate) fn absent_keys(&self, args: &[Expr]) -> Result<Expr> {
         let place = |arg: &Expr| {
             let rule = "must be grouping expressions of the associated query level";
-            let place = self.keys[..self.written_keys].iter().position(|key| key.expr == *arg);
+            let place = self.place_of(arg).filter(|place| *place < self.written_keys);
             place
                 .ok_or_else(|| error!(GROUPING_ERROR, arg.position, "arguments to GROUPING {rule}"))
         };

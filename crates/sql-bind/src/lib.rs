@@ -30,6 +30,7 @@ mod stored;
 mod subquery;
 mod table_function;
 mod target;
+mod twins;
 mod view;
 mod window;
 mod with;
@@ -135,6 +136,8 @@ struct Text<'a> {
     subquery_names: BTreeMap<u32, Cow<'a, str>>,
     /// Present if the text comes from the catalog.
     stored: Option<&'a StoredSql>,
+    /// Present once the stored text has needed that decision.
+    twins: Option<twins::Twins>,
     view_owner: Option<Oid>,
     /// The views that lead to this text.
     open_views: Vec<Oid>,

@@ -31,6 +31,7 @@ pub(crate) struct Level<'a> {
     pub(crate) windows: Vec<BoundWindow>,
     /// In the RETURNING of MERGE, the name of the row's action.
     pub(crate) merge_action: Option<Var>,
+    pub(crate) has_grouping_sets: bool,
 }
 
 /// The part of a query that is being bound. It decides which expressions are allowed.
@@ -257,6 +258,7 @@ impl<'a> Binder<'a> {
             set_calls: 0,
             windows: Vec::new(),
             merge_action: None,
+            has_grouping_sets: false,
         });
     }
 

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use quorate_sql_parser::ast::{self, Body, ExprKind};
+use quorate_sql_parser::ast::{self, Body, ExprKind, GroupItem};
 use quorate_sql_plan::expr::Expr;
 use quorate_sql_plan::tree::{Definition, Expand, Kind, Node};
 use quorate_sql_types::Result;
@@ -82,6 +82,7 @@ impl<'a> Binder<'a> {
                 into.name.position, "SELECT ... INTO is not allowed here"
             ));
         }
+        self.level().has_grouping_sets = group_by.iter().any(|it| !matches!(it, GroupItem::Key(_)));
         // The clauses are bound in PostgreSQL's order, which decides the types of parameters.
         let node = self.tables(None, from)?;
         self.named_windows(windows)?;
@@ -104,8 +105,9 @@ impl<'a> Binder<'a> {
         });
         rows.push(Kind::Filter(filter));
         // Sets expand last, unless the order or the choice of rows depends on their values.
+        let is_distinct = distinct.as_ref().is_some_and(Vec::is_empty);
         let mut sorts_sets = order.orders.is_empty()
-            || distinct.as_ref().is_some_and(Vec::is_empty)
+            || is_distinct
             || order.places.iter().any(|&place| rows.columns[place].expr.any(&Expr::returns_set));
         if self.level().has_aggregates || !group_by.is_empty() || having.is_some() {
             let mut grouping = self.grouping_sets(&groups)?;
@@ -122,7 +124,7 @@ impl<'a> Binder<'a> {
         if sorts_sets {
             self.expand_columns(&mut rows);
         }
-        if distinct.as_ref().is_some_and(Vec::is_empty) {
+        if is_distinct {
             check_no_hidden_key(&rows.columns[order.width..])?;
             rows = self.distinct(rows)?;
         }
