@@ -199,8 +199,9 @@ impl Session {
             self.abort();
         }
         if chain == Chain::BeginNext {
-            self.enter_transaction();
+            // The modes belong to the start of the block, so that an error does not undo them.
             (self.status, self.environment.settings.modes) = (Status::InBlock, modes);
+            self.enter_transaction();
         }
         Ok(if commits { "COMMIT" } else { "ROLLBACK" })
     }
@@ -241,6 +242,7 @@ impl Session {
         self.undo();
         if self.status == Status::Idle {
             self.block = None;
+            self.environment.settings.end_transaction();
         } else {
             self.status = Status::Failed;
         }
