@@ -184,7 +184,7 @@ impl Session {
     /// Refuses what a read-only transaction must not run.
     pub(crate) fn admit_plan(&self, plan: &Plan) -> Result<()> {
         self.admit_write(match plan.command {
-            _ if !plan.writes => return Ok(()),
+            _ if !plan.writes || self.writes_only_temporary(plan) => return Ok(()),
             Command::Select => "SELECT with locks or changes",
             Command::Insert => "INSERT",
             Command::Update => "UPDATE",

@@ -8,7 +8,9 @@ use quorate_sql_exec::Context;
 use quorate_sql_functions::SettingScope;
 use quorate_sql_parser::Statement;
 use quorate_sql_parser::utility::{Chain, Control, Utility};
+use quorate_sql_plan::Plan;
 use quorate_sql_resources::{Need, Reservation};
+use quorate_sql_schema::TableLock;
 use quorate_sql_store::{ReadMode, Savepoint, SqlTransaction};
 use quorate_sql_types::{Notice, Result, SqlError, SqlState};
 
@@ -116,6 +118,16 @@ impl Session {
         }
         let message = format!("cannot execute {command} in a read-only transaction");
         Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message))
+    }
+
+    /// Whether a plan writes and locks only what a read-only transaction may: temporary tables.
+    pub(super) fn writes_only_temporary(&self, plan: &Plan) -> bool {
+        let Environment { catalog, path, settings, .. } = &self.environment;
+        let mut written = plan.relations.iter().filter(|it| it.mode != TableLock::AccessShare);
+        settings.current.read_mode() == ReadMode::Current
+            && written.all(|it| {
+                catalog.relation(it.oid).is_some_and(|it| Some(it.schema()) == path.temporary)
+            })
     }
 
     pub(super) async fn control(
