@@ -78,7 +78,8 @@ impl<'a> Binder<'a> {
                     named,
                 )?;
                 self.inserted_columns(target, &mut places[..lists[0].len()])?;
-                self.inserted_values(table, &places[..lists[0].len()], lists, &mut supplied)?;
+                let places = &places[..lists[0].len()];
+                self.inserted_values(table, places, lists, *overriding, &mut supplied)?;
             }
             Some(query) => {
                 let Rows { node, columns, .. } = self.query(query)?;
@@ -122,6 +123,7 @@ impl<'a> Binder<'a> {
         table: &'a Table,
         places: &[usize],
         lists: &[Vec<ast::Expr>],
+        overriding: Option<Overriding>,
         supplied: &mut Supplied,
     ) -> Result<()> {
         self.level().clause = if lists.len() == 1 { Clause::InsertedRow } else { Clause::Values };
@@ -137,6 +139,10 @@ impl<'a> Binder<'a> {
                 let column = &table.columns[places[field]];
                 row.push(match self.value_or_default(&list[field])? {
                     Some(value) => self.assign(value, column, column.ty)?,
+                    // Every row gets a new value later.
+                    None if overriding == Some(Overriding::User) && column.identity.is_some() => {
+                        Expr::null(column.ty)
+                    }
                     None => self.default_of(column)?,
                 });
             }
