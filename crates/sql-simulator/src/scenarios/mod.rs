@@ -3,6 +3,7 @@
 mod costs;
 mod feeds;
 mod levels;
+mod migrations;
 mod scene;
 mod scripts;
 mod seeds;
