@@ -3,12 +3,12 @@
 use std::cmp::Ordering;
 use std::fmt;
 
-use quorate_sql_types::{Oid, Result, SqlError, Type, Value, check_size, work};
+use quorate_sql_types::{CastContext, Oid, Result, SqlError, Type, Value, check_size, work};
 use serde::{Deserialize, Serialize};
 
 use crate::call::{Call, Scalar};
 use crate::signatures::{Class, Signature, overloads};
-use crate::{AggregateState, FunctionContext, Rows, aggregate, json, scalar, sets};
+use crate::{AggregateState, FunctionContext, Rows, aggregate, find_cast, json, scalar, sets};
 
 /// A function or operator for certain types. Its serial form holds only names and types, so
 /// another version of Quorate either finds the same function or refuses it.
@@ -268,9 +268,19 @@ impl Function {
         };
         if reads_zone || self.reads_catalog() {
             Volatility::Stable
+        } else if self.only_casts_to_text() {
+            let given = self.types.iter().filter(|ty| **ty != Type::VOID);
+            let casts = given.filter_map(|ty| find_cast(*ty, Type::TEXT, CastContext::Explicit));
+            casts.map(|cast| cast.volatility()).max().unwrap_or(Volatility::Stable)
         } else {
             self.signature.volatility
         }
+    }
+
+    /// Whether it is declared stable only because it takes any type, and casts that to text.
+    fn only_casts_to_text(&self) -> bool {
+        self.signature.volatility == Volatility::Stable
+            && matches!(self.name(), "||" | "quote_literal" | "quote_nullable")
     }
 
     /// Whether some arguments may cause an error.
