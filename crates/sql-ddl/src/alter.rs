@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_sql_parser::ddl::{
-    Action, AlterRelation, ObjectKind, Parameter, Persistence, RoleName, Rule,
+    Action, AlterRelation, DropPart, ObjectKind, Parameter, Persistence, RoleName, Rule,
 };
 use quorate_sql_schema::{Object, Pending, Relation, Sequence, Table, TableLock, View, Wait};
 use quorate_sql_store::ClusterSetting;
@@ -19,6 +19,8 @@ use crate::table::Editor;
 enum Pass {
     Drops,
     Types,
+    /// The drops of columns that USING reads.
+    LateDrops,
     Columns,
     Constraints,
     ForeignKeys,
@@ -46,6 +48,18 @@ fn pass(action: &Action) -> Pass {
     }
 }
 
+/// The column that an action drops, if a USING among the actions may read it.
+fn late_drop<'a>(action: &'a Action, all: &[Action]) -> Option<&'a DropPart> {
+    let Action::DropColumn(part) = action else { return None };
+    let changes =
+        || all.iter().filter_map(|it| if let Action::SetType(it) = it { Some(it) } else { None });
+    // A column that stays longer than it must does no harm, so a search in the text suffices.
+    let name = part.name.replace('"', "\"\"").to_lowercase();
+    let is_read =
+        changes().flat_map(|it| &it.using).any(|it| it.text.to_lowercase().contains(&name));
+    (is_read && changes().all(|it| it.column != part.name)).then_some(part)
+}
+
 /// Each of these modes excludes every other change of the descriptor.
 fn lock_mode(relation: &Relation, action: &Action) -> TableLock {
     match (relation, action) {
@@ -67,13 +81,21 @@ impl Context<'_> {
             result => result?.oid(),
         };
         let mut actions = Vec::from_iter(&alter.actions);
-        actions.sort_by_key(|action| pass(action));
+        let late = |action| late_drop(action, &alter.actions);
+        actions.sort_by_cached_key(|it| late(*it).map_or(pass(it), |_| Pass::LateDrops));
         if pass(actions[0]) != Pass::Names {
             self.check_no_events(oid, "ALTER TABLE").await?;
         }
         // Changes of types go together, since each USING reads the old row.
         let are_types = |one: &&Action, next: &&Action| [pass(one), pass(next)] == [Pass::Types; 2];
         for group in Vec::from_iter(actions.chunk_by(are_types)) {
+            if pass(group[0]) == Pass::Types
+                && self.catalog().table(oid).is_some_and(|it| it.materialized.is_none())
+            {
+                for part in alter.actions.iter().filter_map(late) {
+                    Box::pin(self.edit(oid)?.strip_column(part)).await?;
+                }
+            }
             let relation = self.catalog().relation(oid).cloned().ok_or_else(|| vanished(oid))?;
             Box::pin(self.apply(relation, group)).await?;
         }
