@@ -252,7 +252,11 @@ impl Context<'_> {
                     .lock_object(binding.oid, TableLock::AccessShare, Wait::Block)
                     .await?;
             }
-            self.depend_on(&Vec::from_iter(stored.enums.iter().copied())).await?;
+            // A constant can also be a number that names nothing.
+            let needed = stored.needed_enums().chain(stored.needed_schemas());
+            let exists = |oid: &Oid| self.catalog().object(ObjectId::Oid(*oid)).is_some();
+            let needed = Vec::from_iter(needed.filter(exists));
+            self.depend_on(&needed).await?;
             let extensions = Vec::from_iter(
                 stored.extensions.iter().filter_map(|name| self.find_extension(name).ok()),
             );

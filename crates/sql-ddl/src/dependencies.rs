@@ -83,9 +83,8 @@ impl Target {
     /// The objects that need it directly, oldest first.
     pub(crate) fn dependents(self, catalog: &Catalog) -> Vec<Self> {
         let mut users = match self {
-            Self::Schema(oid) => return contents(catalog, oid),
             Self::Default(_) | Self::Constraint { .. } | Self::Listing { .. } => return Vec::new(),
-            Self::Type(oid) => Vec::from_iter(catalog.users_of(oid)),
+            Self::Schema(oid) | Self::Type(oid) => Vec::from_iter(catalog.users_of(oid)),
             Self::Extension { database, .. } => Vec::from_iter(catalog.relations(database)),
             Self::Relation(oid) | Self::Column(ColumnRef { table: oid, .. }) => {
                 let holder = self.holder(catalog).unwrap_or(oid);
@@ -99,7 +98,9 @@ impl Target {
         };
         users.sort_by_key(|it| it.oid());
         users.dedup_by_key(|it| it.oid());
-        let (mut found, mut indexes) = (Vec::new(), Vec::new());
+        let mut found =
+            if let Self::Schema(oid) = self { contents(catalog, oid) } else { Vec::new() };
+        let mut indexes = Vec::new();
         for user in users {
             let whole = Self::Relation(user.oid());
             match user {
@@ -182,12 +183,11 @@ impl Target {
                 .bindings
                 .iter()
                 .any(|used| used.oid == it.table && used.columns.contains(&it.column)),
-            Self::Type(oid) => sql.enums.contains(&oid),
+            Self::Type(oid) => sql.needed_enums().any(|it| it == oid),
+            Self::Schema(oid) => sql.needed_schemas().any(|it| it == oid),
             Self::Extension { database, extension } => extension_name(catalog, database, extension)
                 .is_some_and(|it| sql.extensions.contains(it)),
-            Self::Schema(_) | Self::Default(_) | Self::Constraint { .. } | Self::Listing { .. } => {
-                false
-            }
+            Self::Default(_) | Self::Constraint { .. } | Self::Listing { .. } => false,
         }
     }
 }

@@ -86,7 +86,8 @@ impl Relation {
     /// The objects that its definition names.
     pub fn needs(&self) -> Vec<Oid> {
         let of_sql = |sql: &StoredSql| {
-            Vec::from_iter(sql.bindings.iter().map(|it| it.oid).chain(sql.enums.iter().copied()))
+            let relations = sql.bindings.iter().map(|it| it.oid);
+            Vec::from_iter(relations.chain(sql.needed_enums()).chain(sql.needed_schemas()))
         };
         let mut needs = match self {
             Self::Table(table) => {

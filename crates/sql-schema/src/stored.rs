@@ -31,6 +31,22 @@ impl StoredSql {
     pub fn binding(&self, name: &[String]) -> Option<&Binding> {
         self.bindings.iter().find(|binding| binding.name == name)
     }
+
+    /// The enums that it needs, also for `regtype` constants.
+    pub fn needed_enums(&self) -> impl Iterator<Item = Oid> {
+        let named =
+            self.constants(Type::REGTYPE).filter_map(|it| Type::try_from(it).ok()?.enum_oid());
+        self.enums.iter().copied().chain(named)
+    }
+
+    /// The schemas in its `regnamespace` constants.
+    pub fn needed_schemas(&self) -> impl Iterator<Item = Oid> {
+        self.constants(Type::REGNAMESPACE)
+    }
+
+    fn constants(&self, ty: Type) -> impl Iterator<Item = Oid> {
+        self.literals.iter().filter(move |it| it.ty == ty).filter_map(|it| it.value.as_oid())
+    }
 }
 
 /// What the name of a relation meant.

@@ -123,7 +123,8 @@ impl Edges<'_, '_> {
     fn on_sql(&mut self, dependent: Address, sql: &StoredSql) {
         let mut needed =
             BTreeSet::from_iter(sql.bindings.iter().flat_map(|it| addresses(it.oid, &it.columns)));
-        needed.extend(sql.enums.iter().map(|oid| Address::of(class::TYPE, *oid)));
+        needed.extend(sql.needed_enums().map(|oid| Address::of(class::TYPE, oid)));
+        needed.extend(sql.needed_schemas().map(|oid| Address::of(class::SCHEMA, oid)));
         needed.extend(sql.keys.iter().map(|oid| Address::of(class::CONSTRAINT, *oid)));
         let extensions =
             self.viewer.extensions().iter().filter(|it| sql.extensions.contains(&it.name));
