@@ -92,7 +92,7 @@ impl Binder<'_> {
     pub(crate) fn apply(&mut self, resolved: &Resolved, mut args: Vec<Expr>) -> Result<Expr> {
         for (arg, ty) in args.iter_mut().zip(&resolved.arguments).filter(|(arg, ty)| arg.ty != **ty)
         {
-            *arg = self.cast(std::mem::take(arg), *ty)?;
+            *arg = self.cast_argument(std::mem::take(arg), *ty, resolved.function)?;
         }
         let function = resolved.function;
         self.plan.has_feed |= function.is_feed();

@@ -2,7 +2,7 @@
 
 use std::mem::take;
 
-use quorate_sql_functions::{common_type, find_cast};
+use quorate_sql_functions::{Function, common_type, find_cast};
 use quorate_sql_parser::ast::{QualifiedName, TypeName};
 use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_schema::{Column, TypeBinding, oids};
@@ -158,6 +158,16 @@ impl Binder<'_> {
 
     pub(crate) fn cast(&mut self, expr: Expr, ty: Type) -> Result<Expr> {
         if expr.ty == ty { Ok(expr) } else { self.cast_to_fit(expr, (ty, Typmod::NONE), 0) }
+    }
+
+    /// Converts a value to the type that the function takes.
+    pub(crate) fn cast_argument(&mut self, expr: Expr, ty: Type, of: Function) -> Result<Expr> {
+        let is_compared = expr.ty != ty && of.comparison().is_some();
+        let mut expr = self.cast(expr, ty)?;
+        if is_compared && let Op::Cast(cast) = &mut expr.op {
+            *cast = cast.for_comparison();
+        }
+        Ok(expr)
     }
 
     pub(crate) fn cast_to_fit(

@@ -193,9 +193,10 @@ impl Binder<'_> {
         if resolved.result != Type::BOOL {
             return Err(requires("operator to yield boolean"));
         }
-        let left = self.cast(left, resolved.arguments[0])?;
+        let left = self.cast_argument(left, resolved.arguments[0], resolved.function)?;
         if element != resolved.arguments[1] {
-            array = self.cast(array, array_of(resolved.arguments[1])?)?;
+            array =
+                self.cast_argument(array, array_of(resolved.arguments[1])?, resolved.function)?;
         }
         let op = match quantifier {
             Quantifier::Any => Op::Any(resolved.function),

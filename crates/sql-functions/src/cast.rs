@@ -5,23 +5,30 @@ use quorate_sql_types::work;
 use quorate_sql_types::{
     Array, CastContext, Category, FormatContext, Interval, Numeric, Oid, Result,
 };
-use quorate_sql_types::{SqlError, SqlState, Time, TimeTz, Type, Typmod, Value, text};
+use quorate_sql_types::{SqlError, SqlState, Time, TimeTz, Timestamp, Type, Typmod, Value, text};
 use serde::{Deserialize, Serialize};
 
 use crate::Volatility;
 use crate::scalar::float;
 use crate::signatures::{TABLES, type_facts};
 
+/// Just outside the range of timestamps, and well within that of their integers.
+const BEFORE_ALL_TIMES: Timestamp = Timestamp(-2_451_546 * DAY);
+const AFTER_ALL_TIMES: Timestamp = Timestamp(106_751_984 * DAY);
+
 /// A conversion between two types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cast {
     source: Type,
     target: Type,
+    /// See [`Cast::for_comparison`]. Its serial form is a variant of the programs' operations.
+    #[serde(skip)]
+    saturates: bool,
 }
 
 /// The cast that PostgreSQL permits in this context. Every type has one to itself.
 pub fn find_cast(source: Type, target: Type, context: CastContext) -> Option<Cast> {
-    exists(source, target.oid(), context).then_some(Cast { source, target })
+    exists(source, target.oid(), context).then_some(Cast { source, target, saturates: false })
 }
 
 /// The target may be a type that Quorate lacks.
@@ -91,6 +98,21 @@ impl Cast {
         self.target
     }
 
+    /// A date or timestamp that the wider type cannot hold still has an order. The returned cast
+    /// puts it beyond all finite values, where it is good only for comparisons.
+    #[must_use]
+    pub fn for_comparison(self) -> Self {
+        let Self { source, target, .. } = self.of_elements().unwrap_or(self);
+        let saturates = matches!(source, Type::DATE | Type::TIMESTAMP)
+            && matches!(target, Type::TIMESTAMP | Type::TIMESTAMPTZ);
+        Self { saturates, ..self }
+    }
+
+    /// Whether [`Cast::for_comparison`] has changed it.
+    pub fn saturates(&self) -> bool {
+        self.saturates
+    }
+
     /// Whether the value stays as it is, as from `varchar` to `text` or `integer` to `bigint`.
     pub fn is_noop(&self) -> bool {
         match (self.source, self.target) {
@@ -144,7 +166,7 @@ impl Cast {
             return Ok(value);
         }
         work::spend(1 + value.steps());
-        let Self { source, target } = *self;
+        let Self { source, target, .. } = *self;
         let read = |text: &str| text::input(text, target, Typmod::NONE, context);
         let to_string = target.category() == Category::String;
         match (&value, self.of_elements()) {
@@ -192,12 +214,17 @@ impl Cast {
                 let bits = bytes.iter().fold(0, |bits, byte| bits << 8 | i64::from(*byte));
                 Ok(crate::scalar::integer::wrap(bits, target))
             }
+            _ if self.saturates => Ok(self.convert_time(&value, context).unwrap_or_else(|_| {
+                let is_late = matches!(value, Value::Date(date) if date.0 > 0)
+                    || matches!(value, Value::Timestamp(time) if time.0 > 0);
+                (if is_late { AFTER_ALL_TIMES } else { BEFORE_ALL_TIMES }).into_value(target)
+            })),
             _ => self.convert_time(&value, context),
         }
     }
 
     fn of_elements(&self) -> Option<Self> {
-        Some(Self { source: self.source.element()?, target: self.target.element()? })
+        Some(Self { source: self.source.element()?, target: self.target.element()?, ..*self })
     }
 
     fn convert_integer(&self, number: i64) -> Result<Value> {

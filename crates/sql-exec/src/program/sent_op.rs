@@ -47,6 +47,7 @@ pub(super) enum SentOp {
     Grouping,
     Window,
     Identity(Oid),
+    SaturatingCast(Cast),
 }
 
 /// Takes the variants that are the same in both types.
@@ -56,6 +57,7 @@ macro_rules! conversions {
             /// `None` for an operation that cannot travel.
             pub(super) fn of(op: Op) -> Option<Self> {
                 match op {
+                    Op::Cast(cast) if cast.saturates() => Some(Self::SaturatingCast(cast)),
                     $(Op::$variant $(($($part),*))? => Some(Self::$variant $(($($part),*))?),)*
                     Op::Var(Var(position)) => Some(Self::Var(position)),
                     Op::Subquery(_) | Op::Aggregate { .. } | Op::Grouping(_) | Op::Window(..) => None,
@@ -65,6 +67,7 @@ macro_rules! conversions {
             pub(super) fn into_op(self) -> Option<Op> {
                 match self {
                     $(Self::$variant $(($($part),*))? => Some(Op::$variant $(($($part),*))?),)*
+                    Self::SaturatingCast(cast) => Some(Op::Cast(cast.for_comparison())),
                     Self::Var(position) => Some(Op::Var(Var(position))),
                     Self::Subquery | Self::Aggregate | Self::Grouping | Self::Window => None,
                 }

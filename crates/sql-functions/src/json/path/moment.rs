@@ -3,11 +3,13 @@
 use std::cmp::Ordering;
 
 use quorate_sql_types::datetime::{DAY, SECOND};
-use quorate_sql_types::{CastContext, FormatContext, Result, SqlError, SqlState, Type, Value};
+use quorate_sql_types::{
+    CastContext, FormatContext, FormatSettings, Result, SqlError, SqlState, Type, Value,
+};
 
-use crate::find_cast;
 use crate::json::build::iso_text;
 use crate::json::convert;
+use crate::{Cast, find_cast};
 
 #[derive(Clone)]
 pub(super) struct Moment {
@@ -68,13 +70,15 @@ impl Moment {
         ty: Type,
         session: Option<&dyn FormatContext>,
     ) -> Result<Option<Self>> {
-        let Some(cast) = find_cast(self.ty, ty, CastContext::Explicit) else { return Ok(None) };
+        let cast = find_cast(self.ty, ty, CastContext::Explicit);
+        cast.map(|cast| self.apply(cast, session)).transpose()
+    }
+
+    fn apply(&self, cast: Cast, session: Option<&dyn FormatContext>) -> Result<Self> {
+        let ty = cast.target();
         if ty == self.ty || !(has_zone(self.ty) || has_zone(ty)) {
-            return Ok(Some(Self {
-                value: convert(self.value.clone(), self.ty, ty)?,
-                ty,
-                east: self.east,
-            }));
+            let value = cast.apply(self.value.clone(), &FormatSettings::default())?;
+            return Ok(Self { value, ty, east: self.east });
         }
         let session = session.ok_or_else(|| {
             let (from, to) = (self.ty.name(), ty.name());
@@ -88,7 +92,7 @@ impl Moment {
             Value::TimestampTz(time) => session.settings().time_zone.offset_at(time),
             _ => 0,
         };
-        Ok(Some(Self { value, ty, east }))
+        Ok(Self { value, ty, east })
     }
 
     /// `None` if only one of them has a date.
@@ -98,9 +102,10 @@ impl Moment {
         session: Option<&dyn FormatContext>,
     ) -> Result<Option<Ordering>> {
         let Ok(ty) = crate::common_type(&[self.ty, other.ty], "") else { return Ok(None) };
-        Ok(self
-            .cast(ty, session)?
-            .zip(other.cast(ty, session)?)
-            .map(|(a, b)| a.value.cmp(&b.value)))
+        let widened = |moment: &Self| {
+            let cast = find_cast(moment.ty, ty, CastContext::Explicit);
+            cast.map(|cast| moment.apply(cast.for_comparison(), session)).transpose()
+        };
+        Ok(widened(self)?.zip(widened(other)?).map(|(a, b)| a.value.cmp(&b.value)))
     }
 }
