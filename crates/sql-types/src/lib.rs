@@ -29,7 +29,7 @@ pub use identifier::{Keyword, NAME_BYTES_MAX, quote_identifier, quote_literal};
 pub use identifier::{split_identifiers, truncate_name};
 pub use inet::Inet;
 pub use json::Jsonb;
-pub use numeric::Numeric;
+pub use numeric::{Numeric, Spread};
 pub use settings::{ByteaOutput, DateFormat, DateOrder, DateStyle, IntervalStyle};
 pub use settings::{FormatContext, FormatSettings};
 pub use state::SqlState;

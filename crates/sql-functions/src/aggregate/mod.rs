@@ -4,7 +4,8 @@ mod ordered;
 mod regression;
 
 use quorate_sql_types::{
-    Array, FormatContext, Numeric, Result, SqlError, SqlState, Type, Value, check_size, text,
+    Array, FormatContext, Numeric, Result, Spread, SqlError, SqlState, Type, Value, check_size,
+    text,
 };
 
 use crate::json::{self, build};
@@ -106,8 +107,7 @@ enum Memory {
         sum: f64,
         deviations: f64,
     },
-    /// The sum, and the sum of the squares.
-    Exact(Box<[Numeric; 2]>),
+    Exact(Box<Spread>),
     Bytes(Vec<u8>),
     Json(Box<build::Builder>),
     Moments(Box<regression::Moments>),
@@ -144,7 +144,7 @@ impl AggregateState {
             Kind::Average | Kind::Variance(_) | Kind::Deviation(_) if result == Type::FLOAT8 => {
                 Memory::Floats { sum: 0.0, deviations: 0.0 }
             }
-            Kind::Variance(_) | Kind::Deviation(_) => Memory::Exact([Numeric::ZERO; 2].into()),
+            Kind::Variance(_) | Kind::Deviation(_) => Memory::Exact(Spread::EMPTY.into()),
             Kind::Strings => Memory::Bytes(Vec::new()),
             Kind::Json(recipe) => {
                 Memory::Json(build::Builder::new(recipe, first_argument, result).into())
@@ -180,10 +180,7 @@ impl AggregateState {
                     *deviations = f64::NAN;
                 }
             }
-            Memory::Exact(sums) => {
-                let number = exact(value)?;
-                **sums = [sums[0].add(&number)?, sums[1].add(&number.multiply(&number)?)?];
-            }
+            Memory::Exact(spread) => spread.add(&exact(value)?),
             Memory::Bytes(bytes) => {
                 for part in arguments.get(1).filter(|_| self.count > 1).into_iter().chain([value]) {
                     quorate_sql_types::binary::output(part, self.result, context, bytes)?;
@@ -233,15 +230,12 @@ impl AggregateState {
                 (deviations / divisor as f64).into()
             }
             (Memory::Floats { deviations, .. }, _) => (deviations / divisor as f64).sqrt().into(),
-            (Memory::Exact(sums), kind) => {
-                let ([sum, squares], count) = (&**sums, Numeric::from(self.count));
-                let spread = count.multiply(squares)?.subtract(&sum.multiply(sum)?)?;
-                let variance = spread.divide(&count.multiply(&divisor.into())?)?;
-                match kind {
-                    _ if spread <= Numeric::ZERO => Numeric::ZERO.into(),
-                    Kind::Variance(_) => variance.into(),
-                    _ => transcendental::sqrt_at(&variance, variance.scale())?.into(),
-                }
+            (Memory::Exact(spread), Kind::Variance(_)) => {
+                spread.variance(self.count, divisor)?.into()
+            }
+            (Memory::Exact(spread), _) => {
+                let variance = spread.variance(self.count, divisor)?;
+                transcendental::sqrt_at(&variance, variance.scale())?.into()
             }
             (Memory::Bytes(bytes), _) if self.result == Type::BYTEA => bytes[..].into(),
             (Memory::Bytes(bytes), _) => text::from_utf8(bytes)?.into(),
@@ -264,9 +258,7 @@ impl AggregateState {
                 Memory::Floats { .. } => 0,
                 Memory::Moments(_) => size_of::<regression::Moments>(),
                 Memory::Json(builder) => builder.memory_size(),
-                Memory::Exact(sums) => {
-                    sums.iter().map(|sum| Value::from(sum.clone()).memory_size()).sum()
-                }
+                Memory::Exact(spread) => size_of::<Spread>() + spread.heap_size(),
                 Memory::Bytes(bytes) => bytes.capacity(),
                 Memory::List { size, .. } => *size,
             }

@@ -1,6 +1,7 @@
 //! `numeric`: exact decimals, in 128 bits while they fit.
 
 mod digits;
+mod spread;
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -10,6 +11,7 @@ use std::sync::Arc;
 use num_bigint::{BigInt, Sign};
 
 use crate::{Result, SqlError, SqlState, work};
+pub use spread::Spread;
 
 pub(crate) const INTEGER_DIGITS_MAX: i32 = 131_072;
 pub(crate) const SCALE_MAX: i32 = 16_383;
