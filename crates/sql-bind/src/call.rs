@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use quorate_sql_functions::{Argument, FunctionKind, Resolved, arrange_arguments, extension_of};
 use quorate_sql_functions::{resolve_function, resolve_variadic};
-use quorate_sql_parser::ast;
+use quorate_sql_parser::ast::{self, ExprKind};
 use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_schema::Extension;
 use quorate_sql_types::{CastContext, Category, Result, SqlError, Type, Typmod, Value};
@@ -13,7 +13,7 @@ use crate::coerce::{fit, is_built_in};
 use crate::names::Clause;
 use crate::record::Field;
 use crate::stored::add_once;
-use crate::{Binder, Scope, error};
+use crate::{Binder, Scope, error, unsupported};
 
 pub(crate) fn misplaced_set(construct: &str) -> SqlError {
     error!(FEATURE_NOT_SUPPORTED, 0, "set-returning functions are not allowed in {construct}")
@@ -22,20 +22,6 @@ pub(crate) fn misplaced_set(construct: &str) -> SqlError {
 /// Whether it names one of Quorate's own functions. They always need their schema.
 pub(crate) fn is_own(name: &ast::QualifiedName) -> bool {
     name.schema.as_deref() == Some("quorate")
-}
-
-/// The name of the function that a call means. See the parser for the constructors of SQL/JSON.
-fn function_name<'t>(call: &'t ast::Call, args: &[Expr]) -> Cow<'t, str> {
-    let name = &call.name.name;
-    if is_own(&call.name) {
-        return format!("quorate.{name}").into();
-    }
-    if !call.has_keywords || !name.starts_with('_') {
-        return name.into();
-    }
-    let prefix = if args.iter().any(|arg| arg.ty == Type::JSONB) { "jsonb" } else { "json" };
-    let prefix = if name.contains("agg") { prefix.into() } else { prefix.to_uppercase() };
-    (prefix + name).into()
 }
 
 /// The name of a call's column. A constructor of SQL/JSON has that of its keyword.
@@ -181,8 +167,30 @@ impl Binder<'_> {
         Ok(is_built_in || name.schema.as_deref() == Some(self.schema_name(extension.schema)))
     }
 
+    /// The name of the function that a call means. See the parser for the constructors of SQL/JSON.
+    fn function_name<'t>(&self, call: &'t ast::Call, args: &[Expr]) -> Result<Cow<'t, str>> {
+        let name = &call.name.name;
+        if is_own(&call.name) {
+            return Ok(format!("quorate.{name}").into());
+        }
+        if !call.has_keywords || !name.starts_with('_') {
+            return Ok(name.into());
+        }
+        let formats_jsonb = call.arguments.iter().zip(args).any(|(written, arg)| {
+            let ExprKind::FormatJson(operand) = &written.kind else { return false };
+            !matches!(&operand.kind, ExprKind::Cast(_, ty) if ty.name.name == "json")
+                && matches!(arg.op, Op::Cast(cast) if cast.source() == Type::JSONB)
+        });
+        let is_jsonb = args.iter().any(|arg| arg.ty == Type::JSONB)
+            || formats_jsonb
+                && !self.keeps_former_type("FORMAT JSON on jsonb without RETURNING")?;
+        let prefix = if is_jsonb { "jsonb" } else { "json" };
+        let prefix = if name.contains("agg") { prefix.into() } else { prefix.to_uppercase() };
+        Ok((prefix + name).into())
+    }
+
     fn resolve(&mut self, call: &ast::Call, mut args: Vec<Expr>) -> Result<Expr> {
-        let name = &*function_name(call, &args);
+        let name = &*self.function_name(call, &args)?;
         if !call.argument_names.is_empty() {
             let places = arrange_arguments(name, &types_of(&args), &call.argument_names)?;
             args = Vec::from_iter(places.into_iter().map(|argument| match argument {
@@ -195,6 +203,10 @@ impl Binder<'_> {
             ("pg_typeof", [only]) => {
                 let ty = Expr::constant(Value::Oid(only.ty.oid()), Type::REGTYPE);
                 return Ok(Expr::new(Op::Let, vec![args.remove(0), ty], Type::REGTYPE));
+            }
+            (_, [only]) if call.has_keywords && name.contains("_agg") => self.settle(only)?,
+            ("IS JSON", [operand, ..]) if operand.ty == Type::BYTEA => {
+                return Err(unsupported("IS JSON on bytea", 0));
             }
             ("IS JSON", [operand, ..]) => {
                 let ty = operand.ty;

@@ -5,14 +5,15 @@
 
 use std::collections::BTreeSet;
 
+use quorate_sql_functions::check_patterns;
 use quorate_sql_parser::ast;
 use quorate_sql_plan::expr::Expr;
 use quorate_sql_schema::{
     self as schema, Binding, ColumnName, ColumnRef, Literal, Relation, StoredSql,
 };
-use quorate_sql_types::{Oid, Result, Type, Typmod, Value, split_identifiers, text};
+use quorate_sql_types::{Oid, Result, SqlError, Type, Typmod, Value, split_identifiers, text};
 
-use crate::{Binder, Column, Parameters, Scope, Text, at, error};
+use crate::{Binder, Column, Parameters, Scope, Text, at, error, unsupported};
 
 /// What the binder has learnt about a text that will be stored.
 #[derive(Default)]
@@ -117,6 +118,20 @@ impl<'a> Binder<'a> {
         self.text.recording.as_mut().map(|recording| &mut recording.sql)
     }
 
+    /// For a construct to which 0.3.0 gave another type. A stored text keeps that type, because
+    /// columns have it. Nothing tells old texts from new ones, so no new one may have the construct.
+    pub(crate) fn keeps_former_type(&self, construct: &str) -> Result<bool> {
+        if self.text.recording.is_some() {
+            return Err(unsupported(format_args!("in a view or a definition, {construct}"), 0));
+        }
+        Ok(self.text.stored.is_some())
+    }
+
+    /// Fails, except in a stored text, which an earlier release has accepted.
+    pub(crate) fn refuse_unless_stored(&self, error: SqlError) -> Result<()> {
+        if self.text.stored.is_some() { Ok(()) } else { Err(error) }
+    }
+
     /// Reads a string constant as a value of this type.
     pub(crate) fn literal(&mut self, literal: &str, ty: Type, typmod: Typmod) -> Result<Value> {
         let known = self.text.stored.map_or(&[][..], |sql| &sql.literals);
@@ -132,6 +147,7 @@ impl<'a> Binder<'a> {
             return Ok(Value::Oid(self.relation_named(&name)?.relation.oid()));
         }
         let value = text::input(literal, ty, typmod, self.scope.format)?;
+        check_patterns(&value).or_else(|error| self.refuse_unless_stored(error))?;
         if !text::input_is_immutable(ty) {
             self.note_text_form(ty);
             self.plan.is_cacheable &=

@@ -8,9 +8,9 @@ use quorate_sql_types::{
 use quorate_sql_types::{SqlError, SqlState, Time, TimeTz, Timestamp, Type, Typmod, Value, text};
 use serde::{Deserialize, Serialize};
 
-use crate::Volatility;
 use crate::scalar::float;
 use crate::signatures::{TABLES, type_facts};
+use crate::{Volatility, check_patterns};
 
 /// Just outside the range of timestamps, and well within that of their integers.
 const BEFORE_ALL_TIMES: Timestamp = Timestamp(-2_451_546 * DAY);
@@ -181,7 +181,9 @@ impl Cast {
             {
                 context.object_oid(target, name).map(Value::Oid)
             }
-            (Value::Text(text) | Value::Bpchar(text), _) => read(text),
+            (Value::Text(text) | Value::Bpchar(text), _) => {
+                read(text).and_then(|value| check_patterns(&value).map(|()| value))
+            }
             (Value::Bool(value), _) if to_string && target != Type::NAME => {
                 read(&value.to_string())
             }

@@ -22,6 +22,7 @@ pub use aggregate::AggregateState;
 pub use cast::{Cast, common_type, find_cast};
 pub use context::{Fact, FunctionContext, SettingScope};
 pub use function::{Comparison, Effect, Function, FunctionKind, Volatility, WindowFunction};
+pub use json::path::check_patterns;
 pub use named::{Argument, arrange_arguments};
 pub use quorate_sql_types::CastContext;
 pub use resolve::{Resolved, resolve_function, resolve_operator, resolve_variadic};

@@ -5,7 +5,7 @@
 pub(crate) mod build;
 mod change;
 mod contain;
-mod path;
+pub(crate) mod path;
 mod populate;
 mod read;
 

@@ -84,6 +84,8 @@ pub enum ExprKind {
     Row(Vec<Expr>),
     /// `CAST`, `::`, or a type before a string.
     Cast(Box<Expr>, Box<TypeName>),
+    /// `operand FORMAT JSON`, in a constructor of SQL/JSON.
+    FormatJson(Box<Expr>),
     /// `operand COLLATE name`.
     Collate(Box<Expr>, Box<QualifiedName>),
     /// `CASE`.
@@ -218,6 +220,7 @@ impl Expr {
             | QuantifiedArray(first, ..)
             | QuantifiedQuery(first, ..)
             | Cast(first, _)
+            | FormatJson(first)
             | Collate(first, _) => first,
             And(operands) | Or(operands) => &operands[0],
             Between(operands) | BetweenSymmetric(operands) => &operands[0],

@@ -75,15 +75,24 @@ impl Tokens<'_> {
 
     fn json_value(&mut self) -> Result<Expr> {
         let (value, position) = (self.expression()?, self.position());
-        if !self.eat_all(&["format", "json"]) {
-            return Ok(value);
+        Ok(if self.json_format()? {
+            ExprKind::FormatJson(value.into()).at(position)
+        } else {
+            value
+        })
+    }
+
+    fn json_format(&mut self) -> Result<bool> {
+        let is_given = self.eat_all(&["format", "json"]);
+        if is_given && self.peek("encoding") {
+            return Err(self.unsupported("FORMAT JSON with ENCODING"));
         }
-        Ok(ExprKind::Cast(value.into(), TypeName::built_in("json", position).into()).at(position))
+        Ok(is_given)
     }
 
     fn json_result(&mut self) -> Result<TypeName> {
         let ty = self.type_name()?;
-        self.eat_all(&["format", "json"]);
+        self.json_format()?;
         match (ty.name.name.as_str(), &ty.modifiers[..], ty.is_array) {
             ("json" | "jsonb" | "text" | "varchar", [], false) => Ok(ty),
             _ => Err(self.unsupported("RETURNING a type other than json, jsonb or text")),

@@ -17,6 +17,7 @@ use quorate_sql_types::{FormatContext, Jsonb, Result, SqlError, SqlState, Value}
 use crate::call::Call;
 use crate::work::Work;
 use moment::Moment;
+pub use predicate::check_patterns;
 
 #[derive(Clone, Copy)]
 enum Item<'a> {

@@ -1,12 +1,14 @@
 //! Predicates. Their third truth value, unknown, is `None`.
 
-use quorate_sql_types::Result;
+use std::rc::Rc;
+
 use quorate_sql_types::json::Kind;
-use quorate_sql_types::json::path::Expr;
+use quorate_sql_types::json::path::{Expr, Step};
+use quorate_sql_types::{Result, Value};
 
 use super::{Item, Run, Scope, is_about_data};
 use crate::Comparison;
-use crate::regex::Matcher;
+use crate::regex::{Matcher, Regex};
 use crate::scalar::pattern;
 
 type Truth = Option<bool>;
@@ -35,13 +37,7 @@ impl Run<'_> {
                 self.any(&mut pairs.map(|(a, b)| self.compare(a, sign, b)))?
             }
             Expr::LikeRegex { text, pattern, flags } => {
-                let newlines = match (flags.contains('s'), flags.contains('m')) {
-                    (false, false) => "p",
-                    (false, true) => "n",
-                    (true, false) => "s",
-                    (true, true) => "w",
-                };
-                let regex = pattern::compile(pattern, &[flags, newlines].concat())?;
+                let regex = compile(pattern, flags)?;
                 self.any(&mut self.operands(text, scope)?.iter().map(|it| {
                     let Some(text) = string(it.item()) else { return Ok(None) };
                     let mut matcher = Matcher::new(&regex, text, 0);
@@ -89,4 +85,54 @@ impl Run<'_> {
 
 pub(super) fn string(item: Item<'_>) -> Option<&str> {
     item.node()?.as_str()
+}
+
+fn compile(pattern: &str, flags: &str) -> Result<Rc<Regex>> {
+    let newlines = match (flags.contains('s'), flags.contains('m')) {
+        (false, false) => "p",
+        (false, true) => "n",
+        (true, false) => "s",
+        (true, true) => "w",
+    };
+    pattern::compile(pattern, &[flags, newlines].concat())
+}
+
+/// Checks the regular expressions of a value that is a JSON path. Its parser does not know their
+/// grammar.
+pub fn check_patterns(value: &Value) -> Result<()> {
+    let Value::JsonPath(path) = value else { return Ok(()) };
+    let mut pending = vec![&path.expr];
+    while let Some(expr) = pending.pop() {
+        match expr {
+            Expr::Root | Expr::Current | Expr::Last | Expr::Variable(_) | Expr::Literal(_) => {}
+            Expr::Sign(_, inner)
+            | Expr::Not(inner)
+            | Expr::IsUnknown(inner)
+            | Expr::Exists(inner) => {
+                pending.push(inner);
+            }
+            Expr::Arithmetic(_, both) | Expr::Compare(_, both) | Expr::Connect(_, both) => {
+                pending.extend(both.iter());
+            }
+            Expr::Steps(start, steps) => {
+                pending.push(start);
+                pending.extend(steps.iter().flat_map(expressions_in));
+            }
+            Expr::LikeRegex { text, pattern, flags } => {
+                compile(pattern, flags)?;
+                pending.push(text);
+            }
+        }
+    }
+    Ok(())
+}
+
+fn expressions_in(step: &Step) -> Vec<&Expr> {
+    match step {
+        Step::Filter(predicate) => vec![predicate],
+        Step::Elements(ranges) => {
+            ranges.iter().flat_map(|(first, last)| [first].into_iter().chain(last)).collect()
+        }
+        _ => Vec::new(),
+    }
 }
