@@ -38,7 +38,7 @@ impl<'a> Binder<'a> {
         let (first, earlier) = (self.plan.var_count, self.level().entries.len());
         let alias_name = alias.as_ref().map(|alias| alias.table.name.as_str());
         let (node, mut entry) = match source {
-            Source::Table(name) => match self.common_scan(name)? {
+            Source::Table { name, .. } => match self.common_scan(name)? {
                 Some(common) => common,
                 None => self.relation(name, alias_name.unwrap_or(&name.name))?,
             },

@@ -71,14 +71,16 @@ impl<'a> Binder<'a> {
         check_column_count(items.len())?;
         let mut ordering =
             Ordering { written, width: rows.columns.len(), places: Vec::new(), orders: Vec::new() };
+        let mut kept = Vec::new();
         for item in items {
             let place = self.key_column(&item.expr, &mut rows.columns, &ordering, "ORDER BY")?;
             if !ordering.places.contains(&place) {
                 ordering.places.push(place);
                 ordering.orders.push(order_of(item));
+                kept.push(&item.expr);
             }
         }
-        self.print(|out| out.order_by(&rows.columns, &ordering));
+        self.print(|out| out.order_by(&rows.columns, &ordering, &kept));
         Ok(ordering)
     }
 

@@ -144,7 +144,7 @@ impl<'a> Binder<'a> {
         else {
             return Err(not_updatable(view));
         };
-        let ([ast::FromItem { source: Source::Table(name), alias }], [], None, None) =
+        let ([ast::FromItem { source: Source::Table { name, .. }, alias }], [], None, None) =
             (&select.from[..], &select.group_by[..], &select.having, &select.distinct)
         else {
             return Err(not_updatable(view));

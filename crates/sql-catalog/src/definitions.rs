@@ -95,10 +95,7 @@ impl<'a> Viewer<'a> {
     ) -> Result<Option<String>> {
         let Some(Relation::Index(table, place)) = self.relation(oid) else { return Ok(None) };
         let index = &table.indexes[*place];
-        let key = |key: &IndexColumn| match key.expression() {
-            Some(it) => print_index_key(&it.sql, table, style, &self.scope()),
-            None => Ok(quote_identifier(key.name(table)).into()),
-        };
+        let key = |key: &IndexColumn| print_index_key(key, table, style, &self.scope());
         if column != 0 {
             let included = index.included.iter().map(|it| Ok(names(table, [*it])));
             let found = index
@@ -124,7 +121,7 @@ impl<'a> Viewer<'a> {
             index.method.name(),
             join(index.columns.iter().map(|it| Ok(key(it)? + &key_options(it))))?,
             included(table, index),
-            when(index.kind == IndexKind::UniqueWithNulls, " NULLS NOT DISTINCT"),
+            when(index.has_nulls_not_distinct(), " NULLS NOT DISTINCT"),
             clause(" WITH (", &storage_options(index), ")"),
             clause(" WHERE ", &predicate.transpose()?.unwrap_or_default(), ""),
         )))

@@ -9,7 +9,7 @@ use quorate_sql_plan::Plan;
 use quorate_sql_plan::expr::{Evaluator, Expr, Op, Var};
 use quorate_sql_schema::{Catalog, Index, KeySource, Row, SearchPath, StoredSql, Table};
 use quorate_sql_store::{IndexProgram, PlainFormat};
-use quorate_sql_types::{FormatSettings, Result, SqlError, Value, quote_identifier};
+use quorate_sql_types::{FormatSettings, Result, SqlError, Value};
 
 use crate::Enforcer;
 
@@ -126,18 +126,11 @@ pub fn compile_index(
 ) -> Result<Arc<dyn IndexProgram>> {
     let (mut parts, mut labels) = (Vec::new(), Vec::new());
     for column in &index.columns {
-        match &column.source {
-            KeySource::Column(position) => {
-                parts.push(Expr::new(Op::Var(Var(*position)), Vec::new(), column.ty(table)));
-                labels.push(quote_identifier(column.name(table)).into_owned());
-            }
-            KeySource::Expression(it) => {
-                parts.push(compile(catalog, table, &it.sql, Purpose::IndexKey)?);
-                labels.push(bind(catalog, |scope| {
-                    print_index_key(&it.sql, table, Style::Pretty, scope)
-                })?);
-            }
-        }
+        parts.push(match &column.source {
+            KeySource::Column(position) => Expr::var(Var(*position), column.ty(table)),
+            KeySource::Expression(it) => compile(catalog, table, &it.sql, Purpose::IndexKey)?,
+        });
+        labels.push(bind(catalog, |scope| print_index_key(column, table, Style::Pretty, scope))?);
     }
     let predicate =
         index.predicate.as_ref().map(|sql| compile(catalog, table, sql, Purpose::IndexPredicate));

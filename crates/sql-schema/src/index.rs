@@ -39,6 +39,8 @@ pub struct Index {
     pub state: IndexState,
     /// Whether a plan may scan it: it is ready, and complete in the transaction's snapshot.
     pub is_readable: bool,
+    /// It is not unique, but its definition says NULLS NOT DISTINCT. Only the catalog shows that.
+    pub says_nulls_not_distinct: bool,
 }
 
 impl Index {
@@ -55,6 +57,11 @@ impl Index {
     /// Whether its columns identify a row of the table, so that a foreign key can reference them.
     pub fn is_key(&self) -> bool {
         self.is_unique() && !self.is_computed() && self.is_ready()
+    }
+
+    /// Whether it has the clause NULLS NOT DISTINCT.
+    pub fn has_nulls_not_distinct(&self) -> bool {
+        self.kind == IndexKind::UniqueWithNulls || self.says_nulls_not_distinct
     }
 
     /// Whether it is complete, and will stay.

@@ -35,11 +35,11 @@ impl Printer<'_> {
         );
         let range = &mut self.ranges[place];
         let source = match source {
-            ast::Source::Table(written) => {
+            ast::Source::Table { name, only } => {
                 range.shows_name = alias.is_some();
-                Source::Written(
-                    relation.map_or(Piece::name(&written.name), |it| self.relation_name(it)),
-                )
+                Source::Written(relation.map_or(Piece::name(&name.name), |it| {
+                    pieces![only.then_some("ONLY "), self.relation_name(it)]
+                }))
             }
             ast::Source::Query(_) => Source::Query(self.take_query().into()),
             ast::Source::Lateral(_) => {

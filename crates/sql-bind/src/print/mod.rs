@@ -14,8 +14,8 @@ use std::num::NonZeroU32;
 
 use quorate_sql_plan::expr::Expr;
 use quorate_sql_print::{Piece, Query, Range, Style, Term, Writer};
-use quorate_sql_schema::{StoredSql, Table, View};
-use quorate_sql_types::{Result, Type, Typmod};
+use quorate_sql_schema::{IndexColumn, StoredSql, Table, View};
+use quorate_sql_types::{Result, Type, Typmod, quote_identifier};
 
 use crate::names::Level;
 use crate::{Binder, Parameters, Purpose, Scope};
@@ -33,15 +33,22 @@ pub fn print_expression(
     Writer::new(style, printer.ranges).expression(&term)
 }
 
-/// An expression as it stands in `pg_get_indexdef`. Fails like [`plan`](crate::plan()).
+/// A part of a key as it stands in `pg_get_indexdef`, without its options. Fails like
+/// [`plan`](crate::plan()).
 pub fn print_index_key(
-    sql: &StoredSql,
+    key: &IndexColumn,
     table: &Table,
     style: Style,
     scope: &Scope<'_>,
 ) -> Result<String> {
-    let (printer, expr) = watch_expression(sql, table, Purpose::IndexKey, scope)?;
-    let term = printer.term(&expr);
+    let Some(stored) = key.expression() else {
+        return Ok(quote_identifier(key.name(table)).into());
+    };
+    let (printer, expr) = watch_expression(&stored.sql, table, Purpose::IndexKey, scope)?;
+    let term = match printer.term(&expr) {
+        Term::Collate(operand, _) if key.collation.is_some() => Term::clone(&operand),
+        term => term,
+    };
     Writer::new(style, printer.ranges).index_key(&term)
 }
 

@@ -211,16 +211,38 @@ impl Printer<'_> {
         self.current().query.body = Body::SetOperation(operation);
     }
 
-    pub(crate) fn order_by(&mut self, columns: &[Column<'_>], ordering: &Ordering<'_>) {
+    pub(crate) fn order_by(
+        &mut self,
+        columns: &[Column<'_>],
+        ordering: &Ordering<'_>,
+        written: &[&ast::Expr],
+    ) {
         let keys = ordering.places.iter().zip(ordering.orders.iter().copied());
         let keys = match self.current().query.body {
             _ if ordering.orders.is_empty() => return,
             Body::SetOperation(_) => {
                 list(keys.map(|(place, order)| format!("{}{}", place + 1, direction(order))), ", ")
             }
-            _ => self.order(keys.map(|(place, order)| (&columns[*place].expr, order))),
+            _ => {
+                let keys = keys.zip(written).map(|((place, order), written)| {
+                    pieces![
+                        SortKey(self.sort_key(&columns[*place].expr, written)),
+                        direction(order)
+                    ]
+                });
+                list(keys, ", ")
+            }
         };
         self.tail("  ORDER BY ", keys);
+    }
+
+    /// A key shares the column that has its value, although that may lack its COLLATE.
+    fn sort_key(&self, column: &Expr, written: &ast::Expr) -> Term {
+        match (self.term(column), &written.kind) {
+            (term @ Term::Collate(..), _) => term,
+            (term, ast::ExprKind::Collate(_, it)) => Term::Collate(term.into(), it.name.clone()),
+            (term, _) => term,
+        }
     }
 
     pub(crate) fn limit(&mut self, source: &ast::Query, offset: &Expr, count: &Expr) {

@@ -29,7 +29,7 @@ pub(crate) fn indexes(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Resul
             indnatts = index.columns.len() + index.included.len(),
             indnkeyatts = index.columns.len(),
             indisunique = index.kind != IndexKind::Plain,
-            indnullsnotdistinct = index.kind == IndexKind::UniqueWithNulls,
+            indnullsnotdistinct = index.has_nulls_not_distinct(),
             indisprimary = index.kind == IndexKind::Primary,
             indimmediate = !index.deferral.is_deferrable(),
             indisvalid = index.is_ready(),

@@ -16,17 +16,18 @@ pub(super) fn method_of(definition: &IndexDefinition) -> Result<IndexMethod> {
             return Err(error!(UNDEFINED_OBJECT, "access method \"{name}\" does not exist"));
         }
     };
-    let feature = if definition.uniqueness != Uniqueness::None {
-        "unique indexes"
-    } else if !definition.included.is_empty() {
-        "included columns"
-    } else if method == IndexMethod::Hash && definition.columns.len() > 1 {
-        "multicolumn indexes"
-    } else if definition.columns.iter().any(|column| column.order.is_some()) {
-        "ASC/DESC options"
-    } else {
-        return Ok(method);
-    };
+    let feature =
+        if !matches!(definition.uniqueness, Uniqueness::None | Uniqueness::NoneNotDistinct) {
+            "unique indexes"
+        } else if !definition.included.is_empty() {
+            "included columns"
+        } else if method == IndexMethod::Hash && definition.columns.len() > 1 {
+            "multicolumn indexes"
+        } else if definition.columns.iter().any(|column| column.order.is_some()) {
+            "ASC/DESC options"
+        } else {
+            return Ok(method);
+        };
     Err(error!(
         FEATURE_NOT_SUPPORTED,
         "access method \"{}\" does not support {feature}",

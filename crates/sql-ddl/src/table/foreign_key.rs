@@ -1,5 +1,6 @@
 //! Defines foreign keys.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_sql_constraints::can_reference;
@@ -27,8 +28,10 @@ impl Editor<'_, '_> {
         let child = self.save();
         let parent = self.context.open_parent(&reference.parent).await?;
         self.context.check_lifetimes(&child, &parent)?;
-        let (columns, cleared) =
+        let (columns, mut cleared) =
             (ids(&child, &reference.columns)?, ids(&child, &reference.cleared)?);
+        let mut seen = BTreeSet::new();
+        cleared.retain(|id| seen.insert(*id));
         let mut parent_columns = ids(&parent, &reference.parent_columns)?;
         let index = referenced_index(&parent, &parent_columns)?;
         if parent_columns.is_empty() {

@@ -1,5 +1,6 @@
 //! CREATE INDEX, and the way between the definition of an index and its descriptor.
 
+use quorate_range_placement::FormatLevel;
 use quorate_sql_bind::Purpose;
 use quorate_sql_parser::ast::ExprKind;
 use quorate_sql_parser::ddl::{CreateIndex, IndexDefinition, KeyColumn, KeyPart, Uniqueness};
@@ -54,6 +55,7 @@ impl Context<'_> {
             index.predicate.as_ref().map(|sql| self.source_of(table, sql, Purpose::IndexPredicate));
         Ok(IndexDefinition {
             uniqueness: match index.kind {
+                IndexKind::Plain if index.says_nulls_not_distinct => Uniqueness::NoneNotDistinct,
                 IndexKind::Plain => Uniqueness::None,
                 IndexKind::Unique => Uniqueness::NullsDistinct,
                 IndexKind::UniqueWithNulls => Uniqueness::NullsNotDistinct,
@@ -121,8 +123,13 @@ impl Editor<'_, '_> {
             ));
         }
         index.method = method_of(definition)?;
+        index.says_nulls_not_distinct = definition.uniqueness == Uniqueness::NoneNotDistinct;
+        if index.says_nulls_not_distinct {
+            let feature = "NULLS NOT DISTINCT without UNIQUE";
+            self.context.transaction.require_level(FormatLevel::TWO, feature).await?;
+        }
         index.kind = match definition.uniqueness {
-            Uniqueness::None => IndexKind::Plain,
+            Uniqueness::None | Uniqueness::NoneNotDistinct => IndexKind::Plain,
             Uniqueness::NullsDistinct => IndexKind::Unique,
             Uniqueness::NullsNotDistinct => IndexKind::UniqueWithNulls,
             Uniqueness::Primary => IndexKind::Primary,
@@ -170,7 +177,7 @@ impl Editor<'_, '_> {
                         "column \"{}\" has pseudo-type {}", it.name, it.ty
                     ));
                 }
-                if let (Some(_), ExprKind::Collate(_, name)) = (it.position, &source.tree.kind) {
+                if let ExprKind::Collate(_, name) = &source.tree.kind {
                     collation = collation.or(Some(&name.name));
                 }
                 match it.position.filter(|position| table.columns[*position].ty == it.ty) {

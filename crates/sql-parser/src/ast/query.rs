@@ -183,7 +183,12 @@ pub struct FromItem {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Source {
     /// A table, a view, or a part of WITH.
-    Table(QualifiedName),
+    Table {
+        /// Its name.
+        name: QualifiedName,
+        /// Whether the text says `ONLY`.
+        only: bool,
+    },
     /// `(query)`.
     Query(Box<Query>),
     /// `LATERAL (query)`.

@@ -32,7 +32,11 @@ pub(super) fn create(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     let (nulls, parameters) = (nulls(tokens), storage_parameters(tokens)?);
     default_only(tokens, "tablespace", "pg_default")?;
     let predicate = tokens.after("where", |it| it.sourced(Tokens::expression))?.map(Box::new);
-    let uniqueness = if is_unique { nulls } else { Uniqueness::None };
+    let uniqueness = match nulls {
+        _ if is_unique => nulls,
+        Uniqueness::NullsNotDistinct => Uniqueness::NoneNotDistinct,
+        _ => Uniqueness::None,
+    };
     let definition =
         IndexDefinition { uniqueness, columns, included, method, predicate, parameters };
     Ok(Ddl::CreateIndex(

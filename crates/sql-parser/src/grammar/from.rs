@@ -25,6 +25,10 @@ impl Tokens<'_> {
         }
     }
 
+    pub(super) fn named_source(&mut self) -> Result<Source> {
+        Ok(Source::Table { only: self.peek("only"), name: self.relation()? })
+    }
+
     pub(super) fn joined(&mut self) -> Result<FromItem> {
         self.nested(|tokens| {
             let mut left = tokens.table()?;
@@ -94,7 +98,7 @@ impl Tokens<'_> {
                 _ => Err(tokens.syntax_error()),
             })?
         } else {
-            Source::Table(self.relation()?)
+            self.named_source()?
         };
         let named = self.eat("as") || self.peek_identifier();
         let typed = self.peek("(") || self.symbol(1) == "(" && !matches!(self.symbol(3), "," | ")");

@@ -4,7 +4,7 @@ use quorate_sql_types::Result;
 
 use crate::ast::{Body, CommonTable, ExprKind, FromItem, GroupItem, IntoTable, LockStrength};
 use crate::ast::{LockWait, Locking, OrderItem, Query, Select, SelectItem, SetOperation};
-use crate::ast::{SetOperator, Source, With};
+use crate::ast::{SetOperator, With};
 use crate::ddl::{CreateTableAs, Ddl, NewName, Persistence, persistence};
 use crate::{Statement, Tokens};
 
@@ -184,7 +184,7 @@ impl Tokens<'_> {
             Some(_) => {
                 let items =
                     vec![SelectItem { expr: ExprKind::Star(None).at(position), alias: None }];
-                let from = vec![FromItem { source: Source::Table(self.relation()?), alias: None }];
+                let from = vec![FromItem { source: self.named_source()?, alias: None }];
                 Body::Select(Select { items, from, ..Select::default() }.into())
             }
             None => return self.parenthesized(Self::select),

@@ -88,6 +88,8 @@ structs! {
         13 valid_from: ValidFrom [message, required],
         14 state: IndexState [message, required],
         15 is_readable: bool [bool],
+        #[serde(skip)]
+        16 says_nulls_not_distinct: bool [bool],
     }
     IndexColumn {
         1 source: KeySource [message, required],

@@ -214,6 +214,8 @@ pub struct IndexDefinition {
 pub enum Uniqueness {
     /// Nothing.
     None,
+    /// Nothing, but the statement says NULLS NOT DISTINCT.
+    NoneNotDistinct,
     /// UNIQUE.
     NullsDistinct,
     /// UNIQUE NULLS NOT DISTINCT.
