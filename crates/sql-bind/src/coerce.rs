@@ -65,7 +65,15 @@ pub(crate) fn array_of(element: Type) -> Result<Type> {
     })
 }
 
-/// Checks that values can be sorted or grouped.
+/// Checks that equal values can be found. Two types have equality, but no order.
+pub(crate) fn check_groupable(expr: &Expr) -> Result<()> {
+    match expr.ty.element().unwrap_or(expr.ty) {
+        Type::XID | Type::ACLITEM => Ok(()),
+        _ => check_ordered(expr),
+    }
+}
+
+/// Checks that values can be sorted.
 pub(crate) fn check_ordered(expr: &Expr) -> Result<()> {
     if expr.ty.is_ordered() {
         return Ok(());

@@ -6,7 +6,7 @@ use quorate_sql_plan::tree::{Aggregate, AggregateCall, Definition, Kind};
 use quorate_sql_types::Result;
 
 use crate::aggregate::misplaced_aggregate;
-use crate::coerce::check_ordered;
+use crate::coerce::check_groupable;
 use crate::grouping_sets::{Grouping, mark_repetition, unmarked};
 use crate::names::{Clause, Entry, EntryKind};
 use crate::order::{Written, referenced_column};
@@ -58,7 +58,7 @@ impl<'a> Binder<'a> {
             None => &mut self.expr(key)?,
         };
         self.settle(expr)?;
-        check_ordered(expr)?;
+        check_groupable(expr)?;
         if expr.any(&|part| self.is_own_aggregate(part)) {
             return Err(misplaced_aggregate(Clause::GroupBy, expr.position));
         }

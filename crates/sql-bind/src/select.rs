@@ -7,7 +7,7 @@ use quorate_sql_plan::expr::Expr;
 use quorate_sql_plan::tree::{Definition, Expand, Kind, Node};
 use quorate_sql_types::Result;
 
-use crate::coerce::check_ordered;
+use crate::coerce::check_groupable;
 use crate::names::{Clause, Entry};
 use crate::{Binder, COLUMNS_MAX, Column, Rows, error};
 
@@ -150,7 +150,7 @@ impl<'a> Binder<'a> {
     pub(crate) fn distinct(&mut self, rows: Rows<'a>) -> Result<Rows<'a>> {
         let mut rows = self.compute_all(rows)?;
         let keys = rows.exprs();
-        keys.iter().try_for_each(check_ordered)?;
+        keys.iter().try_for_each(check_groupable)?;
         rows.push(Kind::Distinct(keys));
         Ok(rows)
     }

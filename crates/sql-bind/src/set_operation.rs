@@ -6,7 +6,7 @@ use quorate_sql_plan::expr::{AggregateSpec, Expr, Op, Vars};
 use quorate_sql_plan::tree::{Aggregate, AggregateCall, Definition, Kind, Node};
 use quorate_sql_types::{Result, Type};
 
-use crate::coerce::check_ordered;
+use crate::coerce::check_groupable;
 use crate::locking::not_lockable;
 use crate::{Binder, Column, Rows, error};
 
@@ -64,7 +64,7 @@ impl<'a> Binder<'a> {
     /// Groups by all columns but the last, which is true for the rows of the left side.
     fn count_sides(&mut self, rows: &mut Rows<'a>) -> Result<[Expr; 2]> {
         let is_left = rows.columns.remove(rows.columns.len() - 1).expr;
-        rows.columns.iter().try_for_each(|column| check_ordered(&column.expr))?;
+        rows.columns.iter().try_for_each(|column| check_groupable(&column.expr))?;
         let keys = rows.columns.iter_mut().map(|column| self.extract(&mut column.expr)).collect();
         let function = resolve_function("count", &[])?.function;
         let calls = [is_left.clone(), is_left.test(Op::Not)].map(|side| AggregateCall {

@@ -28,8 +28,17 @@ impl<'a> Binder<'a> {
 
     pub(crate) fn array_subquery(&mut self, query: &ast::Query) -> Result<Expr> {
         let mut rows = self.single_column(query)?;
-        let element = rows.columns.remove(0).expr;
-        let ty = array_of(element.ty.element().unwrap_or(element.ty))?;
+        let mut element = rows.columns.remove(0).expr;
+        // A vector has elements like an array, but arrays can hold it.
+        if let (Some(inner), Some(_)) = (element.ty.element(), element.ty.array())
+            && self.keeps_former_type("ARRAY of a query on int2vector or oidvector")?
+        {
+            element = self.cast(element, array_of(inner)?)?;
+        }
+        let ty = element
+            .ty
+            .array()
+            .map_or_else(|| array_of(element.ty.element().unwrap_or(element.ty)), Ok)?;
         Ok(Expr { ty, ..self.enclose(SubqueryKind::Array, rows, Vec::new(), element) })
     }
 

@@ -6,7 +6,7 @@ use quorate_sql_plan::tree::{CommonScan, Kind, Node, Recursive, With};
 use quorate_sql_plan::{CommonTable, Timing};
 use quorate_sql_types::{Result, SqlError, Type, Typmod};
 
-use crate::coerce::check_ordered;
+use crate::coerce::check_groupable;
 use crate::names::{Entry, rename_columns};
 use crate::{Binder, Column, Rows, error, unsupported};
 
@@ -218,7 +218,7 @@ impl<'a> Binder<'a> {
         for (number, (first, overall)) in (1..).zip(working.columns.iter().zip(&rows.columns)) {
             let position = overall.expr.position;
             if !union.all {
-                check_ordered(&overall.expr)?;
+                check_groupable(&overall.expr)?;
             }
             let [first, overall] =
                 [&first.expr, &overall.expr].map(|expr| Typmod::format(expr.typmod, expr.ty));

@@ -3,7 +3,9 @@
 
 -- A `!` marks a column that is NOT NULL.
 SELECT c.oid, relnamespace::regnamespace, relname, relkind,
-    CASE WHEN has_any_column_privilege('public', c.oid, 'SELECT') THEN 'public' ELSE 'restricted' END,
+    CASE WHEN has_any_column_privilege('public', c.oid, 'SELECT') THEN 'public'
+        WHEN has_table_privilege('pg_read_all_stats', c.oid, 'SELECT') THEN 'statistics'
+        ELSE 'restricted' END,
     string_agg(concat(attname, ':', typname, CASE WHEN attnotnull THEN '!' END), ' ' ORDER BY attnum)
 FROM pg_class c
 JOIN pg_attribute ON attrelid = c.oid AND attnum > 0

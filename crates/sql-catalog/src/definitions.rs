@@ -10,6 +10,7 @@ use quorate_sql_schema::{
 use quorate_sql_types::{Oid, Result, quote_identifier, quote_literal};
 
 use crate::Viewer;
+use crate::pg::part_oid;
 
 /// The kinds of `pg_node_tree`. Such a value only names its expression, and `pg_get_expr` prints it.
 #[derive(Clone, Copy, Debug)]
@@ -86,6 +87,25 @@ impl<'a> Viewer<'a> {
         }
     }
 
+    /// The only rules are those that stand for views.
+    pub(crate) fn rule_definition(self, rule: Oid, style: Style) -> Result<Option<String>> {
+        let mut views =
+            self.catalog.relations(self.path.database).filter(|it| it.query().is_some());
+        let Some(view) = views.find(|it| part_oid(it.oid(), 0) == rule) else { return Ok(None) };
+        let name = self.styled_name(view.schema(), view.name(), style);
+        let query = self.view_definition(view.oid(), style)?;
+        Ok(query.map(|it| {
+            format!("CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {name} DO INSTEAD {it}")
+        }))
+    }
+
+    fn styled_name(self, schema: Oid, name: &str, style: Style) -> String {
+        match style {
+            Style::Plain => self.qualified_name(schema, name),
+            Style::Pretty => self.short_name(schema, name),
+        }
+    }
+
     /// The whole statement if `column` is 0, and otherwise the name or expression of that column.
     pub(crate) fn index_definition(
         self,
@@ -114,10 +134,7 @@ impl<'a> Viewer<'a> {
             "CREATE {}INDEX {} ON {} USING {} ({}){}{}{}{}",
             when(index.kind != IndexKind::Plain, "UNIQUE "),
             quote_identifier(&index.name),
-            match style {
-                Style::Plain => self.qualified_name(table.schema, &table.name),
-                Style::Pretty => self.short_name(table.schema, &table.name),
-            },
+            self.styled_name(table.schema, &table.name, style),
             index.method.name(),
             join(index.columns.iter().map(|it| Ok(key(it)? + &key_options(it))))?,
             included(table, index),

@@ -42,7 +42,11 @@ fn table(line: &str) -> Option<VirtualTable> {
         schema: if schema == "pg_catalog" { oids::PG_CATALOG } else { oids::INFORMATION_SCHEMA },
         name: name.into(),
         is_view: kind == "v",
-        reader: if access == "public" { oids::PUBLIC } else { oids::FIRST_ROLE },
+        reader: match access {
+            "public" => oids::PUBLIC,
+            "statistics" => oids::READ_ALL_STATS,
+            _ => oids::FIRST_ROLE,
+        },
         indexed: indexed.collect::<Option<_>>()?,
         columns,
     })

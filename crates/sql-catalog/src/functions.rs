@@ -80,7 +80,12 @@ impl Viewer<'_> {
             _ if name.ends_with("_is_visible") => self.visibility(name, oid).into(),
             _ if name.starts_with("_pg_") => type_size(name, arguments).value(),
             ("to_regtypemod", [Value::Text(text)]) => {
-                resolve_type(&parse_type_name(text)?, &self.scope()).ok().map(|(_, it)| it.0).into()
+                match resolve_type(&parse_type_name(text)?, &self.scope()) {
+                    Err(error) if error.code == SqlState::FEATURE_NOT_SUPPORTED => {
+                        return Err(error);
+                    }
+                    found => found.ok().map(|(_, it)| it.0).into(),
+                }
             }
             (_, [Value::Text(text)]) if name.starts_with("to_reg") => {
                 let ty = Type::from_name(&name["to_".len()..])?;
@@ -117,6 +122,7 @@ impl Viewer<'_> {
             "userbyid" => Some(self.role_name(oid)),
             "expr" => self.expression(text, style).transpose()?,
             "constraintdef" => self.constraint_definition(oid, style)?,
+            "ruledef" => self.rule_definition(oid, style)?,
             "indexdef" => self.index_definition(oid, number.unwrap_or(0), style)?,
             "viewdef" => self.view_definition(
                 self.subject_oid("table", &arguments.0[0])?,
@@ -131,7 +137,7 @@ impl Viewer<'_> {
             "function_result" => function().map(|it| {
                 [if it.returns_set { "SETOF " } else { "" }, &types(&[it.result])].concat()
             }),
-            // No statement can create functions, partitions, rules, statistics objects or triggers.
+            // No statement can create functions, partitions, statistics objects or triggers.
             _ => None,
         }))
     }

@@ -142,6 +142,13 @@ impl Viewer<'_> {
             "type" => Securable::Type,
             _ => Securable::Column,
         };
+        if kind == Securable::Sequence
+            && let Some(other) =
+                self.relation(object).filter(|it| !matches!(it, Relation::Sequence(_)))
+        {
+            let message = format!("\"{}\" is not a sequence", other.name());
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
         let all_if = |has_all| if has_all { kind.all() } else { Privileges::NONE };
         if let (Securable::Type, Ok(ty)) = (kind, Type::try_from(object)) {
             let built_in =

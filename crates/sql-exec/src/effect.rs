@@ -63,10 +63,12 @@ impl Run<'_> {
                 Ok(value.into())
             }
             (Effect::CurrVal, &[Value::Oid(sequence)]) => self.current_value(sequence),
-            (Effect::LastVal, []) => match self.host.sequences().last_used {
-                Some(sequence) => self.current_value(sequence),
-                None => Err(not_yet_defined("lastval")),
-            },
+            (Effect::LastVal, []) => {
+                let last = self.host.sequences().last_used;
+                let existing =
+                    last.filter(|it| self.host.object_name(Type::REGCLASS, *it).is_some());
+                self.current_value(existing.ok_or_else(|| not_yet_defined("lastval"))?)
+            }
             (Effect::Sleep, &[Value::Float8(seconds)]) => {
                 let duration = Duration::try_from_secs_f64(seconds.clamp(0.0, SLEEP_SECONDS_MAX));
                 self.host.sleep(duration.unwrap_or_default()).await.map(|()| Value::void())

@@ -76,7 +76,7 @@ impl Run<'_> {
             }
             elements.push(element);
         }
-        if !tree.outputs[0].ty.is_array() {
+        if tree.outputs[0].ty.array().is_some() {
             return Ok(Value::array(elements));
         }
         match elements

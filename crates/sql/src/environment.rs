@@ -127,6 +127,26 @@ impl Environment {
         (self.catalog, self.followed) = (catalog, Arc::clone(values));
     }
 
+    /// The result of `current_schema` or `current_schemas`, if the path begins with a temporary
+    /// schema that the first new table will create.
+    fn schemas_with_planned_one(&self, function: &str, arguments: &[Value]) -> Option<Value> {
+        if self.path.temporary.is_some() || self.followed.search_path.first()? != "pg_temp" {
+            return None;
+        }
+        let planned = Value::text(self.connection.temporary_schema());
+        match function {
+            "current_schema" => Some(planned),
+            "current_schemas" => {
+                let existing = self.view().function(function, arguments).ok()?;
+                let mut schemas = existing.as_array()?.elements().to_vec();
+                // The schemas that the path only implies come first.
+                schemas.insert(schemas.len() - self.path.schemas.len(), planned);
+                Some(Value::array(schemas))
+            }
+            _ => None,
+        }
+    }
+
     pub(crate) fn scope(&self) -> Scope<'_> {
         Scope { catalog: &self.catalog, path: &self.path, format: self }
     }
@@ -230,6 +250,9 @@ impl FunctionContext for Environment {
     }
 
     fn catalog_function(&mut self, name: &str, arguments: &[Value]) -> Result<Value> {
+        if let Some(schemas) = self.schemas_with_planned_one(name, arguments) {
+            return Ok(schemas);
+        }
         self.channel_function(name, arguments)
             .unwrap_or_else(|| self.view().function(name, arguments))
     }

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use quorate_sql_schema::{
     Column, ColumnId, Constraint, Generated, Index, KeySource, Relation, Table,
 };
-use quorate_sql_types::{Result, Type, Value};
+use quorate_sql_types::{NAME_BYTES_MAX, Result, Type, Value};
 
 use super::part_oid;
 use crate::definitions::Tree;
@@ -45,7 +45,18 @@ fn of_index(table: &Table, index: &Index) -> Vec<Column> {
             }
         }
     };
-    sources.zip(1..).map(column).collect()
+    let mut columns = Vec::from_iter(sources.zip(1..).map(column));
+    for place in 1..columns.len() {
+        let (earlier, [own, ..]) = columns.split_at_mut(place) else { continue };
+        let (name, mut number) = (own.name.clone(), 0);
+        while earlier.iter().any(|it| it.name == own.name) {
+            number += 1;
+            let suffix = number.to_string();
+            let kept = name.floor_char_boundary(NAME_BYTES_MAX - suffix.len());
+            own.name = [&name[..kept], &suffix].concat();
+        }
+    }
+    columns
 }
 
 /// With the dropped columns.

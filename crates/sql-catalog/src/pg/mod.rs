@@ -49,7 +49,7 @@ impl Address {
 }
 
 /// The OID of a column's default, or with zero, of a view's rule. Neither has a stored one.
-fn part_oid(relation: Oid, column: ColumnId) -> Oid {
+pub(crate) fn part_oid(relation: Oid, column: ColumnId) -> Oid {
     /// Above the highest column. It is odd, so relations stay apart after the product wraps.
     const STRIDE: Oid = 1601;
     relation.wrapping_mul(STRIDE).wrapping_add_signed(column.into())

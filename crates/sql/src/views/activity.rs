@@ -74,6 +74,7 @@ impl Environment {
 
     pub(super) async fn lock_rows(&mut self, mut out: Sink<'_>) -> Vec<Row> {
         for session in &*self.sessions().await {
+            let began = session.activity.transaction_started.unwrap_or(0);
             for lock in &session.locks {
                 let kind = self.lock_type(lock.target);
                 match lock.target {
@@ -91,6 +92,7 @@ impl Environment {
                     out,
                     locktype = kind,
                     database = session.database,
+                    virtualtransaction = format!("{}/{began}", session.process_id),
                     pid = session.process_id,
                     mode = format!("{:?}Lock", lock.mode),
                     granted = lock.is_granted,
