@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use quorate_sql_parser::ast;
-use quorate_sql_plan::tree::{Action, Change, Definition, Kind, Lock, LockTarget, Node};
-use quorate_sql_schema::{Locking, Privileges, RowLock};
+use quorate_sql_plan::tree::{
+    Action, Change, Definition, Kind, Lock, LockTarget, Node, OnConflict,
+};
+use quorate_sql_schema::{Locking, Operation, Privileges, RowLock, Table};
 use quorate_sql_types::Result;
 
 use crate::names::{Clause, Entry};
 use crate::target::Target;
-use crate::{Binder, Column, Purpose, Rows};
+use crate::{Binder, Column, Purpose, Rows, error};
 
 /// For MERGE, each arm needs its own.
 pub(crate) fn privilege_for(action: &Action) -> Privileges {
@@ -37,6 +39,9 @@ impl<'a> Binder<'a> {
         let mut columns = Vec::new();
         if let Some(returning) = returning {
             columns = self.returning(target, &change.action, returning)?;
+            if columns.is_empty() {
+                return Err(error!(SYNTAX_ERROR, 0, "RETURNING must have at least one column"));
+            }
             columns.iter_mut().try_for_each(|column| self.settle(&mut column.expr))?;
             change.returning =
                 Some(columns.iter_mut().map(|column| self.extract(&mut column.expr)).collect());
@@ -56,6 +61,7 @@ impl<'a> Binder<'a> {
     ) -> Result<Box<Change>> {
         let Target { table, old, new, .. } = *target;
         self.need_all(target, privilege_for(&action));
+        self.check_replicable(table, &action)?;
         let (mode, checks) = match action {
             Action::Insert(..) | Action::Merge(_) => (None, &table.checks[..]),
             Action::Update(_) => (Some(RowLock::NoKeyUpdate), &table.checks[..]),
@@ -99,6 +105,25 @@ impl<'a> Binder<'a> {
             returning: None,
         }
         .into())
+    }
+
+    /// The storage checks each changed row. This also refuses a statement that finds none, so that
+    /// a missing replica identity shows at the first try.
+    fn check_replicable(&self, table: &Table, action: &Action) -> Result<()> {
+        let operation = match action {
+            Action::Update(_) | Action::Insert(_, Some(OnConflict { update: Some(_), .. })) => {
+                Operation::Update
+            }
+            Action::Delete => Operation::Delete,
+            Action::Insert(..) => return Ok(()),
+            Action::Merge(merge) => {
+                let arms = merge.matched.iter().chain(&merge.only_target);
+                return arms
+                    .flat_map(|arm| &arm.action)
+                    .try_for_each(|it| self.check_replicable(table, it));
+            }
+        };
+        self.scope.catalog.check_replicable(table, operation)
     }
 
     fn search(

@@ -149,6 +149,10 @@ impl<'a> Binder<'a> {
         ordering: &Ordering<'_>,
         query: &ast::Query,
     ) -> Result<Rows<'a>> {
+        if query.with_ties && query.limit.as_ref().is_some_and(|it| it.kind == ExprKind::Null) {
+            let message = "WITH TIES needs a row count that is not NULL";
+            self.refuse_unless_stored(error!(INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, 0, "{message}"))?;
+        }
         if query.limit.is_some() || query.offset.is_some() {
             let offset = self.row_count(query.offset.as_deref(), Clause::Offset)?;
             let count = self.row_count(query.limit.as_deref(), Clause::Limit)?;

@@ -39,8 +39,9 @@ impl Context<'_> {
         let grantor = match stated {
             _ if group.is_superuser && !self.is_superuser() => None,
             None => self.rights().administrator_of(group.oid),
-            Some(stated) => Some(self.find_role(stated)?.oid)
-                .filter(|it| self.acts_as(*it) && self.administrators(group.oid).contains(it)),
+            Some(stated) => Some(self.find_role(stated)?.oid).filter(|it| {
+                self.acts_as(*it) && self.administrators(group.oid, None).contains(it)
+            }),
         };
         grantor.ok_or_else(|| {
             let needed = if group.is_superuser { "SUPERUSER" } else { "the ADMIN option on it" };
@@ -57,6 +58,13 @@ impl Context<'_> {
         change: &MembershipChange,
     ) -> Result<()> {
         let MembershipChange { verb, is_admin, inherits, can_set, .. } = *change;
+        if is_admin == Some(true)
+            && grantor != oids::FIRST_ROLE
+            && !self.administrators(group.oid, Some(member.oid)).contains(&grantor)
+        {
+            let message = "the ADMIN option cannot go back to the role from which it came";
+            return Err(error!(INVALID_GRANT_OPERATION, "{message}"));
+        }
         let (name, memberships) = (&member.name, &mut member.memberships);
         let place =
             memberships.iter().position(|it| it.group == group.oid && it.grantor == grantor);
@@ -96,11 +104,11 @@ impl Context<'_> {
     }
 
     /// The roles whose ADMIN option goes back to the first superuser. So two roles cannot keep the
-    /// option by granting it to each other.
-    fn administrators(&self, group: Oid) -> BTreeSet<Oid> {
+    /// option by granting it to each other. No path may lead through the role `avoided`.
+    fn administrators(&self, group: Oid, avoided: Option<Oid>) -> BTreeSet<Oid> {
         let (mut found, mut pending) = (BTreeSet::new(), vec![oids::FIRST_ROLE]);
         while let Some(grantor) = pending.pop() {
-            if found.insert(grantor) {
+            if Some(grantor) != avoided && found.insert(grantor) {
                 pending.extend(
                     self.roles_with(&|it| {
                         it.group == group && it.grantor == grantor && it.is_admin
@@ -117,7 +125,7 @@ impl Context<'_> {
         group: Oid,
         behavior: Behavior,
     ) -> Result<()> {
-        let administrators = self.administrators(group);
+        let administrators = self.administrators(group, None);
         let is_unfounded =
             |it: &Membership| it.group == group && !administrators.contains(&it.grantor);
         if behavior == Behavior::Restrict && !self.roles_with(&is_unfounded).is_empty() {

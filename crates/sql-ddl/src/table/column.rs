@@ -3,7 +3,7 @@
 use quorate_sql_bind::resolve_type;
 use quorate_sql_constraints::Formula;
 use quorate_sql_parser::TypeName;
-use quorate_sql_parser::ddl::{AddColumn, ColumnDefinition, DropPart, Rule, ValueSource};
+use quorate_sql_parser::ddl::{AddColumn, ColumnDefinition, DropPart, ValueSource};
 use quorate_sql_plan::ResultColumn;
 use quorate_sql_schema::{Column, ColumnId, ColumnRef, KeySource, Table};
 use quorate_sql_types::{Category, Result, Type};
@@ -73,10 +73,7 @@ impl Editor<'_, '_> {
         }
         // All stored rows show this value, so NOT NULL needs no look at them.
         if !self.table.columns[position].missing.is_null() {
-            for required in add.constraints.iter().filter(|it| matches!(it.rule, Rule::NotNull(_)))
-            {
-                self.add_not_null(required.name.as_deref(), position).await?;
-            }
+            self.add_not_nulls(&add.constraints).await?;
         }
         self.add_constraints(&add.constraints).await
     }

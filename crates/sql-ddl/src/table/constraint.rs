@@ -34,15 +34,7 @@ impl Editor<'_, '_> {
                 self.add_check(constraint, condition).await?;
             }
         }
-        let mut required = Vec::new();
-        for constraint in constraints {
-            if let Rule::NotNull(column) = &constraint.rule {
-                let position = position_of(&self.table, column)?;
-                if self.add_not_null(constraint.name.as_deref(), position).await? {
-                    required.push(position);
-                }
-            }
-        }
+        let required = self.add_not_nulls(constraints).await?;
         self.validate_not_null(&required).await?;
         for key in distinct_keys(constraints) {
             self.check_key(key.definition).map_err(|error| error.with_position(key.position))?;
@@ -60,6 +52,29 @@ impl Editor<'_, '_> {
             }
         }
         Ok(())
+    }
+
+    /// Returns the positions of the columns that have permitted NULL so far.
+    pub(super) async fn add_not_nulls(
+        &mut self,
+        constraints: &[ddl::Constraint],
+    ) -> Result<Vec<usize>> {
+        let mut required = Vec::new();
+        for constraint in constraints {
+            if let Rule::NotNull(column) = &constraint.rule {
+                let position = position_of(&self.table, column)?;
+                // A column has one such constraint, which any of its mentions can name.
+                let mentions = constraints
+                    .iter()
+                    .filter(|it| matches!(&it.rule, Rule::NotNull(it) if it == column));
+                let name =
+                    [constraint].into_iter().chain(mentions).find_map(|it| it.name.as_deref());
+                if self.add_not_null(name, position).await? {
+                    required.push(position);
+                }
+            }
+        }
+        Ok(required)
     }
 
     async fn add_check(&mut self, new: &ddl::Constraint, condition: &Sourced<Expr>) -> Result<()> {

@@ -28,7 +28,7 @@ pub(super) fn of_table(tokens: &mut Tokens<'_>) -> Result<Constraint> {
     let position = tokens.position();
     let name = tokens.after("constraint", Tokens::identifier)?;
     let rule = rule(tokens, None)?.ok_or_else(|| tokens.syntax_error())?;
-    finish(tokens, Constraint::new(name, rule, position))
+    finish(tokens, Constraint::new(name, rule, position), None)
 }
 
 /// A rule for this column, or a table constraint that names its columns.
@@ -123,6 +123,7 @@ pub(super) struct Attributes {
     pub(super) deferral: Option<Deferral>,
     pub(super) not_valid: bool,
     pub(super) no_inherit: bool,
+    enforced: bool,
 }
 
 pub(super) fn attributes(tokens: &mut Tokens<'_>) -> Result<Attributes> {
@@ -139,7 +140,9 @@ pub(super) fn attributes(tokens: &mut Tokens<'_>) -> Result<Attributes> {
             attributes.not_valid = true;
         } else if tokens.eat_all(&["no", "inherit"]) {
             attributes.no_inherit = true;
-        } else if !tokens.eat("enforced") {
+        } else if tokens.eat("enforced") {
+            attributes.enforced = true;
+        } else {
             break;
         }
     }
@@ -156,8 +159,12 @@ pub(super) fn attributes(tokens: &mut Tokens<'_>) -> Result<Attributes> {
 }
 
 /// Adds the attributes that follow a rule.
-pub(super) fn finish(tokens: &mut Tokens<'_>, plain: Constraint) -> Result<Constraint> {
-    let Attributes { deferral, not_valid, no_inherit } = attributes(tokens)?;
+pub(super) fn finish(
+    tokens: &mut Tokens<'_>,
+    plain: Constraint,
+    column: Option<&str>,
+) -> Result<Constraint> {
+    let Attributes { deferral, not_valid, no_inherit, enforced } = attributes(tokens)?;
     let deferral = deferral.unwrap_or(Deferral::NotDeferrable);
     let refused = match plain.rule {
         Rule::NotNull(_) | Rule::Check(_) if deferral != Deferral::NotDeferrable => {
@@ -166,6 +173,10 @@ pub(super) fn finish(tokens: &mut Tokens<'_>, plain: Constraint) -> Result<Const
         Rule::Check(_) => None,
         _ if no_inherit => Some("NO INHERIT"),
         Rule::Reference(_) => None,
+        _ if enforced && column.is_some() => {
+            return Err(tokens.error("ENFORCED applies only to CHECK and foreign keys"));
+        }
+        _ if enforced => Some("ENFORCED"),
         _ => not_valid.then_some("NOT VALID"),
     };
     match refused {

@@ -1,9 +1,9 @@
-//! TRUNCATE, LOCK, REINDEX, VACUUM, ANALYZE and ALTER SYSTEM.
+//! TRUNCATE, LOCK, REINDEX and ALTER SYSTEM.
 
-use quorate_sql_types::{Result, text};
+use quorate_sql_types::Result;
 
 use super::ast::*;
-use super::{behavior, column_names, dotted_name, refuse, value};
+use super::{behavior, dotted_name, refuse, value};
 use crate::Tokens;
 
 const LOCK_MODES: [(&[&str], LockMode); 8] = [
@@ -16,9 +16,6 @@ const LOCK_MODES: [(&[&str], LockMode); 8] = [
     (&["share"], LockMode::Share),
     (&["exclusive"], LockMode::Exclusive),
 ];
-/// They tune how PostgreSQL treats its pages, and change no result.
-const VACUUM_HINTS: &str = "disable_page_skipping freeze full index_cleanup only_database_stats \
-    parallel process_main process_toast skip_database_stats truncate";
 
 pub(super) fn truncate(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     tokens.eat("table");
@@ -54,49 +51,6 @@ pub(super) fn lock(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     })?;
     let mode = mode.unwrap_or(LockMode::AccessExclusive);
     Ok(Ddl::Lock(Lock { relations, mode, is_impatient: tokens.eat("nowait") }))
-}
-
-pub(super) fn vacuum(tokens: &mut Tokens<'_>) -> Result<Ddl> {
-    let analyzes = if tokens.peek("(") {
-        tokens.parenthesized_list(|tokens| option(tokens, "VACUUM"))?.contains(&true)
-    } else {
-        for hint in ["full", "freeze", "verbose"] {
-            tokens.eat(hint);
-        }
-        tokens.eat_any(&["analyze", "analyse"]).is_some()
-    };
-    tables(tokens, if analyzes { Maintenance::VacuumAnalyze } else { Maintenance::Vacuum })
-}
-
-pub(super) fn analyze(tokens: &mut Tokens<'_>) -> Result<Ddl> {
-    if !tokens.eat("verbose") && tokens.peek("(") {
-        tokens.parenthesized_list(|tokens| option(tokens, "ANALYZE"))?;
-    }
-    tables(tokens, Maintenance::Analyze)
-}
-
-/// Returns whether the option turns ANALYZE on.
-fn option(tokens: &mut Tokens<'_>, command: &str) -> Result<bool> {
-    let name = tokens.label()?;
-    let value = if matches!(tokens.symbol(0), "," | ")") { "on".into() } else { value(tokens)? };
-    let is_on = || {
-        text::parse_bool(&value)
-            .ok_or_else(|| tokens.error(format!("{name} requires a Boolean value")))
-    };
-    match (&*name, command) {
-        ("analyze" | "analyse", "VACUUM") => is_on(),
-        ("skip_locked", _) if is_on()? => Err(tokens.unsupported("SKIP_LOCKED")),
-        ("verbose" | "skip_locked" | "buffer_usage_limit", _) => Ok(false),
-        (_, "VACUUM") if VACUUM_HINTS.split(' ').any(|hint| hint == name) => Ok(false),
-        _ => Err(tokens.error(format!("unrecognized {command} option \"{name}\""))),
-    }
-}
-
-fn tables(tokens: &mut Tokens<'_>, work: Maintenance) -> Result<Ddl> {
-    let table = |tokens: &mut Tokens<'_>| {
-        Ok(MaintainedTable { name: tokens.relation()?, columns: column_names(tokens)? })
-    };
-    Ok(Ddl::Maintain(work, if tokens.at_end() { Vec::new() } else { tokens.list(table)? }))
 }
 
 pub(super) fn alter_system(tokens: &mut Tokens<'_>) -> Result<Ddl> {

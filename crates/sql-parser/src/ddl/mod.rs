@@ -11,6 +11,7 @@ mod publication;
 mod sequence;
 mod table;
 mod user_type;
+mod vacuum;
 
 pub use ast::*;
 pub use materialized::{CreateMaterialized, Refresh};
@@ -41,8 +42,8 @@ pub(crate) fn parse(tokens: &mut Tokens<'_>) -> Result<Option<Ddl>> {
         "reindex" => maintenance::reindex,
         "refresh" => materialized::refresh,
         "lock" => maintenance::lock,
-        "vacuum" => maintenance::vacuum,
-        "analyze" | "analyse" => maintenance::analyze,
+        "vacuum" => vacuum::vacuum,
+        "analyze" | "analyse" => vacuum::analyze,
         _ => return refuse(tokens, "", UNSUPPORTED_COMMANDS).map(|()| None),
     };
     tokens.advance();

@@ -123,7 +123,8 @@ pub(super) fn column(
             }
             source = Some(new);
         } else if let Some(rule) = constraint::rule(tokens, Some(&name))? {
-            constraints.push(constraint::finish(tokens, Constraint::new(label, rule, position))?);
+            let plain = Constraint::new(label, rule, position);
+            constraints.push(constraint::finish(tokens, plain, Some(&name))?);
         } else if label.is_some() {
             return Err(tokens.syntax_error());
         } else {

@@ -135,6 +135,12 @@ impl Values {
             if !name.contains('.') || name.starts_with("quorate.") {
                 return Err(unrecognized(&name));
             }
+            if !name.split('.').all(is_plain_identifier) {
+                let message = format!("invalid configuration parameter name \"{name}\"");
+                return Err(SqlError::new(SqlState::INVALID_NAME, message).with_detail(
+                    "Each part of the name must be an identifier that needs no quotes.",
+                ));
+            }
             self.texts.insert(name, text.into());
             return Ok(());
         };
@@ -195,6 +201,12 @@ impl Values {
             _ => return Ok(None),
         }))
     }
+}
+
+fn is_plain_identifier(part: &str) -> bool {
+    let is_letter = |c: char| c.is_ascii_alphabetic() || c == '_' || !c.is_ascii();
+    part.starts_with(is_letter)
+        && part.chars().all(|c| is_letter(c) || matches!(c, '0'..='9' | '$'))
 }
 
 /// Accepts the encodings that need no conversion.
