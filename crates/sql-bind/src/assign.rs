@@ -140,14 +140,16 @@ impl<'a> Binder<'a> {
             }
             Some(value) => {
                 let element = subscripted(column.ty, subscripts).map_err(at(*position))?;
+                let indexes = subscripts.iter().map(|subscript| match subscript {
+                    Subscript::Index(index) => self.index(index),
+                    Subscript::Slice(..) => {
+                        Err(unsupported("assignment to a slice of an array", *position))
+                    }
+                });
+                let indexes: Vec<_> = indexes.collect::<Result<_>>()?;
                 let mut args =
                     vec![Expr::var(var, column.ty), self.assign(value, column, element)?];
-                for subscript in subscripts {
-                    let Subscript::Index(index) = subscript else {
-                        return Err(unsupported("assignment to a slice of an array", *position));
-                    };
-                    args.push(self.index(index)?);
-                }
+                args.extend(indexes);
                 Expr::new(Op::WithElement, args, column.ty)
             }
         };

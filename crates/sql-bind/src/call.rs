@@ -232,6 +232,12 @@ impl Binder<'_> {
         let problem = |what| Err(error!(SYNTAX_ERROR, 0, "a column definition list is {what}"));
         let fields = match (takes_columns, defined.is_empty()) {
             (false, true) => return Ok(call),
+            (false, false)
+                if call.ty == Type::RECORD
+                    && matches!(call.op, Op::Call(it) if it.columns().is_empty()) =>
+            {
+                return Err(unsupported("a column definition list for this function", 0));
+            }
             (false, false) => return problem("not allowed for this function"),
             (true, false) => defined,
             (true, true) => match self.fields_of(&call.args[0]) {

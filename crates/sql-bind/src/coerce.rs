@@ -11,6 +11,9 @@ use quorate_sql_types::{CastContext, Result, SqlError, Type, Typmod, Value};
 use crate::stored::{add_once, parts_of};
 use crate::{Binder, Scope, at, error, unsupported};
 
+const STANDARD_DOMAINS: [&str; 5] =
+    ["cardinal_number", "character_data", "sql_identifier", "time_stamp", "yes_or_no"];
+
 /// Finds a type and checks its modifiers.
 ///
 /// # Errors
@@ -21,6 +24,12 @@ pub fn resolve_type(type_name: &TypeName, scope: &Scope<'_>) -> Result<(Type, Ty
     let ty = scope.catalog.resolve_type(scope.path, name.schema.as_deref(), &name.name).map_err(
         |error| match scope.catalog.resolve(scope.path, &parts_of(name)) {
             Ok(_) => unsupported("the row type of a table", name.position),
+            Err(_)
+                if name.schema.as_deref() == Some("information_schema")
+                    && STANDARD_DOMAINS.contains(&&*name.name) =>
+            {
+                unsupported(format_args!("the domain {name}"), name.position)
+            }
             Err(_) => at(name.position)(error),
         },
     )?;

@@ -399,10 +399,13 @@ impl<'a> Binder<'a> {
         let values = present.iter().map(|column| column.expr.clone()).collect();
         // Even without a variable for presence, CASE tells this from a row constructor, which
         // compares by other rules.
-        let range = entry.range;
+        let (range, is_relation) = (entry.range, entry.relation.is_some());
         let mut row = entry.if_present(Expr::new(Op::Row(names), values, Type::RECORD));
         for column in entry.present.clone().iter().flatten() {
             self.need_on(column, Privileges::SELECT);
+        }
+        if let Some(recording) = &mut self.text.recording {
+            recording.has_whole_row |= is_relation;
         }
         self.print(|out| {
             let term = range.map_or_else(|| out.term(&row.args[1]), Term::Row);

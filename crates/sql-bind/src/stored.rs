@@ -20,6 +20,8 @@ use crate::{Binder, Column, Parameters, Scope, Text, at, error, unsupported};
 pub(crate) struct Recording {
     pub(crate) sql: StoredSql,
     pub(crate) columns: BTreeSet<ColumnRef>,
+    /// Whether it uses the whole row of a relation, which has its own type in PostgreSQL.
+    pub(crate) has_whole_row: bool,
 }
 
 impl Recording {
@@ -119,7 +121,7 @@ impl<'a> Binder<'a> {
     }
 
     /// For a construct to which 0.3.0 gave another type. A stored text keeps that type, because
-    /// columns have it. Nothing tells old texts from new ones, so no new one may have the construct.
+    /// columns have it. Nothing tells old texts from new ones, so no new one may use it.
     pub(crate) fn keeps_former_type(&self, construct: &str) -> Result<bool> {
         if self.text.recording.is_some() {
             return Err(unsupported(format_args!("in a view or a definition, {construct}"), 0));

@@ -8,7 +8,7 @@ use quorate_sql_types::{Result, Type};
 use crate::names::{Clause, Entry, EntryKind};
 use crate::record::Field;
 use crate::select::check_column_count;
-use crate::{Binder, Column, Rows, at, error};
+use crate::{Binder, Column, Rows, at, error, unsupported};
 
 impl<'a> Binder<'a> {
     /// The last column of the entry is the ordinality.
@@ -93,7 +93,7 @@ impl<'a> Binder<'a> {
             }
             _ if fields.is_empty() => Ok(vec![self.expr(expr)?]),
             ExprKind::Call(call) => Ok(vec![self.call(call, fields.to_vec())?]),
-            _ => Err(error!(SYNTAX_ERROR, 0, "a column definition list requires a function")),
+            _ => Err(unsupported("a column definition list for this expression", 0)),
         }
     }
 }

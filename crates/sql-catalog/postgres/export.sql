@@ -15,6 +15,8 @@ GROUP BY c.oid ORDER BY 2, 3 \g tables.txt
 
 SELECT word, catcode, barelabel FROM pg_get_keywords() \g keywords.txt
 
+SELECT lower(name) FROM pg_settings ORDER BY 1 \g settings.txt
+
 -- The names of operators can contain `|`.
 \pset fieldsep ':'
 \o rows.txt

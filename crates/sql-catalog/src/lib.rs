@@ -14,7 +14,7 @@ mod standard;
 use quorate_sql_schema::{Catalog, Enum, Relation, Rights, Schema, SearchPath, oids};
 use quorate_sql_types::{FormatContext, Oid};
 
-pub use fixed::virtual_tables;
+pub use fixed::{is_postgres_setting, virtual_tables};
 pub use sink::{Cell, Sink};
 
 /// The catalog as one session sees it. The objects of other databases are hidden.

@@ -1,5 +1,6 @@
 //! The names of objects, and the text forms of `regclass` and its kin.
 
+use quorate_sql_bind::resolve_type;
 use quorate_sql_functions::{declarations, function_name, function_oids};
 use quorate_sql_schema::{ColumnId, Relation};
 use quorate_sql_types::{
@@ -116,7 +117,9 @@ impl<'a> Viewer<'a> {
                     .as_oid()
                     .ok_or(error);
             }
-            result => result?,
+            // The binder tells a missing type from a row type or a domain.
+            Err(error) => return Err(resolve_type(&parsed, &self.scope()).err().unwrap_or(error)),
+            Ok(ty) => ty,
         };
         Typmod::new(ty, &parsed.modifiers)?;
         let ty = if parsed.is_array { ty.array() } else { Some(ty) };

@@ -56,7 +56,13 @@ pub fn resolve_function(name: &str, arguments: &[Type]) -> Result<Resolved> {
     }
     match &exact.map_or_else(|| best(name, arguments), |found| vec![found])[..] {
         [only] => instantiate(only, arguments)?.ok_or_else(|| SqlError::unsupported(call())),
-        [] => Err(undefined("function", format!("{} does not exist", call()))),
+        [] => Err(match Type::from_name(name) {
+            // The call is a cast to a type that Quorate lacks.
+            Err(error) if arguments.len() == 1 && error.code == SqlState::FEATURE_NOT_SUPPORTED => {
+                error
+            }
+            _ => undefined("function", format!("{} does not exist", call())),
+        }),
         _ => Err(ambiguous("function", format!("{} is not unique", call()))),
     }
 }

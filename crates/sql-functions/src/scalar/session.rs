@@ -6,6 +6,9 @@ use crate::call::{Call, Scalar};
 use crate::{Fact, SettingScope};
 
 const UTF8: i64 = 6;
+/// The errors for an unknown setting, and for one that only PostgreSQL has.
+const MISSING_SETTING: [SqlState; 2] =
+    [SqlState::UNDEFINED_OBJECT, SqlState::FEATURE_NOT_SUPPORTED];
 
 /// Ascending.
 const CATALOG_FUNCTIONS: &[&str] = &[
@@ -145,7 +148,7 @@ pub(super) fn find(name: &str, first: Type) -> Option<Scalar> {
             other => Err(SqlError::unsupported(format_args!("encoding {other}"))),
         },
         "current_setting" => |c| match c.context.setting(c.text(0)?) {
-            Err(error) if error.code == SqlState::UNDEFINED_OBJECT && c.flag(1) => Ok(Value::Null),
+            Err(error) if MISSING_SETTING.contains(&error.code) && c.flag(1) => Ok(Value::Null),
             setting => Ok(setting?.into()),
         },
         "pg_notify" | "pg_notification_queue_usage" => ask_catalog,

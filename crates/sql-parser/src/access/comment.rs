@@ -30,6 +30,9 @@ fn subject(tokens: &mut Tokens<'_>) -> Result<Subject> {
         "constraint" => {
             let name = tokens.identifier()?;
             tokens.expect("on")?;
+            if tokens.peek("domain") && !matches!(tokens.symbol(1), "is" | ".") {
+                return Err(tokens.unsupported("COMMENT ON a constraint of a domain"));
+            }
             return Ok(Subject::Constraint(tokens.qualified_name()?, name));
         }
         other => {

@@ -47,6 +47,9 @@ pub(super) fn default_privileges(tokens: &mut Tokens<'_>) -> Result<Access> {
     }
     let opening = opening(tokens)?;
     tokens.expect("on")?;
+    if tokens.peek_all(&["large", "objects"]) {
+        return Err(tokens.unsupported("a default privilege on LARGE OBJECTS"));
+    }
     let class =
         plural(tokens, &["tables", "sequences", "types", "schemas", "functions", "routines"])?;
     Ok(Access::DefaultPrivileges(DefaultPrivileges {

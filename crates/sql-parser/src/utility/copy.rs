@@ -36,6 +36,9 @@ pub enum CopyFlow {
 }
 
 pub(super) fn parse(tokens: &mut Tokens<'_>) -> Result<Copy> {
+    if tokens.peek("binary") {
+        return Err(tokens.unsupported("COPY BINARY").with_hint("Use the option FORMAT binary."));
+    }
     let flow = if tokens.peek("(") {
         let query = tokens.parenthesized(Tokens::query)?;
         tokens.expect("to")?;

@@ -92,6 +92,7 @@ fn standard_form(tokens: &mut Tokens<'_>) -> Result<Assignment> {
     let name = match name(tokens)?.as_str() {
         "schema" => "search_path".into(),
         "names" => "client_encoding".into(),
+        "xml" if tokens.eat("option") => "xmloption".into(),
         name @ ("timezone" | "role" | "session_authorization") => name.to_owned(),
         _ => return Err(tokens.syntax_error()),
     };

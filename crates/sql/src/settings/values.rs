@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_range_placement::Timestamp;
+use quorate_sql_catalog::is_postgres_setting;
 use quorate_sql_store::{Isolation, ReadMode};
 use quorate_sql_types::{
     ByteaOutput, DateStyle, FormatSettings, IntervalStyle, Result, SqlError, SqlState, TimeZone,
@@ -220,7 +221,11 @@ pub(crate) fn encoding(name: &str) -> Result<&'static str> {
 }
 
 pub(crate) fn unrecognized(name: &str) -> SqlError {
-    let message = format!("unrecognized configuration parameter \"{name}\"");
-    SqlError::new(SqlState::UNDEFINED_OBJECT, message)
-        .with_hint("SHOW ALL lists the settings that Quorate has.")
+    let error = if !name.contains('.') && is_postgres_setting(name) {
+        SqlError::unsupported(format_args!("the setting \"{name}\""))
+    } else {
+        let message = format!("unrecognized configuration parameter \"{name}\"");
+        SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+    };
+    error.with_hint("SHOW ALL lists the settings that Quorate has.")
 }
