@@ -14,6 +14,7 @@ impl<'a> Binder<'a> {
     pub(crate) fn join(&mut self, join: &ast::Join) -> Result<Node> {
         use ast::JoinKind::{Full, Inner, Left, Right};
         let ast::Join { kind, left, right, condition } = join;
+        self.print(|out| out.open_join(join));
         let start = self.level().entries.len();
         let mut left = self.table(left)?;
         let middle = self.level().entries.len();

@@ -117,6 +117,7 @@ impl Printer<'_> {
     }
 
     pub(crate) fn join(&mut self, join: &ast::Join, conditions: &[Expr]) {
+        self.current().using.close_join();
         let merged = std::mem::take(&mut self.current().merged);
         let (on, alias) = match &join.condition {
             JoinCondition::On(_) => (Some(self.term(&conditions[0])), None),

@@ -3,13 +3,65 @@
 //! Columns may have been renamed or added since the text was stored. Where that makes a name wrong
 //! or ambiguous, the range gets a list of aliases.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_sql_parser::ast::{self, JoinCondition, JoinKind};
 use quorate_sql_print::{Item, Range, Source, Term, unique_name};
 
 use super::Printer;
 use crate::Column;
 use crate::names::Entry;
+
+/// The names of a query's merged columns. A computed one has no qualifier. If the query has such a
+/// column, separate joins must therefore give their columns different names.
+pub(super) struct UsingNames {
+    must_differ: bool,
+    taken: BTreeSet<String>,
+    /// From the outermost.
+    joins: Vec<OpenJoin>,
+}
+
+struct OpenJoin {
+    /// `None` for a natural join, which may merge any name.
+    merges: Option<Vec<String>>,
+    /// The printed name for each written one. It also holds for the joins inside.
+    chosen: BTreeMap<String, String>,
+}
+
+impl UsingNames {
+    pub(super) fn of(query: &ast::Query) -> Self {
+        let must_differ =
+            matches!(&query.body, ast::Body::Select(it) if it.from.iter().any(computes_column));
+        Self { must_differ, taken: BTreeSet::new(), joins: Vec::new() }
+    }
+
+    pub(super) fn close_join(&mut self) {
+        self.joins.pop();
+    }
+
+    fn choose(&mut self, written: &str) -> String {
+        let merges = |join: &&mut OpenJoin| {
+            join.merges.as_ref().is_none_or(|names| names.iter().any(|name| name == written))
+        };
+        let Some(outermost) = self.joins.iter_mut().find(merges).filter(|_| self.must_differ)
+        else {
+            return written.into();
+        };
+        let name = outermost.chosen.entry(written.into());
+        let name = name.or_insert_with(|| unique_name(written, &|it| self.taken.contains(it)));
+        self.taken.insert(name.clone());
+        name.clone()
+    }
+}
+
+/// Whether it has a FULL JOIN that merges columns.
+fn computes_column(item: &ast::FromItem) -> bool {
+    let ast::Source::Join(join) = &item.source else { return false };
+    let merges = matches!(join.condition, JoinCondition::Using(..) | JoinCondition::Natural);
+    merges && join.kind == JoinKind::Full
+        || computes_column(&join.left)
+        || computes_column(&join.right)
+}
 
 impl Printer<'_> {
     /// Makes the entry a range, and returns its place. So many of its first columns have `aliases`.
@@ -96,9 +148,18 @@ impl Printer<'_> {
         }
     }
 
+    pub(crate) fn open_join(&mut self, join: &ast::Join) {
+        let merges = match &join.condition {
+            JoinCondition::Using(names, _) => Some(names.clone()),
+            JoinCondition::Natural => None,
+            JoinCondition::Cross | JoinCondition::On(_) => Some(Vec::new()),
+        };
+        self.current().using.joins.push(OpenJoin { merges, chosen: BTreeMap::new() });
+    }
+
     /// USING needs exactly one column with its name on each side.
     pub(crate) fn merge(&mut self, sides: [&Column<'_>; 2], merged: &mut Column<'_>) {
-        let name = merged.name.to_string();
+        let name = self.current().using.choose(&merged.name);
         self.reserve(&name, &sides.map(|side| self.term(&side.expr)), 2);
         if merged.expr.notes.term.is_none() {
             self.attach(&mut merged.expr, Term::Name(None, name.clone()));

@@ -9,6 +9,7 @@ use quorate_sql_types::Type;
 use super::Printer;
 use super::call::direction;
 use super::from::TableFunction;
+use super::names::UsingNames;
 use crate::grouping_sets::Group;
 use crate::names::{Entry, EntryKind};
 use crate::order::Ordering;
@@ -26,6 +27,7 @@ pub(super) struct Open {
     pub(super) is_lateral: bool,
     /// The columns of the USING that is being bound.
     pub(super) merged: Vec<Item>,
+    pub(super) using: UsingNames,
 }
 
 impl Printer<'_> {
@@ -45,6 +47,7 @@ impl Printer<'_> {
             functions: Vec::new(),
             is_lateral: false,
             merged: Vec::new(),
+            using: UsingNames::of(source),
         });
     }
 
