@@ -100,6 +100,19 @@ impl Fixture {
         Ok((text.trim_end_matches(';').into(), results.iter().map(|it| it.ty).collect()))
     }
 
+    /// Stores the view `v` without a check, as an earlier release did. `model` is a valid query
+    /// with the same relations and types.
+    pub(crate) fn add_former_view(&mut self, text: &str, model: &str) {
+        let source = Sourced { tree: parse_query(model).unwrap(), text: text.into() };
+        let (query, results) = self.in_scope(|scope| describe_view(&source, scope)).unwrap();
+        let columns =
+            (1..).zip(&results).map(|(id, it)| Column::new(id, format!("c{id}"), it.ty)).collect();
+        let oid = oids::FIRST_FREE + self.catalog.all_relations().count() as u32;
+        let (schema, owner, name) = (oids::FIRST_PUBLIC, oids::FIRST_ROLE, "v".into());
+        let view = View { oid, schema, name, owner, columns, query, options: Vec::new() };
+        self.catalog.put(Object::View(view.into()));
+    }
+
     pub(crate) fn explain(&self, sql: &str) -> Result<String> {
         Ok(self
             .plan(sql)?

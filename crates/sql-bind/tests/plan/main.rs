@@ -1,6 +1,7 @@
 //! Tests of plans. The files in `tests/sql/logic` test what the plans compute.
 
 mod fixture; // catalogs without a store
+mod former; // views of earlier releases
 mod fuzz; // mutated statements
 mod limits; // very large statements
 mod scripts; // the plans that statements get
