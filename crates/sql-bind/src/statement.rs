@@ -1,5 +1,6 @@
 //! The entry points that return a plan.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_sql_parser::ast::{self, Action, Body};
@@ -12,6 +13,7 @@ use quorate_sql_schema::{
 use quorate_sql_types::{CastContext, Result, Type};
 
 use crate::names::Clause;
+use crate::rights::Mention;
 use crate::{Binder, Column, Parameters, Purpose, Rows, Scope, error};
 
 /// Plans a query or a change.
@@ -41,7 +43,17 @@ pub fn relations_reached(
 ) -> Vec<RelationUse> {
     let mut binder = Binder::new(scope, parameters);
     drop(binder.query(query));
-    binder.mentions.into_iter().map(|mention| mention.needs).collect()
+    in_order_of_locks(binder.mentions)
+}
+
+/// PostgreSQL locks the relations in the order of the text, and then those inside views. A migration
+/// that follows that order, such as DROP VIEW before ALTER TABLE, must not deadlock with the query.
+fn in_order_of_locks(mentions: Vec<Mention>) -> Vec<RelationUse> {
+    let mut seen = BTreeSet::new();
+    let needs = mentions.into_iter().map(|mention| mention.needs);
+    let mut relations = Vec::from_iter(needs.filter(|needs| seen.insert(needs.clone())));
+    relations.sort_by_key(|needs| needs.view_owner.is_some());
+    relations
 }
 
 /// Plans COPY FROM into these columns, or into all if there are none. Fails like [`plan`].
@@ -123,9 +135,7 @@ impl<'a> Binder<'a> {
             self.note_text_form(ty);
         }
         let mut plan = self.plan;
-        plan.relations.extend(self.mentions.into_iter().map(|mention| mention.needs));
-        plan.relations.sort_unstable();
-        plan.relations.dedup();
+        plan.relations = in_order_of_locks(self.mentions);
         let mut tables = plan.relations.iter().filter_map(|it| self.scope.catalog.table(it.oid));
         if let Some(Table { name, .. }) = tables.find(|it| !it.is_populated()).map(Arc::as_ref) {
             return Err(error!(
