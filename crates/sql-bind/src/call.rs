@@ -168,13 +168,13 @@ impl Binder<'_> {
     }
 
     /// The name of the function that a call means. See the parser for the constructors of SQL/JSON.
-    fn function_name<'t>(&self, call: &'t ast::Call, args: &[Expr]) -> Result<Cow<'t, str>> {
+    fn function_name<'t>(&self, call: &'t ast::Call, args: &[Expr]) -> Cow<'t, str> {
         let name = &call.name.name;
         if is_own(&call.name) {
-            return Ok(format!("quorate.{name}").into());
+            return format!("quorate.{name}").into();
         }
         if !call.has_keywords || !name.starts_with('_') {
-            return Ok(name.into());
+            return name.into();
         }
         let formats_jsonb = call.arguments.iter().zip(args).any(|(written, arg)| {
             let ExprKind::FormatJson(operand) = &written.kind else { return false };
@@ -182,15 +182,14 @@ impl Binder<'_> {
                 && matches!(arg.op, Op::Cast(cast) if cast.source() == Type::JSONB)
         });
         let is_jsonb = args.iter().any(|arg| arg.ty == Type::JSONB)
-            || formats_jsonb
-                && !self.keeps_former_type("FORMAT JSON on jsonb without RETURNING")?;
+            || formats_jsonb && !self.keeps_former_type();
         let prefix = if is_jsonb { "jsonb" } else { "json" };
         let prefix = if name.contains("agg") { prefix.into() } else { prefix.to_uppercase() };
-        Ok((prefix + name).into())
+        (prefix + name).into()
     }
 
     fn resolve(&mut self, call: &ast::Call, mut args: Vec<Expr>) -> Result<Expr> {
-        let name = &*self.function_name(call, &args)?;
+        let name = &*self.function_name(call, &args);
         if !call.argument_names.is_empty() {
             let places = arrange_arguments(name, &types_of(&args), &call.argument_names)?;
             args = Vec::from_iter(places.into_iter().map(|argument| match argument {

@@ -61,7 +61,9 @@ impl<'a> Binder<'a> {
     ) -> Result<Box<Change>> {
         let Target { table, old, new, .. } = *target;
         self.need_all(target, privilege_for(&action));
-        self.check_replicable(table, &action)?;
+        if self.plan.refusal.is_none() {
+            self.plan.refusal = self.check_replicable(table, &action).err();
+        }
         let (mode, checks) = match action {
             Action::Insert(..) | Action::Merge(_) => (None, &table.checks[..]),
             Action::Update(_) => (Some(RowLock::NoKeyUpdate), &table.checks[..]),

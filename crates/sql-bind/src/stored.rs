@@ -13,7 +13,7 @@ use quorate_sql_schema::{
 };
 use quorate_sql_types::{Oid, Result, SqlError, Type, Typmod, Value, split_identifiers, text};
 
-use crate::{Binder, Column, Parameters, Scope, Text, at, error, unsupported};
+use crate::{Binder, Column, Parameters, Scope, Text, at, error};
 
 /// What the binder has learnt about a text that will be stored.
 #[derive(Default)]
@@ -121,12 +121,9 @@ impl<'a> Binder<'a> {
     }
 
     /// For a construct to which 0.3.0 gave another type. A stored text keeps that type, because
-    /// columns have it. Nothing tells old texts from new ones, so no new one may use it.
-    pub(crate) fn keeps_former_type(&self, construct: &str) -> Result<bool> {
-        if self.text.recording.is_some() {
-            return Err(unsupported(format_args!("in a view or a definition, {construct}"), 0));
-        }
-        Ok(self.text.stored.is_some())
+    /// columns have it. Nothing tells old texts from new ones, so new ones keep it too.
+    pub(crate) fn keeps_former_type(&self) -> bool {
+        self.text.recording.is_some() || self.text.stored.is_some()
     }
 
     /// Fails, except in a stored text, which an earlier release has accepted.

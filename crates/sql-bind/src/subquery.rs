@@ -31,7 +31,7 @@ impl<'a> Binder<'a> {
         let mut element = rows.columns.remove(0).expr;
         // A vector has elements like an array, but arrays can hold it.
         if let (Some(inner), Some(_)) = (element.ty.element(), element.ty.array())
-            && self.keeps_former_type("ARRAY of a query on int2vector or oidvector")?
+            && self.keeps_former_type()
         {
             element = self.cast(element, array_of(inner)?)?;
         }

@@ -1,7 +1,7 @@
 //! A planned statement.
 
 use quorate_sql_schema::{ColumnRef, RelationUse};
-use quorate_sql_types::{Type, Typmod};
+use quorate_sql_types::{SqlError, Type, Typmod};
 
 use crate::expr::{Expr, Var, Vars};
 use crate::tree::Node;
@@ -20,8 +20,10 @@ pub struct Plan {
     pub parameters: Vec<Type>,
     /// Arrays that depend only on those. Once sorted, they are the next parameters.
     pub lists: Vec<Expr>,
-    /// The relations to lock and to check rights for.
+    /// The relations to check rights for, in the order in which to lock them.
     pub relations: Vec<RelationUse>,
+    /// An error that only running the statement raises, and not preparing it.
+    pub refusal: Option<SqlError>,
     /// Whether it changes or locks rows. Functions on sequences do not count.
     pub writes: bool,
     /// Whether its result depends on more of the catalog than its relations.

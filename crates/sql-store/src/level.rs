@@ -34,6 +34,11 @@ impl Store {
 }
 
 impl SqlTransaction {
+    /// The cluster's format level, as far as this node knows.
+    pub fn format_level(&self) -> FormatLevel {
+        self.shared.node.format_level()
+    }
+
     /// Fails with 55000 below this format level, and names the nodes to upgrade. `feature` begins the
     /// message, as in `CREATE TRIGGER`.
     pub async fn require_level(&mut self, level: FormatLevel, feature: &str) -> Result<()> {

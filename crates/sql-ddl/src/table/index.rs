@@ -123,11 +123,9 @@ impl Editor<'_, '_> {
             ));
         }
         index.method = method_of(definition)?;
-        index.says_nulls_not_distinct = definition.uniqueness == Uniqueness::NoneNotDistinct;
-        if index.says_nulls_not_distinct {
-            let feature = "NULLS NOT DISTINCT without UNIQUE";
-            self.context.transaction.require_level(FormatLevel::TWO, feature).await?;
-        }
+        // The clause changes nothing, so level 1 accepts it, although it cannot store it.
+        index.says_nulls_not_distinct = definition.uniqueness == Uniqueness::NoneNotDistinct
+            && self.context.transaction.format_level() >= FormatLevel::TWO;
         index.kind = match definition.uniqueness {
             Uniqueness::None | Uniqueness::NoneNotDistinct => IndexKind::Plain,
             Uniqueness::NullsDistinct => IndexKind::Unique,

@@ -68,8 +68,7 @@ impl ChangeLog {
 impl SqlTransaction {
     fn logs_changes_of(&self, table: &Table) -> bool {
         self.change_log.tables_with_entries.contains(&table.oid)
-            || (self.catalog().is_published(table)
-                && self.shared.node.format_level() >= FormatLevel::TWO)
+            || (self.catalog().is_published(table) && self.format_level() >= FormatLevel::TWO)
     }
 
     pub(crate) fn log_inserts(&mut self, table: &Table) {

@@ -181,8 +181,11 @@ impl Session {
         self.storage().end_statement().await
     }
 
-    /// Refuses what a read-only transaction must not run.
+    /// Refuses what must not run, also because the transaction is read-only.
     pub(crate) fn admit_plan(&self, plan: &Plan) -> Result<()> {
+        if let Some(refusal) = &plan.refusal {
+            return Err(refusal.clone());
+        }
         self.admit_write(match plan.command {
             _ if !plan.writes || self.writes_only_temporary(plan) => return Ok(()),
             Command::Select => "SELECT with locks or changes",
