@@ -53,7 +53,7 @@ pub use statement::{
     relations_reached,
 };
 pub use target::updatable_columns;
-pub use view::describe_view;
+pub use view::{describe_view, is_security_invoker};
 
 /// The most operations and columns in a statement, after views and shorthands are expanded.
 const SIZE_MAX: usize = 1_000_000;

@@ -41,6 +41,11 @@ pub(crate) fn is_on(view: &View, name: &str) -> bool {
     })
 }
 
+/// Whether the user needs the rights on the view's relations, instead of its owner.
+pub fn is_security_invoker(view: &View) -> bool {
+    is_on(view, "security_invoker")
+}
+
 impl<'a> Binder<'a> {
     pub(crate) fn view(&mut self, view: &'a View) -> Result<Rows<'a>> {
         let mut rows = self.within_view(view, Self::table_query)?;
@@ -62,7 +67,7 @@ impl<'a> Binder<'a> {
         }
         open_views.push(view.oid);
         self.within(&view.query, |binder| {
-            binder.text.view_owner = (!is_on(view, "security_invoker")).then_some(view.owner);
+            binder.text.view_owner = (!is_security_invoker(view)).then_some(view.owner);
             binder.text.open_views = open_views;
             bind(binder, &parse_query(&view.query.text)?)
         })

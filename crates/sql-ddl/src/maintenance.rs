@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_sql_bind::is_security_invoker;
 use quorate_sql_parser::ddl::{
     Behavior, Lock, LockMode, MaintainedTable, Maintenance, ObjectKind, Reindex, SequenceOptions,
     Truncate,
@@ -184,12 +185,14 @@ impl Context<'_> {
         let (mut pending, mut seen) = (vec![relation], BTreeSet::new());
         while let Some(relation) = pending.pop() {
             let Relation::View(view) = relation else { continue };
-            for binding in &view.query.bindings {
-                let oid = binding.oid;
-                if self.catalog().relation(oid).is_some_and(is_lockable) && seen.insert(oid) {
-                    self.catalog()
-                        .rights(view.owner, self.database)
-                        .require(oid, lock_privileges(mode))?;
+            let user = if is_security_invoker(&view) { self.user() } else { view.owner };
+            for oid in view.query.bindings.iter().map(|binding| binding.oid) {
+                if !self.catalog().relation(oid).is_some_and(is_lockable) {
+                    continue;
+                }
+                // Each view needs the right, also if another one has led to the same relation.
+                self.catalog().rights(user, self.database).require(oid, lock_privileges(mode))?;
+                if seen.insert(oid) {
                     self.transaction.lock_object(oid, mode, wait).await?;
                     pending.extend(self.catalog().relation(oid).cloned());
                 }
