@@ -47,6 +47,7 @@ const RUNS: [Run; 3] = [
             "sql-exec",
             "sql-store",
             "sql",
+            "sql-scram",
             "sql-wire",
             "sql-client",
             "sql-node",

@@ -12,6 +12,7 @@ const NODE: &str = "quorate-sql-tested";
 
 /// Runs psql and pgbench. A debug build gets the smallest scale, and one kill.
 pub(crate) fn tools(profile: Profile) -> Result<()> {
+    tools::require(&["openssl"])?;
     let (scale, rounds) = if matches!(profile, Profile::Debug) { ("1", "1") } else { ("10", "6") };
     ignored_tests(profile, "tools::", &[("QUORATE_SCALE", scale), ("QUORATE_ROUNDS", rounds)])
 }

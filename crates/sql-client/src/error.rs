@@ -4,6 +4,7 @@ use std::{fmt, io};
 
 use pgwire::error::PgWireError;
 use quorate_net::tls::TlsError;
+use quorate_sql_scram::Malformed;
 
 use crate::TargetError;
 
@@ -36,6 +37,9 @@ pub enum ClientError {
     /// The server asks for a password.
     #[error("the server needs a password: set PGPASSWORD")]
     NoPassword,
+    /// The server's challenge is unusable.
+    #[error("cannot log in: {0}")]
+    Challenge(#[from] Malformed),
     /// The server broke the protocol.
     #[error("the server does not speak PostgreSQL's protocol with SCRAM: check the port")]
     Protocol,

@@ -2,19 +2,22 @@
 
 use std::io;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use pgwire::messages::Message as _;
 use pgwire::messages::startup::{
     Authentication, PasswordMessageFamily, SASLInitialResponse, SASLResponse, SslRequest, Startup,
 };
-use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
 use quorate_net::socket::Socket;
 use quorate_net::tls::{ClientTlsOptions, Stream, TlsClient};
 use quorate_net::url::Url;
+use quorate_sql_scram::{Claim, MECHANISM, preparations};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::target::Encryption;
 use crate::{Backend, ClientError, Connection, Frontend, PROTOCOL_NAME, Report, Target};
+
+const NONCE_BYTES: usize = 18;
+const INVALID_PASSWORD: &str = "28P01";
 
 impl Connection {
     /// Logs in at the first host that serves.
@@ -40,7 +43,24 @@ impl Connection {
         Err(errors.swap_remove(0))
     }
 
+    /// A few passwords have two preparations, and the server's verifier can have either.
     async fn open_at(host: &Url, target: &Target) -> Result<Self, ClientError> {
+        let passwords = target.password.as_deref().map(preparations).unwrap_or_default();
+        let mut passwords = passwords.iter().map(|password| &**password);
+        loop {
+            match Self::log_in(host, target, passwords.next()).await {
+                Err(error) if error.sqlstate() == Some(INVALID_PASSWORD) && passwords.len() > 0 => {
+                }
+                decided => return decided,
+            }
+        }
+    }
+
+    async fn log_in(
+        host: &Url,
+        target: &Target,
+        password: Option<&str>,
+    ) -> Result<Self, ClientError> {
         let mut connection = Self::new(host.clone(), connect(host, target).await?);
         let mut startup = Startup::new();
         startup.parameters.clone_from(&target.parameters);
@@ -48,8 +68,7 @@ impl Connection {
         loop {
             match connection.next_step().await? {
                 Backend::Authentication(Authentication::SASL(_)) => {
-                    let password = target.password.as_ref().ok_or(ClientError::NoPassword)?;
-                    connection.prove(password).await?;
+                    connection.prove(password.ok_or(ClientError::NoPassword)?).await?;
                 }
                 Backend::BackendKeyData(key) => connection.key = Some(key),
                 Backend::ReadyForQuery(_) => return Ok(connection),
@@ -63,20 +82,23 @@ impl Connection {
 
     async fn prove(&mut self, password: &str) -> Result<(), ClientError> {
         use PasswordMessageFamily as Step;
-        let mut scram = ScramSha256::new(password.as_bytes(), ChannelBinding::unsupported());
-        let first = Some(Bytes::copy_from_slice(scram.message()));
-        let first =
-            Step::SASLInitialResponse(SASLInitialResponse::new(SCRAM_SHA_256.into(), first));
+        let claim = Claim::new(&rand::random::<[u8; NONCE_BYTES]>());
+        let first = SASLInitialResponse::new(MECHANISM.into(), Some(claim.message().into()));
+        let first = Step::SASLInitialResponse(first);
         self.send(&Frontend::PasswordMessageFamily(first))?;
         let Backend::Authentication(Authentication::SASLContinue(salt)) = self.next_step().await?
         else {
             return Err(ClientError::Protocol);
         };
-        scram.update(&salt)?;
-        let proof = Step::SASLResponse(SASLResponse::new(Bytes::copy_from_slice(scram.message())));
-        self.send(&Frontend::PasswordMessageFamily(proof))?;
+        let proof = claim.prove(&salt, password)?;
+        let last = Step::SASLResponse(SASLResponse::new(proof.message().to_owned().into()));
+        self.send(&Frontend::PasswordMessageFamily(last))?;
         match self.next_step().await? {
-            Backend::Authentication(Authentication::SASLFinal(proof)) => Ok(scram.finish(&proof)?),
+            Backend::Authentication(Authentication::SASLFinal(it))
+                if proof.is_confirmed_by(&it) =>
+            {
+                Ok(())
+            }
             _ => Err(ClientError::Protocol),
         }
     }

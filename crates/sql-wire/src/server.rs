@@ -207,8 +207,8 @@ impl Server {
         if connection.stream.client_name().as_ref() != Some(&login.user)
             && !self.authenticator.trusts(&login.user, &password)
         {
-            let secret = self.authenticator.secret(&login.user, &password);
-            let proof = connection.demand_proof(&login.user, secret, certificate.as_deref());
+            let verifiers = self.authenticator.verifiers(&login.user, &password);
+            let proof = connection.demand_proof(&login.user, &verifiers, certificate.as_deref());
             timeout(LOGIN_TIMEOUT, proof).await.map_err(lost)??;
         }
         connection.output.push(&Authentication::Ok);

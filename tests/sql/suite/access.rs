@@ -80,6 +80,22 @@ async fn a_password_counts_on_every_node_from_its_commit() {
 }
 
 #[tokio::test]
+async fn a_password_that_the_first_release_hashed_otherwise_still_counts() {
+    let cluster = start(1, &[]).await;
+    let users =
+        "CREATE USER old PASSWORD 'pass\u{4ee4}\u{548c}'; CREATE USER new PASSWORD 'pass\u{32ff}'";
+    rows(&mut cluster.connect(0).await, users).await;
+    for (login, expected) in [
+        ("old:pass\u{32ff}", "ok"),
+        ("new:pass\u{32ff}", "ok"),
+        ("new:pass\u{4ee4}\u{548c}", "28P01"),
+        ("old:fail\u{32ff}", "28P01"),
+    ] {
+        assert_eq!(code(open(&cluster, 0, login, "").await), expected, "{login}");
+    }
+}
+
+#[tokio::test]
 async fn loopback_trusts_only_postgres_until_it_has_a_password() {
     let cluster = start(1, &[]).await;
     let users = "CREATE USER keyless SUPERUSER; ALTER USER postgres PASSWORD 'x'";

@@ -51,6 +51,78 @@ async fn a_certificate_admits_only_the_user_that_it_names() {
 }
 
 #[tokio::test]
+#[ignore = "needs psql: cargo xtask sql-tools"]
+async fn psql_logs_in_with_every_password() {
+    let files = tempfile::tempdir().unwrap();
+    let first = files.path().join("password");
+    std::fs::write(&first, "pass\u{32ff}").unwrap();
+    let cluster = start(1, &[&format!("--password-file={}", first.display())]).await;
+    let psql = async |user: &str, password: &str, sql: &str| {
+        let mut psql =
+            command(&format!("psql -XAtw {}?user={user} -c", url(cluster.nodes[0].port)));
+        psql.arg(sql).env("PGPASSWORD", password).env("PGCLIENTENCODING", "UTF8");
+        output(psql).await
+    };
+    psql("postgres", "pass\u{32ff}", "CREATE USER app").await;
+    for password in [
+        "gru\u{308}n\u{a0}\u{1f511}",
+        "pass\u{32ff}",
+        "a\u{340}",
+        "\u{ad}",
+        "\u{fb1d}",
+        "\u{5d0}\u{2800}\u{a0}\u{5d0}",
+    ] {
+        psql("postgres", "pass\u{32ff}", &format!("ALTER USER app PASSWORD '{password}'")).await;
+        assert_eq!(psql("app", password, "SELECT 1").await, "1\n");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs psql and openssl: cargo xtask sql-tools"]
+async fn psql_logs_in_whatever_has_signed_the_certificate() {
+    const PSS: &str = "-sigopt rsa_padding_mode:pss";
+    let files = tempfile::tempdir().unwrap();
+    let openssl = async |line: &str| {
+        let mut openssl = command(&format!("openssl {line}"));
+        openssl.current_dir(&files);
+        output(openssl).await;
+    };
+    openssl("genpkey -algorithm RSA -out rsa").await;
+    openssl("genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-384 -out ecdsa").await;
+    openssl("genpkey -algorithm ED25519 -out ed25519").await;
+    let sign = async |key: &str, options: &str| {
+        openssl(&format!("req -x509 -subj /CN=db -key {key} {options} -out new.pem")).await;
+        std::fs::copy(files.path().join(key), files.path().join("key")).unwrap();
+        std::fs::rename(files.path().join("new.pem"), files.path().join("cert")).unwrap();
+    };
+    sign("ed25519", "").await;
+    std::fs::write(files.path().join("password"), "first").unwrap();
+    let flags = ["cert", "key", "password"]
+        .map(|name| format!("--{name}-file={}", files.path().join(name).display()));
+    let cluster = crate::waiting(1, &flags.each_ref().map(String::as_str));
+    cluster.found().await;
+    // The node reloads its files. Only the present certificate is trusted, so that is the one in use.
+    let logs_in = async |what: &str, binding: &str| {
+        let options = "password=first&sslmode=verify-ca&sslrootcert=cert&channel_binding";
+        let line =
+            format!("psql -XAtw {}?{options}={binding} -c SELECT", url(cluster.nodes[0].port));
+        eventually(&format!("a login with {what}"), async || {
+            let mut psql = command(&line);
+            psql.current_dir(&files);
+            testkit::process::run(psql).await.status == Some(0)
+        })
+        .await;
+    };
+    logs_in("Ed25519, which has no hash for a binding", "prefer").await;
+    for hash in ["sha1", "sha224", "sha256", "sha384", "sha512"] {
+        for (key, padding) in [("rsa", ""), ("rsa", PSS), ("ecdsa", "")] {
+            sign(key, &format!("-{hash} {padding}")).await;
+            logs_in(&format!("{key} {hash} {padding}"), "require").await;
+        }
+    }
+}
+
+#[tokio::test]
 #[ignore = "needs pg_recvlogical: cargo xtask sql-tools"]
 async fn pg_recvlogical_continues_where_it_has_stopped() {
     let cluster = start(1, &[]).await;

@@ -8,7 +8,6 @@ mod defaults;
 mod grant;
 mod membership;
 mod owned;
-mod password;
 mod role;
 
 use quorate_sql_parser::QualifiedName;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use quorate_sql_parser::access::{MembershipChange, RoleOptions};
 use quorate_sql_parser::ddl::RoleName;
 use quorate_sql_schema::{Membership, Object, Role, oids};
+use quorate_sql_scram::{ITERATIONS, Verifier, prepare};
 use quorate_sql_store::Claim;
-use quorate_sql_types::{Notice, Oid, Result, SqlState, Type, Typmod, Value, text};
+use quorate_sql_types::{Notice, Oid, Result, SqlError, SqlState, Type, Typmod, Value, text};
 
-use super::password;
 use crate::Context;
 use crate::context::vanished;
 use crate::dependencies::listing;
@@ -112,15 +112,28 @@ impl Context<'_> {
         role.verifier = match options.password.as_ref().map(Option::as_deref) {
             None => role.verifier,
             Some(None) => None,
-            Some(Some("")) => {
-                let message = "empty string is not a valid password, clearing password";
-                self.notices.push(Notice::new(SqlState::SUCCESSFUL_COMPLETION, message));
-                None
-            }
-            Some(Some(password)) => Some(password::verifier(password, &self.salt)?),
+            Some(Some(password)) => self.verifier_of(password)?,
         };
         self.transaction.put(Object::Role(role.into()));
         Ok(())
+    }
+
+    /// A password that is already a verifier stays as it is. psql's `\password` sends those.
+    fn verifier_of(&mut self, password: &str) -> Result<Option<String>> {
+        let is_md5 = |hash: &str| hash.len() == 32 && hash.bytes().all(|it| it.is_ascii_hexdigit());
+        if password.strip_prefix("md5").is_some_and(is_md5) {
+            return Err(SqlError::unsupported("an MD5 password"));
+        }
+        let given = Verifier::parse(password);
+        if given.as_ref().map_or(password.is_empty(), |it| it.accepts("")) {
+            let message = "empty string is not a valid password, clearing password";
+            self.notices.push(Notice::new(SqlState::SUCCESSFUL_COMPLETION, message));
+            return Ok(None);
+        }
+        Ok(Some(match given {
+            Some(_) => password.into(),
+            None => Verifier::derive(&prepare(password), &self.salt, ITERATIONS).to_string(),
+        }))
     }
 
     pub(super) async fn drop_role(&mut self, name: &RoleName) -> Result<()> {
