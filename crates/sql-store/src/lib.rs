@@ -12,6 +12,7 @@ mod locks;
 mod message;
 mod notifications;
 mod past;
+mod past_rights;
 mod placement;
 mod rows;
 #[cfg(test)]
@@ -31,6 +32,7 @@ pub use change_log::{LogEntry, LoggedChange, MESSAGES};
 pub use events::{Cause, Event, EventKind, Timing};
 pub use notifications::Notification;
 pub use past::ReadMode;
+pub use past_rights::{PastRights, Reader};
 pub use placement::{
     BackupSettings, ClusterSetting, KeyNames, MoveRow, NodeRow, Quantity, Retention, SpanName,
     Unit, check_rule_count, cluster_rule, node_rows, rule_options, table_rule,

@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use quorate_range_placement::Timestamp;
 use quorate_range_txn::{Error, Isolation, Transaction};
-use quorate_sql_schema::{Catalog, CatalogVersion, Object};
+use quorate_sql_schema::{Catalog, CatalogVersion, Object, RelationUse};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use crate::errors::{Attempt, Fault};
 use crate::format::keys;
 use crate::schema::{Draft, Head};
 use crate::store::Shared;
-use crate::{SqlTransaction, Store};
+use crate::{PastRights, Reader, SqlTransaction, Store};
 
 /// The moment that a transaction reads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -65,6 +65,12 @@ impl SqlTransaction {
         self.inner = begun.map_err(|error| self.explain(error))?;
         let catalog = self.shared.past_catalog(&mut self.inner).await;
         self.draft = Draft::new(catalog.map_err(|fault| self.explain(fault))?);
+        // A stale read may have no quorum, and its user cannot choose the moment.
+        if let ReadMode::At(at) = mode {
+            let (store, catalog) = (Store { shared: Arc::clone(&self.shared) }, self.catalog());
+            let rights = PastRights::new(store, self.share.clone(), at, Arc::clone(catalog));
+            self.past_rights = Some(Box::new(rights));
+        }
         Ok(self)
     }
 
@@ -79,8 +85,25 @@ impl SqlTransaction {
             Isolation::RepeatableRead,
             self.user(),
         );
-        probe.with_read_mode(ReadMode::At(at)).await?;
+        self.past_rights = probe.with_read_mode(ReadMode::At(at)).await?.past_rights;
         self.inner.import_snapshot(at).await.map_err(|error| self.explain(error))
+    }
+
+    /// Checks the rights of a plan from the chosen moment to the present.
+    pub(crate) async fn check_past_rights(&mut self, relations: &[RelationUse]) -> Result<()> {
+        // Without table locks, nothing else tells the node of a REVOKE in time.
+        if self.reads_past() && !relations.is_empty() {
+            self.shared.refresh().await.map_err(|fault| self.explain(fault))?;
+        }
+        let (user, present) = (self.user(), self.shared.catalog());
+        let reader = Reader { user, login: self.session.as_ref().map_or(user, |it| it.user) };
+        let Some(rights) = self.past_rights.as_mut().filter(|_| !present.is_superuser(user)) else {
+            return Ok(());
+        };
+        if !rights.knows(&present) {
+            rights.catch_up().await?;
+        }
+        relations.iter().try_for_each(|used| rights.check_use(reader, used, &self.draft.catalog))
     }
 
     pub(crate) fn reads_past(&self) -> bool {

@@ -22,7 +22,7 @@ use crate::schema::Draft;
 use crate::sessions::Session;
 use crate::store::{Shared, State};
 use crate::verify::Verified;
-use crate::{Position, ReadMode};
+use crate::{PastRights, Position, ReadMode};
 
 /// A running transaction. Dropping it rolls it back.
 ///
@@ -56,6 +56,8 @@ pub struct SqlTransaction {
     pub(crate) side_trips: u64,
     pub(crate) is_read_only: bool,
     pub(crate) read_mode: ReadMode,
+    /// Present if the user has chosen its moment.
+    pub(crate) past_rights: Option<Box<PastRights>>,
     user: Oid,
     /// The last call of `begin_statement` has brought the catalog up to date.
     is_planning_again: bool,
@@ -163,6 +165,7 @@ impl SqlTransaction {
             side_trips: 0,
             is_read_only: false,
             read_mode: ReadMode::Current,
+            past_rights: None,
             user,
             is_planning_again: false,
             shared,
@@ -246,6 +249,9 @@ impl SqlTransaction {
         }
         if let Err(refusal) = self.catalog().check_rights(self.user, relations) {
             return if self.confirm_catalog().await? { Ok(Begun::PlanAgain) } else { Err(refusal) };
+        }
+        if self.past_rights.is_some() {
+            Box::pin(self.check_past_rights(relations)).await?;
         }
         if self.inner.should_flush() {
             Box::pin(self.inner.flush()).await.map_err(|error| self.explain(error))?;

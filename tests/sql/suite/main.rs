@@ -11,6 +11,7 @@ mod interruptions;
 mod logic;
 mod migrations;
 mod operations;
+mod past;
 mod placement;
 mod reads;
 mod released;

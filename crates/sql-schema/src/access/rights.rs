@@ -33,6 +33,16 @@ impl Catalog {
         self.rights(user, self.schema(relation.schema()).and_then(|it| it.database).unwrap_or(0))
     }
 
+    /// Checks that the user may name a table, and read all its columns.
+    ///
+    /// # Errors
+    /// 42501.
+    pub fn check_table_rights(&self, user: Oid, table: &Relation) -> Result<()> {
+        let rights = self.rights_near(user, table);
+        rights.require(table.schema(), Privileges::USAGE)?;
+        rights.require(table.oid(), Privileges::SELECT)
+    }
+
     /// Checks that the user may run a plan with these relations.
     ///
     /// # Errors

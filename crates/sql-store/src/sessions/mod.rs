@@ -126,7 +126,7 @@ pub struct Connection {
 pub(crate) struct Session {
     pub(crate) process_id: i32,
     database: Oid,
-    user: Oid,
+    pub(crate) user: Oid,
     temporary_schema: Arc<str>,
     cancel_hash: Option<[u8; 32]>,
     pub(crate) on_signal: Box<dyn Fn(Signal) + Send + Sync>,

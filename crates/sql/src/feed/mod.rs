@@ -1,6 +1,7 @@
 //! The function `quorate.feed`: turns the events of a feed into rows, within the user's rights.
 
 mod arguments;
+mod guard;
 mod shape;
 
 use std::collections::BTreeMap;
@@ -11,11 +12,12 @@ use futures_util::FutureExt as _;
 use quorate_range_placement::Timestamp;
 use quorate_sql_exec::RowStream;
 use quorate_sql_feed::{Event, Feed, Options, Start};
-use quorate_sql_schema::{Catalog, Pending, Privileges, Row, Table};
-use quorate_sql_store::{Isolation, Store};
+use quorate_sql_schema::{Catalog, Pending, Row, Table};
+use quorate_sql_store::Isolation;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
 
 use self::arguments::{Arguments, Tables};
+use self::guard::Guard;
 use self::shape::{Shape, Style};
 use crate::StreamGuard;
 use crate::environment::Environment;
@@ -25,7 +27,9 @@ const TYPES: [Type; 5] = [Type::INT8, Type::TEXT, Type::TEXT, Type::JSONB, Type:
 
 struct FeedRows {
     feed: Feed,
-    store: Store,
+    guard: Guard,
+    /// It waits for the check of its rights.
+    unchecked: Option<Event>,
     tables: Tables,
     start: Start,
     until: Option<Timestamp>,
@@ -59,7 +63,7 @@ impl Environment {
                 .with_detail("The transaction's snapshot would keep all old versions.")
                 .with_hint("Use BEGIN ISOLATION LEVEL READ COMMITTED, or pass \"until\"."));
         }
-        let (feeds, store) = (self.service.feeds(), self.service.store.clone());
+        let (feeds, store) = (self.service.feeds(), &self.service.store);
         let at = match after {
             Some(after) => after,
             None => feeds.current_position().await?.min(until.unwrap_or(Timestamp::MAX)),
@@ -88,7 +92,8 @@ impl Environment {
             ahead: None,
             is_drained: false,
             _endless: until.is_none().then(|| self.interrupt.begin_stream()),
-            store,
+            guard: Guard::new(self, at, Arc::clone(&catalog)),
+            unchecked: None,
             tables,
             start,
             until,
@@ -96,7 +101,7 @@ impl Environment {
         };
         // A mistake must show now, and not at the first change.
         for table in rows.tables.select(&catalog).iter().filter_map(|oid| catalog.table(*oid)) {
-            rows.check_rights(table)?;
+            rows.guard.check_history(table.oid).await?;
             rows.shapes.insert(table.oid, Shape::new(table, &rows.style)?);
         }
         Ok(Box::new(rows))
@@ -132,7 +137,11 @@ impl FeedRows {
             if let Some(error) = self.farewell.take_if(|_| self.is_between_transactions) {
                 return Err(error);
             }
-            let Some(event) = self.feed.next().await? else { return Ok(None) };
+            if self.unchecked.is_none() {
+                self.unchecked = self.feed.next().await?;
+            }
+            self.check_rights().await?;
+            let Some(event) = self.unchecked.take() else { return Ok(None) };
             self.is_between_transactions = matches!(event, Event::Commit(_) | Event::Progress(_));
             if let Some(row) = self.row_of(event)? {
                 self.needs_commit_row = true;
@@ -161,13 +170,11 @@ impl FeedRows {
             }
             Event::Row { table, old, new } => return self.change(&table, old, new),
             Event::Alter { old, new } => {
-                self.check_rights(&new)?;
                 let (style, name) = (&self.style, self.name_of(&new));
                 let old = style.describe(&old, &self.former_catalog)?;
                 record(self.at, "alter", [name, old, style.describe(&new, &style.catalog)?])
             }
             Event::Truncate(table) => {
-                self.check_rights(&table)?;
                 record(self.at, "truncate", [self.name_of(&table), Value::Null, Value::Null])
             }
             Event::Drop(table) => {
@@ -184,13 +191,7 @@ impl FeedRows {
             Event::Message(_) | Event::TruncateTogether(_) => return Ok(None),
             Event::Commit(_) if !self.needs_commit_row => return Ok(None),
             Event::Commit(at) => record(at, "commit", Default::default()),
-            Event::Progress(at) => {
-                let current = self.store.catalog();
-                for table in self.tables.select(&current).iter().flat_map(|it| current.table(*it)) {
-                    self.check_rights(table)?;
-                }
-                record(at, "progress", Default::default())
-            }
+            Event::Progress(at) => record(at, "progress", Default::default()),
         }))
     }
 
@@ -201,7 +202,6 @@ impl FeedRows {
         old: Option<Row>,
         new: Option<Row>,
     ) -> Result<Option<Value>> {
-        self.check_rights(table)?;
         let shape = match self.shapes.entry(table.oid) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(place) => place.insert(Shape::new(table, &self.style)?),
@@ -221,16 +221,18 @@ impl FeedRows {
         shape::qualified_name(table, &self.style.catalog)
     }
 
-    /// The newest catalog that has the table decides. So a REVOKE also ends a feed that is far behind,
-    /// and it hides later commits even from a node whose cache has missed it.
-    fn check_rights(&self, table: &Table) -> Result<()> {
-        let cached = self.store.catalog();
-        let known = [&cached, &self.style.catalog].map(|it| Some(it).zip(it.table(table.oid)));
-        let newest = known.into_iter().flatten().max_by_key(|(catalog, _)| catalog.version());
-        let Some((catalog, table)) = newest else { return Ok(()) };
-        let rights = catalog.rights(self.style.user, self.style.path.database);
-        rights.require(table.schema, Privileges::USAGE)?;
-        rights.require(table.oid, Privileges::SELECT)
+    async fn check_rights(&mut self) -> Result<()> {
+        match &self.unchecked {
+            Some(
+                Event::Row { table, .. } | Event::Alter { new: table, .. } | Event::Truncate(table),
+            ) => {
+                self.guard.check_history(table.oid).await?;
+            }
+            Some(Event::Begin { at, catalog }) => self.guard.begin(*at, catalog),
+            Some(Event::Progress(at)) => self.guard.check_progress(*at, &self.tables)?,
+            Some(Event::UseCatalog(_) | Event::Drop(_) | Event::Commit(_)) | None => {}
+        }
+        Ok(())
     }
 }
 
