@@ -1,16 +1,16 @@
 //! Generates INSERT, UPDATE and DELETE whose effects do not depend on the order of rows.
 
 use crate::grammar::Generator;
-use crate::schema::{Column, Table, names};
+use crate::schema::{Column, Table, kinds_of, names};
 
 impl Generator {
     pub(crate) fn change(&mut self, table: &Table) -> String {
-        self.budget = 1;
+        self.begin_statement(1);
         let (name, own) = (&table.name, table.qualified(&table.name));
         let sql = match self.random.below(8) {
             0..3 => self.insert(table),
             3 => {
-                let kinds = Vec::from_iter(table.columns.iter().map(|column| column.kind));
+                let kinds = kinds_of(&table.columns);
                 let positions =
                     Vec::from_iter((1..=kinds.len()).map(|position| position.to_string()));
                 format!(

@@ -12,6 +12,8 @@ use quorate_fuzz::Random;
 
 use crate::schema::{Column, KINDS, Kind, Table};
 
+const DEPTH_MAX: usize = 2;
+
 static RULES: LazyLock<BTreeMap<&str, Vec<&str>>> = LazyLock::new(|| {
     let files = [
         include_str!("values.grammar"),
@@ -19,6 +21,7 @@ static RULES: LazyLock<BTreeMap<&str, Vec<&str>>> = LazyLock::new(|| {
         include_str!("documents.grammar"),
         include_str!("migrations.grammar"),
         include_str!("queries.grammar"),
+        include_str!("transactions.grammar"),
     ];
     let (mut rules, mut name) = (BTreeMap::<_, Vec<_>>::new(), "");
     for mut line in files
@@ -42,6 +45,8 @@ pub(crate) fn alternatives(rule: &str) -> &'static [&'static str] {
 pub(crate) struct Generator {
     pub random: Random,
     pub tables: Vec<Table>,
+    /// The large table, and a view that joins it with itself.
+    pub large: Vec<Table>,
     /// What an expression can refer to.
     pub scope: Vec<Column>,
     /// The levels of expressions that may still nest.
@@ -58,12 +63,20 @@ impl Generator {
         Self {
             random: Random::new(seed),
             tables: vec![],
+            large: vec![],
             scope: vec![],
-            depth: 2,
+            depth: DEPTH_MAX,
             budget: 0,
             parameters: None,
             counter: 0,
         }
+    }
+
+    /// Chooses the size of the next statement. Plain columns let more rows through its clauses than
+    /// deep expressions do.
+    pub(crate) fn begin_statement(&mut self, budget_max: usize) {
+        self.budget = self.random.below(budget_max + 1);
+        self.depth = self.random.below(DEPTH_MAX + 1);
     }
 
     pub(crate) fn one_in(&mut self, count: usize) -> bool {

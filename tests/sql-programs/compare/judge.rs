@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
+use quorate_sql_client::Connection;
+
 use crate::server::{Outcome, Rows, Server, Statement, Success};
 
 const ROWS_SHOWN: usize = 4;
@@ -15,6 +17,12 @@ const DOCUMENTED: &[&str] = &[
     "the byte is not a character",
     "the calculation needs more than 5000 digits",
 ];
+
+/// A statement with Quorate's answer.
+pub(crate) struct Answered {
+    pub statement: Statement,
+    pub outcome: Outcome,
+}
 
 pub(crate) struct Judge {
     postgres: Server,
@@ -35,8 +43,46 @@ impl Judge {
         self.compare("set-up and checks", &Statement::unordered(sql)).await
     }
 
+    /// For statements that PostgreSQL must not get.
+    pub(crate) fn quorate(&mut self) -> &mut Connection {
+        &mut self.quorate.0
+    }
+
     /// Returns whether both servers succeeded, with equal answers.
     pub(crate) async fn compare(&mut self, kind: &'static str, statement: &Statement) -> bool {
+        matches!(self.run_on_both(kind, statement).await, [Ok(expected), Ok(found)] if expected == found)
+    }
+
+    /// Compares a statement, and keeps Quorate's answer for a check.
+    pub(crate) async fn answer(&mut self, kind: &'static str, statement: Statement) -> Answered {
+        let [_, outcome] = self.run_on_both(kind, &statement).await;
+        Answered { statement, outcome }
+    }
+
+    /// Checks that Quorate gives the same rows again, for another form of a query that succeeded.
+    pub(crate) async fn check(&mut self, kind: &'static str, first: &Answered, other: &Statement) {
+        let Ok(answer) = &first.outcome else { return };
+        let mut expected = Success { rows: answer.rows.clone(), ..Success::default() };
+        if other.rows == Rows::Unordered {
+            expected.rows.sort();
+        }
+        let found =
+            self.quorate.run(other).await.map(|it| Success { rows: it.rows, ..Success::default() });
+        let verdict = found.as_ref().is_ok_and(|it| *it == expected).then_some("the same rows");
+        if verdict.is_none() {
+            let expected = Ok(expected);
+            println!("-- seed {}, {kind}\n{};\n{};", self.seed, first.statement.sql, other.sql);
+            println!(
+                "-- first:  {}\n-- second: {}\n",
+                show(&expected, &found),
+                show(&found, &expected)
+            );
+        }
+        self.count(kind, verdict);
+    }
+
+    /// PostgreSQL's outcome, and Quorate's.
+    async fn run_on_both(&mut self, kind: &'static str, statement: &Statement) -> [Outcome; 2] {
         let (expected, found) =
             tokio::join!(self.postgres.run(statement), self.quorate.run(statement));
         let mut verdict = verdict(&statement.sql, &expected, &found);
@@ -50,7 +96,6 @@ impl Judge {
                 .then_some("equal, but for a type modifier that PostgreSQL's planner changes");
         }
         if verdict.is_none() {
-            self.unexplained += 1;
             println!("-- seed {}\n{};", self.seed, statement.sql);
             println!(
                 "-- PostgreSQL: {}\n-- Quorate:    {}\n",
@@ -58,8 +103,13 @@ impl Judge {
                 show(&found, &expected)
             );
         }
+        self.count(kind, verdict);
+        [expected, found]
+    }
+
+    fn count(&mut self, kind: &'static str, verdict: Option<&'static str>) {
+        self.unexplained += u64::from(verdict.is_none());
         *self.counts.entry((kind, verdict.unwrap_or("UNEXPLAINED"))).or_default() += 1;
-        matches!((expected, found), (Ok(expected), Ok(found)) if expected == found)
     }
 
     pub(crate) fn report(&self) -> ExitCode {

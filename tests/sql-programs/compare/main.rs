@@ -1,17 +1,19 @@
 //! Sends generated statements to PostgreSQL and to Quorate, and compares the answers: rows, names
-//! and types of columns, command tags and SQLSTATE. Replaces the database `compare` on both.
+//! and types of columns, command tags and SQLSTATE. Replaces the database `compare` on both,
+//! and resets Quorate's `quorate.range_max_bytes`.
 //!
-//! Rounds alternate. Even seeds test single calls on extreme values, which often fail. Odd seeds
-//! test queries and changes on new tables, with expressions that cannot fail, because SQL leaves
-//! open which rows an expression sees. One in four of them tests foreign keys and ALTER TABLE
-//! instead. To repeat a round, start with the seed that it reports.
+//! A round's seed chooses its kind from [`ROUNDS`]. To repeat a round, start with the seed that it
+//! reports. Queries on tables use only expressions that cannot fail, because SQL leaves open which rows
+//! an expression sees.
 
 mod calls;
 mod changes;
+mod checks;
 mod grammar;
 mod judge;
 mod queries;
 mod schema;
+mod select;
 mod server;
 
 use std::num::NonZeroUsize;
@@ -24,9 +26,29 @@ use sql_tests::postgres::Postgres;
 use calls::Calls;
 use grammar::Generator;
 use judge::Judge;
-use server::{Server, Statement};
+use schema::{Definition, VIEWS};
+use server::{Rows, Server, Statement};
 
 const STATEMENTS_PER_ROUND: u64 = 250;
+/// The gate runs the first four.
+const ROUNDS: [Round; 8] = {
+    use Round::{Calls, Migrations, Sizes, Tables, Transactions};
+    [Calls, Tables, Transactions, Tables, Calls, Tables, Sizes, Migrations]
+};
+
+#[derive(Clone, Copy)]
+enum Round {
+    /// Single calls on extreme values, which often fail.
+    Calls,
+    /// Queries and changes on new tables and views.
+    Tables,
+    /// Transaction commands among other statements.
+    Transactions,
+    /// Queries on a large table, also with tiny memory and ranges.
+    Sizes,
+    /// Foreign keys and ALTER TABLE.
+    Migrations,
+}
 
 /// Compare Quorate with PostgreSQL 18 on generated statements
 #[derive(Parser)]
@@ -40,7 +62,7 @@ struct Options {
     /// Number of statements
     #[arg(long, default_value_t = 10_000)]
     count: u64,
-    /// Distance between seeds. With 2, an even seed tests only calls, and an odd one only tables
+    /// Distance between seeds. With 8, all rounds are of one kind
     #[arg(long, default_value = "1")]
     step: NonZeroUsize,
 }
@@ -69,12 +91,15 @@ async fn run(
     for seed in (seed..).step_by(step.get()).take(count.div_ceil(STATEMENTS_PER_ROUND) as usize) {
         judge.seed = seed;
         let generator = &mut Generator::new(seed);
-        if seed.is_multiple_of(2) {
-            call_round(&mut judge, generator, &calls).await;
-        } else if seed % 8 == 7 {
-            migration_round(&mut judge, generator).await;
-        } else {
-            table_round(&mut judge, generator).await;
+        match ROUNDS[seed as usize % ROUNDS.len()] {
+            Round::Calls => call_round(&mut judge, generator, &calls).await,
+            Round::Tables => table_round(&mut judge, generator).await,
+            Round::Transactions => transaction_round(&mut judge, generator).await,
+            Round::Sizes => {
+                create_tables(&mut judge, generator).await;
+                checks::check_sizes(&mut judge, generator).await;
+            }
+            Round::Migrations => migration_round(&mut judge, generator).await,
         }
     }
     judge.report()
@@ -112,11 +137,44 @@ async fn migration_round(judge: &mut Judge, generator: &mut Generator) {
     judge.prepare("COMMIT".into()).await;
 }
 
-async fn table_round(judge: &mut Judge, generator: &mut Generator) {
+async fn transaction_round(judge: &mut Judge, generator: &mut Generator) {
+    /// A difference is printed with all earlier requests of its session.
+    const REQUESTS_PER_SESSION: u64 = 50;
+    for _ in 0..STATEMENTS_PER_ROUND / REQUESTS_PER_SESSION {
+        let mut earlier = vec![generator.expand("<new_session>")];
+        judge.prepare(earlier[0].clone()).await;
+        for _ in 0..REQUESTS_PER_SESSION {
+            let request = Statement { sql: generator.expand("<request>"), rows: Rows::Transcript };
+            if !judge.compare("transactions", &request).await {
+                println!("-- It came after:\n-- {}\n", earlier.join("\n-- "));
+                break;
+            }
+            earlier.push(request.sql);
+        }
+        judge.prepare("ROLLBACK".into()).await;
+        judge.prepare("DISCARD ALL".into()).await;
+    }
+}
+
+async fn create_tables(judge: &mut Judge, generator: &mut Generator) {
     for sql in generator.schema() {
         judge.prepare(sql).await;
     }
-    for _ in 0..STATEMENTS_PER_ROUND {
+    for _ in 0..VIEWS {
+        let Definition { view, sql } = generator.view();
+        if judge.prepare(sql).await {
+            generator.tables.push(view);
+        } else {
+            judge.prepare(format!("DROP VIEW IF EXISTS {}", view.name)).await;
+        }
+    }
+}
+
+async fn table_round(judge: &mut Judge, generator: &mut Generator) {
+    /// Each takes two statements.
+    const CHECKS_PER_ROUND: u64 = 30;
+    create_tables(judge, generator).await;
+    for _ in 0..STATEMENTS_PER_ROUND - 2 * CHECKS_PER_ROUND {
         if !generator.one_in(10) {
             judge.compare("queries", &generator.query_statement()).await;
             continue;
@@ -129,5 +187,8 @@ async fn table_round(judge: &mut Judge, generator: &mut Generator) {
         judge
             .prepare(if agree && !generator.one_in(3) { "COMMIT" } else { "ROLLBACK" }.into())
             .await;
+    }
+    for _ in 0..CHECKS_PER_ROUND {
+        checks::check_one_form(judge, generator).await;
     }
 }

@@ -1,26 +1,27 @@
-//! Generates queries whose answers SQL fixes: LIMIT always follows an order of all columns.
+//! Generates queries whose answers SQL fixes: LIMIT and DISTINCT ON follow a complete order.
 
 use crate::grammar::Generator;
-use crate::schema::{Column, Kind, Table, names};
+use crate::schema::{Column, Kind, Table, kinds_of, names};
+use crate::select::Outputs;
 use crate::server::{Rows, Statement};
 
 /// A part of FROM.
-struct Source {
-    sql: String,
-    columns: Vec<Column>,
+pub(crate) struct Source {
+    pub sql: String,
+    pub columns: Vec<Column>,
+}
+
+/// The first table of each outermost SELECT. All others are small, which bounds the work.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Size {
+    Small,
+    Large,
 }
 
 impl Generator {
     pub(crate) fn query_statement(&mut self) -> Statement {
-        self.budget = self.random.below(5);
         self.parameters = self.one_in(5).then(Vec::new);
-        let rows = *self.random.choose(&[Rows::Ordered, Rows::Unordered]);
-        let mut sql = if self.one_in(4) {
-            self.index_scan(rows)
-        } else {
-            let kinds = self.kinds();
-            self.query(&kinds, rows)
-        };
+        let Statement { mut sql, rows } = self.plain_query(Size::Small);
         if let Some(values) = self.parameters.take().filter(|values| !values.is_empty()) {
             // An expression may have been generated and then dropped, so declare each parameter.
             let types = vec!["text"; values.len()].join(", ");
@@ -34,7 +35,21 @@ impl Generator {
         Statement { sql, rows }
     }
 
-    fn kinds(&mut self) -> Vec<Kind> {
+    pub(crate) fn plain_query(&mut self, size: Size) -> Statement {
+        self.begin_statement(if size == Size::Large { 2 } else { 4 });
+        let rows = *self.random.choose(&[Rows::Ordered, Rows::Unordered]);
+        let sql = if self.one_in(4) {
+            let table = if size == Size::Large { self.large[0].clone() } else { self.table() };
+            self.index_scan(&table, rows)
+        } else {
+            let kinds = self.kinds();
+            let outputs = *self.random.choose(&[Outputs::OfKinds, Outputs::WithInputs]);
+            self.query(&kinds, outputs, rows, size)
+        };
+        Statement { sql, rows }
+    }
+
+    pub(crate) fn kinds(&mut self) -> Vec<Kind> {
         let columns = self.table().columns;
         self.several(3, |this| this.random.choose(&columns).kind)
     }
@@ -55,13 +70,9 @@ impl Generator {
         Vec::from_iter(tests).join(" AND ")
     }
 
-    fn index_scan(&mut self, rows: Rows) -> String {
-        let table = self.table();
-        let index = self.random.choose(&table.indexes);
-        let constants = |this: &mut Self| {
-            this.list(&Vec::from_iter(index.iter().map(|it| it.kind)), Self::constant)
-        };
-        let condition = match self.random.below(8) {
+    pub(crate) fn index_condition(&mut self, table: &Table, index: &[Column]) -> String {
+        let constants = |this: &mut Self| this.list(&kinds_of(index), Self::constant);
+        match self.random.below(8) {
             3 if !table.conditions.is_empty() => self.random.choose(&table.conditions).clone(),
             4 if !table.conditions.is_empty() => format!(
                 "{} AND {}",
@@ -74,9 +85,17 @@ impl Generator {
             1 => format!("({}) IN (({}))", names(index), self.several(6, constants).join("), (")),
             2 => self.several(3, |this| this.key_condition(index)).join(" OR "),
             _ => self.key_condition(index),
-        };
+        }
+    }
+
+    pub(crate) fn index_scan(&mut self, table: &Table, rows: Rows) -> String {
+        let index = self.random.choose(&table.indexes);
+        let condition = self.index_condition(table, index);
         let (output, order) = match rows {
-            Rows::Ordered => (names(index), self.order((1..=index.len()).collect())),
+            Rows::Ordered => {
+                let positions = Vec::from_iter((1..=index.len()).map(|it| it.to_string()));
+                (names(index), self.order(&positions))
+            }
             _ if self.one_in(2) => ("*".into(), String::new()),
             _ => (
                 self.with_scope(index.clone(), |this| this.aggregate(index[0].kind)),
@@ -90,22 +109,26 @@ impl Generator {
         Vec::from_iter(kinds.iter().map(|kind| make(self, kind))).join(", ")
     }
 
-    fn aggregate(&mut self, kind: Kind) -> String {
+    pub(crate) fn aggregate(&mut self, kind: Kind) -> String {
         self.rule(&format!("{kind}.aggregate"), kind)
     }
 
-    fn order(&mut self, positions: Vec<usize>) -> String {
-        let keys =
-            Vec::from_iter(positions.into_iter().map(|position| format!("{position} <direction>")));
+    /// The numbers of all outputs, in any order.
+    pub(crate) fn positions(&mut self, count: usize) -> Vec<String> {
+        self.shuffled((1..=count).map(|position| position.to_string()).collect())
+    }
+
+    pub(crate) fn order(&mut self, keys: &[String]) -> String {
+        let keys = Vec::from_iter(keys.iter().map(|key| format!("{key} <direction>")));
         self.expand(&format!(" ORDER BY {} <limit>", keys.join(", ")))
     }
 
     /// It sees the outer columns, but not the outer aggregates and grouped expressions.
     pub(crate) fn subquery(&mut self, kinds: &[Kind]) -> String {
         let outer = self.scope.iter().filter(|column| !column.sql.contains('(')).cloned().collect();
-        let rows = if self.one_in(5) { Rows::Ordered } else { Rows::Unordered };
+        let rows = self.inner_rows();
         self.with_scope(outer, |this| match this.affords(1) {
-            true => this.query(kinds, rows),
+            true => this.query(kinds, Outputs::OfKinds, rows, Size::Small),
             false => format!(
                 "VALUES ({})",
                 this.several(3, |this| this.list(kinds, Self::expression)).join("), (")
@@ -113,7 +136,11 @@ impl Generator {
         })
     }
 
-    fn query(&mut self, kinds: &[Kind], rows: Rows) -> String {
+    fn inner_rows(&mut self) -> Rows {
+        if self.one_in(5) { Rows::Ordered } else { Rows::Unordered }
+    }
+
+    fn query(&mut self, kinds: &[Kind], outputs: Outputs, rows: Rows, size: Size) -> String {
         let (mut sql, tables) = (String::new(), self.tables.len());
         if self.one_in(8) {
             let kinds = [vec!["int"], self.kinds()].concat();
@@ -126,78 +153,44 @@ impl Generator {
             );
             self.tables.extend(vec![table; tables]);
         }
-        sql += &self.select(kinds);
-        while self.affords(7) {
-            sql += &format!(" {} {}", self.expand("<set_operation>"), self.select(kinds));
-        }
-        if rows == Rows::Ordered {
-            let positions = self.shuffled((1..=kinds.len()).collect());
-            sql += &self.order(positions);
+        if self.affords(7) {
+            sql += &self.set_operations(kinds, rows, size);
+        } else {
+            sql += &self.select(kinds, outputs, rows, size);
         }
         self.tables.truncate(tables);
         sql
     }
 
-    fn select(&mut self, kinds: &[Kind]) -> String {
-        let Source { sql: from, columns } = self.joins();
-        let mut visible = [&self.scope[..], &columns].concat();
-        let mut tail = self.with_scope(visible.clone(), |this| this.expand("<where>"));
-        if self.one_in(4) {
-            let keys = self.with_scope(columns.clone(), Self::group_keys);
-            let aggregate =
-                |this: &mut Self, kind| Column { sql: format!("({})", this.aggregate(kind)), kind };
-            visible = self.with_scope(columns, |this| {
-                kinds.iter().map(|kind| aggregate(this, *kind)).collect()
-            });
-            if !keys.is_empty() && self.one_in(3) {
-                tail += &format!(" GROUP BY {}{})", self.expand("<grouping_sets>"), names(&keys));
-                visible.push(Column { sql: format!("GROUPING({})", names(&keys)), kind: "int" });
-            } else if !keys.is_empty() {
-                tail += &format!(" GROUP BY {}", names(&keys));
-            }
-            visible.extend(keys);
-            tail += &self.with_scope(visible.clone(), |this| this.expand(" <having>"));
-        } else if self.one_in(5) {
-            let keys = Vec::from_iter(
-                self.shuffled(columns.clone()).iter().map(|it| format!("{} <direction>", it.sql)),
-            );
-            visible = self.with_scope(columns, |this| {
-                tail += &this
-                    .expand(&format!(" WINDOW w AS (<partition> ORDER BY {})", keys.join(", ")));
-                kinds.iter().map(|kind| this.window_call(kind)).collect()
-            });
-        }
-        let output = self.with_scope(visible, |this| this.list(kinds, Self::expression));
-        format!("SELECT {} {output} FROM {from} {tail}", self.expand("<distinct>"))
-    }
-
-    fn window_call(&mut self, kind: Kind) -> Column {
-        let call = if kind == "int" && !self.one_in(4) {
-            self.expand("<counted> % 200")
-        } else {
-            self.rule("windowed", kind)
+    fn set_operations(&mut self, kinds: &[Kind], rows: Rows, size: Size) -> String {
+        let part = |this: &mut Self| {
+            let rows = this.inner_rows();
+            format!("({})", this.select(kinds, Outputs::OfPart, rows, size))
         };
-        Column { sql: format!("({call})"), kind }
+        let mut sql = part(self);
+        loop {
+            sql.extend([self.expand(" <set_operation> "), part(self)]);
+            if !self.affords(5) {
+                break;
+            }
+        }
+        if rows == Rows::Ordered {
+            let positions = self.positions(kinds.len());
+            sql += &self.order(&positions);
+        }
+        sql
     }
 
-    fn group_keys(&mut self) -> Vec<Column> {
-        let keys = (0..self.random.below(3)).map(|_| {
-            let kind = self.likely_kind();
-            Column { sql: self.rule("group_key", kind), kind }
-        });
-        keys.collect()
-    }
-
-    fn joins(&mut self) -> Source {
-        let mut left = self.source();
+    pub(crate) fn joins(&mut self, size: Size) -> Source {
+        let mut left = self.source(size);
         while self.affords(2) {
             let join = self.expand("<join>");
             let right = if join.ends_with("LATERAL") {
                 self.with_scope([&self.scope[..], &left.columns].concat(), Self::derived)
             } else if self.one_in(4) {
-                self.joins()
+                self.joins(Size::Small)
             } else {
-                self.source()
+                self.source(Size::Small)
             };
             let equality = self.equality(&left.columns, &right.columns);
             left.columns.extend(right.columns);
@@ -223,12 +216,16 @@ impl Generator {
         format!("{} = {}", a.sql, b.sql)
     }
 
-    fn source(&mut self) -> Source {
+    fn source(&mut self, size: Size) -> Source {
         if self.one_in(5) {
+            let Source { sql, columns } = self.projection(size);
+            return self.aliased(&format!("({sql})"), &kinds_of(&columns));
+        }
+        if size == Size::Small && self.one_in(5) {
             return self.derived();
         }
-        let (table, alias) =
-            (self.random.choose(&self.tables).clone(), format!("a{}", self.fresh()));
+        let tables = if size == Size::Large { &self.large } else { &self.tables };
+        let (table, alias) = (self.random.choose(tables).clone(), format!("a{}", self.fresh()));
         Source { sql: format!("{} {alias}", table.name), columns: table.qualified(&alias) }
     }
 
@@ -241,7 +238,20 @@ impl Generator {
             kinds.extend(self.kinds());
             format!("({})", self.subquery(&kinds))
         };
-        let table = Table::derived(format!("a{}", self.fresh()), &kinds);
+        self.aliased(&sql, &kinds)
+    }
+
+    /// A SELECT of some columns, each any number of times. A planner merges it into the outer query.
+    pub(crate) fn projection(&mut self, size: Size) -> Source {
+        let Source { sql, columns } = self.source(size);
+        // Joins need the integer.
+        let mut chosen = vec![columns[0].clone()];
+        chosen.extend(self.several(3, |this| this.random.choose(&columns).clone()));
+        Source { sql: format!("SELECT {} FROM {sql}", names(&chosen)), columns: chosen }
+    }
+
+    fn aliased(&mut self, sql: &str, kinds: &[Kind]) -> Source {
+        let table = Table::derived(format!("a{}", self.fresh()), kinds);
         Source { sql: format!("{sql} {}", table.heading()), columns: table.qualified(&table.name) }
     }
 }

@@ -1,6 +1,9 @@
-//! Generates tables, indexes, rows and a view.
+//! Generates tables, indexes, rows and views.
+
+use std::ops::Range;
 
 use crate::grammar::Generator;
+use crate::queries::{Size, Source};
 
 /// A family of types in `queries.grammar`.
 pub(crate) type Kind = &'static str;
@@ -30,10 +33,24 @@ pub(crate) struct Table {
     pub key: Vec<Column>,
 }
 
+pub(crate) struct Definition {
+    pub view: Table,
+    pub sql: String,
+}
+
 const TABLES: usize = 3;
+pub(crate) const VIEWS: usize = 3;
+/// The name of the large table.
+pub(crate) const LARGE: &str = "large";
+/// A sort of so many exceeds the least `work_mem`.
+const LARGE_ROWS: usize = 1200;
 
 pub(crate) fn names(columns: &[Column]) -> String {
     Vec::from_iter(columns.iter().map(|column| &*column.sql)).join(", ")
+}
+
+pub(crate) fn kinds_of(columns: &[Column]) -> Vec<Kind> {
+    columns.iter().map(|column| column.kind).collect()
 }
 
 impl Table {
@@ -61,30 +78,68 @@ impl Generator {
         self.random.choose(&self.tables[..TABLES]).clone()
     }
 
+    pub(crate) fn stored_tables(&self) -> &[Table] {
+        &self.tables[..TABLES]
+    }
+
     pub(crate) fn schema(&mut self) -> Vec<String> {
-        let mut script = vec![self.expand("RESET ALL; DROP VIEW IF EXISTS v; DROP TABLE IF EXISTS t0, t1, t2; SET TimeZone = '<region>'")];
+        let mut script = vec![self.expand("RESET ALL; DROP VIEW IF EXISTS v0, v1, v2; DROP TABLE IF EXISTS t0, t1, t2; SET TimeZone = '<region>'")];
         // The tables share some kinds, so that joins find partners.
         let shared = self.several(3, Self::likely_kind);
         for number in 0..TABLES {
-            let kinds = [&["int"], &shared[..], &self.several(3, Self::likely_kind)].concat();
-            let mut table = Table::derived(format!("t{number}"), &kinds);
-            table.columns.insert(0, Column { sql: "id".into(), kind: "int" });
-            script.push(self.create_table(&mut table));
-            let mut steps = self.several(3, |this| this.create_index(&mut table));
-            steps.extend(self.inverted_indexes(&mut table));
-            let rows =
-                Vec::from_iter((0..3 + self.random.below(18)).map(|id| self.row(&table, id)));
-            steps.push(format!("INSERT INTO {} VALUES {}", table.name, rows.join(", ")));
-            steps.push(self.analyze(&table));
-            script.extend(self.shuffled(steps));
+            let ids = 0..3 + self.random.below(18);
+            let table = self.filled_table(format!("t{number}"), &shared, ids, &mut script);
             self.tables.push(table);
         }
-        self.budget = 1;
-        let kinds = [&["int"], &shared[..]].concat();
-        let view = Table::derived("v".into(), &kinds);
-        script.push(format!("CREATE VIEW {} AS {}", view.heading(), self.subquery(&kinds)));
-        self.tables.push(view);
         script
+    }
+
+    /// A view of the tables and of the earlier views, with the statement that creates it.
+    pub(crate) fn view(&mut self) -> Definition {
+        self.begin_statement(1);
+        self.budget += 1;
+        let (query, kinds) = if self.one_in(4) {
+            let Source { sql, columns } = self.projection(Size::Small);
+            (sql, kinds_of(&columns))
+        } else {
+            let kinds = [vec!["int"], self.kinds()].concat();
+            (self.subquery(&kinds), kinds)
+        };
+        let view = Table::derived(format!("v{}", self.tables.len() - TABLES), &kinds);
+        Definition { sql: format!("CREATE VIEW {} AS {query}", view.heading()), view }
+    }
+
+    /// Adds the large table to the schema.
+    pub(crate) fn large_schema(&mut self) -> Vec<String> {
+        let (shared, mut script) =
+            (self.kinds(), vec![format!("DROP TABLE IF EXISTS {LARGE} CASCADE")]);
+        let table = self.filled_table(LARGE.into(), &shared, 100..100 + LARGE_ROWS, &mut script);
+        let joined = Table { name: "joined".into(), ..table.clone() };
+        script.push(self.expand(&format!(
+            "CREATE VIEW joined AS SELECT x.* FROM {LARGE} x <plain_join> {LARGE} y ON x.id + 1 = y.id + 2"
+        )));
+        self.large = vec![table, joined];
+        script
+    }
+
+    fn filled_table(
+        &mut self,
+        name: String,
+        shared: &[Kind],
+        ids: Range<usize>,
+        script: &mut Vec<String>,
+    ) -> Table {
+        let kinds = [&["int"], shared, &self.several(3, Self::likely_kind)].concat();
+        let mut table = Table::derived(name, &kinds);
+        table.columns.insert(0, Column { sql: "id".into(), kind: "int" });
+        script.push(self.create_table(&mut table));
+        let mut steps = self.several(3, |this| this.create_index(&mut table));
+        steps.extend(self.inverted_indexes(&mut table));
+        let rows = Vec::from_iter(ids.map(|id| self.row(&table, id)));
+        steps.push(format!("INSERT INTO {} VALUES {}", table.name, rows.join(", ")));
+        steps.push(self.analyze(&table));
+        script.extend(self.shuffled(steps));
+        table
     }
 
     /// Some tables seem large to the planner, so that it chooses other joins.
@@ -93,9 +148,9 @@ impl Generator {
         if !self.one_in(4) {
             return format!("ANALYZE {name}");
         }
-        let rows = Vec::from_iter((1000..1300).map(|id| self.row(table, id))).join(", ");
+        let rows = Vec::from_iter((2000..2300).map(|id| self.row(table, id))).join(", ");
         format!(
-            "INSERT INTO {name} VALUES {rows}; ANALYZE {name}; DELETE FROM {name} WHERE id >= 1000"
+            "INSERT INTO {name} VALUES {rows}; ANALYZE {name}; DELETE FROM {name} WHERE id >= 2000"
         )
     }
 

@@ -27,6 +27,8 @@ pub(crate) enum Rows {
     Binary,
     /// Only the columns, as they are known before planning.
     Described,
+    /// Ordered, among the tags, warnings and errors, and followed by the state of the transaction.
+    Transcript,
 }
 
 impl Statement {
@@ -65,7 +67,7 @@ impl Server {
         Self(connection)
     }
 
-    pub(crate) async fn run(&mut self, Statement { sql, rows }: &Statement) -> Outcome {
+    fn send(&mut self, Statement { sql, rows }: &Statement) {
         let messages = match rows {
             Rows::Binary => vec![
                 Frontend::Parse(Parse::new(None, sql.clone(), vec![])),
@@ -82,9 +84,19 @@ impl Server {
             _ => vec![Frontend::Query(Query::new(sql.clone()))],
         };
         messages.iter().for_each(|message| self.0.send(message).expect(sql));
+    }
+
+    pub(crate) async fn run(&mut self, statement @ Statement { sql, rows }: &Statement) -> Outcome {
+        self.send(statement);
         let (mut success, mut failure) = (Success::default(), None);
         loop {
-            match self.0.receive().await.expect(sql) {
+            let message = self.0.receive().await.expect(sql);
+            if *rows == Rows::Transcript {
+                success.rows.extend(transcribe(&message));
+            }
+            match message {
+                Backend::RowDescription(_) | Backend::ErrorResponse(_)
+                    if *rows == Rows::Transcript => {}
                 Backend::RowDescription(description) => {
                     let fields = description.fields.iter();
                     success.columns = fields
@@ -124,5 +136,16 @@ impl Server {
             success.rows.sort();
         }
         failure.map_or(Ok(success), Err)
+    }
+}
+
+fn transcribe(message: &Backend) -> Option<String> {
+    let code = |fields: &[(u8, String)]| Report(fields.to_vec()).field(b'C').map(str::to_owned);
+    match message {
+        Backend::CommandComplete(done) => Some(done.tag.clone()),
+        Backend::ErrorResponse(error) => Some(format!("error {}", code(&error.fields)?)),
+        Backend::NoticeResponse(notice) => Some(format!("notice {}", code(&notice.fields)?)),
+        Backend::ReadyForQuery(ready) => Some(format!("{:?}", ready.status)),
+        _ => None,
     }
 }
