@@ -82,11 +82,13 @@ impl Binder<'_> {
                 self.quantified_array(operands, operator, *quantifier)
             }
             ExprKind::QuantifiedQuery(left, operator, quantifier, query) => {
-                self.quantified_query(left, operator, *quantifier, query)
+                self.shared(expr, |it| it.quantified_query(left, operator, *quantifier, query))
             }
-            ExprKind::Subquery(query) => self.scalar_subquery(query, position),
-            ExprKind::Exists(query) => self.exists(query),
-            ExprKind::ArrayQuery(query) => self.array_subquery(query),
+            ExprKind::Subquery(query) => {
+                self.shared(expr, |it| it.scalar_subquery(query, position))
+            }
+            ExprKind::Exists(query) => self.shared(expr, |it| it.exists(query)),
+            ExprKind::ArrayQuery(query) => self.shared(expr, |it| it.array_subquery(query)),
             ExprKind::Array(elements) => self.array(elements, None),
             ExprKind::Row(fields) => self.row(fields),
             ExprKind::Cast(operand, ty) => self.explicit_cast(operand, ty, position),

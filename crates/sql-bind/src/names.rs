@@ -11,6 +11,7 @@ use quorate_sql_types::{Oid, Result, SqlError, Type, Value};
 
 use crate::record::Field;
 use crate::stored::as_stored;
+use crate::subquery::KnownSubquery;
 use crate::window::BoundWindow;
 use crate::{Binder, Column, error, unsupported};
 
@@ -32,6 +33,8 @@ pub(crate) struct Level<'a> {
     /// In the RETURNING of MERGE, the name of the row's action.
     pub(crate) merge_action: Option<Var>,
     pub(crate) has_grouping_sets: bool,
+    /// A key of GROUP BY, ORDER BY or DISTINCT can repeat these.
+    pub(crate) subqueries: Vec<KnownSubquery>,
 }
 
 /// The part of a query that is being bound. It decides which expressions are allowed.
@@ -259,6 +262,7 @@ impl<'a> Binder<'a> {
             windows: Vec::new(),
             merge_action: None,
             has_grouping_sets: false,
+            subqueries: Vec::new(),
         });
     }
 

@@ -56,7 +56,7 @@ pub(crate) fn referenced_column(
         ExprKind::Null | ExprKind::Bool(_) | ExprKind::Number(_) | ExprKind::String(_) => {
             Err(error!(SYNTAX_ERROR, position, "non-integer constant in {clause}"))
         }
-        // Two subqueries differ once they are bound, even if they have the same text.
+        // Two volatile subqueries differ once they are bound, even if they have the same text.
         _ => Ok(written.iter().position(|item| *item == Some(key))),
     }
 }

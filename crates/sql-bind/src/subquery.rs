@@ -18,7 +18,48 @@ struct Compared<'a> {
     test: Expr,
 }
 
+/// A subquery as the text has it, with its place in the plan.
+pub(crate) struct KnownSubquery {
+    written: ast::Expr,
+    id: usize,
+}
+
 impl<'a> Binder<'a> {
+    /// Binds a subquery so that it equals an earlier one with the same text. GROUP BY, ORDER BY and
+    /// DISTINCT recognise their keys by that.
+    pub(crate) fn shared(
+        &mut self,
+        written: &ast::Expr,
+        bind: impl FnOnce(&mut Self) -> Result<Expr>,
+    ) -> Result<Expr> {
+        use Clause::{Filter, GroupBy, Having, Select, Window};
+        let (first, first_table) = (self.plan.subqueries.len(), self.plan.common_tables.len());
+        let mut bound = bind(self)?;
+        // In other clauses, names can mean something else. And two volatile subqueries have two values.
+        let tables = self.plan.common_tables[first_table..].iter().map(|it| &it.tree);
+        let trees = self.plan.subqueries[first..].iter().map(|it| &it.tree).chain(tables);
+        let clause = self.text.levels.last().map(|level| level.clause);
+        if !matches!(clause, Some(Select | GroupBy | Having | Window | Filter))
+            || trees.flatten().any(Tree::is_volatile)
+        {
+            return Ok(bound);
+        }
+        let id = self.plan.subqueries.len() - 1;
+        let known = &mut self.level().subqueries;
+        let Some(earlier) = known.iter().find(|it| it.written == *written).map(|it| it.id) else {
+            known.push(KnownSubquery { written: written.clone(), id });
+            return Ok(bound);
+        };
+        self.plan.subqueries[earlier].is_shared = true;
+        bound.replace(&mut |part| match part.op {
+            Op::Subquery(own) if own.id == id => {
+                Some(Expr { op: Op::Subquery(SubqueryRef { id: earlier, ..own }), ..part.clone() })
+            }
+            _ => None,
+        });
+        Ok(bound)
+    }
+
     pub(crate) fn scalar_subquery(&mut self, query: &ast::Query, position: u32) -> Result<Expr> {
         let mut rows = self.single_column(query)?;
         let column = rows.columns.remove(0);
