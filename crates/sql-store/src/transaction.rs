@@ -209,6 +209,13 @@ impl SqlTransaction {
         self.is_read_only = is_read_only || self.reads_past();
     }
 
+    /// Follows SET TRANSACTION, which the caller permits only before the first query.
+    pub fn set_isolation(&mut self, isolation: Isolation) {
+        if !self.reads_past() {
+            self.inner.set_isolation(isolation);
+        }
+    }
+
     /// Limits each later wait for a lock.
     pub fn set_lock_timeout_ms(&mut self, timeout_ms: Option<u64>) {
         self.inner.set_lock_timeout_ms(timeout_ms);

@@ -151,6 +151,11 @@ impl Transaction {
         self.isolation
     }
 
+    /// Changes the level of a transaction that has not read or written yet.
+    pub fn set_isolation(&mut self, isolation: Isolation) {
+        self.isolation = isolation;
+    }
+
     /// Lets ranges refuse the transaction once they have banned this epoch of its node. Call it
     /// before the first read or step.
     pub fn set_epoch(&mut self, epoch: Epoch) {

@@ -40,7 +40,7 @@ impl Session {
             );
         }
         let timing = if set.defers { Timing::Deferred } else { Timing::Immediate };
-        let mut named = None;
+        let (were_modes_fixed, mut named) = (self.environment.settings.are_modes_fixed, None);
         if !set.names.is_empty() {
             self.storage().confirm_catalog().await?;
             self.refresh();
@@ -55,6 +55,8 @@ impl Session {
             }
         }
         self.storage().set_timing(named.as_deref(), timing);
-        self.end_statement().await
+        self.end_statement().await?;
+        self.keep_modes_open(were_modes_fixed);
+        Ok(())
     }
 }

@@ -69,6 +69,12 @@ impl Session {
             Statement::Utility(utility) => {
                 Box::pin(self.run_utility(utility, invocation, client)).await
             }
+            Statement::Ddl(ddl @ Ddl::Lock(_)) => {
+                let were_modes_fixed = self.environment.settings.are_modes_fixed;
+                let outcome = Box::pin(self.run_ddl(ddl, invocation, client)).await;
+                self.keep_modes_open(were_modes_fixed);
+                outcome
+            }
             Statement::Ddl(ddl) => Box::pin(self.run_ddl(ddl, invocation, client)).await,
         }
     }

@@ -82,9 +82,18 @@ impl Session {
         let transaction = self.transaction.get_or_insert_with(begin);
         transaction.set_user(user);
         transaction.set_lock_timeout_ms(current.timeouts.lock);
+        if !environment.settings.are_modes_fixed {
+            transaction.set_isolation(modes.isolation);
+        }
         transaction.set_read_only(modes.is_read_only);
         self.environment.settings.are_modes_fixed = true;
         transaction
+    }
+
+    /// Follows a statement that has used the storage, but is no query. So SET TRANSACTION may still come.
+    pub(super) fn keep_modes_open(&mut self, were_modes_fixed: bool) {
+        let has_snapshot = self.transaction.as_ref().is_some_and(|it| it.snapshot().is_some());
+        self.environment.settings.are_modes_fixed = were_modes_fixed || has_snapshot;
     }
 
     /// What the executor needs for the running statement.
@@ -164,7 +173,10 @@ impl Session {
             }
             Control::Release(name) => {
                 let released = self.savepoints_through(name)?.pop().expect("it was found");
-                self.environment.settings.modes = released.mark.settings.modes;
+                let is_in_savepoint = !self.enter_transaction().savepoints.is_empty();
+                let settings = &mut self.environment.settings;
+                (settings.modes, settings.is_in_savepoint) =
+                    (released.mark.settings.modes, is_in_savepoint);
                 Ok("RELEASE")
             }
             Control::RollbackTo(name) => {
@@ -177,7 +189,11 @@ impl Session {
     }
 
     fn add_savepoint(&mut self, name: &str) -> Result<()> {
-        let (data, mark) = (self.storage().savepoint()?, self.mark());
+        let were_modes_fixed = self.environment.settings.are_modes_fixed;
+        let data = self.storage().savepoint()?;
+        self.keep_modes_open(were_modes_fixed);
+        self.environment.settings.is_in_savepoint = true;
+        let mark = self.mark();
         let share = self.environment.share.clone();
         let block = self.enter_transaction();
         let earlier = block.savepoints.last().map_or(&block.before, |saved| &saved.mark);
@@ -201,7 +217,10 @@ impl Session {
             self.notify(&Notice::warning(SqlState::NO_ACTIVE_SQL_TRANSACTION, message), client);
         }
         let commits = matches!(control, Control::Commit(_)) && self.status != Status::Failed;
-        let modes = self.environment.settings.modes;
+        // A rollback also undoes a READ ONLY that came after a savepoint.
+        let first = self.enter_transaction().savepoints.first();
+        let undone = first.filter(|_| !commits).map(|saved| saved.mark.settings.modes);
+        let modes = undone.unwrap_or(self.environment.settings.modes);
         // From here on, an error ends the whole transaction.
         self.status = Status::Idle;
         self.enter_transaction().savepoints.clear();
@@ -265,7 +284,11 @@ impl Session {
         let Some(block) = &self.block else { return };
         let mark = block.savepoints.last().map_or(&block.before, |saved| &saved.mark);
         self.portals.retain(|_, portal| portal.number <= mark.portals_opened);
+        let were_modes_fixed = self.environment.settings.are_modes_fixed;
         self.environment.settings = mark.settings.clone();
+        // The snapshot outlasts a rollback to a savepoint.
+        self.environment.settings.are_modes_fixed |=
+            were_modes_fixed && !block.savepoints.is_empty();
         self.environment.channels.truncate(mark.channel_commands, &self.environment.share);
         match (block.savepoints.last(), &mut self.transaction) {
             (Some(saved), Some(transaction)) => transaction.rollback_to(&saved.data),

@@ -24,15 +24,17 @@ pub(crate) struct Settings {
     lasting: Arc<Values>,
     pub(crate) current: Arc<Values>,
     pub(crate) modes: Modes,
-    /// A query or a savepoint has fixed the isolation level.
+    /// A query has fixed the isolation level.
     pub(crate) are_modes_fixed: bool,
+    /// The level cannot change then either, because a rollback could not restore it.
+    pub(crate) is_in_savepoint: bool,
 }
 
 impl Settings {
     pub(crate) fn new(initial: Values) -> Self {
         let (modes, initial) = (initial.default_modes, Arc::new(initial));
         let (lasting, current) = (Arc::clone(&initial), Arc::clone(&initial));
-        Self { initial, lasting, current, modes, are_modes_fixed: false }
+        Self { initial, lasting, current, modes, are_modes_fixed: false, is_in_savepoint: false }
     }
 
     pub(crate) fn get(&self, name: &str) -> Result<&str> {
@@ -89,7 +91,9 @@ impl Settings {
         let mut modes = self.modes;
         modes.set(definition.name, &definition.normalize(text)?);
         let only_restricts = modes.is_read_only && !self.modes.is_read_only;
-        if self.are_modes_fixed && modes != self.modes && !only_restricts {
+        // PostgreSQL refuses this one even if its value stays.
+        let is_change = modes != self.modes || definition.name == "transaction_deferrable";
+        if (self.are_modes_fixed || self.is_in_savepoint) && is_change && !only_restricts {
             let message = format!("{} must be set before any query or savepoint", definition.name);
             return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
         }
@@ -107,6 +111,7 @@ impl Settings {
     pub(crate) fn end_transaction(&mut self) {
         self.current = Arc::clone(&self.lasting);
         (self.modes, self.are_modes_fixed) = (self.current.default_modes, false);
+        self.is_in_savepoint = false;
     }
 }
 
