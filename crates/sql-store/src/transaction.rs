@@ -184,11 +184,6 @@ impl SqlTransaction {
         Ok(self.catalog().version() != before)
     }
 
-    /// Its isolation level.
-    pub fn isolation(&self) -> Isolation {
-        self.inner.isolation()
-    }
-
     /// The role whose rights count.
     pub fn user(&self) -> Oid {
         self.user

@@ -231,6 +231,9 @@ impl FeedRows {
             Some(Event::Begin { at, catalog }) => self.guard.begin(*at, catalog),
             Some(Event::Progress(at)) => self.guard.check_progress(*at, &self.tables)?,
             Some(Event::UseCatalog(_) | Event::Drop(_) | Event::Commit(_)) | None => {}
+            Some(Event::Message(_) | Event::TruncateTogether(_)) => {
+                unreachable!("only slots ask for each change")
+            }
         }
         Ok(())
     }

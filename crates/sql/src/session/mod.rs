@@ -67,7 +67,7 @@ pub struct Session {
     /// Present once a statement has needed it.
     transaction: Option<SqlTransaction>,
     /// Has the table locks of Parse and Bind until a statement begins. It then becomes the transaction,
-    /// unless the isolation level or the read mode has changed.
+    /// unless the session has turned to the past.
     lock_holder: Option<SqlTransaction>,
     statements: PreparedStatements,
     portals: BTreeMap<String, Portal>,

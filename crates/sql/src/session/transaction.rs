@@ -75,10 +75,7 @@ impl Session {
     pub(super) fn storage(&mut self) -> &mut SqlTransaction {
         let (environment, user) = (&self.environment, self.environment.user());
         let Settings { modes, current, .. } = &environment.settings;
-        let begin = || {
-            let holder = self.lock_holder.take().filter(|it| it.isolation() == modes.isolation);
-            holder.unwrap_or_else(|| environment.begin_transaction())
-        };
+        let begin = || self.lock_holder.take().unwrap_or_else(|| environment.begin_transaction());
         let transaction = self.transaction.get_or_insert_with(begin);
         transaction.set_user(user);
         transaction.set_lock_timeout_ms(current.timeouts.lock);
