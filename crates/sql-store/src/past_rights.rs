@@ -88,17 +88,21 @@ impl PastRights {
         let (store, after) = (&self.store, self.since.max(self.until));
         let present = store.confirmed_catalog().await?;
         let until = store.node().timestamp().await.map_err(|it| store.explain_past(it.into()))?;
-        let mut pages =
-            store.node().transactions().changes(vec![keys::all_objects()], after, until);
+        let spans = vec![keys::all_objects(), keys::all_last_rights()];
+        let mut pages = store.node().transactions().changes(spans, after, until);
         let (mut changes, mut memory) = (Vec::new(), Reservation::default());
         while let Some(page) = pages.next_page().await.map_err(|it| store.explain_past(it))? {
-            for change in page.iter().filter(|it| is_definition(&it.key)) {
+            let counts = |change: &&KeyChange| {
+                is_definition(&change.key) || (is_last_rights(&change.key) && change.new.is_some())
+            };
+            for change in page.iter().filter(counts) {
                 let change = Change::decode(change)?;
                 memory.grow(change.bytes, &self.share)?;
                 changes.push(change);
             }
         }
-        changes.sort_by_key(|change| change.at);
+        // The last rights of an object follow its removal, which the replay ignores.
+        changes.sort_by_key(|change| (change.at, change.new.is_some()));
         self.memory.record(self.memory.bytes() + memory.bytes(), &self.share);
         self.changes.extend(changes);
         (self.present, self.until) = (present, until);
@@ -220,14 +224,16 @@ impl PastRights {
 }
 
 impl Change {
-    fn decode(KeyChange { key, at, old, new }: &KeyChange) -> Result<Self> {
+    fn decode(KeyChange { at, old, new, .. }: &KeyChange) -> Result<Self> {
         let decode = |value: Option<&[u8]>| value.map(|it| decode_object(it, None)).transpose();
         let stored_bytes: usize = old.iter().chain(new).map(|value| value.len()).sum();
+        let (old, new) = (decode(old.as_deref())?, decode(new.as_deref())?);
+        let id = old.as_ref().or(new.as_ref()).map(Object::id);
         Ok(Self {
             at: *at,
-            id: keys::object_id(key).ok_or_else(|| SqlError::corrupt("key of a descriptor"))?,
-            old: decode(old.as_deref())?,
-            new: decode(new.as_deref())?,
+            id: id.ok_or_else(|| SqlError::corrupt("change of a descriptor"))?,
+            old,
+            new,
             bytes: size_of::<Self>() + BYTES_PER_STORED_BYTE * stored_bytes,
         })
     }
@@ -267,6 +273,10 @@ impl Way {
                 .contains(Privileges::USAGE),
         })
     }
+}
+
+fn is_last_rights(key: &[u8]) -> bool {
+    keys::all_last_rights().contains(key)
 }
 
 fn parent_of(object: &Object) -> Option<Oid> {

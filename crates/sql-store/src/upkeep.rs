@@ -126,8 +126,8 @@ impl Shared {
         }
     }
 
-    /// Deletes notifications and change logs. Listeners and slots read versions, so they still find a
-    /// deleted row until collection removes it.
+    /// Deletes notifications, change logs and last rights. Their readers read versions, so they still
+    /// find a deleted row until collection removes it.
     async fn delete_transient_rows(&self) -> Attempt {
         let catalog = self.catalog();
         let tables = catalog.all_relations().filter_map(|relation| match relation {
@@ -135,7 +135,7 @@ impl Shared {
             _ => None,
         });
         let mut spans = Vec::from_iter(tables.chain([MESSAGES]).map(keys::change_log));
-        spans.push(keys::all_notifications());
+        spans.extend([keys::all_notifications(), keys::all_last_rights()]);
         spans.sort();
         let mut reader = self.side_transaction();
         let mut cursor = reader.open(spans, ScanOptions::default(), Snapshot::Statement)?;

@@ -10,6 +10,7 @@
 //! 0x07 epoch number            notifications of one transaction
 //! 0x08 name                    a replication slot
 //! 0x09                         the ledger of backups and restores
+//! 0x0a object ID               the owner or the grants with which an object was dropped
 //! 0x10 storage                 the counter of a sequence
 //! 0x10 storage columns         a row, or an entry of a unique index
 //! 0x10 storage columns row     any other entry, which ends with the columns of its row's key
@@ -44,6 +45,7 @@ const ADVISORY: u8 = 0x06;
 const NOTIFICATIONS: u8 = 0x07;
 const SLOT: u8 = 0x08;
 const LEDGER: u8 = 0x09;
+const LAST_RIGHTS: u8 = 0x0a;
 const DATA: u8 = quorate_range_txn::FIRST_DATA_BYTE;
 const AFTER_COLUMNS: u8 = 0xff;
 /// Follows `AFTER_COLUMNS`. No row ID begins with it.
@@ -72,6 +74,14 @@ pub(crate) fn object_id(key: &[u8]) -> Option<ObjectId> {
 
 pub(crate) fn all_objects() -> Span {
     Span::new(vec![OBJECT], vec![OBJECT + 1])
+}
+
+pub(crate) fn last_rights(id: ObjectId) -> Bytes {
+    tagged(LAST_RIGHTS, &id)
+}
+
+pub(crate) fn all_last_rights() -> Span {
+    Span::new(vec![LAST_RIGHTS], vec![LAST_RIGHTS + 1])
 }
 
 pub(crate) fn claim(claim: &Claim<'_>) -> Bytes {

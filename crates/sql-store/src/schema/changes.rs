@@ -1,5 +1,6 @@
 //! What DDL does to a transaction, and how its changes commit.
 
+use quorate_range_placement::FormatLevel;
 use quorate_range_txn::{Conflict, LockMode, Purpose};
 use quorate_sql_schema::{Object, ObjectId, StorageId, TableLock, Wait};
 use quorate_sql_types::{Oid, Result};
@@ -8,7 +9,7 @@ use serde::Serialize;
 use super::Head;
 use crate::SqlTransaction;
 use crate::errors::Attempt;
-use crate::format::{keys, record};
+use crate::format::{descriptor, keys, record};
 use crate::locks::CATALOG;
 use crate::placement::check_rule_count;
 
@@ -107,6 +108,7 @@ impl SqlTransaction {
         let abandoned = self.draft.abandoned(&changes);
         self.new_counters.retain(|storage, _| !abandoned.contains(storage));
         self.write_new_counters().await?;
+        self.write_last_rights().await?;
         for storage in abandoned {
             changes.insert(ObjectId::Statistics(storage), None);
             self.inner
@@ -121,6 +123,20 @@ impl SqlTransaction {
         }
         head.add_version(&mut self.inner, &changes, self.shared.node.format_level()).await?;
         head.write(&mut self.inner).await
+    }
+
+    /// The rights at a drop decide who may read the object's past. If the same transaction has changed
+    /// them, no version of the catalog shows them.
+    async fn write_last_rights(&mut self) -> Attempt {
+        let level = self.format_level();
+        if level < FormatLevel::TWO {
+            return Ok(());
+        }
+        for object in self.draft.last_rights() {
+            let value = descriptor::encode(object, level);
+            self.inner.write_covered(keys::last_rights(object.id()), value).await?;
+        }
+        Ok(())
     }
 
     /// Other members free the locks of an expelled member, so its transaction must not commit.

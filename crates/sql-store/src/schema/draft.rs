@@ -59,8 +59,9 @@ impl Draft {
             }
         }
         match self.log.iter_mut().skip(self.sealed).rfind(|(other, _)| *other == id) {
-            Some((_, earlier)) => *earlier = object,
-            None => self.log.push((id, object)),
+            // `last_rights` needs the state before a removal.
+            Some((_, earlier)) if object.is_some() => *earlier = object,
+            _ => self.log.push((id, object)),
         }
     }
 
@@ -99,6 +100,25 @@ impl Draft {
             }
         }
         catalog.set_version(CatalogVersion { private: shared.new_number(), ..catalog.version() });
+    }
+
+    /// The last states of committed objects that have got another owner or other grants, and were then
+    /// removed.
+    pub(crate) fn last_rights(&self) -> Vec<&Object> {
+        let mut last = BTreeMap::new();
+        last.extend(self.log.iter().filter_map(|(id, object)| Some((*id, object.as_ref()?))));
+        last.retain(|id, object| {
+            let (ObjectId::Oid(oid) | ObjectId::Properties(oid)) = *id else { return false };
+            let Some(committed) = self.committed.owned(oid) else { return false };
+            let has_other_rights = match object {
+                Object::Table(table) => table.owner != committed.owner,
+                Object::View(view) => view.owner != committed.owner,
+                Object::Schema(schema) => schema.owner != committed.owner,
+                other => matches!(other, Object::Properties(_)),
+            };
+            has_other_rights && self.catalog.owned(oid).is_none()
+        });
+        last.into_values().collect()
     }
 
     /// The storages that no object uses after these changes.
