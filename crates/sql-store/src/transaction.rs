@@ -103,6 +103,7 @@ pub(crate) struct StatementState {
     /// ON CONFLICT needs each key checked at once.
     pub(crate) handles_conflicts: bool,
     pub(crate) has_unchecked_keys: bool,
+    pub(crate) has_verified_locks: bool,
     pub(crate) inserted_rows: usize,
     /// All changes of published tables so far are its deletions from this one.
     pub(crate) deletes_first_from: Option<Oid>,
@@ -292,7 +293,6 @@ impl SqlTransaction {
 
     fn open_statement(&mut self, state: StatementState) -> Result<()> {
         self.statement = state;
-        self.verified.tables.clear();
         self.inner.set_answers(match state.extent {
             Extent::Part => Answers::BeforeCommit,
             Extent::WholeTransaction => Answers::AfterCommit,
@@ -394,7 +394,6 @@ impl SqlTransaction {
     pub fn resume_statement(&mut self, statement: Suspended) {
         self.inner.resume_statement(statement.inner);
         self.statement = statement.state;
-        self.verified.tables.clear();
         self.end_contest();
         self.contest.is_resumed = true;
     }

@@ -7,8 +7,7 @@
 //! A rollback to a savepoint frees *table* locks, but SERIALIZABLE still validates the reads. DDL can
 //! then replace a storage, and later writes would pass by the validated keys.
 
-use quorate_range_placement::Span;
-use quorate_range_txn::Isolation;
+use quorate_range_txn::{self as txn, Isolation};
 use quorate_sql_schema::{Index, StorageId, Table, TableLock, Wait};
 use quorate_sql_types::{Oid, SqlError, SqlState};
 
@@ -21,8 +20,6 @@ const CLASSES_ABOUT_DATA: [&str; 8] = ["21", "22", "23", "27", "44", "54", "P0",
 
 #[derive(Default)]
 pub(crate) struct Verified {
-    /// The tables whose row locks the open statement has verified. Its snapshot cannot get newer.
-    pub(crate) tables: Vec<Oid>,
     /// The transaction's round trips when it last verified all row locks.
     all_at: Option<u64>,
     /// What SERIALIZABLE has read under table locks that it has since freed.
@@ -49,29 +46,40 @@ impl SqlTransaction {
         if !is_about_data || self.verified.all_at == Some(self.inner.round_trips()) {
             return error;
         }
-        if let Err(failure) = self.inner.verify_locks(&[Span::all()]).await {
+        if let Err(failure) = self.inner.verify_locks().await {
             return self.explain(failure);
         }
         self.verified.all_at = Some(self.inner.round_trips());
         error
     }
 
-    /// Follows a read that could show both own writes and later commits of others.
-    pub(crate) async fn verify_read(&mut self, table: &Table) -> Attempt {
+    /// Follows a read that could show commits of others beside the own locks and writes. Once for each
+    /// statement suffices, because its snapshot cannot get newer.
+    pub(crate) async fn verify_read(&mut self) -> Attempt {
+        let statement = self.statement;
         // Higher levels read a snapshot from before their locks. Constraints answer only with errors.
         let sees_later_commits =
-            self.inner.isolation() == Isolation::ReadCommitted || self.statement.is_ddl;
-        let answers_first = self.statement.extent == Extent::Part && !self.statement.is_enforcing;
-        if !sees_later_commits || !answers_first || self.verified.tables.contains(&table.oid) {
-            return Ok(());
+            self.inner.isolation() == Isolation::ReadCommitted || statement.is_ddl;
+        let answers_first = statement.extent == Extent::Part && !statement.is_enforcing;
+        if sees_later_commits && answers_first && !statement.has_verified_locks {
+            if self.inner.has_steps() {
+                Box::pin(self.inner.verify_locks()).await?;
+            }
+            self.statement.has_verified_locks = true;
         }
-        if self.inner.has_steps() {
-            let mut spans = Vec::from_iter(storages(table, |_| true).map(keys::all_of));
-            spans.sort();
-            Box::pin(self.inner.verify_locks(&spans)).await?;
-        }
-        self.verified.tables.push(table.oid);
         Ok(())
+    }
+
+    /// Whether the transaction has locked or written a row of this table.
+    pub(crate) fn has_touched(&self, table: &Table) -> bool {
+        self.inner.has_steps_in(&keys::all_of(table.storage))
+    }
+
+    /// Follows the access to one row by its key, in a table that the transaction had touched before.
+    /// In any other table, a committed row cannot contradict an own one.
+    pub(crate) async fn verify_row(&mut self, row: &txn::Row) -> Attempt {
+        let is_own = row.version.is_none();
+        if is_own || self.inner.precedes_locks(row) { Ok(()) } else { self.verify_read().await }
     }
 
     /// Comes before a rollback frees all but the first table locks.

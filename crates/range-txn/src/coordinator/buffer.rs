@@ -82,12 +82,13 @@ impl Buffer {
         self.steps.get(key).into_iter().flatten().filter_map(as_granted)
     }
 
-    /// One for each key of a span that has a granted lock.
-    pub(super) fn strongest_grants(
-        &self,
-        span: &Span,
-    ) -> impl Iterator<Item = (&Bytes, GrantedStep)> {
-        self.steps.range::<Bytes, _>(&span.start..&span.end).filter_map(|(key, steps)| {
+    pub(super) fn has_any(&self, span: &Span) -> bool {
+        self.steps.range::<Bytes, _>(&span.start..&span.end).next().is_some()
+    }
+
+    /// One for each key that has a granted lock.
+    pub(super) fn strongest_grants(&self) -> impl Iterator<Item = (&Bytes, GrantedStep)> {
+        self.steps.iter().filter_map(|(key, steps)| {
             Some((key, steps.iter().filter_map(as_granted).max_by_key(|granted| granted.mode)?))
         })
     }

@@ -9,7 +9,7 @@
 //!   the own ones. So the caller [verifies](Transaction::verify_locks) the locks after such a read.
 
 use bytes::Bytes;
-use quorate_range_mvcc::{LockMode, Seen};
+use quorate_range_mvcc::{LockMode, Row, Seen};
 use quorate_range_placement::Span;
 
 use super::Transaction;
@@ -76,16 +76,26 @@ impl Transaction {
             && self.void.intervals().len() < self.node.config.void_intervals_max / 2
     }
 
-    /// Fails if another transaction has taken one of the locks in these disjoint, ascending spans.
-    /// Otherwise no earlier read has seen a commit that those locks should have prevented.
-    pub async fn verify_locks(&mut self, spans: &[Span]) -> Result<(), Error> {
-        let strongest = spans.iter().flat_map(|span| self.buffer.strongest_grants(span));
-        let locks = Vec::from_iter(strongest.map(|(key, granted)| {
+    /// Whether it may have locked or written a key in this span.
+    pub fn has_steps_in(&self, span: &Span) -> bool {
+        self.buffer.has_any(span) || self.spilled.overlaps(span)
+    }
+
+    /// Whether the row was committed before the first lock, so that no lost lock can have let it in.
+    pub fn precedes_locks(&self, row: &Row) -> bool {
+        row.version.zip(self.start).is_some_and(|(version, start)| version <= start)
+    }
+
+    /// Fails if another transaction has taken one of the locks. Otherwise no earlier read has seen a
+    /// commit that they should have prevented.
+    pub async fn verify_locks(&mut self) -> Result<(), Error> {
+        let locks = Vec::from_iter(self.buffer.strongest_grants().map(|(key, granted)| {
             let ticket = Ticket { id: self.id, sequence: granted.sequence, mode: granted.mode };
             Held { want: Want { key: key.clone(), ticket }, seen: granted.seen }
         }));
         if self.verification.intents_confirmed_at != Some(self.round_trips) {
-            self.confirm_intents(self.own_intents(spans, self.next_sequence).as_ref()).await?;
+            self.confirm_intents(self.own_intents(&[Span::all()], self.next_sequence).as_ref())
+                .await?;
         }
         if locks.is_empty() {
             return Ok(());

@@ -1,6 +1,5 @@
 //! What a transaction learns about its locks before the commit.
 
-use quorate_range_placement::Span;
 use quorate_range_txn::LockMode::{KeyShare, NoKeyUpdate, Share, Update};
 use quorate_range_txn::{Answers, Purpose, Wait};
 
@@ -43,7 +42,7 @@ fn a_verification_exposes_the_grant_of_a_deposed_leader() {
         let mut transaction = cluster.begin(1);
         assert_eq!(text(transaction.lock_for_write("a", Update).await), "a=old");
         assert!(transaction.has_unconfirmed_rows());
-        assert_eq!(code(transaction.verify_locks(&[Span::all()]).await), "40001");
+        assert_eq!(code(transaction.verify_locks().await), "40001");
     });
 }
 
@@ -74,8 +73,7 @@ fn a_lost_lock_fails_a_verification_only_if_another_transaction_has_taken_it() {
             } else {
                 rival.commit().await.map(|_| None).unwrap()
             };
-            assert_eq!(code(transaction.verify_locks(&[Span::of_key(b"x")]).await), "ok");
-            assert_eq!(code(transaction.verify_locks(&[Span::all()]).await), expected);
+            assert_eq!(code(transaction.verify_locks().await), expected);
             if expected == "ok" {
                 let regained = cluster.begin(3).lock("a", Update, Wait::NoWait).await;
                 assert_eq!(code(regained), "55P03");
@@ -105,7 +103,7 @@ fn flushes_keep_the_verifications_of_a_long_transaction_linear() {
         let (mut transaction, mut flushes) = (cluster.begin(1), 0);
         for number in 0..200 {
             transaction.put(format!("a{number}"), "new").await.unwrap();
-            transaction.verify_locks(&[Span::all()]).await.unwrap();
+            transaction.verify_locks().await.unwrap();
             if transaction.should_flush() {
                 transaction.flush().await.unwrap();
                 flushes += 1;

@@ -80,6 +80,14 @@ fn statements_take_no_needless_exchange() {
             // A snapshot, a scan, a check of the earlier lock, and all locks.
             ('b', "UPDATE accounts SET bid = 3", 4),
             ('b', "INSERT INTO tellers VALUES (2, 0) ON CONFLICT DO NOTHING", 1),
+            // A cursor checks the locks once.
+            (
+                'b',
+                "DECLARE c CURSOR FOR SELECT (SELECT bid FROM branches WHERE bid = n) FROM generate_series(1, 9) n",
+                1,
+            ),
+            ('b', "FETCH c", 2),
+            ('b', "FETCH c", 1),
         ];
         for (session, statement, exchanges) in expected {
             assert_eq!(scene.exchanges(session, statement), exchanges, "{session}: {statement}");

@@ -133,13 +133,7 @@ impl SqlTransaction {
         let was_held = self.inner.holds(&key, terms.mode);
         let stored = match self.locked_rows.take(&key) {
             Some(known) if was_held => Some(known),
-            _ if terms.wait == Wait::Block => self.await_row(key.clone(), terms).await?,
-            _ if self.inner.get_latest(key.clone()).await?.is_none() => None,
-            _ => {
-                let mut grants =
-                    Box::pin(self.lock_keys(table, std::slice::from_ref(&key), terms)).await?;
-                grants.swap_remove(0).and_then(|granted| granted.row)
-            }
+            _ => self.lock_if_present(table, &key, terms).await?,
         };
         let Some(stored) = stored else {
             if !was_held && self.inner.holds(&key, terms.mode) {
@@ -149,6 +143,30 @@ impl SqlTransaction {
         };
         self.locked_rows.remember(&stored, locking);
         Ok(Some(with_handle(&Projection::whole(table), &stored)?))
+    }
+
+    async fn lock_if_present(
+        &mut self,
+        table: &Table,
+        key: &Bytes,
+        terms: Terms,
+    ) -> Attempt<Option<txn::Row>> {
+        let (had_touched, had_row) = (self.has_touched(table), self.inner.holds_row(key));
+        let stored = if terms.wait == Wait::Block {
+            self.await_row(key.clone(), terms).await?
+        } else if self.inner.get_latest(key.clone()).await?.is_none() {
+            None
+        } else {
+            let mut grants =
+                Box::pin(self.lock_keys(table, std::slice::from_ref(key), terms)).await?;
+            grants.swap_remove(0).and_then(|granted| granted.row)
+        };
+        match &stored {
+            Some(row) if had_touched => self.verify_row(row).await?,
+            None if had_row => self.verify_read().await?,
+            _ => {}
+        }
+        Ok(stored)
     }
 
     /// A row that replaces the awaited one is no match. After a short wait, we do not know which row
@@ -347,6 +365,7 @@ impl SqlTransaction {
         }
         let wanted = ascending(candidates.iter().map(|(_, key)| key.clone()));
         self.end_contest();
+        let had_touched = self.has_touched(table);
         for _ in 0..ATTEMPTS_MAX {
             let grants =
                 self.inner.lock_all(&wanted, LockMode::NoKeyUpdate, Purpose::Insert).await?;
@@ -366,13 +385,10 @@ impl SqlTransaction {
             let new = wanted.iter().zip(&grants).filter(|(_, it)| it.is_new).map(|(key, _)| key);
             self.inner
                 .unlock(new.filter(|key| !keeps_row || **key != stored.key).cloned().collect());
-            let Some(mode) = mode else {
-                // The entry may be another transaction's, for a row that this one has deleted.
-                if !indexer.index.is_primary() {
-                    self.verify_read(table).await?;
-                }
-                return Ok(Conflict::Found);
-            };
+            if had_touched {
+                self.verify_row(stored).await?;
+            }
+            let Some(mode) = mode else { return Ok(Conflict::Found) };
             if granted.is_from_statement {
                 return Ok(Conflict::ChangedByStatement);
             }

@@ -5,9 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_range_placement::Span;
-use quorate_range_txn::{
-    self as txn, Batch, KEY_BYTES_MAX, LockMode, PageLimit, ScanOptions, Snapshot,
-};
+use quorate_range_txn::{self as txn, Batch, KEY_BYTES_MAX, PageLimit, ScanOptions, Snapshot};
 use quorate_sql_resources::{BATCH_BYTES_MAX, Need, Reservation, Share, row_size};
 use quorate_sql_schema::{
     Cursor, Direction, Index, IndexMethod, Object, Reads, Row, Scan, Statistics, Table,
@@ -152,11 +150,12 @@ impl SqlTransaction {
             Some(_) => self.inner.get(key.clone()).await?,
             None => self.inner.get_latest(key.clone()).await?,
         };
-        // An own write that is the statement's only read cannot contradict anything.
-        let is_own_alone = self.inner.current_snapshot().is_none()
-            && stored.as_ref().is_some_and(|row| row.version.is_none());
-        if !is_own_alone && self.inner.may_hold(&key, LockMode::KeyShare) {
-            self.verify_read(table).await?;
+        match &stored {
+            // The statement may read more.
+            _ if self.inner.current_snapshot().is_some() => self.verify_read().await?,
+            Some(row) if self.has_touched(table) => self.verify_row(row).await?,
+            None if self.inner.holds_row(&key) => self.verify_read().await?,
+            _ => {}
         }
         let Some(stored) = stored else { return Ok(None) };
         let mut row = Row::new();
@@ -234,7 +233,7 @@ impl SqlTransaction {
             scan.rows_left -= rows.len();
             if !rows.is_empty() {
                 scan.memory.resize(rows.iter().map(|row| row_size(row)).sum(), &self.share)?;
-                self.verify_read(&scan.table).await?;
+                self.verify_read().await?;
                 self.contest.note_page(&scan.table, &rows);
                 return Ok(Some(rows));
             }
@@ -242,7 +241,7 @@ impl SqlTransaction {
         scan.memory = Reservation::default();
         // A scan without keys has not fixed the statement's snapshot, so a later one must verify.
         if scan.cursor.has_read() || self.inner.current_snapshot().is_some() {
-            self.verify_read(&scan.table).await?;
+            self.verify_read().await?;
         }
         Ok(None)
     }
