@@ -17,6 +17,9 @@ pub const VALUE_BYTES_MAX: usize = 2 << 20;
 /// Keys that begin with a lower byte take new values even on a full disk. They hold the catalog,
 /// without which a node could neither start nor drop a table.
 pub const FIRST_DATA_BYTE: u8 = 0x10;
+/// So do keys that have these bytes after their first five. They hold the small notes that must
+/// accompany some deletions.
+pub const NOTE_MARK: [u8; 2] = [0xff, 0xfe];
 
 /// A request that every replica checks and applies in log order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,6 +94,7 @@ impl Command {
         self.claims()
             .iter()
             .filter(|claim| claim.key.first() >= Some(&FIRST_DATA_BYTE))
+            .filter(|claim| claim.key.get(5..7) != Some(&NOTE_MARK))
             .flat_map(|claim| &claim.steps)
             .any(|step| step.change.value().is_some())
     }

@@ -31,7 +31,7 @@ pub use extension::{Edges, Effort, Extension, Reducer};
 pub use leader::{LockTable, MovedLock, Ticket};
 pub use message::{Request, Response};
 pub use quorate_range_mvcc::{
-    Direction, Epoch, FIRST_DATA_BYTE, Filter, KEY_BYTES_MAX, KeyChange, LockMode, Pass, Row,
-    RowRef, TransactionId, VALUE_BYTES_MAX,
+    Direction, Epoch, FIRST_DATA_BYTE, Filter, KEY_BYTES_MAX, KeyChange, LockMode, NOTE_MARK, Pass,
+    Row, RowRef, TransactionId, VALUE_BYTES_MAX,
 };
 pub use transactions::{Stats, Transactions};

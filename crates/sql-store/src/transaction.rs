@@ -105,8 +105,6 @@ pub(crate) struct StatementState {
     pub(crate) has_unchecked_keys: bool,
     pub(crate) has_verified_locks: bool,
     pub(crate) inserted_rows: usize,
-    /// All changes of published tables so far are its deletions from this one.
-    pub(crate) deletes_first_from: Option<Oid>,
 }
 
 /// A statement that pauses while its transaction runs others.
@@ -440,7 +438,7 @@ impl SqlTransaction {
         if self.has_unlocked_reads() && (changes_catalog || self.inner.has_steps()) {
             Box::pin(self.verify_unlocked_reads()).await.map_err(|fault| self.explain(fault))?;
         }
-        if self.change_log.has_late_truncation() {
+        if self.change_log.has_truncations() {
             Box::pin(self.write_truncations()).await.map_err(|fault| self.explain(fault))?;
         }
         if changes_catalog || self.locks.has_strong() {

@@ -173,9 +173,9 @@ fn only_published_tables_log_their_changes_and_only_for_a_while() {
             ("INSERT INTO other VALUES (1); DELETE FROM other", 0),
             ("INSERT INTO t SELECT generate_series(1, 9); INSERT INTO t VALUES (0)", 10),
             ("UPDATE t SET a = a WHERE a = 1", 10),
-            ("DELETE FROM t WHERE a > 4", 5),
-            ("UPDATE t SET a = a", 6),
-            ("INSERT INTO t VALUES (9); DELETE FROM t WHERE a = 9", 7),
+            ("DELETE FROM t WHERE a > 4", 6),
+            ("UPDATE t SET a = a", 7),
+            ("INSERT INTO t VALUES (9); DELETE FROM t WHERE a = 9", 8),
         ] {
             scene.query('b', statements);
             assert_eq!(scene.rows_from(&start), keys, "{statements}");

@@ -1,7 +1,7 @@
 //! The stored entries of a change log.
 //!
 //! ```text
-//! 0x10 storage 0xff 0xfe   epoch   ordinal   kind
+//! 0x10 storage 0xff   0xfd or 0xfe   epoch   ordinal   kind
 //! ```
 //!
 //! Epoch and ordinal have eight bytes each, big-endian, and make the key unique. The kind is one byte.
@@ -89,13 +89,12 @@ impl LogEntry {
     }
 
     pub(super) fn key(&self, storage: StorageId, epoch: Epoch) -> Bytes {
-        let (ordinal, kind) = match self {
-            Self::Changes(changes) => (changes[0].ordinal, CHANGES),
-            Self::Overwrite { ordinal, .. } => (*ordinal, OVERWRITE),
-            Self::Truncation { ordinal, .. } => (*ordinal, TRUNCATION),
-            Self::Message { ordinal, .. } => (*ordinal, MESSAGE),
+        let (mut key, ordinal, kind) = match self {
+            Self::Changes(changes) => (keys::logged_order(storage), changes[0].ordinal, CHANGES),
+            Self::Overwrite { ordinal, .. } => (keys::logged_data(storage), *ordinal, OVERWRITE),
+            Self::Truncation { ordinal, .. } => (keys::logged_order(storage), *ordinal, TRUNCATION),
+            Self::Message { ordinal, .. } => (keys::logged_data(storage), *ordinal, MESSAGE),
         };
-        let mut key = keys::change_log(storage).start.to_vec();
         key.put_u64(epoch.0);
         key.put_u64(ordinal);
         key.put_u8(kind);
@@ -131,14 +130,14 @@ mod tests {
         let message = Message { database: 5, is_transactional: true, prefix: "p".into(), content };
         let changes = vec![LoggedChange { ordinal: 7, row: [2, 3] }];
         let version = Bytes::from_static(&[1, 4, 3]);
-        for (entry, kind, value) in [
-            (LogEntry::Changes(changes), "00", "0101070203"),
-            (LogEntry::Overwrite { ordinal: 7, version }, "01", "010403"),
-            (LogEntry::Truncation { ordinal: 7, former: StorageId(9) }, "02", "0109"),
-            (LogEntry::Message { ordinal: 7, message }, "03", "01050101700163"),
+        for (entry, part, kind, value) in [
+            (LogEntry::Changes(changes), "fe", "00", "0101070203"),
+            (LogEntry::Overwrite { ordinal: 7, version }, "fd", "01", "010403"),
+            (LogEntry::Truncation { ordinal: 7, former: StorageId(9) }, "fe", "02", "0109"),
+            (LogEntry::Message { ordinal: 7, message }, "fd", "03", "01050101700163"),
         ] {
             let (key, stored) = (entry.key(StorageId(16), Epoch(2)), entry.clone().into_value());
-            assert_eq!(hex(&key), format!("1000000010fffe{:016x}{:016x}{kind}", 2, 7));
+            assert_eq!(hex(&key), format!("1000000010ff{part}{:016x}{:016x}{kind}", 2, 7));
             assert_eq!(hex(&stored), value);
             assert!(keys::all_of(StorageId(16)).contains(&key));
             assert_eq!(keys::moved(&key, StorageId(17)), None, "a restore leaves it out");

@@ -9,7 +9,7 @@
 //! | an insert | nothing: the number in the row's ID is its ordinal |
 //! | an update or deletion of a committed version | its ordinal |
 //! | an update or deletion of the transaction's own version | its ordinal, and that version |
-//! | a truncation after other changes | its ordinal, and the storage that it has replaced |
+//! | a truncation | its ordinal, and the storage that it has replaced |
 //!
 //! The new values of a change are then the old ones of the row's next change, or else the committed
 //! ones. For example, `INSERT (1); DELETE` commits no row, and logs one entry with the version `(1)`.

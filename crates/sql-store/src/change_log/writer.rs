@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quorate_range_placement::{FormatLevel, Timestamp};
 use quorate_range_txn::{Epoch, Transaction, VALUE_BYTES_MAX};
-use quorate_sql_schema::{Message, Object, Operation, Row, StorageId, Table};
+use quorate_sql_schema::{Message, Object, Row, StorageId, Table};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use super::{LogEntry, LoggedChange, MESSAGES};
@@ -22,19 +22,11 @@ const MESSAGE_BYTES_MAX: usize = VALUE_BYTES_MAX - 1024;
 /// leaves it as it is, which can only cause a needless entry.
 #[derive(Default)]
 pub(crate) struct ChangeLog {
-    progress: Progress,
+    has_changes: bool,
     /// Changes without an entry count as the first ones. So once a table has an entry, all its later
     /// changes need one, even if it leaves its publication for a while.
     tables_with_entries: BTreeSet<Oid>,
     truncations: Vec<Truncation>,
-}
-
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum Progress {
-    #[default]
-    Nothing,
-    OnlyTruncations,
-    Changes,
 }
 
 #[derive(Clone, Copy)]
@@ -42,13 +34,11 @@ struct Truncation {
     ordinal: u64,
     former: StorageId,
     successor: StorageId,
-    follows_changes: bool,
 }
 
 impl ChangeLog {
-    /// Truncations that precede all changes need no entries, so TRUNCATE works on a full disk.
-    pub(crate) fn has_late_truncation(&self) -> bool {
-        self.truncations.iter().any(|truncation| truncation.follows_changes)
+    pub(crate) fn has_truncations(&self) -> bool {
+        !self.truncations.is_empty()
     }
 
     /// The truncations that have led to a storage, last first. Those that were rolled back lead nowhere.
@@ -72,17 +62,13 @@ impl SqlTransaction {
     }
 
     pub(crate) fn log_inserts(&mut self, table: &Table) {
-        if self.logs_changes_of(table) {
-            self.change_log.progress = Progress::Changes;
-            self.statement.deletes_first_from = None;
-        }
+        self.change_log.has_changes = self.change_log.has_changes || self.logs_changes_of(table);
     }
 
     /// Takes the locked rows that are being updated or deleted, in order.
     pub(crate) async fn log_changes<'a>(
         &mut self,
         table: &Table,
-        operation: Operation,
         old_rows: impl Iterator<Item = &'a Row>,
     ) -> Attempt {
         if !self.logs_changes_of(table) {
@@ -91,12 +77,12 @@ impl SqlTransaction {
         let mut changes = Vec::new();
         for row in old_rows {
             let Handle { header, read_at, .. } = Handle::of_row(table, row)?;
-            let is_among_first = self.is_among_first_changes(table, operation);
+            let follows_others = std::mem::replace(&mut self.change_log.has_changes, true);
             let ordinal = self.shared.new_number();
             if read_at == Timestamp::ZERO {
                 let version = encode_row(table, header, row);
                 self.write_entry(table, LogEntry::Overwrite { ordinal, version }).await?;
-            } else if !is_among_first {
+            } else if follows_others {
                 changes.push(LoggedChange { ordinal, row: [header.id.epoch, header.id.number] });
             }
         }
@@ -106,41 +92,23 @@ impl SqlTransaction {
         Ok(())
     }
 
-    /// Counts a change, and returns whether it needs no ordinal. The deletions of one statement have no
-    /// order of their own, and without entries they work on a full disk.
-    fn is_among_first_changes(&mut self, table: &Table, operation: Operation) -> bool {
-        let is_first = self.change_log.progress == Progress::Nothing;
-        self.change_log.progress = Progress::Changes;
-        let deletion = (operation == Operation::Delete).then_some(table.oid);
-        if is_first {
-            self.statement.deletes_first_from = deletion;
-        }
-        is_first || (deletion.is_some() && self.statement.deletes_first_from == deletion)
-    }
-
     async fn write_entry(&mut self, table: &Table, entry: LogEntry) -> Attempt {
         self.change_log.tables_with_entries.insert(table.oid);
-        self.statement.deletes_first_from = None;
         let epoch = self.epoch();
         write(&mut self.inner, table.storage, epoch, entry).await
     }
 
     /// Follows one TRUNCATE. The tables have the descriptors from before it.
     pub fn log_truncation(&mut self, tables: &[Arc<Table>]) {
-        let (ordinal, progress) = (self.shared.new_number(), self.change_log.progress);
+        let ordinal = self.shared.new_number();
         for table in tables {
             if let Some(now) =
                 self.catalog().table(table.oid).filter(|_| self.logs_changes_of(table))
             {
-                let (former, successor) = (table.storage, now.storage);
-                let follows_changes = progress == Progress::Changes;
-                self.change_log.truncations.push(Truncation {
-                    ordinal,
-                    former,
-                    successor,
-                    follows_changes,
-                });
-                self.change_log.progress = progress.max(Progress::OnlyTruncations);
+                let truncation =
+                    Truncation { ordinal, former: table.storage, successor: now.storage };
+                self.change_log.truncations.push(truncation);
+                self.change_log.has_changes = true;
             }
         }
     }
@@ -183,11 +151,14 @@ impl SqlTransaction {
         let entry = LogEntry::Message { ordinal: self.shared.new_number(), message };
         self.side_trips += 1;
         if is_transactional {
-            self.change_log.progress = Progress::Changes;
-            self.statement.deletes_first_from = None;
+            self.change_log.has_changes = true;
             write(&mut self.inner, MESSAGES, epoch, entry).await?;
             let now = self.shared.node.timestamp().await;
             return Ok(Lsn::after(now.map_err(quorate_range_txn::Error::from)?));
+        }
+        // No commit checks the rows from which this message may derive.
+        if self.inner.has_unconfirmed_rows() {
+            self.inner.verify_locks().await?;
         }
         let mut transaction = self.shared.side_transaction();
         transaction.set_epoch(epoch);

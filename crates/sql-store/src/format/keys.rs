@@ -17,7 +17,8 @@
 //! 0x10 storage hash row        an entry of a hash index; the hash is an integer column
 //! 0x10 storage part term row   an entry of an inverted index; one byte, and eight
 //! 0x10 storage 0xff row ID     the present key of a row whose primary key has changed
-//! 0x10 storage 0xff 0xfe place an entry in the change log of a published table
+//! 0x10 storage 0xff 0xfd place an entry in the change log of a published table, with data
+//! 0x10 storage 0xff 0xfe place the same without data, which a full disk still takes
 //! ```
 //!
 //! A storage has four bytes, big-endian. No encoded column begins with 0xff.
@@ -26,6 +27,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use quorate_range_placement::Span;
+use quorate_range_txn::NOTE_MARK;
 use quorate_sql_schema::{
     AdvisoryLock, Index, IndexKind, IndexMethod, KeySpan, ObjectId, StorageId, Table,
 };
@@ -48,8 +50,10 @@ const LEDGER: u8 = 0x09;
 const LAST_RIGHTS: u8 = 0x0a;
 const DATA: u8 = quorate_range_txn::FIRST_DATA_BYTE;
 const AFTER_COLUMNS: u8 = 0xff;
-/// Follows `AFTER_COLUMNS`. No row ID begins with it.
-const CHANGE_LOG: u8 = 0xfe;
+/// These follow `AFTER_COLUMNS`. No row ID begins with them.
+const LOGGED_DATA: u8 = 0xfd;
+const LOGGED_ORDER: u8 = NOTE_MARK[1];
+const _: () = assert!(NOTE_MARK[0] == AFTER_COLUMNS && LOGGED_ORDER == LOGGED_DATA + 1);
 const PREFIX_BYTES: usize = 5;
 const TERM_BYTES: usize = 1 + size_of::<u64>();
 
@@ -238,13 +242,28 @@ pub(crate) fn forward(table: &Table, id: RowId) -> Bytes {
 }
 
 pub(crate) fn change_log(storage: StorageId) -> Span {
-    let border = |byte| [&prefix(storage)[..], &[AFTER_COLUMNS, byte]].concat();
-    Span::new(border(CHANGE_LOG), border(CHANGE_LOG + 1))
+    Span::new(
+        logged_data(storage),
+        [&prefix(storage)[..], &[AFTER_COLUMNS, LOGGED_ORDER + 1]].concat(),
+    )
 }
 
-/// The bytes of a key after the start of its storage's change log, if it lies there.
+/// The beginning of the entries that hold rows or messages.
+pub(crate) fn logged_data(storage: StorageId) -> Vec<u8> {
+    [&prefix(storage)[..], &[AFTER_COLUMNS, LOGGED_DATA]].concat()
+}
+
+/// The beginning of the other entries.
+pub(crate) fn logged_order(storage: StorageId) -> Vec<u8> {
+    [&prefix(storage)[..], &[AFTER_COLUMNS, LOGGED_ORDER]].concat()
+}
+
+/// The bytes of a key after either beginning, if it is in a change log.
 pub(crate) fn place_in_change_log(key: &[u8]) -> Option<&[u8]> {
-    split(key)?.1.strip_prefix(&[AFTER_COLUMNS, CHANGE_LOG])
+    match split(key)?.1 {
+        [AFTER_COLUMNS, LOGGED_DATA | LOGGED_ORDER, place @ ..] => Some(place),
+        _ => None,
+    }
 }
 
 fn with_id(mut bytes: Vec<u8>, id: RowId) -> Bytes {

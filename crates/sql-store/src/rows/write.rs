@@ -58,8 +58,7 @@ impl SqlTransaction {
         mut changes: &[RowChange],
     ) -> Attempt {
         self.catalog().check_replicable(table, Operation::Update)?;
-        self.log_changes(table, Operation::Update, changes.iter().map(|change| &change.old))
-            .await?;
+        self.log_changes(table, changes.iter().map(|change| &change.old)).await?;
         let indexers = self.shared.indexers(self.catalog(), table)?;
         let mut recorder = Recorder::of_updates(self.catalog(), table, changes);
         while !changes.is_empty() {
@@ -74,7 +73,7 @@ impl SqlTransaction {
 
     pub(super) async fn delete_rows(&mut self, table: &Arc<Table>, mut rows: &[Row]) -> Attempt {
         self.catalog().check_replicable(table, Operation::Delete)?;
-        self.log_changes(table, Operation::Delete, rows.iter()).await?;
+        self.log_changes(table, rows.iter()).await?;
         *self.growth.entry(table.storage).or_default() -= rows.len() as i64;
         let indexers = self.shared.indexers(self.catalog(), table)?;
         let mut recorder = Recorder::of_deletes(self.catalog(), table);
