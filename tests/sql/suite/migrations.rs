@@ -166,6 +166,7 @@ async fn a_query_behind_a_migration_gets_the_new_columns_or_an_error_that_driver
     for (migration, name, sql, expected) in [
         ("ADD a int", None, Some("TABLE users"), "3"),
         ("ADD b int", None, Some("SELECT b FROM users"), "1"),
+        ("ADD d int", None, Some("COPY users (d) TO STDOUT"), ""),
         ("ADD c int", Some("all"), None, "0A000 RevalidateCachedQuery"),
         ("ALTER age TYPE uuid USING NULL", Some("set"), None, "42804 transformAssignedExpr"),
     ] {

@@ -58,7 +58,7 @@ impl Session {
                 plan_copy_from(table, &columns, &environment.scope()).map(Arc::new)
             }
         };
-        let plan = self.begin_statement(&planner, Extent::Part).await?;
+        let plan = self.begin_after_migrations(invocation, &planner, Extent::Part).await?;
         self.admit_plan(&plan)?;
         let names = Vec::from_iter(plan.columns.iter().map(|column| column.name.as_str()));
         let rows = match &copy.flow {

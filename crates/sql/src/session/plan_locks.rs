@@ -8,14 +8,15 @@ use std::sync::Arc;
 
 use quorate_sql_bind::relations_reached;
 use quorate_sql_parser::Statement;
+use quorate_sql_parser::utility::{CopyFlow, Utility};
 use quorate_sql_plan::Plan;
-use quorate_sql_schema::RelationUse;
+use quorate_sql_schema::{Privileges, RelationUse, TableLock};
 use quorate_sql_store::{Begun, ReadMode};
 use quorate_sql_types::{Result, SqlError};
 
 use super::Session;
 use super::prepared::Loaded;
-use super::query::{CHANGED_RESULT_TYPE, PLANS_MAX, Planner, changes_rows, schema_keeps_changing};
+use super::query::{PLANS_MAX, Planner, changes_rows, schema_keeps_changing};
 use crate::cache::Source;
 use crate::environment::Environment;
 
@@ -26,9 +27,25 @@ pub(super) enum Step {
     Bind,
 }
 
-/// Whether a migration in progress could remove the cause, such as a missing column.
+/// Whether a migration in progress could remove the cause, such as a missing column or a short type.
 pub(super) fn is_about_schema(error: &SqlError) -> bool {
-    error.code.as_str().starts_with("42") || error.message == CHANGED_RESULT_TYPE
+    ["0A", "22", "42", "55000"].iter().any(|class| error.code.as_str().starts_with(class))
+}
+
+impl Environment {
+    /// The relations that planning a statement opens, also if it fails.
+    fn relations_reached(&self, source: &Source) -> Vec<RelationUse> {
+        if let Statement::Utility(Utility::Copy(copy)) = &source.statement
+            && let CopyFlow::In { table, .. } | CopyFlow::OutOfTable { table, .. } = &copy.flow
+        {
+            let parts = table.database.iter().chain(&table.schema).chain([&table.name]);
+            let relation = self.catalog.resolve(&self.path, &Vec::from_iter(parts.cloned()));
+            let reading = |oid| RelationUse::new(oid, TableLock::AccessShare, Privileges::NONE);
+            return Vec::from_iter(relation.ok().map(|relation| reading(relation.oid())));
+        }
+        let reach = |query| relations_reached(query, &self.scope(), source.parameters());
+        source.query().map(reach).unwrap_or_default()
+    }
 }
 
 impl Session {
@@ -41,14 +58,13 @@ impl Session {
     ) -> Result<Arc<Plan>> {
         for _ in 0..PLANS_MAX {
             let planned = self.plan_with(planner).await;
-            let begun = match (&planned, source.query()) {
-                (Ok(plan), _) => self.lock_relations(&plan.relations).await?,
-                (Err(error), Some(query)) if is_about_schema(error) => {
-                    let reached =
-                        relations_reached(query, &self.environment.scope(), source.parameters());
+            let begun = match &planned {
+                Ok(plan) => self.lock_relations(&plan.relations).await?,
+                Err(error) if is_about_schema(error) => {
+                    let reached = self.environment.relations_reached(source);
                     Box::pin(self.lock_relations(&reached)).await?
                 }
-                (Err(_), _) => Begun::Ready,
+                Err(_) => Begun::Ready,
             };
             if begun == Begun::Ready {
                 return planned;

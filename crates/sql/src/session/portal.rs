@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_sql_plan::ResultColumn;
 use quorate_sql_resources::{Reservation, row_size};
-use quorate_sql_types::{Result, SqlError, SqlState, Typmod, Value, binary, text};
+use quorate_sql_types::{Result, SqlError, SqlState, Type, Typmod, Value, binary, text};
 
 use super::Session;
 use super::plan_locks::Step;
@@ -95,8 +95,25 @@ impl Session {
             let message = "bind message has the wrong number of formats";
             return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
         }
-        let mut parameters = Vec::with_capacity(needed);
-        for (index, (bytes, &ty)) in bind.parameters.iter().zip(&prepared.parameters).enumerate() {
+        let parameters = match self.decode_parameters(&bind, &prepared.parameters) {
+            // Only the current catalog can prove that an enum lacks a label.
+            Err(_) if prepared.parameters.iter().any(|ty| ty.enum_oid().is_some()) => {
+                Box::pin(self.confirm_catalog()).await?;
+                self.decode_parameters(&bind, &prepared.parameters)?
+            }
+            decoded => decoded?,
+        };
+        self.check_prepared(&statement, Step::Bind).await?;
+        let source_bytes = statement.source.as_ref().map_or(0, |source| source.derived_bytes());
+        let bytes = source_bytes + row_size(&parameters);
+        let state = State::Bound { statement, parameters };
+        self.open_portal(bind.portal, bind.result_formats, state, bytes)?;
+        Ok(())
+    }
+
+    fn decode_parameters(&self, bind: &Bind, types: &[Type]) -> Result<Vec<Value>> {
+        let mut parameters = Vec::with_capacity(types.len());
+        for (index, (bytes, &ty)) in bind.parameters.iter().zip(types).enumerate() {
             let value = match (bytes, bind.parameter_formats.of(index)) {
                 (None, _) => Ok(Value::Null),
                 (Some(bytes), Format::Binary) => binary::input(bytes, ty, &self.environment),
@@ -107,12 +124,7 @@ impl Session {
                 value.map_err(|error| error.with_context(format!("parameter ${}", index + 1)))?,
             );
         }
-        self.check_prepared(&statement, Step::Bind).await?;
-        let source_bytes = statement.source.as_ref().map_or(0, |source| source.derived_bytes());
-        let bytes = source_bytes + row_size(&parameters);
-        let state = State::Bound { statement, parameters };
-        self.open_portal(bind.portal, bind.result_formats, state, bytes)?;
-        Ok(())
+        Ok(parameters)
     }
 
     pub(super) fn describe_portal(&self, name: &str, client: &mut dyn Client) -> Result<()> {

@@ -160,17 +160,26 @@ impl Session {
         }
     }
 
-    /// Like `begin_statement`, but an error waits for the migrations of the query's tables.
-    pub(crate) async fn begin_query(
+    pub(super) async fn begin_query(
         &mut self,
         invocation: Invocation<'_>,
         extent: Extent,
     ) -> Result<Arc<Plan>> {
         let planner = |environment: &Environment| environment.plan_for(invocation);
-        match self.begin_statement(&planner, extent).await {
+        self.begin_after_migrations(invocation, &planner, extent).await
+    }
+
+    /// Like `begin_statement`, but an error waits for the migrations of the statement's tables.
+    pub(crate) async fn begin_after_migrations(
+        &mut self,
+        invocation: Invocation<'_>,
+        planner: Planner<'_>,
+        extent: Extent,
+    ) -> Result<Arc<Plan>> {
+        match self.begin_statement(planner, extent).await {
             Err(error) if is_about_schema(&error) => {
-                Box::pin(self.lock_plan(invocation.source, &planner)).await?;
-                Box::pin(self.begin_statement(&planner, extent)).await
+                Box::pin(self.lock_plan(invocation.source, planner)).await?;
+                Box::pin(self.begin_statement(planner, extent)).await
             }
             result => result,
         }
