@@ -1,4 +1,4 @@
-//! Recorded values of PostgreSQL and the RFCs, and the refusals of both sides.
+//! Recorded values of PostgreSQL, and the refusals of both sides.
 
 use std::num::NonZeroU32;
 
@@ -125,5 +125,21 @@ fn fuzz_messages_of_clients() {
         let is_proof = challenge.check(input, &verifier).is_some();
         assert_eq!(is_proof, input == proof.message().as_bytes());
         is_proof || begin(input).is_ok()
+    });
+}
+
+#[test]
+fn fuzz_messages_of_servers_and_stored_verifiers() {
+    let (verifier, claim) = (cheap("pencil"), Claim::new(b"one"));
+    let challenge = Challenge::new(MECHANISM, claim.message().as_bytes(), None, &verifier, b"two");
+    let challenge = challenge.unwrap();
+    let proof = claim.prove(challenge.message().as_bytes(), "pencil").unwrap();
+    let signature = challenge.check(proof.message().as_bytes(), &verifier).unwrap();
+    quorate_fuzz::fuzz(10, &[challenge.message(), &signature, RECORDED], |input| {
+        assert_eq!(proof.is_confirmed_by(input), input == signature.as_bytes());
+        // A high count of iterations would only take time.
+        let is_cheap = !input.windows(4).any(|part| part.iter().all(u8::is_ascii_digit));
+        str::from_utf8(input).ok().and_then(Verifier::parse).is_some()
+            || (is_cheap && claim.prove(input, "pencil").is_ok())
     });
 }

@@ -1,12 +1,13 @@
 //! The one rule for reading history: a role must have had the right then, and at all times since.
 //!
-//! The catalog stores no dates of grants. So a reader takes the catalog's changes since its moment, and
-//! replays those that concern a relation. Usually there are none, and then it sends no message.
+//! The catalog stores no dates of grants. So a reader takes the changes of a relation, its parents and
+//! the roles involved since its moment, and replays them. If the catalog has not changed, it sends no
+//! message. It never reads the changes of other objects, which any role can make numerous and large.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use quorate_range_placement::Timestamp;
+use quorate_range_placement::{Span, Timestamp};
 use quorate_range_txn::KeyChange;
 use quorate_sql_resources::{Reservation, Share};
 use quorate_sql_schema::{Catalog, Object, ObjectId, Privileges, Relation, RelationUse, View};
@@ -29,16 +30,17 @@ pub struct Reader {
     pub login: Oid,
 }
 
-/// The rights of all roles from one moment to the present.
+/// The rights on some relations from one moment to the present.
 ///
-/// - `changes` has every change of a definition above `since` and up to `until`, in commit order.
-/// - `present` is right for all other objects throughout that period.
+/// - `changes` has every change of a `followed` object above `since` and up to `until`, in commit order.
+/// - `present` is right for those of them without a change, throughout that period.
 pub struct PastRights {
     store: Store,
     share: Share,
     since: Timestamp,
     until: Timestamp,
     present: Arc<Catalog>,
+    followed: BTreeSet<Oid>,
     changes: VecDeque<Change>,
     memory: Reservation,
 }
@@ -68,45 +70,98 @@ struct Way {
     may_use_schema: bool,
 }
 
+/// How a reader reaches a relation. Through a view, it needs no right on the relation's schema.
+#[derive(Clone, Copy, PartialEq)]
+enum Approach {
+    ByName,
+    ThroughView,
+}
+
 impl PastRights {
     /// Begins at a moment, with its catalog. The changes count towards the share.
     pub fn new(store: Store, share: Share, since: Timestamp, catalog: Arc<Catalog>) -> Self {
-        let (changes, memory) = Default::default();
-        Self { store, share, since, until: since, present: catalog, changes, memory }
+        let (followed, changes, memory) = Default::default();
+        Self { store, share, since, until: since, present: catalog, followed, changes, memory }
     }
 
-    /// Whether it knows all changes up to this catalog.
-    pub fn knows(&self, catalog: &Catalog) -> bool {
-        self.present.version().committed >= catalog.version().committed
-    }
-
-    /// Reads the changes up to now. Dropping the future loses nothing.
+    /// Learns all that the checks of these relations need, up to this catalog or a later one. Dropping
+    /// the future loses nothing.
     ///
     /// # Errors
-    /// 72000 before the kept history, 53200 if they do not fit into memory, and 58000.
-    pub async fn catch_up(&mut self) -> Result<()> {
-        let (store, after) = (&self.store, self.since.max(self.until));
-        let present = store.confirmed_catalog().await?;
-        let until = store.node().timestamp().await.map_err(|it| store.explain_past(it.into()))?;
-        let spans = vec![keys::all_objects(), keys::all_last_rights()];
+    /// 72000 before the kept history, 53200 if the changes do not fit into memory, and 58000.
+    pub async fn learn(
+        &mut self,
+        reader: Reader,
+        objects: impl IntoIterator<Item = Oid>,
+        latest: &Catalog,
+    ) -> Result<()> {
+        let mut wanted =
+            BTreeSet::from_iter(objects.into_iter().chain([reader.user, reader.login]));
+        if self.present.version().committed < latest.version().committed {
+            let present = self.store.confirmed_catalog().await?;
+            let until = self.store.node().timestamp().await;
+            let until = until.map_err(|error| self.store.explain_past(error.into()))?;
+            // A long feed must not collect the objects that are gone.
+            self.followed.retain(|oid| {
+                present.object(ObjectId::Oid(*oid)).is_some()
+                    || self.present.object(ObjectId::Oid(*oid)).is_some()
+                    || self.changes.iter().any(|change| change.id == ObjectId::Oid(*oid))
+            });
+            self.read(&self.followed.clone(), self.since.max(self.until), until).await?;
+            (self.present, self.until) = (present, until);
+        }
+        // The changes can reveal former parents and groups, which have changes too.
+        loop {
+            wanted = self.with_parents_and_groups(wanted);
+            let new = &wanted - &self.followed;
+            if new.is_empty() {
+                return Ok(());
+            }
+            self.read(&new, self.since, self.until).await?;
+            self.followed.extend(new);
+        }
+    }
+
+    async fn read(
+        &mut self,
+        objects: &BTreeSet<Oid>,
+        after: Timestamp,
+        until: Timestamp,
+    ) -> Result<()> {
+        let ids = objects.iter().flat_map(|oid| [ObjectId::Oid(*oid), ObjectId::Properties(*oid)]);
+        let all_keys = ids.flat_map(|id| [keys::object(id), keys::last_rights(id)]);
+        let mut spans = Vec::from_iter(all_keys.map(|key| Span::of_key(&key)));
+        spans.sort();
+        let store = &self.store;
         let mut pages = store.node().transactions().changes(spans, after, until);
         let (mut changes, mut memory) = (Vec::new(), Reservation::default());
         while let Some(page) = pages.next_page().await.map_err(|it| store.explain_past(it))? {
-            let counts = |change: &&KeyChange| {
-                is_definition(&change.key) || (is_last_rights(&change.key) && change.new.is_some())
-            };
-            for change in page.iter().filter(counts) {
+            // Last rights are deleted after a while, which changes no right.
+            for change in page.iter().filter(|it| it.new.is_some() || is_definition(&it.key)) {
                 let change = Change::decode(change)?;
                 memory.grow(change.bytes, &self.share)?;
                 changes.push(change);
             }
         }
-        // The last rights of an object follow its removal, which the replay ignores.
-        changes.sort_by_key(|change| (change.at, change.new.is_some()));
         self.memory.record(self.memory.bytes() + memory.bytes(), &self.share);
         self.changes.extend(changes);
-        (self.present, self.until) = (present, until);
+        // The last rights of an object follow its removal, which the replay ignores.
+        self.changes.make_contiguous().sort_by_key(|change| (change.at, change.new.is_some()));
         Ok(())
+    }
+
+    /// Adds the schemas, databases and groups that these objects have had, as far as they are known.
+    fn with_parents_and_groups(&self, mut objects: BTreeSet<Oid>) -> BTreeSet<Oid> {
+        let mut level = objects.clone();
+        while !level.is_empty() {
+            work::spend(self.changes.len() + level.len());
+            let changes = self.changes.iter().filter(|it| it.concerns(&level));
+            let former = changes.flat_map(|it| it.old.iter().chain(&it.new)).flat_map(above);
+            let present = level.iter().filter_map(|oid| self.present.object(ObjectId::Oid(*oid)));
+            let next = Vec::from_iter(former.chain(present.flat_map(|object| above(&object))));
+            level = next.into_iter().filter(|oid| objects.insert(*oid)).collect();
+        }
+        objects
     }
 
     /// Moves its moment forward, if this one is later.
@@ -122,7 +177,7 @@ impl PastRights {
     /// # Errors
     /// 42501.
     pub fn check_table(&self, reader: Reader, table: Oid) -> Result<()> {
-        self.check(reader, table, None, |stage| {
+        self.check(reader, table, None, Approach::ByName, |stage| {
             stage.relation.map_or(Ok(()), |it| stage.catalog.check_table_rights(reader.user, it))
         })
     }
@@ -140,7 +195,8 @@ impl PastRights {
         };
         let read =
             [RelationUse { privileges: used.privileges & Privileges::SELECT, ..used.clone() }];
-        self.check(reader, used.oid, Some(planned), |stage| {
+        let approach = used.view_owner.map_or(Approach::ByName, |_| Approach::ThroughView);
+        self.check(reader, used.oid, Some(planned), approach, |stage| {
             // Another definition may have hidden some of these rows.
             if let Relation::View(view) = relation
                 && !stage.has_definition(view)
@@ -159,12 +215,19 @@ impl PastRights {
         reader: Reader,
         oid: Oid,
         planned: Option<&Catalog>,
+        approach: Approach,
         check_stage: impl Fn(&Stage<'_>) -> Result<()>,
     ) -> Result<()> {
         // A superuser may take any role, whatever it was then.
         let login =
             if self.present.is_superuser(reader.login) { reader.user } else { reader.login };
-        let way_to = |catalog: &Catalog| Way::to(oid, Reader { login, ..reader }, catalog);
+        let way_to = |catalog: &Catalog| {
+            let way = Way::to(oid, Reader { login, ..reader }, catalog)?;
+            Some(Way {
+                may_use_schema: way.may_use_schema || approach == Approach::ThroughView,
+                ..way
+            })
+        };
         let mut first_way = planned.and_then(way_to);
         let checked = self.replay(oid, |stage| {
             check_stage(stage)?;
@@ -193,6 +256,7 @@ impl PastRights {
         let mut is_dropped = false;
         visit(&Stage { catalog: &catalog, relation: catalog.relation(oid), is_dropped })?;
         for commit in changes.chunk_by(|one, next| one.at == next.at) {
+            work::spend(commit.len());
             let catalog = Arc::make_mut(&mut catalog);
             for change in commit {
                 match &change.new {
@@ -207,18 +271,9 @@ impl PastRights {
         Ok(())
     }
 
-    /// The changes of all roles, and of the relation, its schemas and its database with their grants.
+    /// The changes of the followed roles, and of the relation, its schemas and its database with their grants.
     fn changes_around(&self, oid: Oid) -> Vec<&Change> {
-        let mut objects = BTreeSet::from([oid]);
-        let mut level = objects.clone();
-        while !level.is_empty() {
-            work::spend(self.changes.len());
-            let changes = self.changes.iter().filter(|it| it.concerns(&level));
-            let former = changes.flat_map(|it| it.old.iter().chain(&it.new)).filter_map(parent_of);
-            let present = level.iter().filter_map(|oid| self.present.owned(*oid)?.parent);
-            level = former.chain(present).collect();
-            objects.extend(&level);
-        }
+        let objects = self.with_parents_and_groups([oid].into());
         self.changes.iter().filter(|it| it.is_of_role() || it.concerns(&objects)).collect()
     }
 }
@@ -275,15 +330,13 @@ impl Way {
     }
 }
 
-fn is_last_rights(key: &[u8]) -> bool {
-    keys::all_last_rights().contains(key)
-}
-
-fn parent_of(object: &Object) -> Option<Oid> {
+/// The objects through which this one gets or grants rights.
+fn above(object: &Object) -> Vec<Oid> {
     match object {
-        Object::Table(table) => Some(table.schema),
-        Object::View(view) => Some(view.schema),
-        Object::Schema(schema) => schema.database,
-        _ => None,
+        Object::Table(table) => vec![table.schema],
+        Object::View(view) => vec![view.schema],
+        Object::Schema(schema) => Vec::from_iter(schema.database),
+        Object::Role(role) => role.memberships.iter().map(|membership| membership.group).collect(),
+        _ => Vec::new(),
     }
 }

@@ -234,7 +234,7 @@ impl SqlTransaction {
     ) -> Result<Begun> {
         if self.reads_past() {
             // The user needs its privileges both now and then.
-            self.shared.catalog().check_rights(self.user, relations)?;
+            self.check_present_rights(relations)?;
         } else {
             let age = self.catalog_age_for(relations);
             self.lock_relations(relations, age).await.map_err(|fault| self.explain(fault))?;
@@ -248,7 +248,7 @@ impl SqlTransaction {
             self.is_planning_again = true;
             return Ok(Begun::PlanAgain);
         }
-        if let Err(refusal) = self.catalog().check_rights(self.user, relations) {
+        if let Err(refusal) = self.check_own_catalog(relations) {
             return if self.confirm_catalog().await? { Ok(Begun::PlanAgain) } else { Err(refusal) };
         }
         if self.past_rights.is_some() {
@@ -348,6 +348,11 @@ impl SqlTransaction {
             }
         }
         Ok(())
+    }
+
+    /// Makes the statement ask for each row, also if a SELECT has locked it. That reveals a lost lock.
+    pub fn forget_locked_rows(&mut self) {
+        self.locked_rows.clear();
     }
 
     /// Takes the statement's snapshot now, and not at its first read.

@@ -7,7 +7,7 @@ use quorate_sql_schema::{
     AdvisoryCall, AdvisoryKey, AdvisoryLock, Privileges, Relation, Row, Storage, TableLock, Tenure,
     Wait, oids,
 };
-use quorate_sql_store::{Permit, SessionReport, Signal, StatementKey};
+use quorate_sql_store::{Permit, ReadMode, SessionReport, Signal, StatementKey};
 use quorate_sql_types::{Notice, Oid, Result, SqlError, SqlState, Type, Value};
 
 use crate::environment::Environment;
@@ -181,6 +181,16 @@ impl Environment {
     ) -> Result<Row> {
         let is_readable = matches!(self.view().relation(oid), Some(Relation::Sequence(_)))
             && self.rights().on(oid).intersects(any);
+        // The value is always the present one, so it needs the present right too.
+        let present = match self.settings.current.read_mode() {
+            ReadMode::Current => None,
+            ReadMode::Stale { .. } => Some(self.service.store.catalog()),
+            ReadMode::At(_) => Some(self.service.store.confirmed_catalog().await?),
+        };
+        let is_readable = is_readable
+            && present.is_none_or(|it| {
+                it.rights(self.user(), self.path.database).on(oid).intersects(any)
+            });
         if is_readable { storage.sequence_row(oid).await } else { Ok(vec![Value::Null; 3]) }
     }
 

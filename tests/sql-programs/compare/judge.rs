@@ -8,6 +8,10 @@ use quorate_sql_client::Connection;
 use crate::server::{Outcome, Rows, Server, Statement, Success};
 
 const ROWS_SHOWN: usize = 4;
+const CHECKED: &str = "the same rows";
+const UNCHECKED: &str = "not checked, because the first form fails";
+/// A shorter run can have mostly failing forms by chance.
+const UNCHECKED_MIN: u64 = 20;
 
 /// The messages of the gaps and limits that the manual lists and that the generator can reach.
 const DOCUMENTED: &[&str] = &[
@@ -61,14 +65,14 @@ impl Judge {
 
     /// Checks that Quorate gives the same rows again, for another form of a query that succeeded.
     pub(crate) async fn check(&mut self, kind: &'static str, first: &Answered, other: &Statement) {
-        let Ok(answer) = &first.outcome else { return };
+        let Ok(answer) = &first.outcome else { return self.count(kind, Some(UNCHECKED)) };
         let mut expected = Success { rows: answer.rows.clone(), ..Success::default() };
         if other.rows == Rows::Unordered {
             expected.rows.sort();
         }
         let found =
             self.quorate.run(other).await.map(|it| Success { rows: it.rows, ..Success::default() });
-        let verdict = found.as_ref().is_ok_and(|it| *it == expected).then_some("the same rows");
+        let verdict = found.as_ref().is_ok_and(|it| *it == expected).then_some(CHECKED);
         if verdict.is_none() {
             let expected = Ok(expected);
             println!("-- seed {}, {kind}\n{};\n{};", self.seed, first.statement.sql, other.sql);
@@ -117,7 +121,15 @@ impl Judge {
             println!("{count:>8} {kind}: {verdict}");
         }
         println!("{:>8} unexplained differences", self.unexplained);
-        ExitCode::from(u8::from(self.unexplained > 0))
+        // A fault in the grammar, which both servers refuse, would otherwise turn a check off.
+        let is_idle = self.counts.iter().any(|((kind, verdict), count)| {
+            let checked = self.counts.get(&(kind, CHECKED)).copied().unwrap_or(0);
+            *verdict == UNCHECKED && *count > checked.max(UNCHECKED_MIN)
+        });
+        if is_idle {
+            println!("most statements of a check have failed, so it shows little");
+        }
+        ExitCode::from(u8::from(self.unexplained > 0 || is_idle))
     }
 }
 

@@ -98,6 +98,7 @@ async fn a_role_needs_its_right_then_and_ever_since() {
     let stories: [(&[&str], &[&str], _); _] = [
         (&[GRANT], &[OF_TEAM, "ALTER TABLE s.t DROP secret CASCADE"], ALLOWED),
         (&[GRANT, OF_TEAM], &[JOIN, REVOKE], ALLOWED),
+        (&[OF_TEAM, JOIN], &[GRANT, "REVOKE team FROM app"], ALLOWED),
         (&[GRANT], &[&format!("{REVOKE}; {GRANT}")], ALLOWED),
         (&[], &[superuser], ALLOWED),
         (&[], &[GRANT], REFUSED),
@@ -200,6 +201,7 @@ async fn another_definition_of_a_view_needs_its_owner() {
             ALLOWED,
         ),
         (&[OF_TEAM, of_team, JOIN], &[narrow], ALLOWED),
+        (&[grant], &["CREATE SCHEMA other; ALTER TABLE s.t SET SCHEMA other"], ALLOWED),
         (&[grant], &[narrow], REFUSED),
         (&[grant], &["DROP VIEW s.v", narrow, grant], REFUSED),
         (&[grant], &["ALTER VIEW s.v SET (security_barrier)"], REFUSED),
@@ -251,4 +253,51 @@ async fn a_feed_needs_the_right_from_just_before_each_change() {
         rows(&mut scene.administrator, sql).await;
     }
     assert_eq!(code(app.query("FETCH f").await), REFUSED);
+}
+
+#[tokio::test]
+async fn other_paths_to_the_past_keep_the_rule() {
+    let scene = &mut Scene::open(1).await;
+    let view = "CREATE MATERIALIZED VIEW s.m AS TABLE s.t; GRANT SELECT, MAINTAIN ON s.m TO app";
+    let at = scene.play(&[view], &["DELETE FROM s.t"]).await;
+    scene.expect(REFUSED, &[imported(at, "REFRESH MATERIALIZED VIEW s.m")], view).await;
+    scene
+        .expect(
+            ALLOWED,
+            &[imported(at, "TABLE s.m").replace("SET TR", "LOCK s.m IN ACCESS SHARE MODE; SET TR")],
+            view,
+        )
+        .await;
+    scene.clear().await;
+
+    let hide = "CREATE SCHEMA other; ALTER TABLE s.t SET SCHEMA other; DROP TABLE other.t CASCADE";
+    let at = scene.play(&[GRANT], &[hide]).await;
+    scene.expect(REFUSED, &[read_at(at, "TABLE s.t")], hide).await;
+    scene.clear().await;
+
+    let sequence = "CREATE SEQUENCE s.n; GRANT SELECT ON s.n TO app";
+    let at = scene
+        .play(&[sequence, GRANT], &["REVOKE ALL ON s.n FROM app; SELECT setval('s.n', 7)"])
+        .await;
+    let app = &mut scene.log_in().await;
+    assert_eq!(
+        rows(app, &read_at(at, "SELECT pg_sequence_last_value('s.n') IS NULL")).await,
+        ["t"]
+    );
+
+    rows(app, "RESET ALL; SET quorate.max_staleness = '1ms'").await;
+    rows(app, "BEGIN; TABLE s.t").await;
+    for sql in [REVOKE, DROP] {
+        rows(&mut scene.administrator, sql).await;
+    }
+    assert_eq!(code(app.query("TABLE s.t").await), REFUSED);
+}
+
+#[tokio::test]
+async fn the_history_of_other_objects_costs_a_reader_no_memory() {
+    let cluster = start(1, &["--memory", "128MiB"]).await;
+    let scene = &mut Scene { administrator: cluster.connect(0).await, cluster };
+    let large = format!("CREATE OR REPLACE TEMP VIEW large AS SELECT '{}'", "x".repeat(200_000));
+    let at = scene.play(&[GRANT], &[large.as_str(); 30]).await;
+    scene.expect(ALLOWED, &[read_at(at, "TABLE s.t"), feed(at)], "large views").await;
 }

@@ -97,6 +97,15 @@ impl Context<'_> {
     /// Inserts the rows of the query, and counts them.
     async fn populate(&mut self, table: &Arc<Table>) -> Result<usize> {
         let view = table.as_view().expect("the table is a materialized view");
+        // The owner's rights would open the past to a user who did not have them.
+        let is_trusted = self.transaction.user() == table.owner || self.is_superuser();
+        if self.transaction.reads_history() && !is_trusted {
+            let action = "refresh it from an imported snapshot";
+            return Err(error!(
+                INSUFFICIENT_PRIVILEGE,
+                "only the owner of materialized view \"{}\" may {action}", table.name
+            ));
+        }
         let deputy = Deputy::new(self, table.owner);
         let context = &mut *deputy.context;
         let plan = loop {

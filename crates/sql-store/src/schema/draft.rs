@@ -102,7 +102,7 @@ impl Draft {
         catalog.set_version(CatalogVersion { private: shared.new_number(), ..catalog.version() });
     }
 
-    /// The last states of committed objects that have got another owner or other grants, and were then
+    /// The last states of committed objects that have got another owner, schema or grants, and were then
     /// removed.
     pub(crate) fn last_rights(&self) -> Vec<&Object> {
         let mut last = BTreeMap::new();
@@ -110,10 +110,11 @@ impl Draft {
         last.retain(|id, object| {
             let (ObjectId::Oid(oid) | ObjectId::Properties(oid)) = *id else { return false };
             let Some(committed) = self.committed.owned(oid) else { return false };
+            let differs = |owner, parent| owner != committed.owner || parent != committed.parent;
             let has_other_rights = match object {
-                Object::Table(table) => table.owner != committed.owner,
-                Object::View(view) => view.owner != committed.owner,
-                Object::Schema(schema) => schema.owner != committed.owner,
+                Object::Table(table) => differs(table.owner, Some(table.schema)),
+                Object::View(view) => differs(view.owner, Some(view.schema)),
+                Object::Schema(schema) => differs(schema.owner, schema.database),
                 other => matches!(other, Object::Properties(_)),
             };
             has_other_rights && self.catalog.owned(oid).is_none()

@@ -47,12 +47,19 @@ impl Guard {
         if self.permitted.contains(&table) || self.catalog.is_superuser(self.reader.user) {
             return Ok(());
         }
-        if !self.rights.knows(&self.catalog) {
-            Box::pin(self.rights.catch_up()).await?;
-        }
+        self.learn(&[table]).await?;
         self.rights.check_table(self.reader, table)?;
         self.permitted.insert(table);
         Ok(())
+    }
+
+    /// Reads the history of several tables' rights at once.
+    pub(super) async fn learn(&mut self, tables: &[Oid]) -> Result<()> {
+        self.see(self.store.catalog());
+        if self.catalog.is_superuser(self.reader.user) {
+            return Ok(());
+        }
+        Box::pin(self.rights.learn(self.reader, tables.to_vec(), &self.catalog)).await
     }
 
     /// A REVOKE also ends a feed whose tables do not change.

@@ -100,7 +100,9 @@ impl Environment {
             at,
         };
         // A mistake must show now, and not at the first change.
-        for table in rows.tables.select(&catalog).iter().filter_map(|oid| catalog.table(*oid)) {
+        let selected = rows.tables.select(&catalog);
+        rows.guard.learn(&selected).await?;
+        for table in selected.iter().filter_map(|oid| catalog.table(*oid)) {
             rows.guard.check_history(table.oid).await?;
             rows.shapes.insert(table.oid, Shape::new(table, &rows.style)?);
         }
@@ -230,10 +232,14 @@ impl FeedRows {
             }
             Some(Event::Begin { at, catalog }) => self.guard.begin(*at, catalog),
             Some(Event::Progress(at)) => self.guard.check_progress(*at, &self.tables)?,
-            Some(Event::UseCatalog(_) | Event::Drop(_) | Event::Commit(_)) | None => {}
-            Some(Event::Message(_) | Event::TruncateTogether(_)) => {
-                unreachable!("only slots ask for each change")
-            }
+            Some(
+                Event::UseCatalog(_)
+                | Event::Drop(_)
+                | Event::Commit(_)
+                | Event::Message(_)
+                | Event::TruncateTogether(_),
+            )
+            | None => {}
         }
         Ok(())
     }

@@ -104,7 +104,7 @@ impl Session {
         let settings = &self.environment.settings;
         let can_use = self.status == Status::InBlock
             && settings.modes.isolation == Isolation::RepeatableRead
-            && !settings.are_modes_fixed;
+            && self.may_import_snapshot();
         if snapshot == SnapshotUse::Use && !can_use {
             let message =
                 "SNAPSHOT 'use' must come before any query of a REPEATABLE READ transaction";

@@ -1,6 +1,6 @@
 //! Chooses the moment that a transaction reads.
 
-use quorate_sql_store::{Isolation, ReadMode};
+use quorate_sql_store::{Isolation, ReadMode, SqlTransaction};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use super::Session;
@@ -39,10 +39,18 @@ impl Session {
         Ok(())
     }
 
+    pub(super) fn may_import_snapshot(&self) -> bool {
+        let settings = &self.environment.settings;
+        let has_no_moment = |it: &SqlTransaction| it.read_mode() == ReadMode::Current;
+        !settings.are_modes_fixed
+            && !settings.is_in_savepoint
+            && self.transaction.as_ref().is_none_or(has_no_moment)
+    }
+
     /// SET TRANSACTION SNAPSHOT.
     pub(super) async fn import_snapshot(&mut self, name: &str) -> Result<()> {
         let settings = &self.environment.settings;
-        if self.transaction.is_some() {
+        if !self.may_import_snapshot() {
             let message = "SET TRANSACTION SNAPSHOT must be called before any query";
             return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
         }
