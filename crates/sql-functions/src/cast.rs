@@ -8,22 +8,30 @@ use quorate_sql_types::{
 use quorate_sql_types::{SqlError, SqlState, Time, TimeTz, Timestamp, Type, Typmod, Value, text};
 use serde::{Deserialize, Serialize};
 
+use crate::Volatility;
 use crate::scalar::float;
 use crate::signatures::{TABLES, type_facts};
-use crate::{Volatility, check_patterns};
 
 /// Just outside the range of timestamps, and well within that of their integers.
 const BEFORE_ALL_TIMES: Timestamp = Timestamp(-2_451_546 * DAY);
 const AFTER_ALL_TIMES: Timestamp = Timestamp(106_751_984 * DAY);
 
 /// A conversion between two types.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Eq, Serialize, Deserialize)]
 pub struct Cast {
     source: Type,
     target: Type,
     /// See [`Cast::for_comparison`]. Its serial form is a variant of the programs' operations.
     #[serde(skip)]
     saturates: bool,
+}
+
+/// The cast in a comparison must match a written one in a key of GROUP BY or of an index. Both give
+/// the same value wherever the written one gives any.
+impl PartialEq for Cast {
+    fn eq(&self, other: &Self) -> bool {
+        (self.source, self.target) == (other.source, other.target)
+    }
 }
 
 /// The cast that PostgreSQL permits in this context. Every type has one to itself.

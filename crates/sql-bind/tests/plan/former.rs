@@ -18,3 +18,17 @@ fn a_view_that_an_earlier_release_accepted_stays_readable() {
         fixture.plan("TABLE v").expect(&text);
     }
 }
+
+#[test]
+fn the_cast_in_a_comparison_matches_a_written_one() {
+    let late = "timestamp '2021-01-01'";
+    for text in [
+        "SELECT d < now() FROM days GROUP BY d::timestamptz".into(),
+        format!("SELECT DISTINCT d < {late} FROM days ORDER BY d::timestamp < {late}"),
+    ] {
+        let mut fixture = Fixture::new();
+        fixture.add_table("days", "d:date", &[]);
+        fixture.add_former_view(&text, "SELECT d IS NULL FROM days");
+        fixture.plan("TABLE v").expect(&text);
+    }
+}
