@@ -401,6 +401,9 @@ impl<'a> Binder<'a> {
         let present = entry.present.as_ref().unwrap_or(&columns);
         let names = present.iter().map(|column| column.name.to_string()).collect();
         let values = present.iter().map(|column| column.expr.clone()).collect();
+        // Only USING knows columns that the value lacks. Their fields would shift the others.
+        let known = if present.len() < columns.len() { present } else { &columns };
+        let fields = known.iter().map(|it| Field::of(&it.name, &it.expr)).collect();
         // Even without a variable for presence, CASE tells this from a row constructor, which
         // compares by other rules.
         let (range, is_relation) = (entry.range, entry.relation.is_some());
@@ -415,7 +418,7 @@ impl<'a> Binder<'a> {
             let term = range.map_or_else(|| out.term(&row.args[1]), Term::Row);
             out.attach(&mut row, term);
         });
-        Ok(self.with_fields(row, columns.iter().map(|it| Field::of(&it.name, &it.expr)).collect()))
+        Ok(self.with_fields(row, fields))
     }
 
     pub(crate) fn entry(&self, table: &QualifiedName) -> Result<&Entry<'a>> {

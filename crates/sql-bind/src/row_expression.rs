@@ -187,6 +187,12 @@ impl<'a> Binder<'a> {
         self.print(|out| _ = out.add_range(&table.name, 0, None, &mut entry));
         // A whole row keeps its columns, since stored keys and values depend on it.
         entry.present = None;
+        // USING can name the columns that its statement has dropped, but its whole row lacks them.
+        if let (Purpose::Using(_), Some(altered)) = (purpose, self.scope.catalog.table(table.oid)) {
+            let mut kept = entry.columns.clone();
+            kept.retain(|column| altered.position(&column.name).is_some());
+            entry.present = Some(kept);
+        }
         self.open_level(purpose.clause());
         self.level().first_var = row.at(0);
         self.level().entries.push(entry);

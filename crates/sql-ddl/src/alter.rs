@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_sql_parser::ddl::{
-    Action, AlterRelation, DropPart, ObjectKind, Parameter, Persistence, RoleName, Rule,
+    Action, AlterRelation, ObjectKind, Parameter, Persistence, RoleName, Rule,
 };
 use quorate_sql_schema::{Object, Pending, Relation, Sequence, Table, TableLock, View, Wait};
 use quorate_sql_store::ClusterSetting;
@@ -19,8 +19,6 @@ use crate::table::Editor;
 enum Pass {
     Drops,
     Types,
-    /// The drops of columns that USING reads.
-    LateDrops,
     Columns,
     Constraints,
     ForeignKeys,
@@ -48,18 +46,6 @@ fn pass(action: &Action) -> Pass {
     }
 }
 
-/// The column that an action drops, if a USING among the actions may read it.
-fn late_drop<'a>(action: &'a Action, all: &[Action]) -> Option<&'a DropPart> {
-    let Action::DropColumn(part) = action else { return None };
-    let changes =
-        || all.iter().filter_map(|it| if let Action::SetType(it) = it { Some(it) } else { None });
-    // A column that stays longer than it must does no harm, so a search in the text suffices.
-    let name = part.name.replace('"', "\"\"").to_lowercase();
-    let is_read =
-        changes().flat_map(|it| &it.using).any(|it| it.text.to_lowercase().contains(&name));
-    (is_read && changes().all(|it| it.column != part.name)).then_some(part)
-}
-
 /// Each of these modes excludes every other change of the descriptor.
 fn lock_mode(relation: &Relation, action: &Action) -> TableLock {
     match (relation, action) {
@@ -81,23 +67,16 @@ impl Context<'_> {
             result => result?.oid(),
         };
         let mut actions = Vec::from_iter(&alter.actions);
-        let late = |action| late_drop(action, &alter.actions);
-        actions.sort_by_cached_key(|it| late(*it).map_or(pass(it), |_| Pass::LateDrops));
+        actions.sort_by_key(|action| pass(action));
         if pass(actions[0]) != Pass::Names {
             self.check_no_events(oid, "ALTER TABLE").await?;
         }
+        let original = self.catalog().table(oid).cloned();
         // Changes of types go together, since each USING reads the old row.
         let are_types = |one: &&Action, next: &&Action| [pass(one), pass(next)] == [Pass::Types; 2];
         for group in Vec::from_iter(actions.chunk_by(are_types)) {
-            if pass(group[0]) == Pass::Types
-                && self.catalog().table(oid).is_some_and(|it| it.materialized.is_none())
-            {
-                for part in alter.actions.iter().filter_map(late) {
-                    Box::pin(self.edit(oid)?.strip_column(part)).await?;
-                }
-            }
             let relation = self.catalog().relation(oid).cloned().ok_or_else(|| vanished(oid))?;
-            Box::pin(self.apply(relation, group)).await?;
+            Box::pin(self.apply(relation, original.as_ref(), group)).await?;
         }
         Ok(())
     }
@@ -127,7 +106,13 @@ impl Context<'_> {
         }
     }
 
-    async fn apply(&mut self, relation: Relation, group: &[&Action]) -> Result<()> {
+    /// `original` is the table as it was before the statement.
+    async fn apply(
+        &mut self,
+        relation: Relation,
+        original: Option<&Arc<Table>>,
+        group: &[&Action],
+    ) -> Result<()> {
         match (relation, group[0]) {
             (relation, Action::SetOwner(owner)) => self.give_relation(relation, owner).await,
             (relation, Action::Rename(name)) => self.rename_relation(relation, name).await,
@@ -145,7 +130,7 @@ impl Context<'_> {
             }
             (Relation::Table(table), _) if table.materialized.is_none() => {
                 let mut editor = self.edit(table.oid)?;
-                editor.apply(group).await?;
+                editor.apply(original.unwrap_or(&table), group).await?;
                 editor.save();
                 Ok(())
             }
@@ -250,7 +235,11 @@ impl Context<'_> {
 
 impl Editor<'_, '_> {
     /// Takes one action, or all changes of types.
-    fn apply<'a>(&'a mut self, group: &'a [&'a Action]) -> Pending<'a, ()> {
+    fn apply<'a>(
+        &'a mut self,
+        original: &'a Arc<Table>,
+        group: &'a [&'a Action],
+    ) -> Pending<'a, ()> {
         let done = |result| -> Pending<'a, ()> { Box::pin(std::future::ready(result)) };
         match group[0] {
             Action::AddColumn(add) => Box::pin(self.add_column(add)),
@@ -273,7 +262,7 @@ impl Editor<'_, '_> {
                 let changes = group
                     .iter()
                     .filter_map(|it| if let Action::SetType(it) = it { Some(&**it) } else { None });
-                Box::pin(self.change_types(changes.collect()))
+                Box::pin(self.change_types(original, changes.collect()))
             }
             other => unreachable!("{other:?} is not only for tables"),
         }

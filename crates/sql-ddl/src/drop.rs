@@ -101,23 +101,6 @@ impl Context<'_> {
         targets: &[Target],
         behavior: Behavior,
     ) -> Result<()> {
-        self.prepare_drop(targets, behavior).await?.into_iter().for_each(|it| self.remove(it));
-        Ok(())
-    }
-
-    /// Drops all that needs an object, and keeps the object.
-    pub(crate) async fn drop_dependents(&mut self, kept: Target, behavior: Behavior) -> Result<()> {
-        let doomed = self.prepare_drop(&[kept], behavior).await?;
-        doomed.into_iter().filter(|it| *it != kept).for_each(|it| self.remove(it));
-        Ok(())
-    }
-
-    /// Returns the objects, and all that must go with them.
-    async fn prepare_drop(
-        &mut self,
-        targets: &[Target],
-        behavior: Behavior,
-    ) -> Result<BTreeSet<Target>> {
         for target in targets {
             self.lock_target(*target).await?;
         }
@@ -128,7 +111,7 @@ impl Context<'_> {
         });
         match behavior {
             _ if others.is_empty() => {}
-            Behavior::Restrict => self.refuse_drop(targets, &others)?,
+            Behavior::Restrict => return self.refuse_drop(targets, &others),
             Behavior::Cascade => self.report_cascade(&others),
         }
         for target in &doomed {
@@ -147,7 +130,8 @@ impl Context<'_> {
                 Box::pin(self.edit(table)?.drop_primary_key()).await?;
             }
         }
-        Ok(doomed)
+        doomed.into_iter().for_each(|target| self.remove(target));
+        Ok(())
     }
 
     /// Fails like DROP with RESTRICT.

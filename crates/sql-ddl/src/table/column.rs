@@ -78,19 +78,6 @@ impl Editor<'_, '_> {
         self.add_constraints(&add.constraints).await
     }
 
-    /// Does all of DROP COLUMN, but leaves the values readable.
-    pub(crate) async fn strip_column(&mut self, part: &DropPart) -> Result<()> {
-        let Some(position) = self.table.position(&part.name) else { return Ok(()) };
-        let column = ColumnRef { table: self.table.oid, column: self.table.columns[position].id };
-        self.context.drop_dependents(Target::Column(column), part.behavior).await?;
-        self.table = self.context.table(column.table)?;
-        let position = self.table.position_of(column.column);
-        let kept = &mut self.table.columns[position];
-        (kept.default, kept.generation, kept.identity, kept.not_null) = (None, None, None, None);
-        self.save();
-        Ok(())
-    }
-
     pub(crate) async fn drop_column(&mut self, part: &DropPart) -> Result<()> {
         let position = match position_of(&self.table, &part.name) {
             Err(error) if part.if_exists => return self.context.skip(error),

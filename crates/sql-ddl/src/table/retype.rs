@@ -1,5 +1,7 @@
 //! ALTER COLUMN TYPE.
 
+use std::sync::Arc;
+
 use quorate_sql_bind::Purpose;
 use quorate_sql_constraints::Formula;
 use quorate_sql_parser::ddl::{IdentityChange, NewType, SequenceOptions};
@@ -12,7 +14,12 @@ use super::{Editor, parsed, position_of};
 use crate::dependencies::Target;
 
 impl Editor<'_, '_> {
-    pub(crate) async fn change_types(&mut self, changes: Vec<&NewType>) -> Result<()> {
+    /// USING reads the rows of `original`, which still has the columns that the statement drops.
+    pub(crate) async fn change_types(
+        &mut self,
+        original: &Arc<Table>,
+        changes: Vec<&NewType>,
+    ) -> Result<()> {
         let old = self.save();
         // Columns that only get a longer limit need no further work. With another type, their
         // expressions can have other results. With a formula, the table needs new rows.
@@ -24,9 +31,9 @@ impl Editor<'_, '_> {
                     "cannot alter type of column \"{}\" twice", change.column
                 ));
             }
-            let formula = Box::pin(self.change_type(&old, change)).await?;
-            let (before, after) =
-                (&old.columns[formula.position], &mut self.table.columns[formula.position]);
+            let position = position_of(&old, &change.column)?;
+            let formula = Box::pin(self.change_type(original, &old, position, change)).await?;
+            let (before, after) = (&old.columns[position], &mut self.table.columns[position]);
             let keeps_values =
                 formula.expression().is_some_and(|it| keeps_value(it, formula.position, before))
                     && (before.generation.is_none()
@@ -46,16 +53,21 @@ impl Editor<'_, '_> {
                 self.build_index(place).await?;
             }
         } else {
-            self.rewrite(&old, &formulas).await?;
+            self.rewrite(original, &formulas).await?;
         }
         self.revalidate_checks(&retyped).await?;
         self.revalidate_foreign_keys(&retyped, &rewritten).await
     }
 
     /// Changes the column and its source. Returns how to convert its values.
-    async fn change_type(&mut self, old: &Table, change: &NewType) -> Result<Formula> {
-        let (name, position) = (&change.column, position_of(old, &change.column)?);
-        let before = &old.columns[position];
+    async fn change_type(
+        &mut self,
+        original: &Table,
+        old: &Table,
+        position: usize,
+        change: &NewType,
+    ) -> Result<Formula> {
+        let (name, before) = (&change.column, &old.columns[position]);
         if before.generation.is_some() && change.using.is_some() {
             return Err(error!(
                 INVALID_COLUMN_DEFINITION,
@@ -68,7 +80,11 @@ impl Editor<'_, '_> {
         let itself = parsed(quote_identifier(name).into_owned())?;
         let using = self
             .context
-            .describe_for(old, change.using.as_ref().unwrap_or(&itself), Purpose::Using(&after))
+            .describe_for(
+                original,
+                change.using.as_ref().unwrap_or(&itself),
+                Purpose::Using(&after),
+            )
             .await;
         let using = using.map_err(|error| match change.using {
             Some(_) => error,
@@ -80,8 +96,8 @@ impl Editor<'_, '_> {
         })?;
         let formula = Formula::new(
             self.context.catalog(),
-            old,
-            position,
+            original,
+            original.position_of(before.id),
             &using.sql,
             Purpose::Using(&after),
         )?;

@@ -31,16 +31,18 @@ impl Editor<'_, '_> {
         Ok(())
     }
 
-    /// Copies the rows of an earlier descriptor with the same columns into new keys, because their
-    /// order or their values change. The formulas read the old rows.
+    /// Copies the rows of an earlier descriptor into new keys, because their order or their values
+    /// change. The formulas read and set the old rows, which can also have dropped columns.
     pub(super) async fn rewrite(&mut self, old: &Arc<Table>, formulas: &[Formula]) -> Result<()> {
         self.check_republication()?;
         self.renew_storage().await?;
         let new = self.save();
         let generated = Formula::of_generated(self.context.catalog(), &new)?;
-        let all = Vec::from_iter(0..new.columns.len());
+        let all = Vec::from_iter(0..old.columns.len());
+        let is_dropped = |at: &usize| new.columns.iter().all(|it| it.id != old.columns[*at].id);
+        let dropped = Vec::from_iter((0..all.len()).filter(is_dropped));
         let required =
-            Vec::from_iter((0..all.len()).filter(|it| new.columns[*it].not_null.is_some()));
+            Vec::from_iter((0..new.columns.len()).filter(|it| new.columns[*it].not_null.is_some()));
         let mut cursor = self.context.transaction.scan(Scan::all(old, &all))?;
         let share = self.context.host.share().clone();
         while let Some(page) = self.context.transaction.next(&mut cursor).await? {
@@ -52,6 +54,9 @@ impl Editor<'_, '_> {
                     && let Some(mut row) = old_rows.next()
                 {
                     self.context.enforcer().assign(formulas, &mut row).await?;
+                    for position in dropped.iter().rev() {
+                        row.remove(*position);
+                    }
                     self.context.enforcer().assign(&generated, &mut row).await?;
                     memory.grow(row_size(&row), &share)?;
                     rows.push(row);
