@@ -40,16 +40,6 @@ pub(crate) fn check_form(call: &ast::Call, function: Function) -> Result<()> {
     Err(error!(WRONG_OBJECT_TYPE, 0, "{name}{problem}"))
 }
 
-/// Whether a sort key repeats an argument, apart from the cast that the function has added to that.
-fn repeats(written_key: &ast::Expr, key: &Expr, written: &ast::Expr, argument: &Expr) -> bool {
-    let is_cast = |expr: &ast::Expr| matches!(expr.kind, ast::ExprKind::Cast(..));
-    match argument.op {
-        Op::Cast(_) if argument == key => is_cast(written),
-        Op::Cast(_) => argument.args[0] == *key && (!is_cast(written) || is_cast(written_key)),
-        _ => argument == key,
-    }
-}
-
 impl Binder<'_> {
     pub(crate) fn aggregate(
         &mut self,
@@ -73,15 +63,15 @@ impl Binder<'_> {
             };
             self.settle(&mut key)?;
             check_ordered(&key)?;
-            let mut arguments = call.arguments.iter().zip(&args);
-            if call.distinct
-                && !arguments.any(|(written, arg)| repeats(&item.expr, &key, written, arg))
-            {
+            // An implicit cast looks like a written one, so a key may lack either.
+            let is_key =
+                |arg: &Expr| *arg == key || matches!(arg.op, Op::Cast(_)) && arg.args[0] == key;
+            if call.distinct && !args.iter().any(is_key) {
                 let rule = "ORDER BY expressions must appear in argument list";
-                self.refuse_unless_stored(error!(
+                return Err(error!(
                     INVALID_COLUMN_REFERENCE,
                     key.position, "in an aggregate with DISTINCT, {rule}"
-                ))?;
+                ));
             }
             args.push(key);
         }

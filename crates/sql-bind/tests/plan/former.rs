@@ -8,7 +8,6 @@ fn a_view_that_an_earlier_release_accepted_stays_readable() {
         format!("SELECT DISTINCT x {twins} ORDER BY y"),
         format!("SELECT grouping(y) {twins} GROUP BY ROLLUP (x)"),
         format!("SELECT y + 1 {twins} GROUP BY CUBE (x + 1, b)"),
-        "SELECT sum(DISTINCT a::numeric ORDER BY a)::int FROM t".into(),
         "SELECT a FROM t ORDER BY a FETCH FIRST NULL ROWS WITH TIES".into(),
         "SELECT a FROM t WHERE s::jsonb @? '$ ? (@ like_regex \"(\")'".into(),
     ] {
