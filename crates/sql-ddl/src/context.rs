@@ -252,10 +252,10 @@ impl Context<'_> {
                     .lock_object(binding.oid, TableLock::AccessShare, Wait::Block)
                     .await?;
             }
-            // A constant can also be a number that names nothing.
+            // A constant can also be a number that names nothing in this database.
             let needed = stored.needed_enums().chain(stored.needed_schemas());
-            let exists = |oid: &Oid| self.catalog().object(ObjectId::Oid(*oid)).is_some();
-            let needed = Vec::from_iter(needed.filter(exists));
+            let is_local = |oid: &Oid| self.catalog().database_with(*oid) == Some(self.database);
+            let needed = Vec::from_iter(needed.filter(is_local));
             self.depend_on(&needed).await?;
             let extensions = Vec::from_iter(
                 stored.extensions.iter().filter_map(|name| self.find_extension(name).ok()),

@@ -84,7 +84,11 @@ impl Target {
     pub(crate) fn dependents(self, catalog: &Catalog) -> Vec<Self> {
         let mut users = match self {
             Self::Default(_) | Self::Constraint { .. } | Self::Listing { .. } => return Vec::new(),
-            Self::Schema(oid) | Self::Type(oid) => Vec::from_iter(catalog.users_of(oid)),
+            Self::Schema(oid) | Self::Type(oid) => {
+                let database = catalog.database_with(oid);
+                let is_local = |it: &&Relation| catalog.database_with(it.schema()) == database;
+                Vec::from_iter(catalog.users_of(oid).filter(is_local))
+            }
             Self::Extension { database, .. } => Vec::from_iter(catalog.relations(database)),
             Self::Relation(oid) | Self::Column(ColumnRef { table: oid, .. }) => {
                 let holder = self.holder(catalog).unwrap_or(oid);

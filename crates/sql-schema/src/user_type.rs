@@ -61,6 +61,11 @@ impl Catalog {
         self.enums().find(|it| it.schema == schema && it.name == name)
     }
 
+    /// The database that has this schema or enum. A constant can hold the OID of another's.
+    pub fn database_with(&self, oid: Oid) -> Option<Oid> {
+        self.schema(self.enum_type(oid).map_or(oid, |it| it.schema))?.database
+    }
+
     /// A built-in type, or an enum of this database or its array.
     pub fn type_with_oid(&self, database: Oid, oid: Oid) -> Option<Type> {
         let ty = Type::try_from(oid).ok()?;

@@ -123,8 +123,12 @@ impl Edges<'_, '_> {
     fn on_sql(&mut self, dependent: Address, sql: &StoredSql) {
         let mut needed =
             BTreeSet::from_iter(sql.bindings.iter().flat_map(|it| addresses(it.oid, &it.columns)));
-        needed.extend(sql.needed_enums().map(|oid| Address::of(class::TYPE, oid)));
-        needed.extend(sql.needed_schemas().map(|oid| Address::of(class::SCHEMA, oid)));
+        let Viewer { catalog, path, .. } = self.viewer;
+        let is_local = |oid: &Oid| catalog.database_with(*oid) == Some(path.database);
+        needed.extend(sql.needed_enums().filter(is_local).map(|oid| Address::of(class::TYPE, oid)));
+        needed.extend(
+            sql.needed_schemas().filter(is_local).map(|oid| Address::of(class::SCHEMA, oid)),
+        );
         needed.extend(sql.keys.iter().map(|oid| Address::of(class::CONSTRAINT, *oid)));
         let extensions =
             self.viewer.extensions().iter().filter(|it| sql.extensions.contains(&it.name));
