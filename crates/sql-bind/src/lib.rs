@@ -118,6 +118,8 @@ struct Binder<'a> {
     record_fields: Vec<Vec<record::Field>>,
     /// The variables that count the generations of common tables.
     generations: Vec<Var>,
+    /// The decisions for the views so far.
+    view_twins: BTreeMap<Oid, twins::Twins>,
     size: usize,
     relation_count: usize,
     depth: u32,
@@ -201,6 +203,7 @@ impl<'a> Binder<'a> {
             printer: None,
             record_fields: Vec::new(),
             generations: Vec::new(),
+            view_twins: BTreeMap::new(),
             size: 0,
             relation_count: 0,
             depth: 0,

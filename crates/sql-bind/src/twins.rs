@@ -37,11 +37,14 @@ impl<'a> Binder<'a> {
         if !self.level().has_grouping_sets {
             return Ok(Twins::Merged);
         }
-        if let Some(known) = self.text.twins {
+        // A trial binds the views below again. Without their decisions, a chain would be exponential.
+        let view = self.text.open_views.last().copied();
+        if let Some(known) = self.text.twins.or_else(|| self.view_twins.get(&view?).copied()) {
             return Ok(known);
         }
+        // The statement already counts this text towards its size, so the trial counts by itself.
         let mut trial = Self::new(&self.scope, Parameters::None);
-        (trial.size, trial.depth) = (self.size, self.depth);
+        (trial.view_twins, trial.depth) = (std::mem::take(&mut self.view_twins), self.depth);
         let bound = trial.within(sql, |trial| {
             trial.text.twins = Some(Twins::Separate);
             trial.text.open_views.clone_from(&self.text.open_views);
@@ -52,7 +55,8 @@ impl<'a> Binder<'a> {
             Err(error) if error.code == SqlState::STATEMENT_TOO_COMPLEX => return Err(error),
             Err(_) => Twins::Merged,
         };
-        (self.size, self.text.twins) = (trial.size, Some(twins));
+        (self.view_twins, self.text.twins) = (trial.view_twins, Some(twins));
+        self.view_twins.extend(view.map(|oid| (oid, twins)));
         Ok(twins)
     }
 }
