@@ -101,7 +101,8 @@ impl Binder<'_> {
                 0, "GROUPING must have fewer than 32 arguments"
             ));
         }
-        let args = self.exprs(keys)?;
+        let mut args = self.exprs(keys)?;
+        args.iter_mut().zip(keys).for_each(|(arg, written)| self.mark_collation(arg, written));
         Ok(Expr::new(Op::Grouping(self.grouped_query(&args)?), args, Type::INT4))
     }
 

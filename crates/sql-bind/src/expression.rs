@@ -12,7 +12,7 @@ use crate::{Binder, at, error, unsupported};
 const PARAMETERS_MAX: u32 = 65_535;
 
 /// All of these order text by its bytes.
-const COLLATIONS: [&str; 4] = ["default", "C", "POSIX", "ucs_basic"];
+pub(crate) const COLLATIONS: [&str; 4] = ["default", "C", "POSIX", "ucs_basic"];
 
 impl Binder<'_> {
     pub(crate) fn expr(&mut self, expr: &ast::Expr) -> Result<Expr> {

@@ -1,13 +1,14 @@
 //! GROUP BY, HAVING, and the rule that other columns appear only inside aggregates.
 
 use quorate_sql_parser::ast::{self, ExprKind};
-use quorate_sql_plan::expr::{Expr, Op, Var};
+use quorate_sql_plan::expr::{Expr, Mark, Op, Var};
 use quorate_sql_plan::tree::{Aggregate, AggregateCall, Definition, Kind};
 use quorate_sql_types::Result;
 
 use crate::aggregate::misplaced_aggregate;
 use crate::coerce::check_groupable;
-use crate::grouping_sets::{Grouping, mark_repetition, unmarked};
+use crate::grouping_sets::Grouping;
+use crate::marks::{is_constant, mark_column, unmarked};
 use crate::names::{Clause, Entry, EntryKind};
 use crate::order::{Written, referenced_column};
 use crate::select::check_column_count;
@@ -48,16 +49,31 @@ impl<'a> Binder<'a> {
             }
             _ => referenced_column(key, columns, written, "GROUP BY")?,
         };
-        let names_result = matches!(key.kind, ExprKind::Column(None, _) | ExprKind::Integer(_));
-        if let Some(place) = place.filter(|_| names_result && self.level().has_grouping_sets) {
-            self.settle(&mut columns[place].expr)?;
-            mark_repetition(&mut columns[..=place]);
-        }
-        let expr = match place {
-            Some(place) => &mut columns[place].expr,
-            None => &mut self.expr(key)?,
+        let mut bound = match place {
+            Some(place) => {
+                self.settle(&mut columns[place].expr)?;
+                columns[place].expr.clone()
+            }
+            None => {
+                let mut bound = self.expr(key)?;
+                self.settle(&mut bound)?;
+                self.mark_collation(&mut bound, key);
+                bound
+            }
         };
-        self.settle(expr)?;
+        if self.level().has_grouping_sets {
+            let first_equal =
+                || columns.iter().position(|it| unmarked(&it.expr) == unmarked(&bound));
+            let named = match key.kind {
+                ExprKind::Column(None, _) | ExprKind::Integer(_) => place,
+                _ => is_constant(&bound).then(first_equal).flatten(),
+            };
+            if let Some(place) = named {
+                mark_column(columns, place);
+                bound.clone_from(&columns[place].expr);
+            }
+        }
+        let expr = &bound;
         check_groupable(expr)?;
         if expr.any(&|part| self.is_own_aggregate(part)) {
             return Err(misplaced_aggregate(Clause::GroupBy, expr.position));
@@ -72,22 +88,33 @@ impl<'a> Binder<'a> {
         expr.op.grouped_level() == Some(self.text.levels.len() - 1)
     }
 
-    /// Adds the aggregation, and rewrites the columns and HAVING to read its results.
+    /// Adds the aggregation, and rewrites the columns and HAVING to read its results. The columns
+    /// beyond `width` are keys for sorting.
     pub(crate) fn group(
         &mut self,
         rows: &mut Rows<'a>,
+        width: usize,
         mut grouping: Grouping,
         having: Vec<Expr>,
     ) -> Result<()> {
         // The whole condition can be a key.
         let mut having = Expr::connect(Op::And, having);
         let mut windows = std::mem::take(&mut self.level().windows);
-        let columns = rows.columns.iter_mut().map(|column| &mut column.expr);
-        for expr in columns.chain([&mut having]).chain(windows.iter_mut().flat_map(|it| it.keys()))
-        {
+        let (results, hidden) = rows.columns.split_at_mut(width);
+        for expr in results.iter_mut().map(|column| &mut column.expr).chain([&mut having]) {
             self.regroup(expr, &mut grouping)?;
         }
+        // A whole key for sorting can also mean a constant key of GROUP BY.
+        let hidden = hidden.iter_mut().map(|column| &mut column.expr);
+        for expr in hidden.chain(windows.iter_mut().flat_map(|it| it.keys())) {
+            if !grouping.replace_key(expr) {
+                self.regroup(expr, &mut grouping)?;
+            }
+        }
         self.level().windows = windows;
+        for key in &mut grouping.keys {
+            key.expr = unmarked(&key.expr).clone();
+        }
         for step in self.expand_sets(grouping.keys.iter_mut().map(|key| &mut key.expr).collect()) {
             rows.push(step);
         }
@@ -110,14 +137,15 @@ impl<'a> Binder<'a> {
     }
 
     fn regroup(&mut self, expr: &mut Expr, grouping: &mut Grouping) -> Result<()> {
-        let is_key = || grouping.place_of(expr).is_some();
+        let is_named = matches!(expr.op, Op::Mark(Mark::Column(_)));
+        if grouping.place_of(expr).is_some() && (is_named || !is_constant(expr)) {
+            grouping.replace_key(expr);
+            return Ok(());
+        }
         match expr.op {
-            Op::Constant(_) | Op::Parameter(_) if grouping.set_number.is_none() => {}
-            // The text does not have this constant, so it cannot mean a key.
-            Op::Constant(_) if expr.position == 0 => {}
-            _ if is_key() => {
-                let place = grouping.place_of(expr).expect("it is a key");
-                *expr = expr.stand_in(grouping.keys[place].var);
+            Op::Mark(_) => {
+                *expr = expr.args.remove(0);
+                self.regroup(expr, grouping)?;
             }
             Op::Grouping(_) if self.is_own_aggregate(expr) => {
                 self.spend(grouping.sets.len())?;

@@ -13,6 +13,7 @@ use quorate_sql_plan::tree::{Definition, Kind};
 use quorate_sql_schema::Row;
 use quorate_sql_types::{Result, Type, Value};
 
+use crate::marks::unmarked;
 use crate::order::Written;
 use crate::select::check_column_count;
 use crate::{Binder, Column, Rows, error};
@@ -42,40 +43,26 @@ pub(crate) struct Grouping {
     pub(crate) aggregates: Vec<Definition>,
 }
 
-/// Two result columns with one expression are two keys. So the last of these columns gets a mark
-/// for each earlier one that it repeats. A mark changes no value.
-pub(crate) fn mark_repetition(columns: &mut [Column<'_>]) {
-    let Some((Column { expr, .. }, earlier)) = columns.split_last_mut() else { return };
-    if is_marked(expr) {
-        return;
-    }
-    for _ in 0..earlier.iter().filter(|column| unmarked(&column.expr) == expr).count() {
-        let operand = Expr::new(Op::Operand, Vec::new(), expr.ty);
-        let mark = Expr { op: Op::Let, args: Vec::new(), ..*expr };
-        *expr = Expr { args: vec![std::mem::take(expr), operand], ..mark };
-    }
-}
-
-pub(crate) fn is_marked(expr: &Expr) -> bool {
-    expr.op == Op::Let && expr.args[1].op == Op::Operand
-}
-
-pub(crate) fn unmarked(mut expr: &Expr) -> &Expr {
-    while is_marked(expr) {
-        expr = &expr.args[0];
-    }
-    expr
-}
-
 impl Grouping {
     /// The key that an expression stands for.
     pub(crate) fn place_of(&self, expr: &Expr) -> Option<usize> {
         let keys = || self.keys.iter().map(|key| &key.expr);
-        keys().position(|key| key == expr).or_else(|| keys().position(|key| unmarked(key) == expr))
+        let position = |expr| keys().position(|key| key == expr);
+        let value = unmarked(expr);
+        position(expr)
+            .or_else(|| position(value))
+            .or_else(|| keys().position(|key| unmarked(key) == value))
     }
 
     pub(crate) fn is_in_all_sets(&self, key: usize) -> bool {
         key >= self.written_keys || self.sets.iter().all(|set| set.contains(&key))
+    }
+
+    /// Replaces an expression with its key, and returns whether it has one.
+    pub(crate) fn replace_key(&self, expr: &mut Expr) -> bool {
+        let Some(place) = self.place_of(expr) else { return false };
+        *expr = expr.stand_in(self.keys[place].var);
+        true
     }
 
     /// The value of GROUPING.

@@ -16,6 +16,7 @@ mod index;
 mod insert;
 mod join;
 mod locking;
+mod marks;
 mod merge;
 mod names;
 mod order;

@@ -7,6 +7,7 @@ use quorate_sql_types::key::Order;
 use quorate_sql_types::{Result, Type};
 
 use crate::coerce::check_ordered;
+use crate::marks::unmarked;
 use crate::names::Clause;
 use crate::select::check_column_count;
 use crate::{Binder, Column, Rows, error};
@@ -41,7 +42,7 @@ pub(crate) fn referenced_column(
         ExprKind::Column(None, name) => {
             let mut named = (0..columns.len()).filter(|&place| columns[place].name == *name);
             let Some(first) = named.next() else { return Ok(None) };
-            if named.any(|other| columns[other].expr != columns[first].expr) {
+            if named.any(|other| unmarked(&columns[other].expr) != unmarked(&columns[first].expr)) {
                 return Err(error!(AMBIGUOUS_COLUMN, position, "{clause} \"{name}\" is ambiguous"));
             }
             Ok(Some(first))
@@ -122,7 +123,7 @@ impl<'a> Binder<'a> {
             place
         } else {
             let expr = self.expr(key)?;
-            columns.iter().position(|column| column.expr == expr).unwrap_or_else(|| {
+            columns.iter().position(|column| *unmarked(&column.expr) == expr).unwrap_or_else(|| {
                 columns.push(Column::new("", expr));
                 columns.len() - 1
             })

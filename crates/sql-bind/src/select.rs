@@ -92,6 +92,11 @@ impl<'a> Binder<'a> {
         let filter = self.filter(filter.as_ref(), Clause::Where)?;
         let group_filter = self.filter(having.as_ref(), Clause::Having)?;
         let mut order = self.order_by(&mut rows, &written, &query.order_by)?;
+        for (column, item) in rows.columns.iter_mut().zip(&written) {
+            if let Some(item) = item {
+                self.mark_collation(&mut column.expr, item);
+            }
+        }
         let groups = self.group_items(group_by, &mut rows.columns[..order.width], &written)?;
         let distinct_on =
             self.distinct_on(&mut rows, &mut order, distinct.as_deref().unwrap_or(&[]))?;
@@ -116,7 +121,7 @@ impl<'a> Binder<'a> {
                 grouping.sets.dedup();
             }
             sorts_sets |= grouping.keys.iter().any(|key| key.expr.any(&Expr::returns_set));
-            self.group(&mut rows, grouping, group_filter)?;
+            self.group(&mut rows, order.width, grouping, group_filter)?;
         }
         if !self.level().windows.is_empty() {
             self.apply_windows(&mut rows)?;

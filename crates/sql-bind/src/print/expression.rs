@@ -10,7 +10,6 @@ use quorate_sql_print::{Case, Connective, Conversion, Kind, Term, list, pieces};
 use quorate_sql_types::{CastContext, Category, Type, Typmod, Value, text};
 
 use super::{Note, Printer};
-use crate::grouping_sets::is_marked;
 
 impl Printer<'_> {
     /// The attached term, or else the term that the operation alone decides.
@@ -28,7 +27,7 @@ impl Printer<'_> {
             (_, Op::Call(function)) if function.is_operator() => {
                 self.operator(function.name(), expr)
             }
-            (_, Op::Let) if is_marked(expr) => self.term(&args[0]),
+            (_, Op::Mark(_)) => self.term(&args[0]),
             (_, Op::And) => Term::Logical(Connective::And, self.terms(args).collect()),
             (_, Op::Or) => Term::Logical(Connective::Or, self.terms(args).collect()),
             (_, Op::Not) => Term::Logical(Connective::Not, self.terms(args).collect()),

@@ -196,7 +196,7 @@ impl<'a> Names<'a> {
             Op::Row(_) => call("ROW"),
             Op::Field(place) => format!("({}).f{}", args[0], place + 1),
             Op::Subquery(subquery) => format!("(SubPlan {})", subquery.id + 1),
-            Op::Fail(_) | Op::Aggregate { .. } | Op::Grouping(_) | Op::Window(..) => {
+            Op::Fail(_) | Op::Aggregate { .. } | Op::Grouping(_) | Op::Mark(_) | Op::Window(..) => {
                 unreachable!("no finished plan has these")
             }
         }

@@ -165,10 +165,21 @@ pub enum Op {
     },
     /// `[key, …]`: GROUPING, with the depth of its query. The binder replaces it.
     Grouping(usize),
+    /// `[value]`: sets a key of GROUP BY apart from equal expressions. The binder removes it.
+    Mark(Mark),
     /// `[argument, …, filter]`, over the query's window at this place. The binder replaces it.
     Window(Function, usize),
     /// The next value of an identity column. Unlike `nextval`, it needs no right on the sequence.
     Identity(Oid),
+}
+
+/// What sets a key apart. Under grouping sets, keys with one value can be NULL in different rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mark {
+    /// The key is only the result column at this place.
+    Column(usize),
+    /// The key has COLLATE, with the collation at this place in the binder's list.
+    Collation(usize),
 }
 
 /// Names a subquery.

@@ -1,0 +1,60 @@
+//! Marks, which tell apart the keys of grouping sets that have one value.
+//!
+//! An expression normally means the key that it equals. There are three exceptions:
+//!
+//! - A constant is a key only as the result column that GROUP BY names.
+//! - A result column that repeats an earlier one is another key.
+//! - COLLATE makes another key, although no collation changes the bound expression.
+
+use quorate_sql_functions::Volatility;
+use quorate_sql_parser::ast::{self, ExprKind};
+use quorate_sql_plan::expr::{Expr, Mark, Op};
+use quorate_sql_types::Type;
+
+use crate::expression::COLLATIONS;
+use crate::{Binder, Column};
+
+impl Binder<'_> {
+    /// Marks an expression whose text ends with COLLATE.
+    pub(crate) fn mark_collation(&mut self, expr: &mut Expr, written: &ast::Expr) {
+        if let ExprKind::Collate(_, collation) = &written.kind
+            && self.level().has_grouping_sets
+            && expr.ty != Type::UNKNOWN
+            && let Some(place) = COLLATIONS.iter().position(|name| *name == collation.name)
+        {
+            add(expr, Mark::Collation(place));
+        }
+    }
+}
+
+/// Marks a result column that GROUP BY names, if equal expressions do not mean that key.
+pub(crate) fn mark_column(columns: &mut [Column<'_>], place: usize) {
+    let expr = &columns[place].expr;
+    let is_repeated = columns[..place].iter().any(|earlier| earlier.expr == *expr);
+    if !matches!(expr.op, Op::Mark(Mark::Column(_))) && (is_repeated || is_constant(expr)) {
+        add(&mut columns[place].expr, Mark::Column(place));
+    }
+}
+
+pub(crate) fn unmarked(mut expr: &Expr) -> &Expr {
+    while let Op::Mark(_) = expr.op {
+        expr = &expr.args[0];
+    }
+    expr
+}
+
+/// Whether literals and parameters alone decide its one value.
+pub(crate) fn is_constant(expr: &Expr) -> bool {
+    !expr.any(&|part| match part.op {
+        Op::Parameter(_) => false,
+        // The column `tableoid` is bound as a constant.
+        Op::Constant(_) => part.ty == Type::OID,
+        Op::Var(_) | Op::Aggregate { .. } | Op::Grouping(_) | Op::Window(..) => true,
+        _ => part.returns_set() || part.op.volatility() != Volatility::Immutable,
+    })
+}
+
+fn add(expr: &mut Expr, mark: Mark) {
+    let outer = Expr { op: Op::Mark(mark), args: Vec::new(), ..*expr };
+    *expr = Expr { args: vec![std::mem::take(expr)], ..outer };
+}
