@@ -8,13 +8,14 @@ use quorate_sql_plan::tree::{Definition, JoinKind, Kind, Node};
 use quorate_sql_types::Result;
 
 use crate::names::{Clause, Entry, open_columns};
+use crate::print::Printer;
 use crate::{Binder, Column, error};
 
 impl<'a> Binder<'a> {
     pub(crate) fn join(&mut self, join: &ast::Join) -> Result<Node> {
         use ast::JoinKind::{Full, Inner, Left, Right};
         let ast::Join { kind, left, right, condition } = join;
-        self.print(|out| out.open_join(join));
+        self.print(Printer::open_join);
         let start = self.level().entries.len();
         let mut left = self.table(left)?;
         let middle = self.level().entries.len();

@@ -17,6 +17,7 @@ use quorate_sql_print::{Piece, Query, Range, Style, Term, Writer};
 use quorate_sql_schema::{IndexColumn, StoredSql, Table, View};
 use quorate_sql_types::{Result, Type, Typmod, quote_identifier};
 
+use self::names::Merges;
 use crate::names::Level;
 use crate::{Binder, Parameters, Purpose, Scope};
 
@@ -54,7 +55,11 @@ pub fn print_index_key(
 
 /// What `pg_get_viewdef` returns. Fails like [`plan`](crate::plan()).
 pub fn print_view(view: &View, style: Style, scope: &Scope<'_>) -> Result<String> {
-    let (mut printer, _) = watch(scope, |binder| binder.within_view(view, Binder::query))?;
+    let run = |merges| watch(scope, merges, |binder| binder.within_view(view, Binder::query));
+    let (mut printer, _) = run(Merges::default())?;
+    if let Some(merges) = printer.merges.for_second_run() {
+        printer = run(merges)?.0;
+    }
     let query = printer.take_query();
     let names = Vec::from_iter(view.columns.iter().map(|it| it.name.as_str()));
     Writer::new(style, printer.ranges).view(&query, &names)
@@ -66,7 +71,7 @@ fn watch_expression<'a>(
     purpose: Purpose<'_>,
     scope: &Scope<'a>,
 ) -> Result<(Printer<'a>, Expr)> {
-    watch(scope, |binder| {
+    watch(scope, Merges::default(), |binder| {
         let row = binder.row_vars(table);
         binder.stored_expression(sql, table, row, purpose)
     })
@@ -74,12 +79,15 @@ fn watch_expression<'a>(
 
 fn watch<'a, T>(
     scope: &Scope<'a>,
+    merges: Merges,
     bind: impl FnOnce(&mut Binder<'a>) -> Result<T>,
 ) -> Result<(Printer<'a>, T)> {
     let mut binder = Binder::new(scope, Parameters::None);
     let (notes, ranges, row_types, open, finished, compared) = Default::default();
-    binder.printer =
-        Some(Printer { scope: *scope, notes, ranges, row_types, open, finished, compared }.into());
+    binder.printer = Some(
+        Printer { scope: *scope, notes, ranges, row_types, open, finished, compared, merges }
+            .into(),
+    );
     let bound = bind(&mut binder)?;
     Ok((*binder.printer.expect("the printer stays"), bound))
 }
@@ -96,6 +104,7 @@ pub(crate) struct Printer<'a> {
     finished: Vec<Query>,
     /// The left fields of the last comparison of rows, with their casts.
     compared: Vec<Term>,
+    merges: Merges,
 }
 
 enum Note {

@@ -21,9 +21,28 @@ pub(super) struct UsingNames {
     joins: Vec<OpenJoin>,
 }
 
+/// The names that each join of a text merges, in the order in which the joins open. A join needs
+/// them before its sides are bound, but NATURAL learns them afterwards. So it takes two runs.
+#[derive(Default)]
+pub(super) struct Merges {
+    /// From the first run. It is empty during that.
+    known: Vec<Vec<String>>,
+    seen: Vec<Vec<String>>,
+    are_needed: bool,
+}
+
+impl Merges {
+    /// The start of a second run, if the text needs one.
+    pub(super) fn for_second_run(&self) -> Option<Self> {
+        self.are_needed.then(|| Self { known: self.seen.clone(), ..Self::default() })
+    }
+}
+
 struct OpenJoin {
-    /// `None` for a natural join, which may merge any name.
-    merges: Option<Vec<String>>,
+    /// Its place in [`Merges`].
+    number: usize,
+    /// The merged names that must differ from those of separate joins.
+    merges: Vec<String>,
     /// The printed name for each written one. It also holds for the joins inside.
     chosen: BTreeMap<String, String>,
 }
@@ -40,11 +59,8 @@ impl UsingNames {
     }
 
     fn choose(&mut self, written: &str) -> String {
-        let merges = |join: &&mut OpenJoin| {
-            join.merges.as_ref().is_none_or(|names| names.iter().any(|name| name == written))
-        };
-        let Some(outermost) = self.joins.iter_mut().find(merges).filter(|_| self.must_differ)
-        else {
+        let merges = |join: &&mut OpenJoin| join.merges.iter().any(|name| name == written);
+        let Some(outermost) = self.joins.iter_mut().find(merges) else {
             return written.into();
         };
         let name = outermost.chosen.entry(written.into());
@@ -54,11 +70,11 @@ impl UsingNames {
     }
 }
 
-/// Whether it has a FULL JOIN that merges columns.
+/// Whether it has a FULL JOIN that merges columns, and has no alias to qualify them.
 fn computes_column(item: &ast::FromItem) -> bool {
     let ast::Source::Join(join) = &item.source else { return false };
     let merges = matches!(join.condition, JoinCondition::Using(..) | JoinCondition::Natural);
-    merges && join.kind == JoinKind::Full
+    merges && join.kind == JoinKind::Full && item.alias.is_none()
         || computes_column(&join.left)
         || computes_column(&join.right)
 }
@@ -148,17 +164,19 @@ impl Printer<'_> {
         }
     }
 
-    pub(crate) fn open_join(&mut self, join: &ast::Join) {
-        let merges = match &join.condition {
-            JoinCondition::Using(names, _) => Some(names.clone()),
-            JoinCondition::Natural => None,
-            JoinCondition::Cross | JoinCondition::On(_) => Some(Vec::new()),
-        };
-        self.current().using.joins.push(OpenJoin { merges, chosen: BTreeMap::new() });
+    pub(crate) fn open_join(&mut self) {
+        let (number, must_differ) = (self.merges.seen.len(), self.current().using.must_differ);
+        self.merges.seen.push(Vec::new());
+        self.merges.are_needed |= must_differ;
+        let merges = self.merges.known.get(number).filter(|_| must_differ).cloned();
+        let join = OpenJoin { number, merges: merges.unwrap_or_default(), chosen: BTreeMap::new() };
+        self.current().using.joins.push(join);
     }
 
     /// USING needs exactly one column with its name on each side.
     pub(crate) fn merge(&mut self, sides: [&Column<'_>; 2], merged: &mut Column<'_>) {
+        let number = self.current().using.joins.last().expect("a join is open").number;
+        self.merges.seen[number].push(merged.name.to_string());
         let name = self.current().using.choose(&merged.name);
         self.reserve(&name, &sides.map(|side| self.term(&side.expr)), 2);
         if merged.expr.notes.term.is_none() {
