@@ -189,9 +189,7 @@ impl Cast {
             {
                 context.object_oid(target, name).map(Value::Oid)
             }
-            (Value::Text(text) | Value::Bpchar(text), _) => {
-                read(text).and_then(|value| check_patterns(&value).map(|()| value))
-            }
+            (Value::Text(text) | Value::Bpchar(text), _) => read(text),
             (Value::Bool(value), _) if to_string && target != Type::NAME => {
                 read(&value.to_string())
             }

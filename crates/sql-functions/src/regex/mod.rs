@@ -57,6 +57,11 @@ fn invalid(problem: &str) -> SqlError {
     )
 }
 
+/// Whether an error blames the pattern, and not a feature or a limit of ours.
+pub(crate) fn blames_pattern(error: &SqlError) -> bool {
+    error.code != SqlState::FEATURE_NOT_SUPPORTED && error.message != too_complex().message
+}
+
 fn too_complex() -> SqlError {
     invalid("regular expression is too complex")
 }

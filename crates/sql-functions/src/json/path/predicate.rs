@@ -8,7 +8,7 @@ use quorate_sql_types::{Result, Value};
 
 use super::{Item, Run, Scope, is_about_data};
 use crate::Comparison;
-use crate::regex::{Matcher, Regex};
+use crate::regex::{Matcher, Regex, blames_pattern};
 use crate::scalar::pattern;
 
 type Truth = Option<bool>;
@@ -119,7 +119,9 @@ pub fn check_patterns(value: &Value) -> Result<()> {
                 pending.extend(steps.iter().flat_map(expressions_in));
             }
             Expr::LikeRegex { text, pattern, flags } => {
-                compile(pattern, flags)?;
+                if let Some(error) = compile(pattern, flags).err().filter(blames_pattern) {
+                    return Err(error);
+                }
                 pending.push(text);
             }
         }
