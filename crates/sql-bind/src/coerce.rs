@@ -5,7 +5,7 @@ use std::mem::take;
 use quorate_sql_functions::{Function, common_type, find_cast};
 use quorate_sql_parser::ast::{QualifiedName, TypeName};
 use quorate_sql_plan::expr::{Expr, Op};
-use quorate_sql_schema::{Column, TypeBinding, oids};
+use quorate_sql_schema::{Column, Relation, TypeBinding, oids};
 use quorate_sql_types::{CastContext, Result, SqlError, Type, Typmod, Value};
 
 use crate::stored::{add_once, parts_of};
@@ -23,6 +23,7 @@ pub fn resolve_type(type_name: &TypeName, scope: &Scope<'_>) -> Result<(Type, Ty
     check_database(name, scope)?;
     let ty = scope.catalog.resolve_type(scope.path, name.schema.as_deref(), &name.name).map_err(
         |error| match scope.catalog.resolve(scope.path, &parts_of(name)) {
+            Ok(Relation::Index(..) | Relation::Sequence(_)) => at(name.position)(error),
             Ok(_) => unsupported("the row type of a table", name.position),
             Err(_)
                 if name.schema.as_deref() == Some("information_schema")

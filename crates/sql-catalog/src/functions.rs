@@ -80,9 +80,14 @@ impl Viewer<'_> {
             _ if name.ends_with("_is_visible") => self.visibility(name, oid).into(),
             _ if name.starts_with("_pg_") => type_size(name, arguments).value(),
             ("to_regtypemod", [Value::Text(text)]) => {
-                match resolve_type(&parse_type_name(text)?, &self.scope()) {
+                let name = parse_type_name(text)?;
+                match resolve_type(&name, &self.scope()) {
+                    // PostgreSQL has this type. Only its modifiers have a meaning that we lack.
                     Err(error) if error.code == SqlState::FEATURE_NOT_SUPPORTED => {
-                        return Err(error);
+                        if !name.modifiers.is_empty() || name.name.database.is_some() {
+                            return Err(error);
+                        }
+                        Typmod::NONE.0.into()
                     }
                     found => found.ok().map(|(_, it)| it.0).into(),
                 }
