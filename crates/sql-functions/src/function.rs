@@ -278,9 +278,11 @@ impl Function {
     }
 
     /// Whether it is declared stable only because it takes any type, and casts that to text.
+    /// PostgreSQL counts the text of every array as stable.
     fn only_casts_to_text(&self) -> bool {
         self.signature.volatility == Volatility::Stable
             && matches!(self.name(), "||" | "quote_literal" | "quote_nullable")
+            && !self.types.iter().any(|ty| ty.is_array())
     }
 
     /// Whether some arguments may cause an error.
