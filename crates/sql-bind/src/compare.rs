@@ -43,7 +43,9 @@ impl Binder<'_> {
     ) -> Result<Expr> {
         match (&left.kind, &right.kind) {
             (ExprKind::Row(_), ExprKind::Subquery(query)) => {
-                self.row_subquery(left, operator, query)
+                // As a row, the subquery differs from a scalar one with the same text.
+                let row = ExprKind::Row(vec![right.clone()]).at(right.position);
+                self.shared(&row, |it| it.row_subquery(left, operator, query))
             }
             (ExprKind::Row(left), ExprKind::Row(right)) => {
                 let (left, right) = (self.expanded(left)?, self.expanded(right)?);

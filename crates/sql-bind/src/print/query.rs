@@ -121,9 +121,12 @@ impl Printer<'_> {
             Item { term, name: name.to_string() }
         };
         self.current().query.items = columns[..width].iter().map(item).collect();
-        if select.distinct.is_some() {
+        if let Some(written) = &select.distinct {
             let keys = list(
-                distinct_on.iter().map(|place| SortKey(self.term(&columns[*place].expr))),
+                distinct_on
+                    .iter()
+                    .zip(written)
+                    .map(|(place, key)| SortKey(self.sort_key(&columns[*place].expr, key))),
                 ", ",
             );
             self.current().query.body = Body::Distinct(
