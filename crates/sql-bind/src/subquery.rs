@@ -4,7 +4,7 @@ use quorate_sql_parser::ast::{self, Quantifier};
 use quorate_sql_plan::expr::{Expr, Notes, Op, SubqueryRef, Var};
 use quorate_sql_plan::tree::Definition;
 use quorate_sql_plan::{Subquery, SubqueryKind, Tree};
-use quorate_sql_types::{Result, Type};
+use quorate_sql_types::{Result, Type, work};
 
 use crate::coerce::array_of;
 use crate::names::Clause;
@@ -21,7 +21,19 @@ struct Compared<'a> {
 /// A subquery as the text has it, with its place in the plan.
 pub(crate) struct KnownSubquery {
     written: ast::Expr,
+    bound: Expr,
     id: usize,
+}
+
+fn renumbered(bound: &Expr, from: usize, to: usize) -> Expr {
+    let mut copy = bound.clone();
+    copy.replace(&mut |part| match part.op {
+        Op::Subquery(own) if own.id == from => {
+            Some(Expr { op: Op::Subquery(SubqueryRef { id: to, ..own }), ..part.clone() })
+        }
+        _ => None,
+    });
+    copy
 }
 
 impl<'a> Binder<'a> {
@@ -34,7 +46,7 @@ impl<'a> Binder<'a> {
     ) -> Result<Expr> {
         use Clause::{Filter, GroupBy, Having, Select, Window};
         let (first, first_table) = (self.plan.subqueries.len(), self.plan.common_tables.len());
-        let mut bound = bind(self)?;
+        let bound = bind(self)?;
         // In other clauses, names can mean something else. And two volatile subqueries have two values.
         let tables = self.plan.common_tables[first_table..].iter().map(|it| &it.tree);
         let trees = self.plan.subqueries[first..].iter().map(|it| &it.tree).chain(tables);
@@ -46,18 +58,17 @@ impl<'a> Binder<'a> {
         }
         let id = self.plan.subqueries.len() - 1;
         let known = &mut self.level().subqueries;
-        let Some(earlier) = known.iter().find(|it| it.written == *written).map(|it| it.id) else {
-            known.push(KnownSubquery { written: written.clone(), id });
+        work::spend(known.len());
+        // The same text can read other columns, as in the FILTER of an outer query's aggregate.
+        let repeats = |earlier: &&KnownSubquery| {
+            earlier.written == *written && earlier.bound == renumbered(&bound, id, earlier.id)
+        };
+        let Some(earlier) = known.iter().find(repeats).map(|earlier| earlier.id) else {
+            known.push(KnownSubquery { written: written.clone(), bound: bound.clone(), id });
             return Ok(bound);
         };
         self.plan.subqueries[earlier].is_shared = true;
-        bound.replace(&mut |part| match part.op {
-            Op::Subquery(own) if own.id == id => {
-                Some(Expr { op: Op::Subquery(SubqueryRef { id: earlier, ..own }), ..part.clone() })
-            }
-            _ => None,
-        });
-        Ok(bound)
+        Ok(renumbered(&bound, id, earlier))
     }
 
     pub(crate) fn scalar_subquery(&mut self, query: &ast::Query, position: u32) -> Result<Expr> {

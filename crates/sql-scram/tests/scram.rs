@@ -139,7 +139,8 @@ fn fuzz_messages_of_servers_and_stored_verifiers() {
         assert_eq!(proof.is_confirmed_by(input), input == signature.as_bytes());
         // A high count of iterations would only take time.
         let is_cheap = !input.windows(4).any(|part| part.iter().all(u8::is_ascii_digit));
-        str::from_utf8(input).ok().and_then(Verifier::parse).is_some()
+        proof.is_confirmed_by(input)
+            || str::from_utf8(input).ok().and_then(Verifier::parse).is_some()
             || (is_cheap && claim.prove(input, "pencil").is_ok())
     });
 }

@@ -264,7 +264,7 @@ async fn other_paths_to_the_past_keep_the_rule() {
     scene
         .expect(
             ALLOWED,
-            &[imported(at, "TABLE s.m").replace("SET TR", "LOCK s.m IN ACCESS SHARE MODE; SET TR")],
+            &[imported(at, "TABLE s.m").replace("SET TR", "SET CONSTRAINTS ALL DEFERRED; SET TR")],
             view,
         )
         .await;

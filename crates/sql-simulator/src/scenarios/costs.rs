@@ -83,7 +83,7 @@ fn statements_take_no_needless_exchange() {
             // A cursor checks the locks once.
             (
                 'b',
-                "DECLARE c CURSOR FOR SELECT (SELECT bid FROM branches WHERE bid = n) FROM generate_series(1, 9) n",
+                "DECLARE c CURSOR FOR SELECT (SELECT bid FROM branches WHERE bid = n + random(0, 0)) FROM generate_series(1, 9) n",
                 1,
             ),
             ('b', "FETCH c", 2),

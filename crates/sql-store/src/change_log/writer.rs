@@ -41,7 +41,7 @@ impl ChangeLog {
         !self.truncations.is_empty()
     }
 
-    /// The truncations that have led to a storage, last first. Those that were rolled back lead nowhere.
+    /// The truncations that have led to a storage, last first. A rolled-back truncation leads nowhere.
     fn truncations_to(&self, storage: StorageId) -> Vec<Truncation> {
         let mut wanted = storage;
         let leads_there = |truncation: &Truncation| {
