@@ -6,7 +6,6 @@
 //! - `generation` has one row, whose number rises. A new generation replaces the whole table, so a
 //!   node with an outdated catalog would read an old number.
 //! - `counter` has one row, which only an advisory lock protects between a read and a write.
-//! - `meter` has one row, whose number rises by one.
 //!
 //! Each answer must be true when it is given, so the checks do not wait for a commit.
 
@@ -20,8 +19,8 @@ use quorate_sql::{Answer, Login, Service, Session};
 use quorate_sql_types::{Result, SqlError};
 
 use crate::audit::check_indexes;
-use crate::league;
 use crate::ledger::{Fate, Ledger};
+use crate::{league, witness};
 
 pub(crate) const OWNERS: u64 = 6;
 /// The errors that faults, timeouts and other transactions can cause in any statement.
@@ -52,6 +51,7 @@ pub(crate) enum Job {
     Draw,
     Count,
     Tick,
+    Shift,
     Sum,
     ReadGeneration,
     RaiseGeneration,
@@ -77,13 +77,14 @@ impl Job {
         (Self::BuildConcurrently, 3),
         (Self::CheckIndexes, 1),
     ];
+    pub(crate) const TICKS: Mix = &[(Self::Tick, 1)];
+    pub(crate) const SHIFTS: Mix = &[(Self::Shift, 1)];
     pub(crate) const BANK: Mix = &[
         (Self::Transfer, 6),
         (Self::ChangeKey, 3),
         (Self::AddEvents, 4),
         (Self::Draw, 2),
         (Self::Count, 4),
-        (Self::Tick, 4),
         (Self::Sum, 2),
         (Self::ReadGeneration, 4),
         (Self::RaiseGeneration, 2),
@@ -159,6 +160,7 @@ impl Client {
             Job::Draw => self.draw().await,
             Job::Count => self.count().await,
             Job::Tick => self.tick().await,
+            Job::Shift => self.shift().await,
             Job::Sum => self.sum(0).await,
             Job::ReadGeneration => self.read_generation().await.map(drop),
             Job::RaiseGeneration => self.raise_generation().await,
@@ -177,16 +179,16 @@ impl Client {
 
     async fn set_up(&mut self) -> Result<()> {
         let statements = format!(
-            "DROP TABLE IF EXISTS accounts, events, tally, generation, counter, meter; \
+            "DROP TABLE IF EXISTS accounts, events, tally, generation, counter; \
              CREATE TABLE accounts (id int PRIMARY KEY, owner int, code int UNIQUE, balance int); \
              INSERT INTO accounts SELECT n, n, n, 0 FROM generate_series(0, {OWNERS} - 1) n; \
              CREATE TABLE events (id serial UNIQUE, token int); \
              CREATE TABLE tally (name int UNIQUE, hits int); \
              CREATE TABLE counter AS SELECT 0 AS number; \
-             CREATE TABLE meter (id int PRIMARY KEY, number int); INSERT INTO meter VALUES (1, 0); \
              CREATE TABLE generation AS SELECT 0 AS number"
         );
         self.query(&statements).await?;
+        self.query(witness::TABLES).await?;
         self.query(league::TABLES).await.map(drop)
     }
 
@@ -301,26 +303,6 @@ impl Client {
         let result = increment.await;
         self.session = usual;
         result
-    }
-
-    /// An update of an outdated row divides by zero, or returns a number that a commit has reached.
-    async fn tick(&mut self) -> Result<()> {
-        let (before, is_alone) = (self.ledger.borrow().meter, self.rng.chance(400));
-        if !is_alone {
-            self.begin().await?;
-        }
-        let step =
-            self.rng.pick(&["1", "1 / (number >= $)::int"]).replace('$', &before.to_string());
-        let update =
-            format!("UPDATE meter SET number = number + {step} WHERE id = 1 RETURNING number");
-        let number = self.numbers(&update).await?[0];
-        assert!(number > before, "an update returns {number} after a commit of {before}");
-        if !is_alone {
-            self.commit().await?;
-        }
-        let meter = &mut self.ledger.borrow_mut().meter;
-        *meter = number.max(*meter);
-        Ok(())
     }
 
     async fn read_generation(&mut self) -> Result<i64> {

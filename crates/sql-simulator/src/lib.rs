@@ -10,6 +10,7 @@ mod mirror;
 mod scenarios;
 mod seed;
 mod services;
+mod witness;
 
 pub use seed::run_seed;
 pub use services::Services;

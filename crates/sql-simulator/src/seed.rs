@@ -1,6 +1,7 @@
 //! One seeded run: clients and faults, then the recovery, then the last checks.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use quorate_range_cluster::Config;
@@ -79,7 +80,7 @@ impl Run<'_> {
         let (end, nodes, mut clients) =
             (self.cluster.now() + length, self.cluster.nodes(), Vec::new());
         let mut gap = self.rng.below(1000 * MS);
-        let mut reader = None;
+        let (mut reader, mut witnesses) = (None, BTreeMap::new());
         loop {
             if !reader.as_ref().is_some_and(Pending::is_running) {
                 let node = self.rng.pick(&nodes);
@@ -92,9 +93,12 @@ impl Run<'_> {
                 let client = self.client(node);
                 clients.push(self.cluster.spawn(node, client.work(self.mix)));
             }
+            if self.mix == Job::BANK {
+                self.keep_witnesses(&mut witnesses);
+            }
             self.cluster.run_for(gap.min(end - self.cluster.now()))?;
             if self.cluster.now() >= end {
-                clients.extend(reader);
+                clients.extend(reader.into_iter().chain(witnesses.into_values()));
                 return Ok(clients);
             }
             gap = if self.rng.chance(120) {
@@ -103,6 +107,18 @@ impl Run<'_> {
             } else {
                 self.cluster.strike()
             };
+        }
+    }
+
+    /// Replaces the witnesses that have ended with their nodes.
+    fn keep_witnesses(&mut self, witnesses: &mut BTreeMap<(NodeNumber, usize), Pending<()>>) {
+        for node in self.cluster.nodes() {
+            for (place, mix) in [Job::TICKS, Job::SHIFTS].into_iter().enumerate() {
+                if !witnesses.get(&(node, place)).is_some_and(Pending::is_running) {
+                    let client = Client { pauses_ms: &[20, 100, 200], ..self.client(node) };
+                    witnesses.insert((node, place), self.cluster.spawn(node, client.work(mix)));
+                }
+            }
         }
     }
 
