@@ -148,6 +148,12 @@ async fn a_role_needs_its_right_then_and_ever_since() {
     scene.expect(REFUSED, &of_column("secret"), "a column that was granted later").await;
     scene.expect(REFUSED, &[feed(at)], "all columns").await;
 
+    // A write needs only its own right, and only now.
+    rows(&mut scene.administrator, "CREATE TABLE s.log (n int)").await;
+    let at = scene.position().await;
+    rows(&mut scene.administrator, "GRANT INSERT ON s.log TO app").await;
+    scene.expect(ALLOWED, &[imported(at, "INSERT INTO s.log VALUES (1)")], "a write").await;
+
     // A loss also reaches a transaction that has already read.
     let (at, app) = (scene.position().await, &mut scene.log_in().await);
     rows(app, &format!("BEGIN; {}", read_at(at, "TABLE s.t"))).await;
@@ -177,6 +183,11 @@ async fn a_dropped_table_keeps_the_rights_of_its_drop() {
             REFUSED,
         ),
         (&[GRANT], &["REVOKE ALL ON SCHEMA s FROM PUBLIC", "DROP SCHEMA s CASCADE"], REFUSED),
+        (
+            &[GRANT, "REVOKE CONNECT ON DATABASE postgres FROM PUBLIC"],
+            &["GRANT CONNECT ON DATABASE postgres TO app", "DROP SCHEMA s CASCADE"],
+            REFUSED,
+        ),
         (&[OF_TEAM, JOIN], &[DROP, "REVOKE team FROM app", JOIN], REFUSED),
         (&[], &[DROP, "CREATE TABLE s.t (); GRANT SELECT ON s.t TO app"], REFUSED),
     ];
@@ -204,6 +215,7 @@ async fn another_definition_of_a_view_needs_its_owner() {
         (&[grant], &["CREATE SCHEMA other; ALTER TABLE s.t SET SCHEMA other"], ALLOWED),
         (&[grant], &[narrow], REFUSED),
         (&[grant], &["DROP VIEW s.v", narrow, grant], REFUSED),
+        (&["GRANT pg_read_all_data TO app"], &["DROP VIEW s.v", narrow], REFUSED),
         (&[grant], &["ALTER VIEW s.v SET (security_barrier)"], REFUSED),
         (&[nested, grant], &[&narrow.replace("s.v", "s.base")], REFUSED),
         (&[OF_TEAM, of_team, grant], &["REVOKE ALL ON s.t FROM team", OF_TEAM], REFUSED),
