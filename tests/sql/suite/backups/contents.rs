@@ -123,6 +123,21 @@ async fn every_kind_of_object_returns_as_of_a_moment_between_two_backups() {
     }
 }
 
+#[tokio::test]
+async fn the_position_of_a_commit_includes_its_definitions() {
+    let (cluster, directory) = (start(1, &[]).await, tempfile::tempdir().unwrap());
+    let (to, session) = (directory.path().display(), &mut cluster.connect(0).await);
+    succeeds(&cluster, &format!("backup {to}"), "the full backup").await;
+    let before = position(session).await;
+    rows(session, "CREATE TABLE t AS SELECT 1").await;
+    let feed = format!("quorate.feed(NULL, {before}, quorate.current_position())");
+    let commit = format!("SELECT position FROM {feed} WHERE operation = 'insert'");
+    let at = rows(session, &commit).await.remove(0);
+    succeeds(&cluster, &format!("backup {to}"), "the incremental backup").await;
+    succeeds(&cluster, &format!("restore {to} --database postgres --as copy --at {at}"), "").await;
+    assert_eq!(rows(&mut open(&cluster, 0, "copy").await, "TABLE t").await, ["1"]);
+}
+
 /// Both clusters have the same first epoch, and the ID is the key of such a row.
 #[tokio::test]
 async fn new_rows_get_other_ids_than_restored_ones() {

@@ -6,6 +6,7 @@ mod interruptions;
 mod levels;
 mod manual;
 mod schedule;
+mod targets;
 
 use std::process::Command;
 
@@ -34,7 +35,7 @@ async fn fails(cluster: &Cluster, line: &str, expected: &str) -> String {
     text
 }
 
-async fn open(cluster: &Cluster, index: usize, database: &str) -> Connection {
+pub(crate) async fn open(cluster: &Cluster, index: usize, database: &str) -> Connection {
     let mut target = cluster.nodes[index].target();
     target.parameters.insert("database".into(), database.into());
     Connection::open(&target).await.unwrap()
