@@ -3,6 +3,7 @@
 mod access;
 mod backups;
 mod commands;
+mod ddl;
 mod deploy;
 mod drivers;
 mod dumps;

@@ -55,7 +55,11 @@ async fn a_rule_covers_all_storages_and_a_lost_sequence_asks_for_its_value() {
     );
     becomes(session, "SELECT count(*) > 0 FROM quorate.obstacles WHERE table_name = 't'", "t")
         .await;
-    rows(session, "ALTER SYSTEM SET quorate.replicas = 1").await;
+    assert_eq!(
+        warnings(session, "ALTER SYSTEM SET quorate.replicas = 1").await,
+        ["a single replica is lost with its node"]
+    );
+    assert!(warnings(session, "ALTER SYSTEM SET quorate.move_rate = '32MB'").await.is_empty());
     rows(session, "ALTER SYSTEM SET quorate.zones = a").await;
     assert_eq!(code(session.query("ALTER SYSTEM SET quorate.leader_zone = b").await), "22023");
     rows(session, "ALTER TABLE t RESET (replicas); CREATE TABLE other AS SELECT 1").await;
