@@ -12,7 +12,7 @@ use crate::journal::Detail;
 use crate::nemesis::{Membership, Nemesis, advance_upgrade};
 use crate::rng::Rng;
 use crate::seed::{self, Report};
-use crate::world::{Crash, Micros, Pace, Paces, Pending, Settings, World};
+use crate::world::{Crash, MS, Micros, Pace, Paces, Pending, Settings, World};
 
 /// The nodes, and their speed.
 #[derive(Clone, Copy, Debug)]
@@ -125,6 +125,13 @@ impl Cluster<'_> {
     /// Separates a node from the others.
     pub fn isolate(&mut self, node: NodeNumber, time: Micros) {
         self.world.partition(&[node], time);
+    }
+
+    /// Freezes a node, as SIGSTOP does. Its tasks wake up first, while it still believes that it leads.
+    pub fn pause(&mut self, node: NodeNumber, time: Micros) {
+        const HEAD_START: Micros = 20 * MS;
+        self.world.pause(node, time);
+        self.world.stall_core(node, time + HEAD_START);
     }
 
     /// Stops a node, which starts again after this time.

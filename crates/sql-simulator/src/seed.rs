@@ -102,7 +102,11 @@ impl Run<'_> {
                 return Ok(clients);
             }
             gap = if self.rng.chance(120) {
-                self.cluster.isolate(self.rng.pick(&nodes), ISOLATION);
+                let node = self.rng.pick(&nodes);
+                self.cluster.isolate(node, ISOLATION);
+                if self.rng.chance(500) {
+                    self.cluster.pause(node, ISOLATION - 200 * MS);
+                }
                 ISOLATION + 500 * MS
             } else {
                 self.cluster.strike()

@@ -5,7 +5,7 @@
 //! b: UPDATE t SET n = 2  => waits
 //! a: COMMIT
 //!    b continues  => UPDATE 1
-//! ! wait 500                              also heal; isolate, kill, restart, lead or fill NODE
+//! ! wait 500                              also heal; isolate, pause, kill, restart, lead or fill NODE
 //! ! login b alice shop                    a session, its user, and its database
 //! ```
 //!

@@ -189,6 +189,11 @@ impl World {
         self.with_process(node, |process, now| process.stall(lane, now + time));
     }
 
+    /// Holds up the thread that runs Raft.
+    pub(crate) fn stall_core(&mut self, node: NodeNumber, time: Micros) {
+        self.with_process(node, |process, now| process.core_stalled_until = now + time);
+    }
+
     /// Holds up all tasks, as threads do that never yield.
     pub(crate) fn stall_tasks(&mut self, node: NodeNumber, time: Micros) {
         self.journal.note(format_args!("n{node} stalls its tasks for {} ms", time / MS));

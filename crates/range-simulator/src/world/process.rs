@@ -95,6 +95,7 @@ pub(super) struct Process {
     rng: Rng,
     pub(super) paused_until: Micros,
     pub(super) tasks_stalled_until: Micros,
+    pub(super) core_stalled_until: Micros,
     /// Until when each kind of disk operation hangs.
     hung_until: [Micros; 2],
     /// When the next step is due, and who takes it.
@@ -130,6 +131,7 @@ impl Process {
             rng: Rng::new(setup.process.boot),
             paused_until: 0,
             tasks_stalled_until: 0,
+            core_stalled_until: 0,
             hung_until: [0; 2],
             due,
             actor: Actor::Core,
@@ -173,8 +175,9 @@ impl Process {
         }
         self.due = self.executor.schedule(|| now + self.paces.tasks.draw(&mut self.rng));
         (self.due, self.actor) = (self.due.max(self.tasks_stalled_until), Actor::Tasks);
-        if self.core_due < self.due {
-            (self.due, self.actor) = (self.core_due, Actor::Core);
+        let core_due = self.core_due.max(self.core_stalled_until);
+        if core_due < self.due {
+            (self.due, self.actor) = (core_due, Actor::Core);
         }
         for &lane in &Lane::ALL {
             let Thread { due, stalled_until, .. } = self.threads[lane as usize];

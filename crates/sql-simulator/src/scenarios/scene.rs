@@ -15,6 +15,8 @@ use crate::services::Services;
 pub(super) const ONE_WAY: Micros = MS;
 /// A statement that takes longer counts as waiting. Deadlocks end within this time.
 const PATIENCE: Micros = 900 * MS;
+/// Long enough for an election, and for a few statements after it.
+const PAUSE: Micros = 2600 * MS;
 /// The length of a fault that the script ends.
 const LONG: Micros = 1_000_000 * MS;
 
@@ -129,6 +131,7 @@ impl Server for Scene<'_> {
         match verb {
             "wait" => self.cluster.run_for(Micros::from(number) * MS).unwrap(),
             "isolate" => self.cluster.isolate(node, LONG),
+            "pause" => self.cluster.pause(node, PAUSE),
             "lead" => self.cluster.lead_all(node).unwrap(),
             "heal" => self.cluster.heal().unwrap(),
             "fill" => self.cluster.fill(node),
