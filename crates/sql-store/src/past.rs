@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use quorate_range_placement::Timestamp;
 use quorate_range_txn::{Error, Isolation, Transaction};
-use quorate_sql_schema::{Catalog, CatalogVersion, Object, Relation, RelationUse};
+use quorate_sql_schema::{Catalog, CatalogVersion, Object, Privileges, Relation, RelationUse};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use crate::errors::{Attempt, Fault};
@@ -112,33 +112,21 @@ impl SqlTransaction {
     }
 
     /// The catalog of a past moment has today's roles, which may have got their rights in another way.
-    /// So `check_past_rights` alone judges its tables and views.
+    /// So `check_past_rights` alone judges the reads of its tables and views.
     pub(crate) fn check_own_catalog(&self, relations: &[RelationUse]) -> Result<()> {
         let (user, catalog) = (self.user(), self.catalog());
         if !matches!(self.read_mode, ReadMode::At(_)) || catalog.is_superuser(user) {
             return catalog.check_rights(user, relations);
         }
         let has_no_history = |used: &&RelationUse| {
-            !matches!(catalog.relation(used.oid), Some(Relation::Table(_) | Relation::View(_)))
+            !Privileges::SELECT.contains(used.privileges)
+                || !matches!(
+                    catalog.relation(used.oid),
+                    Some(Relation::Table(_) | Relation::View(_))
+                )
         };
         catalog
             .check_rights(user, &Vec::from_iter(relations.iter().filter(has_no_history).cloned()))
-    }
-
-    /// A stale read needs its rights now too. A dropped relation no longer shows them.
-    pub(crate) fn check_present_rights(&self, relations: &[RelationUse]) -> Result<()> {
-        let (user, present) = (self.user(), self.shared.catalog());
-        let is_later = present.version().committed > self.catalog().version().committed;
-        let is_dropped = |used: &&RelationUse| present.relation(used.oid).is_none();
-        if let Some(dropped) = relations.iter().find(is_dropped)
-            && is_later
-            && !self.reads_history()
-            && !present.is_superuser(user)
-        {
-            let refusal = self.catalog().rights(user, 0).refusal(dropped.oid);
-            return Err(refusal.with_detail("It has been dropped since the snapshot."));
-        }
-        present.check_rights(user, relations)
     }
 
     pub(crate) fn reads_past(&self) -> bool {

@@ -70,7 +70,7 @@ struct Way {
     may_use_schema: bool,
 }
 
-/// How a reader reaches a relation. Through a view, it needs no right on the relation's schema.
+/// How a reader reaches a relation. Through another role's view, it needs no right on the relation's schema.
 #[derive(Clone, Copy, PartialEq)]
 enum Approach {
     ByName,
@@ -195,7 +195,12 @@ impl PastRights {
         };
         let read =
             [RelationUse { privileges: used.privileges & Privileges::SELECT, ..used.clone() }];
-        let approach = used.view_owner.map_or(Approach::ByName, |_| Approach::ThroughView);
+        // A reader could create a view of its own just to get past the schema.
+        let rights = planned.rights_near(reader.user, relation);
+        let approach = match used.view_owner {
+            Some(owner) if !rights.acts_as(owner) => Approach::ThroughView,
+            _ => Approach::ByName,
+        };
         self.check(reader, used.oid, Some(planned), approach, |stage| {
             // Another definition may have hidden some of these rows.
             if let Relation::View(view) = relation
@@ -231,11 +236,19 @@ impl PastRights {
         let mut first_way = planned.and_then(way_to);
         let checked = self.replay(oid, |stage| {
             check_stage(stage)?;
-            let Some(way) = way_to(stage.catalog) else { return Ok(()) };
-            if stage.catalog.role(reader.user).is_none() || *first_way.get_or_insert(way) != way {
-                return Err(stage.catalog.rights(reader.user, 0).refusal(oid));
+            let is_unchanged = match way_to(stage.catalog) {
+                Some(way) => {
+                    stage.catalog.role(reader.user).is_some()
+                        && *first_way.get_or_insert(way) == way
+                }
+                // No commit has the schema, if one transaction has created and dropped it.
+                None => stage.relation.is_none() || first_way.is_none(),
+            };
+            if is_unchanged {
+                Ok(())
+            } else {
+                Err(stage.catalog.rights(reader.user, 0).refusal(oid))
             }
-            Ok(())
         });
         checked.map_err(|refusal| {
             refusal.with_hint("To read the past, a role must have had its rights ever since.")

@@ -296,13 +296,19 @@ async fn other_paths_to_the_past_keep_the_rule() {
         rows(app, &read_at(at, "SELECT pg_sequence_last_value('s.n') IS NULL")).await,
         ["t"]
     );
+    rows(app, "RESET ALL").await;
+    scene.clear().await;
 
-    rows(app, "RESET ALL; SET quorate.max_staleness = '1ms'").await;
-    rows(app, "BEGIN; TABLE s.t").await;
-    for sql in [REVOKE, DROP] {
-        rows(&mut scene.administrator, sql).await;
-    }
-    assert_eq!(code(app.query("TABLE s.t").await), REFUSED);
+    let (no_usage, usage) =
+        ("REVOKE ALL ON SCHEMA s FROM PUBLIC", "GRANT USAGE ON SCHEMA s TO app");
+    let at = scene.play(&[GRANT, no_usage], &[usage]).await;
+    let own_view = imported(at, "CREATE TEMP VIEW own AS TABLE s.t; TABLE own");
+    scene.expect(REFUSED, &[own_view], usage).await;
+    scene.clear().await;
+
+    let vanish = "CREATE SCHEMA other; ALTER TABLE s.t SET SCHEMA other; DROP SCHEMA other CASCADE";
+    let at = scene.play(&[GRANT], &[vanish]).await;
+    scene.expect(REFUSED, &[read_at(at, "TABLE s.t")], vanish).await;
 }
 
 #[tokio::test]
