@@ -77,9 +77,9 @@ impl SqlTransaction {
 
     /// Follows the access to one row by its key, in a table that the transaction had touched before.
     /// In any other table, a committed row cannot contradict an own one.
-    pub(crate) async fn verify_row(&mut self, row: &txn::Row) -> Attempt {
-        let is_own = row.version.is_none();
-        if is_own || self.inner.precedes_locks(row) { Ok(()) } else { self.verify_read().await }
+    pub(crate) async fn verify_row(&mut self, row: Option<&txn::Row>) -> Attempt {
+        let is_harmless = |row: &txn::Row| row.version.is_none() || self.inner.precedes_locks(row);
+        if row.is_some_and(is_harmless) { Ok(()) } else { self.verify_read().await }
     }
 
     /// Comes before a rollback frees all but the first table locks.

@@ -132,7 +132,7 @@ impl SqlTransaction {
         let terms = Terms::of(locking);
         let was_held = self.inner.holds(&key, terms.mode);
         let stored = match self.locked_rows.take(&key) {
-            Some(known) if was_held => Some(known),
+            Some(known) if was_held && matches!(locking, Locking::Write(_)) => Some(known),
             _ => self.lock_if_present(table, &key, terms).await?,
         };
         let Some(stored) = stored else {
@@ -151,7 +151,7 @@ impl SqlTransaction {
         key: &Bytes,
         terms: Terms,
     ) -> Attempt<Option<txn::Row>> {
-        let (had_touched, had_row) = (self.has_touched(table), self.inner.holds_row(key));
+        let had_touched = self.has_touched(table);
         let stored = if terms.wait == Wait::Block {
             self.await_row(key.clone(), terms).await?
         } else if self.inner.get_latest(key.clone()).await?.is_none() {
@@ -161,10 +161,8 @@ impl SqlTransaction {
                 Box::pin(self.lock_keys(table, std::slice::from_ref(key), terms)).await?;
             grants.swap_remove(0).and_then(|granted| granted.row)
         };
-        match &stored {
-            Some(row) if had_touched => self.verify_row(row).await?,
-            None if had_row => self.verify_read().await?,
-            _ => {}
+        if had_touched {
+            self.verify_row(stored.as_ref()).await?;
         }
         Ok(stored)
     }
@@ -386,7 +384,7 @@ impl SqlTransaction {
             self.inner
                 .unlock(new.filter(|key| !keeps_row || **key != stored.key).cloned().collect());
             if had_touched {
-                self.verify_row(stored).await?;
+                self.verify_row(Some(stored)).await?;
             }
             let Some(mode) = mode else { return Ok(Conflict::Found) };
             if granted.is_from_statement {

@@ -147,15 +147,14 @@ impl SqlTransaction {
         let Some(key) = primary_key(table, key)? else { return Ok(None) };
         // A cursor has taken its snapshot ahead of the read.
         let stored = match self.inner.current_snapshot() {
-            Some(_) => self.inner.get(key.clone()).await?,
-            None => self.inner.get_latest(key.clone()).await?,
+            Some(_) => self.inner.get(key).await?,
+            None => self.inner.get_latest(key).await?,
         };
-        match &stored {
-            // The statement may read more.
-            _ if self.inner.current_snapshot().is_some() => self.verify_read().await?,
-            Some(row) if self.has_touched(table) => self.verify_row(row).await?,
-            None if self.inner.holds_row(&key) => self.verify_read().await?,
-            _ => {}
+        // With a snapshot, the statement may read more than this row.
+        if self.inner.current_snapshot().is_some() {
+            self.verify_read().await?;
+        } else if self.has_touched(table) {
+            self.verify_row(stored.as_ref()).await?;
         }
         let Some(stored) = stored else { return Ok(None) };
         let mut row = Row::new();

@@ -143,6 +143,9 @@ impl Session {
             let version = self.environment.catalog.version();
             match self.storage().begin_statement(&plan.relations, version, extent).await? {
                 Begun::Ready => {
+                    if plan.returns_rows && changes_rows(&plan) {
+                        self.storage().forget_locked_rows();
+                    }
                     self.environment.snapshot = self.storage().snapshot();
                     return Ok(plan);
                 }
@@ -237,9 +240,6 @@ impl Session {
         let execution = Execution::new(Arc::clone(&plan), invocation.parameters.to_vec());
         let mut rows = Rows::running(Arc::clone(&plan), execution);
         if changes_rows(&plan) {
-            if plan.returns_rows {
-                self.storage().forget_locked_rows();
-            }
             // The client must not get the rows of RETURNING before all constraints are checked.
             self.store_rest(&mut rows).await?;
             if extent == Extent::WholeTransaction {
