@@ -43,14 +43,14 @@ pub(crate) fn unmarked(mut expr: &Expr) -> &Expr {
     expr
 }
 
-/// Whether literals and parameters alone decide its one value.
+/// Whether it has the same value for all rows of its query.
 pub(crate) fn is_constant(expr: &Expr) -> bool {
     !expr.any(&|part| match part.op {
         Op::Parameter(_) => false,
         // The column `tableoid` is bound as a constant.
         Op::Constant(_) => part.ty == Type::OID,
         Op::Var(_) | Op::Aggregate { .. } | Op::Grouping(_) | Op::Window(..) => true,
-        _ => part.returns_set() || part.op.volatility() != Volatility::Immutable,
+        _ => part.returns_set() || part.op.volatility() == Volatility::Volatile,
     })
 }
 
