@@ -83,11 +83,11 @@ fn statements_take_no_needless_exchange() {
             // A cursor checks the locks once.
             (
                 'b',
-                "DECLARE c CURSOR FOR SELECT (SELECT bid FROM branches WHERE bid = n + random(0, 0)) FROM generate_series(1, 9) n",
+                "DECLARE c CURSOR FOR SELECT bid FROM branches UNION ALL SELECT tid FROM tellers",
                 1,
             ),
             ('b', "FETCH c", 2),
-            ('b', "FETCH c", 1),
+            ('b', "MOVE ALL c", 1),
         ];
         for (session, statement, exchanges) in expected {
             assert_eq!(scene.exchanges(session, statement), exchanges, "{session}: {statement}");
