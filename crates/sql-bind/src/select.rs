@@ -92,11 +92,7 @@ impl<'a> Binder<'a> {
         let filter = self.filter(filter.as_ref(), Clause::Where)?;
         let group_filter = self.filter(having.as_ref(), Clause::Having)?;
         let mut order = self.order_by(&mut rows, &written, &query.order_by)?;
-        for (column, item) in rows.columns.iter_mut().zip(&written) {
-            if let Some(item) = item {
-                self.mark_collation(&mut column.expr, item);
-            }
-        }
+        self.mark_collations(&mut rows.columns, &written);
         let groups = self.group_items(group_by, &mut rows.columns[..order.width], &written)?;
         let distinct_on =
             self.distinct_on(&mut rows, &mut order, distinct.as_deref().unwrap_or(&[]))?;
@@ -142,6 +138,14 @@ impl<'a> Binder<'a> {
         self.expand_columns(&mut rows);
         self.lock(&mut rows, &query.locking)?;
         self.limit(rows, &order, query)
+    }
+
+    fn mark_collations(&mut self, columns: &mut [Column<'a>], written: &[Option<&ast::Expr>]) {
+        for (column, item) in columns.iter_mut().zip(written) {
+            if let Some(item) = item {
+                self.mark_collation(&mut column.expr, item);
+            }
+        }
     }
 
     /// Gives each row of a set-returning call in the columns a row of the query.

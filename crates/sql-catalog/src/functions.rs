@@ -79,19 +79,7 @@ impl Viewer<'_> {
             }
             _ if name.ends_with("_is_visible") => self.visibility(name, oid).into(),
             _ if name.starts_with("_pg_") => type_size(name, arguments).value(),
-            ("to_regtypemod", [Value::Text(text)]) => {
-                let name = parse_type_name(text)?;
-                match resolve_type(&name, &self.scope()) {
-                    // PostgreSQL has this type. Only its modifiers have a meaning that we lack.
-                    Err(error) if error.code == SqlState::FEATURE_NOT_SUPPORTED => {
-                        if !name.modifiers.is_empty() || name.name.database.is_some() {
-                            return Err(error);
-                        }
-                        Typmod::NONE.0.into()
-                    }
-                    found => found.ok().map(|(_, it)| it.0).into(),
-                }
-            }
+            ("to_regtypemod", [Value::Text(text)]) => self.type_modifier(text)?,
             (_, [Value::Text(text)]) if name.starts_with("to_reg") => {
                 let ty = Type::from_name(&name["to_".len()..])?;
                 match text.parse().or_else(|_| self.object_oid(ty, text)) {
@@ -108,6 +96,21 @@ impl Viewer<'_> {
             }
             _ => return Err(SqlError::unsupported(format_args!("function {name}"))),
         })
+    }
+
+    /// The function `to_regtypemod`.
+    fn type_modifier(self, text: &str) -> Result<Value> {
+        let name = parse_type_name(text)?;
+        match resolve_type(&name, &self.scope()) {
+            // PostgreSQL has this type. Only its modifiers have a meaning that we lack.
+            Err(error) if error.code == SqlState::FEATURE_NOT_SUPPORTED => {
+                if !name.modifiers.is_empty() || name.name.database.is_some() {
+                    return Err(error);
+                }
+                Ok(Typmod::NONE.0.into())
+            }
+            found => Ok(found.ok().map(|(_, typmod)| typmod.0).into()),
+        }
     }
 
     /// The functions `pg_get_<subject>`.

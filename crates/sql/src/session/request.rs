@@ -171,7 +171,7 @@ impl Session {
                 client.send(Response::Bound);
             }
             Request::Describe(Named::Statement(name)) => {
-                self.describe_statement(&name, client).await?
+                self.describe_statement(&name, client).await?;
             }
             Request::Describe(Named::Portal(name)) => self.describe_portal(&name, client)?,
             Request::Execute { portal, rows_max, is_last } => {
