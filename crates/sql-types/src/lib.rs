@@ -2,10 +2,10 @@
 #![forbid(unsafe_code)]
 
 mod array;
+mod base;
 pub mod binary;
 pub mod codec;
 pub mod datetime;
-mod enums;
 mod error;
 mod identifier;
 mod inet;
@@ -16,14 +16,16 @@ mod numeric;
 mod settings;
 mod state;
 pub mod text;
+mod type_names;
 mod types;
 mod typmod;
 mod value;
 pub mod work;
 
 pub use array::{ARRAY_DIMENSIONS_MAX, ARRAY_ELEMENTS_MAX, Array, Dimension};
+pub use base::enums::{EnumLabel, EnumValue, labels_of};
+pub use base::record::Record;
 pub use datetime::{Date, Interval, Time, TimeTz, TimeZone, Timestamp};
-pub use enums::{EnumLabel, labels_of, name_types};
 pub use error::{Notice, Report, Result, Severity, SqlError};
 pub use identifier::{Keyword, NAME_BYTES_MAX, quote_identifier, quote_literal};
 pub use identifier::{split_identifiers, truncate_name};
@@ -33,6 +35,7 @@ pub use numeric::{Numeric, Spread};
 pub use settings::{ByteaOutput, DateFormat, DateOrder, DateStyle, IntervalStyle};
 pub use settings::{FormatContext, FormatSettings};
 pub use state::SqlState;
+pub use type_names::name_types;
 pub use types::{Category, Oid, Type};
 pub use typmod::{CastContext, Typmod};
-pub use value::{Record, VALUE_BYTES_MAX, Value, announce_size, check_size};
+pub use value::{VALUE_BYTES_MAX, Value, announce_size, check_size};

@@ -4,7 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::enums::MARKER;
+use crate::base::{self, Readers};
+use crate::type_names::MARKER;
 use crate::{SqlError, SqlState};
 
 /// The number of a type, a table or another object of the catalog.
@@ -52,15 +53,20 @@ pub enum Category {
 /// All built-in types have lower OIDs.
 const FIRST_USER_OID: Oid = 16_384;
 
-struct Info {
+/// What the program knows of a type without the catalog.
+struct Descriptor {
     name: &'static str,
     sql_name: &'static str,
     length: i16,
     category: Category,
+    readers: Readers,
 }
 
+const ARRAY_READERS: Readers = Readers::of::<base::array::ArrayOps>();
+
 macro_rules! types {
-    ($($type:ident = $oid:literal, $name:literal, $sql:literal, $length:literal, $category:ident
+    ($($type:ident = $oid:literal, $name:literal, $sql:literal, $length:literal, $category:ident,
+        $module:ident::$operations:ident
         $(, $array:ident = $array_oid:literal)?;)*) => {
         impl Type {
             $(
@@ -95,20 +101,22 @@ macro_rules! types {
             }
         }
 
-        fn info(oid: Oid) -> Option<&'static Info> {
+        fn built_in(oid: Oid) -> Option<&'static Descriptor> {
             Some(match oid {
                 $(
-                    $oid => &Info {
+                    $oid => &Descriptor {
                         name: $name,
                         sql_name: $sql,
                         length: $length,
                         category: Category::$category,
+                        readers: const { Readers::of::<base::$module::$operations>() },
                     },
-                    $($array_oid => &Info {
+                    $($array_oid => &Descriptor {
                         name: concat!("_", $name),
                         sql_name: concat!($sql, "[]"),
                         length: -1,
                         category: Category::Array,
+                        readers: ARRAY_READERS,
                     },)?
                 )*
                 _ => return None,
@@ -117,55 +125,57 @@ macro_rules! types {
     };
 }
 
+// Each line has the OID, the names in the catalog and in messages, `typlen`, the category, the
+// operations, and the array type.
 types! {
-    BOOL = 16, "bool", "boolean", 1, Boolean, BOOL_ARRAY = 1000;
-    BYTEA = 17, "bytea", "bytea", -1, User, BYTEA_ARRAY = 1001;
-    CHAR = 18, "char", "\"char\"", 1, Internal, CHAR_ARRAY = 1002;
-    NAME = 19, "name", "name", 64, String, NAME_ARRAY = 1003;
-    INT8 = 20, "int8", "bigint", 8, Numeric, INT8_ARRAY = 1016;
-    INT2 = 21, "int2", "smallint", 2, Numeric, INT2_ARRAY = 1005;
-    INT2VECTOR = 22, "int2vector", "int2vector", -1, Array, INT2VECTOR_ARRAY = 1006;
-    INT4 = 23, "int4", "integer", 4, Numeric, INT4_ARRAY = 1007;
-    REGPROC = 24, "regproc", "regproc", 4, Numeric, REGPROC_ARRAY = 1008;
-    TEXT = 25, "text", "text", -1, String, TEXT_ARRAY = 1009;
-    OID = 26, "oid", "oid", 4, Numeric, OID_ARRAY = 1028;
-    XID = 28, "xid", "xid", 4, User, XID_ARRAY = 1011;
-    OIDVECTOR = 30, "oidvector", "oidvector", -1, Array, OIDVECTOR_ARRAY = 1013;
-    JSON = 114, "json", "json", -1, User, JSON_ARRAY = 199;
-    PG_NODE_TREE = 194, "pg_node_tree", "pg_node_tree", -1, Internal;
-    CIDR = 650, "cidr", "cidr", -1, Network, CIDR_ARRAY = 651;
-    FLOAT4 = 700, "float4", "real", 4, Numeric, FLOAT4_ARRAY = 1021;
-    FLOAT8 = 701, "float8", "double precision", 8, Numeric, FLOAT8_ARRAY = 1022;
-    UNKNOWN = 705, "unknown", "unknown", -2, Unknown;
-    INET = 869, "inet", "inet", -1, Network, INET_ARRAY = 1041;
-    ACLITEM = 1033, "aclitem", "aclitem", 16, User, ACLITEM_ARRAY = 1034;
-    BPCHAR = 1042, "bpchar", "character", -1, String, BPCHAR_ARRAY = 1014;
-    VARCHAR = 1043, "varchar", "character varying", -1, String, VARCHAR_ARRAY = 1015;
-    DATE = 1082, "date", "date", 4, DateTime, DATE_ARRAY = 1182;
-    TIME = 1083, "time", "time without time zone", 8, DateTime, TIME_ARRAY = 1183;
-    TIMESTAMP = 1114, "timestamp", "timestamp without time zone", 8, DateTime, TIMESTAMP_ARRAY = 1115;
-    TIMESTAMPTZ = 1184, "timestamptz", "timestamp with time zone", 8, DateTime, TIMESTAMPTZ_ARRAY = 1185;
-    INTERVAL = 1186, "interval", "interval", 16, Timespan, INTERVAL_ARRAY = 1187;
-    TIMETZ = 1266, "timetz", "time with time zone", 12, DateTime, TIMETZ_ARRAY = 1270;
-    NUMERIC = 1700, "numeric", "numeric", -1, Numeric, NUMERIC_ARRAY = 1231;
-    REGPROCEDURE = 2202, "regprocedure", "regprocedure", 4, Numeric, REGPROCEDURE_ARRAY = 2207;
-    REGOPER = 2203, "regoper", "regoper", 4, Numeric, REGOPER_ARRAY = 2208;
-    REGOPERATOR = 2204, "regoperator", "regoperator", 4, Numeric, REGOPERATOR_ARRAY = 2209;
-    REGCLASS = 2205, "regclass", "regclass", 4, Numeric, REGCLASS_ARRAY = 2210;
-    REGTYPE = 2206, "regtype", "regtype", 4, Numeric, REGTYPE_ARRAY = 2211;
-    RECORD = 2249, "record", "record", -1, Pseudo, RECORD_ARRAY = 2287;
-    ANYARRAY = 2277, "anyarray", "anyarray", -1, Pseudo;
-    VOID = 2278, "void", "void", 4, Pseudo;
-    UUID = 2950, "uuid", "uuid", 16, User, UUID_ARRAY = 2951;
-    PG_LSN = 3220, "pg_lsn", "pg_lsn", 8, User, PG_LSN_ARRAY = 3221;
-    REGCONFIG = 3734, "regconfig", "regconfig", 4, Numeric, REGCONFIG_ARRAY = 3735;
-    REGDICTIONARY = 3769, "regdictionary", "regdictionary", 4, Numeric, REGDICTIONARY_ARRAY = 3770;
-    JSONB = 3802, "jsonb", "jsonb", -1, User, JSONB_ARRAY = 3807;
-    JSONPATH = 4072, "jsonpath", "jsonpath", -1, User, JSONPATH_ARRAY = 4073;
-    REGNAMESPACE = 4089, "regnamespace", "regnamespace", 4, Numeric, REGNAMESPACE_ARRAY = 4090;
-    REGROLE = 4096, "regrole", "regrole", 4, Numeric, REGROLE_ARRAY = 4097;
-    REGCOLLATION = 4191, "regcollation", "regcollation", 4, Numeric, REGCOLLATION_ARRAY = 4192;
-    XID8 = 5069, "xid8", "xid8", 8, User, XID8_ARRAY = 271;
+    BOOL = 16, "bool", "boolean", 1, Boolean, boolean::BoolOps, BOOL_ARRAY = 1000;
+    BYTEA = 17, "bytea", "bytea", -1, User, bytea::ByteaOps, BYTEA_ARRAY = 1001;
+    CHAR = 18, "char", "\"char\"", 1, Internal, string::CharOps, CHAR_ARRAY = 1002;
+    NAME = 19, "name", "name", 64, String, string::TextOps, NAME_ARRAY = 1003;
+    INT8 = 20, "int8", "bigint", 8, Numeric, integer::IntegerOps, INT8_ARRAY = 1016;
+    INT2 = 21, "int2", "smallint", 2, Numeric, integer::IntegerOps, INT2_ARRAY = 1005;
+    INT2VECTOR = 22, "int2vector", "int2vector", -1, Array, array::ArrayOps, INT2VECTOR_ARRAY = 1006;
+    INT4 = 23, "int4", "integer", 4, Numeric, integer::IntegerOps, INT4_ARRAY = 1007;
+    REGPROC = 24, "regproc", "regproc", 4, Numeric, oid::OidOps, REGPROC_ARRAY = 1008;
+    TEXT = 25, "text", "text", -1, String, string::TextOps, TEXT_ARRAY = 1009;
+    OID = 26, "oid", "oid", 4, Numeric, oid::OidOps, OID_ARRAY = 1028;
+    XID = 28, "xid", "xid", 4, User, oid::OidOps, XID_ARRAY = 1011;
+    OIDVECTOR = 30, "oidvector", "oidvector", -1, Array, array::ArrayOps, OIDVECTOR_ARRAY = 1013;
+    JSON = 114, "json", "json", -1, User, json::JsonOps, JSON_ARRAY = 199;
+    PG_NODE_TREE = 194, "pg_node_tree", "pg_node_tree", -1, Internal, string::TextOps;
+    CIDR = 650, "cidr", "cidr", -1, Network, network::InetOps, CIDR_ARRAY = 651;
+    FLOAT4 = 700, "float4", "real", 4, Numeric, float::Float4Ops, FLOAT4_ARRAY = 1021;
+    FLOAT8 = 701, "float8", "double precision", 8, Numeric, float::Float8Ops, FLOAT8_ARRAY = 1022;
+    UNKNOWN = 705, "unknown", "unknown", -2, Unknown, string::TextOps;
+    INET = 869, "inet", "inet", -1, Network, network::InetOps, INET_ARRAY = 1041;
+    ACLITEM = 1033, "aclitem", "aclitem", 16, User, string::TextOps, ACLITEM_ARRAY = 1034;
+    BPCHAR = 1042, "bpchar", "character", -1, String, string::BpcharOps, BPCHAR_ARRAY = 1014;
+    VARCHAR = 1043, "varchar", "character varying", -1, String, string::TextOps, VARCHAR_ARRAY = 1015;
+    DATE = 1082, "date", "date", 4, DateTime, temporal::DateOps, DATE_ARRAY = 1182;
+    TIME = 1083, "time", "time without time zone", 8, DateTime, temporal::TimeOps, TIME_ARRAY = 1183;
+    TIMESTAMP = 1114, "timestamp", "timestamp without time zone", 8, DateTime, temporal::TimestampOps, TIMESTAMP_ARRAY = 1115;
+    TIMESTAMPTZ = 1184, "timestamptz", "timestamp with time zone", 8, DateTime, temporal::TimestampTzOps, TIMESTAMPTZ_ARRAY = 1185;
+    INTERVAL = 1186, "interval", "interval", 16, Timespan, temporal::IntervalOps, INTERVAL_ARRAY = 1187;
+    TIMETZ = 1266, "timetz", "time with time zone", 12, DateTime, temporal::TimeTzOps, TIMETZ_ARRAY = 1270;
+    NUMERIC = 1700, "numeric", "numeric", -1, Numeric, numeric::NumericOps, NUMERIC_ARRAY = 1231;
+    REGPROCEDURE = 2202, "regprocedure", "regprocedure", 4, Numeric, oid::OidOps, REGPROCEDURE_ARRAY = 2207;
+    REGOPER = 2203, "regoper", "regoper", 4, Numeric, oid::OidOps, REGOPER_ARRAY = 2208;
+    REGOPERATOR = 2204, "regoperator", "regoperator", 4, Numeric, oid::OidOps, REGOPERATOR_ARRAY = 2209;
+    REGCLASS = 2205, "regclass", "regclass", 4, Numeric, oid::OidOps, REGCLASS_ARRAY = 2210;
+    REGTYPE = 2206, "regtype", "regtype", 4, Numeric, oid::OidOps, REGTYPE_ARRAY = 2211;
+    RECORD = 2249, "record", "record", -1, Pseudo, record::RecordOps, RECORD_ARRAY = 2287;
+    ANYARRAY = 2277, "anyarray", "anyarray", -1, Pseudo, string::TextOps;
+    VOID = 2278, "void", "void", 4, Pseudo, string::TextOps;
+    UUID = 2950, "uuid", "uuid", 16, User, uuid::UuidOps, UUID_ARRAY = 2951;
+    PG_LSN = 3220, "pg_lsn", "pg_lsn", 8, User, lsn::LsnOps, PG_LSN_ARRAY = 3221;
+    REGCONFIG = 3734, "regconfig", "regconfig", 4, Numeric, oid::OidOps, REGCONFIG_ARRAY = 3735;
+    REGDICTIONARY = 3769, "regdictionary", "regdictionary", 4, Numeric, oid::OidOps, REGDICTIONARY_ARRAY = 3770;
+    JSONB = 3802, "jsonb", "jsonb", -1, User, json::JsonbOps, JSONB_ARRAY = 3807;
+    JSONPATH = 4072, "jsonpath", "jsonpath", -1, User, json::JsonPathOps, JSONPATH_ARRAY = 4073;
+    REGNAMESPACE = 4089, "regnamespace", "regnamespace", 4, Numeric, oid::OidOps, REGNAMESPACE_ARRAY = 4090;
+    REGROLE = 4096, "regrole", "regrole", 4, Numeric, oid::OidOps, REGROLE_ARRAY = 4097;
+    REGCOLLATION = 4191, "regcollation", "regcollation", 4, Numeric, oid::OidOps, REGCOLLATION_ARRAY = 4192;
+    XID8 = 5069, "xid8", "xid8", 8, User, integer::IntegerOps, XID8_ARRAY = 271;
 }
 
 /// PostgreSQL's other types. Naming one is a missing feature, not a user's mistake.
@@ -198,7 +208,7 @@ impl Type {
 
     /// The built-in type with this OID, if Quorate supports it.
     pub fn from_oid(oid: Oid) -> Option<Self> {
-        info(oid).map(|_| Self(oid))
+        built_in(oid).map(|_| Self(oid))
     }
 
     /// Finds a type by its name in the catalog: `int4`, not the grammar's `integer`.
@@ -223,17 +233,17 @@ impl Type {
 
     /// The name in the catalog, such as `int4` or `_text`. It does not tell enums apart.
     pub fn name(self) -> &'static str {
-        self.info().name
+        self.descriptor().name
     }
 
     /// `pg_type.typlen`: the size in bytes, or a negative number if it varies.
     pub fn length(self) -> i16 {
-        self.info().length
+        self.descriptor().length
     }
 
     /// The type's category.
     pub fn category(self) -> Category {
-        if self == Self::RECORD_ARRAY { Category::Pseudo } else { self.info().category }
+        if self == Self::RECORD_ARRAY { Category::Pseudo } else { self.descriptor().category }
     }
 
     /// Whether values have elements.
@@ -282,12 +292,26 @@ impl Type {
         )
     }
 
-    fn info(self) -> &'static Info {
-        info(self.0).unwrap_or(if self.is_enum() {
-            &Info { name: "enum", sql_name: "", length: 4, category: Category::Enum }
-        } else {
-            &Info { name: "_enum", sql_name: "[]", length: -1, category: Category::Array }
-        })
+    pub(crate) fn readers(self) -> &'static Readers {
+        &self.descriptor().readers
+    }
+
+    fn descriptor(self) -> &'static Descriptor {
+        const ENUM: Descriptor = Descriptor {
+            name: "enum",
+            sql_name: "",
+            length: 4,
+            category: Category::Enum,
+            readers: Readers::of::<base::enums::EnumOps>(),
+        };
+        const ENUM_ARRAY: Descriptor = Descriptor {
+            name: "_enum",
+            sql_name: "[]",
+            length: -1,
+            category: Category::Array,
+            readers: ARRAY_READERS,
+        };
+        built_in(self.0).unwrap_or(if self.is_enum() { &ENUM } else { &ENUM_ARRAY })
     }
 }
 
@@ -312,7 +336,7 @@ impl fmt::Display for Type {
         if let Some(oid) = self.enum_oid() {
             write!(f, "{MARKER}{oid}{MARKER}")?;
         }
-        f.write_str(self.info().sql_name)
+        f.write_str(self.descriptor().sql_name)
     }
 }
 

@@ -1,13 +1,13 @@
 //! Values in memory, and their order.
 
-use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
+use crate::base::{self, Io, Operations};
 use crate::json::path::JsonPath;
-use crate::{Array, Date, Interval, Numeric, Oid, Result, SqlError, SqlState};
-use crate::{Inet, Jsonb, Time, TimeTz, Timestamp, Type, work};
+use crate::{Array, Date, EnumValue, Interval, Numeric, Oid, Record, Result, SqlError, SqlState};
+use crate::{Inet, Jsonb, Time, TimeTz, Timestamp, Type, codec, work};
 
 /// No function builds a larger value, and no array or record has a larger text form.
 pub const VALUE_BYTES_MAX: usize = 64 << 20;
@@ -31,92 +31,184 @@ pub fn announce_size(bytes: usize) -> Result<()> {
     check_size(bytes).map(|()| work::allocate(2 * bytes))
 }
 
-/// A value of any type. Cloning allocates nothing.
-///
-/// Types that compare alike share a variant, so the plan knows a value's [`Type`], not the value.
-/// Within a variant, `Ord`, `Eq` and `Hash` are those of ORDER BY and GROUP BY: NULL equals NULL
-/// and is last, NaN equals NaN, and 1.0 equals 1.00. Values of two variants are never equal.
-#[derive(Clone, Debug, Default)]
-pub enum Value {
-    /// NULL of any type.
-    #[default]
-    Null,
+/// Defines [`Value`], and passes each operation to the module of the variant.
+macro_rules! variants {
+    ($($(#[$doc:meta])* $variant:ident($datum:ty) = $operations:ty, [$tags:pat];)*) => {
+        /// A value of any type. Cloning allocates nothing.
+        ///
+        /// Types that compare alike share a variant, so the plan knows a value's [`Type`], not the
+        /// value. Within a variant, `Ord`, `Eq` and `Hash` are those of ORDER BY and GROUP BY: NULL
+        /// equals NULL and is last, NaN equals NaN, and 1.0 equals 1.00. Values of two variants are
+        /// never equal.
+        #[derive(Clone, Debug, Default)]
+        pub enum Value {
+            /// NULL of any type.
+            #[default]
+            Null,
+            $($(#[$doc])* $variant($datum),)*
+        }
+
+        /// Orders the variants, so that the order of values is total.
+        #[derive(PartialEq, Eq, PartialOrd, Ord)]
+        enum Rank {
+            $($variant,)*
+            Null,
+        }
+
+        impl Value {
+            /// The bytes of memory that the value takes, itself included, as if it shared nothing.
+            pub fn memory_size(&self) -> usize {
+                size_of::<Self>() + match self {
+                    Self::Null => 0,
+                    $(Self::$variant(datum) => <$operations>::heap_size(datum),)*
+                }
+            }
+
+            /// About the steps of [`work`] that one pass over the value takes. It does not look
+            /// into the elements of an array.
+            #[inline]
+            pub fn steps(&self) -> usize {
+                match self {
+                    Self::Null => 0,
+                    $(Self::$variant(datum) => <$operations>::steps(datum),)*
+                }
+            }
+
+            /// Whether no query can tell the two apart. 1.0 and 1.00 are equal, but not identical.
+            pub fn is_identical(&self, other: &Self) -> bool {
+                match (self, other) {
+                    $((Self::$variant(left), Self::$variant(right)) => {
+                        <$operations>::is_identical(left, right)
+                    })*
+                    _ => self.is_null() && other.is_null(),
+                }
+            }
+
+            fn rank(&self) -> Rank {
+                match self {
+                    Self::Null => Rank::Null,
+                    $(Self::$variant(_) => Rank::$variant,)*
+                }
+            }
+
+            pub(crate) fn write_text(&self, io: Io<'_>, out: &mut Vec<u8>) -> Result<()> {
+                match self {
+                    Self::Null => Ok(()),
+                    $(Self::$variant(datum) => <$operations>::write_text(datum, io, out),)*
+                }
+            }
+
+            pub(crate) fn write_binary(&self, io: Io<'_>, out: &mut Vec<u8>) -> Result<()> {
+                match self {
+                    Self::Null => Ok(()),
+                    $(Self::$variant(datum) => <$operations>::write_binary(datum, io, out),)*
+                }
+            }
+
+            pub(crate) fn write_key(&self, out: &mut Vec<u8>) {
+                match self {
+                    Self::Null => {}
+                    $(Self::$variant(datum) => <$operations>::write_key(datum, out),)*
+                }
+            }
+
+            #[inline]
+            pub(crate) fn write_stored(&self, out: &mut Vec<u8>) {
+                match self {
+                    Self::Null => out.push(codec::NULL),
+                    $(Self::$variant(datum) => <$operations>::write_stored(datum, out),)*
+                }
+            }
+
+            #[inline]
+            pub(crate) fn read_stored(tag: u8, input: &mut &[u8], depth: usize) -> Option<Self> {
+                use codec::*;
+                match tag {
+                    NULL => Some(Self::Null),
+                    $($tags => <$operations>::read_stored(tag, input, depth),)*
+                    _ => None,
+                }
+            }
+        }
+
+        impl Ord for Value {
+            fn cmp(&self, other: &Self) -> Ordering {
+                match (self, other) {
+                    $((Self::$variant(left), Self::$variant(right)) => {
+                        <$operations>::compare(left, right)
+                    })*
+                    _ => self.rank().cmp(&other.rank()),
+                }
+            }
+        }
+
+        impl Hash for Value {
+            fn hash<H: Hasher>(&self, state: &mut H) {
+                work::spend(self.steps());
+                match self {
+                    Self::Null => state.write_u8(u8::MAX),
+                    $(Self::$variant(datum) => <$operations>::hash(datum, state),)*
+                }
+            }
+        }
+    };
+}
+
+// Each line has a variant, its operations, and the tags of its stored form.
+variants! {
     /// `boolean`.
-    Bool(bool),
+    Bool(bool) = base::boolean::BoolOps, [FALSE | TRUE];
     /// `smallint`, `integer` and `bigint`, always within the range of the type.
-    Int(i64),
+    Int(i64) = base::integer::IntegerOps, [INT | SMALL_INT..];
     /// `real`.
-    Float4(f32),
+    Float4(f32) = base::float::Float4Ops, [FLOAT4];
     /// `double precision`.
-    Float8(f64),
+    Float8(f64) = base::float::Float8Ops, [FLOAT8];
     /// `numeric`.
-    Numeric(Numeric),
+    Numeric(Numeric) = base::numeric::NumericOps, [NAN..=NEG_INFINITY | NUMERIC | LARGE_NUMERIC];
     /// `text`, `varchar`, `name`, `unknown`, `pg_node_tree`, `aclitem`, and the empty `void`.
-    Text(Arc<str>),
+    Text(Arc<str>) = base::string::TextOps, [TEXT | SHORT_TEXT..SMALL_INT];
     /// `character`, with its padding, which comparisons ignore.
-    Bpchar(Arc<str>),
+    Bpchar(Arc<str>) = base::string::BpcharOps, [BPCHAR];
     /// `"char"`.
-    Char(u8),
+    Char(u8) = base::string::CharOps, [CHAR];
     /// `bytea`.
-    Bytea(Arc<[u8]>),
+    Bytea(Arc<[u8]>) = base::bytea::ByteaOps, [BYTEA];
     /// `oid`, its aliases such as `regclass`, and `xid`.
-    Oid(Oid),
+    Oid(Oid) = base::oid::OidOps, [OID];
     /// `date`.
-    Date(Date),
+    Date(Date) = base::temporal::DateOps, [DATE];
     /// `time`.
-    Time(Time),
+    Time(Time) = base::temporal::TimeOps, [TIME];
     /// `time with time zone`.
-    TimeTz(TimeTz),
+    TimeTz(TimeTz) = base::temporal::TimeTzOps, [TIMETZ];
     /// `timestamp`.
-    Timestamp(Timestamp),
+    Timestamp(Timestamp) = base::temporal::TimestampOps, [TIMESTAMP];
     /// `timestamp with time zone`, in UTC.
-    TimestampTz(Timestamp),
+    TimestampTz(Timestamp) = base::temporal::TimestampTzOps, [TIMESTAMPTZ];
     /// `interval`.
-    Interval(Interval),
+    Interval(Interval) = base::temporal::IntervalOps, [INTERVAL];
     /// `uuid`.
-    Uuid([u8; 16]),
-    /// `json`. SQL cannot compare it.
-    Json(Arc<str>),
-    /// `jsonb`.
-    Jsonb(Jsonb),
-    /// `jsonpath`. SQL cannot compare it.
-    JsonPath(Arc<JsonPath>),
-    /// `inet` and `cidr`.
-    Inet(Inet),
-    /// `pg_lsn`.
-    Lsn(u64),
-    /// A value of any enum.
-    Enum {
-        /// The enum, whose labels give the text form.
-        ty: Type,
-        /// The [`crate::EnumLabel::key`].
-        key: Arc<[u8]>,
-    },
+    Uuid([u8; 16]) = base::uuid::UuidOps, [UUID];
     /// Any array, `int2vector` and `oidvector`.
-    Array(Arc<Array>),
+    Array(Arc<Array>) = base::array::ArrayOps, [ARRAY];
     /// `record`.
-    Record(Arc<Record>),
+    Record(Arc<Record>) = base::record::RecordOps, [RECORD | NAMED_RECORD];
+    /// `json`. SQL cannot compare it.
+    Json(Arc<str>) = base::json::JsonOps, [JSON];
+    /// `jsonb`.
+    Jsonb(Jsonb) = base::json::JsonbOps, [JSONB];
+    /// `jsonpath`. SQL cannot compare it.
+    JsonPath(Arc<JsonPath>) = base::json::JsonPathOps, [JSONPATH];
+    /// `inet` and `cidr`.
+    Inet(Inet) = base::network::InetOps, [INET];
+    /// `pg_lsn`.
+    Lsn(u64) = base::lsn::LsnOps, [LSN];
+    /// A value of any enum.
+    Enum(EnumValue) = base::enums::EnumOps, [ENUM];
 }
 
 const _: () = assert!(size_of::<Value>() <= 32);
-
-/// A row as a value. It holds the types of its fields, because `record` does not name them.
-#[derive(Clone, Debug)]
-pub struct Record {
-    /// One name for each value, or none at all.
-    pub names: Arc<[String]>,
-    /// One type for each value.
-    pub types: Arc<[Type]>,
-    /// The fields.
-    pub values: Vec<Value>,
-}
-
-impl Record {
-    /// The name of a field. Those of `ROW(…)` are `f1`, `f2` and so on.
-    pub fn name(&self, place: usize) -> Cow<'_, str> {
-        self.names.get(place).map_or_else(|| format!("f{}", place + 1).into(), Cow::from)
-    }
-}
 
 impl Value {
     /// A `text`, `varchar` or `name`.
@@ -198,156 +290,6 @@ impl Value {
     pub fn as_array(&self) -> Option<&Array> {
         if let Self::Array(array) = self { Some(array) } else { None }
     }
-
-    /// The bytes of memory that the value takes, itself included, as if it shared nothing.
-    pub fn memory_size(&self) -> usize {
-        const ALLOCATION: usize = 24;
-        let all = |values: &[Self]| values.iter().map(Self::memory_size).sum::<usize>();
-        size_of::<Self>()
-            + match self {
-                Self::Text(text) | Self::Bpchar(text) | Self::Json(text) => ALLOCATION + text.len(),
-                Self::Jsonb(document) => ALLOCATION + document.bytes().len(),
-                // Each few characters of a path become a node of its tree.
-                Self::JsonPath(path) => ALLOCATION + 16 * path.text.len(),
-                Self::Bytea(bytes) | Self::Enum { key: bytes, .. } => ALLOCATION + bytes.len(),
-                Self::Numeric(number) => number.heap_size(),
-                Self::Array(array) => ALLOCATION + size_of::<Array>() + all(array.elements()),
-                Self::Record(record) => ALLOCATION + size_of::<Record>() + all(&record.values),
-                _ => 0,
-            }
-    }
-
-    /// About the steps of [`work`] that one pass over the value takes. It does not look into
-    /// the elements of an array.
-    #[inline]
-    pub fn steps(&self) -> usize {
-        match self {
-            Self::Text(text) | Self::Bpchar(text) | Self::Json(text) => {
-                text.len() / work::BYTES_PER_STEP
-            }
-            Self::Bytea(bytes) => bytes.len() / work::BYTES_PER_STEP,
-            Self::Jsonb(document) => document.bytes().len() / work::BYTES_PER_STEP,
-            Self::Array(array) => array.elements().len(),
-            _ => 0,
-        }
-    }
-
-    /// Whether no query can tell the two apart. 1.0 and 1.00 are equal, but not identical.
-    pub fn is_identical(&self, other: &Self) -> bool {
-        let all = |a: &[Self], b: &[Self]| {
-            a.len() == b.len() && a.iter().zip(b).all(|(a, b)| a.is_identical(b))
-        };
-        match (self, other) {
-            (Self::Float4(a), Self::Float4(b)) => a.to_bits() == b.to_bits(),
-            (Self::Float8(a), Self::Float8(b)) => a.to_bits() == b.to_bits(),
-            (Self::Numeric(a), Self::Numeric(b)) => a == b && a.scale() == b.scale(),
-            (Self::Bpchar(a), Self::Bpchar(b)) => a == b,
-            (Self::Interval(a), Self::Interval(b)) => a == b,
-            (Self::Jsonb(a), Self::Jsonb(b)) => a.bytes() == b.bytes(),
-            (Self::Array(a), Self::Array(b)) => {
-                a.dimensions() == b.dimensions() && all(a.elements(), b.elements())
-            }
-            (Self::Record(a), Self::Record(b)) => {
-                a.names == b.names && a.types == b.types && all(&a.values, &b.values)
-            }
-            _ => self == other,
-        }
-    }
-
-    /// Orders the variants, so that the order of values is total.
-    fn rank(&self) -> u8 {
-        match self {
-            Self::Bool(_) => 0,
-            Self::Int(_) => 1,
-            Self::Float4(_) => 2,
-            Self::Float8(_) => 3,
-            Self::Numeric(_) => 4,
-            Self::Text(_) => 5,
-            Self::Bpchar(_) => 6,
-            Self::Char(_) => 7,
-            Self::Bytea(_) => 8,
-            Self::Oid(_) => 9,
-            Self::Date(_) => 10,
-            Self::Time(_) => 11,
-            Self::TimeTz(_) => 12,
-            Self::Timestamp(_) => 13,
-            Self::TimestampTz(_) => 14,
-            Self::Interval(_) => 15,
-            Self::Uuid(_) => 16,
-            Self::Array(_) => 17,
-            Self::Record(_) => 18,
-            Self::Json(_) => 19,
-            Self::Jsonb(_) => 20,
-            Self::JsonPath(_) => 21,
-            Self::Inet(_) => 22,
-            Self::Lsn(_) => 23,
-            Self::Enum { .. } => 24,
-            Self::Null => u8::MAX,
-        }
-    }
-}
-
-/// Maps a float to an integer with SQL's order: the zeros are equal, and NaN is greatest.
-pub(crate) fn float_rank(number: f64) -> u64 {
-    if number.is_nan() {
-        u64::MAX
-    } else if number < 0.0 {
-        !number.to_bits()
-    } else {
-        number.to_bits() | 1 << 63
-    }
-}
-
-#[inline]
-fn compare_bytes(left: &[u8], right: &[u8]) -> Ordering {
-    /// The processor compares about this many in the time of a step.
-    const BYTES_PER_STEP: usize = 512;
-    let common_bytes = left.len().min(right.len());
-    if common_bytes >= BYTES_PER_STEP {
-        work::spend(common_bytes / BYTES_PER_STEP);
-    }
-    left.cmp(right)
-}
-
-impl Ord for Value {
-    fn cmp(&self, other: &Self) -> Ordering {
-        match (self, other) {
-            (Self::Int(a), Self::Int(b)) => a.cmp(b),
-            (Self::Text(a), Self::Text(b)) => compare_bytes(a.as_bytes(), b.as_bytes()),
-            (Self::Bool(a), Self::Bool(b)) => a.cmp(b),
-            (Self::Float4(a), Self::Float4(b)) => {
-                float_rank(f64::from(*a)).cmp(&float_rank(f64::from(*b)))
-            }
-            (Self::Float8(a), Self::Float8(b)) => float_rank(*a).cmp(&float_rank(*b)),
-            (Self::Numeric(a), Self::Numeric(b)) => a.cmp(b),
-            (Self::Bpchar(a), Self::Bpchar(b)) => {
-                work::read(a.len() + b.len());
-                a.trim_end_matches(' ').cmp(b.trim_end_matches(' '))
-            }
-            (Self::Char(a), Self::Char(b)) => a.cmp(b),
-            (Self::Bytea(a), Self::Bytea(b)) => compare_bytes(a, b),
-            (Self::Oid(a), Self::Oid(b)) => a.cmp(b),
-            (Self::Date(a), Self::Date(b)) => a.cmp(b),
-            (Self::Time(a), Self::Time(b)) => a.cmp(b),
-            (Self::TimeTz(a), Self::TimeTz(b)) => a.sort_key().cmp(&b.sort_key()),
-            (Self::Timestamp(a), Self::Timestamp(b))
-            | (Self::TimestampTz(a), Self::TimestampTz(b)) => a.cmp(b),
-            (Self::Interval(a), Self::Interval(b)) => a.span().cmp(&b.span()),
-            (Self::Uuid(a), Self::Uuid(b)) => a.cmp(b),
-            (Self::Json(a), Self::Json(b)) => a.cmp(b),
-            (Self::Jsonb(a), Self::Jsonb(b)) => a.compare(b),
-            (Self::JsonPath(a), Self::JsonPath(b)) => a.text.cmp(&b.text),
-            (Self::Inet(a), Self::Inet(b)) => a.sort_key().cmp(&b.sort_key()),
-            (Self::Lsn(a), Self::Lsn(b)) => a.cmp(b),
-            (Self::Enum { key: a, .. }, Self::Enum { key: b, .. }) => a.cmp(b),
-            (Self::Array(a), Self::Array(b)) => {
-                work::spend(a.elements().len().min(b.elements().len()) / 8);
-                a.elements().cmp(b.elements()).then_with(|| a.shape().cmp(b.shape()))
-            }
-            (Self::Record(a), Self::Record(b)) => a.values.cmp(&b.values),
-            _ => self.rank().cmp(&other.rank()),
-        }
-    }
 }
 
 impl PartialOrd for Value {
@@ -365,37 +307,6 @@ impl PartialEq for Value {
 }
 
 impl Eq for Value {}
-
-impl Hash for Value {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        work::spend(self.steps());
-        match self {
-            Self::Null => state.write_u8(u8::MAX),
-            Self::Bool(value) => value.hash(state),
-            Self::Int(number) => number.hash(state),
-            Self::Float4(number) => float_rank(f64::from(*number)).hash(state),
-            Self::Float8(number) => float_rank(*number).hash(state),
-            Self::Numeric(number) => number.hash(state),
-            Self::Text(text) | Self::Json(text) => text.hash(state),
-            Self::Bpchar(text) => text.trim_end_matches(' ').hash(state),
-            Self::Char(byte) => byte.hash(state),
-            Self::Bytea(bytes) | Self::Enum { key: bytes, .. } => bytes.hash(state),
-            Self::Oid(oid) => oid.hash(state),
-            Self::Date(date) => date.0.hash(state),
-            Self::Time(time) => time.0.hash(state),
-            Self::TimeTz(time) => time.sort_key().hash(state),
-            Self::Timestamp(time) | Self::TimestampTz(time) => time.0.hash(state),
-            Self::Interval(interval) => interval.span().hash(state),
-            Self::Uuid(bytes) => bytes.hash(state),
-            Self::Jsonb(document) => document.root().hash(state),
-            Self::JsonPath(path) => path.text.hash(state),
-            Self::Inet(inet) => inet.hash(state),
-            Self::Lsn(position) => position.hash(state),
-            Self::Array(array) => array.elements().hash(state),
-            Self::Record(record) => record.values.hash(state),
-        }
-    }
-}
 
 macro_rules! conversions {
     ($($source:ty => $variant:ident,)*) => {$(

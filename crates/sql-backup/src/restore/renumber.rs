@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_sql_schema::{
     Column, KeySource, Object, Part, Properties, ReplicaIdentity, StoredSql, Table,
 };
-use quorate_sql_types::{Oid, Type, Value};
+use quorate_sql_types::{EnumValue, Oid, Type, Value};
 
 /// Replaces each OID with the function's result, which must be even for an enum.
 #[derive(Clone, Copy)]
@@ -155,7 +155,7 @@ impl Renumbering<'_> {
     /// The value of an enum names its type. Its form in a key does not.
     pub(super) fn value(self, value: &Value) -> Value {
         each_element(value, &|value| match value {
-            Value::Enum { ty, key } => Value::Enum { ty: self.ty(*ty), key: key.clone() },
+            Value::Enum(label) => Value::Enum(EnumValue { ty: self.ty(label.ty), ..label.clone() }),
             other => other.clone(),
         })
     }
@@ -164,10 +164,7 @@ impl Renumbering<'_> {
 fn each_element(value: &Value, convert: &dyn Fn(&Value) -> Value) -> Value {
     match value {
         Value::Array(array)
-            if array
-                .elements()
-                .iter()
-                .any(|it| matches!(it, Value::Enum { .. } | Value::Oid(_))) =>
+            if array.elements().iter().any(|it| matches!(it, Value::Enum(_) | Value::Oid(_))) =>
         {
             array.map(&|element| Ok(convert(element))).expect("the array keeps its size").into()
         }

@@ -39,7 +39,7 @@ fn out_of_range(text: &str, ty: Type) -> SqlError {
     SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message)
 }
 
-pub(super) fn parse_integer(text: &str, ty: Type) -> Result<Value> {
+pub(crate) fn parse_integer(text: &str, ty: Type) -> Result<Value> {
     let fit = |number| Value::integer(number, ty).map_err(|_| out_of_range(text, ty));
     if let Ok(number) = text.parse() {
         return fit(number);
@@ -59,7 +59,7 @@ pub(super) fn parse_integer(text: &str, ty: Type) -> Result<Value> {
 }
 
 /// OIDs follow C: a leading zero means octal, and negative numbers wrap around.
-pub(super) fn parse_oid(text: &str, ty: Type) -> Result<Value> {
+pub(crate) fn parse_oid(text: &str, ty: Type) -> Result<Value> {
     let (sign, body) = split_sign(text.trim_matches(is_space));
     let (radix, digits) = match body.as_bytes() {
         [b'0', b'x' | b'X', ..] => (16, &body[2..]),
@@ -80,7 +80,7 @@ fn nearest_float(text: &str, ty: Type) -> Option<f64> {
     if ty == Type::FLOAT4 { text.parse::<f32>().ok().map(f64::from) } else { text.parse().ok() }
 }
 
-pub(super) fn parse_float(text: &str, ty: Type) -> Result<Value> {
+pub(crate) fn parse_float(text: &str, ty: Type) -> Result<Value> {
     let trimmed = text.trim_matches(is_space);
     let Some(number) = nearest_float(trimmed, ty) else {
         return Err(match split_radix(split_sign(trimmed).1) {
@@ -97,7 +97,7 @@ pub(super) fn parse_float(text: &str, ty: Type) -> Result<Value> {
     Ok(if ty == Type::FLOAT4 { (number as f32).into() } else { number.into() })
 }
 
-pub(super) fn write_float(number: f64, ty: Type, settings: &FormatSettings, out: &mut Vec<u8>) {
+pub(crate) fn write_float(number: f64, ty: Type, settings: &FormatSettings, out: &mut Vec<u8>) {
     if number.is_nan() {
         return out.extend(b"NaN");
     }

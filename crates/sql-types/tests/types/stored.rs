@@ -98,7 +98,10 @@ fn version_1_keeps_its_bytes() {
             texts(samples).into_iter().map(|text| line(format!("{ty:?} {text:?}"), read(text, ty))),
         );
     }
-    let label = Value::Enum { ty: Type::of_enum(16_384), key: [16, 1].into() };
+    let label = Value::Enum(quorate_sql_types::EnumValue {
+        ty: Type::of_enum(16_384),
+        key: [16, 1].into(),
+    });
     check(&label, &Value::Null, Type::of_enum(16_384));
     found += &line("enum".into(), label);
     found += &line(

@@ -1,11 +1,11 @@
-//! The text forms of arrays, vectors and records.
+//! The text forms of arrays and vectors.
 
-use super::{is_digits, is_space, output, put, split_sign};
 use crate::array::{too_large, too_many_dimensions};
-use crate::{ARRAY_DIMENSIONS_MAX, Array, Dimension, FormatContext, Record, Result, SqlError};
+use crate::text::{is_digits, is_space, output, put, split_sign};
+use crate::{ARRAY_DIMENSIONS_MAX, Array, Dimension, FormatContext, Result, SqlError};
 use crate::{SqlState, Type, Value, check_size};
 
-fn is_vector(ty: Type) -> bool {
+pub(super) fn is_vector(ty: Type) -> bool {
     matches!(ty, Type::INT2VECTOR | Type::OIDVECTOR)
 }
 
@@ -187,36 +187,13 @@ pub(super) fn write_array(
     Ok(())
 }
 
-pub(super) fn write_record(
-    record: &Record,
-    context: &dyn FormatContext,
-    out: &mut Vec<u8>,
-) -> Result<()> {
-    let start = out.len();
-    out.push(b'(');
-    for (place, (ty, field)) in record.types.iter().zip(&record.values).enumerate() {
-        if place > 0 {
-            out.push(b',');
-        }
-        let from = out.len();
-        output(field, *ty, context, out)?;
-        if !field.is_null() && needs_quotes(&out[from..], *b"()") {
-            quote(out, from, b'"');
-        }
-        // Each level of nesting doubles the quotes.
-        check_size(out.len() - start)?;
-    }
-    out.push(b')');
-    Ok(())
-}
-
-fn needs_quotes(text: &[u8], brackets: [u8; 2]) -> bool {
+pub(super) fn needs_quotes(text: &[u8], brackets: [u8; 2]) -> bool {
     let special =
         |byte: &u8| b"\"\\,".contains(byte) || brackets.contains(byte) || is_space((*byte).into());
     text.is_empty() || text.iter().any(special)
 }
 
-fn quote(out: &mut Vec<u8>, from: usize, escape_of_quote: u8) {
+pub(super) fn quote(out: &mut Vec<u8>, from: usize, escape_of_quote: u8) {
     let text = out.split_off(from);
     out.push(b'"');
     for byte in text {

@@ -1,0 +1,141 @@
+//! `bytea`.
+
+use std::cmp::Ordering;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use super::{ALLOCATION, Io, Operations};
+use crate::codec::{BYTEA, put_bytes};
+use crate::key::{KeyReader, put_string};
+use crate::text::put;
+use crate::{ByteaOutput, Result, SqlError, SqlState, Type, Value, work};
+
+pub(crate) struct ByteaOps;
+
+impl Operations for ByteaOps {
+    type Datum = Arc<[u8]>;
+
+    fn compare(left: &Arc<[u8]>, right: &Arc<[u8]>) -> Ordering {
+        compare_bytes(left, right)
+    }
+
+    fn hash(bytes: &Arc<[u8]>, state: &mut impl Hasher) {
+        bytes.hash(state);
+    }
+
+    fn heap_size(bytes: &Arc<[u8]>) -> usize {
+        ALLOCATION + bytes.len()
+    }
+
+    fn steps(bytes: &Arc<[u8]>) -> usize {
+        bytes.len() / work::BYTES_PER_STEP
+    }
+
+    fn read_text(text: &str, _: Io<'_>) -> Result<Value> {
+        text.strip_prefix("\\x").map_or_else(|| parse_escaped(text), parse_hex).map(Value::from)
+    }
+
+    fn write_text(bytes: &Arc<[u8]>, io: Io<'_>, out: &mut Vec<u8>) -> Result<()> {
+        write_bytea(bytes, io.context.settings().bytea_output, out);
+        Ok(())
+    }
+
+    fn read_binary(input: &mut &[u8], _: Io<'_>) -> Result<Value> {
+        Ok(std::mem::take(input).into())
+    }
+
+    fn write_binary(bytes: &Arc<[u8]>, _: Io<'_>, out: &mut Vec<u8>) -> Result<()> {
+        out.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    fn read_stored(_: u8, input: &mut &[u8], _: usize) -> Option<Value> {
+        Some((*input).into())
+    }
+
+    fn write_stored(bytes: &Arc<[u8]>, out: &mut Vec<u8>) {
+        put_bytes(BYTEA, bytes, out);
+    }
+
+    fn read_key(key: &mut KeyReader<'_, '_>, _: Type) -> Option<Value> {
+        key.string().map(Value::from)
+    }
+
+    fn write_key(bytes: &Arc<[u8]>, out: &mut Vec<u8>) {
+        put_string(bytes, out);
+    }
+}
+
+#[inline]
+pub(super) fn compare_bytes(left: &[u8], right: &[u8]) -> Ordering {
+    /// The processor compares about this many in the time of a step.
+    const BYTES_PER_STEP: usize = 512;
+    let common_bytes = left.len().min(right.len());
+    if common_bytes >= BYTES_PER_STEP {
+        work::spend(common_bytes / BYTES_PER_STEP);
+    }
+    left.cmp(right)
+}
+
+/// Reads pairs of hexadecimal digits, with white space between pairs.
+///
+/// # Errors
+/// 22023 for other characters, or half a pair.
+pub fn parse_hex(text: &str) -> Result<Vec<u8>> {
+    let digit = |c: char| {
+        let invalid = || SqlError::invalid_parameter(format!("invalid hexadecimal digit: \"{c}\""));
+        c.to_digit(16).ok_or_else(invalid)
+    };
+    let odd = || SqlError::invalid_parameter("invalid hexadecimal data: odd number of digits");
+    let (mut chars, mut bytes) = (text.chars(), Vec::with_capacity(text.len() / 2));
+    while let Some(high) = chars.find(|c| !matches!(c, ' ' | '\n' | '\t' | '\r')) {
+        bytes.push((digit(high)? << 4 | digit(chars.next().ok_or_else(odd)?)?) as u8);
+    }
+    Ok(bytes)
+}
+
+/// Reads bytes with the escapes `\\` and `\ooo`.
+///
+/// # Errors
+/// 22P02 for any other backslash.
+pub fn parse_escaped(text: &str) -> Result<Vec<u8>> {
+    let (mut rest, mut bytes) = (text.as_bytes(), Vec::with_capacity(text.len()));
+    loop {
+        let (byte, length) = match *rest {
+            [] => return Ok(bytes),
+            [b'\\', b'\\', ..] => (b'\\', 2),
+            [b'\\', a @ b'0'..=b'3', b @ b'0'..=b'7', c @ b'0'..=b'7', ..] => (octal([a, b, c]), 4),
+            [b'\\', ..] => {
+                let message = "invalid input syntax for type bytea";
+                return Err(SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message));
+            }
+            [byte, ..] => (byte, 1),
+        };
+        bytes.push(byte);
+        rest = &rest[length..];
+    }
+}
+
+pub(super) fn octal(digits: [u8; 3]) -> u8 {
+    digits.iter().fold(0, |byte, digit| byte << 3 | (digit - b'0'))
+}
+
+/// Appends two hexadecimal digits in lower case for each byte.
+pub fn write_hex(bytes: &[u8], out: &mut Vec<u8>) {
+    let digit = |half: u8| b"0123456789abcdef"[usize::from(half)];
+    out.extend(bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]));
+}
+
+fn write_bytea(bytes: &[u8], form: ByteaOutput, out: &mut Vec<u8>) {
+    if form == ByteaOutput::Hex {
+        out.extend(b"\\x");
+        return write_hex(bytes, out);
+    }
+    for byte in bytes {
+        match byte {
+            b'\\' => out.extend(b"\\\\"),
+            b' '..=b'~' => out.push(*byte),
+            _ => put(out, format_args!("\\{byte:03o}")),
+        }
+    }
+}
