@@ -1,15 +1,15 @@
 //! The SET list of UPDATE and ON CONFLICT.
 
-use quorate_sql_parser::ast::{self, Assignment, ExprKind, Subscript};
+use quorate_sql_parser::ast::{self, Assignment, ExprKind, TargetStep};
 use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_plan::tree::Definition;
 use quorate_sql_schema::{Column, Generated, Privileges};
-use quorate_sql_types::{Result, SqlError, Type};
+use quorate_sql_types::{Result, SqlError};
 
-use crate::composite::subscripted;
+use crate::assign_part::part_has_no_default;
 use crate::names::Clause;
 use crate::target::Target;
-use crate::{Binder, at, error, unsupported};
+use crate::{Binder, error};
 
 pub(crate) fn is_always_generated(column: &Column) -> bool {
     column.generation.is_some()
@@ -119,39 +119,26 @@ impl<'a> Binder<'a> {
         assigned: &ast::Target,
         value: Option<Expr>,
     ) -> Result<Definition> {
-        let ast::Target { column: ast::Identifier { name, position }, subscripts } = assigned;
-        let place = self.assigned(target, target.place_of(name, *position)?, Privileges::UPDATE)?;
+        let ast::Target { column: ast::Identifier { name, position }, steps } = assigned;
+        let place = target.place_of(name, *position).map_err(|error| match steps.first() {
+            Some(TargetStep::Field(_)) => {
+                error.with_hint("SET target columns cannot be qualified with the relation name.")
+            }
+            _ => error,
+        })?;
+        let place = self.assigned(target, place, Privileges::UPDATE)?;
         let (column, var) = (&target.table.columns[place], target.new.at(place));
         let expr = match value {
-            None if subscripts.is_empty() => self.default_of(column)?,
-            None => return Err(unsupported("setting an array element to DEFAULT", *position)),
+            None if steps.is_empty() => self.default_of(column)?,
+            None => return Err(part_has_no_default(assigned)),
             Some(_) if is_always_generated(column) => {
                 return Err(always_generated(
                     column,
                     &format!("column \"{name}\" can only be updated to DEFAULT"),
                 ));
             }
-            Some(value) if subscripts.is_empty() => self.assign(value, column, column.ty)?,
-            Some(value) if column.ty == Type::JSONB => {
-                let mut args =
-                    vec![Expr::var(var, column.ty), self.assign(value, column, column.ty)?];
-                args.extend(self.document_path(subscripts)?);
-                self.function("[]=", args)?
-            }
-            Some(value) => {
-                let element = subscripted(column.ty, subscripts).map_err(at(*position))?;
-                let indexes = subscripts.iter().map(|subscript| match subscript {
-                    Subscript::Index(index) => self.index(index),
-                    Subscript::Slice(..) => {
-                        Err(unsupported("assignment to a slice of an array", *position))
-                    }
-                });
-                let indexes: Vec<_> = indexes.collect::<Result<_>>()?;
-                let mut args =
-                    vec![Expr::var(var, column.ty), self.assign(value, column, element)?];
-                args.extend(indexes);
-                Expr::new(Op::WithElement, args, column.ty)
-            }
+            // The variable holds the old value, and then the result of each earlier assignment.
+            Some(value) => self.assign_to(Expr::var(var, column.ty), assigned, value, column)?,
         };
         Ok(Definition { var, expr })
     }

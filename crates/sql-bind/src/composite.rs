@@ -68,26 +68,48 @@ impl Binder<'_> {
         let (element, typmod) = (subscripted(array.ty, subscripts)?, array.typmod);
         let is_slice = subscripts.iter().any(|subscript| matches!(subscript, Subscript::Slice(..)));
         let mut args = vec![array];
-        let integer = |number: i32| Expr::constant(number.into(), Type::INT4);
-        for subscript in subscripts {
-            match subscript {
-                Subscript::Index(upper) if is_slice => {
-                    args.extend([integer(1), self.index(upper)?]);
-                }
-                Subscript::Index(index) => args.push(self.index(index)?),
-                // A slice is cut to the array's bounds, so the extremes stand for omitted ends.
-                Subscript::Slice(lower, upper) => {
-                    for (end, omitted) in [(lower, i32::MIN), (upper, i32::MAX)] {
-                        args.push(
-                            end.as_ref().map_or(Ok(integer(omitted)), |end| self.index(end))?,
-                        );
-                    }
-                }
-            }
+        if is_slice {
+            // A slice is cut to the array's bounds, so the extremes stand for omitted ends.
+            let omitted = [i32::MIN, i32::MAX].map(|end| Expr::constant(end.into(), Type::INT4));
+            args.extend(self.slice_bounds(subscripts, &omitted)?);
+        } else {
+            args.extend(self.indexes(subscripts)?);
         }
         let (op, ty) =
             if is_slice { (Op::Slice, array_of(element)?) } else { (Op::Element, element) };
         Ok(Expr::new(op, args, ty).with_typmod(typmod))
+    }
+
+    /// The subscripts of an element. None of them is a slice.
+    pub(crate) fn indexes(&mut self, subscripts: &[Subscript]) -> Result<Vec<Expr>> {
+        let bind = |subscript: &Subscript| match subscript {
+            Subscript::Index(index) => self.index(index),
+            Subscript::Slice(..) => unreachable!("one slice makes all subscripts slices"),
+        };
+        subscripts.iter().map(bind).collect()
+    }
+
+    /// The lower and the upper bound of each dimension. Beside a slice, `[n]` means `[1:n]`.
+    pub(crate) fn slice_bounds(
+        &mut self,
+        subscripts: &[Subscript],
+        omitted: &[Expr; 2],
+    ) -> Result<Vec<Expr>> {
+        let mut bounds = Vec::with_capacity(2 * subscripts.len());
+        for subscript in subscripts {
+            match subscript {
+                Subscript::Index(upper) => {
+                    bounds.extend([Expr::constant(1.into(), Type::INT4), self.index(upper)?]);
+                }
+                Subscript::Slice(lower, upper) => {
+                    for (end, omitted) in [lower, upper].into_iter().zip(omitted) {
+                        bounds
+                            .push(end.as_ref().map_or(Ok(omitted.clone()), |end| self.index(end))?);
+                    }
+                }
+            }
+        }
+        Ok(bounds)
     }
 
     /// Each step is an `integer` or a `text`.
@@ -108,7 +130,7 @@ impl Binder<'_> {
         subscripts.iter().map(step).collect()
     }
 
-    pub(crate) fn index(&mut self, index: &ast::Expr) -> Result<Expr> {
+    fn index(&mut self, index: &ast::Expr) -> Result<Expr> {
         let index = self.expr(index)?;
         self.convert(index, Type::INT4, CastContext::Assignment, &|_| {
             error!(DATATYPE_MISMATCH, 0, "array subscript must have type integer")

@@ -3,14 +3,16 @@
 use quorate_sql_parser::ast::{self, Body, ExprKind, Overriding};
 use quorate_sql_plan::expr::{Expr, Var};
 use quorate_sql_plan::tree::{Action, ConflictUpdate, Definition, Kind, Node, OnConflict};
-use quorate_sql_schema::{Privileges, RowLock, Table};
+use quorate_sql_schema::{Column, Privileges, RowLock, Table};
 use quorate_sql_types::Result;
 
 use crate::assign::{always_generated, is_always_generated};
+use crate::assign_part::part_has_no_default;
 use crate::names::{Clause, relation_columns};
-use crate::select::check_same_length;
+use crate::select::{check_column_count, check_same_length};
+use crate::stored::add_once;
 use crate::target::Target;
-use crate::{Binder, Rows, error, unsupported};
+use crate::{Binder, Rows, error};
 
 /// The rows to insert.
 struct Supplied {
@@ -19,26 +21,40 @@ struct Supplied {
     values: Vec<Option<Expr>>,
 }
 
-/// The positions of the named columns, or of all columns if there are no names.
-fn positions<'n>(
-    target: &Target<'_>,
-    names: impl Iterator<Item = (&'n str, u32)>,
-) -> Result<Vec<usize>> {
-    let mut places = Vec::with_capacity(target.columns().len());
-    for (name, position) in names {
-        let place = target.place_of(name, position)?;
-        if places.contains(&place) {
+/// The column for one of the values of each row.
+#[derive(Clone, Copy)]
+struct Destination<'t> {
+    place: usize,
+    /// Present if the value is only a part of the column.
+    part: Option<&'t ast::Target>,
+}
+
+/// The named columns, or all columns if there are no names. Only parts can share a column.
+fn destinations<'t>(target: &Target<'_>, named: &'t [ast::Target]) -> Result<Vec<Destination<'t>>> {
+    check_column_count(named.len())?;
+    let mut all = Vec::<Destination<'t>>::with_capacity(target.columns().len());
+    for written in named {
+        let ast::Identifier { name, position } = &written.column;
+        let part = Some(written).filter(|written| !written.steps.is_empty());
+        let new = Destination { place: target.place_of(name, *position)?, part };
+        if all.iter().any(|earlier| earlier.overlaps(new)) {
             return Err(error!(
                 DUPLICATE_COLUMN,
-                position, "column \"{name}\" specified more than once"
+                *position, "column \"{name}\" specified more than once"
             ));
         }
-        places.push(place);
+        all.push(new);
     }
-    if places.is_empty() {
-        places.extend(0..target.columns().len());
+    if all.is_empty() {
+        all.extend((0..target.columns().len()).map(|place| Destination { place, part: None }));
     }
-    Ok(places)
+    Ok(all)
+}
+
+impl Destination<'_> {
+    fn overlaps(self, other: Self) -> bool {
+        self.place == other.place && (self.part.is_none() || other.part.is_none())
+    }
 }
 
 /// `surplus` is the position of the first value that has no column, if there is such a value.
@@ -59,13 +75,7 @@ impl<'a> Binder<'a> {
     ) -> Result<(Node, Action)> {
         let ast::Insert { columns: named, overriding, rows, on_conflict } = insert;
         let table: &'a Table = target.table;
-        if let Some(partial) = named.iter().find(|named| !named.subscripts.is_empty()) {
-            return Err(unsupported("INSERT into an element of an array", partial.column.position));
-        }
-        let mut places = positions(
-            target,
-            named.iter().map(|named| (&*named.column.name, named.column.position)),
-        )?;
+        let mut places = destinations(target, named)?;
         let mut supplied =
             Supplied { node: Node::default(), values: vec![None; table.columns.len()] };
         match rows {
@@ -90,9 +100,12 @@ impl<'a> Binder<'a> {
                 )?;
                 supplied.node = node;
                 self.inserted_columns(target, &mut places[..columns.len()])?;
-                for (given, place) in columns.into_iter().zip(places) {
-                    let column = &table.columns[place];
-                    supplied.values[place] = Some(self.assign(given.expr, column, column.ty)?);
+                for (given, destination) in columns.into_iter().zip(places) {
+                    let (column, slot) = (
+                        &table.columns[destination.place],
+                        &mut supplied.values[destination.place],
+                    );
+                    self.supply(slot, destination, given.expr, column)?;
                 }
             }
         }
@@ -102,12 +115,35 @@ impl<'a> Binder<'a> {
         Ok((supplied.node, Action::Insert(values, on_conflict)))
     }
 
+    /// Puts a value into its column's slot. Parts start from NULL, not from the column's default.
+    fn supply(
+        &mut self,
+        slot: &mut Option<Expr>,
+        destination: Destination<'_>,
+        value: Expr,
+        column: &Column,
+    ) -> Result<()> {
+        *slot = Some(match destination.part {
+            Some(part) => {
+                self.assign_to(slot.take().unwrap_or(Expr::null(column.ty)), part, value, column)?
+            }
+            None => self.assign(value, column, column.ty)?,
+        });
+        Ok(())
+    }
+
     /// Turns places among the target's columns into positions in its table.
-    fn inserted_columns(&mut self, target: &Target<'a>, places: &mut [usize]) -> Result<()> {
+    fn inserted_columns(
+        &mut self,
+        target: &Target<'a>,
+        places: &mut [Destination<'_>],
+    ) -> Result<()> {
         for field in 0..places.len() {
-            places[field] = self.assigned(target, places[field], Privileges::INSERT)?;
-            if target.is_view() && places[..field].contains(&places[field]) {
-                let name = &target.table.columns[places[field]].name;
+            places[field].place = self.assigned(target, places[field].place, Privileges::INSERT)?;
+            if target.is_view()
+                && places[..field].iter().any(|earlier| earlier.overlaps(places[field]))
+            {
+                let name = &target.table.columns[places[field].place].name;
                 return Err(error!(
                     SYNTAX_ERROR,
                     0, "multiple assignments to same column \"{name}\""
@@ -121,7 +157,7 @@ impl<'a> Binder<'a> {
     fn inserted_values(
         &mut self,
         table: &'a Table,
-        places: &[usize],
+        places: &[Destination<'_>],
         lists: &[Vec<ast::Expr>],
         overriding: Option<Overriding>,
         supplied: &mut Supplied,
@@ -129,38 +165,45 @@ impl<'a> Binder<'a> {
         self.level().clause = if lists.len() == 1 { Clause::InsertedRow } else { Clause::Values };
         // A column that only ever has DEFAULT counts as absent, so its sequence is read in batches.
         let is_given = |&field: &usize| {
-            lists.iter().any(|list| !matches!(list[field].kind, ExprKind::Default))
+            places[field].part.is_some()
+                || lists.iter().any(|list| !matches!(list[field].kind, ExprKind::Default))
         };
         let given = Vec::from_iter((0..places.len()).filter(is_given));
+        let mut filled = Vec::with_capacity(given.len());
+        given.iter().for_each(|&field| add_once(&mut filled, places[field].place));
         let mut rows = Vec::with_capacity(lists.len());
         for list in lists {
-            let mut row = Vec::with_capacity(given.len());
             for &field in &given {
-                let column = &table.columns[places[field]];
-                row.push(match self.value_or_default(&list[field])? {
-                    Some(value) => self.assign(value, column, column.ty)?,
+                let destination = places[field];
+                let (column, slot) =
+                    (&table.columns[destination.place], &mut supplied.values[destination.place]);
+                match (self.value_or_default(&list[field])?, destination.part) {
+                    (Some(value), _) => self.supply(slot, destination, value, column)?,
+                    (None, Some(part)) => return Err(part_has_no_default(part)),
                     // Every row gets a new value later.
-                    None if overriding == Some(Overriding::User) && column.identity.is_some() => {
-                        Expr::null(column.ty)
+                    _ if overriding == Some(Overriding::User) && column.identity.is_some() => {
+                        *slot = Some(Expr::null(column.ty));
                     }
-                    None => self.default_of(column)?,
-                });
+                    _ => *slot = Some(self.default_of(column)?),
+                }
             }
-            rows.push(row);
+            rows.push(Vec::from_iter(
+                filled.iter().filter_map(|&place| supplied.values[place].take()),
+            ));
         }
         let values = if rows.len() == 1 {
             let steps = self.expand_sets(rows[0].iter_mut().collect());
             supplied.node = steps.into_iter().fold(Node::default(), Node::then);
             rows.remove(0)
         } else {
-            let vars = self.plan.new_vars(given.len());
+            let vars = self.plan.new_vars(filled.len());
             let values =
                 rows[0].iter().zip(vars.iter()).map(|(value, var)| value.stand_in(var)).collect();
             supplied.node = Node::leaf(Kind::Values(vars, rows));
             values
         };
-        for (field, value) in given.into_iter().zip(values) {
-            supplied.values[places[field]] = Some(value);
+        for (place, value) in filled.into_iter().zip(values) {
+            supplied.values[place] = Some(value);
         }
         Ok(())
     }
@@ -202,7 +245,12 @@ impl<'a> Binder<'a> {
             return Err(error!(WRONG_OBJECT_TYPE, 0, "cannot copy to view \"{}\"", name.name));
         }
         let table: &'a Table = target.table;
-        let mut places = positions(target, names.iter().map(|name| (name.as_str(), 0)))?;
+        let named = Vec::from_iter(names.iter().map(|name| ast::Target {
+            column: ast::Identifier { name: name.clone(), position: 0 },
+            steps: Vec::new(),
+        }));
+        let mut places =
+            Vec::from_iter(destinations(target, &named)?.iter().map(|whole| whole.place));
         let generated = places.extract_if(.., |place| table.columns[*place].generation.is_some());
         if let Some(place) = generated.last().filter(|_| !names.is_empty()) {
             let name = &table.columns[place].name;

@@ -3,6 +3,7 @@
 
 mod aggregate;
 mod assign;
+mod assign_part;
 mod call;
 mod change;
 mod coerce;

@@ -17,10 +17,24 @@ pub struct Dimension {
 }
 
 impl Dimension {
+    fn spanning(lower: i32, upper: i32) -> Result<Self> {
+        let length = i32::try_from(i64::from(upper) - i64::from(lower) + 1);
+        Ok(Self { lower, length: length.map_err(|_| too_large())? })
+    }
+
     /// The last subscript.
     pub fn upper(self) -> i32 {
         self.lower.saturating_add(self.length - 1)
     }
+}
+
+/// `[lower:upper]`, where `None` is an omitted bound.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SliceBounds {
+    /// The first subscript.
+    pub lower: Option<i32>,
+    /// The last subscript.
+    pub upper: Option<i32>,
 }
 
 /// Elements in row-major order. An array has no dimensions exactly if it has no elements.
@@ -170,18 +184,67 @@ impl Array {
             return Err(subscript_error("wrong number of array subscripts"));
         }
         let mut array = self.clone();
-        if let ([old], [subscript]) = (self.dimensions(), subscripts) {
-            let lower = old.lower.min(*subscript);
-            let length = old.upper().max(*subscript).saturating_sub(lower).saturating_add(1);
-            array.dimensions[0] = Dimension { lower, length };
-            array.elements.resize(Self::count(&array.dimensions)?, Value::Null);
-            array.elements.rotate_right((old.lower - lower) as usize);
-        }
+        array.grow_to_hold(subscripts[0], subscripts[0])?;
         let at = array
             .offset(subscripts)
             .ok_or_else(|| subscript_error("array subscript out of range"))?;
         array.elements[at] = value;
         Self::new(array.dimensions, array.elements)
+    }
+
+    /// `SET a[i:j] = source`. It takes the source's elements in their order, whatever its shape.
+    /// An array of one dimension grows, with NULL in any gap.
+    ///
+    /// # Errors
+    /// 2202E for bounds that do not fit the array or the source, and 54000 if it grows too large.
+    pub fn with_slice(&self, bounds: &[SliceBounds], source: &Self) -> Result<Self> {
+        let first_elements = |count| {
+            source.elements.get(..count).ok_or_else(|| subscript_error("source array too small"))
+        };
+        if self.elements.is_empty() {
+            let dimensions = bounds.iter().map(|bounds| match (bounds.lower, bounds.upper) {
+                (Some(lower), Some(upper)) => Dimension::spanning(lower, upper),
+                _ => Err(subscript_error("array slice subscript must provide both boundaries")),
+            });
+            let dimensions = dimensions.collect::<Result<Vec<_>>>()?;
+            let elements = first_elements(Self::count(&dimensions)?)?;
+            return Self::new(dimensions, elements.to_vec());
+        }
+        if bounds.len() > self.dimensions.len() {
+            return Err(subscript_error("wrong number of array subscripts"));
+        }
+
+        // Each dimension multiplies the offsets so far by the subscripts that it selects.
+        let (mut array, mut offsets) = (self.clone(), vec![0]);
+        for (place, old) in self.dimensions.iter().enumerate() {
+            let SliceBounds { lower, upper } = bounds.get(place).copied().unwrap_or_default();
+            let (lower, upper) = (lower.unwrap_or(old.lower), upper.unwrap_or(old.upper()));
+            if lower > upper {
+                return Err(subscript_error("upper bound cannot be less than lower bound"));
+            }
+            array.grow_to_hold(lower, upper)?;
+            let whole = array.dimensions[place];
+            if lower < whole.lower || upper > whole.upper() {
+                return Err(subscript_error("array subscript out of range"));
+            }
+            let row =
+                |outer| (lower..=upper).map(move |i| outer * whole.length + (i - whole.lower));
+            offsets = offsets.into_iter().flat_map(row).collect();
+        }
+        for (element, offset) in first_elements(offsets.len())?.iter().zip(offsets) {
+            array.elements[offset as usize] = element.clone();
+        }
+        Self::new(array.dimensions, array.elements)
+    }
+
+    /// Only an array of one dimension can grow.
+    fn grow_to_hold(&mut self, lower: i32, upper: i32) -> Result<()> {
+        let [old] = self.dimensions[..] else { return Ok(()) };
+        let new = Dimension::spanning(lower.min(old.lower), upper.max(old.upper()))?;
+        self.elements.resize(Self::count(&[new])?, Value::Null);
+        self.elements.rotate_right((old.lower - new.lower) as usize);
+        self.dimensions[0] = new;
+        Ok(())
     }
 
     fn offset(&self, subscripts: &[i32]) -> Option<usize> {

@@ -22,7 +22,7 @@ mod typmod;
 mod value;
 pub mod work;
 
-pub use array::{ARRAY_DIMENSIONS_MAX, ARRAY_ELEMENTS_MAX, Array, Dimension};
+pub use array::{ARRAY_DIMENSIONS_MAX, ARRAY_ELEMENTS_MAX, Array, Dimension, SliceBounds};
 pub use base::enums::{EnumLabel, EnumValue, labels_of};
 pub use base::record::Record;
 pub use datetime::{Date, Interval, Time, TimeTz, TimeZone, Timestamp};

@@ -97,8 +97,17 @@ pub enum Overriding {
 pub struct Target {
     /// Its name.
     pub column: Identifier,
-    /// The part of an array that receives it, if any.
-    pub subscripts: Vec<Subscript>,
+    /// The way to the part that receives it. Empty for the whole column.
+    pub steps: Vec<TargetStep>,
+}
+
+/// Leads from a value to one of its parts.
+#[derive(Clone, Debug, PartialEq)]
+pub enum TargetStep {
+    /// All adjacent brackets, such as `[1][2:3]`.
+    Subscripts(Vec<Subscript>),
+    /// `.name`.
+    Field(String),
 }
 
 /// An element of `SET`.

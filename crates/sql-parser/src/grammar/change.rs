@@ -4,7 +4,10 @@ use quorate_sql_types::Result;
 
 use crate::Tokens;
 use crate::ast::{Action, Arbiter, Assignment, Body, Change, Insert, Merge, MergeArm, MergeRows};
-use crate::ast::{OnConflict, Overriding, Query, Returning, Search, Target};
+use crate::ast::{OnConflict, Overriding, Query, Returning, Search, Target, TargetStep};
+
+/// The binder recurses over the steps. No value nests as deeply.
+const TARGET_STEPS_MAX: usize = 64;
 
 impl Tokens<'_> {
     pub(super) fn peek_change(&self) -> bool {
@@ -161,12 +164,23 @@ impl Tokens<'_> {
     }
 
     fn target(&mut self) -> Result<Target> {
-        let target = Target { column: self.located_identifier()?, subscripts: self.subscripts()? };
-        if self.peek(".") {
-            let hint = "SET target columns cannot be qualified with the relation name.";
-            return Err(self.unsupported("assignment to a field").with_hint(hint));
+        let mut target = Target { column: self.located_identifier()?, steps: Vec::new() };
+        loop {
+            target.steps.push(if self.peek("[") {
+                TargetStep::Subscripts(self.subscripts()?)
+            } else if self.peek_all(&[".", "*"]) {
+                return Err(self.unsupported("row expansion via \"*\" in this place"));
+            } else if self.eat(".") {
+                TargetStep::Field(self.label()?)
+            } else {
+                return Ok(target);
+            });
+            if target.steps.len() > TARGET_STEPS_MAX {
+                return Err(
+                    self.unsupported(format_args!("a target with over {TARGET_STEPS_MAX} steps"))
+                );
+            }
         }
-        Ok(target)
     }
 
     fn returning(&mut self) -> Result<Returning> {

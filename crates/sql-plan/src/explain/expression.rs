@@ -193,6 +193,7 @@ impl<'a> Names<'a> {
             Op::Identity(_) => call("identity"),
             Op::Slice => call("slice"),
             Op::WithElement => call("with_element"),
+            Op::WithSlice => call("with_slice"),
             Op::Row(_) => call("ROW"),
             Op::Field(place) => format!("({}).f{}", args[0], place + 1),
             Op::Subquery(subquery) => format!("(SubPlan {})", subquery.id + 1),

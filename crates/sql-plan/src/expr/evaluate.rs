@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use quorate_sql_functions::{Effect, Function, FunctionContext, FunctionKind, Volatility};
 use quorate_sql_types::work::{self, BYTES_PER_STEP};
-use quorate_sql_types::{Array, Oid, Result, SqlError, SqlState, Type, VALUE_BYTES_MAX, Value};
+use quorate_sql_types::{
+    Array, Oid, Result, SliceBounds, SqlError, SqlState, Type, VALUE_BYTES_MAX, Value,
+};
 
 use super::{Expr, Op, SubqueryRef};
 
@@ -239,6 +241,7 @@ impl<'a> Evaluator<'a> {
             }
             (Op::Slice, [Value::Array(array), bounds @ ..]) => slice(array, bounds).into(),
             (Op::WithElement, [array, value, at @ ..]) => with_element(array, value, at)?.into(),
+            (Op::WithSlice, [array, source, at @ ..]) => with_slice(array, source, at)?.into(),
             (Op::Row(names), _) => {
                 let types = Vec::from_iter(expr.args.iter().map(|arg| arg.ty));
                 if names.is_empty() {
@@ -358,9 +361,26 @@ fn slice(array: &Array, bounds: &[Value]) -> Option<Array> {
 }
 
 fn with_element(array: &Value, value: &Value, at: &[Value]) -> Result<Array> {
-    let at = subscripts(at).ok_or_else(|| {
-        let message = "array subscript in assignment must not be null";
-        SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message)
-    })?;
+    let at = subscripts(at).ok_or_else(null_subscript)?;
     array.as_array().unwrap_or(&Array::from_elements(Vec::new())).with_element(&at, value.clone())
+}
+
+fn with_slice(array: &Value, source: &Value, bounds: &[Value]) -> Result<Array> {
+    let bound =
+        |bound: &Value| bound.as_int().map(|n| n.try_into().ok()).ok_or_else(null_subscript);
+    let bounds = bounds.as_chunks().0.iter();
+    let bounds =
+        bounds.map(|[lower, upper]| Ok(SliceBounds { lower: bound(lower)?, upper: bound(upper)? }));
+    let bounds = bounds.collect::<Result<Vec<_>>>()?;
+    let empty = Array::default();
+    let array = array.as_array().unwrap_or(&empty);
+    // Assigning NULL to a slice changes no element.
+    source.as_array().map_or_else(|| Ok(array.clone()), |source| array.with_slice(&bounds, source))
+}
+
+fn null_subscript() -> SqlError {
+    SqlError::new(
+        SqlState::NULL_VALUE_NOT_ALLOWED,
+        "array subscript in assignment must not be null",
+    )
 }

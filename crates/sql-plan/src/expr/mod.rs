@@ -150,6 +150,9 @@ pub enum Op {
     Slice,
     /// `[array, value, subscript, …]`: the array with one element replaced.
     WithElement,
+    /// `[array, source, lower, upper, …]`: the array with a slice replaced. A bound that does not fit
+    /// an `integer` stands for an omitted one.
+    WithSlice,
     /// A record of the arguments, with the names of its fields if it has any.
     Row(Arc<[String]>),
     /// `[record]`.

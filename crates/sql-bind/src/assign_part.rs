@@ -1,0 +1,87 @@
+//! Assignment to a part of a column, such as `a[1]`, `a[2:3]` or `document['key']`.
+
+use quorate_sql_parser::ast::{self, Subscript, TargetStep};
+use quorate_sql_plan::expr::{Expr, Op};
+use quorate_sql_schema::Column;
+use quorate_sql_types::{Result, SqlError, Type};
+
+use crate::coerce::array_of;
+use crate::composite::subscripted;
+use crate::{Binder, at, error};
+
+/// Only a whole column has a default.
+pub(crate) fn part_has_no_default(target: &ast::Target) -> SqlError {
+    let part = match target.steps.first() {
+        Some(TargetStep::Field(_)) => "a subfield",
+        _ => "an array element",
+    };
+    error!(FEATURE_NOT_SUPPORTED, target.column.position, "cannot set {part} to DEFAULT")
+}
+
+impl Binder<'_> {
+    /// The new value of a column, whose value so far is `whole`.
+    pub(crate) fn assign_to(
+        &mut self,
+        whole: Expr,
+        target: &ast::Target,
+        value: Expr,
+        column: &Column,
+    ) -> Result<Expr> {
+        if target.steps.is_empty() {
+            return self.assign(value, column, column.ty);
+        }
+        self.replace_part(whole, &target.steps, value, column).map_err(at(target.column.position))
+    }
+
+    /// `whole`, with `value` at the end of the steps. Each step reads its part, lets the remaining
+    /// steps change that, and puts it back.
+    fn replace_part(
+        &mut self,
+        whole: Expr,
+        steps: &[TargetStep],
+        value: Expr,
+        column: &Column,
+    ) -> Result<Expr> {
+        let [step, rest @ ..] = steps else { return self.assign(value, column, whole.ty) };
+        let ty = whole.ty;
+        match step {
+            TargetStep::Subscripts(subscripts) if ty == Type::JSONB => {
+                let path = self.document_path(subscripts)?;
+                // No step can follow, since a document has no fields.
+                let part = self.replace_part(Expr::null(ty), rest, value, column)?;
+                self.function("[]=", [whole, part].into_iter().chain(path).collect())
+            }
+            TargetStep::Subscripts(subscripts) => {
+                let element = subscripted(ty, subscripts)?;
+                if subscripts.iter().any(|subscript| matches!(subscript, Subscript::Slice(..))) {
+                    // Every bound that the text can give is an `integer`.
+                    let omitted = [i64::MIN, i64::MAX].map(Expr::bigint);
+                    let bounds = self.slice_bounds(subscripts, &omitted)?;
+                    let part =
+                        self.replace_part(Expr::null(array_of(element)?), rest, value, column)?;
+                    let args = [whole, part].into_iter().chain(bounds).collect();
+                    return Ok(Expr::new(Op::WithSlice, args, ty));
+                }
+                let indexes = self.indexes(subscripts)?;
+                let mut old = Expr::null(element);
+                if !rest.is_empty() {
+                    let args = [&whole].into_iter().chain(&indexes).map(|arg| self.copy(arg));
+                    old = Expr::new(Op::Element, args.collect::<Result<_>>()?, element);
+                }
+                let part = self.replace_part(old, rest, value, column)?;
+                Ok(Expr::new(
+                    Op::WithElement,
+                    [whole, part].into_iter().chain(indexes).collect(),
+                    ty,
+                ))
+            }
+            TargetStep::Field(name) => {
+                let field = format!("field \"{name}\" of column \"{}\"", column.name);
+                Err(error!(
+                    DATATYPE_MISMATCH,
+                    0, "cannot assign to {field} because its type {ty} is not a composite type"
+                ))
+            }
+        }
+    }
+}
