@@ -64,6 +64,8 @@ impl Connection {
         let mut connection = Self::new(host.clone(), connect(host, target).await?);
         let mut startup = Startup::new();
         startup.parameters.clone_from(&target.parameters);
+        // A role or a database can have another default.
+        startup.parameters.entry("client_encoding".into()).or_insert("UTF8".into());
         connection.send(&Frontend::Startup(startup))?;
         loop {
             match connection.next_step().await? {

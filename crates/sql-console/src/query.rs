@@ -47,7 +47,10 @@ pub(crate) async fn open_session(
 ) -> Result<Result<Session, SqlError>, Refusal> {
     let login = Login {
         database,
-        settings: vec![("application_name".into(), "quorate console".into())],
+        settings: vec![
+            ("application_name".into(), "quorate console".into()),
+            ("client_encoding".into(), "UTF8".into()),
+        ],
         client: Some(peer.address),
         ..Login::new(&ticket.user)
     };

@@ -144,7 +144,7 @@ impl Encoder {
         }
         let mut message = vec![MESSAGE, logical.is_transactional.into()];
         message.put_u64(0);
-        put_string(&logical.prefix, &mut message);
+        self.put_string(&logical.prefix, &mut message)?;
         message.put_u32(logical.content.len() as u32);
         message.put_slice(&logical.content);
         self.push_truncation()?;
@@ -179,13 +179,13 @@ impl Encoder {
         if known.is_some_and(|it| it.is_current) {
             return Ok(());
         }
-        let mut message = self.named(RELATION, table.oid, table.schema, &table.name);
+        let mut message = self.named(RELATION, table.oid, table.schema, &table.name)?;
         message.put_u8(table.replica_identity.letter());
         message.put_u16(choice.positions.len() as u16);
         for &position in &choice.positions {
             let column = &table.columns[position];
             message.put_u8(table.identifies_by(position).into());
-            put_string(&column.name, &mut message);
+            self.put_string(&column.name, &mut message)?;
             message.put_u32(column.ty.oid());
             message.put_i32(column.typmod.0);
         }
@@ -195,7 +195,7 @@ impl Encoder {
                     continue;
                 };
                 let name = [if ty.is_array() { "_" } else { "" }, &it.name].concat();
-                self.spool.push(&self.named(TYPE, ty.oid(), it.schema, &name))?;
+                self.spool.push(&self.named(TYPE, ty.oid(), it.schema, &name)?)?;
             }
             self.spool.push(&message)?;
         }
@@ -203,12 +203,21 @@ impl Encoder {
         Ok(())
     }
 
-    fn named(&self, kind: u8, oid: Oid, schema: Oid, name: &str) -> Vec<u8> {
+    fn named(&self, kind: u8, oid: Oid, schema: Oid, name: &str) -> Result<Vec<u8>> {
         let mut message = vec![kind];
         message.put_u32(oid);
-        put_string(self.catalog.schema(schema).map_or("", |it| &it.name), &mut message);
-        put_string(name, &mut message);
-        message
+        self.put_string(
+            self.catalog.schema(schema).map_or("", |schema| &schema.name),
+            &mut message,
+        )?;
+        self.put_string(name, &mut message)?;
+        Ok(message)
+    }
+
+    fn put_string(&self, text: &str, out: &mut Vec<u8>) -> Result<()> {
+        out.put_slice(&self.format.client_encoding.encode(text)?);
+        out.put_u8(0);
+        Ok(())
     }
 
     fn put_tuple(
@@ -232,6 +241,9 @@ impl Encoder {
             let start = out.len();
             let output = if self.is_binary { binary::output } else { text::output };
             output(&row[position], table.columns[position].ty, &format, out)?;
+            if !self.is_binary {
+                self.format.client_encoding.encode_appended(out, start)?;
+            }
             check_size(out.len())?;
             let length = (out.len() - start) as u32;
             out[start - 4..start].copy_from_slice(&length.to_be_bytes());
@@ -247,11 +259,6 @@ fn operation_of(old: Option<&[Value]>, new: Option<&[Value]>) -> Option<Operatio
         (Some(_), Some(_)) => Some(Operation::Update),
         (Some(_), None) => Some(Operation::Delete),
     }
-}
-
-fn put_string(text: &str, out: &mut Vec<u8>) {
-    out.put_slice(text.as_bytes());
-    out.put_u8(0);
 }
 
 pub(crate) fn is_description(message: &[u8]) -> bool {

@@ -1,7 +1,8 @@
 //! The binary forms of the protocol and of COPY.
 
-use crate::base::Io;
-use crate::text::from_utf8;
+use std::borrow::Cow;
+
+use crate::base::{Io, Operations};
 use crate::{FormatContext, Result, SqlError, SqlState, Type, Typmod, Value};
 
 /// Reads a whole parameter or field. The caller applies any type modifier.
@@ -60,7 +61,18 @@ pub(crate) fn int8(bytes: &mut &[u8]) -> Result<i64> {
     take(bytes).map(i64::from_be_bytes)
 }
 
-/// Takes all remaining bytes.
-pub(crate) fn take_text<'a>(bytes: &mut &'a [u8]) -> Result<&'a str> {
-    from_utf8(std::mem::take(bytes))
+/// Takes all remaining bytes, which are in the client's encoding.
+pub(crate) fn take_text<'a>(bytes: &mut &'a [u8], io: Io<'_>) -> Result<Cow<'a, str>> {
+    io.context.settings().client_encoding.decode(std::mem::take(bytes))
+}
+
+/// Appends the text form of a value, in the client's encoding.
+pub(crate) fn put_text<T: Operations>(
+    value: &T::Datum,
+    io: Io<'_>,
+    out: &mut Vec<u8>,
+) -> Result<()> {
+    let start = out.len();
+    T::write_text(value, io, out)?;
+    io.context.settings().client_encoding.encode_appended(out, start)
 }

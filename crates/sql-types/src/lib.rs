@@ -6,6 +6,7 @@ mod base;
 pub mod binary;
 pub mod codec;
 pub mod datetime;
+mod encoding;
 mod error;
 mod identifier;
 mod inet;
@@ -26,6 +27,7 @@ pub use array::{ARRAY_DIMENSIONS_MAX, ARRAY_ELEMENTS_MAX, Array, Dimension, Slic
 pub use base::enums::{EnumLabel, EnumValue, labels_of};
 pub use base::record::Record;
 pub use datetime::{Date, Interval, Time, TimeTz, TimeZone, Timestamp};
+pub use encoding::Encoding;
 pub use error::{Notice, Report, Result, Severity, SqlError};
 pub use identifier::{Keyword, NAME_BYTES_MAX, quote_identifier, quote_literal};
 pub use identifier::{split_identifiers, truncate_name};

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::{EnumLabel, Oid, Result, SqlError, TimeZone, Timestamp, Type};
+use crate::{Encoding, EnumLabel, Oid, Result, SqlError, TimeZone, Timestamp, Type};
 
 /// What text forms need of a session. [`FormatSettings`] is a context without a catalog.
 pub trait FormatContext {
@@ -37,6 +37,8 @@ pub struct FormatSettings {
     pub extra_float_digits: i32,
     /// `bytea_output`.
     pub bytea_output: ByteaOutput,
+    /// `client_encoding`. Text forms are always UTF-8, but binary forms follow it.
+    pub client_encoding: Encoding,
     /// The start of the transaction, in UTC.
     pub now: Timestamp,
 }
@@ -49,6 +51,7 @@ impl Default for FormatSettings {
             interval_style: IntervalStyle::Postgres,
             extra_float_digits: 1,
             bytea_output: ByteaOutput::Hex,
+            client_encoding: Encoding::Utf8,
             now: Timestamp(0),
         }
     }

@@ -7,7 +7,7 @@ use quorate_net::tls::Stream;
 use quorate_sql::{Client, Pending, Request, Response};
 use quorate_sql_resources::Reservation;
 use quorate_sql_types::work::yield_now;
-use quorate_sql_types::{Result, SqlError, SqlState};
+use quorate_sql_types::{Encoding, Result, SqlError, SqlState};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::admission::Admission;
@@ -94,7 +94,7 @@ impl Connection {
     /// A busy consumer still reports its positions, so reading must not wait for writing.
     async fn exchange(&mut self) -> Result<Option<Bytes>> {
         let (mut reader, mut writer) = tokio::io::split(&mut self.stream);
-        let (input, queue) = (&mut self.input, &mut self.output.0);
+        let (input, queue) = (&mut self.input, &mut self.output.queue);
         let received = async {
             loop {
                 match input.next()? {
@@ -127,10 +127,10 @@ impl Connection {
     }
 
     pub(crate) async fn write_queue(&mut self) -> Result<()> {
-        let is_oversized = self.output.0.len() > 2 * OUTPUT_BYTES_MAX;
-        self.stream.write_all_buf(&mut self.output.0).await.map_err(lost)?;
+        let is_oversized = self.output.queue.len() > 2 * OUTPUT_BYTES_MAX;
+        self.stream.write_all_buf(&mut self.output.queue).await.map_err(lost)?;
         if is_oversized {
-            self.output = Output::default();
+            self.output.queue = BytesMut::new();
         }
         self.stream.flush().await.map_err(lost)
     }
@@ -141,8 +141,13 @@ impl Client for Connection {
         self.output.respond(response);
     }
 
+    fn set_encoding(&mut self, encoding: Encoding) {
+        self.input.encoding = encoding;
+        self.output.encoding = encoding;
+    }
+
     fn is_full(&self) -> bool {
-        self.output.0.len() >= OUTPUT_BYTES_MAX
+        self.output.queue.len() >= OUTPUT_BYTES_MAX
     }
 
     fn flush(&mut self) -> Pending<'_, ()> {

@@ -7,7 +7,7 @@ use pgwire::messages::simplequery::Query;
 use pgwire::messages::{DecodeContext, Message};
 use quorate_sql::{Bind, Format, Formats, Named, Request};
 use quorate_sql_types::text::from_utf8;
-use quorate_sql_types::{Result, SqlError, SqlState, truncate_name};
+use quorate_sql_types::{Encoding, Result, SqlError, SqlState, truncate_name};
 
 use crate::violation;
 
@@ -30,6 +30,7 @@ pub(crate) enum Incoming {
 pub(crate) struct Input {
     pub(crate) buffer: BytesMut,
     pub(crate) message_bytes_max: usize,
+    pub(crate) encoding: Encoding,
     /// What remains of a `CopyData`.
     copying_bytes: usize,
     /// What remains of a refused message.
@@ -38,7 +39,13 @@ pub(crate) struct Input {
 
 impl Input {
     pub(crate) fn new(message_bytes_max: usize) -> Self {
-        Self { buffer: BytesMut::new(), message_bytes_max, copying_bytes: 0, skipping_bytes: 0 }
+        Self {
+            buffer: BytesMut::new(),
+            message_bytes_max,
+            encoding: Encoding::Utf8,
+            copying_bytes: 0,
+            skipping_bytes: 0,
+        }
     }
 
     /// The length of the next body, once its header has arrived.
@@ -95,15 +102,31 @@ impl Input {
         Incoming::CopyData(data.freeze())
     }
 
+    /// Like [`read`], for strings in the client's encoding.
+    fn read<T: Message>(&self, body: BytesMut, strings: usize) -> Result<T> {
+        if !self.encoding.needs_conversion() {
+            return read(body, strings);
+        }
+        let (mut converted, mut rest) = (BytesMut::with_capacity(body.len()), &body[..]);
+        for _ in 0..strings {
+            let Some(end) = rest.iter().position(|&byte| byte == 0) else { break };
+            converted.extend_from_slice(self.encoding.decode(&rest[..end])?.as_bytes());
+            converted.extend_from_slice(&[0]);
+            rest = &rest[end + 1..];
+        }
+        converted.extend_from_slice(rest);
+        read(converted, strings)
+    }
+
     fn decode(&self, letter: u8, body: BytesMut) -> Result<Incoming> {
         Ok(Incoming::Request(match letter {
-            b'Q' => Request::Query(read::<Query>(body, 1)?.query),
+            b'Q' => Request::Query(self.read::<Query>(body, 1)?.query),
             b'P' => {
-                let parse: Parse = read(body, 2)?;
+                let parse: Parse = self.read(body, 2)?;
                 Request::Parse { name: name(parse.name), text: parse.query, types: parse.type_oids }
             }
             b'B' => {
-                let bind: extendedquery::Bind = read(body, 2)?;
+                let bind: extendedquery::Bind = self.read(body, 2)?;
                 Request::Bind(Bind {
                     portal: name(bind.portal_name),
                     statement: name(bind.statement_name),
@@ -113,13 +136,13 @@ impl Input {
                 })
             }
             b'D' => Request::Describe(
-                read(body, 1).and_then(|it: Describe| named(it.target_type, it.name))?,
+                self.read(body, 1).and_then(|it: Describe| named(it.target_type, it.name))?,
             ),
-            b'C' => {
-                Request::Close(read(body, 1).and_then(|it: Close| named(it.target_type, it.name))?)
-            }
+            b'C' => Request::Close(
+                self.read(body, 1).and_then(|it: Close| named(it.target_type, it.name))?,
+            ),
             b'E' => {
-                let execute: Execute = read(body, 1)?;
+                let execute: Execute = self.read(body, 1)?;
                 let rows_max = u64::try_from(execute.max_rows).ok().filter(|&rows| rows > 0);
                 Request::Execute {
                     portal: name(execute.name),
@@ -131,7 +154,7 @@ impl Input {
             b'H' => return Ok(Incoming::Flush),
             b'X' => return Ok(Incoming::Terminate),
             b'c' => return Ok(Incoming::CopyDone),
-            b'f' => return Ok(Incoming::CopyFail(read::<CopyFail>(body, 1)?.message)),
+            b'f' => return Ok(Incoming::CopyFail(self.read::<CopyFail>(body, 1)?.message)),
             b'p' => return Ok(Incoming::Password(body)),
             _ => return Err(SqlError::unsupported("a function call outside a statement")),
         }))

@@ -3,25 +3,29 @@
 use bytes::{BufMut as _, BytesMut};
 use pgwire::messages::Message;
 use pgwire::messages::copy::{CopyBothResponse, CopyDone, CopyInResponse, CopyOutResponse};
-use pgwire::messages::data::{FieldDescription, NoData, ParameterDescription, RowDescription};
+use pgwire::messages::data::{NoData, ParameterDescription};
 use pgwire::messages::extendedquery::{
     BindComplete, CloseComplete, ParseComplete, PortalSuspended,
 };
-use pgwire::messages::response::{
-    EmptyQueryResponse, ErrorResponse, NoticeResponse, ReadyForQuery, TransactionStatus,
-};
-use quorate_sql::{CHANGED_RESULT_TYPE, Format, Response, ResultColumn, Status};
-use quorate_sql_types::{SqlError, SqlState};
+use pgwire::messages::response::{EmptyQueryResponse, ReadyForQuery, TransactionStatus};
+use quorate_sql::{CHANGED_RESULT_TYPE, Formats, Response, ResultColumn, Status};
+use quorate_sql_types::{Encoding, Result, SqlError, SqlState};
 
 /// Errors quote their input, which can be very long.
 const FIELD_BYTES_MAX: usize = 8 << 10;
+/// The letters of the two kinds of reports.
+const ERROR: u8 = b'E';
+const NOTICE: u8 = b'N';
 
 #[derive(Default)]
-pub(crate) struct Output(pub(crate) BytesMut);
+pub(crate) struct Output {
+    pub(crate) queue: BytesMut,
+    pub(crate) encoding: Encoding,
+}
 
 impl Output {
     pub(crate) fn push(&mut self, message: &impl Message) {
-        message.encode(&mut self.0).expect("our limits are below the library's");
+        message.encode(&mut self.queue).expect("our limits are below the library's");
     }
 
     pub(crate) fn respond(&mut self, response: Response<'_>) {
@@ -32,10 +36,7 @@ impl Output {
             Response::Parameters(types) => {
                 self.push(&ParameterDescription::new(types.iter().map(|ty| ty.oid()).collect()));
             }
-            Response::Columns(columns, formats) => {
-                let fields = columns.iter().enumerate().map(|(at, it)| field(it, formats.of(at)));
-                self.push(&RowDescription::new(fields.collect()));
-            }
+            Response::Columns(columns, formats) => self.columns(columns, formats),
             Response::NoColumns => self.push(&NoData::new()),
             Response::Row(row) => self.frame(b'D', &[row]),
             Response::Suspended => self.push(&PortalSuspended::new()),
@@ -59,15 +60,21 @@ impl Output {
             Response::CopyData(data) => self.frame(b'd', &[data]),
             Response::CopyDone => self.push(&CopyDone::new()),
             Response::Notice(notice) => {
-                self.push(&NoticeResponse::new(report(notice.severity.as_str(), &notice.report)));
+                self.report(NOTICE, notice.severity.as_str(), &notice.report);
             }
-            Response::Notification(it) => {
-                let (channel, payload) = (it.channel.as_bytes(), it.payload.as_bytes());
-                self.frame(b'A', &[&it.process_id.to_be_bytes(), channel, &[0], payload, &[0]]);
+            Response::Notification(notification) => {
+                let sender = notification.process_id;
+                // An error would answer no request, and a payload with gaps would be wrong data.
+                if let Err(error) =
+                    self.notification(sender, &notification.channel, &notification.payload)
+                {
+                    self.report(NOTICE, "WARNING", &error);
+                }
             }
-            Response::Error(error) => self.push(&ErrorResponse::new(report("ERROR", error))),
+            Response::Error(error) => self.error(error),
             Response::Setting { name, value } => {
-                self.frame(b'S', &[name.as_bytes(), &[0], value.as_bytes(), &[0]]);
+                let value = self.encoding.encode_lossy(value);
+                self.frame(b'S', &[name.as_bytes(), &[0], &value, &[0]]);
             }
             Response::Ready(status) => self.push(&ReadyForQuery::new(match status {
                 Status::Idle => TransactionStatus::Idle,
@@ -79,29 +86,55 @@ impl Output {
 
     /// The last message of a connection.
     pub(crate) fn fatal(&mut self, error: &SqlError) {
-        self.push(&ErrorResponse::new(report("FATAL", error)));
+        self.report(ERROR, "FATAL", error);
+    }
+
+    /// As in PostgreSQL, an error that the client's encoding cannot spell gives way to 22P05.
+    fn error(&mut self, error: &SqlError) {
+        let fields = fields("ERROR", error);
+        let refusal = fields.iter().find_map(|(_, text)| self.encoding.encode(text).err());
+        self.report(ERROR, "ERROR", refusal.as_ref().unwrap_or(error));
+    }
+
+    fn report(&mut self, letter: u8, severity: &str, error: &SqlError) {
+        let mut body = Vec::new();
+        for (code, text) in fields(severity, error) {
+            body.push(code);
+            body.extend_from_slice(&self.encoding.encode_lossy(&text));
+            body.push(0);
+        }
+        self.frame(letter, &[&body, &[0]]);
+    }
+
+    fn notification(&mut self, sender: i32, channel: &str, payload: &str) -> Result<()> {
+        let (channel, payload) = (self.encoding.encode(channel)?, self.encoding.encode(payload)?);
+        self.frame(b'A', &[&sender.to_be_bytes(), &channel, &[0], &payload, &[0]]);
+        Ok(())
+    }
+
+    /// The session has checked that the encoding can spell the names.
+    fn columns(&mut self, columns: &[ResultColumn], formats: &Formats) {
+        const BYTES_PER_COLUMN: usize = 32;
+        let mut body = Vec::with_capacity(BYTES_PER_COLUMN * columns.len());
+        for (place, ResultColumn { name, ty, typmod, origin }) in columns.iter().enumerate() {
+            body.put_slice(&self.encoding.encode_lossy(name));
+            body.put_u8(0);
+            body.put_u32(origin.map_or(0, |origin| origin.table));
+            body.put_i16(origin.map_or(0, |origin| origin.column));
+            body.put_u32(ty.oid());
+            body.put_i16(ty.length());
+            body.put_i32(typmod.0);
+            body.put_i16(formats.of(place) as i16);
+        }
+        self.frame(b'T', &[&(columns.len() as u16).to_be_bytes(), &body]);
     }
 
     /// For borrowed content, which the library's messages would have to own.
     fn frame(&mut self, letter: u8, parts: &[&[u8]]) {
-        self.0.put_u8(letter);
-        self.0.put_u32(4 + parts.iter().map(|part| part.len() as u32).sum::<u32>());
-        parts.iter().for_each(|part| self.0.extend_from_slice(part));
+        self.queue.put_u8(letter);
+        self.queue.put_u32(4 + parts.iter().map(|part| part.len() as u32).sum::<u32>());
+        parts.iter().for_each(|part| self.queue.extend_from_slice(part));
     }
-}
-
-fn field(column: &ResultColumn, format: Format) -> FieldDescription {
-    let (table, number) = column.origin.map_or((0, 0), |origin| (origin.table, origin.column));
-    let ResultColumn { name, ty, typmod, .. } = column;
-    FieldDescription::new(
-        name.clone(),
-        table.cast_signed(),
-        number,
-        ty.oid(),
-        ty.length(),
-        typmod.0,
-        format as i16,
-    )
 }
 
 /// The function of PostgreSQL that raises this error, if drivers test for it before they prepare a
@@ -119,7 +152,7 @@ fn routine(error: &SqlError) -> Option<&'static str> {
     }
 }
 
-fn report(severity: &str, error: &SqlError) -> Vec<(u8, String)> {
+fn fields(severity: &str, error: &SqlError) -> Vec<(u8, String)> {
     let position = error.position.map(|position| position.to_string());
     let fields = [
         (b'S', Some(severity)),

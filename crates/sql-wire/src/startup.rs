@@ -158,7 +158,7 @@ mod tests {
         let Ok(Wish::LogIn { login, minor_version: 2 }) = decode(PACKET.into(), &mut output) else {
             panic!("not a login with version 3.2");
         };
-        assert_eq!(&output.0[..], b"v\0\0\0\x13\0\x03\0\x02\0\0\0\x01_pq_.x\0");
+        assert_eq!(&output.queue[..], b"v\0\0\0\x13\0\x03\0\x02\0\0\0\x01_pq_.x\0");
         assert_eq!(login.database, "ada");
         let settings = [("a", "1 2"), ("b_c", "3"), ("d", ""), ("TimeZone", "UTC")];
         assert_eq!(login.settings, settings.map(|(name, value)| (name.into(), value.into())));

@@ -22,7 +22,7 @@ use quorate_sql_types::{
 use crate::channels::Channels;
 use crate::service::Service;
 use crate::settings::{Definition, SERVER_VERSION, Settings, Values};
-use crate::{Format, Formats, Interrupt, Login};
+use crate::{Client, Format, Formats, Interrupt, Login, Response};
 
 pub(crate) struct Environment {
     pub(crate) service: Arc<Service>,
@@ -161,6 +161,20 @@ impl Environment {
         self.settings.get(name).map(Into::into)
     }
 
+    /// Describes a result, unless the client's encoding cannot spell a column's name.
+    pub(crate) fn send_columns(
+        &self,
+        columns: &[ResultColumn],
+        formats: &Formats,
+        client: &mut dyn Client,
+    ) -> Result<()> {
+        for column in columns {
+            self.format.client_encoding.encode(&column.name)?;
+        }
+        client.send(Response::Columns(columns, formats));
+        Ok(())
+    }
+
     /// Appends a row as the protocol and binary COPY send it.
     pub(crate) fn write_row(
         &self,
@@ -175,7 +189,10 @@ impl Environment {
             let start = out.len();
             match formats.of(index) {
                 _ if value.is_null() => continue,
-                Format::Text => text::output(value, column.ty, self, out)?,
+                Format::Text => {
+                    text::output(value, column.ty, self, out)?;
+                    self.format.client_encoding.encode_appended(out, start)?;
+                }
                 Format::Binary => binary::output(value, column.ty, self, out)?,
             }
             check_size(out.len())?;

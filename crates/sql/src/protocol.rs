@@ -8,7 +8,7 @@ use futures_util::future::{BoxFuture, Either, select};
 use quorate_sql_plan::ResultColumn;
 use quorate_sql_schema::Pending;
 use quorate_sql_store::Notification;
-use quorate_sql_types::{Notice, Oid, Result, SqlError, Type};
+use quorate_sql_types::{Encoding, Notice, Oid, Result, SqlError, Type};
 
 /// A message of the client. The empty name is the unnamed statement or portal.
 #[derive(Debug)]
@@ -161,6 +161,10 @@ pub enum Status {
 pub trait Client: Send {
     /// Queues a message.
     fn send(&mut self, response: Response<'_>);
+
+    /// Sets the encoding of the strings in later messages, both ways. The session itself converts
+    /// parameters, rows and the data of COPY.
+    fn set_encoding(&mut self, _: Encoding) {}
 
     /// Whether the queue is so long that the session must call `flush`.
     fn is_full(&self) -> bool;

@@ -183,7 +183,10 @@ impl AggregateState {
             Memory::Exact(spread) => spread.add(&exact(value)?),
             Memory::Bytes(bytes) => {
                 for part in arguments.get(1).filter(|_| self.count > 1).into_iter().chain([value]) {
-                    quorate_sql_types::binary::output(part, self.result, context, bytes)?;
+                    match part {
+                        Value::Bytea(part) => bytes.extend_from_slice(part),
+                        _ => text::output(part, self.result, context, bytes)?,
+                    }
                 }
                 check_size(bytes.len())?;
             }

@@ -8,7 +8,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use super::{ALLOCATION, Io, Operations};
-use crate::binary::take_text;
+use crate::binary::{put_text, take_text};
 use crate::codec::{ENUM, put_body, put_signed, signed};
 use crate::key::{KeyReader, put_string};
 use crate::{FormatContext, Oid, Result, SqlError, SqlState, Type, Value};
@@ -107,11 +107,11 @@ impl Operations for EnumOps {
     }
 
     fn read_binary(input: &mut &[u8], io: Io<'_>) -> Result<Value> {
-        Self::read_text(take_text(input)?, io)
+        Self::read_text(&take_text(input, io)?, io)
     }
 
     fn write_binary(value: &EnumValue, io: Io<'_>, out: &mut Vec<u8>) -> Result<()> {
-        Self::write_text(value, io, out)
+        put_text::<Self>(value, io, out)
     }
 
     fn read_stored(_: u8, input: &mut &[u8], _: usize) -> Option<Value> {

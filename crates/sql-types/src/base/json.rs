@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::numeric::{put_numeric, take_numeric};
 use super::{ALLOCATION, Io, Operations};
-use crate::binary::{invalid, take, take_text};
+use crate::binary::{invalid, put_text, take, take_text};
 use crate::codec::{JSON, JSONB, JSONPATH, put_bytes};
 use crate::json::path::JsonPath;
 use crate::json::{self, Draft, Escapes, Kind, Node, Parsed};
@@ -47,11 +47,11 @@ impl Operations for JsonOps {
     }
 
     fn read_binary(input: &mut &[u8], io: Io<'_>) -> Result<Value> {
-        Self::read_text(take_text(input)?, io)
+        Self::read_text(&take_text(input, io)?, io)
     }
 
     fn write_binary(document: &Arc<str>, io: Io<'_>, out: &mut Vec<u8>) -> Result<()> {
-        Self::write_text(document, io, out)
+        put_text::<Self>(document, io, out)
     }
 
     fn read_stored(_: u8, input: &mut &[u8], _: usize) -> Option<Value> {
@@ -109,12 +109,12 @@ impl Operations for JsonbOps {
 
     fn read_binary(input: &mut &[u8], io: Io<'_>) -> Result<Value> {
         check_version(input, io.ty)?;
-        Self::read_text(take_text(input)?, io)
+        Self::read_text(&take_text(input, io)?, io)
     }
 
     fn write_binary(document: &Jsonb, io: Io<'_>, out: &mut Vec<u8>) -> Result<()> {
         out.push(BINARY_VERSION);
-        Self::write_text(document, io, out)
+        put_text::<Self>(document, io, out)
     }
 
     fn read_stored(_: u8, input: &mut &[u8], _: usize) -> Option<Value> {
@@ -163,12 +163,12 @@ impl Operations for JsonPathOps {
 
     fn read_binary(input: &mut &[u8], io: Io<'_>) -> Result<Value> {
         check_version(input, io.ty)?;
-        Self::read_text(take_text(input)?, io)
+        Self::read_text(&take_text(input, io)?, io)
     }
 
     fn write_binary(path: &Arc<JsonPath>, io: Io<'_>, out: &mut Vec<u8>) -> Result<()> {
         out.push(BINARY_VERSION);
-        Self::write_text(path, io, out)
+        put_text::<Self>(path, io, out)
     }
 
     fn read_stored(_: u8, input: &mut &[u8], _: usize) -> Option<Value> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::bytea::{compare_bytes, octal};
 use super::{ALLOCATION, Io, Operations};
-use crate::binary::{take, take_text};
+use crate::binary::{put_text, take, take_text};
 use crate::codec::{BPCHAR, CHAR, SHORT_TEXT, TEXT, put_body, put_bytes, put_numbers};
 use crate::codec::{put_signed, signed};
 use crate::key::{KeyReader, put_integer, put_string};
@@ -57,13 +57,12 @@ impl Operations for TextOps {
                 Err(SqlError::new(SqlState::NAME_TOO_LONG, "identifier too long"))
             }
             Type::VOID => Ok(Value::void()),
-            _ => Self::read_text(take_text(input)?, io),
+            _ => Self::read_text(&take_text(input, io)?, io),
         }
     }
 
-    fn write_binary(string: &Arc<str>, _: Io<'_>, out: &mut Vec<u8>) -> Result<()> {
-        out.extend_from_slice(string.as_bytes());
-        Ok(())
+    fn write_binary(string: &Arc<str>, io: Io<'_>, out: &mut Vec<u8>) -> Result<()> {
+        put_text::<Self>(string, io, out)
     }
 
     #[inline]
@@ -129,12 +128,11 @@ impl Operations for BpcharOps {
     }
 
     fn read_binary(input: &mut &[u8], io: Io<'_>) -> Result<Value> {
-        Self::read_text(take_text(input)?, io)
+        Self::read_text(&take_text(input, io)?, io)
     }
 
-    fn write_binary(string: &Arc<str>, _: Io<'_>, out: &mut Vec<u8>) -> Result<()> {
-        out.extend_from_slice(string.as_bytes());
-        Ok(())
+    fn write_binary(string: &Arc<str>, io: Io<'_>, out: &mut Vec<u8>) -> Result<()> {
+        put_text::<Self>(string, io, out)
     }
 
     fn read_stored(_: u8, input: &mut &[u8], _: usize) -> Option<Value> {

@@ -1,10 +1,11 @@
 //! The checked options of a COPY.
 
+use bytes::Bytes;
 use quorate_sql_parser::utility::{Argument, CommandOption};
-use quorate_sql_types::{Result, SqlError, SqlState};
+use quorate_sql_types::{Encoding, Result, SqlError, SqlState};
 
+use crate::Format;
 use crate::options::{flag, mistake, text, unsupported};
-use crate::{Format, settings};
 
 /// Begins the binary format. Flags and the length of an extension follow, with 32 bits each.
 pub(super) const SIGNATURE: &[u8] = b"PGCOPY\n\xff\r\n\0";
@@ -48,6 +49,8 @@ pub(super) struct Dialect {
     pub(super) quote: u8,
     pub(super) escape: u8,
     pub(super) null: Vec<u8>,
+    /// That of the text formats. The binary format follows the session.
+    pub(super) encoding: Encoding,
     /// One for each column.
     pub(super) forced: Vec<Forced>,
 }
@@ -57,6 +60,7 @@ impl Dialect {
         options: &[CommandOption],
         direction: Direction,
         columns: &[&str],
+        client_encoding: Encoding,
     ) -> Result<Self> {
         let named = |name| options.iter().find(|option| option.name == name);
         let syntax = match named("format").map(text).transpose()? {
@@ -69,7 +73,7 @@ impl Dialect {
                 )));
             }
         };
-        let mut dialect = Self::plain(syntax, columns.len());
+        let mut dialect = Self { encoding: client_encoding, ..Self::plain(syntax, columns.len()) };
         for (index, option) in options.iter().enumerate() {
             if options[..index].iter().any(|earlier| earlier.name == option.name) {
                 return Err(mistake(option, "is repeated"));
@@ -85,11 +89,29 @@ impl Dialect {
     pub(super) fn plain(syntax: Syntax, columns: usize) -> Self {
         let (delimiter, null) = if syntax == Syntax::Csv { (b',', "") } else { (b'\t', "\\N") };
         let (header, forced) = (Header::Absent, vec![Forced::default(); columns]);
-        Self { syntax, header, delimiter, quote: b'"', escape: b'"', null: null.into(), forced }
+        Self {
+            syntax,
+            header,
+            delimiter,
+            quote: b'"',
+            escape: b'"',
+            null: null.into(),
+            encoding: Encoding::Utf8,
+            forced,
+        }
     }
 
     pub(super) fn format(&self) -> Format {
         if self.syntax == Syntax::Binary { Format::Binary } else { Format::Text }
+    }
+
+    /// Converts incoming data to UTF-8 before it is split, so that an escape such as `\xc3` stands
+    /// for a byte of UTF-8, as in PostgreSQL. No encoding that we convert has multi-byte characters.
+    pub(super) fn decode(&self, data: Bytes) -> Result<Bytes> {
+        if self.syntax == Syntax::Binary || !self.encoding.needs_conversion() {
+            return Ok(data);
+        }
+        Ok(self.encoding.decode(&data)?.into_owned().into())
     }
 
     fn apply(
@@ -125,7 +147,7 @@ impl Dialect {
             ("format", _) => {}
             // It saves PostgreSQL a later VACUUM. Our rows never need freezing.
             ("freeze", _) => drop(flag(option)?),
-            ("encoding", _) => drop(settings::encoding(text(option)?)?),
+            ("encoding", _) => self.encoding = Encoding::parse(text(option)?)?,
             ("delimiter", _) => self.delimiter = character()?,
             ("quote", _) => self.quote = character()?,
             ("escape", _) => self.escape = character()?,

@@ -61,9 +61,10 @@ impl Session {
         let plan = self.begin_after_migrations(invocation, &planner, Extent::Part).await?;
         self.admit_plan(&plan)?;
         let names = Vec::from_iter(plan.columns.iter().map(|column| column.name.as_str()));
+        let encoding = self.environment.format.client_encoding;
         let rows = match &copy.flow {
             CopyFlow::In { table, .. } => {
-                let dialect = Dialect::new(&copy.options, Direction::In, &names)?;
+                let dialect = Dialect::new(&copy.options, Direction::In, &names, encoding)?;
                 self.copy_in(&table.name, &plan, &dialect, client).await?
             }
             CopyFlow::Out(_) if !plan.returns_rows || !plan.parameters.is_empty() => {
@@ -72,7 +73,7 @@ impl Session {
                 ));
             }
             CopyFlow::Out(_) | CopyFlow::OutOfTable { .. } => {
-                let dialect = Dialect::new(&copy.options, Direction::Out, &names)?;
+                let dialect = Dialect::new(&copy.options, Direction::Out, &names, encoding)?;
                 self.copy_out(&plan, &dialect, client).await?
             }
         };
@@ -93,7 +94,7 @@ impl Session {
         let (mut batch, share) = (Vec::new(), self.environment.share.clone());
         let [mut batch_memory, mut reader_memory] = [(); 2].map(|()| Reservation::default());
         loop {
-            let data = client.copy_data().await?;
+            let data = client.copy_data().await?.map(|data| dialect.decode(data)).transpose()?;
             reader.push(data.as_deref());
             reader_memory.resize(reader.bytes(), &share)?;
             while reader.advance().map_err(|error| place.blame(error, None))? {
@@ -134,7 +135,7 @@ impl Session {
             // Drivers expect the header in one message with the first row.
             line = [SIGNATURE, &[0; 8]].concat();
         } else if dialect.header == Header::Present {
-            client.send(Response::CopyData(&header(dialect, &plan.columns)));
+            client.send(Response::CopyData(&header(dialect, &plan.columns)?));
         }
         let mut execution = Execution::new(Arc::clone(plan), Vec::new());
         loop {
@@ -219,11 +220,11 @@ impl Environment {
         }
         line.pop();
         line.push(b'\n');
-        Ok(())
+        dialect.encoding.encode_appended(line, 0)
     }
 }
 
-fn header(dialect: &Dialect, columns: &[ResultColumn]) -> Vec<u8> {
+fn header(dialect: &Dialect, columns: &[ResultColumn]) -> Result<Vec<u8>> {
     let mut line = Vec::new();
     for column in columns {
         dialect.write_field(column.name.as_bytes(), Forced::default(), &mut line);
@@ -231,7 +232,7 @@ fn header(dialect: &Dialect, columns: &[ResultColumn]) -> Vec<u8> {
     }
     line.pop();
     line.push(b'\n');
-    line
+    dialect.encoding.encode_appended(&mut line, 0).map(|()| line)
 }
 
 fn check_header(reader: &Reader<'_>, columns: &[ResultColumn]) -> Result<()> {

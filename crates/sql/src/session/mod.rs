@@ -136,6 +136,7 @@ impl Session {
 
     /// Reports the changed settings, and asks for the next request.
     pub fn send_ready(&mut self, client: &mut dyn Client) {
+        self.share_encoding(client);
         let current = &self.environment.settings.current;
         if !self.reported.as_ref().is_some_and(|reported| Arc::ptr_eq(reported, current)) {
             let before = self.reported.replace(Arc::clone(current));
@@ -153,6 +154,11 @@ impl Session {
         self.report_ready();
         self.send_notifications(client);
         client.send(Response::Ready(self.status));
+    }
+
+    /// A SET or a rollback can change the encoding, also within a pipeline.
+    fn share_encoding(&self, client: &mut dyn Client) {
+        client.set_encoding(self.environment.settings.current.format.client_encoding);
     }
 
     fn notify(&self, notice: &Notice, client: &mut dyn Client) {

@@ -117,8 +117,12 @@ impl Session {
             let value = match (bytes, bind.parameter_formats.of(index)) {
                 (None, _) => Ok(Value::Null),
                 (Some(bytes), Format::Binary) => binary::input(bytes, ty, &self.environment),
-                (Some(bytes), Format::Text) => text::from_utf8(bytes)
-                    .and_then(|text| text::input(text, ty, Typmod::NONE, &self.environment)),
+                (Some(bytes), Format::Text) => self
+                    .environment
+                    .format
+                    .client_encoding
+                    .decode(bytes)
+                    .and_then(|text| text::input(&text, ty, Typmod::NONE, &self.environment)),
             };
             parameters.push(
                 value.map_err(|error| error.with_context(format!("parameter ${}", index + 1)))?,
@@ -129,8 +133,10 @@ impl Session {
 
     pub(super) fn describe_portal(&self, name: &str, client: &mut dyn Client) -> Result<()> {
         let portal = self.portals.get(name).ok_or_else(|| missing(name))?;
-        let described = portal.columns().map(|it| Response::Columns(it, &portal.formats));
-        client.send(described.unwrap_or(Response::NoColumns));
+        match portal.columns() {
+            Some(columns) => self.environment.send_columns(columns, &portal.formats, client)?,
+            None => client.send(Response::NoColumns),
+        }
         Ok(())
     }
 

@@ -162,7 +162,10 @@ impl Session {
         if columns.is_some() {
             self.check_prepared(&statement, Step::Describe).await?;
         }
-        client.send(columns.map_or(Response::NoColumns, |it| Response::Columns(it, &formats)));
+        match columns {
+            Some(columns) => self.environment.send_columns(columns, &formats, client)?,
+            None => client.send(Response::NoColumns),
+        }
         Ok(())
     }
 

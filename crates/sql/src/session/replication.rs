@@ -74,7 +74,7 @@ impl Session {
             }
         };
         let formats = Formats::default();
-        client.send(Response::Columns(rows.columns(), &formats));
+        self.environment.send_columns(rows.columns(), &formats, client)?;
         self.send_rows(&mut rows, &formats, u64::MAX, client).await.map(drop)
     }
 

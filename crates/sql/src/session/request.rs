@@ -54,6 +54,8 @@ impl Session {
         }
         if ends_series {
             self.send_ready(client);
+        } else {
+            self.share_encoding(client);
         }
         Ok(())
     }
@@ -157,6 +159,7 @@ impl Session {
             client.flush().await?;
         }
         self.refresh();
+        self.share_encoding(client);
         let request = match step {
             Step::Statement(source, place) => return self.answer(source, place, client).await,
             Step::Request(request) => request,
@@ -206,7 +209,7 @@ impl Session {
             Outcome::Done(tag) => tag,
             Outcome::Rows(mut rows) => {
                 let formats = self.cursor_formats(&source.statement).unwrap_or_default();
-                client.send(Response::Columns(rows.columns(), &formats));
+                self.environment.send_columns(rows.columns(), &formats, client)?;
                 let sent = self.send_rows(&mut rows, &formats, u64::MAX, client).await?;
                 rows.tag(sent)
             }

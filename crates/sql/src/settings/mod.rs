@@ -13,7 +13,7 @@ use identity::Identity;
 use quorate_sql_functions::SettingScope;
 use quorate_sql_types::{Result, SqlError, SqlState};
 use values::unrecognized;
-pub(crate) use values::{Modes, Values, encoding};
+pub(crate) use values::{Modes, Values};
 
 /// Cheap to clone, which is how a transaction or savepoint remembers them.
 #[derive(Clone)]

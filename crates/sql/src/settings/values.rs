@@ -6,8 +6,8 @@ use quorate_range_placement::Timestamp;
 use quorate_sql_catalog::is_postgres_setting;
 use quorate_sql_store::{Isolation, ReadMode};
 use quorate_sql_types::{
-    ByteaOutput, DateStyle, FormatSettings, IntervalStyle, Result, SqlError, SqlState, TimeZone,
-    split_identifiers, truncate_name,
+    ByteaOutput, DateStyle, Encoding, FormatSettings, IntervalStyle, Result, SqlError, SqlState,
+    TimeZone, split_identifiers, truncate_name,
 };
 
 use super::Identity;
@@ -197,7 +197,10 @@ impl Values {
                 format.bytea_output = ByteaOutput::parse(text)?;
                 format.bytea_output.to_string()
             }
-            "client_encoding" => encoding(text)?.into(),
+            "client_encoding" => {
+                format.client_encoding = Encoding::parse(text)?;
+                format.client_encoding.name().into()
+            }
             "application_name" => truncate_name(text).into(),
             _ => return Ok(None),
         }))
@@ -208,16 +211,6 @@ fn is_plain_identifier(part: &str) -> bool {
     let is_letter = |c: char| c.is_ascii_alphabetic() || c == '_' || !c.is_ascii();
     part.starts_with(is_letter)
         && part.chars().all(|c| is_letter(c) || matches!(c, '0'..='9' | '$'))
-}
-
-/// Accepts the encodings that need no conversion.
-pub(crate) fn encoding(name: &str) -> Result<&'static str> {
-    match name.replace(|c: char| !c.is_alphanumeric(), "").to_ascii_lowercase().as_str() {
-        "utf8" | "unicode" => Ok("UTF8"),
-        "sqlascii" => Ok("SQL_ASCII"),
-        _ => Err(SqlError::unsupported(format_args!("the encoding \"{name}\""))
-            .with_hint("Use UTF8. The program iconv converts files.")),
-    }
 }
 
 pub(crate) fn unrecognized(name: &str) -> SqlError {

@@ -1,6 +1,7 @@
 //! The messages of a stream.
 
-use sql_tests::cluster::{connect, rows};
+use quorate_sql_client::{Connection, Target};
+use sql_tests::cluster::{connect, rows, url};
 
 use super::consumer::Consumer;
 use crate::{code, start};
@@ -82,4 +83,23 @@ async fn a_restart_among_the_rows_repeats_the_transaction_with_the_same_position
     }
     consumer.position = u64::MAX;
     assert_eq!(code(consumer.start("p").await), "22023");
+}
+
+#[tokio::test]
+async fn a_stream_has_the_encoding_of_its_connection() {
+    let cluster = start(1, &[]).await;
+    let port = cluster.nodes[0].port;
+    let session = &mut connect(port).await;
+    rows(session, "CREATE TABLE café (né text); CREATE PUBLICATION p FOR TABLE café").await;
+    rows(session, "SELECT pg_create_logical_replication_slot('s', 'pgoutput')").await;
+    // In LATIN1, these two characters have the bytes that the consumer reads as one.
+    rows(session, "INSERT INTO café VALUES ('Ã©')").await;
+
+    let mut target: Target = url(port).parse().unwrap();
+    target.parameters.insert("replication".into(), "database".into());
+    target.parameters.insert("client_encoding".into(), "latin1".into());
+    let mut consumer =
+        Consumer { connection: Connection::open(&target).await.unwrap(), position: 0 };
+    consumer.start("p").await.unwrap();
+    assert_eq!(consumer.transaction().await, ["R public.café d(né)", "I N(é)"]);
 }
