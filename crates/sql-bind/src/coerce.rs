@@ -112,11 +112,11 @@ impl Binder<'_> {
             );
         }
         let (ty, typmod) = resolve_type(type_name, &self.scope)?;
-        self.plan.reads_catalog |= ty.enum_oid().is_some();
-        if let (Some(sql), Some(oid)) = (self.recorded(), ty.enum_oid()) {
+        self.plan.reads_catalog |= ty.definition().is_some();
+        if let (Some(sql), Some(oid)) = (self.recorded(), ty.definition()) {
             let ty = if type_name.is_array { Type::of_enum(oid) } else { ty };
             add_once(&mut sql.types, TypeBinding { name: name(), ty });
-            add_once(&mut sql.enums, oid);
+            add_once(&mut sql.user_types, oid);
         }
         Ok((ty, typmod))
     }

@@ -150,10 +150,10 @@ impl<'a> Binder<'a> {
         if !text::input_is_immutable(ty) {
             self.note_text_form(ty);
             self.plan.is_cacheable &=
-                ty.element().unwrap_or(ty).is_oid_alias() || ty.enum_oid().is_some();
+                ty.element().unwrap_or(ty).is_oid_alias() || ty.definition().is_some();
             if let Some(sql) = self.recorded() {
-                if let Some(oid) = ty.enum_oid() {
-                    add_once(&mut sql.enums, oid);
+                if let Some(oid) = ty.definition() {
+                    add_once(&mut sql.user_types, oid);
                 }
                 sql.literals.push(Literal {
                     text: literal.into(),

@@ -5,12 +5,11 @@ use std::fmt::Display;
 use quorate_sql_bind::{Purpose, Scope, Style, print_expression, print_index_key, print_view};
 use quorate_sql_schema::{
     Check, Column, ColumnId, Deferral, ForeignKey, Index, IndexColumn, IndexKind, KeyAction,
-    Relation, Rule, Table, View,
+    Relation, Rule, Table, View, part_oid,
 };
 use quorate_sql_types::{Oid, Result, quote_identifier, quote_literal};
 
 use crate::Viewer;
-use crate::pg::part_oid;
 
 /// The kinds of `pg_node_tree`. Such a value only names its expression, and `pg_get_expr` prints it.
 #[derive(Clone, Copy, Debug)]

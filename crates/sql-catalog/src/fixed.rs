@@ -129,7 +129,7 @@ pub(crate) fn emit_rows(out: &mut Sink<'_>) {
 
 /// The built-in type that PostgreSQL stores like this one.
 pub(crate) fn model(ty: Type) -> Oid {
-    match ty.enum_oid() {
+    match ty.definition() {
         None => ty.oid(),
         Some(_) if ty.is_array() => Type::OID_ARRAY.oid(),
         Some(_) => Type::OID.oid(),

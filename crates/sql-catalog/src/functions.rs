@@ -162,9 +162,9 @@ impl Viewer<'_> {
             "pg_operator_is_visible" => is_fixed("pg_operator"),
             "pg_opfamily_is_visible" => is_fixed("pg_opfamily"),
             "pg_type_is_visible" => is_fixed("pg_type").or_else(|| {
-                let it = self
-                    .catalog
-                    .enum_type(self.catalog.type_with_oid(self.path.database, oid)?.enum_oid()?)?;
+                let it = self.catalog.enum_type(
+                    self.catalog.type_with_oid(self.path.database, oid)?.definition()?,
+                )?;
                 Some(self.catalog.resolve_type(self.path, None, &it.name) == Ok(it.ty()))
             }),
             _ => None,

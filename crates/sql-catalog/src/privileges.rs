@@ -153,10 +153,10 @@ impl Viewer<'_> {
         if let (Securable::Type, Ok(ty)) = (kind, Type::try_from(object)) {
             let built_in =
                 Held { kind, granted: kind.all(), grantable: all_if(rights.is_superuser()) };
-            let Some(oid) = ty.enum_oid() else { return Ok(Some(built_in)) };
+            let Some(oid) = ty.definition() else { return Ok(Some(built_in)) };
             object = oid;
         }
-        let Some(owned) = self.catalog.owned(object) else { return Ok(None) };
+        let Some(owned) = self.catalog.header(object) else { return Ok(None) };
         let mut held = Held {
             kind,
             granted: rights.on(object)

@@ -1,6 +1,6 @@
 //! Collects the rows of a virtual table, and computes only the columns that the query reads.
 
-use quorate_sql_schema::{Column, Row, VirtualScan};
+use quorate_sql_schema::{Class, Column, Row, VirtualScan};
 use quorate_sql_types::work;
 use quorate_sql_types::{Oid, Type, Value};
 
@@ -122,6 +122,7 @@ cells! {
     Value, bool, i16, i32, i64, f32, f64 => Value::from;
     &str, &String, String => Value::text;
     Oid => Value::Oid;
+    Class => |class| Value::Oid(class as Oid);
     u8 => Value::Char;
     usize, u64 => |count| Value::Int(count as i64);
     Type => |ty: Type| Value::Oid(ty.oid());

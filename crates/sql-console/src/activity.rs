@@ -101,7 +101,7 @@ fn awaited(session: &SessionReport) -> Option<&LockReport> {
 
 fn lock_name(lock: &LockReport, waiter: Oid, catalog: &Catalog, rights: &Rights<'_>) -> String {
     // The object may be in a database that is closed to the viewer. `pg_locks` has only its OID.
-    let name = |oid| match catalog.owned(oid).filter(|_| may_watch(rights, waiter)) {
+    let name = |oid| match catalog.header(oid).filter(|_| may_watch(rights, waiter)) {
         Some(object) => object.name.to_owned(),
         None => format!("object {oid}"),
     };

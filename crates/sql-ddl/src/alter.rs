@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_sql_parser::ddl::{
     Action, AlterRelation, ObjectKind, Parameter, Persistence, RoleName, Rule,
 };
-use quorate_sql_schema::{Object, Pending, Relation, Sequence, Table, TableLock, View, Wait};
+use quorate_sql_schema::{Object, Pending, Relation, Sequence, Table, TableLock, Wait};
 use quorate_sql_store::ClusterSetting;
 use quorate_sql_types::{Result, SqlError};
 
@@ -203,32 +203,25 @@ impl Context<'_> {
     }
 
     async fn give_relation(&mut self, relation: Relation, owner: &RoleName) -> Result<()> {
-        let owner = self.new_owner(owner).await?.oid;
-        if !self.is_superuser() && relation.owner() != owner {
-            self.check_creator(owner, relation.schema())?;
-        }
-        let object = match relation {
-            _ if relation.owner() == owner => return Ok(()),
-            Relation::Table(table) => {
-                for sequence in self.seize_sequences_of(table.oid).await? {
-                    self.transaction.put(Object::Sequence(Sequence { owner, ..sequence }.into()));
-                }
-                Object::Table(Table { owner, ..Table::clone(&table) }.into())
-            }
-            Relation::View(view) => Object::View(View { owner, ..View::clone(&view) }.into()),
-            Relation::Sequence(sequence) if sequence.owned_by.is_none() => {
-                Object::Sequence(Sequence { owner, ..Sequence::clone(&sequence) }.into())
-            }
-            part => {
-                let (noun, name) = (part.noun(), part.name());
-                return Err(error!(
-                    FEATURE_NOT_SUPPORTED,
-                    "cannot change owner of {noun} \"{name}\""
-                )
-                .with_hint("Change the owner of its table instead."));
-            }
+        let is_part = match &relation {
+            Relation::Sequence(sequence) => sequence.owned_by.is_some(),
+            other => matches!(other, Relation::Index(..)),
         };
-        self.transaction.put(object);
+        if is_part {
+            let (noun, name) = (relation.noun(), relation.name());
+            return match self.new_owner(owner).await?.oid == relation.owner() {
+                true => Ok(()),
+                false => {
+                    Err(error!(FEATURE_NOT_SUPPORTED, "cannot change owner of {noun} \"{name}\"")
+                        .with_hint("Change the owner of its table instead."))
+                }
+            };
+        }
+        self.edit_header(relation.oid()).give_to(owner).await?;
+        let owner = self.header(relation.oid())?.owner;
+        for sequence in self.seize_sequences_of(relation.oid()).await? {
+            self.edit_header(sequence.oid).set_owner(owner)?;
+        }
         Ok(())
     }
 }

@@ -14,7 +14,7 @@ use quorate_sql_schema::{
     Table, TableLock, Wait,
 };
 use quorate_sql_store::{EventKind, SqlTransaction, Timing};
-use quorate_sql_types::{Notice, Oid, Result, SqlError, SqlState, Type, Value, quote_identifier};
+use quorate_sql_types::{Notice, Oid, Result, SqlError, SqlState, Type, Value};
 
 /// The session of a statement.
 pub struct Context<'a> {
@@ -77,14 +77,8 @@ impl Context<'_> {
         )
     }
 
-    /// The relation's name as the user would write it.
     pub(crate) fn visible_name(&self, relation: &Relation) -> String {
-        let name = quote_identifier(relation.name());
-        let found = self.catalog().search(&self.path(), relation.name()).map(Relation::oid);
-        match self.catalog().schema(relation.schema()).filter(|_| found != Some(relation.oid())) {
-            Some(schema) => format!("{}.{name}", quote_identifier(&schema.name)),
-            None => name.into_owned(),
-        }
+        self.catalog().visible_name(&self.path(), relation)
     }
 
     /// Turns the error about a missing or existing object into the notice of IF (NOT) EXISTS.
@@ -213,7 +207,7 @@ impl Context<'_> {
 
     /// Keeps the type of a new column until the transaction ends.
     pub(crate) async fn use_type(&mut self, ty: Type) -> Result<()> {
-        let Some(oid) = ty.enum_oid() else { return Ok(()) };
+        let Some(oid) = ty.definition() else { return Ok(()) };
         self.rights().require(oid, Privileges::USAGE)?;
         self.depend_on(&[oid]).await
     }
@@ -236,6 +230,16 @@ impl Context<'_> {
         gone.map_or(Ok(()), |oid| Err(vanished(*oid)))
     }
 
+    /// Keeps objects of any kind until the transaction ends. A relation may be gone by then.
+    pub(crate) async fn keep(&mut self, objects: &[Oid]) -> Result<()> {
+        let is_relation = |oid: &Oid| self.catalog().relation(*oid).is_some();
+        let (relations, others): (Vec<_>, Vec<_>) = objects.iter().copied().partition(is_relation);
+        for relation in relations {
+            self.transaction.lock_object(relation, TableLock::AccessShare, Wait::Block).await?;
+        }
+        self.depend_on(&others).await
+    }
+
     pub(crate) fn bind<T>(&self, binder: impl FnOnce(&Scope<'_>) -> Result<T>) -> Result<T> {
         binder(&Scope { catalog: self.catalog(), path: &self.path(), format: &*self.host })
     }
@@ -247,16 +251,10 @@ impl Context<'_> {
     ) -> Result<(StoredSql, T)> {
         loop {
             let (version, (stored, rest)) = (self.catalog().version(), self.bind(&binder)?);
-            for binding in &stored.bindings {
-                self.transaction
-                    .lock_object(binding.oid, TableLock::AccessShare, Wait::Block)
-                    .await?;
-            }
+            let mut needed = stored.needed_objects();
             // A constant can also be a number that names nothing in this database.
-            let needed = stored.needed_enums().chain(stored.needed_schemas());
-            let is_local = |oid: &Oid| self.catalog().database_with(*oid) == Some(self.database);
-            let needed = Vec::from_iter(needed.filter(is_local));
-            self.depend_on(&needed).await?;
+            needed.retain(|oid| self.catalog().database_with(*oid) == Some(self.database));
+            self.keep(&needed).await?;
             let extensions = Vec::from_iter(
                 stored.extensions.iter().filter_map(|name| self.find_extension(name).ok()),
             );

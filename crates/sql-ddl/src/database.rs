@@ -4,9 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_sql_parser::ddl::{CreateSchema, DropObjects, Parameter, Renaming, RoleName};
-use quorate_sql_schema::{
-    Database, Object, Privileges, Properties, Relation, Schema, TableLock, Wait, oids,
-};
+use quorate_sql_schema::{Database, Object, Privileges, Properties, Schema, TableLock, Wait, oids};
 use quorate_sql_store::Claim;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value, text};
 
@@ -86,23 +84,14 @@ impl Context<'_> {
         self.transaction
             .claim(&Vec::from_iter(schemas.iter().copied().map(Claim::Existence)))
             .await?;
-        let is_stored = |it: &&Relation| !matches!(it, Relation::Index(..) | Relation::Virtual(_));
-        for relation in
-            Vec::from_iter(self.catalog().relations(oid).filter(is_stored).map(Relation::oid))
-        {
-            self.seize(relation).await?;
-            self.transaction.remove(relation);
+        let contents = self.catalog().headers().map(|header| header.oid);
+        let is_inside = |object: &Oid| self.catalog().database_with(*object) == Some(oid);
+        for object in Vec::from_iter(contents.filter(is_inside)) {
+            if self.catalog().relation(object).is_some() {
+                self.seize(object).await?;
+            }
+            self.transaction.remove(object);
         }
-        let enums = Vec::from_iter(
-            self.catalog().enums().filter(|it| schemas.contains(&it.schema)).map(|it| it.oid),
-        );
-        let publications = Vec::from_iter(self.catalog().publications(oid).map(|it| it.oid));
-        enums
-            .into_iter()
-            .chain(publications)
-            .chain(schemas)
-            .chain([oid])
-            .for_each(|object| self.transaction.remove(object));
         Ok(())
     }
 
@@ -126,9 +115,7 @@ impl Context<'_> {
     pub(crate) async fn give_database(&mut self, name: &str, owner: &RoleName) -> Result<()> {
         let database = self.claim_database(name).await?;
         let owner = self.new_owner(owner).await?.oid;
-        self.transaction
-            .put(Object::Database(Database { owner, ..Database::clone(&database) }.into()));
-        Ok(())
+        self.edit_header(database.oid).set_owner(owner)
     }
 
     async fn claim_database(&mut self, name: &str) -> Result<Arc<Database>> {
@@ -198,8 +185,7 @@ impl Context<'_> {
     pub(crate) async fn give_schema(&mut self, name: &str, owner: &RoleName) -> Result<()> {
         let schema = self.open_schema(name).await?;
         let owner = self.new_owner(owner).await?.oid;
-        self.transaction.put(Object::Schema(Schema { owner, ..schema }.into()));
-        Ok(())
+        self.edit_header(schema.oid).set_owner(owner)
     }
 
     /// Finds a schema of the user's, in order to change or drop it.

@@ -55,14 +55,6 @@ impl Context<'_> {
         self.find_extension(name)
     }
 
-    /// Needs [`Self::claim_extensions`].
-    pub(crate) fn remove_extension(&mut self, oid: Oid) {
-        if let Ok(mut database) = self.own_database() {
-            database.extensions.retain(|it| it.oid != oid);
-            self.transaction.put(Object::Database(database.into()));
-        }
-    }
-
     /// The list is a part of the database's descriptor.
     pub(crate) async fn claim_extensions(&mut self) -> Result<()> {
         let database = self.own_database()?;

@@ -127,7 +127,7 @@ impl Context<'_> {
             _ => self.database,
         };
         self.catalog()
-            .owned(whole)
+            .header(whole)
             .map_or(Ok(()), |it| self.check_owner(it.owner, it.noun, it.name))?;
         let within = self
             .catalog()

@@ -1,4 +1,4 @@
-//! RENAME and SET SCHEMA. Descriptors and stored SQL name objects by number, so nothing else changes.
+//! RENAME and SET SCHEMA for relations, whose indexes, columns and sequences have names too.
 
 use std::sync::Arc;
 
@@ -13,12 +13,7 @@ use crate::table::{check_column_name, check_unused};
 impl Context<'_> {
     /// Replaces the descriptor of a locked relation.
     pub(crate) fn put_relation(&mut self, relation: Relation) {
-        self.transaction.put(match relation {
-            Relation::Table(table) | Relation::Index(table, _) => Object::Table(table),
-            Relation::View(view) => Object::View(view),
-            Relation::Sequence(sequence) => Object::Sequence(sequence),
-            Relation::Virtual(_) => unreachable!("DDL opens no built-in table"),
-        });
+        self.transaction.put(relation.into_object().expect("DDL opens no built-in table"));
     }
 
     /// The role must be able to create objects in the schema.
@@ -29,26 +24,17 @@ impl Context<'_> {
         self.catalog().rights(role, self.database).require(schema, Privileges::CREATE)
     }
 
-    pub(crate) async fn rename_relation(
-        &mut self,
-        mut relation: Relation,
-        name: &str,
-    ) -> Result<()> {
-        self.check_creator(self.user(), relation.schema())?;
-        self.reserve(relation.schema(), name).await?;
-        match &mut relation {
-            Relation::Table(table) => Arc::make_mut(table).name = name.into(),
-            Relation::View(view) => Arc::make_mut(view).name = name.into(),
-            Relation::Sequence(sequence) => Arc::make_mut(sequence).name = name.into(),
-            Relation::Index(table, place) => {
-                if table.indexes[*place].constraint.is_some() {
-                    check_unused(table, name)?;
-                }
-                Arc::make_mut(table).indexes[*place].name = name.into();
-            }
-            Relation::Virtual(_) => {}
+    pub(crate) async fn rename_relation(&mut self, relation: Relation, name: &str) -> Result<()> {
+        let Relation::Index(mut table, place) = relation else {
+            return self.edit_header(relation.oid()).rename(name).await;
+        };
+        self.check_creator(self.user(), table.schema)?;
+        self.reserve(table.schema, name).await?;
+        if table.indexes[place].constraint.is_some() {
+            check_unused(&table, name)?;
         }
-        self.put_relation(relation);
+        Arc::make_mut(&mut table).indexes[place].name = name.into();
+        self.transaction.put(Object::Table(table));
         Ok(())
     }
 
@@ -115,22 +101,13 @@ impl Context<'_> {
             return Ok(());
         }
         self.depend_on(&[target.oid]).await?;
-        let mut moved = vec![relation];
-        moved.extend(parts.into_iter().map(|it| Relation::Sequence(it.into())));
-        for mut relation in moved {
-            self.reserve(target.oid, relation.name()).await?;
-            match &mut relation {
-                Relation::Table(table) => {
-                    for index in &table.indexes {
-                        self.reserve(target.oid, &index.name).await?;
-                    }
-                    Arc::make_mut(table).schema = target.oid;
-                }
-                Relation::View(view) => Arc::make_mut(view).schema = target.oid,
-                Relation::Sequence(sequence) => Arc::make_mut(sequence).schema = target.oid,
-                Relation::Index(..) | Relation::Virtual(_) => {}
+        if let Relation::Table(table) = &relation {
+            for index in &table.indexes {
+                self.reserve(target.oid, &index.name).await?;
             }
-            self.put_relation(relation);
+        }
+        for moved in [relation.oid()].into_iter().chain(parts.iter().map(|part| part.oid)) {
+            self.edit_header(moved).set_schema(target.oid).await?;
         }
         Ok(())
     }

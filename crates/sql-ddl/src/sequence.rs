@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use quorate_sql_bind::resolve_type;
 use quorate_sql_parser::ddl::{ColumnName, NewName, Persistence, SequenceOptions};
-use quorate_sql_schema::{Catalog, ColumnRef, Object, Relation, Sequence, StorageId, TableLock};
+use quorate_sql_schema::{ColumnRef, Object, Relation, Sequence, StorageId, TableLock};
 use quorate_sql_store::Position;
 use quorate_sql_types::{Oid, Result, Type};
 
@@ -48,7 +48,7 @@ impl Context<'_> {
         sequence: &Sequence,
         options: &SequenceOptions,
     ) -> Result<()> {
-        if options.owned_by.is_some() && is_identity(self.catalog(), sequence) {
+        if options.owned_by.is_some() && self.catalog().is_identity(sequence) {
             return Err(error!(
                 FEATURE_NOT_SUPPORTED,
                 "cannot change ownership of identity sequence"
@@ -111,12 +111,6 @@ impl Context<'_> {
         }
         Ok(self.catalog().users_of(table).filter_map(owned).collect())
     }
-}
-
-pub(crate) fn is_identity(catalog: &Catalog, sequence: &Sequence) -> bool {
-    let table = sequence.owned_by.and_then(|column| catalog.table(column.table));
-    let mut identities = table.into_iter().flat_map(|it| &it.columns).filter_map(|it| it.identity);
-    identities.any(|identity| identity.sequence == sequence.oid)
 }
 
 fn limits(ty: Type) -> Result<RangeInclusive<i64>> {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::ddl::{LabelPlace, Persistence, TypeChange};
-use quorate_sql_schema::{Enum, Object, Privileges, Relation};
+use quorate_sql_schema::{Enum, Object, Relation};
 use quorate_sql_store::Claim;
 use quorate_sql_types::{EnumLabel, NAME_BYTES_MAX, Notice, Oid, Result, SqlError};
 
@@ -46,7 +46,7 @@ impl Context<'_> {
     }
 
     /// In PostgreSQL, tables and views are types too.
-    async fn reserve_type_name(&mut self, schema: Oid, name: &str) -> Result<()> {
+    pub(crate) async fn reserve_type_name(&mut self, schema: Oid, name: &str) -> Result<()> {
         self.transaction.claim(&[Claim::NameIn(schema, name)]).await?;
         match (self.catalog().enum_named(schema, name), self.catalog().relation_named(schema, name))
         {
@@ -108,33 +108,9 @@ impl Context<'_> {
                 check_free(&changed, new)?;
                 changed.labels[place].name.clone_from(new);
             }
-            TypeChange::Rename(new) => {
-                self.rights().require(changed.schema, Privileges::CREATE)?;
-                self.reserve_type_name(changed.schema, new).await?;
-                changed.name.clone_from(new);
-            }
-            TypeChange::Owner(role) => {
-                let owner = self.new_owner(role).await?.oid;
-                if owner != changed.owner && !self.is_superuser() {
-                    self.catalog()
-                        .rights(owner, self.database)
-                        .require(changed.schema, Privileges::CREATE)?;
-                }
-                changed.owner = owner;
-            }
-            TypeChange::Schema(schema) => {
-                let moved = QualifiedName { schema: Some(schema.clone()), ..name.clone() };
-                let schema = self.creation_schema(&moved, Persistence::Permanent).await?;
-                if [schema, changed.schema].iter().any(|it| self.catalog().is_temporary(*it)) {
-                    return Err(SqlError::unsupported(
-                        "moving a type into or out of a temporary schema",
-                    ));
-                }
-                if schema != changed.schema {
-                    self.reserve_type_name(schema, &changed.name).await?;
-                }
-                changed.schema = schema;
-            }
+            TypeChange::Rename(new) => return self.edit_header(changed.oid).rename(new).await,
+            TypeChange::Owner(role) => return self.edit_header(changed.oid).give_to(role).await,
+            TypeChange::Schema(new) => return self.edit_header(changed.oid).move_to(new).await,
         }
         self.transaction.put(Object::Enum(changed.into()));
         Ok(())

@@ -191,7 +191,7 @@ impl Encoder {
         }
         if known.is_none_or(|it| it.message != message) {
             for ty in choice.positions.iter().map(|at| table.columns[*at].ty) {
-                let Some(it) = ty.enum_oid().and_then(|oid| self.catalog.enum_type(oid)) else {
+                let Some(it) = ty.definition().and_then(|oid| self.catalog.enum_type(oid)) else {
                     continue;
                 };
                 let name = [if ty.is_array() { "_" } else { "" }, &it.name].concat();

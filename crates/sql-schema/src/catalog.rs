@@ -1,12 +1,14 @@
 //! All descriptors at one moment, in memory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use immutable_chunkmap::map::MapS;
 use immutable_chunkmap::set::SetS;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
+use crate::DependencyKind;
+use crate::references::Reference;
 use crate::rules::Directory;
 use crate::{
     Database, ForeignKey, Object, ObjectId, Relation, Role, Schema, Sequence, Settings, Statistics,
@@ -36,10 +38,11 @@ pub struct Catalog {
     relations: MapS<Oid, Relation>,
     /// The relations of each schema.
     names: BTreeMap<Oid, MapS<Arc<str>, Oid>>,
-    enums: BTreeMap<Oid, Arc<Enum>>,
+    /// The objects in schemas that are no relations.
+    members: MapS<Oid, Object>,
     publications: BTreeMap<Oid, Arc<Publication>>,
     properties: MapS<Oid, Arc<Properties>>,
-    /// Pairs of an object, and a relation that needs it.
+    /// Pairs of an object, and another that needs it.
     users: SetS<(Oid, Oid)>,
     /// Pairs of the name of a constraint, and its table.
     constraints: SetS<(Arc<str>, Oid)>,
@@ -214,14 +217,24 @@ impl Catalog {
         if let Relation::Sequence(sequence) = self.relation(oid)? { Some(sequence) } else { None }
     }
 
+    /// The objects in the schemas of all databases that are no relations.
+    pub fn members(&self) -> impl Iterator<Item = &Object> {
+        self.members.into_iter().map(|(_, member)| member)
+    }
+
+    /// One of those.
+    pub fn member(&self, oid: Oid) -> Option<&Object> {
+        self.members.get(&oid)
+    }
+
     /// The enums of all databases.
     pub fn enums(&self) -> impl Iterator<Item = &Arc<Enum>> {
-        self.enums.values()
+        self.members.into_iter().filter_map(|(oid, _)| self.enum_type(*oid))
     }
 
     /// An enum of any database.
     pub fn enum_type(&self, oid: Oid) -> Option<&Arc<Enum>> {
-        self.enums.get(&oid)
+        if let Object::Enum(definition) = self.member(oid)? { Some(definition) } else { None }
     }
 
     /// The publications of all databases.
@@ -348,10 +361,14 @@ impl Catalog {
         })
     }
 
-    /// The tables, views and sequences that need an object, apart from its role as schema or owner.
+    /// The relations that need an object, or a part of it.
     pub fn users_of(&self, object: Oid) -> impl Iterator<Item = &Relation> {
-        let pairs = self.users.range((object, 0)..=(object, Oid::MAX));
-        pairs.filter_map(|(_, user)| self.relation(*user))
+        self.user_oids(object).filter_map(|user| self.relation(user))
+    }
+
+    /// All objects that need it. An object can need itself, as with a foreign key.
+    pub fn user_oids(&self, object: Oid) -> impl Iterator<Item = Oid> {
+        self.users.range((object, 0)..=(object, Oid::MAX)).map(|(_, user)| *user)
     }
 
     /// The tables of a schema that have a constraint with this name.
@@ -401,13 +418,10 @@ impl Catalog {
             }
             ObjectId::Settings => return Some(Object::Settings(self.settings.clone())),
         };
-        match self.relation(oid).cloned() {
-            Some(Relation::Table(table)) => Some(Object::Table(table)),
-            Some(Relation::View(view)) => Some(Object::View(view)),
-            Some(Relation::Sequence(sequence)) => Some(Object::Sequence(sequence)),
-            Some(Relation::Index(..) | Relation::Virtual(_)) => None,
+        match self.relation(oid) {
+            Some(relation) => relation.is_stored().then(|| relation.clone().into_object())?,
             None => (self.schema(oid).cloned().map(Object::Schema))
-                .or_else(|| self.enum_type(oid).cloned().map(Object::Enum))
+                .or_else(|| self.member(oid).cloned())
                 .or_else(|| self.publication(oid).cloned().map(Object::Publication))
                 .or_else(|| self.role(oid).cloned().map(Object::Role))
                 .or_else(|| self.database(oid).cloned().map(Object::Database)),
@@ -422,12 +436,15 @@ impl Catalog {
     /// Adds or replaces an object. The changes of one commit can come in any order.
     pub fn put(&mut self, object: Object) {
         self.remove(object.id());
+        for pair in needs_of(&object) {
+            self.users.insert_cow(pair);
+        }
         match object {
             Object::Database(database) => drop(self.databases.insert(database.oid, database)),
             Object::Role(role) => drop(self.roles.insert(role.oid, role)),
             Object::Schema(schema) => drop(self.schemas.insert(schema.oid, schema)),
             Object::Publication(it) => drop(self.publications.insert(it.oid, it)),
-            Object::Enum(it) => drop(self.enums.insert(it.oid, it)),
+            Object::Enum(ref member) => drop(self.members.insert_cow(member.oid, object)),
             Object::Properties(it) => drop(self.properties.insert_cow(it.object, it)),
             Object::Table(table) => {
                 for place in 0..table.indexes.len() {
@@ -449,10 +466,13 @@ impl Catalog {
         match id {
             ObjectId::Oid(oid) => {
                 self.directory.take();
+                for pair in self.object(id).iter().flat_map(needs_of) {
+                    self.users.remove_cow(&pair);
+                }
                 self.databases.remove(&oid);
                 self.roles.remove(&oid);
                 self.schemas.remove(&oid);
-                self.enums.remove(&oid);
+                self.members.remove_cow(&oid);
                 self.publications.remove(&oid);
                 self.remove_relation(oid);
             }
@@ -465,9 +485,6 @@ impl Catalog {
     fn add_relation(&mut self, relation: Relation) {
         let names = self.names.entry(relation.schema()).or_default();
         names.insert_cow(relation.name().into(), relation.oid());
-        for needed in relation.needs() {
-            self.users.insert_cow((needed, relation.oid()));
-        }
         if let Relation::Table(table) = &relation {
             for name in table.constraint_names() {
                 self.constraints.insert_cow((name.as_str().into(), table.oid));
@@ -478,9 +495,6 @@ impl Catalog {
 
     fn remove_relation(&mut self, oid: Oid) {
         let Some(relation) = self.relations.remove_cow(&oid) else { return };
-        for needed in relation.needs() {
-            self.users.remove_cow(&(needed, oid));
-        }
         // Its successor may already have taken the name.
         if let Some(names) = self.names.get_mut(&relation.schema())
             && names.get(relation.name()) == Some(&oid)
@@ -497,4 +511,14 @@ impl Catalog {
             table.indexes.iter().for_each(|index| self.remove_relation(index.oid));
         }
     }
+}
+
+/// The object's pairs in [`Catalog::users`]. Its parts all go with it, so those ties need none.
+fn needs_of(object: &Object) -> BTreeSet<(Oid, Oid)> {
+    let ObjectId::Oid(user) = object.id() else { return BTreeSet::new() };
+    let pair = |reference: &Reference| {
+        let needed = reference.object()?;
+        (needed != user || reference.kind == DependencyKind::Normal).then_some((needed, user))
+    };
+    object.references().iter().filter_map(pair).collect()
 }

@@ -2,14 +2,18 @@
 #![forbid(unsafe_code)]
 
 mod access;
+mod address;
 mod catalog;
 mod constraint;
+mod dependency;
 mod format;
+mod header;
 mod index;
 mod lock;
 mod object;
 mod properties;
 mod publication;
+mod references;
 mod relation;
 mod rules;
 mod storage;
@@ -18,17 +22,21 @@ mod table;
 mod user_type;
 
 pub use access::{Acl, AclItem, Membership, Privileges, Rights, Role, Securable};
+pub use address::{Address, CatalogRow, Class, Part, part_oid};
 pub use catalog::{Catalog, CatalogVersion, SearchPath};
 pub use constraint::{Check, Constraint, Deferral, ForeignKey, KeyAction};
+pub use dependency::{Dependency, DependencyKind};
 pub use format::StoredObject;
+pub use header::{Header, HeaderMut};
 pub use index::{Index, IndexColumn, IndexKind, IndexMethod, IndexState, KeyExpression, KeySource};
 pub use lock::{
     AdvisoryCall, AdvisoryKey, AdvisoryLock, ColumnUse, RelationUse, RowLock, TableLock, Tenure,
     Wait,
 };
 pub use object::{Database, Extension, Object, ObjectId, Schema, Settings, Statistics, oids};
-pub use properties::{DefaultAcl, Owned, Part, Properties, SessionDefault};
+pub use properties::{DefaultAcl, Properties, SessionDefault};
 pub use publication::{Listing, Message, Operation, Publication, PublishedSchema, ReplicaIdentity};
+pub use references::{names_objects, renumbered_value};
 pub use relation::{ColumnRef, Relation, Sequence, View, VirtualScan, VirtualTable};
 pub use rules::{NamedRule, Rule};
 pub use storage::{

@@ -1,17 +1,17 @@
-//! What any kind of object can have: an owner, grants, comments, and defaults for later use.
+//! What any kind of object can have: grants, comments, and defaults for later use.
 
 use std::collections::BTreeMap;
 
 use quorate_sql_types::Oid;
 
-use crate::{Acl, AclItem, Catalog, ColumnId, Privileges, Relation, Securable, oids};
+use crate::{Acl, AclItem, Catalog, ColumnId, Header, Part, Privileges, Securable, oids};
 
 /// Stored beside an object's descriptor, so that a GRANT or COMMENT need not block its users.
 ///
 /// Entries for a dropped part may remain. No ID is used twice, so they apply to nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Properties {
-    /// A database, role, schema, table, view, sequence, enum or publication.
+    /// Any object with an OID.
     pub object: Oid,
     /// `None` stands for [`Acl::initial`].
     pub acl: Option<Acl>,
@@ -23,21 +23,6 @@ pub struct Properties {
     pub default_acls: Vec<DefaultAcl>,
     /// The settings of a role's or a database's new sessions.
     pub settings: Vec<SessionDefault>,
-}
-
-/// The subject of a comment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Part {
-    /// The object itself.
-    Whole,
-    /// A column of a table or view.
-    Column(ColumnId),
-    /// An index of a table.
-    Index(Oid),
-    /// A constraint of a table.
-    Constraint(Oid),
-    /// An extension of a database.
-    Extension(Oid),
 }
 
 /// The result of ALTER DEFAULT PRIVILEGES.
@@ -122,48 +107,10 @@ impl Properties {
     }
 }
 
-/// What all objects with an owner have in common.
-#[derive(Clone, Copy, Debug)]
-pub struct Owned<'a> {
-    /// `None` for an index or a publication, which have no privileges.
-    pub kind: Option<Securable>,
-    /// The word for it in messages.
-    pub noun: &'static str,
-    /// Its name.
-    pub name: &'a str,
-    /// The role that owns it.
-    pub owner: Oid,
-    /// Its schema, or the database of a stored schema or a publication.
-    pub parent: Option<Oid>,
-}
-
 impl Catalog {
-    /// A relation, schema, enum, publication or database.
-    pub fn owned(&self, oid: Oid) -> Option<Owned<'_>> {
-        let owned =
-            |kind, noun, name, owner, parent| Some(Owned { kind, noun, name, owner, parent });
-        if let Some(it) = self.relation(oid) {
-            let kind = match it {
-                Relation::Index(..) => None,
-                Relation::Sequence(_) => Some(Securable::Sequence),
-                _ => Some(Securable::Table),
-            };
-            owned(kind, it.noun(), it.name(), it.owner(), Some(it.schema()))
-        } else if let Some(it) = self.schema(oid) {
-            owned(Some(Securable::Schema), "schema", &it.name, it.owner, it.database)
-        } else if let Some(it) = self.publication(oid) {
-            owned(None, "publication", &it.name, it.owner, Some(it.database))
-        } else if let Some(it) = self.enum_type(oid) {
-            owned(Some(Securable::Type), "type", &it.name, it.owner, Some(it.schema))
-        } else {
-            let it = self.database(oid)?;
-            owned(Some(Securable::Database), "database", &it.name, it.owner, None)
-        }
-    }
-
     /// The properties that an object needs because it is new, or has a new owner.
     pub fn implied_properties(&self, object: Oid, former_owner: Option<Oid>) -> Option<Properties> {
-        let Owned { kind, owner, parent, .. } = self.owned(object)?;
+        let Header { kind, owner, parent, .. } = self.header(object)?;
         let Some(former) = former_owner else {
             return Some(Properties {
                 acl: Some(self.default_acl(kind?, owner, parent?)?),
@@ -193,7 +140,7 @@ impl Catalog {
 
     /// The grants on a whole object, also if none is stored.
     pub fn acl(&self, oid: Oid) -> Acl {
-        let initial = || self.owned(oid).and_then(|it| Some(Acl::initial(it.kind?, it.owner)));
+        let initial = || self.header(oid).and_then(|it| Some(Acl::initial(it.kind?, it.owner)));
         self.properties(oid).acl.clone().or_else(initial).unwrap_or_default()
     }
 }

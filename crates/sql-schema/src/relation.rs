@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_sql_types::{Oid, Type, Value};
 
-use crate::{Column, ColumnId, StorageId, StoredSql, Table, oids};
+use crate::{Column, ColumnId, Object, StorageId, StoredSql, Table, oids};
 
 /// A row of `pg_class`. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -83,24 +83,19 @@ impl Relation {
         }
     }
 
-    /// The objects that its definition names.
-    pub fn needs(&self) -> Vec<Oid> {
-        let of_sql = |sql: &StoredSql| {
-            let relations = sql.bindings.iter().map(|it| it.oid);
-            Vec::from_iter(relations.chain(sql.needed_enums()).chain(sql.needed_schemas()))
-        };
-        let mut needs = match self {
-            Self::Table(table) => {
-                let parents = table.foreign_keys.iter().map(|key| key.parent);
-                let others = parents.chain(table.listings.iter().map(|it| it.publication));
-                table.stored_sql().chain(self.query()).flat_map(of_sql).chain(others).collect()
-            }
-            Self::View(view) => of_sql(&view.query),
-            Self::Sequence(sequence) => Vec::from_iter(sequence.owned_by.map(|it| it.table)),
-            Self::Index(..) | Self::Virtual(_) => Vec::new(),
-        };
-        needs.extend(self.columns().iter().filter_map(|column| column.ty.enum_oid()));
-        needs
+    /// Whether it has a descriptor of its own.
+    pub fn is_stored(&self) -> bool {
+        !matches!(self, Self::Index(..) | Self::Virtual(_))
+    }
+
+    /// The descriptor that holds it. `None` for a built-in table.
+    pub fn into_object(self) -> Option<Object> {
+        Some(match self {
+            Self::Table(table) | Self::Index(table, _) => Object::Table(table),
+            Self::View(view) => Object::View(view),
+            Self::Sequence(sequence) => Object::Sequence(sequence),
+            Self::Virtual(_) => return None,
+        })
     }
 
     /// The word for it in messages.

@@ -18,8 +18,8 @@ pub struct StoredSql {
     pub types: Vec<TypeBinding>,
     /// The literals that depend on the session or the catalog, ascending by [`Literal::key`].
     pub literals: Vec<Literal>,
-    /// The enums that its casts and constants need.
-    pub enums: Vec<Oid>,
+    /// The OIDs of the users' types that its casts and constants need.
+    pub user_types: Vec<Oid>,
     /// The extensions whose functions it calls.
     pub extensions: Vec<String>,
     /// The PRIMARY KEY constraints on which its GROUP BY relies.
@@ -30,22 +30,6 @@ impl StoredSql {
     /// What a name in the text stands for.
     pub fn binding(&self, name: &[String]) -> Option<&Binding> {
         self.bindings.iter().find(|binding| binding.name == name)
-    }
-
-    /// The enums that it needs, also for `regtype` constants.
-    pub fn needed_enums(&self) -> impl Iterator<Item = Oid> {
-        let named =
-            self.constants(Type::REGTYPE).filter_map(|it| Type::try_from(it).ok()?.enum_oid());
-        self.enums.iter().copied().chain(named)
-    }
-
-    /// The schemas in its `regnamespace` constants.
-    pub fn needed_schemas(&self) -> impl Iterator<Item = Oid> {
-        self.constants(Type::REGNAMESPACE)
-    }
-
-    fn constants(&self, ty: Type) -> impl Iterator<Item = Oid> {
-        self.literals.iter().filter(move |it| it.ty == ty).filter_map(|it| it.value.as_oid())
     }
 }
 

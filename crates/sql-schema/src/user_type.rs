@@ -61,16 +61,17 @@ impl Catalog {
         self.enums().find(|it| it.schema == schema && it.name == name)
     }
 
-    /// The database that has this schema or enum. A constant can hold the OID of another's.
-    pub fn database_with(&self, oid: Oid) -> Option<Oid> {
-        self.schema(self.enum_type(oid).map_or(oid, |it| it.schema))?.database
+    /// The type that an object defines.
+    pub fn type_defined_by(&self, object: Oid) -> Option<Type> {
+        Some(self.enum_type(object)?.ty())
     }
 
-    /// A built-in type, or an enum of this database or its array.
+    /// A built-in type, or a type of this database.
     pub fn type_with_oid(&self, database: Oid, oid: Oid) -> Option<Type> {
         let ty = Type::try_from(oid).ok()?;
-        let Some(element) = ty.enum_oid() else { return Some(ty) };
-        (self.schema(self.enum_type(element)?.schema)?.database == Some(database)).then_some(ty)
+        let Some(definition) = ty.definition() else { return Some(ty) };
+        self.type_defined_by(definition)?;
+        (self.database_with(definition) == Some(database)).then_some(ty)
     }
 
     /// Finds a built-in type or an enum, or the array of either, by its name in `pg_type`.
@@ -109,7 +110,7 @@ impl Catalog {
 
     /// A type as `format_type` prints it. An enum has its schema unless the path finds it.
     pub fn format_type(&self, path: &SearchPath, ty: Type, typmod: Typmod) -> String {
-        let Some(oid) = ty.enum_oid() else { return typmod.format(ty) };
+        let Some(oid) = ty.definition() else { return typmod.format(ty) };
         let Some(found) = self.enum_type(oid) else { return "???".into() };
         let name = quote_identifier(&found.name) + if ty.is_array() { "[]" } else { "" };
         match self.schema(found.schema) {

@@ -53,7 +53,7 @@ impl FormatContext for PlainFormat<'_> {
     }
 
     fn object_name(&self, _: Type, oid: Oid) -> Option<String> {
-        self.catalog.owned(oid).map(|object| quote_identifier(object.name).into_owned())
+        self.catalog.header(oid).map(|object| quote_identifier(object.name).into_owned())
     }
 
     fn object_oid(&self, ty: Type, name: &str) -> Result<Oid> {
@@ -61,6 +61,6 @@ impl FormatContext for PlainFormat<'_> {
     }
 
     fn enum_labels(&self, ty: Type) -> Option<&[EnumLabel]> {
-        Some(&self.catalog.enum_type(ty.enum_oid()?)?.labels)
+        Some(&self.catalog.enum_type(ty.definition()?)?.labels)
     }
 }

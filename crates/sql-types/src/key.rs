@@ -46,7 +46,7 @@ pub(crate) const NULL_LAST: u8 = 3;
 /// Whether [`decode`] returns only an equal value: it loses the scale of a number, the sign of a
 /// zero, padding, and the units of an interval. A row must store such a column again.
 pub fn is_lossy(ty: Type) -> bool {
-    ty.element().unwrap_or(ty).readers().key_is_lossy
+    ty.leaf().readers().key_is_lossy
 }
 
 /// Appends a value, which may be NULL.
@@ -111,7 +111,7 @@ pub(crate) struct KeyReader<'a, 'b> {
 
 impl<'b> KeyReader<'_, 'b> {
     pub(crate) fn body(&mut self, ty: Type) -> Option<Value> {
-        (ty.readers().key)(self, ty)
+        (ty.readers().key)(self, ty.base())
     }
 
     /// For a part that was written with [`invert`].

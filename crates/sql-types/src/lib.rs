@@ -38,6 +38,6 @@ pub use settings::{ByteaOutput, DateFormat, DateOrder, DateStyle, IntervalStyle}
 pub use settings::{FormatContext, FormatSettings};
 pub use state::SqlState;
 pub use type_names::name_types;
-pub use types::{Category, Oid, Type};
+pub use types::{Category, DRAWN_OIDS_END, Oid, Type, TypeKind};
 pub use typmod::{CastContext, Typmod};
 pub use value::{VALUE_BYTES_MAX, Value, announce_size, check_size};

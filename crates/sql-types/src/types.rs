@@ -11,14 +11,40 @@ use crate::{SqlError, SqlState};
 /// The number of a type, a table or another object of the catalog.
 pub type Oid = u32;
 
-/// A type that Quorate supports. Its constants work as patterns, and `Display` writes the name
-/// that messages use, such as `character varying[]`. For an enum it writes a marker, which
+/// A handle to a type. Its constants work as patterns, and `Display` writes the name that messages
+/// use, such as `character varying[]`. For a user's type it writes a marker, which
 /// [`crate::name_types`] replaces.
 ///
-/// An enum has an even OID, and its array has the next one. So a type needs no catalog.
+/// The handle tells the [`TypeKind`], so comparing, storing and indexing values needs no catalog:
+///
+/// ```text
+///                  high half     low half: the OID
+/// built in         0             below 16384
+/// enum             0             even, below 2^30
+/// row type         0             2^30 + twice the OID of its relation
+/// domain           its base      even, below 2^30
+/// array of these   the same      the next one
+/// ```
+///
+/// Its serial form is for ranges, which see a domain as its base.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "Oid", into = "Oid")]
-pub struct Type(Oid);
+pub struct Type(u64);
+
+/// How a type is defined.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TypeKind {
+    /// By a module of this crate.
+    Base,
+    /// By the type of its elements.
+    Array,
+    /// By a list of labels.
+    Enum,
+    /// By another type, and constraints on its values.
+    Domain,
+    /// By the columns of a relation.
+    Composite,
+}
 
 /// A group of types that can have a common type. Each has its letter of `pg_type.typcategory`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +54,8 @@ pub enum Category {
     Array = b'A',
     /// `boolean`.
     Boolean = b'B',
+    /// Row types.
+    Composite = b'C',
     /// Dates, times and timestamps.
     DateTime = b'D',
     /// Enums.
@@ -52,6 +80,8 @@ pub enum Category {
 
 /// All built-in types have lower OIDs.
 const FIRST_USER_OID: Oid = 16_384;
+/// A cluster draws only lower OIDs. Those from here on belong to row types.
+pub const DRAWN_OIDS_END: Oid = 1 << 30;
 
 /// What the program knows of a type without the catalog.
 struct Descriptor {
@@ -86,7 +116,7 @@ macro_rules! types {
             pub fn array(self) -> Option<Self> {
                 match self {
                     $($(Self::$type => Some(Self::$array),)?)*
-                    _ => self.is_enum().then(|| Self(self.0 + 1)),
+                    _ => (self.is_user_defined() && self.0 % 2 == 0).then(|| Self(self.0 + 1)),
                 }
             }
 
@@ -96,7 +126,7 @@ macro_rules! types {
                     $($(Self::$array => Some(Self::$type),)?)*
                     Self::INT2VECTOR => Some(Self::INT2),
                     Self::OIDVECTOR => Some(Self::OID),
-                    _ => self.enum_oid().map(Self).filter(|element| *element != self),
+                    _ => (self.is_user_defined() && self.0 % 2 == 1).then(|| Self(self.0 - 1)),
                 }
             }
         }
@@ -192,23 +222,117 @@ const UNSUPPORTED: &str = "\
 impl Type {
     /// The enum with this OID, which is even.
     pub fn of_enum(oid: Oid) -> Self {
-        assert!(Self(oid).is_enum(), "{oid} is not the OID of an enum");
-        Self(oid)
+        assert!(oid >= FIRST_USER_OID && oid.is_multiple_of(2), "{oid} is not the OID of an enum");
+        Self(oid.into())
     }
 
-    /// Whether this is an enum, and not an array of one.
+    /// The row type of a table, a view or a composite type's relation.
+    pub fn of_row(relation: Oid) -> Self {
+        Self(DRAWN_OIDS_END.wrapping_add(relation.wrapping_mul(2)).into())
+    }
+
+    /// The domain with this even OID. `None` if no type without a domain has the values of `base`,
+    /// which is so for an array of a domain over an array.
+    pub fn of_domain(oid: Oid, base: Self) -> Option<Self> {
+        let base = base.without_domains()?;
+        Some(Self(base.0 << Oid::BITS | Self::of_enum(oid).0))
+    }
+
+    /// The whole handle, for stored forms.
+    pub fn to_bits(self) -> u64 {
+        self.0
+    }
+
+    /// `None` if the bits are no handle.
+    pub fn from_bits(bits: u64) -> Option<Self> {
+        let ty = Self(bits);
+        Self::try_from(ty.oid()).ok()?;
+        let is_valid = |base| ty.is_user_defined() && Self::try_from(base).is_ok();
+        ty.base_oid().is_none_or(is_valid).then_some(ty)
+    }
+
+    /// How it is defined.
+    pub fn kind(self) -> TypeKind {
+        match self.oid() {
+            _ if self.is_array() => TypeKind::Array,
+            ..FIRST_USER_OID => TypeKind::Base,
+            _ if self.base_oid().is_some() => TypeKind::Domain,
+            DRAWN_OIDS_END.. => TypeKind::Composite,
+            _ => TypeKind::Enum,
+        }
+    }
+
+    /// Whether this is an enum, and not an array of one or a domain over one.
     pub fn is_enum(self) -> bool {
-        self.enum_oid() == Some(self.0)
+        self.kind() == TypeKind::Enum
     }
 
-    /// The OID of the enum, if this is one or an array of one.
-    pub fn enum_oid(self) -> Option<Oid> {
-        (self.0 >= FIRST_USER_OID).then_some(self.0 & !1)
+    /// Whether this is a domain, and not an array of one.
+    #[inline]
+    pub fn is_domain(self) -> bool {
+        self.base_oid().is_some() && self.0.is_multiple_of(2)
+    }
+
+    /// Whether this is a row type, and not an array of one or a domain over one.
+    pub fn is_composite(self) -> bool {
+        self.kind() == TypeKind::Composite
+    }
+
+    /// Whether only the catalog knows its name.
+    pub fn is_user_defined(self) -> bool {
+        self.oid() >= FIRST_USER_OID
+    }
+
+    /// The object that defines a user's type or its elements: an enum, a domain or a relation.
+    pub fn definition(self) -> Option<Oid> {
+        match self.oid() {
+            ..FIRST_USER_OID => None,
+            oid @ DRAWN_OIDS_END.. => Some((oid - DRAWN_OIDS_END) / 2),
+            oid => Some(oid & !1),
+        }
+    }
+
+    /// For a domain, the type without any domain that has the same values. Otherwise itself.
+    #[inline]
+    #[must_use]
+    pub fn base(self) -> Self {
+        if self.is_domain() { Self(self.0 >> Oid::BITS) } else { self }
+    }
+
+    /// The type that remains inside all domains and arrays.
+    #[must_use]
+    pub fn leaf(self) -> Self {
+        self.base().element().map_or(self.base(), Self::leaf)
+    }
+
+    /// Like [`base`](Self::base), but also turns an array of a domain into an array of the base.
+    pub fn without_domains(self) -> Option<Self> {
+        match self.element() {
+            Some(element) if element.is_domain() => element.base().array(),
+            _ => Some(self.base()),
+        }
+    }
+
+    /// The same type after its definitions have got other OIDs. Even OIDs must stay even.
+    #[must_use]
+    pub fn renumbered(self, new_oid: &dyn Fn(Oid) -> Oid) -> Self {
+        let Some(definition) = self.definition().map(new_oid) else { return self };
+        let element = match self.oid() {
+            DRAWN_OIDS_END.. => Self::of_row(definition).0,
+            _ => definition.into(),
+        };
+        let base = self.base_oid().map_or(0, |base| Self(base.into()).renumbered(new_oid).0);
+        Self(base << Oid::BITS | element | (self.0 % 2))
+    }
+
+    #[inline]
+    fn base_oid(self) -> Option<Oid> {
+        Some((self.0 >> Oid::BITS) as Oid).filter(|base| *base != 0)
     }
 
     /// The built-in type with this OID, if Quorate supports it.
     pub fn from_oid(oid: Oid) -> Option<Self> {
-        built_in(oid).map(|_| Self(oid))
+        built_in(oid).map(|_| Self(oid.into()))
     }
 
     /// Finds a type by its name in the catalog: `int4`, not the grammar's `integer`.
@@ -228,10 +352,10 @@ impl Type {
 
     /// The OID, which is the same as in PostgreSQL.
     pub const fn oid(self) -> Oid {
-        self.0
+        self.0 as Oid
     }
 
-    /// The name in the catalog, such as `int4` or `_text`. It does not tell enums apart.
+    /// The name in the catalog, such as `int4` or `_text`. It does not tell users' types apart.
     pub fn name(self) -> &'static str {
         self.descriptor().name
     }
@@ -281,15 +405,12 @@ impl Type {
 
     /// Whether COLLATE applies.
     pub fn is_collatable(self) -> bool {
-        self.element().unwrap_or(self).category() == Category::String || self == Self::PG_NODE_TREE
+        self.leaf().category() == Category::String || self == Self::PG_NODE_TREE
     }
 
     /// Whether SQL can sort and index the values.
     pub fn is_ordered(self) -> bool {
-        !matches!(
-            self.element().unwrap_or(self),
-            Self::VOID | Self::XID | Self::ACLITEM | Self::JSON | Self::JSONPATH
-        )
+        !matches!(self.leaf(), Self::VOID | Self::XID | Self::ACLITEM | Self::JSON | Self::JSONPATH)
     }
 
     pub(crate) fn readers(self) -> &'static Readers {
@@ -304,39 +425,53 @@ impl Type {
             category: Category::Enum,
             readers: Readers::of::<base::enums::EnumOps>(),
         };
-        const ENUM_ARRAY: Descriptor = Descriptor {
-            name: "_enum",
-            sql_name: "[]",
+        const COMPOSITE: Descriptor = Descriptor {
+            name: "record",
+            sql_name: "",
+            length: -1,
+            category: Category::Composite,
+            readers: Readers::of::<base::record::RecordOps>(),
+        };
+        const ARRAY: Descriptor = Descriptor {
+            name: "array",
+            sql_name: "",
             length: -1,
             category: Category::Array,
             readers: ARRAY_READERS,
         };
-        built_in(self.0).unwrap_or(if self.is_enum() { &ENUM } else { &ENUM_ARRAY })
+        built_in(self.oid()).unwrap_or_else(|| match self.kind() {
+            TypeKind::Domain => self.base().descriptor(),
+            TypeKind::Composite => &COMPOSITE,
+            TypeKind::Enum => &ENUM,
+            TypeKind::Array | TypeKind::Base => &ARRAY,
+        })
     }
 }
 
+/// Only the catalog can tell a domain's OID from an enum's. This takes it for an enum.
 impl TryFrom<Oid> for Type {
     type Error = SqlError;
 
     fn try_from(oid: Oid) -> Result<Self, SqlError> {
         Self::from_oid(oid)
-            .or((oid >= FIRST_USER_OID).then_some(Self(oid)))
+            .or((oid >= FIRST_USER_OID).then_some(Self(oid.into())))
             .ok_or_else(|| SqlError::unsupported(format_args!("type with OID {oid}")))
     }
 }
 
 impl From<Type> for Oid {
     fn from(ty: Type) -> Self {
-        ty.0
+        ty.without_domains().unwrap_or(ty).oid()
     }
 }
 
 impl fmt::Display for Type {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(oid) = self.enum_oid() {
-            write!(f, "{MARKER}{oid}{MARKER}")?;
+        match self.element() {
+            _ if !self.is_user_defined() => f.write_str(self.descriptor().sql_name),
+            Some(element) => write!(f, "{element}[]"),
+            None => write!(f, "{MARKER}{}{MARKER}", self.oid()),
         }
-        f.write_str(self.descriptor().sql_name)
     }
 }
 

@@ -6,12 +6,11 @@ use std::sync::Arc;
 
 use quorate_sql::RestoreRequest;
 use quorate_sql_schema::{
-    Catalog, Index, Object, ObjectId, Properties, Role, StorageId, Table, ValidFrom,
+    Catalog, Header, Index, Object, ObjectId, Properties, Role, StorageId, Table, ValidFrom,
 };
 use quorate_sql_types::{NAME_BYTES_MAX, Oid, SqlState};
 
 use super::placement;
-use super::renumber::Renumbering;
 use crate::error::{Result, refusal};
 
 pub(super) struct Contents {
@@ -43,7 +42,7 @@ impl Contents {
             oids.borrow_mut().insert(oid);
             oid
         };
-        objects.iter_mut().for_each(|object| Renumbering(&note).object(object));
+        objects.iter_mut().for_each(|object| object.renumber(&note));
         let subject = match request.new_name.as_ref().or(request.database.as_ref()) {
             Some(name) => format!("database \"{name}\""),
             None => "the cluster".into(),
@@ -120,19 +119,7 @@ fn chosen_database(source: &Catalog, request: &RestoreRequest) -> Result<Option<
 /// Whether an object is a lasting part of this database, or else of the cluster.
 fn belongs(source: &Catalog, object: &Object, database: Option<Oid>) -> bool {
     let is_chosen = |oid| database.is_none_or(|chosen| chosen == oid);
-    let is_in = |schema| {
-        source
-            .schema(schema)
-            .is_some_and(|it| !it.is_temporary() && it.database.is_some_and(is_chosen))
-    };
     match object {
-        Object::Database(it) => is_chosen(it.oid),
-        Object::Publication(it) => is_chosen(it.database),
-        Object::Schema(it) => is_in(it.oid),
-        Object::Table(it) => is_in(it.schema),
-        Object::View(it) => is_in(it.schema),
-        Object::Sequence(it) => is_in(it.schema),
-        Object::Enum(it) => is_in(it.schema),
         Object::Properties(it) => match source.object(ObjectId::Oid(it.object)) {
             Some(subject) => belongs(source, &subject, database),
             None => database.is_none(),
@@ -140,6 +127,10 @@ fn belongs(source: &Catalog, object: &Object, database: Option<Oid>) -> bool {
         Object::Role(_) | Object::Settings(_) => database.is_none(),
         // They follow their storages.
         Object::Statistics(_) => false,
+        _ => object.header().is_some_and(|Header { oid, parent, .. }| {
+            !parent.into_iter().chain([oid]).any(|schema| source.is_temporary(schema))
+                && source.database_with(oid).is_some_and(is_chosen)
+        }),
     }
 }
 

@@ -5,14 +5,13 @@ use std::time::Duration;
 
 use quorate_range_placement::Timestamp;
 use quorate_range_txn::{Existing, Isolation, Transactions};
-use quorate_sql_schema::{Object, StorageId};
+use quorate_sql_schema::{Object, StorageId, renumbered_value};
 use quorate_sql_store::transfer::{self, Conversion};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::contents::Contents;
 use super::numbering::Numbering;
-use super::renumber::Renumbering;
 use crate::error::{BackupError, Result, retry};
 use crate::format::{Entry, Manifest};
 use crate::job::Job;
@@ -54,7 +53,7 @@ impl<'a> Loader<'a> {
             table
                 .columns
                 .iter()
-                .filter_map(|it| it.ty.enum_oid())
+                .filter_map(|it| it.ty.definition())
                 .any(|oid| numbering.oid(oid) != oid)
         });
         let converted = tables.flat_map(|table| Object::Table(table.clone()).storages()).collect();
@@ -107,7 +106,7 @@ impl<'a> Loader<'a> {
         else {
             return Ok(());
         };
-        let convert: Conversion<'_> = &|value| Renumbering(&|oid| numbering.oid(oid)).value(value);
+        let convert: Conversion<'_> = &|value| renumbered_value(value, &|oid| numbering.oid(oid));
         let conversion = self.converted.contains(&old).then_some(convert);
         let value = entry
             .value

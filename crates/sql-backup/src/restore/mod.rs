@@ -13,7 +13,6 @@ mod moment;
 mod numbering;
 mod placement;
 mod plan;
-mod renumber;
 
 use std::collections::BTreeMap;
 

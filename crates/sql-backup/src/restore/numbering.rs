@@ -4,17 +4,14 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use quorate_sql_schema::{Object, StorageId, oids};
-use quorate_sql_types::{Notice, Oid};
+use quorate_sql_schema::{Object, StorageId, names_objects, oids};
+use quorate_sql_types::{DRAWN_OIDS_END, Notice, Oid};
 
 use super::contents::Contents;
-use super::renumber::names_objects;
 use crate::words::warning;
 
 /// Keeping higher OIDs would leave the cluster too few.
-const KEPT_OID_MAX: Oid = 1 << 30;
-/// No cluster hands out this number, or a higher one.
-const BEYOND_OIDS: Oid = 1 << 31;
+const KEPT_OID_MAX: Oid = DRAWN_OIDS_END / 2;
 
 pub(super) struct Numbering {
     /// The OIDs that change.
@@ -56,7 +53,7 @@ impl Numbering {
 
     /// For a plan that is only checked.
     pub(super) fn trial(contents: &Contents) -> Self {
-        Self::new(contents, BEYOND_OIDS..BEYOND_OIDS)
+        Self::new(contents, DRAWN_OIDS_END..DRAWN_OIDS_END)
     }
 
     pub(super) fn oid(&self, old: Oid) -> Oid {

@@ -14,7 +14,6 @@ use quorate_sql_types::{Notice, Oid, SqlState};
 use super::contents::Contents;
 use super::numbering::Numbering;
 use super::placement;
-use super::renumber::Renumbering;
 use crate::error::{Result, refusal};
 use crate::words::warning;
 
@@ -34,8 +33,7 @@ fn is_empty(catalog: &Catalog, database: Oid) -> bool {
     catalog.publications(database).next().is_none()
         && lasting_schemas(catalog, database).all(|schema| {
             schema.name == "public"
-                && catalog.relations_in(schema.oid).next().is_none()
-                && catalog.enums().all(|it| it.schema != schema.oid)
+                && catalog.headers().all(|header| header.parent != Some(schema.oid))
         })
 }
 
@@ -88,7 +86,7 @@ impl Plan {
         let namesakes = plan.match_names(contents, catalog)?;
         let new_oid = |old| namesakes.get(&old).copied().unwrap_or_else(|| numbering.oid(old));
         for mut object in contents.objects.iter().cloned() {
-            Renumbering(&new_oid).object(&mut object);
+            object.renumber(&new_oid);
             numbering.relocate(&mut object);
             match object {
                 Object::Role(role) => plan.add_role(Arc::unwrap_or_clone(role), contents, catalog),
@@ -99,7 +97,7 @@ impl Plan {
             }
         }
         for mut restored in contents.role_settings.iter().cloned() {
-            Renumbering(&new_oid).properties(&mut restored);
+            restored.renumber(&new_oid);
             let Properties { object, settings, .. } = restored;
             let mut merged = Properties { object, ..catalog.properties(object).clone() };
             merged.settings.retain(|it| it.database != settings[0].database);

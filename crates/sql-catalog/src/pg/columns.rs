@@ -3,11 +3,10 @@
 use std::borrow::Cow;
 
 use quorate_sql_schema::{
-    Column, ColumnId, Constraint, Generated, Index, KeySource, Relation, Table,
+    Column, ColumnId, Constraint, Generated, Index, KeySource, Relation, Table, part_oid,
 };
 use quorate_sql_types::{NAME_BYTES_MAX, Result, Type, Value};
 
-use super::part_oid;
 use crate::definitions::Tree;
 use crate::fixed::{collation, type_property};
 use crate::{Sink, Viewer, emit, fill};

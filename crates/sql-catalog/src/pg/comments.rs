@@ -1,9 +1,8 @@
 //! `pg_description` and `pg_shdescription`.
 
-use quorate_sql_schema::{Part, Properties, Relation};
+use quorate_sql_schema::{Address, CatalogRow, Class, Properties, Relation};
 use quorate_sql_types::{Oid, Value};
 
-use super::{Address, class};
 use crate::{Sink, Viewer, emit};
 
 pub(crate) fn descriptions(viewer: Viewer<'_>, out: &mut Sink<'_>) {
@@ -13,10 +12,10 @@ pub(crate) fn descriptions(viewer: Viewer<'_>, out: &mut Sink<'_>) {
         None => viewer.catalog.all_properties().map(|it| &**it).collect(),
     };
     for (at, text) in holders.into_iter().flat_map(|it| viewer.comments_in(it)) {
-        if matches!(at.class, class::DATABASE | class::ROLE) == is_shared {
+        if matches!(at.class, Class::Database | Class::Role) == is_shared {
             emit!(
                 out,
-                objoid = at.object,
+                objoid = at.oid,
                 classoid = at.class,
                 objsubid = at.column,
                 description = text
@@ -29,9 +28,9 @@ impl<'a> Viewer<'a> {
     /// `table` names the table of `pg_catalog` that lists the object.
     pub(crate) fn comment(self, object: Oid, column: i64, table: Option<&str>) -> Option<&'a str> {
         let mut all = self.comments_in(self.properties_about(object));
-        let (at, text) =
-            all.find(|(at, _)| at.object == object && i64::from(at.column) == column)?;
-        (table.is_none() || table == self.relation(at.class).map(Relation::name)).then_some(text)
+        let (at, text) = all.find(|(at, _)| at.oid == object && i64::from(at.column) == column)?;
+        (table.is_none() || table == self.relation(at.class as Oid).map(Relation::name))
+            .then_some(text)
     }
 
     /// The properties that would hold a comment on this object.
@@ -44,50 +43,17 @@ impl<'a> Viewer<'a> {
         })
     }
 
-    fn comments_in(self, properties: &'a Properties) -> impl Iterator<Item = (Address, &'a str)> {
-        let all = properties.comments.iter();
-        all.filter_map(move |(part, text)| {
-            Some((self.address(properties.object, *part)?, text.as_str()))
+    /// Leaves out the comments on dropped parts, and on the objects of other databases.
+    fn comments_in(
+        self,
+        properties: &'a Properties,
+    ) -> impl Iterator<Item = (CatalogRow, &'a str)> {
+        let object = properties.object;
+        let is_local =
+            self.catalog.database_with(object).is_none_or(|own| own == self.path.database);
+        properties.comments.iter().filter_map(move |(part, text)| {
+            let row = self.catalog.locate(Address { object, part: *part })?;
+            (is_local || row.class == Class::Database).then_some((row, text.as_str()))
         })
-    }
-
-    /// `None` if the part was dropped, or is in another database.
-    fn address(self, object: Oid, part: Part) -> Option<Address> {
-        let catalog = self.catalog;
-        let class = match part {
-            Part::Column(id) => {
-                return self
-                    .relation(object)?
-                    .columns()
-                    .iter()
-                    .find(|it| it.id == id)
-                    .map(|_| Address::column(object, id));
-            }
-            Part::Index(oid) => return self.relation(oid).map(|_| Address::column(oid, 0)),
-            Part::Constraint(oid) => {
-                return self
-                    .relation(object)
-                    .and(catalog.constraint_holder(oid))
-                    .map(|_| Address::of(class::CONSTRAINT, oid));
-            }
-            Part::Extension(oid) => {
-                return self
-                    .extensions()
-                    .iter()
-                    .find(|it| it.oid == oid)
-                    .map(|_| Address::of(class::EXTENSION, oid));
-            }
-            Part::Whole if self.relation(object).is_some() => class::RELATION,
-            Part::Whole if self.is_listed(object) => class::SCHEMA,
-            Part::Whole if catalog.database(object).is_some() => class::DATABASE,
-            Part::Whole if catalog.publications(self.path.database).any(|it| it.oid == object) => {
-                class::PUBLICATION
-            }
-            Part::Whole if catalog.role(object).is_some() => class::ROLE,
-            Part::Whole => {
-                self.is_listed(catalog.enum_type(object)?.schema).then_some(class::TYPE)?
-            }
-        };
-        Some(Address::of(class, object))
     }
 }

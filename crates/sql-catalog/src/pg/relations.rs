@@ -1,10 +1,10 @@
 //! One row for each relation.
 
 use quorate_sql_bind::Style;
-use quorate_sql_schema::{Relation, Table};
+use quorate_sql_schema::{Relation, Table, part_oid};
 use quorate_sql_types::Result;
 
-use super::{columns, part_oid};
+use super::columns;
 use crate::fixed::access_method;
 use crate::{Sink, Viewer, emit, fill};
 

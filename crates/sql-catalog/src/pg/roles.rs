@@ -1,9 +1,8 @@
 //! Roles, memberships, and the privileges that objects begin with.
 
-use quorate_sql_schema::{Role, Securable, oids};
+use quorate_sql_schema::{Class, Role, Securable, oids};
 use quorate_sql_types::{Timestamp, Value};
 
-use super::class;
 use crate::{Sink, Viewer, emit};
 
 pub(crate) fn roles(viewer: Viewer<'_>, out: &mut Sink<'_>) {
@@ -107,8 +106,8 @@ pub(crate) fn default_privileges(viewer: Viewer<'_>, out: &mut Sink<'_>) {
 /// pg_dump writes a GRANT for each built-in object that differs from its row here.
 pub(crate) fn initial_privileges(viewer: Viewer<'_>, out: &mut Sink<'_>) {
     let tables =
-        viewer.catalog.relations_in(oids::PG_CATALOG).map(|it| (class::RELATION, it.oid()));
-    for (class, object) in tables.chain([(class::SCHEMA, oids::PG_CATALOG)]) {
+        viewer.catalog.relations_in(oids::PG_CATALOG).map(|it| (Class::Relation, it.oid()));
+    for (class, object) in tables.chain([(Class::Schema, oids::PG_CATALOG)]) {
         emit!(
             out,
             objoid = object,

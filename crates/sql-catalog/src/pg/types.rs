@@ -59,7 +59,7 @@ pub(crate) fn labels(viewer: Viewer<'_>, out: &mut Sink<'_>) {
 fn enums<'a>(viewer: Viewer<'a>, sought: Option<&Value>) -> Vec<&'a Enum> {
     let Some(oid) = sought.and_then(Value::as_oid) else { return viewer.enums().collect() };
     let ty = viewer.catalog.type_with_oid(viewer.path.database, oid);
-    Vec::from_iter(ty.and_then(|ty| Some(&**viewer.catalog.enum_type(ty.enum_oid()?)?)))
+    Vec::from_iter(ty.and_then(|ty| Some(&**viewer.catalog.enum_type(ty.definition()?)?)))
 }
 
 pub(crate) fn functions(_: Viewer<'_>, out: &mut Sink<'_>) {

@@ -103,7 +103,7 @@ pub(crate) fn element_types(
 
 fn name_type(viewer: Viewer<'_>, ty: Type, out: &mut Sink<'_>) {
     fill!(out, udt_catalog = viewer.database_name());
-    match ty.enum_oid().and_then(|oid| viewer.catalog.enum_type(oid)) {
+    match ty.definition().and_then(|oid| viewer.catalog.enum_type(oid)) {
         None => {
             fill!(out, data_type = ty.to_string(), udt_schema = "pg_catalog", udt_name = ty.name());
         }

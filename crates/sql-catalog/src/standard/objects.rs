@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_sql_bind::{Style, updatable_columns};
-use quorate_sql_schema::{Privileges, Relation, Sequence};
+use quorate_sql_schema::{Privileges, Relation};
 use quorate_sql_types::{Result, Typmod};
 
 use super::columns::describe_type;
@@ -100,7 +100,7 @@ pub(crate) fn view_tables(
 
 pub(crate) fn sequence(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) -> Result<()> {
     if let Relation::Sequence(it) = relation
-        && !viewer.is_identity(it)
+        && !viewer.catalog.is_identity(it)
         && viewer.concerns(relation, Privileges::NONE)
     {
         describe_type(viewer, it.ty, Typmod::NONE, out);
@@ -120,15 +120,6 @@ pub(crate) fn sequence(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'
 }
 
 impl Viewer<'_> {
-    pub(crate) fn is_identity(self, sequence: &Sequence) -> bool {
-        let table = sequence.owned_by.and_then(|it| self.relation(it.table));
-        table
-            .into_iter()
-            .flat_map(Relation::columns)
-            .filter_map(|it| it.identity)
-            .any(|it| it.sequence == sequence.oid)
-    }
-
     /// Whether statements can change the relation, or the column at this position.
     pub(super) fn is_updatable(self, relation: &Relation, position: Option<usize>) -> bool {
         updatable_columns(relation, &self.scope())

@@ -83,7 +83,7 @@ impl Context<'_> {
         };
         let within = self.catalog().all_relations().filter(|it| schemas.contains(&it.schema()));
         let is_of_class =
-            |oid: &Oid| self.owned(*oid).is_ok_and(|it| it.kind == Some(securable(class)));
+            |oid: &Oid| self.header(*oid).is_ok_and(|it| it.kind == Some(securable(class)));
         Ok(within.map(|it| it.oid()).filter(is_of_class).collect())
     }
 
@@ -94,7 +94,7 @@ impl Context<'_> {
         warnings: &mut Vec<Notice>,
     ) -> Result<Properties> {
         let (object, verb) = (properties.object, change.grant.verb);
-        let (owned, whole) = (self.owned(object)?, self.catalog().acl(object));
+        let (owned, whole) = (self.header(object)?, self.catalog().acl(object));
         for (column, wanted) in self.wanted(change.grant, object)? {
             let of_column = column.and_then(|id| properties.column_acls.get(&id));
             let items = Vec::from_iter(whole.0.iter().chain(of_column.iter().flat_map(|it| &it.0)));
@@ -127,7 +127,7 @@ impl Context<'_> {
 
     /// The privileges that a statement names, by their column.
     fn wanted(&self, grant: &Grant, object: Oid) -> Result<BTreeMap<Option<ColumnId>, Privileges>> {
-        let owned = self.owned(object)?;
+        let owned = self.header(object)?;
         let Some(kind) =
             owned.kind.filter(|it| grant.class == Class::Table || *it == securable(grant.class))
         else {

@@ -12,7 +12,7 @@ mod role;
 
 use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::access::{Access, Class};
-use quorate_sql_schema::{ColumnId, Object, Owned, Pending, Properties, TableLock, Wait};
+use quorate_sql_schema::{ColumnId, Header, Object, Pending, Properties, TableLock, Wait};
 use quorate_sql_store::Claim;
 use quorate_sql_types::{Oid, Result};
 
@@ -57,7 +57,7 @@ impl Context<'_> {
         }
         self.transaction.claim(&[Claim::Definition(object)]).await?;
         if self.catalog().role(object).is_none() {
-            self.owned(object)?;
+            self.header(object)?;
         }
         Ok(Properties { object, ..self.catalog().properties(object).clone() })
     }
@@ -68,12 +68,12 @@ impl Context<'_> {
         }
     }
 
-    fn owned(&self, object: Oid) -> Result<Owned<'_>> {
-        self.catalog().owned(object).ok_or_else(|| vanished(object))
+    pub(crate) fn header(&self, object: Oid) -> Result<Header<'_>> {
+        self.catalog().header(object).ok_or_else(|| vanished(object))
     }
 
     fn require_ownership(&self, object: Oid) -> Result<()> {
-        self.owned(object).and_then(|it| self.check_owner(it.owner, it.noun, it.name))
+        self.header(object).and_then(|it| self.check_owner(it.owner, it.noun, it.name))
     }
 
     fn object_named(&self, class: Class, name: &QualifiedName) -> Result<Oid> {

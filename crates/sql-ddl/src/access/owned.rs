@@ -1,14 +1,12 @@
 //! What keeps a role from being dropped, and the statements that free it.
 
-use std::sync::Arc;
-
 use quorate_sql_parser::ddl::{Behavior, RoleName};
-use quorate_sql_schema::{Object, ObjectId, Owned, Properties, Securable, oids};
+use quorate_sql_schema::{Address, Class, Header, Properties, oids};
 use quorate_sql_store::Claim;
 use quorate_sql_types::{Oid, Result};
 
 use crate::Context;
-use crate::dependencies::Target;
+use crate::removal::Removal;
 
 impl Context<'_> {
     pub(super) async fn reassign_owned(
@@ -19,18 +17,7 @@ impl Context<'_> {
         let roles = self.own_roles(roles, "reassign objects")?;
         let heir = self.new_owner(heir).await?.oid;
         for oid in self.seize_possessions(&roles).await? {
-            let Some(mut object) = self.catalog().object(ObjectId::Oid(oid)) else { continue };
-            match &mut object {
-                Object::Database(it) => Arc::make_mut(it).owner = heir,
-                Object::Schema(it) => Arc::make_mut(it).owner = heir,
-                Object::Table(it) => Arc::make_mut(it).owner = heir,
-                Object::View(it) => Arc::make_mut(it).owner = heir,
-                Object::Sequence(it) => Arc::make_mut(it).owner = heir,
-                Object::Publication(it) => Arc::make_mut(it).owner = heir,
-                Object::Enum(it) => Arc::make_mut(it).owner = heir,
-                _ => unreachable!("other objects have no owner"),
-            }
-            self.transaction.put(object);
+            self.edit_header(oid).set_owner(heir)?;
         }
         Ok(())
     }
@@ -43,19 +30,13 @@ impl Context<'_> {
         let roles = self.own_roles(roles, "drop objects")?;
         let mut targets = Vec::new();
         for oid in self.seize_possessions(&roles).await? {
-            if self.catalog().publication(oid).is_some() {
-                self.remove_publication(oid).await?;
-                continue;
+            match self.header(oid)?.class {
+                Class::Database => {}
+                Class::Publication => self.remove_publication(oid).await?,
+                _ => targets.push(Address::of(oid)),
             }
-            targets.push(match self.owned(oid)?.kind {
-                Some(Securable::Database) => continue,
-                Some(Securable::Schema) => Target::Schema(oid),
-                Some(Securable::Type) => Target::Type(oid),
-                _ => Target::Relation(oid),
-            });
-            self.transaction.claim(&[Claim::Existence(oid)]).await?;
         }
-        self.drop_targets(&targets, behavior).await?;
+        Removal::new(self).run(&targets, behavior).await?;
         for role in roles {
             self.revoke_everything(role).await?;
         }
@@ -69,7 +50,7 @@ impl Context<'_> {
             concerned.map(|it| it.object).filter(|it| self.other_database(*it).is_none()),
         ) {
             let mut properties = self.claim_properties(object).await?;
-            let owner = self.owned(object)?.owner;
+            let owner = self.header(object)?.owner;
             let Properties { acl, column_acls, default_acls, .. } = &mut properties;
             let is_local = object == self.database || self.catalog().database(object).is_none();
             default_acls.retain(|it| !is_local || it.creator != role);
@@ -125,22 +106,14 @@ impl Context<'_> {
                 None => drop(self.claim_properties(oid).await?),
             }
         }
-        found.retain(|oid| self.owned(*oid).is_ok_and(|it| roles.contains(&it.owner)));
+        found.retain(|oid| self.header(*oid).is_ok_and(|it| roles.contains(&it.owner)));
         Ok(found)
     }
 
     /// The objects of these roles in all databases, without indexes.
     fn possessions(&self, roles: &[Oid]) -> Vec<Oid> {
-        let catalog = self.catalog();
-        let mut all = Vec::from_iter(catalog.all_relations().map(|it| it.oid()));
-        all.extend(catalog.enums().map(|it| it.oid));
-        all.extend(catalog.all_schemas().map(|it| it.oid));
-        all.extend(catalog.databases().map(|it| it.oid));
-        all.retain(|oid| {
-            self.owned(*oid).is_ok_and(|it| it.kind.is_some() && roles.contains(&it.owner))
-        });
-        let publications = catalog.all_publications().filter(|it| roles.contains(&it.owner));
-        all.extend(publications.map(|it| it.oid));
+        let owned = self.catalog().headers().filter(|header| roles.contains(&header.owner));
+        let mut all = Vec::from_iter(owned.map(|header| header.oid));
         all.sort_unstable();
         all
     }
@@ -148,7 +121,7 @@ impl Context<'_> {
     /// A line for each thing that needs the role. The first role owns the built-in objects.
     pub(super) fn ties_of(&self, role: Oid) -> Vec<String> {
         let line = |tie: &str, oid| {
-            let Owned { noun, name, .. } = self.catalog().owned(oid)?;
+            let Header { noun, name, .. } = self.catalog().header(oid)?;
             let place = self.other_database(oid).map(|name| format!(" in database {name}"));
             Some(format!("{tie} {noun} {name}{}", place.unwrap_or_default()))
         };
@@ -176,10 +149,7 @@ impl Context<'_> {
 
     /// The name of the database that contains the object, unless it is the session's.
     fn other_database(&self, object: Oid) -> Option<&str> {
-        let parent = self.catalog().owned(object)?.parent?;
-        match self.catalog().database(parent) {
-            Some(database) => (parent != self.database).then_some(&database.name),
-            None => self.other_database(parent),
-        }
+        let other = self.catalog().database_with(object).filter(|oid| *oid != self.database);
+        Some(&self.catalog().database(other.filter(|oid| *oid != object)?)?.name)
     }
 }

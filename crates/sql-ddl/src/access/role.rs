@@ -11,7 +11,7 @@ use quorate_sql_types::{Notice, Oid, Result, SqlError, SqlState, Type, Typmod, V
 
 use crate::Context;
 use crate::context::vanished;
-use crate::dependencies::listing;
+use crate::removal::listing;
 
 impl Context<'_> {
     pub(super) async fn create_role(

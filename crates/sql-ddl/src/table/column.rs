@@ -9,7 +9,6 @@ use quorate_sql_schema::{Column, ColumnId, ColumnRef, KeySource, Table};
 use quorate_sql_types::{Category, Result, Type};
 
 use super::{Editor, position_of};
-use crate::dependencies::Target;
 
 /// As in PostgreSQL, dropped columns count too.
 const COLUMNS_MAX: ColumnId = 1600;
@@ -84,7 +83,7 @@ impl Editor<'_, '_> {
             result => result?,
         };
         let column = ColumnRef { table: self.table.oid, column: self.table.columns[position].id };
-        self.drop_part(Target::Column(column), part.behavior).await
+        self.drop_part(column.into(), part.behavior).await
     }
 }
 

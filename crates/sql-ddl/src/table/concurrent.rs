@@ -12,7 +12,6 @@ use quorate_sql_types::{Oid, Result, SqlState};
 use super::rows::of_build;
 use crate::Context;
 use crate::context::vanished;
-use crate::dependencies::Target;
 
 impl Context<'_> {
     pub(crate) async fn create_index_concurrently(&mut self, create: &CreateIndex) -> Result<()> {
@@ -78,7 +77,7 @@ impl Context<'_> {
             Err(error) => return if drop.if_exists { self.skip(error) } else { Err(error) },
         };
         let index = &table.indexes[place];
-        self.check_unneeded(Target::Relation(index.oid))?;
+        self.check_unneeded(Relation::Index(table.clone(), place).address())?;
         if index.is_ready() {
             self.commit_state(table.oid, index.oid, IndexState::Dropping).await?;
         }

@@ -7,7 +7,6 @@ use quorate_sql_schema::{Check, Constraint, Deferral, IndexKind, Table, TableLoc
 use quorate_sql_types::{Result, SqlError};
 
 use super::{Contents, Editor, position_of};
-use crate::dependencies::Target;
 
 /// The constraints in one statement.
 const CONSTRAINTS_MAX: usize = 4096;
@@ -161,7 +160,7 @@ impl Editor<'_, '_> {
             self.context.check_no_events(key.parent, "ALTER TABLE").await?;
         }
         match self.table.indexes.iter().find(|it| it.constraint.is_some() && it.name == *name) {
-            Some(index) => self.drop_part(Target::Relation(index.oid), part.behavior).await,
+            Some(index) => self.drop_part(self.address_of(index), part.behavior).await,
             None => Ok(()),
         }
     }

@@ -8,7 +8,6 @@ use quorate_sql_types::key::Order;
 use super::constraint::{Key, check_unused, deferral};
 use super::{Contents, Editor};
 use crate::context::wrong_kind;
-use crate::dependencies::Target;
 
 impl Editor<'_, '_> {
     fn check_room_for(&self, uniqueness: Uniqueness) -> Result<()> {
@@ -98,7 +97,7 @@ impl Editor<'_, '_> {
             index.kind = IndexKind::Primary;
         }
         if index.deferral.is_deferrable() {
-            self.context.check_unneeded(Target::Relation(index.oid))?;
+            self.context.check_unneeded(self.address_of(&index))?;
         } else if !index.is_primary() {
             self.table.indexes[place] = index;
             return Ok(());

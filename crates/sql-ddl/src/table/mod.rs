@@ -22,11 +22,11 @@ pub(crate) use constraint::check_unused;
 use quorate_sql_bind::{Described, Purpose, Style, describe_expression, print_expression};
 use quorate_sql_parser::ddl::Behavior;
 use quorate_sql_parser::{Expr, Sourced, parse_expression};
-use quorate_sql_schema::{Object, StoredSql, Table};
+use quorate_sql_schema::{Address, Index, Object, Part, StoredSql, Table};
 use quorate_sql_types::{Oid, Result};
 
 use crate::Context;
-use crate::dependencies::Target;
+use crate::removal::Removal;
 
 /// A descriptor on its way to the catalog. The transaction has locked or created the table.
 pub(crate) struct Editor<'a, 'b> {
@@ -77,10 +77,14 @@ fn parsed(text: String) -> Result<Box<Sourced<Expr>>> {
 }
 
 impl Editor<'_, '_> {
+    fn address_of(&self, index: &Index) -> Address {
+        Address { object: self.table.oid, part: Part::Index(index.oid) }
+    }
+
     /// Drops a part of the table, or its sequence.
-    async fn drop_part(&mut self, part: Target, behavior: Behavior) -> Result<()> {
+    async fn drop_part(&mut self, part: Address, behavior: Behavior) -> Result<()> {
         self.save();
-        self.context.drop_targets(&[part], behavior).await?;
+        Removal::new(self.context).run(&[part], behavior).await?;
         self.table = self.context.table(self.table.oid)?;
         Ok(())
     }

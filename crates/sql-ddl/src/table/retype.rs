@@ -6,12 +6,11 @@ use quorate_sql_bind::Purpose;
 use quorate_sql_constraints::Formula;
 use quorate_sql_parser::ddl::{IdentityChange, NewType, SequenceOptions};
 use quorate_sql_plan::expr::{Expr, Op};
-use quorate_sql_schema::{Column, ColumnId, ColumnRef, Relation, Table};
+use quorate_sql_schema::{Column, ColumnId, ColumnRef, Dependency, Part, Relation, Table};
 use quorate_sql_types::{Result, SqlError, SqlState, Value, quote_identifier};
 
 use super::source::check_identity_type;
 use super::{Editor, parsed, position_of};
-use crate::dependencies::Target;
 
 impl Editor<'_, '_> {
     /// USING reads the rows of `original`, which still has the columns that the statement drops.
@@ -130,14 +129,13 @@ impl Editor<'_, '_> {
     /// Views and generated columns have fixed the types of their results.
     fn check_unread(&self, column: &Column) -> Result<()> {
         let catalog = self.context.catalog();
-        for user in Target::Column(ColumnRef { table: self.table.oid, column: column.id })
-            .dependents(catalog)
-        {
-            let kind = match user {
-                Target::Column(_) => "a generated column",
-                Target::Listing { .. } => "a publication",
-                Target::Relation(oid)
-                    if catalog.relation(oid).and_then(Relation::query).is_some() =>
+        let target = ColumnRef { table: self.table.oid, column: column.id };
+        for Dependency { dependent: user, .. } in catalog.dependents(target.into()) {
+            let kind = match user.part {
+                Part::Column(_) => "a generated column",
+                Part::Listing(_) => "a publication",
+                Part::Whole
+                    if catalog.relation(user.object).and_then(Relation::query).is_some() =>
                 {
                     "a view or rule"
                 }

@@ -5,13 +5,13 @@ use quorate_sql_parser::ast::ExprKind;
 use quorate_sql_parser::ddl::{DropPart, IdentityChange, SequenceOptions, ValueSource};
 use quorate_sql_parser::{Expr, Sourced};
 use quorate_sql_schema::{
-    Binding, Column, ColumnRef, Generated, Generation, Identity, Relation, Sequence, StoredSql,
+    Address, Binding, Column, ColumnRef, Generated, Generation, Identity, Relation, Sequence,
+    StoredSql,
 };
 use quorate_sql_types::{Result, SqlError, Type, quote_literal, split_identifiers};
 
 use super::{Editor, position_of};
 use crate::context::vanished;
-use crate::dependencies::Target;
 
 impl Editor<'_, '_> {
     pub(crate) async fn change_source(
@@ -141,7 +141,7 @@ impl Editor<'_, '_> {
         let Some(identity) = self.table.columns[position].identity.take() else {
             return self.skip_unlike(part, "an identity");
         };
-        self.drop_part(Target::Relation(identity.sequence), part.behavior).await
+        self.drop_part(Address::of(identity.sequence), part.behavior).await
     }
 
     pub(crate) async fn change_expression(

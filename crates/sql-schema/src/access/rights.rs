@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
-use crate::{Acl, AclItem, Catalog, ColumnId, Membership, Owned, Privileges};
+use crate::{Acl, AclItem, Catalog, ColumnId, Header, Membership, Privileges};
 use crate::{Relation, RelationUse, Securable, oids};
 
 /// The rights of one role in one database.
@@ -94,7 +94,7 @@ impl Rights<'_> {
 
     /// Its privileges on a whole object. Nothing if there is no such object.
     pub fn on(&self, object: Oid) -> Privileges {
-        let Some(Owned { kind: Some(kind), owner, .. }) = self.catalog.owned(object) else {
+        let Some(Header { kind: Some(kind), owner, .. }) = self.catalog.header(object) else {
             return Privileges::NONE;
         };
         let granted = match self.catalog.properties(object).acl.as_ref() {
@@ -153,8 +153,8 @@ impl Rights<'_> {
 
     /// The error for a missing privilege.
     pub fn refusal(&self, object: Oid) -> SqlError {
-        let message = match self.catalog.owned(object) {
-            Some(Owned { noun, name, .. }) => format!("permission denied for {noun} {name}"),
+        let message = match self.catalog.header(object) {
+            Some(Header { noun, name, .. }) => format!("permission denied for {noun} {name}"),
             None => format!("permission denied for object {object}"),
         };
         SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)

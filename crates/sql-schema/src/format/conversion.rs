@@ -44,7 +44,7 @@ conversions! {
     i16 as i32: |number| i32::from(*number), |form| form.try_into().ok();
     usize as u64: |number| *number as u64, |form| form.try_into().ok();
     String as String: |text| text.clone(), |form| Some(form);
-    Type as u32: |ty| ty.oid(), |form| form.try_into().ok();
+    Type as u64: |ty| ty.to_bits(), |form| Self::from_bits(form);
     Typmod as i32: |typmod| typmod.0, |form| Some(Self(form));
     StorageId as u32: |storage| storage.0, |form| Some(Self(form));
     Privileges as u32: |set| set.0.into(), |form| form.try_into().ok().map(Self);
@@ -131,5 +131,20 @@ pub(super) mod present {
         input: D,
     ) -> Result<Option<T>, D::Error> {
         T::deserialize(input).map(Some)
+    }
+}
+
+/// Format 1 has only the low half of a type's handle, so it cannot store a domain.
+pub(super) mod narrow {
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(in crate::format) fn serialize<S: Serializer>(ty: &u64, out: S) -> Result<S::Ok, S::Error> {
+        out.serialize_u32(*ty as u32)
+    }
+
+    pub(in crate::format) fn deserialize<'a, D: Deserializer<'a>>(
+        input: D,
+    ) -> Result<u64, D::Error> {
+        u32::deserialize(input).map(u64::from)
     }
 }

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::conversion::Stored;
+use super::conversion::{Stored, narrow};
 use super::macros::{enums, pairs, structs};
 
 mod working {
@@ -99,7 +99,8 @@ structs! {
     }
     KeyExpression {
         1 sql: StoredSql [message, required],
-        2 ty: u32 [uint32],
+        #[serde(with = "narrow")]
+        2 ty: u64 [uint64],
         3 typmod: i32 [sint32],
         4 name: String [string],
     }
@@ -179,7 +180,8 @@ structs! {
         2 schema: u32 [uint32],
         3 name: String [string],
         4 owner: u32 [uint32],
-        5 ty: u32 [uint32],
+        #[serde(with = "narrow")]
+        5 ty: u64 [uint64],
         6 start: i64 [sint64],
         7 increment: i64 [sint64],
         8 min: i64 [sint64],
@@ -200,7 +202,7 @@ structs! {
         3 row: Vec<ColumnName> [message, repeated],
         4 types: Vec<TypeBinding> [message, repeated],
         5 literals: Vec<Literal> [message, repeated],
-        6 enums: Vec<u32> [uint32, repeated],
+        6 user_types: Vec<u32> [uint32, repeated],
         7 extensions: Vec<String> [string, repeated],
         8 keys: Vec<u32> [uint32, repeated],
     }
@@ -217,11 +219,13 @@ structs! {
     }
     TypeBinding {
         1 name: Vec<String> [string, repeated],
-        2 ty: u32 [uint32],
+        #[serde(with = "narrow")]
+        2 ty: u64 [uint64],
     }
     Literal {
         1 text: String [string],
-        2 ty: u32 [uint32],
+        #[serde(with = "narrow")]
+        2 ty: u64 [uint64],
         3 typmod: i32 [sint32],
         4 value: Bytes [bytes = "bytes"],
     }
@@ -251,7 +255,8 @@ structs! {
     Column {
         1 id: i32 [sint32],
         2 name: String [string],
-        3 ty: u32 [uint32],
+        #[serde(with = "narrow")]
+        3 ty: u64 [uint64],
         4 typmod: i32 [sint32],
         5 not_null: Option<Constraint> [message, optional],
         6 default: Option<StoredSql> [message, optional],
@@ -349,6 +354,16 @@ enums! {
         3 Index(content: u32) [uint32],
         4 Constraint(content: u32) [uint32],
         5 Extension(content: u32) [uint32],
+        #[serde(skip)]
+        6 Default(content: i32) [sint32],
+        #[serde(skip)]
+        7 Listing(content: u32) [uint32],
+        #[serde(skip)]
+        8 Rule [message],
+        #[serde(skip)]
+        9 RowType [message],
+        #[serde(skip)]
+        10 ArrayType [message],
     }
     Operation in operation {
         1 Insert [message],

@@ -51,7 +51,7 @@ fn stored_sql() -> StoredSql {
         }],
         row,
         literals: vec![Literal { text: "s".into(), ty, typmod, value: Value::Oid(23) }],
-        enums: vec![24],
+        user_types: vec![24],
         extensions: vec!["e".into()],
         keys: vec![25],
     }

@@ -72,7 +72,7 @@ impl SqlTransaction {
     /// A new object gets its default privileges, and a new owner the grants of the former one.
     pub fn put(&mut self, object: Object) {
         let oid = if let ObjectId::Oid(oid) = object.id() { Some(oid) } else { None };
-        let former_owner = oid.and_then(|oid| self.catalog().owned(oid)).map(|it| it.owner);
+        let former_owner = oid.and_then(|oid| self.catalog().header(oid)).map(|it| it.owner);
         self.draft.change(object.id(), Some(object), &self.shared);
         if let Some(implied) =
             oid.and_then(|oid| self.catalog().implied_properties(oid, former_owner))

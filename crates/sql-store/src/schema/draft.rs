@@ -109,15 +109,12 @@ impl Draft {
         last.extend(self.log.iter().filter_map(|(id, object)| Some((*id, object.as_ref()?))));
         last.retain(|id, object| {
             let (ObjectId::Oid(oid) | ObjectId::Properties(oid)) = *id else { return false };
-            let Some(committed) = self.committed.owned(oid) else { return false };
-            let differs = |owner, parent| owner != committed.owner || parent != committed.parent;
-            let has_other_rights = match object {
-                Object::Table(table) => differs(table.owner, Some(table.schema)),
-                Object::View(view) => differs(view.owner, Some(view.schema)),
-                Object::Schema(schema) => differs(schema.owner, schema.database),
-                other => matches!(other, Object::Properties(_)),
-            };
-            has_other_rights && self.catalog.owned(oid).is_none()
+            let Some(committed) = self.committed.header(oid) else { return false };
+            let has_other_rights = object.header().is_none_or(|last| {
+                matches!(object, Object::Table(_) | Object::View(_) | Object::Schema(_))
+                    && (last.owner != committed.owner || last.parent != committed.parent)
+            });
+            has_other_rights && self.catalog.header(oid).is_none()
         });
         last.into_values().collect()
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_range_txn::Transaction;
 use quorate_sql_schema::{Privileges, Relation, Sequence, StorageId, TableLock, Wait, oids};
-use quorate_sql_types::{Oid, Result, SqlError, SqlState};
+use quorate_sql_types::{DRAWN_OIDS_END, Oid, Result, SqlError, SqlState};
 
 use super::counter::{Cached, resets_of};
 use super::position::Series;
@@ -15,8 +15,12 @@ use crate::format::keys::{self, OID_COUNTER};
 use crate::format::record;
 
 /// Many clients read an OID as a signed number.
-const OIDS: Series =
-    Series { increment: 1, min: oids::FIRST_FREE as i64, max: i32::MAX as i64, cycles: false };
+const OIDS: Series = Series {
+    increment: 1,
+    min: oids::FIRST_FREE as i64,
+    max: DRAWN_OIDS_END as i64 - 1,
+    cycles: false,
+};
 /// The OIDs that a transaction draws at once.
 const OID_BATCH: usize = 16;
 /// The values in one request, and in a node's cache of one sequence.

@@ -135,7 +135,7 @@ impl Style {
         };
         let has_changed = |column: &&Column| {
             !new.columns.iter().any(|it| it.id == column.id && it.name == column.name)
-                || !column.ty.enum_oid().is_none_or(keeps_labels)
+                || !column.ty.definition().is_none_or(keeps_labels)
         };
         let Some(column) = old.columns.iter().filter(|it| used.contains(&it.id)).find(has_changed)
         else {

@@ -97,7 +97,7 @@ impl Session {
         }
         let parameters = match self.decode_parameters(&bind, &prepared.parameters) {
             // Only the current catalog can prove that an enum lacks a label.
-            Err(_) if prepared.parameters.iter().any(|ty| ty.enum_oid().is_some()) => {
+            Err(_) if prepared.parameters.iter().any(|ty| ty.definition().is_some()) => {
                 Box::pin(self.confirm_catalog()).await?;
                 self.decode_parameters(&bind, &prepared.parameters)?
             }

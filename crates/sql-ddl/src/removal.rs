@@ -1,0 +1,230 @@
+//! Drops objects and all that needs them. It knows them only by their addresses.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use quorate_sql_parser::ddl::Behavior;
+use quorate_sql_schema::{Address, Dependency, DependencyKind, Object, ObjectId, Part, Table};
+use quorate_sql_store::Claim;
+use quorate_sql_types::{Notice, Result, SqlError, SqlState};
+
+use crate::Context;
+use crate::table::remove_column;
+
+/// The objects that one message lists.
+const LISTED_MAX: usize = 100;
+
+/// One DROP in progress.
+pub(crate) struct Removal<'a, 'b> {
+    context: &'a mut Context<'b>,
+    /// The targets, and the dependents found so far. All are locked.
+    doomed: BTreeSet<Address>,
+    /// Those that go with another doomed object, even without CASCADE.
+    implied: BTreeSet<Address>,
+}
+
+impl<'a, 'b> Removal<'a, 'b> {
+    pub(crate) fn new(context: &'a mut Context<'b>) -> Self {
+        Self { context, doomed: BTreeSet::new(), implied: BTreeSet::new() }
+    }
+
+    pub(crate) async fn run(mut self, targets: &[Address], behavior: Behavior) -> Result<()> {
+        for target in targets {
+            self.lock(*target).await?;
+        }
+        self.doomed.extend(targets);
+        let mut others = self.lock_dependents(targets).await?;
+        others.retain(|Dependency { dependent, .. }| {
+            !self.implied.contains(dependent) && !self.goes_with_object(*dependent)
+        });
+        match behavior {
+            _ if others.is_empty() => {}
+            Behavior::Restrict => return Err(self.context.refusal_to_drop(targets, &others)),
+            Behavior::Cascade => self.report_cascade(&others),
+        }
+        // Indexes know their columns by position, so those go last.
+        let mut doomed = Vec::from_iter(self.doomed.iter().copied());
+        doomed.retain(|address| !self.goes_with_object(*address));
+        doomed.sort_by_key(|address| matches!(address.part, Part::Column(_)));
+        for address in &doomed {
+            self.prepare(*address).await?;
+        }
+        doomed.into_iter().for_each(|address| self.remove(address));
+        Ok(())
+    }
+
+    fn goes_with_object(&self, address: Address) -> bool {
+        address.part != Part::Whole && self.doomed.contains(&Address::of(address.object))
+    }
+
+    /// Afterwards, no other transaction can change the object, or make another one need it.
+    async fn lock(&mut self, Address { object, part }: Address) -> Result<()> {
+        let claims: &[_] = match part {
+            _ if self.context.catalog().relation(object).is_some() => {
+                return self.context.seize(object).await.map(drop);
+            }
+            Part::Extension(extension) => {
+                self.context.claim_extensions().await?;
+                &[Claim::Existence(extension)]
+            }
+            _ => &[Claim::Definition(object), Claim::Existence(object)],
+        };
+        self.context.transaction.claim(claims).await
+    }
+
+    /// Searches depth first. A locked object can get no new dependent, so the result is complete.
+    async fn lock_dependents(&mut self, targets: &[Address]) -> Result<Vec<Dependency>> {
+        let version = self.context.catalog().version();
+        let mut pending = Vec::from_iter(targets.iter().flat_map(|at| self.direct(*at)));
+        let mut found = Vec::new();
+        while let Some(dependency) = pending.pop() {
+            let Dependency { dependent, needed, kind } = dependency;
+            self.lock(dependent).await?;
+            // The dependent may have changed during the wait for its lock.
+            let catalog = self.context.catalog();
+            let is_same = |present: &Dependency| {
+                catalog.unit_of(present.dependent) == dependent
+                    && [present.needed, catalog.unit_of(present.needed)]
+                        .iter()
+                        .any(|at| needed.covers(*at))
+            };
+            if catalog.version() != version
+                && !catalog.dependencies(dependent.object).iter().any(is_same)
+            {
+                continue;
+            }
+            if kind != DependencyKind::Normal {
+                self.implied.insert(dependent);
+            }
+            if self.doomed.insert(dependent) {
+                pending.extend(self.direct(dependent));
+                found.push(dependency);
+            }
+        }
+        Ok(found)
+    }
+
+    /// The dependents of a target, in the order of a stack.
+    fn direct(&self, target: Address) -> Vec<Dependency> {
+        let mut dependents = self.context.dependents(target);
+        dependents.reverse();
+        dependents
+    }
+
+    fn report_cascade(&mut self, others: &[Dependency]) {
+        let line = |other: &Dependency| {
+            format!("drop cascades to {}", self.context.describe(other.dependent))
+        };
+        let lines = Vec::from_iter(others.iter().map(line));
+        let mut notice = Notice::new(SqlState::SUCCESSFUL_COMPLETION, &lines[0]);
+        if lines.len() > 1 {
+            notice.report.message = format!("drop cascades to {} other objects", lines.len());
+            notice.report.detail = Some(listing(&lines));
+        }
+        self.context.notices.push(notice);
+    }
+
+    /// The work on rows, which comes while all that their indexes need still exists.
+    async fn prepare(&mut self, Address { object, part }: Address) -> Result<()> {
+        let Some(table) = self.context.catalog().table(object) else { return Ok(()) };
+        if part == Part::Whole {
+            self.context.check_no_events(object, "DROP TABLE").await?;
+        } else if table.primary_key().is_some_and(|key| part == Part::Index(key.oid)) {
+            self.context.check_no_events(object, "ALTER TABLE").await?;
+            Box::pin(self.context.edit(object)?.drop_primary_key()).await?;
+        }
+        Ok(())
+    }
+
+    fn remove(&mut self, Address { object, part }: Address) {
+        if part == Part::Whole {
+            return self.context.transaction.remove(object);
+        }
+        let Some(mut holder) = self.context.catalog().object(ObjectId::Oid(object)) else { return };
+        match &mut holder {
+            Object::Table(table) => remove_from_table(Arc::make_mut(table), part),
+            Object::Database(database) => Arc::make_mut(database)
+                .extensions
+                .retain(|extension| part != Part::Extension(extension.oid)),
+            _ => unreachable!("{part:?} cannot be dropped alone"),
+        }
+        self.context.transaction.put(holder);
+    }
+}
+
+fn remove_from_table(table: &mut Table, part: Part) {
+    match part {
+        Part::Index(oid) => table.indexes.retain(|index| index.oid != oid),
+        Part::Column(id) => remove_column(table, id),
+        Part::Default(id) => {
+            if let Some(column) = table.columns.iter_mut().find(|column| column.id == id) {
+                column.default = None;
+            }
+        }
+        Part::Listing(oid) => table.listings.retain(|listing| listing.oid != oid),
+        Part::Constraint(oid) => {
+            table.checks.retain(|check| check.oid != oid);
+            table.foreign_keys.retain(|key| key.oid != oid);
+        }
+        Part::Whole | Part::Extension(_) | Part::Rule | Part::RowType | Part::ArrayType => {
+            unreachable!("{part:?} cannot be dropped from a table")
+        }
+    }
+}
+
+impl Context<'_> {
+    /// Such as "column id of table orders".
+    pub(crate) fn describe(&self, address: Address) -> String {
+        self.catalog().describe(&self.path(), address).unwrap_or_else(|| "a dropped object".into())
+    }
+
+    /// Fails like DROP with RESTRICT.
+    pub(crate) fn check_unneeded(&self, target: Address) -> Result<()> {
+        let others = self.dependents(target);
+        if others.is_empty() { Ok(()) } else { Err(self.refusal_to_drop(&[target], &others)) }
+    }
+
+    /// As in PostgreSQL, messages name the target and not its part, unless that part is a type.
+    fn dependents(&self, target: Address) -> Vec<Dependency> {
+        let mut dependents = self.catalog().dependents(target);
+        for Dependency { needed, .. } in &mut dependents {
+            if !matches!(needed.part, Part::RowType | Part::ArrayType) {
+                *needed = target;
+            }
+        }
+        dependents.dedup();
+        dependents
+    }
+
+    fn refusal_to_drop(&self, targets: &[Address], others: &[Dependency]) -> SqlError {
+        let (what, pronoun) = match targets {
+            [only] => (self.describe(self.implemented_by(*only).unwrap_or(*only)), "it"),
+            _ => ("desired object(s)".into(), "them"),
+        };
+        let line = |Dependency { dependent, needed, .. }: &Dependency| {
+            format!("{} depends on {}", self.describe(*dependent), self.describe(*needed))
+        };
+        error!(
+            DEPENDENT_OBJECTS_STILL_EXIST,
+            "cannot drop {what} because other objects depend on {pronoun}"
+        )
+        .with_detail(listing(&Vec::from_iter(others.iter().map(line))))
+        .with_hint("Use DROP ... CASCADE to drop the dependent objects too.")
+    }
+
+    /// What an address exists for, such as the constraint of an index.
+    pub(crate) fn implemented_by(&self, address: Address) -> Option<Address> {
+        let mut dependencies = self.catalog().dependencies(address.object).into_iter();
+        let internal = dependencies
+            .find(|own| own.dependent == address && own.kind == DependencyKind::Internal);
+        internal.map(|own| own.needed)
+    }
+}
+
+/// The detail of a message about many objects.
+pub(crate) fn listing(lines: &[String]) -> String {
+    match lines.split_at(lines.len().min(LISTED_MAX)) {
+        (all, []) => all.join("\n"),
+        (first, rest) => format!("{}\nand {} other objects", first.join("\n"), rest.len()),
+    }
+}

@@ -1,0 +1,222 @@
+//! Names any object of the catalog, or any part of one.
+
+use quorate_sql_types::{Oid, Type, Typmod, quote_identifier};
+
+use crate::{Catalog, Column, ColumnId, ColumnRef, Extension, Listing, Relation, SearchPath};
+
+/// Anything that can have a comment, need something, be needed, or be dropped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Address {
+    /// The object whose descriptor holds it, and whose lock covers it.
+    pub object: Oid,
+    /// Where it is in that descriptor.
+    pub part: Part,
+}
+
+/// A part of a descriptor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Part {
+    /// The object itself.
+    Whole,
+    /// A column of a relation.
+    Column(ColumnId),
+    /// An index of a table.
+    Index(Oid),
+    /// A constraint.
+    Constraint(Oid),
+    /// An extension of a database.
+    Extension(Oid),
+    /// The default of a column, or the expression that generates it.
+    Default(ColumnId),
+    /// A table's place in a publication.
+    Listing(Oid),
+    /// The query of a view, which PostgreSQL lists as a rule.
+    Rule,
+    /// The type of a relation's rows.
+    RowType,
+    /// The type of arrays of a type, or of a relation's rows.
+    ArrayType,
+}
+
+/// The table of `pg_catalog` that lists a kind of object. Each has that table's OID.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(u32)]
+pub enum Class {
+    /// `pg_type`.
+    Type = 1247,
+    /// `pg_class`.
+    Relation = 1259,
+    /// `pg_authid`.
+    Role = 1260,
+    /// `pg_database`.
+    Database = 1262,
+    /// `pg_attrdef`.
+    Default = 2604,
+    /// `pg_constraint`.
+    Constraint = 2606,
+    /// `pg_namespace`.
+    Schema = 2615,
+    /// `pg_rewrite`.
+    Rule = 2618,
+    /// `pg_extension`.
+    Extension = 3079,
+    /// `pg_publication`.
+    Publication = 6104,
+    /// `pg_publication_rel`.
+    Listing = 6106,
+}
+
+/// An [`Address`] as `pg_depend` and `pg_description` show it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CatalogRow {
+    /// The table that has the row.
+    pub class: Class,
+    /// The OID of the row.
+    pub oid: Oid,
+    /// Zero, unless it names a column of a relation.
+    pub column: ColumnId,
+}
+
+impl Address {
+    /// A whole object. For a relation that may be an index, use [`Relation::address`].
+    pub fn of(object: Oid) -> Self {
+        Self { object, part: Part::Whole }
+    }
+
+    /// Another part of the same object.
+    #[must_use]
+    pub fn with(self, part: Part) -> Self {
+        Self { part, ..self }
+    }
+
+    /// `None` for a built-in type.
+    pub fn of_type(ty: Type) -> Option<Self> {
+        let part = match ty {
+            _ if ty.is_array() => Part::ArrayType,
+            _ if ty.is_composite() => Part::RowType,
+            _ => Part::Whole,
+        };
+        Some(Self { object: ty.definition()?, part })
+    }
+
+    /// Whether the other address is this one, or a part of it.
+    pub fn covers(self, other: Self) -> bool {
+        self == other || self == Self::of(other.object)
+    }
+}
+
+impl From<ColumnRef> for Address {
+    fn from(ColumnRef { table, column }: ColumnRef) -> Self {
+        Self { object: table, part: Part::Column(column) }
+    }
+}
+
+impl Relation {
+    /// An index is a part of its table.
+    pub fn address(&self) -> Address {
+        match self {
+            Self::Index(table, _) => Address { object: table.oid, part: Part::Index(self.oid()) },
+            _ => Address::of(self.oid()),
+        }
+    }
+}
+
+/// The OID of a column's default, or with zero, of a view's rule. Neither has a stored one.
+pub fn part_oid(relation: Oid, column: ColumnId) -> Oid {
+    /// Above the highest column. It is odd, so relations stay apart after the product wraps.
+    const STRIDE: Oid = 1601;
+    relation.wrapping_mul(STRIDE).wrapping_add_signed(column.into())
+}
+
+impl Catalog {
+    /// The row that lists an address. `None` if nothing has that address.
+    pub fn locate(&self, Address { object, part }: Address) -> Option<CatalogRow> {
+        let row = |class, oid| CatalogRow { class, oid, column: 0 };
+        Some(match part {
+            Part::Whole if self.role(object).is_some() => row(Class::Role, object),
+            Part::Whole => row(self.header(object)?.class, object),
+            Part::Column(id) => {
+                CatalogRow { column: self.column(object, id)?.id, ..row(Class::Relation, object) }
+            }
+            Part::Index(oid) => row(Class::Relation, self.relation(oid)?.oid()),
+            Part::Constraint(oid) => {
+                self.constraint_name(object, oid).map(|_| row(Class::Constraint, oid))?
+            }
+            Part::Extension(oid) => row(Class::Extension, self.extension(object, oid)?.oid),
+            Part::Default(id) => {
+                self.column(object, id)?.stored_sql()?;
+                row(Class::Default, part_oid(object, id))
+            }
+            Part::Listing(oid) => row(Class::Listing, self.listing(object, oid)?.oid),
+            Part::Rule => {
+                self.relation(object)?.query().map(|_| row(Class::Rule, part_oid(object, 0)))?
+            }
+            Part::RowType => row(Class::Type, self.type_defined_by(object)?.oid()),
+            Part::ArrayType => row(Class::Type, self.type_defined_by(object)?.array()?.oid()),
+        })
+    }
+
+    /// Such as "column id of table orders". `None` if nothing has that address.
+    pub fn describe(&self, path: &SearchPath, address: Address) -> Option<String> {
+        let Address { object, part } = address;
+        let within = |part| self.describe(path, address.with(part));
+        let of_type = |ty| format!("type {}", self.format_type(path, ty, Typmod::NONE));
+        Some(match part {
+            Part::Whole => match self.locate(address)?.class {
+                Class::Role => format!("role {}", self.role(object)?.name),
+                Class::Type => of_type(self.type_defined_by(object)?),
+                Class::Relation => {
+                    let relation = self.relation(object)?;
+                    format!("{} {}", relation.noun(), self.visible_name(path, relation))
+                }
+                _ => self.header(object).map(|own| format!("{} {}", own.noun, own.name))?,
+            },
+            Part::Column(id) => {
+                format!("column {} of {}", self.column(object, id)?.name, within(Part::Whole)?)
+            }
+            Part::Index(oid) => self.describe(path, Address::of(oid))?,
+            Part::Constraint(oid) => {
+                let name = self.constraint_name(object, oid)?;
+                format!("constraint {name} on {}", within(Part::Whole)?)
+            }
+            Part::Extension(oid) => format!("extension {}", self.extension(object, oid)?.name),
+            Part::Default(id) => format!("default value for {}", within(Part::Column(id))?),
+            Part::Listing(oid) => {
+                let publication = &self.publication(self.listing(object, oid)?.publication)?.name;
+                format!("publication of {} in publication {publication}", within(Part::Whole)?)
+            }
+            Part::Rule => format!("rule _RETURN on {}", within(Part::Whole)?),
+            Part::RowType => of_type(self.type_defined_by(object)?),
+            Part::ArrayType => of_type(self.type_defined_by(object)?.array()?),
+        })
+    }
+
+    /// The relation's name as the user would write it.
+    pub fn visible_name(&self, path: &SearchPath, relation: &Relation) -> String {
+        let name = quote_identifier(relation.name());
+        let found = self.search(path, relation.name()).map(Relation::oid);
+        match self.schema(relation.schema()).filter(|_| found != Some(relation.oid())) {
+            Some(schema) => format!("{}.{name}", quote_identifier(&schema.name)),
+            None => name.into_owned(),
+        }
+    }
+
+    /// A column of any relation.
+    pub fn column(&self, relation: Oid, id: ColumnId) -> Option<&Column> {
+        let columns = self.relation(relation)?.columns();
+        columns.binary_search_by_key(&id, |column| column.id).ok().map(|place| &columns[place])
+    }
+
+    /// The name of a constraint of this object.
+    pub fn constraint_name(&self, object: Oid, constraint: Oid) -> Option<&str> {
+        Some(self.table(object)?.constraints().find(|rule| rule.oid == constraint)?.name)
+    }
+
+    fn extension(&self, database: Oid, oid: Oid) -> Option<&Extension> {
+        self.database(database)?.extensions.iter().find(|extension| extension.oid == oid)
+    }
+
+    fn listing(&self, table: Oid, oid: Oid) -> Option<&Listing> {
+        self.table(table)?.listings.iter().find(|listing| listing.oid == oid)
+    }
+}

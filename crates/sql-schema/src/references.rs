@@ -1,0 +1,425 @@
+//! The one walk over all OIDs in a descriptor.
+//!
+//! It finds what each part needs, for DROP and `pg_depend`, and it renumbers the descriptor for a
+//! restore. Each function destructures its struct without `..`, so a new field fails to compile
+//! until it has a line here.
+
+use std::mem::take;
+use std::sync::Arc;
+
+use quorate_sql_types::{EnumValue, Oid, Type, Value};
+
+use crate::DependencyKind::{self, Automatic, Internal, Normal};
+use crate::{Acl, AclItem, Address, Binding, Check, Column, ColumnId, Constraint, Database};
+use crate::{DefaultAcl, Enum, Extension, ForeignKey, Generation, Identity, Index, IndexColumn};
+use crate::{KeyExpression, KeySource, Listing, Literal, Materialized, Membership, Object, Part};
+use crate::{Properties, Publication, PublishedSchema, ReplicaIdentity, Role, Schema, Sequence};
+use crate::{SessionDefault, StoredSql, Table, TypeBinding, View};
+
+/// A need as the descriptor states it. Only the catalog can tell whether its target exists.
+pub(crate) struct Reference {
+    pub(crate) dependent: Part,
+    pub(crate) needed: Needed,
+    pub(crate) kind: DependencyKind,
+}
+
+pub(crate) enum Needed {
+    /// An index appears here as a whole object.
+    Address(Address),
+    /// The extension with this name, in the object's database.
+    Extension(String),
+}
+
+impl Object {
+    /// Replaces each OID with the function's result, which must be even for an enum or a domain.
+    pub fn renumber(&mut self, new_oid: &dyn Fn(Oid) -> Oid) {
+        Walk::new(new_oid).object(self);
+    }
+
+    /// Walks a copy, so that reading and renumbering share all their code.
+    pub(crate) fn references(&self) -> Vec<Reference> {
+        let mut walk = Walk::new(&|oid| oid);
+        walk.object(&mut self.clone());
+        walk.references
+    }
+}
+
+impl Properties {
+    /// As [`Object::renumber`].
+    pub fn renumber(&mut self, new_oid: &dyn Fn(Oid) -> Oid) {
+        Walk::new(new_oid).properties(self);
+    }
+}
+
+impl StoredSql {
+    /// The objects that it names. A constant can also be a number that names nothing.
+    pub fn needed_objects(&self) -> Vec<Oid> {
+        let mut walk = Walk::new(&|oid| oid);
+        walk.sql(&mut self.clone());
+        walk.references.iter().filter_map(Reference::object).collect()
+    }
+}
+
+impl Reference {
+    pub(crate) fn object(&self) -> Option<Oid> {
+        if let Needed::Address(address) = self.needed { Some(address.object) } else { None }
+    }
+}
+
+/// Whether values of this type can be the OIDs of a user's objects.
+pub fn names_objects(ty: Type) -> bool {
+    matches!(ty.leaf(), Type::REGCLASS | Type::REGTYPE | Type::REGNAMESPACE | Type::REGROLE)
+}
+
+/// The value of an enum names its type. Its form in a key does not.
+pub fn renumbered_value(value: &Value, new_oid: &dyn Fn(Oid) -> Oid) -> Value {
+    each_element(value, &|value| match value {
+        Value::Enum(label) => {
+            Value::Enum(EnumValue { ty: label.ty.renumbered(new_oid), ..label.clone() })
+        }
+        other => other.clone(),
+    })
+}
+
+fn each_element(value: &Value, convert: &dyn Fn(&Value) -> Value) -> Value {
+    let has_oid = |element: &Value| matches!(element, Value::Enum(_) | Value::Oid(_));
+    match value {
+        Value::Array(array) if array.elements().iter().any(has_oid) => {
+            array.map(&|element| Ok(convert(element))).expect("the array keeps its size").into()
+        }
+        other => convert(other),
+    }
+}
+
+struct Walk<'a> {
+    new_oid: &'a dyn Fn(Oid) -> Oid,
+    /// The object that is being walked, and the part that has the next references.
+    at: Address,
+    references: Vec<Reference>,
+}
+
+impl<'a> Walk<'a> {
+    fn new(new_oid: &'a dyn Fn(Oid) -> Oid) -> Self {
+        Self { new_oid, at: Address::of(0), references: Vec::new() }
+    }
+
+    /// For OIDs that imply no dependency: those of the parts themselves, and of roles.
+    fn renumber<'o>(&self, oids: impl IntoIterator<Item = &'o mut Oid>) {
+        oids.into_iter().for_each(|oid| *oid = (self.new_oid)(*oid));
+    }
+
+    fn needs(&mut self, needed: Address, kind: DependencyKind) {
+        let needed = Needed::Address(needed);
+        self.references.push(Reference { dependent: self.at.part, needed, kind });
+    }
+
+    /// Renumbers an OID, and notes that the present part needs that object.
+    fn needs_object(&mut self, oid: &mut Oid, kind: DependencyKind) {
+        self.renumber([&mut *oid]);
+        self.needs(Address::of(*oid), kind);
+    }
+
+    /// These columns, or the whole relation if there are none.
+    fn needs_columns(&mut self, relation: Oid, columns: &[ColumnId], kind: DependencyKind) {
+        let whole = Address::of(relation);
+        columns.iter().for_each(|id| self.needs(whole.with(Part::Column(*id)), kind));
+        if columns.is_empty() {
+            self.needs(whole, kind);
+        }
+    }
+
+    fn needs_type(&mut self, ty: &mut Type) {
+        *ty = ty.renumbered(self.new_oid);
+        Address::of_type(*ty).into_iter().for_each(|needed| self.needs(needed, Normal));
+    }
+
+    /// Moves on to a part that exists only for another part of the same object.
+    fn internal_part(&mut self, part: Part, of: Part) {
+        self.at.part = part;
+        self.needs(self.at.with(of), Internal);
+    }
+
+    /// Begins an object of a schema.
+    fn header(&mut self, oid: &mut Oid, schema: &mut Oid, owner: &mut Oid) {
+        self.renumber([&mut *oid, owner]);
+        self.at = Address::of(*oid);
+        self.needs_object(schema, Normal);
+    }
+
+    fn object(&mut self, object: &mut Object) {
+        match object {
+            Object::Database(database) => self.database(Arc::make_mut(database)),
+            Object::Role(role) => self.role(Arc::make_mut(role)),
+            Object::Schema(schema) => {
+                let Schema { oid, database, name: _, owner } = Arc::make_mut(schema);
+                self.renumber([oid, owner].into_iter().chain(database));
+            }
+            Object::Table(table) => self.table(Arc::make_mut(table)),
+            Object::View(view) => self.view(Arc::make_mut(view)),
+            Object::Sequence(sequence) => self.sequence(Arc::make_mut(sequence)),
+            Object::Enum(definition) => self.enum_type(Arc::make_mut(definition)),
+            Object::Publication(publication) => self.publication(Arc::make_mut(publication)),
+            Object::Properties(properties) => self.properties(Arc::make_mut(properties)),
+            Object::Statistics(_) | Object::Settings(_) => {}
+        }
+    }
+
+    fn database(&mut self, Database { oid, name: _, owner, extensions }: &mut Database) {
+        self.renumber([oid, owner]);
+        for Extension { oid, name: _, schema } in extensions {
+            self.renumber([&mut *oid]);
+            self.at.part = Part::Extension(*oid);
+            self.needs_object(schema, Normal);
+        }
+    }
+
+    fn role(&mut self, role: &mut Role) {
+        #[rustfmt::skip]
+        let Role {
+            oid, memberships,
+            name: _, is_superuser: _, can_create_databases: _, can_create_roles: _, can_login: _,
+            inherits: _, can_replicate: _, bypasses_policies: _, connection_limit: _, verifier: _,
+            valid_until: _,
+        } = role;
+        self.renumber([oid]);
+        for Membership { oid, group, grantor, is_admin: _, inherits: _, can_set: _ } in memberships
+        {
+            self.renumber([oid, group, grantor]);
+        }
+    }
+
+    fn table(&mut self, table: &mut Table) {
+        let ids = Vec::from_iter(table.columns.iter().map(|column| column.id));
+        #[rustfmt::skip]
+        let Table {
+            oid, schema, owner, columns, indexes, checks, foreign_keys, replica_identity, listings,
+            materialized,
+            name: _, last_column: _, is_unlogged: _, on_commit: _, options: _, storage: _,
+            valid_from: _,
+        } = table;
+        self.header(oid, schema, owner);
+        if let Some(Materialized { query, is_populated: _ }) = materialized {
+            self.internal_part(Part::Rule, Part::Whole);
+            self.sql(query);
+        }
+        columns.iter_mut().for_each(|column| self.column(column));
+        listings.iter_mut().for_each(|listing| self.listing(listing));
+        for Check { oid, condition, columns, name: _, is_valid: _, no_inherit: _ } in checks {
+            self.constraint(oid, columns);
+            self.sql(condition);
+        }
+        foreign_keys.iter_mut().for_each(|key| self.foreign_key(key));
+        indexes.iter_mut().for_each(|index| self.index(index, &ids));
+        if let ReplicaIdentity::Index(index) = replica_identity {
+            self.renumber([index]);
+        }
+    }
+
+    fn column(&mut self, column: &mut Column) {
+        #[rustfmt::skip]
+        let Column {
+            id, ty, not_null, default, identity, generation, missing,
+            name: _, typmod: _, collation: _,
+        } = column;
+        self.at.part = Part::Column(*id);
+        self.needs_type(ty);
+        *missing = renumbered_value(missing, self.new_oid);
+        // The sequence depends on the column, and not the other way round.
+        if let Some(Identity { sequence, generated: _ }) = identity {
+            self.renumber([sequence]);
+        }
+        if let Some(default) = default {
+            self.at.part = Part::Default(*id);
+            self.needs_columns(self.at.object, &[*id], Automatic);
+            self.sql(default);
+        }
+        if let Some(Generation { expression, columns, is_virtual: _ }) = generation {
+            self.internal_part(Part::Default(*id), Part::Column(*id));
+            columns.iter().for_each(|id| self.needs(self.at.with(Part::Column(*id)), Normal));
+            self.sql(expression);
+        }
+        if let Some(Constraint { oid, name: _ }) = not_null {
+            self.constraint(oid, &[*id]);
+        }
+    }
+
+    /// Begins a constraint, which goes with any of these columns.
+    fn constraint(&mut self, oid: &mut Oid, columns: &[ColumnId]) {
+        self.renumber([&mut *oid]);
+        self.at.part = Part::Constraint(*oid);
+        self.needs_columns(self.at.object, columns, Automatic);
+    }
+
+    fn foreign_key(&mut self, key: &mut ForeignKey) {
+        #[rustfmt::skip]
+        let ForeignKey {
+            oid, columns, parent, parent_columns, index,
+            name: _, is_match_full: _, on_update: _, on_delete: _, cleared: _, deferral: _,
+            is_valid: _,
+        } = key;
+        self.constraint(oid, columns);
+        self.renumber([&mut *parent, &mut *index]);
+        self.needs_columns(*parent, parent_columns, Normal);
+        self.needs(Address { object: *parent, part: Part::Index(*index) }, Normal);
+    }
+
+    /// `ids` has the ID of the table's column at each position.
+    fn index(&mut self, index: &mut Index, ids: &[ColumnId]) {
+        let mut used = Vec::from_iter(index.positions().map(|position| ids[position]));
+        #[rustfmt::skip]
+        let Index {
+            oid, constraint, columns, included, predicate, reads,
+            name: _, kind: _, deferral: _, method: _, options: _, storage: _, valid_from: _,
+            state: _, is_readable: _, says_nulls_not_distinct: _,
+        } = index;
+        used.extend(included.iter().map(|position| ids[*position]).chain(reads.iter().copied()));
+        self.renumber([&mut *oid]);
+        if let Some(constraint) = constraint {
+            self.constraint(constraint, &used);
+            self.internal_part(Part::Index(*oid), Part::Constraint(*constraint));
+        } else {
+            self.at.part = Part::Index(*oid);
+            self.needs_columns(self.at.object, &used, Automatic);
+        }
+        for IndexColumn { source, order: _, class: _, collation: _ } in columns {
+            if let KeySource::Expression(expression) = source {
+                let KeyExpression { sql, ty, typmod: _, name: _ } = &mut **expression;
+                *ty = ty.renumbered(self.new_oid);
+                self.sql(sql);
+            }
+        }
+        predicate.iter_mut().for_each(|sql| self.sql(sql));
+    }
+
+    fn listing(&mut self, Listing { oid, publication, columns, filter }: &mut Listing) {
+        self.renumber([&mut *oid]);
+        self.at.part = Part::Listing(*oid);
+        self.needs_object(publication, Automatic);
+        self.needs(self.at.with(Part::Whole), Automatic);
+        let filtered = filter.iter().flat_map(|sql| &sql.row).map(|column| &column.id);
+        for id in columns.iter().chain(filtered) {
+            self.needs(self.at.with(Part::Column(*id)), Normal);
+        }
+        filter.iter_mut().for_each(|sql| self.sql(sql));
+    }
+
+    fn view(
+        &mut self,
+        View { oid, schema, owner, columns, query, name: _, options: _ }: &mut View,
+    ) {
+        self.header(oid, schema, owner);
+        self.internal_part(Part::Rule, Part::Whole);
+        self.sql(query);
+        columns.iter_mut().for_each(|column| self.column(column));
+    }
+
+    fn sequence(&mut self, sequence: &mut Sequence) {
+        #[rustfmt::skip]
+        let Sequence {
+            oid, schema, owner, owned_by,
+            name: _, ty: _, start: _, increment: _, min: _, max: _, cache: _, cycles: _,
+            is_unlogged: _, storage: _,
+        } = sequence;
+        self.header(oid, schema, owner);
+        if let Some(column) = owned_by {
+            self.renumber([&mut column.table]);
+            self.needs((*column).into(), Automatic);
+        }
+    }
+
+    fn enum_type(&mut self, Enum { oid, schema, owner, labels, name: _ }: &mut Enum) {
+        self.header(oid, schema, owner);
+        self.internal_part(Part::ArrayType, Part::Whole);
+        self.renumber(labels.iter_mut().map(|label| &mut label.oid));
+    }
+
+    fn publication(&mut self, publication: &mut Publication) {
+        #[rustfmt::skip]
+        let Publication {
+            oid, database, owner, schemas,
+            name: _, has_all_tables: _, operations: _, has_generated_columns: _, is_via_root: _,
+        } = publication;
+        self.renumber([oid, database, owner]);
+        // The entry of a dropped schema stays, so it is no dependency.
+        schemas.iter_mut().for_each(|PublishedSchema { oid, schema }| self.renumber([oid, schema]));
+    }
+
+    fn sql(&mut self, sql: &mut StoredSql) {
+        let StoredSql { bindings, types, literals, user_types, extensions, keys, text: _, row: _ } =
+            sql;
+        self.renumber(keys.iter_mut());
+        for Binding { oid, columns, name: _, schema: _, names: _ } in bindings {
+            self.renumber([&mut *oid]);
+            self.needs_columns(*oid, columns, Normal);
+            // One of the relations has the key. The other addresses name nothing.
+            for key in keys.iter() {
+                self.needs(Address { object: *oid, part: Part::Constraint(*key) }, Normal);
+            }
+        }
+        for TypeBinding { ty, name: _ } in types {
+            *ty = ty.renumbered(self.new_oid);
+        }
+        user_types.iter_mut().for_each(|oid| self.type_oid(oid));
+        literals.iter_mut().for_each(|literal| self.literal(literal));
+        literals.sort_by(|a, b| a.key().cmp(&b.key()));
+        for name in extensions {
+            let needed = Needed::Extension(name.clone());
+            self.references.push(Reference { dependent: self.at.part, needed, kind: Normal });
+        }
+    }
+
+    fn type_oid(&mut self, oid: &mut Oid) {
+        if let Ok(mut ty) = Type::try_from(*oid) {
+            self.needs_type(&mut ty);
+            *oid = ty.oid();
+        }
+    }
+
+    fn literal(&mut self, Literal { ty, value, text: _, typmod: _ }: &mut Literal) {
+        // As in PostgreSQL, the elements of an array are no dependencies.
+        match (ty.base(), value.as_oid()) {
+            (Type::REGTYPE, Some(mut oid)) => self.type_oid(&mut oid),
+            (Type::REGNAMESPACE, Some(mut oid)) => self.needs_object(&mut oid, Normal),
+            _ => {}
+        }
+        let new_oid = self.new_oid;
+        *value = each_element(value, &|value| match *value {
+            Value::Oid(oid) if ty.leaf() == Type::REGTYPE => {
+                Value::Oid(Type::try_from(oid).map_or(oid, |named| named.renumbered(new_oid).oid()))
+            }
+            Value::Oid(oid) if names_objects(*ty) => Value::Oid(new_oid(oid)),
+            _ => renumbered_value(value, new_oid),
+        });
+        *ty = ty.renumbered(new_oid);
+    }
+
+    fn properties(&mut self, properties: &mut Properties) {
+        let Properties { object, acl, column_acls, comments, default_acls, settings } = properties;
+        self.renumber([object]);
+        acl.iter_mut().chain(column_acls.values_mut()).for_each(|acl| self.acl(acl));
+        for SessionDefault { database, name: _, value: _ } in settings {
+            self.renumber(database);
+        }
+        for DefaultAcl { oid, creator, acl, kind: _ } in default_acls {
+            self.renumber([oid, creator]);
+            self.acl(acl);
+        }
+        for (mut part, comment) in take(comments) {
+            match &mut part {
+                Part::Index(oid)
+                | Part::Constraint(oid)
+                | Part::Extension(oid)
+                | Part::Listing(oid) => self.renumber([oid]),
+                Part::Whole | Part::Column(_) | Part::Default(_) => {}
+                Part::Rule | Part::RowType | Part::ArrayType => {}
+            }
+            comments.insert(part, comment);
+        }
+    }
+
+    fn acl(&self, Acl(items): &mut Acl) {
+        for AclItem { grantee, grantor, privileges: _, grantable: _ } in items {
+            self.renumber([grantee, grantor]);
+        }
+    }
+}
