@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use quorate_sql_functions::{Argument, FunctionKind, Resolved, arrange_arguments, extension_of};
-use quorate_sql_functions::{resolve_function, resolve_variadic};
+use quorate_sql_functions::{Argument, FunctionKind, Home, Resolved, Role, arrange_arguments};
+use quorate_sql_functions::{extension_with, home_of, resolve_function, resolve_variadic};
 use quorate_sql_parser::ast::{self, ExprKind};
 use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_schema::Extension;
@@ -45,10 +45,14 @@ pub(crate) fn installed_extension<'a>(
     name: &ast::QualifiedName,
     scope: &Scope<'a>,
 ) -> Option<&'a Extension> {
-    let is_copy =
-        name.name == "gen_random_uuid" && name.schema.as_ref().is_some_and(|it| it != "pg_catalog");
-    let wanted = if is_copy { "pgcrypto" } else { extension_of(&name.name)? };
-    scope.catalog.database(scope.path.database)?.extensions.iter().find(|it| it.name == wanted)
+    let has_user_schema = name.schema.as_ref().is_some_and(|schema| schema != "pg_catalog");
+    let wanted = match home_of(&name.name) {
+        Home::Extension(extension) => extension,
+        Home::Catalog if has_user_schema => extension_with(&name.name)?,
+        Home::Catalog | Home::InformationSchema => return None,
+    };
+    let installed = &scope.catalog.database(scope.path.database)?.extensions;
+    installed.iter().find(|extension| extension.name == wanted.name)
 }
 
 fn types_of(args: &[Expr]) -> Vec<Type> {
@@ -198,11 +202,6 @@ impl Binder<'_> {
             }));
         }
         match (name, &mut args[..]) {
-            // The argument stays, because it may be an aggregate or return a set.
-            ("pg_typeof", [only]) => {
-                let ty = Expr::constant(Value::Oid(only.ty.oid()), Type::REGTYPE);
-                return Ok(Expr::new(Op::Let, vec![args.remove(0), ty], Type::REGTYPE));
-            }
             (_, [only]) if call.has_keywords && name.contains("_agg") => self.settle(only)?,
             ("IS JSON", [operand, ..]) if operand.ty == Type::BYTEA => {
                 return Err(unsupported("IS JSON on bytea", 0));
@@ -222,7 +221,13 @@ impl Binder<'_> {
             _ => {}
         }
         let resolve = if call.variadic { resolve_variadic } else { resolve_function };
-        self.apply(&resolve(name, &types_of(&args))?, args)
+        let resolved = resolve(name, &types_of(&args))?;
+        if resolved.function.role() == Some(Role::TypeOf) {
+            // The argument stays, because it may be an aggregate or return a set.
+            args.push(Expr::constant(Value::Oid(args[0].ty.oid()), Type::REGTYPE));
+            return Ok(Expr::new(Op::Let, args, Type::REGTYPE));
+        }
+        self.apply(&resolved, args)
     }
 
     /// Tells a function such as `json_to_record` which fields to return.

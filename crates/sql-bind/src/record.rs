@@ -2,6 +2,7 @@
 
 use std::num::NonZeroU32;
 
+use quorate_sql_functions::Role;
 use quorate_sql_parser::ast::{self, ExprKind};
 use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_types::{CastContext, Result, Type, Typmod};
@@ -141,7 +142,7 @@ impl<'a> Binder<'a> {
             _ if !matches!(record.ty, Type::RECORD | Type::RECORD_ARRAY) => None,
             (_, Some(number)) => Some(self.record_fields[number.get() as usize - 1].clone()),
             (Op::Element | Op::Slice | Op::Aggregate { .. }, _) => self.fields_of(&record.args[0]),
-            (Op::Call(function), _) if function.name() == "unnest" => {
+            (Op::Call(function), _) if function.role() == Some(Role::Unnest) => {
                 self.fields_of(&record.args[0])
             }
             (Op::Call(function), _) => {

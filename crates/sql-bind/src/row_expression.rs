@@ -1,6 +1,6 @@
 //! The expressions that belong to a table: defaults, checks, generated columns and index keys.
 
-use quorate_sql_functions::Volatility;
+use quorate_sql_functions::{Role, Volatility};
 use quorate_sql_parser::{Sourced, ast, parse_expression};
 use quorate_sql_plan::expr::{Expr, Op, Vars};
 use quorate_sql_schema::{Column, ColumnId, StoredSql, Table};
@@ -73,16 +73,9 @@ impl Purpose<'_> {
     }
 }
 
-/// As in PostgreSQL, a function that names its time zone counts as immutable, although the
-/// session's zone can define abbreviations.
 fn counts_as_immutable(expr: &Expr) -> bool {
-    let names_zone = match (&expr.op, expr.args.len()) {
-        (Op::Call(function), 2) => function.name() == "timezone" && expr.ty != Type::TIMETZ,
-        (Op::Call(function), 3) => {
-            matches!(function.name(), "date_add" | "date_subtract" | "date_trunc")
-        }
-        _ => false,
-    };
+    let names_zone =
+        matches!(expr.op, Op::Call(function) if function.role() == Some(Role::NamesZone));
     names_zone || expr.op.volatility() == Volatility::Immutable
 }
 

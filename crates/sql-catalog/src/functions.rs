@@ -1,12 +1,13 @@
 //! The functions that read the catalog.
 
 use quorate_sql_bind::{Style, resolve_type};
-use quorate_sql_functions::declarations;
+use quorate_sql_functions::{CatalogFunction, EXTENSIONS, Measure, Searched, Subject, TypeSize};
 use quorate_sql_parser::parse_type_name;
-use quorate_sql_schema::{ColumnRef, Extension, Privileges, Relation, StorageId, Table, oids};
-use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Typmod, Value};
+use quorate_sql_schema::{ColumnRef, Privileges, Relation, StorageId, Table, oids};
+use quorate_sql_types::{Oid, Result, SqlState, Type, Typmod, Value};
 
 use crate::fixed::{self, Fixed};
+use crate::pg::routines::listed_function;
 use crate::standard::Sizes;
 use crate::{Cell, Viewer};
 
@@ -30,72 +31,96 @@ impl<'a> Arguments<'a> {
     fn flag(self) -> bool {
         self.0.last().and_then(Value::as_bool) == Some(true)
     }
+
+    fn style(self) -> Style {
+        if self.flag() { Style::Pretty } else { Style::Plain }
+    }
+
+    fn letter(self) -> u8 {
+        if let Some(Value::Char(letter)) = self.0.first() { *letter } else { 0 }
+    }
+
+    fn elements(self) -> &'a [Value] {
+        self.0.first().and_then(Value::as_array).map_or(&[], |array| array.elements())
+    }
 }
 
 impl Viewer<'_> {
     /// Implements [`quorate_sql_functions::FunctionContext::catalog_function`]. A set of rows is
     /// returned as an array. Most functions return NULL for an unknown OID.
-    pub fn function(self, name: &str, values: &[Value]) -> Result<Value> {
+    pub fn function(self, function: CatalogFunction, values: &[Value]) -> Result<Value> {
+        use CatalogFunction as F;
+
         let arguments = Arguments(values);
-        let (oid, number) = (arguments.oid(0), arguments.number());
-        let schema = |oid| Value::from(self.schema_name(oid));
-        if let Some(subject) = name.strip_prefix("pg_get_") {
-            return self.definition(subject, arguments);
-        }
-        if let Some(subject) =
-            name.strip_prefix("has_").and_then(|it| it.strip_suffix("_privilege"))
-        {
-            return self.has_privilege(subject, values).map(Value::from);
-        }
-        Ok(match (name, values) {
-            ("current_schema", _) => self.path.schemas.first().copied().map(schema).into(),
-            ("current_schemas", _) if arguments.flag() => {
-                Value::array(self.path.searched().map(schema).collect())
-            }
-            ("current_schemas", _) => {
-                Value::array(self.path.schemas.iter().copied().map(schema).collect())
-            }
-            ("format_type", [Value::Oid(0), _]) => "-".into(),
-            ("format_type", [Value::Oid(_), _]) => {
-                self.type_name(oid, number).unwrap_or_else(|| "???".into()).into()
-            }
-            ("format_type" | "pg_partition_ancestors" | "pg_partition_tree", _) => Value::Null,
-            ("obj_description" | "shobj_description" | "col_description", _) => {
-                self.comment(oid, number.unwrap_or(0), arguments.text(1)).into()
-            }
-            ("acldefault", &[Value::Char(kind), Value::Oid(owner)]) => {
-                self.initial_acl(kind, owner)?
-            }
-            ("aclexplode", [Value::Array(items)]) => self.explode(items.elements())?,
-            ("pg_options_to_table", [Value::Array(options)]) => split_options(options.elements()),
-            ("pg_available_extensions", _) => available_extensions(),
-            ("pg_has_role", _) => self.has_privilege("role", values)?.into(),
-            ("pg_my_temp_schema", _) => Value::Oid(self.path.temporary.unwrap_or(0)),
-            ("pg_is_other_temp_schema", _) => self.is_foreign_temporary(oid).into(),
-            ("pg_tablespace_location", _) => "".into(),
-            ("pg_relation_is_publishable", _) => {
-                let table = self.catalog.table(oid).filter(|it| self.catalog.is_publishable(it));
-                self.relation(oid).map(|_| table.is_some()).into()
-            }
-            _ if name.ends_with("_is_visible") => self.visibility(name, oid).into(),
-            _ if name.starts_with("_pg_") => type_size(name, arguments).value(),
-            ("to_regtypemod", [Value::Text(text)]) => self.type_modifier(text)?,
-            (_, [Value::Text(text)]) if name.starts_with("to_reg") => {
-                let ty = Type::from_name(&name["to_".len()..])?;
-                match text.parse().or_else(|_| self.object_oid(ty, text)) {
-                    Err(error)
-                        if matches!(
-                            error.code,
-                            SqlState::SYNTAX_ERROR | SqlState::INSUFFICIENT_PRIVILEGE
-                        ) =>
-                    {
-                        return Err(error);
-                    }
-                    found => found.ok().value(),
+        let (oid, number, style) = (arguments.oid(0), arguments.number(), arguments.style());
+        let text = |place| arguments.text(place).unwrap_or_default();
+        Ok(match function {
+            F::AclDefault => self.initial_acl(arguments.letter(), arguments.oid(1))?,
+            F::AclExplode => self.explode(arguments.elements())?,
+            F::AvailableExtensions => available_extensions(),
+            F::ConstraintDefinition => self.constraint_definition(oid, style)?.into(),
+            F::CurrentSchema => self.path.schemas.first().map(|oid| self.schema_name(*oid)).into(),
+            F::CurrentSchemas if arguments.flag() => self.schema_names(self.path.searched()),
+            F::CurrentSchemas => self.schema_names(self.path.schemas.iter().copied()),
+            F::Description => self.comment(oid, number.unwrap_or(0), arguments.text(1)).into(),
+            F::Expression => self.expression(text(0), style).transpose()?.into(),
+            F::FindOid(ty) => self.find_oid(ty, text(0))?,
+            F::FormatType => match values.first() {
+                Some(Value::Oid(0)) => "-".into(),
+                Some(Value::Oid(_)) => {
+                    self.type_name(oid, number).unwrap_or_else(|| "???".into()).into()
                 }
+                _ => Value::Null,
+            },
+            F::FunctionArguments => self.function_arguments(oid).into(),
+            F::FunctionDefinition => self.function_definition(oid)?.into(),
+            F::FunctionResult => self.function_result(oid).into(),
+            F::HasPrivilege(subject) => self.has_privilege(subject, values)?.into(),
+            F::IndexDefinition => self.index_definition(oid, number.unwrap_or(0), style)?.into(),
+            F::IsOtherTemporarySchema => self.is_foreign_temporary(oid).into(),
+            F::IsPublishable => {
+                let table = self.catalog.table(oid);
+                let is_publishable = table.is_some_and(|table| self.catalog.is_publishable(table));
+                self.relation(oid).map(|_| is_publishable).into()
             }
-            _ => return Err(SqlError::unsupported(format_args!("function {name}"))),
+            F::IsVisible(kind) => self.visibility(kind, oid).into(),
+            F::Keywords => fixed::keywords(),
+            F::OptionsToTable => split_options(arguments.elements()),
+            F::PublicationTables => self.published_tables(values)?,
+            F::ReplicaIdentityIndex => {
+                let table = self.relation(oid).and(self.catalog.table(oid));
+                table.and_then(|table| table.identity_index()).map(|index| index.oid).value()
+            }
+            F::RoleName => self.role_name(oid).into(),
+            F::RuleDefinition => self.rule_definition(oid, style)?.into(),
+            F::SerialSequence => self.serial_sequence(text(0), text(1))?.into(),
+            F::TemporarySchema => Value::Oid(self.path.temporary.unwrap_or(0)),
+            F::TypeModifier => self.type_modifier(text(0))?,
+            F::TypeSize(size) => type_size(size, arguments).value(),
+            F::ViewDefinition => {
+                let view = self.subject_oid(Subject::Table, &values[0])?;
+                self.view_definition(view, number.map_or(style, |_| Style::Pretty))?.into()
+            }
         })
+    }
+
+    fn schema_names(self, schemas: impl Iterator<Item = Oid>) -> Value {
+        Value::array(schemas.map(|oid| self.schema_name(oid).into()).collect())
+    }
+
+    /// `to_regclass` and the like return NULL for a missing object.
+    fn find_oid(self, ty: Type, text: &str) -> Result<Value> {
+        match text.parse().or_else(|_| self.object_oid(ty, text)) {
+            Err(error)
+                if matches!(
+                    error.code,
+                    SqlState::SYNTAX_ERROR | SqlState::INSUFFICIENT_PRIVILEGE
+                ) =>
+            {
+                Err(error)
+            }
+            found => Ok(found.ok().value()),
+        }
     }
 
     /// The function `to_regtypemod`.
@@ -113,61 +138,23 @@ impl Viewer<'_> {
         }
     }
 
-    /// The functions `pg_get_<subject>`.
-    fn definition(self, subject: &str, arguments: Arguments<'_>) -> Result<Value> {
-        let (oid, text, number) =
-            (arguments.oid(0), arguments.text(0).unwrap_or_default(), arguments.number());
-        let style = if arguments.flag() { Style::Pretty } else { Style::Plain };
-        let function = || declarations().find(|it| it.oid == oid);
-        let types = |oids: &[Oid]| self.type_names(oids).join(", ");
-        Ok(Value::from(match subject {
-            "keywords" => return Ok(fixed::keywords()),
-            "publication_tables" => return self.published_tables(arguments.0),
-            "replica_identity_index" => {
-                let table = self.relation(oid).and(self.catalog.table(oid));
-                return Ok(table.and_then(|it| it.identity_index()).map(|it| it.oid).value());
-            }
-            "userbyid" => Some(self.role_name(oid)),
-            "expr" => self.expression(text, style).transpose()?,
-            "constraintdef" => self.constraint_definition(oid, style)?,
-            "ruledef" => self.rule_definition(oid, style)?,
-            "indexdef" => self.index_definition(oid, number.unwrap_or(0), style)?,
-            "viewdef" => self.view_definition(
-                self.subject_oid("table", &arguments.0[0])?,
-                number.map_or(style, |_| Style::Pretty),
-            )?,
-            "serial_sequence" => {
-                self.serial_sequence(text, arguments.text(1).unwrap_or_default())?
-            }
-            "function_arguments" | "function_identity_arguments" => {
-                function().map(|it| types(it.parameters))
-            }
-            "function_result" => function().map(|it| {
-                [if it.returns_set { "SETOF " } else { "" }, &types(&[it.result])].concat()
-            }),
-            // No statement can create functions, partitions, statistics objects or triggers.
-            _ => None,
-        }))
-    }
-
-    fn visibility(self, function: &str, oid: Oid) -> Option<bool> {
+    fn visibility(self, kind: Searched, oid: Oid) -> Option<bool> {
         let is_fixed = |table| Fixed::of(table).rows.get(&oid).map(|_| true);
-        match function {
-            "pg_table_is_visible" => {
+        match kind {
+            Searched::Relation => {
                 self.relation(oid).map(|it| self.is_visible(it.schema(), it.name()))
             }
-            "pg_function_is_visible" => declarations().find(|it| it.oid == oid).map(|_| true),
-            "pg_collation_is_visible" => is_fixed("pg_collation"),
-            "pg_opclass_is_visible" => is_fixed("pg_opclass"),
-            "pg_operator_is_visible" => is_fixed("pg_operator"),
-            "pg_opfamily_is_visible" => is_fixed("pg_opfamily"),
-            "pg_type_is_visible" => is_fixed("pg_type").or_else(|| {
+            Searched::Function => listed_function(oid).map(|_| true),
+            Searched::Collation => is_fixed("pg_collation"),
+            Searched::OperatorClass => is_fixed("pg_opclass"),
+            Searched::Operator => is_fixed("pg_operator"),
+            Searched::OperatorFamily => is_fixed("pg_opfamily"),
+            Searched::Type => is_fixed("pg_type").or_else(|| {
                 let it = self.catalog.enum_type(
                     self.catalog.type_with_oid(self.path.database, oid)?.definition()?,
                 )?;
                 Some(self.catalog.resolve_type(self.path, None, &it.name) == Ok(it.ty()))
             }),
-            _ => None,
         }
     }
 
@@ -184,7 +171,7 @@ impl Viewer<'_> {
     /// The data that a function such as `pg_table_size` adds up. `None` for an unknown OID.
     pub fn measured_storages(
         self,
-        function: &str,
+        measure: Measure,
         arguments: &[Value],
     ) -> Result<Option<Vec<StorageId>>> {
         let parts = |table: &Table| {
@@ -194,19 +181,19 @@ impl Viewer<'_> {
                     .chain(table.secondary_indexes().iter().map(|it| it.storage)),
             )
         };
-        let oid = self.subject_oid("database", &arguments[0])?;
-        if function == "pg_database_size" {
+        let oid = self.subject_oid(Subject::Database, &arguments[0])?;
+        if measure == Measure::Database {
             if !self.rights().acts_as(oids::READ_ALL_STATS) {
                 self.rights().require(oid, Privileges::CONNECT)?;
             }
             let tables = self.catalog.relations(oid).filter_map(|it| self.catalog.table(it.oid()));
             return Ok(Some(tables.flat_map(|it| parts(it)).collect()));
         }
-        Ok(self.relation(oid).map(|relation| match (function, relation) {
+        Ok(self.relation(oid).map(|relation| match (measure, relation) {
             _ if Arguments(arguments).text(1).is_some_and(|fork| fork != "main") => Vec::new(),
-            ("pg_total_relation_size", Relation::Table(table)) => parts(table),
-            ("pg_indexes_size", Relation::Table(table)) => parts(table).split_off(1),
-            ("pg_indexes_size", _) => Vec::new(),
+            (Measure::Total, Relation::Table(table)) => parts(table),
+            (Measure::Indexes, Relation::Table(table)) => parts(table).split_off(1),
+            (Measure::Indexes, _) => Vec::new(),
             (_, Relation::Table(table)) => vec![table.storage],
             (_, Relation::Index(table, place)) if !table.indexes[*place].is_primary() => {
                 vec![table.indexes[*place].storage]
@@ -216,16 +203,15 @@ impl Viewer<'_> {
     }
 }
 
-/// The helpers of `information_schema`, which some drivers call.
-fn type_size(function: &str, arguments: Arguments<'_>) -> Option<i32> {
+fn type_size(size: TypeSize, arguments: Arguments<'_>) -> Option<i32> {
     let sizes = Sizes::of(Type::from_oid(arguments.oid(0))?, Typmod(arguments.number()? as i32));
-    match function {
-        "_pg_char_max_length" => sizes.characters,
-        "_pg_char_octet_length" => sizes.bytes,
-        "_pg_numeric_precision" => sizes.precision,
-        "_pg_numeric_precision_radix" => sizes.radix,
-        "_pg_numeric_scale" => sizes.scale,
-        _ => sizes.fraction_digits,
+    match size {
+        TypeSize::Characters => sizes.characters,
+        TypeSize::Bytes => sizes.bytes,
+        TypeSize::Precision => sizes.precision,
+        TypeSize::Radix => sizes.radix,
+        TypeSize::Scale => sizes.scale,
+        TypeSize::FractionDigits => sizes.fraction_digits,
     }
 }
 
@@ -238,11 +224,11 @@ fn split_options(options: &[Value]) -> Value {
 }
 
 fn available_extensions() -> Value {
-    let rows = Extension::AVAILABLE.map(|(name, version)| {
+    let rows = EXTENSIONS.iter().map(|extension| {
         Value::record(
             [Type::NAME, Type::TEXT, Type::TEXT],
-            vec![name.into(), version.into(), Value::Null],
+            vec![extension.name.into(), extension.version.into(), extension.comment.into()],
         )
     });
-    Value::array(rows.into())
+    Value::array(rows.collect())
 }

@@ -1,7 +1,7 @@
 //! The names of objects, and the text forms of `regclass` and its kin.
 
 use quorate_sql_bind::resolve_type;
-use quorate_sql_functions::{declarations, function_name, function_oids};
+use quorate_sql_functions::{function_oids, functions};
 use quorate_sql_schema::{ColumnId, Relation};
 use quorate_sql_types::{
     Oid, Result, SqlError, SqlState, Type, Typmod, Value, quote_identifier, split_identifiers,
@@ -10,6 +10,7 @@ use quorate_sql_types::{
 use crate::Viewer;
 use crate::fixed::Fixed;
 use crate::pg::cluster::TEMPLATES;
+use crate::pg::routines::listed_function;
 
 fn missing(code: SqlState, noun: &str, name: &str) -> SqlError {
     SqlError::new(code, format!("{noun} \"{name}\" does not exist"))
@@ -22,12 +23,14 @@ impl<'a> Viewer<'a> {
         match ty {
             Type::REGTYPE => self.type_name(oid, None),
             Type::REGCLASS => self.relation(oid).map(|it| self.short_name(it.schema(), it.name())),
-            Type::REGPROC => function_name(oid).map(|name| match function_oids(name).len() {
-                1 => quoted(name),
-                _ => format!("pg_catalog.{}", quoted(name)),
-            }),
-            Type::REGPROCEDURE => declarations().find(|it| it.oid == oid).map(|it| {
-                format!("{}({})", quoted(it.name), self.type_names(it.parameters).join(","))
+            Type::REGPROC => {
+                listed_function(oid).map(|entry| match function_oids(entry.name).len() {
+                    1 => quoted(entry.name),
+                    _ => format!("pg_catalog.{}", quoted(entry.name)),
+                })
+            }
+            Type::REGPROCEDURE => listed_function(oid).map(|entry| {
+                format!("{}({})", quoted(entry.name), self.type_names(&entry.parameters).join(","))
             }),
             Type::REGNAMESPACE => {
                 let schema = self.catalog.schema(oid)?;
@@ -91,7 +94,7 @@ impl<'a> Viewer<'a> {
             .collect::<Result<Vec<_>>>()?;
         let parts = split_identifiers(name, '.').unwrap_or_default();
         let (schema, name) = self.catalog.split_name(self.path.database, &parts)?;
-        let found = declarations().find(|it| it.name == name && it.parameters == types);
+        let found = functions().find(|entry| entry.name == name && entry.parameters == types);
         let found = found.filter(|_| schema.is_none_or(|it| it == "pg_catalog"));
         found
             .map(|it| it.oid)

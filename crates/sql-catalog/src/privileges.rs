@@ -1,5 +1,6 @@
 //! The text form of grants, and the functions that ask about rights.
 
+use quorate_sql_functions::Subject;
 use quorate_sql_schema::{Acl, AclItem, ColumnId, Privileges, Relation, Rights, Securable, oids};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
 
@@ -87,20 +88,20 @@ impl Viewer<'_> {
     /// `None` if no object has that OID.
     pub(crate) fn has_privilege(
         self,
-        subject: &str,
+        subject: Subject,
         mut arguments: &[Value],
     ) -> Result<Option<bool>> {
-        let names_user = arguments.len() > if subject == "column" { 3 } else { 2 };
+        let names_user = arguments.len() > if subject == Subject::Column { 3 } else { 2 };
         let user = match names_user.then(|| arguments.split_off_first()).flatten() {
             None => self.user,
             Some(user) if user.as_str() == Some("public") => oids::PUBLIC,
-            Some(user) => self.subject_oid("role", user)?,
+            Some(user) => self.subject_oid(Subject::Role, user)?,
         };
         let rights = self.catalog.rights(user, self.path.database);
         let object = self.subject_oid(subject, &arguments[0])?;
         let wanted = arguments[arguments.len() - 1].as_str().unwrap_or_default().to_uppercase();
         let held = match subject {
-            "role" => None,
+            Subject::Role => None,
             _ => match self.held(&rights, subject, object, &arguments[1])? {
                 None => return Ok(None),
                 held => held,
@@ -116,31 +117,34 @@ impl Viewer<'_> {
         Ok(Some(each.collect::<Result<Vec<_>>>()?.contains(&true)))
     }
 
-    pub(crate) fn subject_oid(self, subject: &str, given: &Value) -> Result<Oid> {
+    pub(crate) fn subject_oid(self, subject: Subject, given: &Value) -> Result<Oid> {
         let Some(name) = given.as_str() else { return Ok(given.as_oid().unwrap_or(0)) };
         match subject {
-            "role" => self.role_oid(name),
-            "schema" => self.schema_oid(name),
-            "database" => self.database_oid(name),
-            "type" => self.object_oid(Type::REGTYPE, name),
-            _ => self.object_oid(Type::REGCLASS, name),
+            Subject::Role => self.role_oid(name),
+            Subject::Schema => self.schema_oid(name),
+            Subject::Database => self.database_oid(name),
+            Subject::Type => self.object_oid(Type::REGTYPE, name),
+            Subject::AnyColumn | Subject::Column | Subject::Sequence | Subject::Table => {
+                self.object_oid(Type::REGCLASS, name)
+            }
         }
     }
 
     fn held(
         self,
         rights: &Rights<'_>,
-        subject: &str,
+        subject: Subject,
         mut object: Oid,
         column: &Value,
     ) -> Result<Option<Held>> {
         let kind = match subject {
-            "database" => Securable::Database,
-            "schema" => Securable::Schema,
-            "sequence" => Securable::Sequence,
-            "table" => Securable::Table,
-            "type" => Securable::Type,
-            _ => Securable::Column,
+            Subject::Database => Securable::Database,
+            Subject::Schema => Securable::Schema,
+            Subject::Sequence => Securable::Sequence,
+            Subject::Table => Securable::Table,
+            Subject::Type => Securable::Type,
+            Subject::AnyColumn | Subject::Column => Securable::Column,
+            Subject::Role => unreachable!("roles have members, not privileges"),
         };
         if kind == Securable::Sequence
             && let Some(other) =
@@ -167,7 +171,7 @@ impl Viewer<'_> {
         let mut ids = Vec::from_iter(
             self.relation(object).into_iter().flat_map(Relation::columns).map(|it| it.id),
         );
-        if subject == "column" {
+        if subject == Subject::Column {
             let number = column.as_int().unwrap_or(0) as ColumnId;
             let wanted = column.as_str().map_or(Ok(number), |name| self.column_id(object, name))?;
             ids.retain(|id| *id == wanted);
@@ -177,7 +181,7 @@ impl Viewer<'_> {
             held.granted |= rights.on_column(object, *id);
             held.grantable |= rights.grantable(acl);
         }
-        Ok((subject != "column" || !ids.is_empty()).then_some(held))
+        Ok((subject != Subject::Column || !ids.is_empty()).then_some(held))
     }
 }
 

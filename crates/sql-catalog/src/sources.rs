@@ -69,7 +69,7 @@ fn source(table: &str) -> Option<Source> {
         "pg_publication_tables" => Tables(publications::tables),
         "pg_type" => Whole(types::types),
         "pg_enum" => Whole(types::labels),
-        "pg_proc" => Whole(types::functions),
+        "pg_proc" => Whole(crate::pg::routines::functions),
         "pg_database" => Whole(cluster::databases),
         "pg_namespace" => Whole(cluster::schemas),
         "pg_extension" => Whole(cluster::extensions),

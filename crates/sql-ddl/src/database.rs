@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_sql_functions::SessionFunction;
 use quorate_sql_parser::ddl::{CreateSchema, DropObjects, Parameter, Renaming, RoleName};
 use quorate_sql_schema::{Database, Object, Privileges, Properties, Schema, TableLock, Wait, oids};
 use quorate_sql_store::Claim;
@@ -73,7 +74,11 @@ impl Context<'_> {
         }
         if drop.is_forced {
             self.host
-                .session_function("terminate_sessions", &[Value::Oid(oid)], self.transaction)
+                .session_function(
+                    SessionFunction::TerminateSessions,
+                    &[Value::Oid(oid)],
+                    self.transaction,
+                )
                 .await?;
         }
         self.exclude_sessions(oid, name).await?;

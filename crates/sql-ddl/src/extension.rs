@@ -11,7 +11,7 @@ use crate::context::vanished;
 impl Context<'_> {
     pub(crate) async fn create_extension(&mut self, create: &CreateExtension) -> Result<()> {
         let name = &create.name.name;
-        let Some(version) = Extension::version_of(name) else {
+        let Some(available) = quorate_sql_functions::Extension::named(name) else {
             return Err(SqlError::unsupported(format_args!("extension \"{name}\"")));
         };
         let is_present = |context: &Self| {
@@ -29,7 +29,7 @@ impl Context<'_> {
             self.notices.push(Notice::new(taken.code, format!("{}, skipping", taken.message)));
             return Ok(());
         }
-        if let Some(other) = create.version.as_ref().filter(|wanted| *wanted != version) {
+        if let Some(other) = create.version.as_ref().filter(|wanted| *wanted != available.version) {
             return Err(SqlError::unsupported(format_args!(
                 "version {other} of extension \"{name}\""
             )));

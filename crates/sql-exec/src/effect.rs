@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_sql_functions::Effect;
+use quorate_sql_functions::{CatalogFunction, Effect, Subject};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
 
 use crate::run::Run;
@@ -28,7 +28,8 @@ impl Run<'_> {
         let name =
             self.host.object_name(Type::REGCLASS, sequence).unwrap_or_else(|| sequence.to_string());
         let question = [Value::Oid(sequence), "USAGE, SELECT".into()];
-        if self.host.catalog_function("has_sequence_privilege", &question)? == false.into() {
+        let function = CatalogFunction::HasPrivilege(Subject::Sequence);
+        if self.host.catalog_function(function, &question)? == false.into() {
             return Err(SqlError::new(
                 SqlState::INSUFFICIENT_PRIVILEGE,
                 format!("permission denied for sequence {name}"),
@@ -42,10 +43,8 @@ impl Run<'_> {
 
     pub(crate) async fn effect(&mut self, effect: Effect, arguments: Vec<Value>) -> Result<Value> {
         self.pace().await;
-        // For our own functions, NULL stands for a default.
-        let is_strict = !matches!(effect, Effect::Session(name) if name.starts_with("quorate."));
         match (effect, &arguments[..]) {
-            _ if is_strict && arguments.iter().any(Value::is_null) => Ok(Value::Null),
+            _ if effect.is_strict() && arguments.iter().any(Value::is_null) => Ok(Value::Null),
             (Effect::NextVal, &[Value::Oid(sequence)]) => {
                 let value = match self.state.drawn.get_mut(&sequence).and_then(Iterator::next) {
                     Some(value) => value,
@@ -73,8 +72,8 @@ impl Run<'_> {
                 let duration = Duration::try_from_secs_f64(seconds.clamp(0.0, SLEEP_SECONDS_MAX));
                 self.host.sleep(duration.unwrap_or_default()).await.map(|()| Value::void())
             }
-            (Effect::Session(name), _) => {
-                self.host.session_function(name, &arguments, self.storage).await
+            (Effect::Session(function), _) => {
+                self.host.session_function(function, &arguments, self.storage).await
             }
             _ => Err(SqlError::internal(format!("the arguments do not fit {effect:?}"))),
         }

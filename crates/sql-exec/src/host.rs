@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_sql_functions::FunctionContext;
+use quorate_sql_functions::{FunctionContext, SessionFunction};
 use quorate_sql_resources::{Reservation, Share};
 use quorate_sql_schema::{Pending, Row, Storage, VirtualScan};
 use quorate_sql_types::{Oid, Value};
@@ -29,7 +29,7 @@ pub trait Host: FunctionContext + Send {
     /// Runs a function that asks the cluster. No argument is NULL.
     fn session_function<'a>(
         &'a mut self,
-        name: &'a str,
+        function: SessionFunction,
         arguments: &'a [Value],
         storage: &'a mut dyn Storage,
     ) -> Pending<'a, Value>;

@@ -12,30 +12,26 @@ SELECT pg_temp.names(castsource), pg_temp.names(casttarget), castcontext, coales
 FROM pg_cast LEFT JOIN pg_proc p ON p.oid = castfunc
 WHERE castsource <> casttarget ORDER BY 1, 2 \g casts.txt
 
-CREATE EXTENSION pgcrypto;
-CREATE EXTENSION "uuid-ossp";
-CREATE EXTENSION pg_stat_statements;
-
--- The flags are the kind, the volatility, `!` if strict, and `*` if variadic. After the OID follow,
--- as far as they exist: the names of the parameters, their defaults, OUT parameters, the extension.
+-- The flags are the kind, the volatility, `!` if strict, `*` if variadic, and `L` if leakproof. The
+-- number of defaults and the OID follow. Then come, as far as they exist, the names of the
+-- parameters, their defaults, and the OUT parameters.
 SELECT proname, pg_temp.names(VARIADIC proargtypes::oid[]), pg_temp.names(prorettype),
     concat(CASE WHEN proretset THEN 's' ELSE prokind END, provolatile,
-        CASE WHEN proisstrict THEN '!' END, CASE WHEN provariadic <> 0 THEN '*' END),
+        CASE WHEN proisstrict THEN '!' END, CASE WHEN provariadic <> 0 THEN '*' END,
+        CASE WHEN proleakproof THEN 'L' END),
     pronargdefaults,
-    rtrim(format('%s;%s;%s;%s;%s',
-        CASE WHEN extname IS NULL THEN p.oid::int ELSE 15000 + rank() OVER (PARTITION BY extname IS NULL ORDER BY p.oid) END,
-        inputs, regexp_replace(pg_get_expr(proargdefaults, 0), '::[^,]*|['',]', '', 'g'), outputs, extname), ';')
-FROM pg_proc p
-LEFT JOIN (pg_depend JOIN pg_extension e ON e.oid = refobjid AND deptype = 'e' AND extname <> 'plpgsql') ON objid = p.oid,
+    rtrim(format('%s;%s;%s;%s',
+        p.oid, inputs, regexp_replace(pg_get_expr(proargdefaults, 0), '::[^,]*|['',]', '', 'g'), outputs), ';')
+FROM pg_proc p,
 LATERAL (
     SELECT string_agg(name, ' ') FILTER (WHERE mode IS DISTINCT FROM 'o' AND name <> ''),
         string_agg(name || ':' || type, ' ') FILTER (WHERE mode = 'o')
     FROM unnest(proargnames, proargmodes, proallargtypes) parameter (name, mode, type)
 ) parameters (inputs, outputs)
-WHERE (p.oid < 16384 OR extname IS NOT NULL AND proname <> 'gen_random_uuid')
+WHERE p.oid < 16384
     AND (2281 <> ALL (proargtypes) OR proname ~ 'recv$|typanalyze$|handler$')
 UNION ALL
 SELECT oprname, pg_temp.names(oprleft, oprright), pg_temp.names(oprresult),
-    concat('o', provolatile, CASE WHEN proisstrict THEN '!' END), 0, o.oid::text
+    concat('o', provolatile, CASE WHEN proisstrict THEN '!' END, CASE WHEN proleakproof THEN 'L' END), 0, o.oid::text
 FROM pg_operator o JOIN pg_proc p ON p.oid = oprcode
 ORDER BY 1, 2 \g (fieldsep=';') signatures.txt

@@ -9,8 +9,8 @@ use quorate_sql_types::{SqlError, SqlState, Time, TimeTz, Timestamp, Type, Typmo
 use serde::{Deserialize, Serialize};
 
 use crate::Volatility;
+use crate::registry::{listed_cast, type_facts};
 use crate::scalar::float;
-use crate::signatures::{TABLES, type_facts};
 
 /// Just outside the range of timestamps, and well within that of their integers.
 const BEFORE_ALL_TIMES: Timestamp = Timestamp(-2_451_546 * DAY);
@@ -44,7 +44,7 @@ pub(crate) fn exists(source: Type, target: Oid, context: CastContext) -> bool {
     if source.oid() == target || source == Type::UNKNOWN {
         return true;
     }
-    if let Some(cast) = TABLES.casts.get(&(source.oid(), target)) {
+    if let Some(cast) = listed_cast(source.oid(), target) {
         return cast.context <= context;
     }
     let facts = type_facts(target);
@@ -159,7 +159,7 @@ impl Cast {
             self.source.element().unwrap_or(self.source),
             Type::FLOAT4 | Type::FLOAT8 | Type::BYTEA
         );
-        match (TABLES.casts.get(&(self.source.oid(), self.target.oid())), self.of_elements()) {
+        match (listed_cast(self.source.oid(), self.target.oid()), self.of_elements()) {
             _ if self.is_noop() => Volatility::Immutable,
             (Some(facts), _) => facts.volatility,
             (None, Some(cast)) => cast.volatility(),

@@ -2,7 +2,7 @@
 
 use quorate_sql_types::{FormatContext, FormatSettings, Result, SqlError, Value};
 
-use crate::SeededRandom;
+use crate::{CatalogFunction, SeededRandom};
 
 /// The session, as functions see it. [`FormatSettings`] is a context without a session, which
 /// suffices for immutable functions.
@@ -24,8 +24,29 @@ pub trait FunctionContext: FormatContext {
     /// SET, or RESET if there is no value.
     fn set_setting(&mut self, name: &str, value: Option<&str>, scope: SettingScope) -> Result<()>;
 
-    /// Runs a function that needs the catalog or the session, such as `pg_get_indexdef` or `pg_notify`.
-    fn catalog_function(&mut self, name: &str, arguments: &[Value]) -> Result<Value>;
+    /// Runs a function that reads the catalog. A set of rows is returned as an array.
+    fn catalog_function(&mut self, function: CatalogFunction, arguments: &[Value])
+    -> Result<Value>;
+
+    /// Runs a function of LISTEN and NOTIFY. A set of rows is returned as an array.
+    fn channel_function(
+        &mut self,
+        _function: ChannelFunction,
+        _arguments: &[Value],
+    ) -> Result<Value> {
+        Err(no_session())
+    }
+}
+
+/// A request to [`FunctionContext::channel_function`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChannelFunction {
+    /// `pg_notify`
+    Notify,
+    /// `pg_listening_channels`
+    Listening,
+    /// `pg_notification_queue_usage`
+    QueueUsage,
 }
 
 /// A question for [`FunctionContext::fact`].
@@ -87,7 +108,7 @@ impl FunctionContext for FormatSettings {
         Err(no_session())
     }
 
-    fn catalog_function(&mut self, _: &str, _: &[Value]) -> Result<Value> {
+    fn catalog_function(&mut self, _: CatalogFunction, _: &[Value]) -> Result<Value> {
         Err(no_session())
     }
 }

@@ -3,7 +3,7 @@
 use quorate_sql_types::{FormatSettings, Result, SqlError, SqlState, Type, Typmod, Value, text};
 
 use crate::polymorphic::Binding;
-use crate::signatures::{Signature, overloads};
+use crate::registry::{Entry, overloads};
 
 /// What a parameter receives.
 #[derive(Clone, Debug, PartialEq)]
@@ -24,7 +24,7 @@ pub fn arrange_arguments(name: &str, types: &[Type], names: &[String]) -> Result
         let message = format!("argument name \"{}\" used more than once", names[place]);
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
     }
-    overloads(name).iter().find_map(|signature| arrange(signature, types, names)).ok_or_else(|| {
+    overloads(name).iter().find_map(|entry| arrange(entry, types, names)).ok_or_else(|| {
         let labels = types[names.len()..].iter().map(|_| String::new());
         let labels = labels.chain(names.iter().map(|name| format!("{name} => ")));
         let list = Vec::from_iter(labels.zip(types).map(|(label, ty)| format!("{label}{ty}")));
@@ -35,28 +35,26 @@ pub fn arrange_arguments(name: &str, types: &[Type], names: &[String]) -> Result
     })
 }
 
-fn arrange(signature: &Signature, types: &[Type], names: &[String]) -> Option<Vec<Argument>> {
+fn arrange(entry: &Entry, types: &[Type], names: &[String]) -> Option<Vec<Argument>> {
     let unnamed = types.len() - names.len();
     let mut places = Vec::from_iter(0..unnamed);
     for name in names {
-        places.push(
-            signature.names.split(' ').position(|it| it == name).filter(|at| *at >= unnamed)?,
-        );
+        places.push(entry.names.split(' ').position(|it| it == name).filter(|at| *at >= unnamed)?);
     }
     let parameters: Option<Vec<_>> =
-        places.iter().map(|at| signature.parameters.get(*at).copied()).collect();
-    Binding::new(&parameters.filter(|_| !signature.variadic)?, types)?;
+        places.iter().map(|at| entry.parameters.get(*at).copied()).collect();
+    Binding::new(&parameters.filter(|_| !entry.is_variadic)?, types)?;
     let argument = |place| match places.iter().position(|given| *given == place) {
         Some(given) => Some(Argument::Given(given)),
-        None => default(signature, place),
+        None => default(entry, place),
     };
-    (0..signature.parameters.len()).map(argument).collect()
+    (0..entry.parameters.len()).map(argument).collect()
 }
 
-fn default(signature: &Signature, place: usize) -> Option<Argument> {
-    let ty = Type::from_oid(signature.parameters[place])?;
-    let number = (place + signature.defaults).checked_sub(signature.parameters.len())?;
-    let value = match signature.default_values.split(' ').nth(number)? {
+fn default(entry: &Entry, place: usize) -> Option<Argument> {
+    let ty = Type::from_oid(entry.parameters[place])?;
+    let number = (place + entry.defaults).checked_sub(entry.parameters.len())?;
+    let value = match entry.default_values.split(' ').nth(number)? {
         "NULL" => Value::Null,
         text => text::input(text, ty, Typmod::NONE, &FormatSettings::default()).ok()?,
     };

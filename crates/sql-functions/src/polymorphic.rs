@@ -12,6 +12,11 @@ const ENUM: Oid = 3500;
 const COMPATIBLE: Oid = 5077;
 const COMPATIBLE_ARRAY: Oid = 5078;
 
+/// Whether this is a polymorphic type for which Quorate has actual types.
+pub(crate) fn is_supported(ty: Oid) -> bool {
+    matches!(ty, ANY | ARRAY | ELEMENT | NON_ARRAY | ENUM | COMPATIBLE | COMPATIBLE_ARRAY)
+}
+
 /// What the two families of polymorphic types stand for in one call.
 pub(crate) struct Binding {
     /// `anyelement`, whose arguments must have one type.

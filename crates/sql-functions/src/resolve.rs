@@ -2,9 +2,10 @@
 
 use quorate_sql_types::{Category, Oid, Result, SqlError, SqlState, Type};
 
+use crate::Function;
+use crate::comparison::check_comparable;
 use crate::polymorphic::{ANY, Binding};
-use crate::signatures::{Signature, overloads, type_facts};
-use crate::{Comparison, Function};
+use crate::registry::{Body, Entry, overloads, type_facts};
 
 const ARGUMENTS_MAX: usize = 100;
 
@@ -20,7 +21,7 @@ pub struct Resolved {
 }
 
 struct Candidate {
-    signature: &'static Signature,
+    entry: &'static Entry,
     /// One for each argument.
     parameters: Vec<Oid>,
 }
@@ -73,10 +74,10 @@ pub fn resolve_function(name: &str, arguments: &[Type]) -> Result<Resolved> {
 /// As for [`resolve_function`], and 42804 if that argument is not an array.
 pub fn resolve_variadic(name: &str, arguments: &[Type]) -> Result<Resolved> {
     let call = || describe(name, arguments);
-    let Some(signature) = overloads(name).iter().find(|it| it.variadic) else {
+    let Some(entry) = overloads(name).iter().find(|it| it.is_variadic) else {
         return resolve_function(name, arguments);
     };
-    let parameters = signature.parameters.clone();
+    let parameters = entry.parameters.clone();
     if parameters.len() != arguments.len() || Binding::new(&parameters, arguments).is_none() {
         return Err(undefined("function", format!("{} does not exist", call())));
     }
@@ -86,7 +87,7 @@ pub fn resolve_variadic(name: &str, arguments: &[Type]) -> Result<Resolved> {
             "VARIADIC argument must be an array",
         ));
     }
-    let mut resolved = instantiate(&Candidate { signature, parameters }, arguments)?
+    let mut resolved = instantiate(&Candidate { entry, parameters }, arguments)?
         .ok_or_else(|| SqlError::unsupported(call()))?;
     resolved.function.spreads = true;
     Ok(resolved)
@@ -143,38 +144,39 @@ fn call_as_cast(name: &str, argument: Type) -> Option<Resolved> {
 
 fn exact(name: &str, arguments: &[Type]) -> Option<Candidate> {
     let oids = || arguments.iter().map(|ty| ty.oid());
-    let signature =
-        overloads(name).iter().find(|s| !s.variadic && oids().eq(s.parameters.iter().copied()))?;
-    Some(Candidate { signature, parameters: oids().collect() })
+    let entry = overloads(name)
+        .iter()
+        .find(|entry| !entry.is_variadic && oids().eq(entry.parameters.iter().copied()))?;
+    Some(Candidate { entry, parameters: oids().collect() })
 }
 
-fn expand(signature: &'static Signature, count: usize) -> Option<Candidate> {
-    let declared = signature.parameters.len();
-    if count + signature.defaults < declared || (count > declared && !signature.variadic) {
+fn expand(entry: &'static Entry, count: usize) -> Option<Candidate> {
+    let declared = entry.parameters.len();
+    if count + entry.defaults < declared || (count > declared && !entry.is_variadic) {
         return None;
     }
-    let mut parameters = signature.parameters.clone();
-    if signature.variadic {
+    let mut parameters = entry.parameters.clone();
+    if entry.is_variadic {
         let last = parameters.pop()?;
         parameters.resize(count, type_facts(last).element.unwrap_or(last));
     }
     parameters.truncate(count);
-    Some(Candidate { signature, parameters })
+    Some(Candidate { entry, parameters })
 }
 
 /// The overloads that remain after all rules.
 fn best(name: &str, arguments: &[Type]) -> Vec<Candidate> {
     let mut candidates: Vec<_> = overloads(name)
         .iter()
-        .filter_map(|signature| expand(signature, arguments.len()))
+        .filter_map(|entry| expand(entry, arguments.len()))
         .filter(|candidate| Binding::new(&candidate.parameters, arguments).is_some())
         .collect();
     // A variadic overload yields to a plain one with the same parameters.
     candidates.retain(|it| {
-        !it.signature.variadic
+        !it.entry.is_variadic
             || !overloads(name)
                 .iter()
-                .any(|plain| !plain.variadic && plain.parameters == it.parameters)
+                .any(|plain| !plain.is_variadic && plain.parameters == it.parameters)
     });
     keep_most(&mut candidates, arguments, |parameter, argument| parameter == argument.oid());
     keep_most(&mut candidates, arguments, |parameter, argument| {
@@ -237,15 +239,15 @@ fn keep_likely_for_unknowns(candidates: &mut Vec<Candidate>, arguments: &[Type])
 
 /// `None` if Quorate lacks the function or one of its types.
 fn instantiate(candidate: &Candidate, given: &[Type]) -> Result<Option<Resolved>> {
-    let signature = candidate.signature;
+    let entry = candidate.entry;
     let Some(binding) = Binding::new(&candidate.parameters, given) else { return Ok(None) };
     let targets = candidate
         .parameters
         .iter()
         .zip(given)
-        .map(|(oid, ty)| binding.target(*oid, *ty, signature.result));
+        .map(|(oid, ty)| binding.target(*oid, *ty, entry.result));
     let arguments: Result<Vec<_>> = targets.collect();
-    let (arguments, result) = match (arguments, binding.actual(signature.result)) {
+    let (arguments, result) = match (arguments, binding.actual(entry.result)) {
         (Ok(arguments), Ok(result)) => (arguments, result),
         (Err(error), _) | (_, Err(error)) => {
             return if error.code == SqlState::FEATURE_NOT_SUPPORTED {
@@ -255,16 +257,17 @@ fn instantiate(candidate: &Candidate, given: &[Type]) -> Result<Option<Resolved>
             };
         }
     };
-    if crate::scalar::array::compares_elements(signature.name) {
-        crate::scalar::check_comparable(arguments[0])?;
+    let Some(definition) = entry.definition else { return Ok(None) };
+    if definition.compares_elements {
+        check_comparable(arguments[0])?;
     }
     // Keys and hashes need both sides of a comparison in one type, so we cast the narrower side.
-    if Comparison::from_symbol(signature.name).is_some() && arguments[0] != arguments[1] {
+    if matches!(definition.body, Body::Comparison(_)) && arguments[0] != arguments[1] {
         let widest = [Type::FLOAT8, Type::TIMESTAMPTZ, Type::TIMESTAMP];
         if let Some(wide) = widest.into_iter().find(|ty| arguments.contains(ty)) {
-            return resolve_operator(signature.name, Some(wide), wide).map(Some);
+            return resolve_operator(entry.name, Some(wide), wide).map(Some);
         }
     }
-    let function = Function::new(signature, &arguments, result);
+    let function = Function::new(entry, &arguments, result);
     Ok(function.map(|function| Resolved { function, arguments, result }))
 }

@@ -5,47 +5,41 @@ use std::cmp::Ordering;
 use quorate_sql_types::{Numeric, Result, SqlError, Type, Value};
 
 use crate::call::Call;
-use crate::scalar::{array, pattern, session, time};
+use crate::registry::{Definition, Role, rows};
+use crate::scalar::{array, pattern, time};
 
 /// The rows of one call, computed on demand.
 pub type Rows = Box<dyn Iterator<Item = Result<Value>> + Send + Sync>;
 
 pub(crate) type Start = fn(&mut Call<'_>) -> Result<Rows>;
 
-pub(crate) fn find(name: &str, first: Type) -> Option<Start> {
-    Some(match (name, first) {
-        ("generate_series", Type::INT4 | Type::INT8) => |c| {
-            let step = c.optional_int(2).unwrap_or(1);
-            series(
-                c,
-                step.cmp(&0),
-                Box::new(move |last| Ok(last.as_int().and_then(|n| n.checked_add(step)).into())),
-            )
-        },
-        ("generate_series", Type::NUMERIC) => numeric_series,
-        ("generate_series", _) => timestamp_series,
-        ("generate_subscripts", _) => |c| {
-            let range = array::dimension(c)?.into_iter().flat_map(|d| d.lower..=d.upper());
-            let rows = range.map(|subscript| Ok(subscript.into()));
-            Ok(if c.flag(2) { Box::new(rows.rev()) } else { Box::new(rows) })
-        },
-        ("unnest", _) => |c| Ok(elements(c.value(0)?.clone())),
-        ("_pg_expandarray", _) => |c| {
-            let types = [c.function.types[0].element().unwrap_or(Type::TEXT), Type::INT4];
-            let numbered = elements(c.value(0)?.clone()).zip(1_i64..);
-            Ok(Box::new(numbered.map(move |(x, n)| Ok(Value::record(types, vec![x?, n.into()])))))
-        },
-        ("string_to_table", _) => |c| array::split(c).map(elements),
-        ("regexp_split_to_table", _) => |c| pattern::split(c).map(elements),
-        ("regexp_matches", _) => |c| pattern::all_matches(c).map(elements),
-        ("pg_get_keywords" | "pg_partition_ancestors" | "pg_partition_tree", _) => {
-            |c| session::ask_catalog(c).map(elements)
-        }
-        ("pg_listening_channels", _) => |c| session::ask_catalog(c).map(elements),
-        _ if session::reads_catalog(name) => |c| session::ask_catalog(c).map(elements),
-        _ => return crate::json::find_set(name),
-    })
-}
+pub(crate) const DEFINITIONS: &[Definition] = &[
+    rows("generate_series(integer, ..)", |c| {
+        let step = c.optional_int(2).unwrap_or(1);
+        series(
+            c,
+            step.cmp(&0),
+            Box::new(move |last| Ok(last.as_int().and_then(|n| n.checked_add(step)).into())),
+        )
+    }),
+    rows("generate_series(numeric, ..)", numeric_series),
+    rows("generate_series(timestamp, ..)", timestamp_series),
+    rows("generate_series(timestamptz, ..)", timestamp_series).reads_zone(),
+    rows("generate_subscripts", |c| {
+        let range = array::dimension(c)?.into_iter().flat_map(|d| d.lower..=d.upper());
+        let rows = range.map(|subscript| Ok(subscript.into()));
+        Ok(if c.flag(2) { Box::new(rows.rev()) } else { Box::new(rows) })
+    }),
+    rows("unnest(anyarray)", |c| Ok(elements(c.value(0)?.clone()))).role(Role::Unnest),
+    rows("_pg_expandarray", |c| {
+        let types = [c.function.types[0].element().unwrap_or(Type::TEXT), Type::INT4];
+        let numbered = elements(c.value(0)?.clone()).zip(1_i64..);
+        Ok(Box::new(numbered.map(move |(x, n)| Ok(Value::record(types, vec![x?, n.into()])))))
+    }),
+    rows("string_to_table", |c| array::split(c).map(elements)),
+    rows("regexp_split_to_table", |c| pattern::split(c).map(elements)),
+    rows("regexp_matches", |c| pattern::all_matches(c).map(elements)),
+];
 
 pub(crate) fn elements(array: Value) -> Rows {
     Box::new(

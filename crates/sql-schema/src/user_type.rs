@@ -40,19 +40,6 @@ impl Extension {
     pub fn always_present() -> Self {
         Self { oid: 13_678, name: "plpgsql".into(), schema: oids::PG_CATALOG }
     }
-
-    /// The names that CREATE EXTENSION accepts, with their versions in PostgreSQL 18.
-    pub const AVAILABLE: [(&str, &str); 4] = [
-        ("pg_stat_statements", "1.12"),
-        ("pgcrypto", "1.4"),
-        ("plpgsql", "1.0"),
-        ("uuid-ossp", "1.1"),
-    ];
-
-    /// The version of an available extension.
-    pub fn version_of(name: &str) -> Option<&'static str> {
-        Self::AVAILABLE.into_iter().find_map(|(known, version)| (known == name).then_some(version))
-    }
 }
 
 impl Catalog {

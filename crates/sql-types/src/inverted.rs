@@ -20,6 +20,40 @@ pub enum TermClass {
     Array,
 }
 
+/// An operator that an inverted index can serve.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operator {
+    /// `@>`
+    Contains,
+    /// `&&`
+    Overlaps,
+    /// `@?`
+    PathExists,
+    /// `@@`
+    PathMatches,
+    /// `?`
+    HasKey,
+    /// `?|`
+    HasAnyKey,
+    /// `?&`
+    HasAllKeys,
+}
+
+impl Operator {
+    /// Its spelling in SQL.
+    pub fn symbol(self) -> &'static str {
+        match self {
+            Self::Contains => "@>",
+            Self::Overlaps => "&&",
+            Self::PathExists => "@?",
+            Self::PathMatches => "@@",
+            Self::HasKey => "?",
+            Self::HasAnyKey => "?|",
+            Self::HasAllKeys => "?&",
+        }
+    }
+}
+
 /// The rows for which an operator can be true.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Search {
@@ -42,32 +76,33 @@ impl TermClass {
     }
 
     /// Whether the index helps with `indexed operator operand`.
-    pub fn serves(self, operator: &str) -> bool {
+    pub fn serves(self, operator: Operator) -> bool {
         match operator {
-            "@>" => true,
-            "&&" => self == Self::Array,
-            "@?" | "@@" => self != Self::Array,
-            "?" | "?|" | "?&" => self == Self::Jsonb,
-            _ => false,
+            Operator::Contains => true,
+            Operator::Overlaps => self == Self::Array,
+            Operator::PathExists | Operator::PathMatches => self != Self::Array,
+            Operator::HasKey | Operator::HasAnyKey | Operator::HasAllKeys => self == Self::Jsonb,
         }
     }
 
     /// The candidates for `indexed operator operand`.
-    pub fn search(self, operator: &str, operand: &Value) -> Search {
+    pub fn search(self, operator: Operator, operand: &Value) -> Search {
         let mut terms = Vec::new();
         match (operator, operand) {
             _ if !self.serves(operator) => return Search::Everything,
             (_, Value::Null) => return Search::Any(terms),
-            ("?", Value::Text(key)) => terms.push(name(key)),
-            ("?|" | "?&", Value::Array(keys)) => {
+            (Operator::HasKey, Value::Text(key)) => terms.push(name(key)),
+            (Operator::HasAnyKey | Operator::HasAllKeys, Value::Array(keys)) => {
                 terms.extend(keys.elements().iter().filter_map(Value::as_str).map(name));
             }
-            ("@?", Value::JsonPath(path)) => _ = locate(&path.expr, None, &mut terms),
-            ("@@", Value::JsonPath(path)) => require(&path.expr, None, &mut terms),
+            (Operator::PathExists, Value::JsonPath(path)) => {
+                _ = locate(&path.expr, None, &mut terms);
+            }
+            (Operator::PathMatches, Value::JsonPath(path)) => require(&path.expr, None, &mut terms),
             _ => terms = contents(operand),
         }
         match operator {
-            "?|" | "&&" => Search::Any(distinct(terms)),
+            Operator::HasAnyKey | Operator::Overlaps => Search::Any(distinct(terms)),
             _ if terms.is_empty() => Search::Everything,
             _ => Search::All(distinct(terms)),
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_sql_feed::Listener;
+use quorate_sql_functions::ChannelFunction;
 use quorate_sql_resources::{Reservation, Share};
 use quorate_sql_store::Notification;
 use quorate_sql_types::{Result, SqlError, SqlState, Value};
@@ -137,23 +138,23 @@ impl Environment {
         }
     }
 
-    /// `None` if the function has nothing to do with channels.
-    pub(crate) fn channel_function(
+    pub(crate) fn call_on_channels(
         &mut self,
-        name: &str,
+        function: ChannelFunction,
         arguments: &[Value],
-    ) -> Option<Result<Value>> {
+    ) -> Result<Value> {
         let text = |place: usize| arguments.get(place).and_then(Value::as_str).unwrap_or_default();
-        Some(match name {
-            "pg_notify" => self.queue_notification(text(0), text(1)).map(|()| Value::void()),
-            "pg_listening_channels" => {
-                Ok(Value::array(self.channels.names.iter().map(|it| Value::text(&**it)).collect()))
+        match function {
+            ChannelFunction::Notify => {
+                self.queue_notification(text(0), text(1)).map(|()| Value::void())
             }
-            "pg_notification_queue_usage" => {
+            ChannelFunction::Listening => Ok(Value::array(
+                self.channels.names.iter().map(|name| Value::text(&**name)).collect(),
+            )),
+            ChannelFunction::QueueUsage => {
                 Ok(Value::Float8(self.service.notifier().stats().queue_usage))
             }
-            _ => return None,
-        })
+        }
     }
 
     /// Comes before the commit, so that the session receives the notifications of that commit too.

@@ -7,7 +7,8 @@ use std::time::Duration;
 use quorate_sql_bind::Scope;
 use quorate_sql_catalog::Viewer;
 use quorate_sql_exec::{Host, RowStream, SequenceValues};
-use quorate_sql_functions::{Fact, FunctionContext, SeededRandom, SettingScope};
+use quorate_sql_functions::{CatalogFunction, ChannelFunction, Fact, FunctionContext};
+use quorate_sql_functions::{SeededRandom, SessionFunction, SettingScope};
 use quorate_sql_plan::ResultColumn;
 use quorate_sql_resources::{Reservation, Share};
 use quorate_sql_schema::{
@@ -129,14 +130,18 @@ impl Environment {
 
     /// The result of `current_schema` or `current_schemas`, if the path begins with a temporary
     /// schema that the first new table will create.
-    fn schemas_with_planned_one(&self, function: &str, arguments: &[Value]) -> Option<Value> {
+    fn schemas_with_planned_one(
+        &self,
+        function: CatalogFunction,
+        arguments: &[Value],
+    ) -> Option<Value> {
         if self.path.temporary.is_some() || self.followed.search_path.first()? != "pg_temp" {
             return None;
         }
         let planned = Value::text(self.connection.temporary_schema());
         match function {
-            "current_schema" => Some(planned),
-            "current_schemas" => {
+            CatalogFunction::CurrentSchema => Some(planned),
+            CatalogFunction::CurrentSchemas => {
                 let existing = self.view().function(function, arguments).ok()?;
                 let mut schemas = existing.as_array()?.elements().to_vec();
                 // The schemas that the path only implies come first.
@@ -266,12 +271,23 @@ impl FunctionContext for Environment {
         Ok(())
     }
 
-    fn catalog_function(&mut self, name: &str, arguments: &[Value]) -> Result<Value> {
-        if let Some(schemas) = self.schemas_with_planned_one(name, arguments) {
-            return Ok(schemas);
+    fn catalog_function(
+        &mut self,
+        function: CatalogFunction,
+        arguments: &[Value],
+    ) -> Result<Value> {
+        match self.schemas_with_planned_one(function, arguments) {
+            Some(schemas) => Ok(schemas),
+            None => self.view().function(function, arguments),
         }
-        self.channel_function(name, arguments)
-            .unwrap_or_else(|| self.view().function(name, arguments))
+    }
+
+    fn channel_function(
+        &mut self,
+        function: ChannelFunction,
+        arguments: &[Value],
+    ) -> Result<Value> {
+        self.call_on_channels(function, arguments)
     }
 }
 
@@ -286,11 +302,11 @@ impl Host for Environment {
 
     fn session_function<'a>(
         &'a mut self,
-        name: &'a str,
+        function: SessionFunction,
         arguments: &'a [Value],
         storage: &'a mut dyn Storage,
     ) -> Pending<'a, Value> {
-        Box::pin(self.call(name, arguments, storage))
+        Box::pin(self.call(function, arguments, storage))
     }
 
     fn open_feed<'a>(&'a mut self, arguments: &'a [Value]) -> Pending<'a, Box<dyn RowStream>> {

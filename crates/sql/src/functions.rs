@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_sql_functions::{AdvisoryAction, AdvisoryMode, Measure, SessionFunction};
 use quorate_sql_schema::{
     AdvisoryCall, AdvisoryKey, AdvisoryLock, Privileges, Relation, Row, Storage, TableLock, Tenure,
     Wait, oids,
@@ -20,31 +21,35 @@ const END_POLL: Duration = Duration::from_millis(100);
 impl Environment {
     pub(crate) async fn call(
         &mut self,
-        name: &str,
+        function: SessionFunction,
         arguments: &[Value],
         storage: &mut dyn Storage,
     ) -> Result<Value> {
         let number = |place: usize| arguments.get(place).and_then(Value::as_int).unwrap_or(0);
         let oid = |place: usize| arguments.get(place).and_then(Value::as_oid).unwrap_or(0);
         let process_id = number(0) as i32;
-        Ok(match name {
-            "pg_advisory_unlock_all" => {
+        Ok(match function {
+            SessionFunction::AdvisoryUnlockAll => {
                 self.connection.unlock_all();
                 Value::void()
             }
-            _ if name.contains("advisory") => self.advisory(name, arguments, storage).await?,
-            "quorate.current_position" => {
+            SessionFunction::Advisory(action, mode) => {
+                self.advisory(action, mode, arguments, storage).await?
+            }
+            SessionFunction::CurrentPosition => {
                 self.service.feeds().current_position().await?.0.cast_signed().into()
             }
-            "pg_export_snapshot" => self.export_snapshot().await?,
-            "pg_cancel_backend" => self.signal(process_id, Signal::Cancel).await?.into(),
-            "pg_terminate_backend" => self.terminate(process_id, number(1)).await?.into(),
-            "terminate_sessions" => {
+            SessionFunction::ExportSnapshot => self.export_snapshot().await?,
+            SessionFunction::CancelBackend => self.signal(process_id, Signal::Cancel).await?.into(),
+            SessionFunction::TerminateBackend => {
+                self.terminate(process_id, number(1)).await?.into()
+            }
+            SessionFunction::TerminateSessions => {
                 self.terminate_sessions(oid(0)).await.map(|()| Value::void())?
             }
-            "quorate.backup" => self.back_up(arguments).await?,
-            "quorate.restore" => self.restore(arguments).await?,
-            "pg_blocking_pids" => {
+            SessionFunction::Backup => self.back_up(arguments).await?,
+            SessionFunction::Restore => self.restore(arguments).await?,
+            SessionFunction::BlockingPids => {
                 let all = self.sessions().await;
                 let blockers = match all.iter().find(|it| it.process_id == process_id) {
                     Some(waiter) => self.service.store.blockers(waiter, &all).await,
@@ -52,55 +57,62 @@ impl Environment {
                 };
                 Value::array(blockers.into_iter().map(Value::from).collect())
             }
-            "pg_stat_statements_reset" if self.rights().is_superuser() => {
+            SessionFunction::ResetStatements if self.rights().is_superuser() => {
                 let pattern =
                     StatementKey { user: oid(0), database: oid(1), fingerprint: number(2) };
                 self.service.store.reset_statements(pattern).await;
                 Value::TimestampTz(self.service.now())
             }
-            "pg_stat_statements_reset" => return Err(denied("to reset statistics", "SUPERUSER")),
-            "pg_logical_emit_message" => self.emit_message(arguments, storage).await?,
-            _ if name.contains("replication_slot") => self.slot_function(name, arguments).await?,
-            _ if name.starts_with("pg_current_wal") => {
-                Value::Lsn(self.slots.current_position().await?.0)
+            SessionFunction::ResetStatements => {
+                return Err(denied("to reset statistics", "SUPERUSER"));
             }
-            "pg_current_xact_id" | "txid_current" => self.transaction_id().await?,
-            "pg_sequence_last_value" => self.last_value(oid(0), storage).await?,
-            "pg_get_sequence_data" => {
+            SessionFunction::EmitMessage => self.emit_message(arguments, storage).await?,
+            SessionFunction::Slot(action) => self.slot_function(action, arguments).await?,
+            SessionFunction::CurrentLsn => Value::Lsn(self.slots.current_position().await?.0),
+            SessionFunction::TransactionId => self.transaction_id().await?,
+            SessionFunction::SequenceLastValue => self.last_value(oid(0), storage).await?,
+            SessionFunction::SequenceData => {
                 let row = self.sequence_row(oid(0), Privileges::SELECT, storage).await?;
                 Value::record([Type::INT8, Type::BOOL], vec![row[0].clone(), row[2].clone()])
             }
-            _ => self.size(name, arguments).await?,
+            SessionFunction::Size(measure) => self.size(measure, arguments).await?,
         })
     }
 
     async fn advisory(
         &mut self,
-        name: &str,
+        action: AdvisoryAction,
+        mode: AdvisoryMode,
         arguments: &[Value],
         storage: &mut dyn Storage,
     ) -> Result<Value> {
         let key = match *arguments {
             [Value::Int(key)] => AdvisoryKey::One(key),
             [Value::Int(high), Value::Int(low)] => AdvisoryKey::Two(high as i32, low as i32),
-            _ => return Err(SqlError::internal(format!("the arguments do not fit {name}"))),
+            _ => return Err(SqlError::internal(format!("the arguments do not fit {action:?}"))),
         };
-        let says = |word| name.split('_').any(|it| it == word);
-        let mode = if says("shared") { TableLock::Share } else { TableLock::Exclusive };
-        let tenure = if says("xact") { Tenure::Transaction } else { Tenure::Session };
-        let wait = if says("try") { Wait::NoWait } else { Wait::Block };
+        let mode = match mode {
+            AdvisoryMode::Exclusive => TableLock::Exclusive,
+            AdvisoryMode::Shared => TableLock::Share,
+        };
         let lock = AdvisoryLock { database: self.path.database, key, mode };
-        let call = if says("unlock") {
-            AdvisoryCall::Unlock(lock)
-        } else {
-            AdvisoryCall::Lock(lock, tenure, wait)
+        let (tenure, wait) = match action {
+            AdvisoryAction::Lock => (Tenure::Session, Wait::Block),
+            AdvisoryAction::TryLock => (Tenure::Session, Wait::NoWait),
+            AdvisoryAction::TransactionLock => (Tenure::Transaction, Wait::Block),
+            AdvisoryAction::TryTransactionLock => (Tenure::Transaction, Wait::NoWait),
+            AdvisoryAction::Unlock => {
+                let was_held = storage.advisory(AdvisoryCall::Unlock(lock)).await?;
+                self.step.has_lasting_effect |= was_held;
+                if !was_held {
+                    self.warn(format!("you don't own a lock of type {mode:?}Lock"));
+                }
+                return Ok(was_held.into());
+            }
         };
-        let is_done = storage.advisory(call).await?;
-        self.step.has_lasting_effect |= is_done && tenure == Tenure::Session;
-        if says("unlock") && !is_done {
-            self.warn(format!("you don't own a lock of type {mode:?}Lock"));
-        }
-        Ok(if says("unlock") || says("try") { is_done.into() } else { Value::void() })
+        let is_taken = storage.advisory(AdvisoryCall::Lock(lock, tenure, wait)).await?;
+        self.step.has_lasting_effect |= is_taken && tenure == Tenure::Session;
+        Ok(if wait == Wait::NoWait { is_taken.into() } else { Value::void() })
     }
 
     /// A statement sees one list, however often it asks.
@@ -194,8 +206,8 @@ impl Environment {
         if is_readable { storage.sequence_row(oid).await } else { Ok(vec![Value::Null; 3]) }
     }
 
-    async fn size(&mut self, name: &str, arguments: &[Value]) -> Result<Value> {
-        let Some(storages) = self.view().measured_storages(name, arguments)? else {
+    async fn size(&mut self, measure: Measure, arguments: &[Value]) -> Result<Value> {
+        let Some(storages) = self.view().measured_storages(measure, arguments)? else {
             return Ok(Value::Null);
         };
         let sizes = match &mut self.step.sizes {

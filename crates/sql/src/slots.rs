@@ -1,6 +1,7 @@
 //! The functions and views for replication slots.
 
 use quorate_sql_catalog::{Sink, emit, fill};
+use quorate_sql_functions::SlotAction;
 use quorate_sql_replication::{PLUGIN, check_plugin, restart_position};
 use quorate_sql_schema::{Catalog, Message, Row, Storage, oids};
 use quorate_sql_store::{Lsn, SlotOptions, SlotProgress};
@@ -30,30 +31,27 @@ impl Environment {
 
     pub(crate) async fn slot_function(
         &mut self,
-        function: &str,
+        action: SlotAction,
         arguments: &[Value],
     ) -> Result<Value> {
         let catalog = self.service.store.confirmed_catalog().await?;
         self.require_replication(&catalog)?;
         self.step.has_lasting_effect = true;
         let flag = |place: usize| arguments.get(place).and_then(Value::as_bool) == Some(true);
-        let position = match (function, arguments) {
-            ("pg_drop_replication_slot", [Value::Text(name)]) => {
+        let position = match (action, arguments) {
+            (SlotAction::Drop, [Value::Text(name)]) => {
                 return self.slots.remove(name).await.map(|()| Value::void());
             }
-            ("pg_replication_slot_advance", [Value::Text(name), Value::Lsn(target)]) => {
+            (SlotAction::Advance, [Value::Text(name), Value::Lsn(target)]) => {
                 self.advance_slot(name, Lsn(*target)).await?
             }
-            (
-                "pg_create_logical_replication_slot",
-                [Value::Text(name), Value::Text(plugin), ..],
-            ) => {
+            (SlotAction::Create, [Value::Text(name), Value::Text(plugin), ..]) => {
                 check_plugin(plugin)?;
                 let options =
                     SlotOptions { is_temporary: flag(2), two_phase: flag(3), failover: flag(4) };
                 self.slots.create(name, options).await?.progress.confirmed
             }
-            _ => return Err(SqlError::internal(format!("the arguments do not fit {function}"))),
+            _ => return Err(SqlError::internal(format!("the arguments do not fit {action:?}"))),
         };
         Ok(Value::record([Type::NAME, Type::PG_LSN], vec![arguments[0].clone(), value(position)]))
     }

@@ -1,6 +1,6 @@
 //! The terms of calls and windows.
 
-use quorate_sql_functions::{Argument, Function, arrange_arguments};
+use quorate_sql_functions::{Argument, Function, Home, Role, arrange_arguments, home_of};
 use quorate_sql_parser::ast::{self, Exclusion, ExprKind, FrameBound, FrameUnit};
 use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_plan::tree::FrameEdge;
@@ -33,9 +33,7 @@ impl Printer<'_> {
     ) {
         let term = match (&bound.op, &bound.args[..]) {
             // A cast that is written as a call.
-            (Op::Call(function), [only])
-                if function.name() == only.ty.name() && only.ty == bound.ty =>
-            {
+            (Op::Call(function), [only]) if function.role() == Some(Role::Identity) => {
                 match (&only.op, self.note(only)) {
                     (Op::Cast(_), None) => self.cast(only, CastContext::Explicit),
                     _ => self.term(only),
@@ -140,16 +138,16 @@ impl Printer<'_> {
         if is_own(name) {
             return self.qualified(Some(quorate_sql_schema::oids::QUORATE), &name.name);
         }
+        let home = home_of(&name.name);
         let schema = match installed_extension(name, &self.scope) {
-            None if name.name.starts_with("_pg_") => {
+            None if home == Home::InformationSchema => {
                 Some(quorate_sql_schema::oids::INFORMATION_SCHEMA)
             }
             extension => extension.map(|it| it.schema),
         };
-        // `pg_catalog` has a function of that name too.
-        let is_hidden = |schema: &_| {
-            name.name == "gen_random_uuid" || !self.scope.path.schemas.contains(schema)
-        };
+        // `pg_catalog` can have a function with the name of an extension's.
+        let is_hidden =
+            |schema: &_| home == Home::Catalog || !self.scope.path.schemas.contains(schema);
         self.qualified(schema.filter(is_hidden), &name.name)
     }
 
@@ -216,11 +214,10 @@ pub(super) fn direction(order: Order) -> &'static str {
 
 /// Whether PostgreSQL passes the argument as it is, where we make a literal `text`.
 fn takes_any(function: Function, place: usize) -> bool {
-    match function.name() {
-        "concat" | "count" | "num_nulls" | "num_nonnulls" | "pg_column_size" => true,
-        "concat_ws" | "format" => place > 0,
-        "JSON_OBJECT" | "JSONB_OBJECT" => place.is_multiple_of(2),
-        name => name.contains("_build_") || name.contains("_object_agg"),
+    match function.role() {
+        Some(Role::JsonArray) => false,
+        Some(Role::JsonObject) => place.is_multiple_of(2),
+        _ => function.takes_any(place),
     }
 }
 

@@ -1,5 +1,6 @@
 //! The elements of FROM.
 
+use quorate_sql_functions::Role;
 use quorate_sql_parser::ast::{self, JoinCondition, JoinKind};
 use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_print::{Join, Piece, Source, Term, list, pieces};
@@ -87,7 +88,8 @@ impl Printer<'_> {
                 .iter()
                 .map(|it| pieces![Piece::name(&it.name), " ", self.type_name(it.ty, it.typmod)]),
         );
-        let is_unnest = matches!(&call.op, Op::Call(function) if function.name() == "unnest");
+        let is_unnest =
+            matches!(&call.op, Op::Call(function) if function.role() == Some(Role::Unnest));
         let function = TableFunction {
             call: self.term(call),
             unnested: is_unnest.then(|| self.term(&call.args[0])),

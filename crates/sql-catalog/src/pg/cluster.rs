@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_sql_functions::EXTENSIONS;
 use quorate_sql_schema::{Acl, AclItem, Extension, Privileges, Securable, oids};
 use quorate_sql_types::{Oid, Value};
 
@@ -55,20 +56,22 @@ pub(crate) fn extensions(viewer: Viewer<'_>, out: &mut Sink<'_>) {
             extname = &it.name,
             extowner = viewer.catalog.database(viewer.path.database).map(|it| it.owner),
             extnamespace = it.schema,
-            extversion = Extension::version_of(&it.name),
+            extversion =
+                quorate_sql_functions::Extension::named(&it.name).map(|known| known.version),
         );
     }
 }
 
 pub(crate) fn available_extensions(viewer: Viewer<'_>, out: &mut Sink<'_>) {
-    for (name, version) in Extension::AVAILABLE {
+    for &quorate_sql_functions::Extension { name, version, comment, .. } in EXTENSIONS {
         let is_installed = name == Extension::always_present().name
             || viewer.extensions().iter().any(|it| it.name == name);
         emit!(
             out,
             name = name,
             default_version = version,
-            installed_version = is_installed.then_some(version)
+            installed_version = is_installed.then_some(version),
+            comment = comment
         );
     }
 }

@@ -8,4 +8,5 @@ pub(crate) mod dependencies;
 pub(crate) mod publications;
 pub(crate) mod relations;
 pub(crate) mod roles;
+pub(crate) mod routines;
 pub(crate) mod types;

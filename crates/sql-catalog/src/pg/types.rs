@@ -1,13 +1,11 @@
-//! `pg_type`, `pg_enum` and `pg_proc`.
+//! `pg_type` and `pg_enum`.
 
-use quorate_sql_functions::{declarations, function_oids};
-use quorate_sql_schema::{Enum, oids};
-use quorate_sql_types::{Array, Oid, Type, Value};
+use quorate_sql_functions::function_oids;
+use quorate_sql_schema::Enum;
+use quorate_sql_types::{Type, Value};
 
 use crate::fixed::{self, Fixed};
 use crate::{Sink, Viewer, emit, fill};
-
-const LANGUAGE_INTERNAL: Oid = 12;
 
 pub(crate) fn types(viewer: Viewer<'_>, out: &mut Sink<'_>) {
     fixed::emit_rows(out);
@@ -60,26 +58,4 @@ fn enums<'a>(viewer: Viewer<'a>, sought: Option<&Value>) -> Vec<&'a Enum> {
     let Some(oid) = sought.and_then(Value::as_oid) else { return viewer.enums().collect() };
     let ty = viewer.catalog.type_with_oid(viewer.path.database, oid);
     Vec::from_iter(ty.and_then(|ty| Some(&**viewer.catalog.enum_type(ty.definition()?)?)))
-}
-
-pub(crate) fn functions(_: Viewer<'_>, out: &mut Sink<'_>) {
-    for it in declarations() {
-        emit!(
-            out,
-            oid = it.oid,
-            proname = it.name,
-            pronamespace = oids::PG_CATALOG,
-            proowner = oids::FIRST_ROLE,
-            prolang = LANGUAGE_INTERNAL,
-            prokind = it.kind,
-            proisstrict = it.is_strict,
-            proretset = it.returns_set,
-            provolatile = it.volatility,
-            pronargs = it.parameters.len(),
-            prorettype = it.result,
-            proargtypes =
-                Value::from(Array::vector(it.parameters.iter().copied().map(Value::Oid).collect())),
-            prosrc = it.name,
-        );
-    }
 }

@@ -129,7 +129,7 @@ async fn term_spans(searches: &[TermSearch], run: &mut Run<'_>) -> Result<Vec<Ke
         if operand.is_null() {
             return Ok(Vec::new());
         }
-        match class.search(operator, &operand) {
+        match class.search(*operator, &operand) {
             Search::All(terms) => required.extend(terms),
             Search::Any(terms) => alternatives = Some(terms),
             Search::Everything => {}

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use quorate_sql_bind::{Parameters, Scope, plan};
 use quorate_sql_exec::{Context, Execution, Host, RowStream, SequenceValues, load_program};
-use quorate_sql_functions::{Fact, FunctionContext, SettingScope};
+use quorate_sql_functions::{
+    CatalogFunction, Fact, FunctionContext, SessionFunction, SettingScope,
+};
 use quorate_sql_resources::{Account, Budget, FilesInMemory, Share};
 use quorate_sql_schema::*;
 use quorate_sql_types::{FormatContext, FormatSettings, Oid, Result, SqlError, Type, Value, text};
@@ -219,7 +221,7 @@ impl Host for Session {
 
     fn session_function(
         &mut self,
-        _: &str,
+        _: SessionFunction,
         _: &[Value],
         _: &mut dyn Storage,
     ) -> Pending<'_, Value> {
@@ -269,8 +271,12 @@ impl FunctionContext for Session {
         self.settings.set_setting(name, value, scope)
     }
 
-    fn catalog_function(&mut self, name: &str, arguments: &[Value]) -> Result<Value> {
-        self.settings.catalog_function(name, arguments)
+    fn catalog_function(
+        &mut self,
+        function: CatalogFunction,
+        arguments: &[Value],
+    ) -> Result<Value> {
+        self.settings.catalog_function(function, arguments)
     }
 }
 

@@ -8,8 +8,11 @@ use quorate_sql_types::{
     text,
 };
 
-use crate::json::{self, build};
-use crate::scalar::{checked_order, float, interval, transcendental};
+use crate::comparison::checked_order;
+use crate::json::build;
+use crate::registry::{Definition, Role, aggregate};
+use crate::scalar::{float, interval, transcendental};
+use regression::Statistic;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Kind {
@@ -28,8 +31,7 @@ pub(crate) enum Kind {
     Elements,
     Subarrays,
     Json(build::Recipe),
-    /// An aggregate of two variables, by its name.
-    Regression(&'static str),
+    Regression(Statistic),
     Mode,
     ContinuousPercentile,
     DiscretePercentile,
@@ -41,32 +43,41 @@ pub(crate) enum Population {
     Sample,
 }
 
-pub(crate) fn find(name: &'static str, argument: Type) -> Option<Kind> {
-    Some(match name {
-        "count" | "regr_count" => Kind::Count,
-        "sum" => Kind::Sum,
-        "avg" => Kind::Average,
-        "min" | "bool_and" | "every" => Kind::Min,
-        "max" | "bool_or" => Kind::Max,
-        "any_value" => Kind::Any,
-        "bit_and" => Kind::BitAnd,
-        "bit_or" => Kind::BitOr,
-        "bit_xor" => Kind::BitXor,
-        "var_pop" => Kind::Variance(Population::Whole),
-        "var_samp" | "variance" => Kind::Variance(Population::Sample),
-        "stddev_pop" => Kind::Deviation(Population::Whole),
-        "stddev_samp" | "stddev" => Kind::Deviation(Population::Sample),
-        "string_agg" => Kind::Strings,
-        "array_agg" if argument.is_array() => Kind::Subarrays,
-        "array_agg" => Kind::Elements,
-        "mode" => Kind::Mode,
-        "percentile_cont" => Kind::ContinuousPercentile,
-        "percentile_disc" => Kind::DiscretePercentile,
-        "corr" | "covar_pop" | "covar_samp" => Kind::Regression(name),
-        _ if name.starts_with("regr_") => Kind::Regression(name),
-        _ => Kind::Json(build::Recipe::of_aggregate(json::stem(name)?)),
-    })
-}
+pub(crate) const DEFINITIONS: &[Definition] = &[
+    aggregate("count", Kind::Count).role(Role::Count),
+    aggregate("regr_count", Kind::Count),
+    aggregate("sum(integer|float|numeric|interval)", Kind::Sum),
+    aggregate("avg", Kind::Average),
+    aggregate("min", Kind::Min).role(Role::Min).compares_elements(),
+    aggregate("max", Kind::Max).role(Role::Max).compares_elements(),
+    aggregate("bool_and, every", Kind::Min),
+    aggregate("bool_or", Kind::Max),
+    aggregate("any_value", Kind::Any),
+    aggregate("bit_and(integer)", Kind::BitAnd),
+    aggregate("bit_or(integer)", Kind::BitOr),
+    aggregate("bit_xor(integer)", Kind::BitXor),
+    aggregate("var_pop", Kind::Variance(Population::Whole)),
+    aggregate("var_samp, variance", Kind::Variance(Population::Sample)),
+    aggregate("stddev_pop", Kind::Deviation(Population::Whole)),
+    aggregate("stddev_samp, stddev", Kind::Deviation(Population::Sample)),
+    aggregate("string_agg", Kind::Strings),
+    aggregate("array_agg(anyarray)", Kind::Subarrays),
+    aggregate("array_agg(anynonarray)", Kind::Elements),
+    aggregate("mode", Kind::Mode),
+    aggregate("percentile_cont", Kind::ContinuousPercentile),
+    aggregate("percentile_disc", Kind::DiscretePercentile),
+    aggregate("regr_avgx", Kind::Regression(Statistic::AverageX)),
+    aggregate("regr_avgy", Kind::Regression(Statistic::AverageY)),
+    aggregate("regr_sxx", Kind::Regression(Statistic::SquaresX)),
+    aggregate("regr_syy", Kind::Regression(Statistic::SquaresY)),
+    aggregate("regr_sxy", Kind::Regression(Statistic::Products)),
+    aggregate("covar_pop", Kind::Regression(Statistic::PopulationCovariance)),
+    aggregate("covar_samp", Kind::Regression(Statistic::SampleCovariance)),
+    aggregate("regr_slope", Kind::Regression(Statistic::Slope)),
+    aggregate("regr_intercept", Kind::Regression(Statistic::Intercept)),
+    aggregate("regr_r2", Kind::Regression(Statistic::Determination)),
+    aggregate("corr", Kind::Regression(Statistic::Correlation)),
+];
 
 impl Kind {
     pub(crate) fn is_ordered(self) -> bool {
@@ -243,7 +254,7 @@ impl AggregateState {
             (Memory::Bytes(bytes), _) if self.result == Type::BYTEA => bytes[..].into(),
             (Memory::Bytes(bytes), _) => text::from_utf8(bytes)?.into(),
             (Memory::Json(builder), _) => builder.finish()?,
-            (Memory::Moments(moments), Kind::Regression(name)) => moments.result(name),
+            (Memory::Moments(moments), Kind::Regression(statistic)) => moments.result(statistic),
             (Memory::Moments(_), _) => return Err(mismatch()),
             (Memory::List { values, .. }, kind) if kind.is_ordered() => {
                 ordered::finish(kind, &values[1..], &values[0])?

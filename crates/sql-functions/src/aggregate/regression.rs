@@ -4,6 +4,21 @@ use quorate_sql_types::{Result, Type, Value};
 
 use crate::scalar::float;
 
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Statistic {
+    AverageX,
+    AverageY,
+    SquaresX,
+    SquaresY,
+    Products,
+    PopulationCovariance,
+    SampleCovariance,
+    Slope,
+    Intercept,
+    Determination,
+    Correlation,
+}
+
 /// The sums of both variables, and of the products of their distances from the means, by Youngs and
 /// Cramer's method.
 #[derive(Clone, Copy, Debug, Default)]
@@ -35,23 +50,23 @@ impl Moments {
         Ok(())
     }
 
-    pub(super) fn result(self, name: &str) -> Value {
+    /// NULL where the formula would divide by zero.
+    pub(super) fn result(self, statistic: Statistic) -> Value {
         let Self { count, x, y, xx, yy, xy } = self;
-        Value::Float8(match name {
-            "regr_avgx" => x / count,
-            "regr_avgy" => y / count,
-            "regr_sxx" => xx,
-            "regr_syy" => yy,
-            "regr_sxy" => xy,
-            "covar_pop" => xy / count,
-            "covar_samp" if count > 1.0 => xy / (count - 1.0),
-            _ if xx == 0.0 => return Value::Null,
-            "regr_slope" => xy / xx,
-            "regr_intercept" => (y - x * xy / xx) / count,
-            "regr_r2" if yy == 0.0 => 1.0,
-            "regr_r2" => xy * xy / (xx * yy),
-            "corr" if yy != 0.0 => xy / (xx * yy).sqrt(),
-            _ => return Value::Null,
-        })
+        let result = match statistic {
+            Statistic::AverageX => Some(x / count),
+            Statistic::AverageY => Some(y / count),
+            Statistic::SquaresX => Some(xx),
+            Statistic::SquaresY => Some(yy),
+            Statistic::Products => Some(xy),
+            Statistic::PopulationCovariance => Some(xy / count),
+            Statistic::SampleCovariance => (count > 1.0).then(|| xy / (count - 1.0)),
+            Statistic::Slope => (xx != 0.0).then(|| xy / xx),
+            Statistic::Intercept => (xx != 0.0).then(|| (y - x * xy / xx) / count),
+            Statistic::Determination if yy == 0.0 => (xx != 0.0).then_some(1.0),
+            Statistic::Determination => (xx != 0.0).then(|| xy * xy / (xx * yy)),
+            Statistic::Correlation => (xx != 0.0 && yy != 0.0).then(|| xy / (xx * yy).sqrt()),
+        };
+        result.map(Value::Float8).into()
     }
 }

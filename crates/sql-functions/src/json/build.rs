@@ -20,13 +20,24 @@ pub(crate) struct Recipe {
 }
 
 impl Recipe {
-    pub(crate) fn of_aggregate(stem: &str) -> Self {
-        Self {
-            is_object: stem.starts_with("object"),
-            is_aggregate: true,
-            skips_nulls: stem.ends_with("strict"),
-            needs_unique_keys: stem.contains("unique"),
-        }
+    pub(super) const ARRAY: Self = Self {
+        is_object: false,
+        is_aggregate: false,
+        skips_nulls: false,
+        needs_unique_keys: false,
+    };
+    pub(super) const OBJECT: Self = Self { is_object: true, ..Self::ARRAY };
+
+    pub(super) const fn of_aggregate(self) -> Self {
+        Self { is_aggregate: true, ..self }
+    }
+
+    pub(super) const fn strict(self) -> Self {
+        Self { skips_nulls: true, ..self }
+    }
+
+    pub(super) const fn unique(self) -> Self {
+        Self { needs_unique_keys: true, ..self }
     }
 }
 
@@ -129,15 +140,13 @@ fn build(call: &Call<'_>, recipe: Recipe, values: &[Value]) -> Result<Value> {
     builder.finish()
 }
 
-pub(super) fn variadic(call: &mut Call<'_>) -> Result<Value> {
-    let is_object = call.function.name().ends_with("object");
-    build(call, Recipe { is_object, ..Recipe::default() }, call.arguments)
+pub(super) fn variadic(call: &Call<'_>, recipe: Recipe) -> Result<Value> {
+    build(call, recipe, call.arguments)
 }
 
 /// The constructors of the standard. The first argument is ABSENT ON NULL, and the second of an
 /// object is WITH UNIQUE KEYS.
-pub(super) fn standard(call: &mut Call<'_>) -> Result<Value> {
-    let is_object = call.function.name().ends_with("OBJECT");
+pub(super) fn standard(call: &Call<'_>, Recipe { is_object, .. }: Recipe) -> Result<Value> {
     let recipe = Recipe {
         is_object,
         is_aggregate: false,

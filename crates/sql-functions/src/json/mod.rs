@@ -1,6 +1,4 @@
 //! The functions and operators of `json` and `jsonb`.
-//!
-//! Most functions exist for both types, and are listed here without their prefix.
 
 pub(crate) mod build;
 mod change;
@@ -9,75 +7,114 @@ pub(crate) mod path;
 mod populate;
 mod read;
 
+use quorate_sql_types::inverted::Operator;
 use quorate_sql_types::json::{Draft, Escapes, Node, Parsed};
 use quorate_sql_types::{Jsonb, Result, SqlError, Type, Value};
 
-use crate::call::{Call, Scalar};
+use crate::aggregate::Kind;
+use crate::call::Call;
 use crate::find_cast;
-use crate::sets::{Start, elements};
-pub(crate) use populate::takes_columns;
+use crate::registry::{Definition, Role, aggregate, rows, scalar};
+use crate::sets::elements;
+use build::Recipe;
 
-/// The name without `json_` or `jsonb_`.
-pub(crate) fn stem(name: &str) -> Option<&str> {
-    name.strip_prefix("json_").or_else(|| name.strip_prefix("jsonb_"))
-}
-
-pub(crate) fn find(name: &str, first: Type) -> Option<Scalar> {
-    Some(match name {
-        "to_json" | "to_jsonb" | "row_to_json" | "array_to_json" => build::convert,
-        "JSON_OBJECT" | "JSONB_OBJECT" | "JSON_ARRAY" | "JSONB_ARRAY" => build::standard,
-        "IS JSON" => read::is_json,
-        _ if matches!(first, Type::JSON | Type::JSONB) => {
-            return find_stem(stem(name).unwrap_or(name));
-        }
-        _ => return find_stem(stem(name)?),
+pub(crate) const DEFINITIONS: &[Definition] = &[
+    // Building documents.
+    scalar("to_json, to_jsonb, row_to_json, array_to_json", build::convert),
+    scalar("JSON_ARRAY, JSONB_ARRAY", |c| build::standard(c, Recipe::ARRAY)).role(Role::JsonArray),
+    scalar("JSON_OBJECT, JSONB_OBJECT", |c| build::standard(c, Recipe::OBJECT))
+        .role(Role::JsonObject),
+    scalar("json_build_array, jsonb_build_array", |c| build::variadic(c, Recipe::ARRAY)),
+    scalar("json_build_object, jsonb_build_object", |c| build::variadic(c, Recipe::OBJECT)),
+    scalar("json_object, jsonb_object", build::from_arrays),
+    collect("json_agg, jsonb_agg", Recipe::ARRAY),
+    collect("json_agg_strict, jsonb_agg_strict", Recipe::ARRAY.strict()),
+    collect("json_object_agg, jsonb_object_agg", Recipe::OBJECT),
+    collect("json_object_agg_strict, jsonb_object_agg_strict", Recipe::OBJECT.strict()),
+    collect("json_object_agg_unique, jsonb_object_agg_unique", Recipe::OBJECT.unique()),
+    collect(
+        "json_object_agg_unique_strict, jsonb_object_agg_unique_strict",
+        Recipe::OBJECT.unique().strict(),
+    ),
+    // Reading them.
+    scalar("IS JSON", read::is_json),
+    scalar("->, ->>", read::child).cheap(),
+    scalar("json_object_field, json_object_field_text", read::child),
+    scalar("jsonb_object_field, jsonb_object_field_text", read::child),
+    scalar("json_array_element, json_array_element_text", read::child),
+    scalar("jsonb_array_element, jsonb_array_element_text", read::child),
+    scalar("#>, #>>", |c| read::descendant(c, c.array(1)?.elements())).cheap(),
+    scalar("[]", |c| read::descendant(c, c.from(1))).cheap(),
+    scalar("json_extract_path, json_extract_path_text", |c| read::descendant(c, c.from(1))),
+    scalar("jsonb_extract_path, jsonb_extract_path_text", |c| read::descendant(c, c.from(1))),
+    scalar("json_typeof", |c| Ok(read::outline(c)?.0.name().into())),
+    scalar("jsonb_typeof", |c| Ok(read::outline(c)?.0.name().into())).cheap(),
+    scalar("json_array_length, jsonb_array_length", read::array_length),
+    scalar("jsonb_pretty", |c| Ok(c.jsonb(0)?.to_pretty_text()?.into())),
+    rows("json_array_elements, json_array_elements_text", |c| {
+        read::array_elements(c).map(elements)
+    }),
+    rows("jsonb_array_elements, jsonb_array_elements_text", |c| {
+        read::array_elements(c).map(elements)
+    }),
+    rows("json_each, json_each_text, json_object_keys", |c| read::members(c).map(elements)),
+    rows("jsonb_each, jsonb_each_text, jsonb_object_keys", |c| read::members(c).map(elements)),
+    scalar("json_to_record, jsonb_to_record", populate::record).role(Role::TakesColumns),
+    scalar("json_populate_record, jsonb_populate_record", populate::record)
+        .role(Role::TakesColumns),
+    rows("json_to_recordset, jsonb_to_recordset", |c| populate::records(c).map(elements))
+        .role(Role::TakesColumns),
+    rows("json_populate_recordset, jsonb_populate_recordset", |c| {
+        populate::records(c).map(elements)
     })
-}
-
-fn find_stem(stem: &str) -> Option<Scalar> {
-    Some(match stem.trim_end_matches("_text").trim_end_matches("_tz") {
-        "->" | "->>" | "object_field" | "array_element" => read::child,
-        "#>" | "#>>" => |c| read::descendant(c, c.array(1)?.elements()),
-        "[]" | "extract_path" => |c| read::descendant(c, c.from(1)),
-        "typeof" => |c| Ok(read::outline(c)?.0.name().into()),
-        "array_length" => read::array_length,
-        "pretty" => |c| Ok(c.jsonb(0)?.to_pretty_text()?.into()),
-        "@>" | "contains" => |c| contain::contains(c.jsonb(0)?, c.jsonb(1)?),
-        "<@" | "contained" => |c| contain::contains(c.jsonb(1)?, c.jsonb(0)?),
-        "?" | "exists" => {
-            |c| Ok(c.jsonb(0)?.names().any(|it| Some(it) == c.optional_text(1)).into())
-        }
-        "?|" | "exists_any" => |c| Ok(contain::found_names(c)?.any(|found| found).into()),
-        "?&" | "exists_all" => |c| Ok(contain::found_names(c)?.all(|found| found).into()),
-        "||" | "concat" => change::concatenate,
-        "-" | "delete" => change::delete,
-        "#-" | "delete_path" => change::delete_path,
-        "set" | "set_lax" => change::set,
-        "insert" => change::insert,
-        "[]=" => change::assign,
-        "strip_nulls" => change::strip_nulls,
-        "build_array" | "build_object" => build::variadic,
-        "object" => build::from_arrays,
-        "to_record" | "populate_record" => populate::record,
-        "@?" | "path_exists" => path::exists,
-        "@@" | "path_match" => path::matches,
-        "path_query_first" => |c| Ok(path::query(c)?.into_iter().next().into()),
-        "path_query_array" => |c| {
-            let items = path::query(c)?;
-            finished(Draft::Array(items.iter().map(|item| Draft::Node(item.root())).collect()))
-        },
-        _ => return None,
+    .role(Role::TakesColumns),
+    // Containment.
+    scalar("@>, jsonb_contains(jsonb, jsonb)", |c| contain::contains(c.jsonb(0)?, c.jsonb(1)?))
+        .cheap()
+        .role(Role::Search(Operator::Contains)),
+    scalar("<@, jsonb_contained(jsonb, jsonb)", |c| contain::contains(c.jsonb(1)?, c.jsonb(0)?))
+        .cheap()
+        .role(Role::ContainedBy),
+    scalar("?, jsonb_exists", |c| {
+        Ok(c.jsonb(0)?.names().any(|name| Some(name) == c.optional_text(1)).into())
     })
-}
-
-pub(crate) fn find_set(name: &str) -> Option<Start> {
-    Some(match stem(name)?.trim_end_matches("_text").trim_end_matches("_tz") {
-        "array_elements" => |c| read::array_elements(c).map(elements),
-        "each" | "object_keys" => |c| read::members(c).map(elements),
-        "to_recordset" | "populate_recordset" => |c| populate::records(c).map(elements),
-        "path_query" => |c| Ok(Box::new(path::query(c)?.into_iter().map(|item| Ok(item.into())))),
-        _ => return None,
+    .cheap()
+    .role(Role::Search(Operator::HasKey)),
+    scalar("?|, jsonb_exists_any(jsonb, _)", |c| {
+        Ok(contain::found_names(c)?.any(|found| found).into())
     })
+    .cheap()
+    .role(Role::Search(Operator::HasAnyKey)),
+    scalar("?&, jsonb_exists_all", |c| Ok(contain::found_names(c)?.all(|found| found).into()))
+        .cheap()
+        .role(Role::Search(Operator::HasAllKeys)),
+    // Changes.
+    scalar("||, jsonb_concat(jsonb, jsonb)", change::concatenate),
+    scalar("-, jsonb_delete(jsonb, _)", change::delete).cheap(),
+    scalar("#-, jsonb_delete_path", change::delete_path),
+    scalar("jsonb_set, jsonb_set_lax", change::set),
+    scalar("jsonb_insert", change::insert),
+    scalar("[]=", change::assign),
+    scalar("json_strip_nulls, jsonb_strip_nulls", change::strip_nulls),
+    // Paths.
+    scalar("@?", path::exists).role(Role::Search(Operator::PathExists)),
+    scalar("@@(jsonb, jsonpath)", path::matches).role(Role::Search(Operator::PathMatches)),
+    scalar("jsonb_path_exists, jsonb_path_exists_tz", path::exists),
+    scalar("jsonb_path_match, jsonb_path_match_tz", path::matches),
+    scalar("jsonb_path_query_first, jsonb_path_query_first_tz", |c| {
+        Ok(path::query(c)?.into_iter().next().into())
+    }),
+    scalar("jsonb_path_query_array, jsonb_path_query_array_tz", |c| {
+        let items = path::query(c)?;
+        finished(Draft::Array(items.iter().map(|item| Draft::Node(item.root())).collect()))
+    }),
+    rows("jsonb_path_query, jsonb_path_query_tz", |c| {
+        Ok(Box::new(path::query(c)?.into_iter().map(|item| Ok(item.into()))))
+    }),
+];
+
+const fn collect(names: &'static str, recipe: Recipe) -> Definition {
+    aggregate(names, Kind::Json(recipe.of_aggregate()))
 }
 
 /// Casts a `jsonb` to a number or a truth value.

@@ -10,13 +10,9 @@ use super::read::require;
 use crate::call::Call;
 use crate::scalar::array::collect;
 
-pub(crate) fn takes_columns(name: &str) -> bool {
-    super::stem(name).is_some_and(|stem| stem.trim_end_matches("set").ends_with("_record"))
-}
-
 /// The record that gives the columns and their defaults, and the text of the document.
 fn arguments<'a>(call: &Call<'a>) -> Result<(&'a Record, Option<String>)> {
-    let has_base = call.function.name().contains("populate");
+    let has_base = call.function.entry().parameters.len() > 1;
     if has_base && call.function.result != Type::RECORD {
         let message = format!("first argument of {} must be a row type", call.function.name());
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));

@@ -2,92 +2,89 @@
 
 use std::collections::BTreeSet;
 
+use quorate_sql_types::inverted::Operator;
 use quorate_sql_types::work::{self, stepping};
 use quorate_sql_types::{
     ARRAY_ELEMENTS_MAX, Array, Dimension, Result, SqlError, SqlState, Type, Value,
 };
 
 use super::{format, string};
-use crate::call::{Call, Scalar};
+use crate::call::Call;
+use crate::registry::{Definition, Role, scalar};
 
-pub(super) fn find(name: &str, [first, second, _]: [Type; 3], result: Type) -> Option<Scalar> {
-    Some(match name {
-        "||" if result == Type::TEXT => format::concatenate,
-        "||" if result == Type::BYTEA => |c| Ok([c.bytes(0)?, c.bytes(1)?].concat().into()),
-        "||" | "array_cat" if first == second => concatenate,
-        "||" | "array_append" if first.is_array() => {
-            |c| insert(c.value(0)?, usize::MAX, c.value(1)?)
-        }
-        "||" | "array_prepend" => |c| insert(c.value(1)?, 0, c.value(0)?),
-        "@>" if first == second => {
-            |c| Ok(found_in(c.array(1)?, c.array(0)?).all(|found| found).into())
-        }
-        "<@" if first == second => {
-            |c| Ok(found_in(c.array(0)?, c.array(1)?).all(|found| found).into())
-        }
-        "&&" if first.is_array() => {
-            |c| Ok(found_in(c.array(0)?, c.array(1)?).any(|found| found).into())
-        }
-        "cardinality" => |c| Ok((c.array(0)?.elements().len() as i64).into()),
-        "array_ndims" => {
-            |c| Ok(Some(c.array(0)?.dimensions().len() as i64).filter(|count| *count > 0).into())
-        }
-        "array_length" => |c| Ok(dimension(c)?.map(|d| d.length).into()),
-        "array_lower" => |c| Ok(dimension(c)?.map(|d| d.lower).into()),
-        "array_upper" => |c| Ok(dimension(c)?.map(Dimension::upper).into()),
-        "array_dims" => |c| {
-            let bounds =
-                c.array(0)?.dimensions().iter().map(|d| format!("[{}:{}]", d.lower, d.upper()));
-            Ok(bounds.reduce(|all, next| all + &next).into())
-        },
-        "array_position" => position,
-        "array_positions" => |c| Ok(positions(c)?.map(Value::array).into()),
-        "array_remove" => |c| {
-            let (Some(array), unwanted) = (flat(c, "removing elements from")?, c.value(1)?) else {
-                return Ok(Value::Null);
-            };
-            like(
-                array,
-                array.elements().iter().filter(|element| *element != unwanted).cloned().collect(),
-            )
-        },
-        "array_replace" => |c| {
-            let [Value::Array(array), old, new] = c.arguments else { return Ok(Value::Null) };
-            Ok(array.map(&|element| Ok(if element == old { new } else { element }.clone()))?.into())
-        },
-        "array_to_string" => |c| {
-            let [Value::Array(array), Value::Text(separator), null @ ..] = c.arguments else {
-                return Ok(Value::Null);
-            };
-            let mut values = array
-                .elements()
-                .iter()
-                .map(|value| null.first().filter(|_| value.is_null()).unwrap_or(value));
-            format::join(
-                c,
-                &mut values,
-                c.function.types[0].element().unwrap_or(Type::TEXT),
-                separator,
-            )
-        },
-        "string_to_array" => split,
-        "array_fill" => fill,
-        "array_reverse" => |c| rearrange(c.array(0)?, &|rows| rows.reverse()),
-        "array_sort" => sort,
-        "trim_array" => trim,
-        "width_bucket" if second.is_array() => bucket,
-        _ => return None,
+pub(crate) const DEFINITIONS: &[Definition] = &[
+    scalar("||(bytea, bytea)", |c| Ok([c.bytes(0)?, c.bytes(1)?].concat().into())),
+    scalar("||, array_cat(anycompatiblearray, anycompatiblearray)", concatenate),
+    scalar("||, array_append(anycompatiblearray, anycompatible)", |c| {
+        insert(c.value(0)?, usize::MAX, c.value(1)?)
+    }),
+    scalar("||, array_prepend(anycompatible, anycompatiblearray)", |c| {
+        insert(c.value(1)?, 0, c.value(0)?)
+    }),
+    scalar("@>(anyarray, anyarray)", |c| {
+        Ok(found_in(c.array(1)?, c.array(0)?).all(|found| found).into())
     })
-}
-
-pub(crate) fn compares_elements(name: &str) -> bool {
-    crate::Comparison::from_symbol(name).is_some()
-        || matches!(name, "@>" | "<@" | "&&" | "min" | "max" | "width_bucket")
-        || matches!(
-            name.strip_prefix("array_"),
-            Some("position" | "positions" | "remove" | "replace" | "sort")
+    .compares_elements()
+    .cheap()
+    .role(Role::Search(Operator::Contains)),
+    scalar("<@(anyarray, anyarray)", |c| {
+        Ok(found_in(c.array(0)?, c.array(1)?).all(|found| found).into())
+    })
+    .compares_elements()
+    .cheap()
+    .role(Role::ContainedBy),
+    scalar("&&(anyarray, anyarray)", |c| {
+        Ok(found_in(c.array(0)?, c.array(1)?).any(|found| found).into())
+    })
+    .compares_elements()
+    .cheap()
+    .role(Role::Search(Operator::Overlaps)),
+    scalar("cardinality", |c| Ok((c.array(0)?.elements().len() as i64).into())),
+    scalar("array_ndims", |c| {
+        Ok(Some(c.array(0)?.dimensions().len() as i64).filter(|count| *count > 0).into())
+    }),
+    scalar("array_length", |c| Ok(dimension(c)?.map(|d| d.length).into())),
+    scalar("array_lower", |c| Ok(dimension(c)?.map(|d| d.lower).into())),
+    scalar("array_upper", |c| Ok(dimension(c)?.map(Dimension::upper).into())),
+    scalar("array_dims", |c| {
+        let bounds =
+            c.array(0)?.dimensions().iter().map(|d| format!("[{}:{}]", d.lower, d.upper()));
+        Ok(bounds.reduce(|all, next| all + &next).into())
+    }),
+    scalar("array_position", position).compares_elements(),
+    scalar("array_positions", |c| Ok(positions(c)?.map(Value::array).into())).compares_elements(),
+    scalar("array_remove", |c| {
+        let (Some(array), unwanted) = (flat(c, "removing elements from")?, c.value(1)?) else {
+            return Ok(Value::Null);
+        };
+        like(
+            array,
+            array.elements().iter().filter(|element| *element != unwanted).cloned().collect(),
         )
-}
+    })
+    .compares_elements(),
+    scalar("array_replace", |c| {
+        let [Value::Array(array), old, new] = c.arguments else { return Ok(Value::Null) };
+        Ok(array.map(&|element| Ok(if element == old { new } else { element }.clone()))?.into())
+    })
+    .compares_elements(),
+    scalar("array_to_string", |c| {
+        let [Value::Array(array), Value::Text(separator), null @ ..] = c.arguments else {
+            return Ok(Value::Null);
+        };
+        let mut values = array
+            .elements()
+            .iter()
+            .map(|value| null.first().filter(|_| value.is_null()).unwrap_or(value));
+        format::join(c, &mut values, c.function.types[0].element().unwrap_or(Type::TEXT), separator)
+    }),
+    scalar("string_to_array", split),
+    scalar("array_fill", fill),
+    scalar("array_reverse", |c| rearrange(c.array(0)?, &|rows| rows.reverse())),
+    scalar("array_sort", sort).compares_elements(),
+    scalar("trim_array", trim),
+    scalar("width_bucket(anycompatible, anycompatiblearray)", bucket).compares_elements(),
+];
 
 /// An array of one dimension. It stops reading the values when they become too large.
 pub(crate) fn collect(values: &mut dyn Iterator<Item = Result<Value>>) -> Result<Value> {

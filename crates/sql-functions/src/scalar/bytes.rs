@@ -2,12 +2,14 @@
 
 use base64::Engine;
 use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
+use md5::Md5;
 use quorate_sql_types::work::stepping;
 use quorate_sql_types::{Result, SqlError, SqlState, Timestamp, Value, text};
+use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 
-use super::extensions::digest;
 use super::string::{length, overlay_range, substring_range};
-use crate::call::{Call, Scalar};
+use crate::call::Call;
+use crate::registry::{Definition, scalar};
 
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &base64::alphabet::STANDARD,
@@ -15,56 +17,59 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 );
 /// So many bytes fill a line of 76 characters.
 const BASE64_LINE_BYTES: usize = 57;
-pub(super) const MICROS_FROM_1582_TO_1970: i64 = 12_219_292_800_000_000;
+pub(crate) const MICROS_FROM_1582_TO_1970: i64 = 12_219_292_800_000_000;
 
-pub(super) fn find(name: &str) -> Option<Scalar> {
-    Some(match name {
-        "length" | "octet_length" => |c| match c.optional_text(1) {
-            Some(_) => Ok(length(as_utf8(c)?).into()),
-            None => Ok((c.bytes(0)?.len() as i64).into()),
-        },
-        "bit_length" => |c| Ok((c.bytes(0)?.len() as i64 * 8).into()),
-        "bit_count" => {
-            |c| Ok(c.bytes(0)?.iter().map(|byte| i64::from(byte.count_ones())).sum::<i64>().into())
-        }
-        "substring" | "substr" => |c| {
-            let range = substring_range(c)?;
-            Ok(split(split(c.bytes(0)?, range.end).0, range.start).1.into())
-        },
-        "overlay" => |c| {
-            let (bytes, new) = (c.bytes(0)?, c.bytes(1)?);
-            let cut = overlay_range(c, new.len() as i64)?;
-            Ok([split(bytes, cut.start).0, new, split(bytes, cut.end).1].concat().into())
-        },
-        "position" => |c| {
-            let (whole, part) = (as_latin1(c.bytes(0)?), as_latin1(c.bytes(1)?));
-            Ok(whole.split_once(&part).map_or(0, |(before, _)| length(before) + 1).into())
-        },
-        "btrim" | "ltrim" | "rtrim" => trim,
-        "reverse" => |c| Ok(c.bytes(0)?.iter().rev().copied().collect::<Vec<_>>().into()),
-        "get_byte" => |c| Ok(i64::from(c.bytes(0)?[index(c, 1)?]).into()),
-        "get_bit" => |c| Ok(i64::from(c.bytes(0)?[index(c, 8)?] >> (c.int(1)? % 8) & 1).into()),
-        "set_byte" => |c| {
-            let mut bytes = c.bytes(0)?.to_vec();
-            bytes[index(c, 1)?] = c.int(2)? as u8;
-            Ok(bytes.into())
-        },
-        "set_bit" => set_bit,
-        "md5" => |c| hex(&digest("md5", c.bytes(0)?)?),
-        "sha224" | "sha256" | "sha384" | "sha512" => {
-            |c| Ok(digest(c.function.name(), c.bytes(0)?)?.into())
-        }
-        "encode" => encode,
-        "decode" => decode,
-        "convert_from" => |c| Ok(as_utf8(c)?.into()),
-        "convert_to" => |c| Ok(as_utf8(c)?.as_bytes().into()),
-        "uuid_extract_version" => |c| Ok(uuid_bits(c)?.map(|bits| bits >> 12 & 15).into()),
-        "uuid_extract_timestamp" => {
-            |c| Ok(uuid_bits(c)?.and_then(uuid_time).map(Value::TimestampTz).into())
-        }
-        _ => return None,
+pub(crate) const DEFINITIONS: &[Definition] = &[
+    scalar("length(bytea, ..); octet_length(bytea|string)", |c| match c.optional_text(1) {
+        Some(_) => Ok(length(as_utf8(c)?).into()),
+        None => Ok((c.bytes(0)?.len() as i64).into()),
     })
-}
+    .cheap(),
+    scalar("bit_length(bytea|text)", |c| Ok((c.bytes(0)?.len() as i64 * 8).into())),
+    scalar("bit_count(bytea)", |c| {
+        Ok(c.bytes(0)?.iter().map(|byte| i64::from(byte.count_ones())).sum::<i64>().into())
+    }),
+    scalar("substring, substr(bytea, ..)", |c| {
+        let range = substring_range(c)?;
+        Ok(split(split(c.bytes(0)?, range.end).0, range.start).1.into())
+    }),
+    scalar("overlay(bytea, ..)", |c| {
+        let (bytes, new) = (c.bytes(0)?, c.bytes(1)?);
+        let cut = overlay_range(c, new.len() as i64)?;
+        Ok([split(bytes, cut.start).0, new, split(bytes, cut.end).1].concat().into())
+    }),
+    scalar("position(bytea, ..)", |c| {
+        let (whole, part) = (as_latin1(c.bytes(0)?), as_latin1(c.bytes(1)?));
+        Ok(whole.split_once(&part).map_or(0, |(before, _)| length(before) + 1).into())
+    }),
+    scalar("btrim(bytea, bytea)", |c| Ok(trim_end(c, trim_start(c, c.bytes(0)?)?)?.into())),
+    scalar("ltrim(bytea, bytea)", |c| Ok(trim_start(c, c.bytes(0)?)?.into())),
+    scalar("rtrim(bytea, bytea)", |c| Ok(trim_end(c, c.bytes(0)?)?.into())),
+    scalar("reverse(bytea)", |c| Ok(c.bytes(0)?.iter().rev().copied().collect::<Vec<_>>().into())),
+    scalar("get_byte", |c| Ok(i64::from(c.bytes(0)?[index(c, 1)?]).into())),
+    scalar("get_bit(bytea, ..)", |c| {
+        Ok(i64::from(c.bytes(0)?[index(c, 8)?] >> (c.int(1)? % 8) & 1).into())
+    }),
+    scalar("set_byte", |c| {
+        let mut bytes = c.bytes(0)?.to_vec();
+        bytes[index(c, 1)?] = c.int(2)? as u8;
+        Ok(bytes.into())
+    }),
+    scalar("set_bit(bytea, ..)", set_bit),
+    scalar("md5", |c| hex(&Md5::digest(c.bytes(0)?))),
+    scalar("sha224", |c| Ok(Sha224::digest(c.bytes(0)?)[..].into())),
+    scalar("sha256", |c| Ok(Sha256::digest(c.bytes(0)?)[..].into())),
+    scalar("sha384", |c| Ok(Sha384::digest(c.bytes(0)?)[..].into())),
+    scalar("sha512", |c| Ok(Sha512::digest(c.bytes(0)?)[..].into())),
+    scalar("encode", encode),
+    scalar("decode", decode),
+    scalar("convert_from", |c| Ok(as_utf8(c)?.into())),
+    scalar("convert_to", |c| Ok(as_utf8(c)?.as_bytes().into())),
+    scalar("uuid_extract_version", |c| Ok(uuid_bits(c)?.map(|bits| bits >> 12 & 15).into())),
+    scalar("uuid_extract_timestamp", |c| {
+        Ok(uuid_bits(c)?.and_then(uuid_time).map(Value::TimestampTz).into())
+    }),
+];
 
 fn split(bytes: &[u8], count: i64) -> (&[u8], &[u8]) {
     bytes.split_at(count.clamp(0, bytes.len() as i64) as usize)
@@ -82,17 +87,19 @@ fn as_utf8<'a>(call: &Call<'a>) -> Result<&'a str> {
     }
 }
 
-fn trim(call: &mut Call<'_>) -> Result<Value> {
-    let (mut bytes, mut set) = (call.bytes(0)?, [false; 256]);
+/// Tests whether the second argument has a byte.
+fn trimmed(call: &Call<'_>) -> Result<impl Fn(&&u8) -> bool + use<>> {
+    let mut set = [false; 256];
     call.bytes(1)?.iter().for_each(|byte| set[usize::from(*byte)] = true);
-    let trimmed = |byte: &&u8| set[usize::from(**byte)];
-    if call.function.name() != "rtrim" {
-        bytes = &bytes[bytes.iter().take_while(trimmed).count()..];
-    }
-    if call.function.name() != "ltrim" {
-        bytes = &bytes[..bytes.len() - bytes.iter().rev().take_while(trimmed).count()];
-    }
-    Ok(bytes.into())
+    Ok(move |byte: &&u8| set[usize::from(**byte)])
+}
+
+fn trim_start<'a>(call: &Call<'_>, bytes: &'a [u8]) -> Result<&'a [u8]> {
+    Ok(&bytes[bytes.iter().take_while(trimmed(call)?).count()..])
+}
+
+fn trim_end<'a>(call: &Call<'_>, bytes: &'a [u8]) -> Result<&'a [u8]> {
+    Ok(&bytes[..bytes.len() - bytes.iter().rev().take_while(trimmed(call)?).count()])
 }
 
 /// The byte that holds the place of the second argument.

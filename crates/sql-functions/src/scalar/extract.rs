@@ -4,16 +4,18 @@ use quorate_sql_types::datetime::{Civil, DAY, HOUR, JULIAN_2000, MINUTE, SECOND,
 use quorate_sql_types::{Interval, Numeric, Result, SqlError, SqlState, Timestamp, Type, Value};
 
 use crate::calendar::{IsoWeek, day_of_year, period};
-use crate::call::{Call, Scalar};
+use crate::call::Call;
+use crate::registry::{Definition, Role, scalar};
 
-pub(super) fn find(name: &str, second: Type) -> Option<Scalar> {
-    Some(match name {
-        "extract" | "date_part" => extract,
-        "date_trunc" if second == Type::INTERVAL => truncate_interval,
-        "date_trunc" => truncate_timestamp,
-        _ => return None,
-    })
-}
+pub(crate) const DEFINITIONS: &[Definition] = &[
+    scalar("extract, date_part", extract),
+    scalar("date_trunc(text, interval)", truncate_interval),
+    scalar("date_trunc(text, timestamp)", truncate_timestamp),
+    scalar("date_trunc(text, timestamptz)", truncate_timestamp).reads_zone(),
+    scalar("date_trunc(text, timestamptz, text)", truncate_timestamp)
+        .reads_zone()
+        .role(Role::NamesZone),
+];
 
 #[derive(Clone, Copy, PartialEq)]
 enum Field {
@@ -54,7 +56,6 @@ fn field(call: &Call<'_>) -> Result<Field> {
     Ok(match word.get(..10).unwrap_or(&word) {
         "epoch" => Field::Epoch,
         "julian" | "j" | "jd" => Field::Julian,
-        "mm" if call.function.name() != "date_trunc" => Field::Unit(Unit::Minute),
         "dow" => Field::Weekday,
         "isodow" => Field::IsoWeekday,
         "doy" => Field::DayOfYear,
@@ -67,7 +68,10 @@ fn field(call: &Call<'_>) -> Result<Field> {
 }
 
 fn extract(call: &mut Call<'_>) -> Result<Value> {
-    let (field, exact) = (field(call)?, call.function.result == Type::NUMERIC);
+    // `date_trunc` does not know this abbreviation.
+    let is_minute = call.text(0)?.eq_ignore_ascii_case("mm");
+    let field = if is_minute { Field::Unit(Unit::Minute) } else { field(call)? };
+    let exact = call.function.result == Type::NUMERIC;
     let amount = match (call.value(1)?, field) {
         (Value::Date(date), _) if !exact => of_timestamp(field, date.midnight()?),
         (Value::Date(date), _) if date.is_finite() => of_day(field, date.0.into()),

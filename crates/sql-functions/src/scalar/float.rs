@@ -9,63 +9,71 @@ use quorate_sql_types::{Result, SqlError, SqlState, Type, Value};
 use super::degrees;
 use super::numeric::{bucket_error, check_buckets};
 use super::transcendental::{check_logarithm, complex_power, negative_root, power_of_zero};
-use crate::call::{Call, Scalar};
+use crate::call::Call;
+use crate::registry::{Definition, scalar};
 
-pub(super) fn find(name: &str, second: Type) -> Option<Scalar> {
-    Some(match name {
-        "+" if second == Type::VOID => |c| c.value(0).cloned(),
-        "-" if second == Type::VOID => |c| total(c, |x| -x),
-        "+" => |c| both(c).and_then(|[a, b]| sum(a + b, c.function.result, &[a, b])),
-        "-" => |c| both(c).and_then(|[a, b]| sum(a - b, c.function.result, &[a, b])),
-        "*" => |c| both(c).and_then(|[a, b]| product(a * b, c.function.result, &[a, b])),
-        "/" => |c| match both(c)? {
-            [a, 0.0] if !a.is_nan() => Err(SqlError::division_by_zero()),
-            [a, b] => product(a / b, c.function.result, &[a, b]),
-        },
-        "^" | "pow" | "power" => |c| match both(c)? {
-            [0.0, ..0.0] => Err(power_of_zero()),
-            [..0.0, b] if b.floor() < b => Err(complex_power()),
-            [a, b] => product(a.powf(b), Type::FLOAT8, &[a, b]),
-        },
-        "|/" | "sqrt" => {
-            |c| if c.float(0)? < 0.0 { Err(negative_root()) } else { total(c, f64::sqrt) }
-        }
-        "||/" | "cbrt" => |c| total(c, f64::cbrt),
-        "@" | "abs" => |c| total(c, f64::abs),
-        "ceil" | "ceiling" => |c| total(c, f64::ceil),
-        "floor" => |c| total(c, f64::floor),
-        "round" => |c| total(c, f64::round_ties_even),
-        "trunc" => |c| total(c, f64::trunc),
-        "sign" => |c| total(c, |x| f64::from(x > 0.0) - f64::from(x < 0.0)),
-        "exp" => |c| scaling(c, f64::exp),
-        "degrees" => |c| scaling(c, |x| x / (PI / 180.0)),
-        "radians" => |c| scaling(c, f64::to_radians),
-        "ln" => |c| logarithm(c, f64::ln),
-        "log" | "log10" => |c| logarithm(c, f64::log10),
-        "pi" => |_| Ok(PI.into()),
-        "sin" => |c| partial(c, f64::sin),
-        "cos" => |c| partial(c, f64::cos),
-        "tan" => |c| partial(c, f64::tan),
-        "cot" => |c| partial(c, |x| 1.0 / x.tan()),
-        "asin" => |c| partial(c, f64::asin),
-        "acos" => |c| partial(c, f64::acos),
-        "atan" => |c| total(c, f64::atan),
-        "atan2" => |c| Ok(c.float(0)?.atan2(c.float(1)?).into()),
-        "sinh" => |c| total(c, f64::sinh),
-        "cosh" => |c| total(c, f64::cosh),
-        "tanh" => |c| total(c, f64::tanh),
-        "sind" => |c| partial(c, degrees::sin),
-        "cosd" => |c| partial(c, degrees::cos),
-        "tand" => |c| partial(c, degrees::tan),
-        "cotd" => |c| partial(c, degrees::cot),
-        "asind" => |c| partial(c, degrees::asin),
-        "acosd" => |c| partial(c, degrees::acos),
-        "atand" => |c| total(c, |x| degrees::from_arc(x.atan())),
-        "atan2d" => |c| Ok(degrees::from_arc(c.float(0)?.atan2(c.float(1)?)).into()),
-        "width_bucket" if second == Type::FLOAT8 => width_bucket,
-        _ => return None,
+pub(crate) const DEFINITIONS: &[Definition] = &[
+    scalar("+(float)", |c| c.value(0).cloned()).cheap(),
+    scalar("-(float)", |c| total(c, |x| -x)).cheap(),
+    scalar("+(float, float)", |c| {
+        both(c).and_then(|[a, b]| sum(a + b, c.function.result, &[a, b]))
     })
-}
+    .cheap(),
+    scalar("-(float, float)", |c| {
+        both(c).and_then(|[a, b]| sum(a - b, c.function.result, &[a, b]))
+    })
+    .cheap(),
+    scalar("*(float, float)", |c| {
+        both(c).and_then(|[a, b]| product(a * b, c.function.result, &[a, b]))
+    })
+    .cheap(),
+    scalar("/(float, ..)", |c| match both(c)? {
+        [a, 0.0] if !a.is_nan() => Err(SqlError::division_by_zero()),
+        [a, b] => product(a / b, c.function.result, &[a, b]),
+    })
+    .cheap(),
+    scalar("^, pow, power(float, ..)", |c| match both(c)? {
+        [0.0, ..0.0] => Err(power_of_zero()),
+        [..0.0, b] if b.floor() < b => Err(complex_power()),
+        [a, b] => product(a.powf(b), Type::FLOAT8, &[a, b]),
+    }),
+    scalar("|/, sqrt(float, ..)", |c| {
+        if c.float(0)? < 0.0 { Err(negative_root()) } else { total(c, f64::sqrt) }
+    }),
+    scalar("||/, cbrt(float, ..)", |c| total(c, f64::cbrt)),
+    scalar("@, abs(float, ..)", |c| total(c, f64::abs)).cheap(),
+    scalar("ceil, ceiling(float, ..)", |c| total(c, f64::ceil)),
+    scalar("floor(float, ..)", |c| total(c, f64::floor)),
+    scalar("round(float, ..)", |c| total(c, f64::round_ties_even)),
+    scalar("trunc(float, ..)", |c| total(c, f64::trunc)),
+    scalar("sign(float, ..)", |c| total(c, |x| f64::from(x > 0.0) - f64::from(x < 0.0))),
+    scalar("exp(float, ..)", |c| scaling(c, f64::exp)),
+    scalar("degrees(float, ..)", |c| scaling(c, |x| x / (PI / 180.0))),
+    scalar("radians(float, ..)", |c| scaling(c, f64::to_radians)),
+    scalar("ln(float, ..)", |c| logarithm(c, f64::ln)),
+    scalar("log, log10(float, ..)", |c| logarithm(c, f64::log10)),
+    scalar("pi", |_| Ok(PI.into())),
+    scalar("sin(float, ..)", |c| partial(c, f64::sin)),
+    scalar("cos(float, ..)", |c| partial(c, f64::cos)),
+    scalar("tan(float, ..)", |c| partial(c, f64::tan)),
+    scalar("cot(float, ..)", |c| partial(c, |x| 1.0 / x.tan())),
+    scalar("asin(float, ..)", |c| partial(c, f64::asin)),
+    scalar("acos(float, ..)", |c| partial(c, f64::acos)),
+    scalar("atan(float, ..)", |c| total(c, f64::atan)),
+    scalar("atan2(float, ..)", |c| Ok(c.float(0)?.atan2(c.float(1)?).into())),
+    scalar("sinh(float, ..)", |c| total(c, f64::sinh)),
+    scalar("cosh(float, ..)", |c| total(c, f64::cosh)),
+    scalar("tanh(float, ..)", |c| total(c, f64::tanh)),
+    scalar("sind(float, ..)", |c| partial(c, degrees::sin)),
+    scalar("cosd(float, ..)", |c| partial(c, degrees::cos)),
+    scalar("tand(float, ..)", |c| partial(c, degrees::tan)),
+    scalar("cotd(float, ..)", |c| partial(c, degrees::cot)),
+    scalar("asind(float, ..)", |c| partial(c, degrees::asin)),
+    scalar("acosd(float, ..)", |c| partial(c, degrees::acos)),
+    scalar("atand(float, ..)", |c| total(c, |x| degrees::from_arc(x.atan()))),
+    scalar("atan2d(float, ..)", |c| Ok(degrees::from_arc(c.float(0)?.atan2(c.float(1)?)).into())),
+    scalar("width_bucket(float, ..)", width_bucket),
+];
 
 fn both(call: &Call<'_>) -> Result<[f64; 2]> {
     Ok([call.float(0)?, call.float(1)?])

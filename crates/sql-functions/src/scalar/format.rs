@@ -4,40 +4,40 @@ use quorate_sql_types::work;
 use quorate_sql_types::{Result, SqlError, SqlState, Type, Value, check_size};
 use quorate_sql_types::{binary, quote_identifier, quote_literal, text};
 
-use crate::call::{Call, Scalar};
+use crate::call::Call;
+use crate::registry::{Definition, scalar};
 
-pub(super) fn find(name: &str) -> Option<Scalar> {
-    Some(match name {
-        "concat" => |c| join(c, &mut c.arguments.iter(), Type::TEXT, ""),
-        "concat_ws" => |c| match c.optional_text(0) {
-            Some(separator) => join(c, &mut c.arguments[1..].iter(), Type::TEXT, separator),
-            None => Ok(Value::Null),
-        },
-        "format" => format,
-        "quote_literal" | "quote_nullable" => {
-            |c| Ok(as_text(c, 0)?.as_str().map_or("NULL".into(), quote_literal).into())
-        }
-        "num_nulls" => {
-            |c| Ok((c.arguments.iter().filter(|value| value.is_null()).count() as i64).into())
-        }
-        "num_nonnulls" => {
-            |c| Ok((c.arguments.iter().filter(|value| !value.is_null()).count() as i64).into())
-        }
-        "int2send" | "int4send" | "int8send" | "textsend" | "uuid_send" => |c| {
-            let mut bytes = Vec::new();
-            binary::output(c.value(0)?, c.function.types[0], c.context, &mut bytes)
-                .map(|()| bytes.into())
-        },
-        _ => return None,
+pub(crate) const DEFINITIONS: &[Definition] = &[
+    scalar("concat", |c| join(c, &mut c.arguments.iter(), Type::TEXT, "")),
+    scalar("concat_ws", |c| match c.optional_text(0) {
+        Some(separator) => join(c, &mut c.arguments[1..].iter(), Type::TEXT, separator),
+        None => Ok(Value::Null),
+    }),
+    scalar("format", format).spreads_null(),
+    scalar("quote_literal, quote_nullable", |c| {
+        Ok(as_text(c, 0)?.as_str().map_or("NULL".into(), quote_literal).into())
     })
-}
+    .casts_to_text(),
+    scalar("num_nulls", |c| {
+        Ok((c.arguments.iter().filter(|value| value.is_null()).count() as i64).into())
+    }),
+    scalar("num_nonnulls", |c| {
+        Ok((c.arguments.iter().filter(|value| !value.is_null()).count() as i64).into())
+    }),
+    scalar("int2send, int4send, int8send, textsend, uuid_send", |c| {
+        let mut bytes = Vec::new();
+        binary::output(c.value(0)?, c.function.types[0], c.context, &mut bytes)
+            .map(|()| bytes.into())
+    }),
+    scalar("||(text, text|anynonarray); ||(anynonarray, text)", concatenate).casts_to_text(),
+];
 
 fn as_text(call: &Call<'_>, place: usize) -> Result<Value> {
     call.cast(call.value(place)?.clone(), call.function.types[place])
 }
 
 /// `||` casts its operands, so a boolean is `true` here and `t` in `concat`.
-pub(super) fn concatenate(call: &mut Call<'_>) -> Result<Value> {
+fn concatenate(call: &mut Call<'_>) -> Result<Value> {
     let parts = [as_text(call, 0)?, as_text(call, 1)?];
     Ok(parts.each_ref().map(|part| part.as_str().unwrap_or("")).concat().into())
 }

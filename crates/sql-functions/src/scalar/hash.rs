@@ -5,19 +5,25 @@
 
 use quorate_sql_types::{Result, Value};
 
-use crate::call::{Call, Scalar};
+use crate::call::Call;
+use crate::registry::{Definition, scalar};
 
-pub(super) fn find(name: &str) -> Option<Scalar> {
-    Some(match name.trim_end_matches("extended").trim_end_matches('_') {
-        "hashtext" | "hashname" | "hashbytea" | "uuid_hash" => |c| finish(c, c.bytes(0)?),
-        "hashbpchar" => |c| finish(c, c.text(0)?.trim_end_matches(' ').as_bytes()),
-        "hashint2" | "hashint4" | "hashint8" => |c| {
-            // A number has the same hash in each type that holds it.
-            let number = c.int(0)?;
-            finish(c, &((number ^ number.max(!number) >> 32) as u32).to_le_bytes())
-        },
-        _ => return None,
-    })
+pub(crate) const DEFINITIONS: &[Definition] = &[
+    scalar("hashtext, hashname, hashbytea, uuid_hash", |c| finish(c, c.bytes(0)?)),
+    scalar("hashtextextended, hashnameextended, hashbyteaextended, uuid_hash_extended", |c| {
+        finish(c, c.bytes(0)?)
+    }),
+    scalar("hashbpchar, hashbpcharextended", |c| {
+        finish(c, c.text(0)?.trim_end_matches(' ').as_bytes())
+    }),
+    scalar("hashint2, hashint4, hashint8", of_integer),
+    scalar("hashint2extended, hashint4extended, hashint8extended", of_integer),
+];
+
+/// A number has the same hash in each type that holds it.
+fn of_integer(call: &mut Call<'_>) -> Result<Value> {
+    let number = call.int(0)?;
+    finish(call, &((number ^ number.max(!number) >> 32) as u32).to_le_bytes())
 }
 
 /// Only the functions with a seed return all 64 bits.

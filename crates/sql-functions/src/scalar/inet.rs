@@ -4,66 +4,72 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use quorate_sql_types::{Inet, Result, SqlError, Type, Value, text};
 
-use crate::call::{Call, Scalar};
+use crate::call::Call;
+use crate::registry::{Definition, scalar};
 
-pub(super) fn find(name: &str, [first, second, _]: [Type; 3]) -> Option<Scalar> {
-    Some(match name {
-        "<<" | "<<=" => |c| verdict(c, c.inet(1)?, c.inet(0)?),
-        ">>" | ">>=" => |c| verdict(c, c.inet(0)?, c.inet(1)?),
-        "&&" => |c| Ok((holds(c.inet(0)?, c.inet(1)?) || holds(c.inet(1)?, c.inet(0)?)).into()),
-        "~" => |c| c.inet(0).map(|it| it.with_bits(!it.bits()).into()),
-        "&" => |c| both(c).map(|[short, long]| long.with_bits(short.bits() & long.bits()).into()),
-        "|" => |c| both(c).map(|[short, long]| long.with_bits(short.bits() | long.bits()).into()),
-        "+" if first == Type::INT8 => |c| add(c.inet(1)?, c.int(0)?),
-        "+" => |c| add(c.inet(0)?, c.int(1)?),
-        "-" if second == Type::INT8 => |c| add(c.inet(0)?, c.int(1)?.wrapping_neg()),
-        "-" => |c| {
-            both(c)?;
-            let distance = c.inet(0)?.bits().wrapping_sub(c.inet(1)?.bits()) as i128;
-            i64::try_from(distance)
-                .map(Value::from)
-                .map_err(|_| SqlError::out_of_range("result is"))
-        },
-        "abbrev" if first == Type::CIDR => |c| Ok(abbreviate(c.inet(0)?).into()),
-        "abbrev" => |c| Ok(text::to_string(c.value(0)?, Type::INET, c.context)?.into()),
-        "host" => |c| Ok(c.inet(0)?.host().into()),
-        "family" => |c| Ok(if c.inet(0)?.width() == 32 { 4 } else { 6 }.into()),
-        "masklen" => |c| Ok(i64::from(c.inet(0)?.prefix()).into()),
-        "network" => |c| Ok(c.inet(0)?.network().into()),
-        "broadcast" => |c| c.inet(0).map(|it| it.with_bits(it.bits() | it.host_mask()).into()),
-        "hostmask" => {
-            |c| c.inet(0).map(|it| it.with_bits(it.host_mask()).with_prefix(it.width()).into())
-        }
-        "netmask" => {
-            |c| c.inet(0).map(|it| it.with_bits(!it.host_mask()).with_prefix(it.width()).into())
-        }
-        "set_masklen" => |c| {
-            let (inet, length) = (c.inet(0)?, c.int(1)?);
-            let prefix = if length == -1 { Some(inet.width()) } else { length.try_into().ok() };
-            let invalid = || SqlError::invalid_parameter(format!("invalid mask length: {length}"));
-            c.cast(
-                prefix.and_then(|it| inet.with_prefix(it)).ok_or_else(invalid)?.into(),
-                Type::INET,
-            )
-        },
-        "inet_same_family" => |c| Ok(both(c).is_ok().into()),
-        "inet_merge" => |c| {
-            let [short, long] = both(c)?;
-            let mut wider = (0..=short.prefix()).filter_map(|prefix| short.with_prefix(prefix));
-            Ok(wider.rfind(|network| holds(*network, long)).map(Inet::network).into())
-        },
-        _ => return None,
+pub(crate) const DEFINITIONS: &[Definition] = &[
+    scalar("<<(inet, inet)", |c| Ok(holds_smaller(c.inet(1)?, c.inet(0)?).into())),
+    scalar("<<=", |c| Ok(holds(c.inet(1)?, c.inet(0)?).into())),
+    scalar(">>(inet, inet)", |c| Ok(holds_smaller(c.inet(0)?, c.inet(1)?).into())),
+    scalar(">>=", |c| Ok(holds(c.inet(0)?, c.inet(1)?).into())),
+    scalar("&&(inet|cidr, ..)", |c| {
+        Ok((holds(c.inet(0)?, c.inet(1)?) || holds(c.inet(1)?, c.inet(0)?)).into())
     })
-}
+    .cheap(),
+    scalar("~(inet|cidr, ..)", |c| c.inet(0).map(|it| it.with_bits(!it.bits()).into())),
+    scalar("&(inet|cidr, ..)", |c| {
+        both(c).map(|[short, long]| long.with_bits(short.bits() & long.bits()).into())
+    })
+    .cheap(),
+    scalar("|(inet|cidr, ..)", |c| {
+        both(c).map(|[short, long]| long.with_bits(short.bits() | long.bits()).into())
+    })
+    .cheap(),
+    scalar("+(int8, inet)", |c| add(c.inet(1)?, c.int(0)?)).cheap(),
+    scalar("+(inet|cidr, ..)", |c| add(c.inet(0)?, c.int(1)?)).cheap(),
+    scalar("-(inet, int8)", |c| add(c.inet(0)?, c.int(1)?.wrapping_neg())).cheap(),
+    scalar("-(inet, inet)", |c| {
+        both(c)?;
+        let distance = c.inet(0)?.bits().wrapping_sub(c.inet(1)?.bits()) as i128;
+        i64::try_from(distance).map(Value::from).map_err(|_| SqlError::out_of_range("result is"))
+    })
+    .cheap(),
+    scalar("abbrev(cidr)", |c| Ok(abbreviate(c.inet(0)?).into())),
+    scalar("abbrev(inet)", |c| Ok(text::to_string(c.value(0)?, Type::INET, c.context)?.into())),
+    scalar("host(inet|cidr, ..)", |c| Ok(c.inet(0)?.host().into())),
+    scalar("family(inet|cidr, ..)", |c| Ok(if c.inet(0)?.width() == 32 { 4 } else { 6 }.into())),
+    scalar("masklen(inet|cidr, ..)", |c| Ok(i64::from(c.inet(0)?.prefix()).into())),
+    scalar("network(inet|cidr, ..)", |c| Ok(c.inet(0)?.network().into())),
+    scalar("broadcast(inet|cidr, ..)", |c| {
+        c.inet(0).map(|it| it.with_bits(it.bits() | it.host_mask()).into())
+    }),
+    scalar("hostmask(inet|cidr, ..)", |c| {
+        c.inet(0).map(|it| it.with_bits(it.host_mask()).with_prefix(it.width()).into())
+    }),
+    scalar("netmask(inet|cidr, ..)", |c| {
+        c.inet(0).map(|it| it.with_bits(!it.host_mask()).with_prefix(it.width()).into())
+    }),
+    scalar("set_masklen(inet|cidr, ..)", |c| {
+        let (inet, length) = (c.inet(0)?, c.int(1)?);
+        let prefix = if length == -1 { Some(inet.width()) } else { length.try_into().ok() };
+        let invalid = || SqlError::invalid_parameter(format!("invalid mask length: {length}"));
+        c.cast(prefix.and_then(|it| inet.with_prefix(it)).ok_or_else(invalid)?.into(), Type::INET)
+    }),
+    scalar("inet_same_family(inet|cidr, ..)", |c| Ok(both(c).is_ok().into())),
+    scalar("inet_merge(inet|cidr, ..)", |c| {
+        let [short, long] = both(c)?;
+        let mut wider = (0..=short.prefix()).filter_map(|prefix| short.with_prefix(prefix));
+        Ok(wider.rfind(|network| holds(*network, long)).map(Inet::network).into())
+    }),
+];
 
 fn holds(network: Inet, part: Inet) -> bool {
     network.prefix() <= part.prefix()
         && part.with_prefix(network.prefix()).map(Inet::network) == Some(network.network())
 }
 
-fn verdict(call: &Call<'_>, network: Inet, part: Inet) -> Result<Value> {
-    let may_be_equal = call.function.name().ends_with('=');
-    Ok((holds(network, part) && (may_be_equal || network.prefix() < part.prefix())).into())
+fn holds_smaller(network: Inet, part: Inet) -> bool {
+    network.prefix() < part.prefix() && holds(network, part)
 }
 
 /// Two arguments of one family, the shorter prefix first.

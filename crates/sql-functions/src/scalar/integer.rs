@@ -4,38 +4,36 @@ use num_bigint::BigInt;
 use quorate_sql_types::work;
 use quorate_sql_types::{Numeric, Result, SqlError, SqlState, Type, Value};
 
-use crate::call::{Call, Scalar};
+use crate::call::Call;
+use crate::registry::{Definition, scalar};
 
-pub(super) fn find(name: &str, second: Type) -> Option<Scalar> {
-    Some(match name {
-        "+" if second == Type::VOID => |c| c.value(0).cloned(),
-        "-" if second == Type::VOID => |c| fit(c, c.int(0)?.checked_neg()),
-        "+" => |c| fit(c, c.int(0)?.checked_add(c.int(1)?)),
-        "-" => |c| fit(c, c.int(0)?.checked_sub(c.int(1)?)),
-        "*" => |c| fit(c, c.int(0)?.checked_mul(c.int(1)?)),
-        "/" => |c| fit(c, c.int(0)?.checked_div(divisor(c)?)),
-        "%" | "mod" => |c| Ok(c.int(0)?.wrapping_rem(divisor(c)?).into()),
-        "@" | "abs" => |c| fit(c, c.int(0)?.checked_abs()),
-        "&" => |c| Ok((c.int(0)? & c.int(1)?).into()),
-        "|" => |c| Ok((c.int(0)? | c.int(1)?).into()),
-        "#" => |c| Ok((c.int(0)? ^ c.int(1)?).into()),
-        "~" => |c| Ok((!c.int(0)?).into()),
-        "<<" => |c| Ok(wrap(c.int(0)? << distance(c)?, c.function.result)),
-        ">>" => |c| Ok((c.int(0)? >> distance(c)?).into()),
-        "gcd" => |c| fit(c, gcd(c)?.try_into().ok()),
-        "lcm" => |c| {
-            let product = i128::from(c.int(0)?) * i128::from(c.int(1)?);
-            fit(c, (product.abs() / i128::from(gcd(c)?.max(1))).try_into().ok())
-        },
-        "to_hex" => |c| Ok(format!("{:x}", unsigned(c)?).into()),
-        "to_oct" => |c| Ok(format!("{:o}", unsigned(c)?).into()),
-        "to_bin" => |c| Ok(format!("{:b}", unsigned(c)?).into()),
-        "chr" => chr,
-        "factorial" => factorial,
-        "pg_size_pretty" => |c| super::numeric::pretty_size(&c.int(0)?.into()),
-        _ => return None,
-    })
-}
+pub(crate) const DEFINITIONS: &[Definition] = &[
+    scalar("+(integer)", |c| c.value(0).cloned()).cheap(),
+    scalar("-(integer)", |c| fit(c, c.int(0)?.checked_neg())).cheap(),
+    scalar("+(integer, integer)", |c| fit(c, c.int(0)?.checked_add(c.int(1)?))).cheap(),
+    scalar("-(integer, integer)", |c| fit(c, c.int(0)?.checked_sub(c.int(1)?))).cheap(),
+    scalar("*(integer, integer)", |c| fit(c, c.int(0)?.checked_mul(c.int(1)?))).cheap(),
+    scalar("/(integer, ..)", |c| fit(c, c.int(0)?.checked_div(divisor(c)?))).cheap(),
+    scalar("%, mod(integer, ..)", |c| Ok(c.int(0)?.wrapping_rem(divisor(c)?).into())).cheap(),
+    scalar("@, abs(integer, ..)", |c| fit(c, c.int(0)?.checked_abs())).cheap(),
+    scalar("&(integer, ..)", |c| Ok((c.int(0)? & c.int(1)?).into())).cheap(),
+    scalar("|(integer, ..)", |c| Ok((c.int(0)? | c.int(1)?).into())).cheap(),
+    scalar("#(integer, ..)", |c| Ok((c.int(0)? ^ c.int(1)?).into())).cheap(),
+    scalar("~(integer, ..)", |c| Ok((!c.int(0)?).into())),
+    scalar("<<(integer, ..)", |c| Ok(wrap(c.int(0)? << distance(c)?, c.function.result))),
+    scalar(">>(integer, ..)", |c| Ok((c.int(0)? >> distance(c)?).into())),
+    scalar("gcd(integer, ..)", |c| fit(c, gcd(c)?.try_into().ok())),
+    scalar("lcm(integer, ..)", |c| {
+        let product = i128::from(c.int(0)?) * i128::from(c.int(1)?);
+        fit(c, (product.abs() / i128::from(gcd(c)?.max(1))).try_into().ok())
+    }),
+    scalar("to_hex(integer, ..)", |c| Ok(format!("{:x}", unsigned(c)?).into())),
+    scalar("to_oct(integer, ..)", |c| Ok(format!("{:o}", unsigned(c)?).into())),
+    scalar("to_bin(integer, ..)", |c| Ok(format!("{:b}", unsigned(c)?).into())),
+    scalar("chr(integer, ..)", chr),
+    scalar("factorial(integer, ..)", factorial),
+    scalar("pg_size_pretty(integer, ..)", |c| super::numeric::pretty_size(&c.int(0)?.into())),
+];
 
 #[inline]
 fn fit(call: &Call<'_>, number: Option<i64>) -> Result<Value> {

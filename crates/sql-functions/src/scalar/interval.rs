@@ -1,33 +1,31 @@
 //! Arithmetic of intervals.
 
 use quorate_sql_types::datetime::{DAY, overflow};
-use quorate_sql_types::{Interval, Result, SqlError, Type, Value};
+use quorate_sql_types::{Interval, Result, SqlError, Value};
 
-use crate::call::{Call, Scalar};
+use crate::call::Call;
+use crate::registry::{Definition, scalar};
 
 const DAY_MICROS: i128 = DAY as i128;
 
-pub(super) fn find(name: &str, [first, second, _]: [Type; 3]) -> Option<Scalar> {
-    Some(match name {
-        "-" if second == Type::VOID => |c| Ok(negate(c.interval(0)?)?.into()),
-        "+" => |c| Ok(add(c.interval(0)?, c.interval(1)?, 1)?.into()),
-        "-" => |c| Ok(add(c.interval(0)?, c.interval(1)?, -1)?.into()),
-        "*" if first == Type::INTERVAL => {
-            |c| multiply(c.interval(0)?, c.float(1)?).map(Value::from)
-        }
-        "*" => |c| multiply(c.interval(1)?, c.float(0)?).map(Value::from),
-        "/" => |c| Ok(divide(c.interval(0)?, c.float(1)?)?.into()),
-        "isfinite" => |c| Ok(c.interval(0)?.is_finite().into()),
-        "justify_hours" => |c| justify(c, carry_hours),
-        "justify_days" => |c| justify(c, carry_days),
-        "justify_interval" => |c| {
-            justify(c, |[months, days, micros]| {
-                carry_days(carry_hours([0, months * 30 + days, micros]))
-            })
-        },
-        _ => return None,
-    })
-}
+pub(crate) const DEFINITIONS: &[Definition] = &[
+    scalar("-(interval)", |c| Ok(negate(c.interval(0)?)?.into())).cheap(),
+    scalar("+(interval, interval)", |c| Ok(add(c.interval(0)?, c.interval(1)?, 1)?.into())).cheap(),
+    scalar("-(interval, interval)", |c| Ok(add(c.interval(0)?, c.interval(1)?, -1)?.into()))
+        .cheap(),
+    scalar("*(interval, ..)", |c| multiply(c.interval(0)?, c.float(1)?).map(Value::from)).cheap(),
+    scalar("*(float8, interval)", |c| multiply(c.interval(1)?, c.float(0)?).map(Value::from))
+        .cheap(),
+    scalar("/(interval, ..)", |c| Ok(divide(c.interval(0)?, c.float(1)?)?.into())).cheap(),
+    scalar("isfinite(interval, ..)", |c| Ok(c.interval(0)?.is_finite().into())),
+    scalar("justify_hours(interval, ..)", |c| justify(c, carry_hours)),
+    scalar("justify_days(interval, ..)", |c| justify(c, carry_days)),
+    scalar("justify_interval(interval, ..)", |c| {
+        justify(c, |[months, days, micros]| {
+            carry_days(carry_hours([0, months * 30 + days, micros]))
+        })
+    }),
+];
 
 fn carry_hours([months, days, micros]: [i128; 3]) -> [i128; 3] {
     let total = days * DAY_MICROS + micros;

@@ -1,22 +1,24 @@
 //! Arithmetic on `pg_lsn`.
 
-use quorate_sql_types::{Numeric, Result, SqlError, Type, Value};
+use quorate_sql_types::{Numeric, Result, SqlError, Value};
 
-use crate::call::{Call, Scalar};
+use crate::call::Call;
+use crate::registry::{Definition, scalar};
 
-pub(super) fn find(name: &str, first: Type, result: Type) -> Option<Scalar> {
-    Some(match (name, first, result) {
-        ("-" | "pg_wal_lsn_diff", Type::PG_LSN, Type::NUMERIC) => {
-            |c| Ok(number(c, 0)?.subtract(&number(c, 1)?)?.into())
-        }
-        ("-", _, Type::PG_LSN) => |c| position(&number(c, 0)?.subtract(&number(c, 1)?)?),
-        ("+", _, Type::PG_LSN) => |c| position(&number(c, 0)?.add(&number(c, 1)?)?),
-        ("pg_lsn", ..) => |c| position(c.numeric(0)?),
-        // No node is a standby.
-        ("pg_last_wal_receive_lsn" | "pg_last_wal_replay_lsn", ..) => |_| Ok(Value::Null),
-        _ => return None,
+pub(crate) const DEFINITIONS: &[Definition] = &[
+    scalar("-, pg_wal_lsn_diff(pg_lsn, pg_lsn)", |c| {
+        Ok(number(c, 0)?.subtract(&number(c, 1)?)?.into())
     })
-}
+    .cheap(),
+    scalar("-(pg_lsn, numeric)", |c| position(&number(c, 0)?.subtract(&number(c, 1)?)?)).cheap(),
+    scalar("+(pg_lsn, numeric); +(numeric, pg_lsn)", |c| {
+        position(&number(c, 0)?.add(&number(c, 1)?)?)
+    })
+    .cheap(),
+    scalar("pg_lsn", |c| position(c.numeric(0)?)),
+    // No node is a standby.
+    scalar("pg_last_wal_receive_lsn, pg_last_wal_replay_lsn", |_| Ok(Value::Null)),
+];
 
 fn number(call: &Call<'_>, place: usize) -> Result<Numeric> {
     match call.value(place)? {

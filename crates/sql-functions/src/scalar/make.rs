@@ -5,23 +5,19 @@ use quorate_sql_types::{
     Date, Interval, Result, SqlError, Time, TimeZone, Timestamp, Type, Typmod, Value, text,
 };
 
-use crate::call::{Call, Scalar};
+use crate::call::Call;
+use crate::registry::{Definition, scalar};
 
-pub(super) fn find(name: &str, first: Type) -> Option<Scalar> {
-    Some(match name {
-        "make_date" => |c| Ok(Date::new(days(c)?)?.into()),
-        "make_time" => |c| Ok(time(c, 0)?.into()),
-        "make_timestamp" => |c| Ok(Value::Timestamp(local(c)?)),
-        "make_timestamptz" => {
-            |c| local(c).and_then(|local| zone(c)?.to_utc(local)).map(Value::TimestampTz)
-        }
-        "make_interval" => interval,
-        "to_timestamp" if first == Type::FLOAT8 => {
-            |c| from_epoch(c.float(0)?).map(Value::TimestampTz)
-        }
-        _ => return None,
-    })
-}
+pub(crate) const DEFINITIONS: &[Definition] = &[
+    scalar("make_date", |c| Ok(Date::new(days(c)?)?.into())),
+    scalar("make_time", |c| Ok(time(c, 0)?.into())),
+    scalar("make_timestamp", |c| Ok(Value::Timestamp(local(c)?))),
+    scalar("make_timestamptz", |c| {
+        local(c).and_then(|local| zone(c)?.to_utc(local)).map(Value::TimestampTz)
+    }),
+    scalar("make_interval", interval),
+    scalar("to_timestamp(float8)", |c| from_epoch(c.float(0)?).map(Value::TimestampTz)),
+];
 
 fn days(call: &Call<'_>) -> Result<i64> {
     let year = call.int(0)?;

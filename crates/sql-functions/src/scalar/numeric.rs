@@ -3,42 +3,46 @@
 use quorate_sql_types::{Numeric, Result, SqlError, SqlState, Type, Value};
 
 use super::transcendental::{check_digits, exp, ln, log, power, sqrt};
-use crate::call::{Call, Scalar};
+use crate::call::Call;
+use crate::registry::{Definition, scalar};
 
-pub(super) fn find(name: &str, second: Type) -> Option<Scalar> {
-    Some(match name {
-        "+" if second == Type::VOID => |c| c.value(0).cloned(),
-        "-" if second == Type::VOID => |c| Ok(c.numeric(0)?.negate().into()),
-        "+" => |c| binary(c, Numeric::add),
-        "-" => |c| binary(c, Numeric::subtract),
-        "*" => |c| binary(c, Numeric::multiply),
-        "/" => |c| binary(c, Numeric::divide),
-        "%" | "mod" => |c| binary(c, Numeric::remainder),
-        "div" => |c| binary(c, Numeric::divide_whole),
-        "@" | "abs" => |c| Ok(c.numeric(0)?.abs().into()),
-        "round" => |c| Ok(c.numeric(0)?.round(c.optional_int(1).unwrap_or(0) as i32)?.into()),
-        "trunc" => |c| Ok(c.numeric(0)?.truncate(c.optional_int(1).unwrap_or(0) as i32)?.into()),
-        "floor" => |c| unary(c, floor),
-        "ceil" | "ceiling" => |c| unary(c, |x| Ok(floor(&x.negate())?.negate())),
-        "sign" => |c| {
-            unary(c, |x| Ok(if x.is_nan() { Numeric::NAN } else { i64::from(x.signum()).into() }))
-        },
-        "scale" => |c| c.numeric(0).map(|x| x.is_finite().then(|| x.scale()).into()),
-        "min_scale" => |c| c.numeric(0).map(|x| x.is_finite().then(|| x.min_scale()).into()),
-        "trim_scale" => |c| unary(c, |x| x.round(x.min_scale())),
-        "gcd" => |c| binary(c, gcd),
-        "lcm" => |c| binary(c, lcm),
-        "sqrt" => |c| unary(c, sqrt),
-        "exp" => |c| unary(c, exp),
-        "ln" => |c| unary(c, ln),
-        "log" if second == Type::NUMERIC => |c| binary(c, log),
-        "log" | "log10" => |c| unary(c, |x| log(&10.into(), x)),
-        "^" | "pow" | "power" => |c| binary(c, power),
-        "width_bucket" if second == Type::NUMERIC => width_bucket,
-        "pg_size_pretty" => |c| pretty_size(c.numeric(0)?),
-        _ => return None,
-    })
-}
+pub(crate) const DEFINITIONS: &[Definition] = &[
+    scalar("+(numeric)", |c| c.value(0).cloned()).cheap(),
+    scalar("-(numeric)", |c| Ok(c.numeric(0)?.negate().into())).cheap(),
+    scalar("+(numeric, numeric)", |c| binary(c, Numeric::add)).cheap(),
+    scalar("-(numeric, numeric)", |c| binary(c, Numeric::subtract)).cheap(),
+    scalar("*(numeric, ..)", |c| binary(c, Numeric::multiply)).cheap(),
+    scalar("/(numeric, ..)", |c| binary(c, Numeric::divide)).cheap(),
+    scalar("%, mod(numeric, ..)", |c| binary(c, Numeric::remainder)).cheap(),
+    scalar("div(numeric, ..)", |c| binary(c, Numeric::divide_whole)),
+    scalar("@, abs(numeric, ..)", |c| Ok(c.numeric(0)?.abs().into())).cheap(),
+    scalar("round(numeric, ..)", |c| {
+        Ok(c.numeric(0)?.round(c.optional_int(1).unwrap_or(0) as i32)?.into())
+    }),
+    scalar("trunc(numeric, ..)", |c| {
+        Ok(c.numeric(0)?.truncate(c.optional_int(1).unwrap_or(0) as i32)?.into())
+    }),
+    scalar("floor(numeric, ..)", |c| unary(c, floor)),
+    scalar("ceil, ceiling(numeric, ..)", |c| unary(c, |x| Ok(floor(&x.negate())?.negate()))),
+    scalar("sign(numeric, ..)", |c| {
+        unary(c, |x| Ok(if x.is_nan() { Numeric::NAN } else { i64::from(x.signum()).into() }))
+    }),
+    scalar("scale(numeric, ..)", |c| c.numeric(0).map(|x| x.is_finite().then(|| x.scale()).into())),
+    scalar("min_scale(numeric, ..)", |c| {
+        c.numeric(0).map(|x| x.is_finite().then(|| x.min_scale()).into())
+    }),
+    scalar("trim_scale(numeric, ..)", |c| unary(c, |x| x.round(x.min_scale()))),
+    scalar("gcd(numeric, ..)", |c| binary(c, gcd)),
+    scalar("lcm(numeric, ..)", |c| binary(c, lcm)),
+    scalar("sqrt(numeric, ..)", |c| unary(c, sqrt)),
+    scalar("exp(numeric, ..)", |c| unary(c, exp)),
+    scalar("ln(numeric, ..)", |c| unary(c, ln)),
+    scalar("log(numeric, numeric)", |c| binary(c, log)),
+    scalar("log, log10(numeric)", |c| unary(c, |x| log(&10.into(), x))),
+    scalar("^, pow, power(numeric, ..)", |c| binary(c, power)),
+    scalar("width_bucket(numeric, ..)", width_bucket),
+    scalar("pg_size_pretty(numeric, ..)", |c| pretty_size(c.numeric(0)?)),
+];
 
 fn unary(call: &Call<'_>, function: fn(&Numeric) -> Result<Numeric>) -> Result<Value> {
     function(call.numeric(0)?).map(Value::Numeric)

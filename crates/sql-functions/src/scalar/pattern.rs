@@ -3,56 +3,61 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use quorate_sql_types::{Result, SqlError, SqlState, Type, Value, check_size};
+use quorate_sql_types::{Result, SqlError, SqlState, Value, check_size};
 
 use super::bytes::as_latin1;
 use super::string;
-use crate::call::{Call, Scalar};
+use crate::call::Call;
 use crate::regex::{Flags, Matcher, Regex};
+use crate::registry::{Definition, Role, scalar};
 use crate::work::Work;
 
-pub(super) fn find(name: &str, second: Type) -> Option<Scalar> {
-    Some(match name {
-        "~~" | "!~~" | "like" if second == Type::BYTEA => {
-            |c| verdict(c, like(&as_latin1(c.bytes(0)?), &as_latin1(c.bytes(1)?)))
+pub(crate) const DEFINITIONS: &[Definition] = &[
+    scalar("~~, like(bytea, bytea)", |c| Ok(like_bytes(c)?.into())).cheap(),
+    scalar("!~~(bytea, bytea)", |c| Ok((!like_bytes(c)?).into())).cheap(),
+    scalar("~~, like(string, text)", |c| Ok(like(c.text(0)?, c.text(1)?)?.into()))
+        .cheap()
+        .role(Role::Like),
+    scalar("!~~(string, text)", |c| Ok((!like(c.text(0)?, c.text(1)?)?).into())).cheap(),
+    scalar("~~*", |c| Ok(like_ignoring_case(c)?.into())).cheap(),
+    scalar("!~~*", |c| Ok((!like_ignoring_case(c)?).into())).cheap(),
+    scalar("like_escape(text, text)", like_escape),
+    scalar("similar_to_escape", |c| Ok(similar_to_regex(c.text(0)?, escape(c, 1)?)?.into())),
+    scalar("~(string, text)", |c| Ok(is_match(c, &*regex(c, 2)?)?.into())).role(Role::RegexMatch),
+    scalar("regexp_like", |c| Ok(is_match(c, &*regex(c, 2)?)?.into())),
+    scalar("!~", |c| Ok((!is_match(c, &*regex(c, 2)?)?).into())),
+    scalar("~*", |c| Ok(is_match(c, &*compile(c.text(1)?, "i")?)?.into())),
+    scalar("!~*", |c| Ok((!is_match(c, &*compile(c.text(1)?, "i")?)?).into())),
+    scalar("substring(text, text, ..)", substring),
+    scalar("regexp_match", |c| Ok(matches(&*regex(c, 2)?, c.text(0)?, 1)?.pop().into())),
+    scalar("regexp_replace", replace),
+    scalar("regexp_split_to_array", split),
+    scalar("regexp_count", |c| {
+        let (from, regex) = (start(c, 2)?, regex(c, 3)?);
+        let (mut matcher, mut count) = (Matcher::new(&regex, c.text(0)?, from), 0);
+        while matcher.next_match()?.is_some() {
+            count += 1;
         }
-        _ if second == Type::BYTEA => return None,
-        "~~" | "!~~" | "like" => |c| verdict(c, like(c.text(0)?, c.text(1)?)),
-        "~~*" | "!~~*" => {
-            |c| verdict(c, like(&c.text(0)?.to_ascii_lowercase(), &c.text(1)?.to_ascii_lowercase()))
-        }
-        "like_escape" => like_escape,
-        "similar_to_escape" => |c| Ok(similar_to_regex(c.text(0)?, escape(c, 1)?)?.into()),
-        "~" | "!~" | "regexp_like" => {
-            |c| verdict(c, Matcher::new(&*regex(c, 2)?, c.text(0)?, 0).is_match())
-        }
-        "~*" | "!~*" => {
-            |c| verdict(c, Matcher::new(&*compile(c.text(1)?, "i")?, c.text(0)?, 0).is_match())
-        }
-        "substring" if second == Type::TEXT => substring,
-        "regexp_match" => |c| Ok(matches(&*regex(c, 2)?, c.text(0)?, 1)?.pop().into()),
-        "regexp_replace" => replace,
-        "regexp_split_to_array" => split,
-        "regexp_count" => |c| {
-            let (from, regex) = (start(c, 2)?, regex(c, 3)?);
-            let (mut matcher, mut count) = (Matcher::new(&regex, c.text(0)?, from), 0);
-            while matcher.next_match()?.is_some() {
-                count += 1;
-            }
-            Ok(Value::Int(count))
-        },
-        "regexp_substr" => |c| Ok(piece(c.text(0)?, locate(c, 4)?)),
-        "regexp_instr" => |c| {
-            let side = parameter(c, 4, "endoption", 0..2)?;
-            let Some(span) = locate(c, 5)? else { return Ok(0.into()) };
-            Ok((string::length(&c.text(0)?[..[span.start, span.end][side]]) + 1).into())
-        },
-        _ => return None,
-    })
+        Ok(Value::Int(count))
+    }),
+    scalar("regexp_substr", |c| Ok(piece(c.text(0)?, locate(c, 4)?))),
+    scalar("regexp_instr", |c| {
+        let side = parameter(c, 4, "endoption", 0..2)?;
+        let Some(span) = locate(c, 5)? else { return Ok(0.into()) };
+        Ok((string::length(&c.text(0)?[..[span.start, span.end][side]]) + 1).into())
+    }),
+];
+
+fn is_match(call: &Call<'_>, regex: &Regex) -> Result<bool> {
+    Matcher::new(regex, call.text(0)?, 0).is_match()
 }
 
-fn verdict(call: &Call<'_>, matched: Result<bool>) -> Result<Value> {
-    Ok((matched? != call.function.name().starts_with('!')).into())
+fn like_bytes(call: &Call<'_>) -> Result<bool> {
+    like(&as_latin1(call.bytes(0)?), &as_latin1(call.bytes(1)?))
+}
+
+fn like_ignoring_case(call: &Call<'_>) -> Result<bool> {
+    like(&call.text(0)?.to_ascii_lowercase(), &call.text(1)?.to_ascii_lowercase())
 }
 
 /// After a mismatch, only the latest `%` needs to take one more character.

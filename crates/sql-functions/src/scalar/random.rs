@@ -2,9 +2,10 @@
 
 use std::f64::consts::TAU;
 
-use quorate_sql_types::{Array, Result, SqlError, Type, Value};
+use quorate_sql_types::{Array, Result, SqlError, Value};
 
-use crate::call::{Call, Scalar};
+use crate::call::Call;
+use crate::registry::{Definition, scalar};
 
 /// The generator of a session that has called `setseed`: Blackman and Vigna's xoroshiro128**, seeded
 /// by SplitMix64. It gives the same numbers as PostgreSQL's. UUIDs never use it.
@@ -28,21 +29,18 @@ impl SeededRandom {
     }
 }
 
-pub(super) fn find(name: &str, first: Type) -> Option<Scalar> {
-    Some(match name {
-        "setseed" => set_seed,
-        "random" if first == Type::VOID => |c| fraction(c).map(Value::from),
-        "random" if first.is_integer() => between,
-        // Box and Muller's transform.
-        "random_normal" => |c| {
-            let standard =
-                (-2.0 * (1.0 - fraction(c)?).ln()).sqrt() * (TAU * (1.0 - fraction(c)?)).sin();
-            Ok((c.float(1).unwrap_or(1.0) * standard + c.float(0).unwrap_or(0.0)).into())
-        },
-        "array_shuffle" | "array_sample" => sample,
-        _ => return None,
-    })
-}
+pub(crate) const DEFINITIONS: &[Definition] = &[
+    scalar("setseed", set_seed),
+    scalar("random()", |c| fraction(c).map(Value::from)),
+    scalar("random(integer, integer)", between),
+    // Box and Muller's transform.
+    scalar("random_normal", |c| {
+        let standard =
+            (-2.0 * (1.0 - fraction(c)?).ln()).sqrt() * (TAU * (1.0 - fraction(c)?)).sin();
+        Ok((c.float(1).unwrap_or(1.0) * standard + c.float(0).unwrap_or(0.0)).into())
+    }),
+    scalar("array_shuffle, array_sample", sample),
+];
 
 fn set_seed(call: &mut Call<'_>) -> Result<Value> {
     let seed = call.float(0)?;
@@ -107,4 +105,14 @@ fn sample(call: &mut Call<'_>) -> Result<Value> {
         (first.lower, first.length) = (1, count as i32);
     }
     Ok(Array::new(dimensions, rows[..count].concat())?.into())
+}
+
+/// Unpredictable bytes, to which `setseed` does not apply.
+pub(crate) fn random_bytes(call: &mut Call<'_>, count: usize) -> Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    while bytes.len() < count {
+        bytes.extend(call.context.random()?.to_le_bytes());
+    }
+    bytes.truncate(count);
+    Ok(bytes)
 }

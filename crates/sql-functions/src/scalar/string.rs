@@ -8,64 +8,68 @@ use quorate_sql_types::{Result, SqlError, SqlState, Type, Value};
 use quorate_sql_types::{announce_size, quote_identifier};
 use unicode_normalization::UnicodeNormalization;
 
-use crate::call::{Call, Scalar};
+use crate::call::Call;
+use crate::registry::{Definition, scalar};
 
-pub(super) fn find(name: &str) -> Option<Scalar> {
-    Some(match name {
-        "length" | "char_length" | "character_length" => |c| {
-            let is_padded = c.function.types[0] == Type::BPCHAR;
-            Ok(length(c.text(0)?.trim_end_matches(|c| is_padded && c == ' ')).into())
-        },
-        "lower" | "casefold" => |c| Ok(c.text(0)?.to_ascii_lowercase().into()),
-        "upper" => |c| Ok(c.text(0)?.to_ascii_uppercase().into()),
-        "initcap" => initcap,
-        "ascii" => |c| Ok(c.text(0)?.chars().next().map_or(0, |c| c as i64).into()),
-        "reverse" => |c| Ok(c.text(0)?.chars().rev().collect::<String>().into()),
-        "substring" | "substr" => |c| Ok(slice(c.text(0)?, substring_range(c)?).into()),
-        "left" => |c| {
-            let (text, count) = (c.text(0)?, c.int(1)?);
-            Ok(split(text, if count < 0 { length(text) + count } else { count }).0.into())
-        },
-        "right" => |c| {
-            let (text, count) = (c.text(0)?, c.int(1)?);
-            Ok(split(text, if count < 0 { -count } else { length(text) - count }).1.into())
-        },
-        "overlay" => |c| {
-            let (text, new) = (c.text(0)?, c.text(1)?);
-            let cut = overlay_range(c, length(new))?;
-            Ok([split(text, cut.start).0, new, split(text, cut.end).1].concat().into())
-        },
-        "position" | "strpos" => |c| {
-            Ok(c.text(0)?.split_once(c.text(1)?).map_or(0, |(before, _)| length(before) + 1).into())
-        },
-        "starts_with" | "^@" => |c| Ok(c.text(0)?.starts_with(c.text(1)?).into()),
-        "btrim" => |c| Ok(c.text(0)?.trim_matches(trimmed(c)).into()),
-        "ltrim" => |c| Ok(c.text(0)?.trim_start_matches(trimmed(c)).into()),
-        "rtrim" => |c| Ok(c.text(0)?.trim_end_matches(trimmed(c)).into()),
-        "lpad" => |c| padding(c).map(|(text, padding)| (padding + text).into()),
-        "rpad" => |c| padding(c).map(|(text, padding)| [text, &padding].concat().into()),
-        "repeat" => |c| {
-            let (text, count) = (c.text(0)?, c.int(1)?.max(0) as usize);
-            announce_size(text.len().saturating_mul(count))?;
-            Ok(text.repeat(count).into())
-        },
-        "replace" => |c| match (c.text(0)?, c.text(1)?, c.text(2)?) {
-            (text, "", _) => Ok(text.into()),
-            (text, old, new) => {
-                announce_size(stepping(text.matches(old)).count().saturating_mul(new.len()))?;
-                let mut parts = stepping(text.split(old));
-                let first = parts.next().unwrap_or_default().to_owned();
-                Ok(parts.fold(first, |replaced, part| replaced + new + part).into())
-            }
-        },
-        "normalize" => |c| normalize(c).map(Value::from),
-        "is_normalized" => |c| Ok((normalize(c)? == c.text(0)?).into()),
-        "translate" => translate,
-        "split_part" => split_part,
-        "quote_ident" => |c| Ok(Value::text(quote_identifier(c.text(0)?))),
-        _ => return None,
+pub(crate) const DEFINITIONS: &[Definition] = &[
+    scalar("length, char_length, character_length(string, ..)", |c| {
+        let is_padded = c.function.types[0] == Type::BPCHAR;
+        Ok(length(c.text(0)?.trim_end_matches(|c| is_padded && c == ' ')).into())
     })
-}
+    .cheap(),
+    scalar("lower, casefold(string, ..)", |c| Ok(c.text(0)?.to_ascii_lowercase().into())).cheap(),
+    scalar("upper(string, ..)", |c| Ok(c.text(0)?.to_ascii_uppercase().into())).cheap(),
+    scalar("initcap(string, ..)", initcap),
+    scalar("ascii(string, ..)", |c| Ok(c.text(0)?.chars().next().map_or(0, |c| c as i64).into())),
+    scalar("reverse(string, ..)", |c| Ok(c.text(0)?.chars().rev().collect::<String>().into())),
+    scalar("substring, substr(text, int4, ..)", |c| {
+        Ok(slice(c.text(0)?, substring_range(c)?).into())
+    }),
+    scalar("left(string, ..)", |c| {
+        let (text, count) = (c.text(0)?, c.int(1)?);
+        Ok(split(text, if count < 0 { length(text) + count } else { count }).0.into())
+    }),
+    scalar("right(string, ..)", |c| {
+        let (text, count) = (c.text(0)?, c.int(1)?);
+        Ok(split(text, if count < 0 { -count } else { length(text) - count }).1.into())
+    }),
+    scalar("overlay(string, ..)", |c| {
+        let (text, new) = (c.text(0)?, c.text(1)?);
+        let cut = overlay_range(c, length(new))?;
+        Ok([split(text, cut.start).0, new, split(text, cut.end).1].concat().into())
+    }),
+    scalar("position, strpos(string, ..)", |c| {
+        Ok(c.text(0)?.split_once(c.text(1)?).map_or(0, |(before, _)| length(before) + 1).into())
+    }),
+    scalar("starts_with, ^@(string, ..)", |c| Ok(c.text(0)?.starts_with(c.text(1)?).into()))
+        .cheap(),
+    scalar("btrim(string, ..)", |c| Ok(c.text(0)?.trim_matches(trimmed(c)).into())),
+    scalar("ltrim(string, ..)", |c| Ok(c.text(0)?.trim_start_matches(trimmed(c)).into())),
+    scalar("rtrim(string, ..)", |c| Ok(c.text(0)?.trim_end_matches(trimmed(c)).into())),
+    scalar("lpad(string, ..)", |c| padding(c).map(|(text, padding)| (padding + text).into())),
+    scalar("rpad(string, ..)", |c| {
+        padding(c).map(|(text, padding)| [text, &padding].concat().into())
+    }),
+    scalar("repeat(string, ..)", |c| {
+        let (text, count) = (c.text(0)?, c.int(1)?.max(0) as usize);
+        announce_size(text.len().saturating_mul(count))?;
+        Ok(text.repeat(count).into())
+    }),
+    scalar("replace(string, ..)", |c| match (c.text(0)?, c.text(1)?, c.text(2)?) {
+        (text, "", _) => Ok(text.into()),
+        (text, old, new) => {
+            announce_size(stepping(text.matches(old)).count().saturating_mul(new.len()))?;
+            let mut parts = stepping(text.split(old));
+            let first = parts.next().unwrap_or_default().to_owned();
+            Ok(parts.fold(first, |replaced, part| replaced + new + part).into())
+        }
+    }),
+    scalar("normalize(string, ..)", |c| normalize(c).map(Value::from)),
+    scalar("is_normalized(string, ..)", |c| Ok((normalize(c)? == c.text(0)?).into())),
+    scalar("translate(string, ..)", translate),
+    scalar("split_part(string, ..)", split_part),
+    scalar("quote_ident(string, ..)", |c| Ok(Value::text(quote_identifier(c.text(0)?)))),
+];
 
 pub(super) fn length(text: &str) -> i64 {
     text.chars().count() as i64

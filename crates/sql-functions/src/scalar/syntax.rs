@@ -4,16 +4,15 @@ use quorate_sql_types::text::{self, is_space};
 use quorate_sql_types::{Numeric, Result, SqlError, Type, Typmod, Value};
 
 use super::array::collect;
-use crate::call::{Call, Scalar};
+use crate::CatalogFunction;
+use crate::call::Call;
+use crate::registry::{Definition, scalar};
 
-pub(super) fn find(name: &str) -> Option<Scalar> {
-    Some(match name {
-        "parse_ident" => parse_ident,
-        "pg_size_bytes" => size_bytes,
-        "pg_input_is_valid" => input_is_valid,
-        _ => return None,
-    })
-}
+pub(crate) const DEFINITIONS: &[Definition] = &[
+    scalar("parse_ident", parse_ident),
+    scalar("pg_size_bytes", size_bytes),
+    scalar("pg_input_is_valid", input_is_valid),
+];
 
 fn parse_ident(call: &mut Call<'_>) -> Result<Value> {
     let (text, is_strict) = (call.text(0)?, call.arguments.len() == 1 || call.flag(1));
@@ -69,7 +68,8 @@ fn size_bytes(call: &mut Call<'_>) -> Result<Value> {
 
 fn input_is_valid(call: &mut Call<'_>) -> Result<Value> {
     let ty = Type::try_from(call.context.object_oid(Type::REGTYPE, call.text(1)?)?)?;
-    let typmod = call.context.catalog_function("to_regtypemod", call.from(1))?.as_int();
+    let typmod =
+        call.context.catalog_function(CatalogFunction::TypeModifier, call.from(1))?.as_int();
     match text::input(
         call.text(0)?,
         ty,

@@ -5,36 +5,51 @@ use quorate_sql_types::{Date, Interval, Result, SqlError, SqlState, Time, TimeTz
 use quorate_sql_types::{Timestamp, Type, Value};
 
 use super::interval;
-use crate::call::{Call, Scalar};
+use crate::call::Call;
+use crate::registry::{Definition, Role, scalar};
 
-pub(super) fn find(name: &str, [first, second, _]: [Type; 3]) -> Option<Scalar> {
-    Some(match (name, second) {
-        ("+" | "date_add", _)
-        | ("timestamp" | "timestamptz", Type::TIMETZ)
-        | ("timestamp", Type::TIME) => |c| plus(c.value(0)?, c.value(1)?, &zone(c, 2)?),
-        ("-", Type::INT4) => |c| plus(c.value(0)?, &Value::Int(-c.int(1)?), &TimeZone::UTC),
-        ("-" | "date_subtract", Type::INTERVAL) => |c| {
-            let zone = zone(c, 2)?;
-            plus(c.value(0)?, &interval::negate(c.interval(1)?)?.into(), &zone)
-        },
-        ("-", Type::DATE) => |c| match (c.date(0)?, c.date(1)?) {
-            (a, b) if a.is_finite() && b.is_finite() => {
-                Ok((i64::from(a.0) - i64::from(b.0)).into())
-            }
-            _ => Err(impossible("cannot subtract infinite dates")),
-        },
-        ("-", Type::TIME) => {
-            |c| Ok(Interval { months: 0, days: 0, micros: c.time(0)?.0 - c.time(1)?.0 }.into())
-        }
-        ("-", _) => |c| Ok(difference(c.timestamp(0)?, c.timestamp(1)?)?.into()),
-        ("age", _) => age,
-        ("isfinite", _) if first == Type::DATE => |c| Ok(c.date(0)?.is_finite().into()),
-        ("isfinite", _) => |c| Ok(c.timestamp(0)?.is_finite().into()),
-        ("timezone", _) => at_time_zone,
-        ("overlaps", _) => overlaps,
-        ("date_bin", _) => bin,
-        _ => return None,
+pub(crate) const DEFINITIONS: &[Definition] = &[
+    scalar("+(datetime, _); +(int4|interval, datetime)", sum).cheap(),
+    scalar("timestamp(date, time); timestamptz(date, timetz)", sum),
+    scalar("date_add(_, _)", sum),
+    scalar("date_add(_, _, text)", sum).reads_zone().role(Role::NamesZone),
+    scalar("-(date, int4)", |c| plus(c.value(0)?, &Value::Int(-c.int(1)?), &TimeZone::UTC)).cheap(),
+    scalar("-(datetime, interval)", minus_interval).cheap(),
+    scalar("date_subtract(_, _)", minus_interval),
+    scalar("date_subtract(_, _, text)", minus_interval).reads_zone().role(Role::NamesZone),
+    scalar("-(date, date)", |c| match (c.date(0)?, c.date(1)?) {
+        (a, b) if a.is_finite() && b.is_finite() => Ok((i64::from(a.0) - i64::from(b.0)).into()),
+        _ => Err(impossible("cannot subtract infinite dates")),
     })
+    .cheap(),
+    scalar("-(time, time)", |c| {
+        Ok(Interval { months: 0, days: 0, micros: c.time(0)?.0 - c.time(1)?.0 }.into())
+    })
+    .cheap(),
+    scalar("-(timestamp, timestamp); -(timestamptz, timestamptz)", |c| {
+        Ok(difference(c.timestamp(0)?, c.timestamp(1)?)?.into())
+    })
+    .cheap(),
+    scalar("age(timestamp, ..)", age),
+    scalar("age(timestamptz, ..)", age).reads_zone(),
+    scalar("isfinite(date)", |c| Ok(c.date(0)?.is_finite().into())),
+    scalar("isfinite(timestamp|timestamptz)", |c| Ok(c.timestamp(0)?.is_finite().into())),
+    scalar("timezone(interval, _)", at_time_zone),
+    scalar("timezone(_); timezone(text, timetz)", at_time_zone).reads_zone(),
+    scalar("timezone(text, timestamp|timestamptz)", at_time_zone)
+        .reads_zone()
+        .role(Role::NamesZone),
+    scalar("overlaps", overlaps),
+    scalar("date_bin", bin),
+];
+
+fn sum(call: &mut Call<'_>) -> Result<Value> {
+    plus(call.value(0)?, call.value(1)?, &zone(call, 2)?)
+}
+
+fn minus_interval(call: &mut Call<'_>) -> Result<Value> {
+    let zone = zone(call, 2)?;
+    plus(call.value(0)?, &interval::negate(call.interval(1)?)?.into(), &zone)
 }
 
 pub(super) fn impossible(message: &str) -> SqlError {

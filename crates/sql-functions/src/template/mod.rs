@@ -4,9 +4,9 @@ mod number;
 mod read_time;
 mod write_time;
 
-use quorate_sql_types::{Result, SqlError, SqlState, Type};
+use quorate_sql_types::{Result, SqlError, SqlState};
 
-use crate::call::Scalar;
+use crate::registry::{Definition, scalar};
 
 const TEMPLATE_BYTES_MAX: usize = 1 << 16;
 
@@ -21,15 +21,12 @@ const TIME_PATTERNS: &[&str] = &[
 const ROMAN_MONTHS: [&str; 12] =
     ["I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII"];
 
-pub(crate) fn find(name: &str, first: Type) -> Option<Scalar> {
-    Some(match (name, first) {
-        ("to_char", Type::TIMESTAMP | Type::TIMESTAMPTZ | Type::INTERVAL) => write_time::to_char,
-        ("to_char", _) => number::to_char,
-        ("to_number", _) => number::to_number,
-        ("to_date" | "to_timestamp", Type::TEXT) => read_time::read,
-        _ => return None,
-    })
-}
+pub(crate) const DEFINITIONS: &[Definition] = &[
+    scalar("to_char(timestamp|timestamptz|interval, text)", write_time::to_char),
+    scalar("to_char(integer|float|numeric, text)", number::to_char),
+    scalar("to_number", number::to_number),
+    scalar("to_date, to_timestamp(text, text)", read_time::read),
+];
 
 #[derive(Clone, Copy)]
 enum Item {

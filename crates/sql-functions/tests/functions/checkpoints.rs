@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quorate_sql_functions::{
-    CastContext, Function, FunctionKind, find_cast, resolve_function, resolve_operator,
+    CastContext, Function, FunctionKind, entries, find_cast, resolve_function, resolve_operator,
 };
 use quorate_sql_types::work::{self, Supervisor, Upcoming};
 use quorate_sql_types::{
@@ -198,23 +198,17 @@ fn every_function_and_cast_reaches_checkpoints_with_large_arguments() {
             faults.insert(subject.to_owned(), format!("{gap:?} for {}", describe(arguments)));
         }
     };
-    for line in include_str!("../../postgres/signatures.txt").lines() {
-        let fields = Vec::from_iter(line.split(';'));
-        let types = fields[1].split_terminator(' ').map(|name| match name {
-            "anyarray" | "anycompatiblearray" => Some(Type::TEXT_ARRAY),
-            "any" | "anyelement" | "anynonarray" | "anycompatible" => Some(Type::TEXT),
-            _ => Type::from_name(name).ok(),
-        });
-        let Some(types) = types.collect::<Option<Vec<_>>>() else { continue };
-        let resolved = resolve_function(fields[0], &types).or_else(|error| match types[..] {
-            [left, right] => resolve_operator(fields[0], Some(left), right),
-            [only] => resolve_operator(fields[0], None, only),
+    for entry in entries().filter(|entry| entry.oid != 0) {
+        let Some(types) = crate::parameter_types(entry, Type::TEXT) else { continue };
+        let resolved = resolve_function(entry.name, &types).or_else(|error| match types[..] {
+            [left, right] => resolve_operator(entry.name, Some(left), right),
+            [only] => resolve_operator(entry.name, None, only),
             _ => Err(error),
         });
         let Ok(resolved) = resolved else { continue };
         tested += 1;
-        for arguments in argument_lists(fields[0], &resolved.arguments, &large) {
-            let subject = format!("{}({})", fields[0], fields[1]);
+        for arguments in argument_lists(entry.name, &resolved.arguments, &large) {
+            let subject = entry.to_string();
             measure(&subject, &arguments, &|| drop(call(resolved.function, &arguments)));
         }
     }

@@ -1,7 +1,7 @@
 use std::fmt::Write as _;
 
 use quorate_sql_functions::{
-    Comparison, Function, declarations, resolve_function, resolve_operator,
+    Class, Comparison, Function, functions, resolve_function, resolve_operator,
 };
 use quorate_sql_types::{FormatSettings, Type, Value, codec};
 
@@ -59,7 +59,7 @@ fn merged_aggregates_do_not_depend_on_the_split() {
 /// A range of one release sends these to a node of another. A new aggregate only adds lines.
 #[test]
 fn partial_aggregates_match_their_samples() {
-    let aggregates = declarations().filter(|function| function.kind == b'a');
+    let aggregates = functions().filter(|function| function.class == Class::Aggregate);
     let names = std::collections::BTreeSet::from_iter(aggregates.map(|function| function.name));
     let mut found = String::new();
     for name in names {

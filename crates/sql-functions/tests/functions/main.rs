@@ -2,9 +2,11 @@
 
 mod checkpoints; // long calls can be cancelled
 mod handles; // serial forms and partial aggregates
+mod manual; // the list of functions comes from the registry
 mod regex; // the library against our matcher
 mod robustness; // extreme arguments, and fuzzing of patterns and templates
 
+use quorate_sql_functions::Entry;
 use quorate_sql_types::{FormatSettings, Type, Typmod, Value, text};
 
 #[global_allocator]
@@ -14,4 +16,15 @@ static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;
 fn values(texts: &str, ty: Type) -> Vec<Value> {
     let read = |text| text::input(text, ty, Typmod::NONE, &FormatSettings::default()).expect(text);
     texts.split('|').map(read).chain([Value::Null]).collect()
+}
+
+/// `element` stands for the polymorphic types. `None` if Quorate lacks a type.
+fn parameter_types(entry: &Entry, element: Type) -> Option<Vec<Type>> {
+    // `anyarray` and `anycompatiblearray`; `any`, `anyelement`, `anynonarray` and `anycompatible`.
+    let actual = |oid: &u32| match oid {
+        2277 | 5078 => element.array(),
+        2276 | 2283 | 2776 | 5077 => Some(element),
+        _ => Type::from_oid(*oid),
+    };
+    entry.parameters.iter().map(actual).collect()
 }

@@ -2,7 +2,8 @@ use std::collections::BTreeMap;
 
 use quorate_fuzz::{Random, fuzz};
 use quorate_sql_functions::{
-    CastContext, Function, FunctionKind, find_cast, resolve_function, resolve_operator,
+    CastContext, Function, FunctionKind, Role, entries, find_cast, resolve_function,
+    resolve_operator,
 };
 use quorate_sql_types::inverted::{Search, TermClass};
 use quorate_sql_types::{
@@ -82,16 +83,10 @@ fn is_proper(result: &Result<Value>, ty: Type) -> bool {
 fn every_function_handles_extreme_arguments() {
     let (extremes, mut random, mut tested) = (extremes(), Random::new(0), 0);
     let mut faults = BTreeMap::new();
-    for line in include_str!("../../postgres/signatures.txt").lines() {
-        let fields = Vec::from_iter(line.split(';'));
-        let types = fields[1].split_terminator(' ').map(|name| match name {
-            "anyarray" | "anycompatiblearray" => Some(Type::INT4_ARRAY),
-            "any" | "anyelement" | "anynonarray" | "anycompatible" => Some(Type::INT4),
-            _ => extremes.keys().copied().find(|ty| ty.name() == name),
-        });
-        let Some(Ok(call)) =
-            types.collect::<Option<Vec<_>>>().map(|types| resolve_function(fields[0], &types))
-        else {
+    for entry in entries().filter(|entry| entry.oid != 0) {
+        let types = crate::parameter_types(entry, Type::INT4);
+        let types = types.filter(|types| types.iter().all(|ty| extremes.contains_key(ty)));
+        let Some(Ok(call)) = types.map(|types| resolve_function(entry.name, &types)) else {
             continue;
         };
         tested += 1;
@@ -101,7 +96,7 @@ fn every_function_handles_extreme_arguments() {
             );
             let result = run(call.function, &arguments);
             if !is_proper(&result, call.result) {
-                faults.insert(line, format!("{arguments:?} gives {result:?}"));
+                faults.insert(entry.to_string(), format!("{arguments:?} gives {result:?}"));
             }
         }
     }
@@ -157,6 +152,7 @@ fn fuzz_paths_and_their_terms() {
         else {
             return false;
         };
+        let Some(Role::Search(operator)) = call.function.role() else { return false };
         let holds = run(call.function, &both) == Ok(true.into());
         for class in [TermClass::Jsonb, TermClass::JsonbPath] {
             let stored = class.terms(&both[0]);

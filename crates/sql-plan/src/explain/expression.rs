@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_sql_functions::Role;
 use quorate_sql_schema::Column;
 use quorate_sql_types::{FormatContext, Value, name_types, quote_literal, text};
 
@@ -120,7 +121,7 @@ impl<'a> Names<'a> {
 
     fn call(&self, AggregateCall { spec, args, filter, .. }: &AggregateCall) -> String {
         let args = &args[..args.len() - spec.order.len()];
-        let args = if args.is_empty() && spec.function.name() == "count" {
+        let args = if args.is_empty() && spec.function.role() == Some(Role::Count) {
             "*".into()
         } else {
             self.list(args)

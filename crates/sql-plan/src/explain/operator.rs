@@ -161,7 +161,7 @@ impl Names<'_> {
         });
         let tests =
             matches.chain(bounds).enumerate().map(|(place, test)| (place.min(prefix.len()), test));
-        let searches = searches.iter().map(|it| (it.part, test(it.operator, &it.operand)));
+        let searches = searches.iter().map(|it| (it.part, test(it.operator.symbol(), &it.operand)));
         Vec::from_iter(
             tests.chain(searches).map(|(part, test)| format!("{} {test}", columns[part])),
         )

@@ -310,7 +310,12 @@ fn term_search(scan: &Scan, place: usize, test: &KeyTest) -> Option<TermSearch> 
     let KeyPart::Search(operator, operand) = &test.part else { return None };
     let (part, (_, key)) = scan.keys(place).enumerate().find(|(_, (var, _))| *var == test.key)?;
     let class = key.term_class(&scan.table);
-    class.serves(operator).then(|| TermSearch { part, class, operator, operand: operand.clone() })
+    class.serves(*operator).then(|| TermSearch {
+        part,
+        class,
+        operator: *operator,
+        operand: operand.clone(),
+    })
 }
 
 /// One match for each of the index's first columns, then the bounds on the next.

@@ -1,5 +1,6 @@
 //! Aggregates that need not see every row: extremes from an index, and partial results of ranges.
 
+use quorate_sql_functions::Role;
 use quorate_sql_types::Result;
 use quorate_sql_types::key::Order;
 
@@ -104,9 +105,9 @@ impl Planner<'_> {
 }
 
 fn extreme_order(call: &AggregateCall) -> Option<SortKey> {
-    let order = match (call.spec.function.name(), &call.args[..], &call.filter[..]) {
-        ("min", [_], []) => Order::ASC,
-        ("max", [_], []) => Order::DESC,
+    let order = match (call.spec.function.role()?, &call.args[..], &call.filter[..]) {
+        (Role::Min, [_], []) => Order::ASC,
+        (Role::Max, [_], []) => Order::DESC,
         _ => return None,
     };
     Some(SortKey { var: call.args[0].as_var()?, order })

@@ -1,6 +1,7 @@
 //! Reads conditions as tests of single columns, from which key ranges can be built.
 
-use quorate_sql_functions::Comparison;
+use quorate_sql_functions::{Comparison, Role};
+use quorate_sql_types::inverted::Operator;
 use quorate_sql_types::{Type, Value};
 
 use crate::expr::{Expr, Op, Var, mirrored};
@@ -21,7 +22,7 @@ pub(super) enum KeyPart {
     Match(KeyMatch),
     Bound(KeyBound),
     /// An operator and its right side, for an inverted index.
-    Search(&'static str, Expr),
+    Search(Operator, Expr),
 }
 
 /// One way in which a condition can hold: all these tests pass.
@@ -104,14 +105,20 @@ fn single(condition: &Expr, scan: &Scan) -> Option<Branch> {
         (Op::Any(_) | Op::InSorted, [column, array]) => {
             (indexed(column)?, KeyPart::Match(KeyMatch::AnyOf(fixed(array)?)))
         }
-        (Op::Call(like), [column, pattern]) if like.name() == "~~" && column.ty == Type::TEXT => {
+        (Op::Call(like), [column, pattern])
+            if like.role() == Some(Role::Like) && column.ty == Type::TEXT =>
+        {
             return like_prefix(indexed(column)?, pattern.as_constant()?.as_str()?);
         }
         (Op::Call(operator), [left, right]) if operator.is_operator() => {
-            match (indexed(left), operator.name()) {
-                (Some(key), name) => (key, KeyPart::Search(name, fixed(right)?)),
-                (None, "<@") => (indexed(right)?, KeyPart::Search("@>", fixed(left)?)),
-                (None, "&&") => (indexed(right)?, KeyPart::Search("&&", fixed(left)?)),
+            match (indexed(left), operator.role()?) {
+                (Some(key), Role::Search(search)) => (key, KeyPart::Search(search, fixed(right)?)),
+                (None, Role::ContainedBy) => {
+                    (indexed(right)?, KeyPart::Search(Operator::Contains, fixed(left)?))
+                }
+                (None, Role::Search(Operator::Overlaps)) => {
+                    (indexed(right)?, KeyPart::Search(Operator::Overlaps, fixed(left)?))
+                }
                 _ => return None,
             }
         }

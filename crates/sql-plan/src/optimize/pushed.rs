@@ -11,39 +11,6 @@ use crate::tree::PUSHED_DEPTH_MAX;
 /// The most operations in the conditions of a scan, and in its aggregates.
 pub(super) const PUSHED_SIZE_MAX: usize = 500;
 
-const CHEAP_FUNCTIONS: &[&str] = &[
-    "+",
-    "-",
-    "*",
-    "/",
-    "%",
-    "&",
-    "|",
-    "#",
-    "~~",
-    "!~~",
-    "~~*",
-    "!~~*",
-    "abs",
-    "length",
-    "lower",
-    "mod",
-    "starts_with",
-    "upper",
-    "->",
-    "->>",
-    "#>",
-    "#>>",
-    "?",
-    "?|",
-    "?&",
-    "@>",
-    "<@",
-    "&&",
-    "[]",
-    "jsonb_typeof",
-];
-
 pub(super) fn can_push(expr: &Expr, row: Vars) -> bool {
     expr.is_repeatable() && fits(expr, row, PUSHED_DEPTH_MAX)
 }
@@ -52,7 +19,7 @@ fn fits(expr: &Expr, row: Vars, depth_left: usize) -> bool {
     let is_cheap = match &expr.op {
         _ if depth_left == 0 => return false,
         _ if expr.is_fixed_for(row) => return true,
-        Op::Call(function) => CHEAP_FUNCTIONS.contains(&function.name()),
+        Op::Call(function) => function.is_cheap(),
         Op::Any(_) | Op::All(_) => super::key_test::list_length(&expr.args[1])
             .is_some_and(|length| length <= PUSHED_SIZE_MAX),
         Op::Fit(..) | Op::Array | Op::NestedArray | Op::Row(_) => false,

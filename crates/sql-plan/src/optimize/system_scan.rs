@@ -3,7 +3,7 @@
 //! Their sizes are unknown, so no choice here may turn quadratic if a guess is wrong. A scan that
 //! repeats either looks up a few rows by an indexed column, or computes its rows only once.
 
-use quorate_sql_functions::Comparison;
+use quorate_sql_functions::{Comparison, Role};
 use quorate_sql_types::{Type, Value};
 
 use super::choose::{Chosen, Goal, passing};
@@ -61,7 +61,7 @@ fn demand(column: &Expr, value: &Expr, scan: &VirtualScan) -> Option<Definition>
 fn equality(test: &Expr, scan: &VirtualScan) -> Option<Definition> {
     // psql looks for a name with a pattern, even if that has no wildcard.
     if let (Op::Call(operator), [column, pattern]) = (&test.op, &test.args[..])
-        && operator.name() == "~"
+        && operator.role() == Some(Role::RegexMatch)
         && column.ty == Type::NAME
     {
         let name = pattern.as_constant()?.as_str()?.strip_prefix("^(")?.strip_suffix(")$")?;

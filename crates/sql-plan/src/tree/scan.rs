@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_sql_schema::{Direction, Index, IndexColumn, Locking, Table};
-use quorate_sql_types::inverted::TermClass;
+use quorate_sql_types::inverted::{Operator, TermClass};
 
 use super::{Aggregate, Definition};
 use crate::expr::{Expr, Var, Vars};
@@ -81,7 +81,7 @@ pub struct TermSearch {
     /// How that part divides values into terms.
     pub class: TermClass,
     /// Such as `@>`.
-    pub operator: &'static str,
+    pub operator: Operator,
     /// The right side.
     pub operand: Expr,
 }

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use quorate_sql_bind::{Purpose, Scope, compile_expression, describe_expression};
 use quorate_sql_catalog::Viewer;
-use quorate_sql_functions::{Fact, Function, FunctionContext, SettingScope, resolve_function};
+use quorate_sql_functions::{
+    CatalogFunction, Fact, Function, FunctionContext, SettingScope, resolve_function,
+};
 use quorate_sql_parser::{Sourced, ast};
 use quorate_sql_plan::expr::{Evaluator, Expr};
 use quorate_sql_schema::{Catalog, Column, Row, SearchPath, Table};
@@ -103,7 +105,7 @@ impl Style {
         let mut style = Self { catalog: Arc::clone(catalog), ..self.clone() };
         let describe = |Column { id, name, ty, typmod, missing, .. }: &Column| {
             let of_type = [Value::Oid(ty.oid()), Value::Int(typmod.0.into())];
-            let type_name = style.view().function("format_type", &of_type)?;
+            let type_name = style.view().function(CatalogFunction::FormatType, &of_type)?;
             Ok(Value::named_record(
                 ["id", "name", "type", "fill"].map(String::from),
                 [Type::INT2, Type::TEXT, Type::TEXT, *ty],
@@ -198,7 +200,11 @@ impl FunctionContext for Style {
         self.format.set_setting(name, value, scope)
     }
 
-    fn catalog_function(&mut self, name: &str, arguments: &[Value]) -> Result<Value> {
-        self.view().function(name, arguments)
+    fn catalog_function(
+        &mut self,
+        function: CatalogFunction,
+        arguments: &[Value],
+    ) -> Result<Value> {
+        self.view().function(function, arguments)
     }
 }

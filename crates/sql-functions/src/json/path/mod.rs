@@ -102,7 +102,9 @@ impl<'a> Run<'a> {
             path,
             root: call.jsonb(0)?,
             variables,
-            session: call.function.name().ends_with("_tz").then_some(&*call.context),
+            // Only the variants with the suffix `_tz` are stable.
+            session: (call.function.volatility() == crate::Volatility::Stable)
+                .then_some(&*call.context),
             is_silent: call.function.is_operator() || call.flag(3),
             work: RefCell::default(),
             kept_bytes: Cell::new(0),

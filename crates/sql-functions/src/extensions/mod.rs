@@ -1,0 +1,53 @@
+//! The built-in extensions. Each is one module.
+//!
+//! Their functions are always in the registry. CREATE EXTENSION only gives them a schema.
+
+use crate::registry::Definition;
+
+/// Declares each module, and lists its `EXTENSION`.
+macro_rules! extensions {
+    ($($module:ident,)*) => {
+        $(mod $module;)*
+
+        /// The extensions that CREATE EXTENSION accepts.
+        pub static EXTENSIONS: &[Extension] = &[$($module::EXTENSION),*];
+    };
+}
+
+extensions! {
+    pg_stat_statements,
+    pgcrypto,
+    plpgsql,
+    uuid_ossp,
+}
+
+/// An extension that a database can install.
+pub struct Extension {
+    /// As in CREATE EXTENSION.
+    pub name: &'static str,
+    /// Its version in PostgreSQL 18.
+    pub version: &'static str,
+    /// Its description in the catalog.
+    pub comment: &'static str,
+    /// Its functions and operators, as lines of `postgres/signatures.txt`. Their OIDs lie between
+    /// 15000 and 16383, and never change, because `regproc` values can be stored.
+    pub(crate) signatures: &'static [&'static str],
+    /// As lines of `postgres/casts.txt`. These casts go through the text form.
+    pub(crate) casts: &'static [&'static str],
+    pub(crate) definitions: &'static [Definition],
+}
+
+impl Extension {
+    /// The extension with this name, if Quorate has it.
+    pub fn named(name: &str) -> Option<&'static Self> {
+        EXTENSIONS.iter().find(|extension| extension.name == name)
+    }
+}
+
+impl PartialEq for Extension {
+    fn eq(&self, other: &Self) -> bool {
+        self.name == other.name
+    }
+}
+
+impl Eq for Extension {}

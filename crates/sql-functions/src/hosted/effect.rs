@@ -1,0 +1,174 @@
+//! The functions that wait, and so cannot run inside the evaluator.
+
+use crate::registry::{Body, Definition, define};
+
+pub(crate) const DEFINITIONS: &[Definition] = &[
+    define("nextval", Body::Effect(Effect::NextVal)),
+    define("setval", Body::Effect(Effect::SetVal)),
+    define("currval", Body::Effect(Effect::CurrVal)),
+    define("lastval", Body::Effect(Effect::LastVal)),
+    define("pg_sleep", Body::Effect(Effect::Sleep)),
+    define("quorate.feed", Body::Feed),
+    session("pg_advisory_unlock_all", SessionFunction::AdvisoryUnlockAll),
+    session("pg_blocking_pids", SessionFunction::BlockingPids),
+    session("pg_cancel_backend", SessionFunction::CancelBackend),
+    session("pg_terminate_backend", SessionFunction::TerminateBackend),
+    session("pg_export_snapshot", SessionFunction::ExportSnapshot),
+    session("pg_current_xact_id, txid_current", SessionFunction::TransactionId),
+    session("pg_logical_emit_message", SessionFunction::EmitMessage),
+    session(
+        "pg_current_wal_lsn, pg_current_wal_flush_lsn, pg_current_wal_insert_lsn",
+        SessionFunction::CurrentLsn,
+    ),
+    session("pg_sequence_last_value", SessionFunction::SequenceLastValue),
+    session("pg_get_sequence_data", SessionFunction::SequenceData),
+    session("quorate.backup", SessionFunction::Backup),
+    session("quorate.restore", SessionFunction::Restore),
+    session("quorate.current_position", SessionFunction::CurrentPosition),
+    session("pg_create_logical_replication_slot", SessionFunction::Slot(SlotAction::Create)),
+    session("pg_drop_replication_slot", SessionFunction::Slot(SlotAction::Drop)),
+    session("pg_replication_slot_advance", SessionFunction::Slot(SlotAction::Advance)),
+    session("pg_database_size", SessionFunction::Size(Measure::Database)),
+    session("pg_indexes_size", SessionFunction::Size(Measure::Indexes)),
+    session("pg_relation_size, pg_table_size", SessionFunction::Size(Measure::Relation)),
+    session("pg_total_relation_size", SessionFunction::Size(Measure::Total)),
+    advisory("pg_advisory_lock", AdvisoryAction::Lock, AdvisoryMode::Exclusive),
+    advisory("pg_advisory_lock_shared", AdvisoryAction::Lock, AdvisoryMode::Shared),
+    advisory("pg_try_advisory_lock", AdvisoryAction::TryLock, AdvisoryMode::Exclusive),
+    advisory("pg_try_advisory_lock_shared", AdvisoryAction::TryLock, AdvisoryMode::Shared),
+    advisory("pg_advisory_xact_lock", AdvisoryAction::TransactionLock, AdvisoryMode::Exclusive),
+    advisory("pg_advisory_xact_lock_shared", AdvisoryAction::TransactionLock, AdvisoryMode::Shared),
+    advisory(
+        "pg_try_advisory_xact_lock",
+        AdvisoryAction::TryTransactionLock,
+        AdvisoryMode::Exclusive,
+    ),
+    advisory(
+        "pg_try_advisory_xact_lock_shared",
+        AdvisoryAction::TryTransactionLock,
+        AdvisoryMode::Shared,
+    ),
+    advisory("pg_advisory_unlock", AdvisoryAction::Unlock, AdvisoryMode::Exclusive),
+    advisory("pg_advisory_unlock_shared", AdvisoryAction::Unlock, AdvisoryMode::Shared),
+];
+
+pub(crate) const fn session(selectors: &'static str, function: SessionFunction) -> Definition {
+    define(selectors, Body::Effect(Effect::Session(function)))
+}
+
+const fn advisory(name: &'static str, action: AdvisoryAction, mode: AdvisoryMode) -> Definition {
+    session(name, SessionFunction::Advisory(action, mode))
+}
+
+/// A function that the executor runs. A sequence is given by its OID.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// `nextval(regclass)`
+    NextVal,
+    /// `setval(regclass, bigint [, boolean])`
+    SetVal,
+    /// `currval(regclass)`
+    CurrVal,
+    /// `lastval()`
+    LastVal,
+    /// `pg_sleep(double precision)`, in seconds.
+    Sleep,
+    /// The executor hands it to the session.
+    Session(SessionFunction),
+}
+
+impl Effect {
+    /// Whether a NULL argument makes the result NULL. Otherwise it stands for a default.
+    pub fn is_strict(self) -> bool {
+        !matches!(self, Self::Session(SessionFunction::Backup | SessionFunction::Restore))
+    }
+}
+
+/// A function that asks the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SessionFunction {
+    /// Takes or frees one advisory lock.
+    Advisory(AdvisoryAction, AdvisoryMode),
+    /// `pg_advisory_unlock_all`
+    AdvisoryUnlockAll,
+    /// `pg_blocking_pids`
+    BlockingPids,
+    /// `pg_cancel_backend`
+    CancelBackend,
+    /// `pg_terminate_backend`
+    TerminateBackend,
+    /// `pg_export_snapshot`
+    ExportSnapshot,
+    /// `pg_current_xact_id`, `txid_current`
+    TransactionId,
+    /// `pg_logical_emit_message`
+    EmitMessage,
+    /// `pg_current_wal_lsn`, `pg_current_wal_flush_lsn`, `pg_current_wal_insert_lsn`
+    CurrentLsn,
+    /// `pg_sequence_last_value`
+    SequenceLastValue,
+    /// `pg_get_sequence_data`
+    SequenceData,
+    /// `quorate.backup`
+    Backup,
+    /// `quorate.restore`
+    Restore,
+    /// `quorate.current_position`
+    CurrentPosition,
+    /// `pg_stat_statements_reset`
+    ResetStatements,
+    /// Changes a replication slot.
+    Slot(SlotAction),
+    /// Adds up stored bytes.
+    Size(Measure),
+    /// Ends the sessions of a database, for DROP DATABASE with FORCE. SQL cannot call it.
+    TerminateSessions,
+}
+
+/// What a function does with an advisory lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AdvisoryAction {
+    /// `pg_advisory_lock`
+    Lock,
+    /// `pg_try_advisory_lock`
+    TryLock,
+    /// `pg_advisory_xact_lock`
+    TransactionLock,
+    /// `pg_try_advisory_xact_lock`
+    TryTransactionLock,
+    /// `pg_advisory_unlock`
+    Unlock,
+}
+
+/// The mode of an advisory lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AdvisoryMode {
+    /// It has one holder.
+    Exclusive,
+    /// It can have many.
+    Shared,
+}
+
+/// What a function does with a replication slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SlotAction {
+    /// `pg_create_logical_replication_slot`
+    Create,
+    /// `pg_drop_replication_slot`
+    Drop,
+    /// `pg_replication_slot_advance`
+    Advance,
+}
+
+/// The data whose size a function returns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Measure {
+    /// `pg_database_size`
+    Database,
+    /// `pg_indexes_size`
+    Indexes,
+    /// `pg_relation_size`, `pg_table_size`
+    Relation,
+    /// `pg_total_relation_size`
+    Total,
+}

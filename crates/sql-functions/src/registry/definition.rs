@@ -1,0 +1,136 @@
+//! The implementation of some overloads, and what other layers need to know about it.
+
+use quorate_sql_types::inverted::Operator;
+
+use crate::aggregate::Kind;
+use crate::call::Scalar;
+use crate::sets::Start;
+use crate::{CatalogFunction, Comparison, Effect, WindowFunction};
+
+/// A line of a module's table. The methods of the same names explain the properties.
+#[derive(Clone, Copy)]
+pub(crate) struct Definition {
+    /// In the notation of [`super::selector`].
+    pub selectors: &'static str,
+    pub body: Body,
+    pub role: Option<Role>,
+    pub is_cheap: bool,
+    pub reads_zone: bool,
+    pub reads_catalog: bool,
+    pub casts_to_text: bool,
+    pub compares_elements: bool,
+    pub spreads_null: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Body {
+    /// Keys and hashes can stand in for it.
+    Comparison(Comparison),
+    /// A comparison of values that hold records, whose fields may not be comparable.
+    RecordComparison(Comparison),
+    Scalar(Scalar),
+    Aggregate(Kind),
+    Set(Start),
+    /// A function that returns rows gets them from the catalog as an array.
+    Catalog(CatalogFunction),
+    Feed,
+    Window(WindowFunction),
+    Effect(Effect),
+}
+
+/// A meaning that the binder or the planner relies on. A mere namesake of the function lacks it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// `count`
+    Count,
+    /// `min`, which the first key of an index can answer.
+    Min,
+    /// `max`
+    Max,
+    /// LIKE. Matches begin with the literal prefix of the pattern.
+    Like,
+    /// `~`, with regard to case.
+    RegexMatch,
+    /// An operator that an inverted index on its left side can serve.
+    Search(Operator),
+    /// `<@`, the mirror image of [`Operator::Contains`].
+    ContainedBy,
+    /// `unnest`, whose rows have the fields of the array's elements.
+    Unnest,
+    /// `pg_typeof`, whose result the binder knows.
+    TypeOf,
+    /// A cast that is written as a call. Casting its argument does all the work.
+    Identity,
+    /// An argument names the time zone. PostgreSQL counts such a function as immutable, although
+    /// the session's zone can define abbreviations.
+    NamesZone,
+    /// The SQL/JSON constructor `JSON_ARRAY`.
+    JsonArray,
+    /// The SQL/JSON constructor `JSON_OBJECT`.
+    JsonObject,
+    /// The query names the fields of the result, as for `json_to_record`. The binder then appends
+    /// an argument: a record of NULLs with these names and types.
+    TakesColumns,
+}
+
+pub(crate) const fn define(selectors: &'static str, body: Body) -> Definition {
+    Definition {
+        selectors,
+        body,
+        role: None,
+        is_cheap: false,
+        reads_zone: false,
+        reads_catalog: matches!(body, Body::Catalog(_)),
+        casts_to_text: false,
+        compares_elements: matches!(body, Body::Comparison(_)),
+        spreads_null: false,
+    }
+}
+
+pub(crate) const fn scalar(selectors: &'static str, body: Scalar) -> Definition {
+    define(selectors, Body::Scalar(body))
+}
+
+pub(crate) const fn rows(selectors: &'static str, start: Start) -> Definition {
+    define(selectors, Body::Set(start))
+}
+
+pub(crate) const fn aggregate(selectors: &'static str, kind: Kind) -> Definition {
+    define(selectors, Body::Aggregate(kind))
+}
+
+impl Definition {
+    pub(crate) const fn role(self, role: Role) -> Self {
+        Self { role: Some(role), ..self }
+    }
+
+    /// It is quick enough to run at a range, if it is immutable.
+    pub(crate) const fn cheap(self) -> Self {
+        Self { is_cheap: true, ..self }
+    }
+
+    /// It needs the session's time zone. That makes it stable, whatever PostgreSQL declares.
+    pub(crate) const fn reads_zone(self) -> Self {
+        Self { reads_zone: true, ..self }
+    }
+
+    /// Its result can change with the catalog. That makes it stable too.
+    pub(crate) const fn reads_catalog(self) -> Self {
+        Self { reads_catalog: true, ..self }
+    }
+
+    /// If it is declared stable, that is only because it takes any type, and casts that to text.
+    pub(crate) const fn casts_to_text(self) -> Self {
+        Self { casts_to_text: true, ..self }
+    }
+
+    /// The first argument, or its elements, must have an order.
+    pub(crate) const fn compares_elements(self) -> Self {
+        Self { compares_elements: true, ..self }
+    }
+
+    /// `VARIADIC NULL` stands for no arguments. For other functions, it makes the result NULL.
+    pub(crate) const fn spreads_null(self) -> Self {
+        Self { spreads_null: true, ..self }
+    }
+}

@@ -1,0 +1,132 @@
+//! One overload of a function or operator.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use quorate_sql_types::{Oid, Type};
+
+use super::{Definition, fields, number, volatility};
+use crate::{Extension, Volatility, polymorphic};
+
+/// A signature, and its implementation if Quorate has one.
+pub struct Entry {
+    /// Zero for syntax and for Quorate's own functions, which no catalog lists.
+    pub oid: Oid,
+    /// The name or symbol.
+    pub name: &'static str,
+    /// Where the function appears.
+    pub home: Home,
+    /// Types that may be polymorphic, or unknown to Quorate.
+    pub parameters: Vec<Oid>,
+    /// The type of the result, or of each row.
+    pub result: Oid,
+    /// How it is called.
+    pub class: Class,
+    /// As PostgreSQL declares it. [`Function::volatility`](crate::Function::volatility) can differ.
+    pub volatility: Volatility,
+    /// A NULL argument makes the result NULL.
+    pub is_strict: bool,
+    /// It reveals nothing about its arguments except through its result, not even in an error.
+    pub is_leakproof: bool,
+    /// The last parameter can repeat.
+    pub is_variadic: bool,
+    /// So many of the last parameters are optional.
+    pub defaults: usize,
+    /// The names of the parameters. Spaces separate the items of this list and the next two.
+    pub(crate) names: &'static str,
+    pub(crate) default_values: &'static str,
+    /// The OUT parameters, each as its name, a colon, and the OID of its type.
+    pub(crate) outputs: &'static str,
+    pub(crate) definition: Option<&'static Definition>,
+}
+
+/// The kinds of entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Class {
+    /// A function with one result.
+    Function,
+    /// A prefix or infix operator.
+    Operator,
+    /// An aggregate.
+    Aggregate,
+    /// A function that returns rows.
+    SetReturning,
+    /// A function that needs OVER.
+    Window,
+}
+
+/// The schema of a function.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Home {
+    /// `pg_catalog`
+    Catalog,
+    /// `information_schema`
+    InformationSchema,
+    /// The schema that CREATE EXTENSION chose.
+    Extension(&'static Extension),
+}
+
+impl Entry {
+    /// Reads a line in the format of `postgres/signatures.txt`, which `postgres/export.sql` explains.
+    pub(super) fn parse(
+        line: &'static str,
+        extension: Option<&'static Extension>,
+        type_oids: &BTreeMap<&str, Oid>,
+    ) -> Self {
+        let [name, parameters, result, flags, defaults, oid, names, default_values, outputs] =
+            fields(line, ';');
+        Self {
+            oid: number(oid),
+            name,
+            home: match extension {
+                Some(extension) => Home::Extension(extension),
+                None if name.starts_with("_pg_") => Home::InformationSchema,
+                None => Home::Catalog,
+            },
+            parameters: parameters.split_terminator(' ').map(|name| type_oids[name]).collect(),
+            result: type_oids[result],
+            class: match &flags[..1] {
+                "o" => Class::Operator,
+                "a" => Class::Aggregate,
+                "s" => Class::SetReturning,
+                "w" => Class::Window,
+                _ => Class::Function,
+            },
+            volatility: volatility(&flags[1..2]),
+            is_strict: flags.contains('!'),
+            is_leakproof: flags.contains('L'),
+            is_variadic: flags.contains('*'),
+            defaults: number(defaults) as usize,
+            names,
+            default_values,
+            outputs,
+            definition: None,
+        }
+    }
+
+    /// The extension to which it belongs.
+    pub fn extension(&self) -> Option<&'static Extension> {
+        match self.home {
+            Home::Extension(extension) => Some(extension),
+            Home::Catalog | Home::InformationSchema => None,
+        }
+    }
+
+    /// Whether it belongs in `pg_proc`.
+    pub fn is_listed_function(&self) -> bool {
+        self.class != Class::Operator && self.oid != 0
+    }
+
+    /// Whether Quorate has its body and all its types.
+    pub fn is_implemented(&self) -> bool {
+        let exists = |oid: &Oid| polymorphic::is_supported(*oid) || Type::from_oid(*oid).is_some();
+        self.definition.is_some() && self.parameters.iter().chain([&self.result]).all(exists)
+    }
+}
+
+impl fmt::Display for Entry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = |oid: &Oid| Type::from_oid(*oid).map_or(oid.to_string(), |ty| ty.name().into());
+        write!(f, "{}({})", self.name, Vec::from_iter(self.parameters.iter().map(name)).join(", "))
+    }
+}
