@@ -85,6 +85,9 @@ impl Binder<'_> {
             *arg = self.cast_argument(std::mem::take(arg), *ty, resolved.function)?;
         }
         let function = resolved.function;
+        if let Some(sql) = self.recorded() {
+            sql.function_level = sql.function_level.max(function.since_level());
+        }
         self.plan.has_feed |= function.is_feed();
         self.plan.reads_catalog |= !function.is_operator() && function.reads_catalog();
         Ok(Expr::new(

@@ -39,7 +39,12 @@ impl Context<'_> {
             _ => self.creation_schema(&create.name, Persistence::Permanent).await?,
         };
         let (oid, mut database) = (self.transaction.new_oid().await?, self.own_database()?);
-        database.extensions.push(Extension { oid, name: name.clone(), schema });
+        database.extensions.push(Extension {
+            oid,
+            name: name.clone(),
+            schema,
+            since_level: available.since_level,
+        });
         self.transaction.put(Object::Database(database.into()));
         Ok(())
     }

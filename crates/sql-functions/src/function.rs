@@ -84,6 +84,11 @@ impl Function {
         self.entry.class == Class::Operator
     }
 
+    /// The format level that a stored call needs. `None` if every release has the function.
+    pub fn since_level(&self) -> Option<u32> {
+        self.definition.since_level.or_else(|| self.entry.extension()?.since_level)
+    }
+
     /// Whether it is quick enough to run at a range.
     pub fn is_cheap(&self) -> bool {
         self.definition.is_cheap

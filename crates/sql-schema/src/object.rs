@@ -139,6 +139,8 @@ pub struct Extension {
     pub name: String,
     /// The schema in which its functions appear.
     pub schema: Oid,
+    /// The format level that introduced it, if not the first. Level 1 cannot store this field.
+    pub since_level: Option<u32>,
 }
 
 /// A schema.

@@ -166,7 +166,7 @@ impl<'a> Walk<'a> {
 
     fn database(&mut self, Database { oid, name: _, owner, extensions }: &mut Database) {
         self.renumber([oid, owner]);
-        for Extension { oid, name: _, schema } in extensions {
+        for Extension { oid, name: _, schema, since_level: _ } in extensions {
             self.renumber([&mut *oid]);
             self.at.part = Part::Extension(*oid);
             self.needs_object(schema, Normal);
@@ -345,8 +345,17 @@ impl<'a> Walk<'a> {
     }
 
     fn sql(&mut self, sql: &mut StoredSql) {
-        let StoredSql { bindings, types, literals, user_types, extensions, keys, text: _, row: _ } =
-            sql;
+        let StoredSql {
+            bindings,
+            types,
+            literals,
+            user_types,
+            extensions,
+            keys,
+            text: _,
+            row: _,
+            function_level: _,
+        } = sql;
         self.renumber(keys.iter_mut());
         for Binding { oid, columns, name: _, schema: _, names: _ } in bindings {
             self.renumber([&mut *oid]);

@@ -24,6 +24,9 @@ pub struct StoredSql {
     pub extensions: Vec<String>,
     /// The PRIMARY KEY constraints on which its GROUP BY relies.
     pub keys: Vec<Oid>,
+    /// The format level that its newest function needs. Level 1 cannot store this field, so
+    /// commits and restores refuse such a text until the level has risen.
+    pub function_level: Option<u32>,
 }
 
 impl StoredSql {

@@ -38,7 +38,7 @@ impl Extension {
     /// Every database of PostgreSQL has `plpgsql`, so migrations request it without using it.
     /// `pg_dump` skips it because of its low OID.
     pub fn always_present() -> Self {
-        Self { oid: 13_678, name: "plpgsql".into(), schema: oids::PG_CATALOG }
+        Self { oid: 13_678, name: "plpgsql".into(), schema: oids::PG_CATALOG, since_level: None }
     }
 }
 

@@ -29,6 +29,8 @@ pub struct Extension {
     pub version: &'static str,
     /// Its description in the catalog.
     pub comment: &'static str,
+    /// The format level that it and its functions need. `None` if every release has it.
+    pub since_level: Option<u32>,
     /// Its functions and operators, as lines of `postgres/signatures.txt`. Their OIDs lie between
     /// 15000 and 16383, and never change, because `regproc` values can be stored.
     pub(crate) signatures: &'static [&'static str],
@@ -38,6 +40,17 @@ pub struct Extension {
 }
 
 impl Extension {
+    /// The defaults for the parts that an extension lacks.
+    const EMPTY: Self = Self {
+        name: "",
+        version: "",
+        comment: "",
+        since_level: None,
+        signatures: &[],
+        casts: &[],
+        definitions: &[],
+    };
+
     /// The extension with this name, if Quorate has it.
     pub fn named(name: &str) -> Option<&'static Self> {
         EXTENSIONS.iter().find(|extension| extension.name == name)

@@ -14,6 +14,6 @@ pub(super) const EXTENSION: Extension = Extension {
         "pg_stat_statements_reset;oid oid int8 bool;timestamptz;fv!;4;15048;\
          userid dbid queryid minmax_only;0 0 0 false",
     ],
-    casts: &[],
     definitions: &[session("pg_stat_statements_reset", SessionFunction::ResetStatements)],
+    ..Extension::EMPTY
 };

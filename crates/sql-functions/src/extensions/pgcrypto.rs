@@ -53,7 +53,6 @@ pub(super) const EXTENSION: Extension = Extension {
         "pgp_sym_encrypt_bytea;bytea text;bytea;fv!;0;15014",
         "pgp_sym_encrypt_bytea;bytea text text;bytea;fv!;0;15016",
     ],
-    casts: &[],
     definitions: &[
         scalar("digest", |c| Ok(digest(c.text(1)?, c.bytes(0)?)?.into())),
         scalar("hmac", hmac),
@@ -65,6 +64,7 @@ pub(super) const EXTENSION: Extension = Extension {
             )),
         }),
     ],
+    ..Extension::EMPTY
 };
 
 fn digest(algorithm: &str, bytes: &[u8]) -> Result<Vec<u8>> {

@@ -6,7 +6,5 @@ pub(super) const EXTENSION: Extension = Extension {
     name: "plpgsql",
     version: "1.0",
     comment: "PL/pgSQL procedural language",
-    signatures: &[],
-    casts: &[],
-    definitions: &[],
+    ..Extension::EMPTY
 };

@@ -25,7 +25,6 @@ pub(super) const EXTENSION: Extension = Extension {
         "uuid_ns_url;;uuid;fi!;0;15039",
         "uuid_ns_x500;;uuid;fi!;0;15041",
     ],
-    casts: &[],
     definitions: &[
         scalar("uuid_nil", |_| Ok(Value::Uuid([0; 16]))),
         scalar("uuid_ns_dns", |_| Ok(namespace(0))),
@@ -37,6 +36,7 @@ pub(super) const EXTENSION: Extension = Extension {
         scalar("uuid_generate_v4", |c| Ok(uuid(4, &random_bytes(c, 16)?))),
         scalar("uuid_generate_v5", |c| Ok(uuid(5, &<sha1::Sha1 as sha1::Digest>::digest(qualified_name(c)?)))),
     ],
+    ..Extension::EMPTY
 };
 
 fn qualified_name(call: &Call<'_>) -> Result<Vec<u8>> {

@@ -14,6 +14,7 @@ pub(crate) struct Definition {
     pub selectors: &'static str,
     pub body: Body,
     pub role: Option<Role>,
+    pub since_level: Option<u32>,
     pub is_cheap: bool,
     pub reads_zone: bool,
     pub reads_catalog: bool,
@@ -78,6 +79,7 @@ pub(crate) const fn define(selectors: &'static str, body: Body) -> Definition {
         selectors,
         body,
         role: None,
+        since_level: None,
         is_cheap: false,
         reads_zone: false,
         reads_catalog: matches!(body, Body::Catalog(_)),
@@ -102,6 +104,11 @@ pub(crate) const fn aggregate(selectors: &'static str, kind: Kind) -> Definition
 impl Definition {
     pub(crate) const fn role(self, role: Role) -> Self {
         Self { role: Some(role), ..self }
+    }
+
+    /// Releases below this format level lack it, so only then may the catalog store a call.
+    pub(crate) const fn since_level(self, level: u32) -> Self {
+        Self { since_level: Some(level), ..self }
     }
 
     /// It is quick enough to run at a range, if it is immutable.

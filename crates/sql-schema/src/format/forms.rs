@@ -114,6 +114,8 @@ structs! {
         1 oid: u32 [uint32],
         2 name: String [string],
         3 schema: u32 [uint32],
+        #[serde(skip)]
+        4 since_level: Option<u32> [uint32, optional],
     }
     Schema {
         1 oid: u32 [uint32],
@@ -205,6 +207,8 @@ structs! {
         6 user_types: Vec<u32> [uint32, repeated],
         7 extensions: Vec<String> [string, repeated],
         8 keys: Vec<u32> [uint32, repeated],
+        #[serde(skip)]
+        9 function_level: Option<u32> [uint32, optional],
     }
     Binding {
         1 name: Vec<String> [string, repeated],

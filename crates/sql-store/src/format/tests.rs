@@ -54,6 +54,7 @@ fn stored_sql() -> StoredSql {
         user_types: vec![24],
         extensions: vec!["e".into()],
         keys: vec![25],
+        function_level: None,
     }
 }
 
