@@ -64,6 +64,15 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("sinh(float, ..)", |c| total(c, f64::sinh)),
     scalar("cosh(float, ..)", |c| total(c, f64::cosh)),
     scalar("tanh(float, ..)", |c| total(c, f64::tanh)),
+    scalar("asinh", |c| total(c, libm::asinh)).since_level(2),
+    scalar("acosh", |c| partial(c, |x| if x < 1.0 { f64::NAN } else { libm::acosh(x) }))
+        .since_level(2),
+    scalar("atanh", |c| partial(c, libm::atanh)).since_level(2),
+    scalar("erf", |c| total(c, libm::erf)).since_level(2),
+    scalar("erfc", |c| total(c, libm::erfc)).since_level(2),
+    scalar("gamma", gamma).since_level(2),
+    scalar("lgamma", |c| sum(libm::lgamma(c.float(0)?), Type::FLOAT8, &[c.float(0)?]))
+        .since_level(2),
     scalar("sind(float, ..)", |c| partial(c, degrees::sin)),
     scalar("cosd(float, ..)", |c| partial(c, degrees::cos)),
     scalar("tand(float, ..)", |c| partial(c, degrees::tan)),
@@ -129,6 +138,15 @@ fn scaling(call: &Call<'_>, function: fn(f64) -> f64) -> Result<Value> {
 fn logarithm(call: &Call<'_>, function: fn(f64) -> f64) -> Result<Value> {
     check_logarithm(call.value(0)?.cmp(&Value::Float8(0.0)))?;
     total(call, function)
+}
+
+fn gamma(call: &mut Call<'_>) -> Result<Value> {
+    let number = call.float(0)?;
+    match libm::tgamma(number) {
+        // PostgreSQL reports the poles at the negative integers as overflows.
+        result if result.is_nan() && !number.is_nan() => sum(f64::INFINITY, Type::FLOAT8, &[]),
+        result => product(result, Type::FLOAT8, &[number]),
+    }
 }
 
 fn width_bucket(call: &mut Call<'_>) -> Result<Value> {
