@@ -1,13 +1,11 @@
 //! Calls of functions.
 
-use std::borrow::Cow;
-
 use quorate_sql_functions::{Argument, FunctionKind, Home, Resolved, Role, arrange_arguments};
 use quorate_sql_functions::{extension_with, home_of, resolve_function, resolve_variadic};
-use quorate_sql_parser::ast::{self, ExprKind};
+use quorate_sql_parser::ast;
 use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_schema::Extension;
-use quorate_sql_types::{CastContext, Category, Result, SqlError, Type, Typmod, Value};
+use quorate_sql_types::{CastContext, Result, SqlError, Type, Typmod, Value};
 
 use crate::coerce::{fit, is_built_in};
 use crate::names::Clause;
@@ -22,22 +20,6 @@ pub(crate) fn misplaced_set(construct: &str) -> SqlError {
 /// Whether it names one of Quorate's own functions. They always need their schema.
 pub(crate) fn is_own(name: &ast::QualifiedName) -> bool {
     name.schema.as_deref() == Some("quorate")
-}
-
-/// The name of a call's column. A constructor of SQL/JSON has that of its keyword.
-pub(crate) fn result_name(call: &ast::Call) -> &str {
-    let keywords = [
-        ("_OBJECT", "json_object"),
-        ("_ARRAY", "json_array"),
-        ("_object_agg", "json_objectagg"),
-        ("_agg", "json_arrayagg"),
-        ("IS JSON", "?column?"),
-    ];
-    let name = &call.name.name;
-    keywords
-        .iter()
-        .find(|(part, _)| call.has_keywords && name.contains(part))
-        .map_or(name, |(_, word)| word)
 }
 
 /// The extension of this database to which a function belongs.
@@ -128,7 +110,7 @@ impl Binder<'_> {
     }
 
     /// Adds what follows the arguments, and checks that the call may stand here.
-    fn apply_clauses(&mut self, call: &ast::Call, bound: Expr) -> Result<Expr> {
+    pub(crate) fn apply_clauses(&mut self, call: &ast::Call, bound: Expr) -> Result<Expr> {
         let name = &call.name;
         let Op::Call(function) = bound.op else {
             return check_no_aggregate_clause(call).map(|()| bound);
@@ -174,54 +156,15 @@ impl Binder<'_> {
         Ok(is_built_in || name.schema.as_deref() == Some(self.schema_name(extension.schema)))
     }
 
-    /// The name of the function that a call means. See the parser for the constructors of SQL/JSON.
-    fn function_name<'t>(&self, call: &'t ast::Call, args: &[Expr]) -> Cow<'t, str> {
-        let name = &call.name.name;
-        if is_own(&call.name) {
-            return format!("quorate.{name}").into();
-        }
-        if !call.has_keywords || !name.starts_with('_') {
-            return name.into();
-        }
-        let formats_jsonb = call.arguments.iter().zip(args).any(|(written, arg)| {
-            let ExprKind::FormatJson(operand) = &written.kind else { return false };
-            !matches!(&operand.kind, ExprKind::Cast(_, ty) if ty.name.name == "json")
-                && matches!(arg.op, Op::Cast(cast) if cast.source() == Type::JSONB)
-        });
-        let is_jsonb = args.iter().any(|arg| arg.ty == Type::JSONB)
-            || formats_jsonb && !self.keeps_former_type();
-        let prefix = if is_jsonb { "jsonb" } else { "json" };
-        let prefix = if name.contains("agg") { prefix.into() } else { prefix.to_uppercase() };
-        (prefix + name).into()
-    }
-
     fn resolve(&mut self, call: &ast::Call, mut args: Vec<Expr>) -> Result<Expr> {
-        let name = &*self.function_name(call, &args);
+        let own_name = is_own(&call.name).then(|| format!("quorate.{}", call.name.name));
+        let name = own_name.as_deref().unwrap_or(&call.name.name);
         if !call.argument_names.is_empty() {
             let places = arrange_arguments(name, &types_of(&args), &call.argument_names)?;
             args = Vec::from_iter(places.into_iter().map(|argument| match argument {
                 Argument::Given(place) => std::mem::take(&mut args[place]),
                 Argument::Default(value, ty) => Expr::constant(value, ty),
             }));
-        }
-        match (name, &mut args[..]) {
-            (_, [only]) if call.has_keywords && name.contains("_agg") => self.settle(only)?,
-            ("IS JSON", [operand, ..]) if operand.ty == Type::BYTEA => {
-                return Err(unsupported("IS JSON on bytea", 0));
-            }
-            ("IS JSON", [operand, ..]) => {
-                let ty = operand.ty;
-                if ty.category() != Category::String
-                    && !matches!(ty, Type::JSON | Type::JSONB | Type::UNKNOWN)
-                {
-                    return Err(error!(
-                        DATATYPE_MISMATCH,
-                        0, "cannot use type {ty} in IS JSON predicate"
-                    ));
-                }
-                *operand = self.cast(std::mem::take(operand), Type::TEXT)?;
-            }
-            _ => {}
         }
         let resolve = if call.variadic { resolve_variadic } else { resolve_function };
         let resolved = resolve(name, &types_of(&args))?;

@@ -2,7 +2,7 @@
 
 use quorate_sql_parser::ast::{self, ExprKind, Test};
 use quorate_sql_plan::expr::{Expr, Op};
-use quorate_sql_types::{CastContext, Numeric, Result, Type, Value};
+use quorate_sql_types::{Numeric, Result, Type, Value};
 
 use crate::coerce::{check_ordered, is_built_in};
 use crate::names::Clause;
@@ -92,7 +92,7 @@ impl Binder<'_> {
             ExprKind::Array(elements) => self.array(elements, None),
             ExprKind::Row(fields) => self.row(fields),
             ExprKind::Cast(operand, ty) => self.explicit_cast(operand, ty, position),
-            ExprKind::FormatJson(operand) => self.format_json(operand, position),
+            ExprKind::Json(json) => self.json(json, position),
             ExprKind::Collate(operand, collation) => self.collate(operand, collation),
             ExprKind::Case(case) => self.without_sets("CASE", |binder| binder.case(case)),
             ExprKind::Coalesce(list) => self
@@ -151,16 +151,6 @@ impl Binder<'_> {
             _ => self.expr(operand)?,
         };
         self.cast_to_fit(operand, (ty, typmod), position)
-    }
-
-    fn format_json(&mut self, operand: &ast::Expr, position: u32) -> Result<Expr> {
-        let operand = self.expr(operand)?;
-        if operand.ty == Type::BYTEA {
-            return Err(unsupported("FORMAT JSON on bytea", 0));
-        }
-        self.convert(operand, Type::JSON, CastContext::Explicit, &|from| {
-            error!(DATATYPE_MISMATCH, position, "FORMAT JSON needs a string, not type {from}")
-        })
     }
 
     fn collate(&mut self, operand: &ast::Expr, collation: &ast::QualifiedName) -> Result<Expr> {

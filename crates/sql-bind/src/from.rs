@@ -42,11 +42,14 @@ impl<'a> Binder<'a> {
                 Some(common) => common,
                 None => self.relation(name, alias_name.unwrap_or(&name.name))?,
             },
-            Source::Query(query) | Source::Lateral(query) => {
+            Source::Query(query) | Source::Lateral(query) | Source::SingleColumn(query) => {
                 self.level().hidden = if matches!(source, Source::Query(_)) { earlier } else { 0 };
                 let rows = self.table_query(query)?;
                 let Rows { node, columns, .. } = self.separate_twins(rows)?;
                 self.level().hidden = 0;
+                if matches!(source, Source::SingleColumn(_)) && columns.len() != 1 {
+                    return Err(error!(SYNTAX_ERROR, 0, "subquery must return only one column"));
+                }
                 (node, Entry { columns, kind: EntryKind::Query, ..Entry::default() })
             }
             Source::Functions { calls, ordinality, lateral: _ } => {
@@ -58,6 +61,7 @@ impl<'a> Binder<'a> {
                 }
                 (node, entry)
             }
+            Source::JsonTable { table, lateral: _ } => self.json_table(table)?,
             Source::Join(join) => {
                 let node = self.join(join)?;
                 if alias.is_none() {

@@ -16,6 +16,7 @@ mod grouping_sets;
 mod index;
 mod insert;
 mod join;
+mod json;
 mod locking;
 mod marks;
 mod merge;

@@ -258,7 +258,8 @@ impl<'a> Binder<'a> {
             | ExprKind::Field(_, Some(name))
             | ExprKind::SessionValue(name, _) => name,
             ExprKind::Star(Some(table)) => &table.name,
-            ExprKind::Call(call) => crate::call::result_name(call),
+            ExprKind::Call(call) => &call.name.name,
+            ExprKind::Json(json) if let Some(name) = json.name() => name,
             ExprKind::MergeAction => "merge_action",
             ExprKind::Grouping(_) => "grouping",
             ExprKind::Subquery(_) => &self.text.subquery_names[&expr.position],

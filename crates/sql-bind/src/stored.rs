@@ -126,6 +126,13 @@ impl<'a> Binder<'a> {
         self.text.recording.is_some() || self.text.stored.is_some()
     }
 
+    /// Notes syntax that 0.3.0 lacks, which the catalog may store only from format level 2 on.
+    pub(crate) fn note_new_syntax(&mut self) {
+        if let Some(sql) = self.recorded() {
+            sql.function_level = sql.function_level.max(Some(2));
+        }
+    }
+
     /// Fails, except in a stored text, which an earlier release has accepted.
     pub(crate) fn refuse_unless_stored(&self, error: SqlError) -> Result<()> {
         if self.text.stored.is_some() { Ok(()) } else { Err(error) }

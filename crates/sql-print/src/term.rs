@@ -91,6 +91,8 @@ pub struct Case {
 pub enum Kind {
     /// A function or an aggregate.
     Call,
+    /// A constructor of SQL/JSON. Unlike a call, it needs parentheses in the key of an index.
+    Constructor,
     /// COALESCE and the like.
     CallLike,
     /// A field of a record.
@@ -128,6 +130,10 @@ pub enum Piece {
     Query(Rc<Query>),
     /// The name of a range.
     Range(usize),
+    /// The start of a line.
+    Line,
+    /// A piece whose lines start further to the right.
+    Indented(Box<Piece>),
     /// Several pieces.
     All(Vec<Piece>),
 }

@@ -5,7 +5,7 @@ use quorate_sql_types::SqlError;
 use crate::write_query::Labels;
 use crate::{Case, Connective, Conversion, Kind, Piece, Term, Writer};
 
-const CASE_INDENT: usize = 4;
+const INDENT_STEP: usize = 4;
 
 /// The casts that a place shows on top of its term.
 #[derive(Clone, Copy, PartialEq)]
@@ -116,6 +116,12 @@ impl Writer {
             Piece::SortKey(term) | Piece::GroupKey(term) => self.key(term),
             Piece::Query(query) => self.query(query, Labels { names: &[], are_visible: false }),
             Piece::Range(range) => self.range_name(*range),
+            Piece::Line => self.line(self.indent, ""),
+            Piece::Indented(inner) => {
+                self.indent += INDENT_STEP;
+                self.piece(inner);
+                self.indent -= INDENT_STEP;
+            }
             Piece::All(pieces) => pieces.iter().for_each(|piece| self.piece(piece)),
         }
     }
@@ -148,7 +154,7 @@ impl Writer {
         let is_enclosed = match term {
             Term::Constant { text, ty, .. } => return self.push(&format!("{text}::{ty}")),
             Term::Column { .. } | Term::Name(..) | Term::Row(_) => false,
-            Term::Form(Kind::Call, _)
+            Term::Form(Kind::Call | Kind::Constructor, _)
             | Term::Cast { conversion: Conversion::Function | Conversion::Modifier, .. } => true,
             _ => !self.is_plain(),
         };
@@ -187,7 +193,7 @@ impl Writer {
 
     fn case(&mut self, Case { operand, parts }: &Case) {
         self.line(self.indent, "CASE ");
-        self.indent += CASE_INDENT;
+        self.indent += INDENT_STEP;
         operand.iter().for_each(|operand| self.term(operand, Casts::All));
         for branch in parts.chunks(2) {
             if let [when, _] = branch {
@@ -199,7 +205,7 @@ impl Writer {
             }
             self.term(&branch[branch.len() - 1], Casts::All);
         }
-        self.indent -= CASE_INDENT;
+        self.indent -= INDENT_STEP;
         self.line(self.indent, "END");
     }
 }

@@ -10,7 +10,7 @@ use quorate_sql_types::key::Order;
 use quorate_sql_types::{CastContext, Type};
 
 use super::Printer;
-use crate::call::{installed_extension, is_own, result_name};
+use crate::call::{installed_extension, is_own};
 use crate::window::BoundWindow;
 
 /// An argument before its function was chosen.
@@ -40,29 +40,12 @@ impl Printer<'_> {
                 }
             }
             (Op::Call(function), _) => self.plain_call(call, *function, given, bound, None),
-            (Op::Aggregate { spec, .. }, [rest @ .., filter]) => {
-                let keys =
-                    rest[rest.len() - spec.order.len()..].iter().zip(spec.order.iter().copied());
-                let order =
-                    (!spec.order.is_empty()).then(|| pieces!["ORDER BY ", self.order(keys)]);
-                let (inner, outer) = if call.within_group { (None, order) } else { (order, None) };
-                let head = self.plain_call(call, spec.function, given, bound, inner);
-                Kind::Call.of(pieces![
-                    head,
-                    outer.map(|it| pieces![" WITHIN GROUP (", it, ")"]),
-                    self.filter(call, filter)
-                ])
-            }
-            (Op::Window(function, place), [.., filter]) => {
-                let window = &windows[*place];
-                let over = window.name.as_deref().map_or_else(|| self.window(window), Piece::name);
-                Kind::Call.of(pieces![
-                    self.plain_call(call, *function, given, bound, None),
-                    self.filter(call, filter),
-                    " OVER ",
-                    over
-                ])
-            }
+            (Op::Aggregate { spec, .. }, _) => self.with_clauses(call, windows, bound, &|order| {
+                self.plain_call(call, spec.function, given, bound, order)
+            }),
+            (Op::Window(function, _), _) => self.with_clauses(call, windows, bound, &|order| {
+                self.plain_call(call, *function, given, bound, order)
+            }),
             _ => Kind::Call.of(pieces![
                 Piece::name(&call.name.name),
                 "(",
@@ -71,6 +54,34 @@ impl Printer<'_> {
             ]),
         };
         self.attach(bound, term);
+    }
+
+    /// An aggregate or a window function. `head` writes it up to its closing parenthesis, around
+    /// any ORDER BY that stands within.
+    pub(crate) fn with_clauses(
+        &self,
+        call: &ast::Call,
+        windows: &[BoundWindow],
+        bound: &Expr,
+        head: &dyn Fn(Option<Piece>) -> Term,
+    ) -> Term {
+        match (&bound.op, &bound.args[..]) {
+            (Op::Aggregate { spec, .. }, [rest @ .., filter]) => {
+                let keys =
+                    rest[rest.len() - spec.order.len()..].iter().zip(spec.order.iter().copied());
+                let order =
+                    (!spec.order.is_empty()).then(|| pieces!["ORDER BY ", self.order(keys)]);
+                let (inner, outer) = if call.within_group { (None, order) } else { (order, None) };
+                let group = outer.map(|order| pieces![" WITHIN GROUP (", order, ")"]);
+                Kind::Call.of(pieces![head(inner), group, self.filter(call, filter)])
+            }
+            (Op::Window(_, place), [.., filter]) => {
+                let window = &windows[*place];
+                let over = window.name.as_deref().map_or_else(|| self.window(window), Piece::name);
+                Kind::Call.of(pieces![head(None), self.filter(call, filter), " OVER ", over])
+            }
+            _ => Term::Internal,
+        }
     }
 
     fn filter(&self, call: &ast::Call, filter: &Expr) -> Option<Piece> {
@@ -98,13 +109,12 @@ impl Printer<'_> {
                 .position(|it| matches!(it, Argument::Given(from) if *from == written))
                 .unwrap_or(written);
             let is_unchanged =
-                takes_any(function, place) || matches!(given[written].ty, Type::JSON | Type::JSONB);
+                function.takes_any(place) || matches!(given[written].ty, Type::JSON | Type::JSONB);
             if is_unchanged { given[written].term.clone() } else { self.term(&bound.args[place]) }
         }));
         let order = order.map(|order| pieces![" ", order]);
         if call.has_keywords {
-            return with_keywords(call, &terms, bound)
-                .unwrap_or_else(|| json_constructor(call, &terms, order, bound.ty));
+            return with_keywords(call, &terms, bound);
         }
         let mut arguments = Vec::from_iter(terms.into_iter().enumerate().map(|(place, term)| {
             let name = place
@@ -212,20 +222,7 @@ pub(super) fn direction(order: Order) -> &'static str {
     }
 }
 
-/// Whether PostgreSQL passes the argument as it is, where we make a literal `text`.
-fn takes_any(function: Function, place: usize) -> bool {
-    match function.role() {
-        Some(Role::JsonArray) => false,
-        Some(Role::JsonObject) => place.is_multiple_of(2),
-        _ => function.takes_any(place),
-    }
-}
-
-fn is_set(call: &ast::Call, option: usize) -> bool {
-    call.arguments[option].kind == ExprKind::Bool(true)
-}
-
-fn with_keywords(call: &ast::Call, terms: &[Term], bound: &Expr) -> Option<Term> {
+fn with_keywords(call: &ast::Call, terms: &[Term], bound: &Expr) -> Term {
     let at = |place: usize| terms.get(place).cloned().map(Bare);
     let after = |word: &'static str, place| at(place).map(|it| pieces![word, it]);
     let operand = |place: usize| match &terms[place] {
@@ -236,7 +233,7 @@ fn with_keywords(call: &ast::Call, terms: &[Term], bound: &Expr) -> Option<Term>
         if let ExprKind::String(word) = &call.arguments[place].kind { word.as_str() } else { "" }
     };
     let trim = |side: &'static str| pieces!["TRIM(", side, after(" ", 1), " FROM ", at(0), ")"];
-    Some(Kind::Call.of(match call.name.name.as_str() {
+    Kind::Call.of(match call.name.name.as_str() {
         "extract" if word(0).chars().all(char::is_alphabetic) => {
             pieces![format!("EXTRACT({} FROM ", word(0)), at(1), ")"]
         }
@@ -262,40 +259,6 @@ fn with_keywords(call: &ast::Call, terms: &[Term], bound: &Expr) -> Option<Term>
         "btrim" => trim("BOTH"),
         "ltrim" => trim("LEADING"),
         "rtrim" => trim("TRAILING"),
-        "IS JSON" => {
-            let kind = (word(1) != "value").then(|| format!(" {}", word(1).to_uppercase()));
-            let unique = is_set(call, 2).then_some(" WITH UNIQUE KEYS");
-            return Some(Kind::Test.of(pieces![
-                Operand(terms[0].clone()),
-                " IS JSON",
-                kind,
-                unique
-            ]));
-        }
-        _ => return None,
-    }))
-}
-
-fn json_constructor(call: &ast::Call, terms: &[Term], order: Option<Piece>, ty: Type) -> Term {
-    let (keyword, name) = (result_name(call), &call.name.name);
-    let (values, skips_nulls, is_unique) = match keyword {
-        "json_object" => (&terms[2..], is_set(call, 0), is_set(call, 1)),
-        "json_array" => (&terms[1..], is_set(call, 0), false),
-        _ => (terms, name.contains("strict"), name.contains("unique")),
-    };
-    let (width, nulls) = match keyword.contains("object") {
-        true => (2, skips_nulls.then_some(" ABSENT ON NULL")),
-        false => (1, (!skips_nulls).then_some(" NULL ON NULL")),
-    };
-    let values = list(values.chunks(width).map(|member| list(member.to_vec(), " : ")), ", ");
-    let unique = is_unique.then_some(" WITH UNIQUE KEYS");
-    Kind::Call.of(pieces![
-        keyword.to_uppercase(),
-        "(",
-        values,
-        order,
-        nulls,
-        unique,
-        format!(" RETURNING {ty})")
-    ])
+        _ => return Term::Internal,
+    })
 }

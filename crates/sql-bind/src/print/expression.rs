@@ -87,7 +87,7 @@ impl Printer<'_> {
     fn written(&self, source: &ast::Expr, bound: &Expr) -> Term {
         let args = &bound.args;
         match (&source.kind, &bound.op) {
-            (ExprKind::Cast(..) | ExprKind::FormatJson(_), Op::Cast(_) | Op::Fit(..)) => {
+            (ExprKind::Cast(..), Op::Cast(_) | Op::Fit(..)) => {
                 self.cast(bound, CastContext::Explicit)
             }
 

@@ -42,11 +42,19 @@ impl Printer<'_> {
                     pieces![only.then_some("ONLY "), self.relation_name(it)]
                 }))
             }
-            ast::Source::Query(_) => Source::Query(self.take_query().into()),
+            ast::Source::Query(_) | ast::Source::SingleColumn(_) => {
+                Source::Query(self.take_query().into())
+            }
             ast::Source::Lateral(_) => {
                 Source::Lateral(Source::Query(self.take_query().into()).into())
             }
             ast::Source::Join(_) => self.take_source(),
+            ast::Source::JsonTable { lateral, .. } => {
+                range.shows_name = alias.is_some();
+                let is_lateral = std::mem::take(&mut self.current().is_lateral) || *lateral;
+                let source = self.take_source();
+                if is_lateral { Source::Lateral(source.into()) } else { source }
+            }
             ast::Source::Functions { calls, lateral, ordinality } => {
                 range.shows_columns = true;
                 let is_lateral = std::mem::take(&mut self.current().is_lateral) || *lateral;
@@ -95,9 +103,14 @@ impl Printer<'_> {
             unnested: is_unnest.then(|| self.term(&call.args[0])),
             fields,
         };
+        self.note_lateral([call].into_iter());
+        self.current().functions.push(function);
+    }
+
+    /// An element of FROM shows LATERAL if its arguments read an earlier one.
+    pub(crate) fn note_lateral<'e>(&mut self, mut arguments: impl Iterator<Item = &'e Expr>) {
         let open = self.current();
-        open.is_lateral |= call.reads(&|var| var >= open.first_var);
-        open.functions.push(function);
+        open.is_lateral |= arguments.any(|argument| argument.reads(&|var| var >= open.first_var));
     }
 
     fn functions(&mut self, range: usize) -> Piece {

@@ -7,6 +7,7 @@
 mod call;
 mod expression;
 mod from;
+mod json;
 mod names;
 mod query;
 
@@ -145,7 +146,15 @@ impl<'a> Binder<'a> {
         }
     }
 
-    /// The same, with the open query.
+    /// Attaches a term that was built before the expression. There is one only with a printer.
+    pub(crate) fn printed_as(&mut self, mut expr: Expr, term: Option<Term>) -> Expr {
+        if let (Some(printer), Some(term)) = (&mut self.printer, term) {
+            printer.attach(&mut expr, term);
+        }
+        expr
+    }
+
+    /// Like `print`, with the open query.
     pub(crate) fn print_level(&mut self, show: impl FnOnce(&mut Printer<'a>, &Level<'a>)) {
         if let (Some(printer), Some(level)) = (&mut self.printer, self.text.levels.last()) {
             show(printer, level);

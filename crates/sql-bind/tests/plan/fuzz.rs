@@ -19,6 +19,9 @@ const SAMPLES: &[&str] = &[
     "SELECT rank() OVER w , sum( b ) OVER ( w RANGE 1 PRECEDING ) FROM t WINDOW w AS (ORDER BY a )",
     "SELECT grouping( a ) , mode() WITHIN GROUP (ORDER BY c ) FROM t GROUP BY CUBE ( a , b ) , ()",
     "SELECT JSON_OBJECT( s : a ) IS JSON , ( t ) .* FROM t , json_to_record( NULL ) AS (x int)",
+    "SELECT JSON_VALUE( s , '$' PASSING a AS x RETURNING int DEFAULT 1 ON EMPTY ) FROM t",
+    "SELECT * FROM t , JSON_TABLE( s , '$' COLUMNS( x int , NESTED '$' COLUMNS( y json ) ) )",
+    "UPDATE t SET v [ 1 : ] = v , v [ a ] = JSON_EXISTS( s FORMAT JSON , s ) ::int",
     "MERGE INTO t USING t u ON u.c = t.a WHEN MATCHED THEN DELETE RETURNING merge_action() , *",
 ];
 

@@ -1,10 +1,10 @@
 //! Set-returning functions.
 
-use quorate_sql_functions::Rows;
+use quorate_sql_functions::{Rows, SqlJson};
 use quorate_sql_plan::expr::Op;
 use quorate_sql_plan::tree::{Definition, Expand};
 use quorate_sql_resources::{Reservation, row_size};
-use quorate_sql_types::Result;
+use quorate_sql_types::{Result, Value};
 
 use super::{Cursor, Pull};
 use crate::RowStream;
@@ -67,11 +67,11 @@ impl Expanding {
                     self.sets.push(Set::Feed(run.host.open_feed(&arguments).await?));
                     continue;
                 }
-                Op::Call(function) if expr.returns_set() => {
+                op if expr.returns_set() => {
                     let arguments = run.values(&expr.args).await?;
                     // Some functions compute all their rows at once.
                     let before = run.host.thread_bytes();
-                    let rows = function.rows(&arguments, run.host)?;
+                    let rows = start_rows(op, &arguments, run)?;
                     let state_bytes = run.host.thread_bytes().wrapping_sub(before).max(0) as usize;
                     (rows, row_size(&arguments) + state_bytes)
                 }
@@ -85,5 +85,13 @@ impl Expanding {
             self.sets.push(Set::Computed(set.fuse()));
         }
         Ok(())
+    }
+}
+
+fn start_rows(op: &Op, arguments: &[Value], run: &mut Run<'_>) -> Result<Rows> {
+    match op {
+        Op::Call(function) => function.rows(arguments, run.host),
+        Op::Json(json) if let SqlJson::Table(table) = &**json => table.rows(arguments, run.host),
+        _ => unreachable!("nothing else returns a set"),
     }
 }

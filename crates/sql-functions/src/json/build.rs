@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_sql_types::json::clauses::Container;
 use quorate_sql_types::json::quote;
 use quorate_sql_types::{Dimension, FormatContext, FormatSettings, Result, SqlError, SqlState};
 use quorate_sql_types::{Timestamp, Type, Value, check_size, datetime, text};
@@ -64,6 +65,24 @@ impl Builder {
             keys: BTreeSet::new(),
             key_bytes: 0,
         }
+    }
+
+    /// `JSON_ARRAY` or `JSON_OBJECT`.
+    pub(super) fn construct(
+        container: Container,
+        values: &[Value],
+        types: &[Type],
+        result: Type,
+        context: &dyn FormatContext,
+    ) -> Result<Value> {
+        let Container { is_object, skips_nulls, needs_unique_keys } = container;
+        let recipe = Recipe { is_object, is_aggregate: false, skips_nulls, needs_unique_keys };
+        let mut builder = Self::new(recipe, Type::TEXT, result);
+        for (item, types) in values.chunks(container.width()).zip(types.chunks(container.width())) {
+            builder.value_type = types[types.len() - 1];
+            builder.add(item, context)?;
+        }
+        builder.finish()
     }
 
     /// Takes a value for an array, or a key and a value for an object.
@@ -144,18 +163,6 @@ pub(super) fn variadic(call: &Call<'_>, recipe: Recipe) -> Result<Value> {
     build(call, recipe, call.arguments)
 }
 
-/// The constructors of the standard. The first argument is ABSENT ON NULL, and the second of an
-/// object is WITH UNIQUE KEYS.
-pub(super) fn standard(call: &Call<'_>, Recipe { is_object, .. }: Recipe) -> Result<Value> {
-    let recipe = Recipe {
-        is_object,
-        is_aggregate: false,
-        skips_nulls: call.flag(0),
-        needs_unique_keys: is_object && call.flag(1),
-    };
-    build(call, recipe, call.from(if is_object { 2 } else { 1 }))
-}
-
 /// Takes keys and values in one array, or in two.
 pub(super) fn from_arrays(call: &mut Call<'_>) -> Result<Value> {
     let (first, second) = (call.array(0)?, call.array(1).ok());
@@ -194,6 +201,12 @@ pub(super) fn convert(call: &mut Call<'_>) -> Result<Value> {
         separator,
     )?;
     typed(out, call.function.result)
+}
+
+pub(super) fn json_text(value: &Value, ty: Type, context: &dyn FormatContext) -> Result<String> {
+    let mut out = String::new();
+    Writer { context, out: &mut out }.value(value, ty, ",")?;
+    Ok(out)
 }
 
 /// A date or time in ISO 8601, whatever `DateStyle` is. `east` is the offset of a `timestamptz`.

@@ -6,6 +6,7 @@ mod contain;
 pub(crate) mod path;
 mod populate;
 mod read;
+pub(crate) mod standard;
 
 use quorate_sql_types::inverted::Operator;
 use quorate_sql_types::json::{Draft, Escapes, Node, Parsed};
@@ -21,9 +22,6 @@ use build::Recipe;
 pub(crate) const DEFINITIONS: &[Definition] = &[
     // Building documents.
     scalar("to_json, to_jsonb, row_to_json, array_to_json", build::convert),
-    scalar("JSON_ARRAY, JSONB_ARRAY", |c| build::standard(c, Recipe::ARRAY)).role(Role::JsonArray),
-    scalar("JSON_OBJECT, JSONB_OBJECT", |c| build::standard(c, Recipe::OBJECT))
-        .role(Role::JsonObject),
     scalar("json_build_array, jsonb_build_array", |c| build::variadic(c, Recipe::ARRAY)),
     scalar("json_build_object, jsonb_build_object", |c| build::variadic(c, Recipe::OBJECT)),
     scalar("json_object, jsonb_object", build::from_arrays),
@@ -37,7 +35,6 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         Recipe::OBJECT.unique().strict(),
     ),
     // Reading them.
-    scalar("IS JSON", read::is_json),
     scalar("->, ->>", read::child).cheap(),
     scalar("json_object_field, json_object_field_text", read::child),
     scalar("jsonb_object_field, jsonb_object_field_text", read::child),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_sql_types::json::{Escapes, Kind, Parsed};
 use quorate_sql_types::{Array, Dimension, FormatContext, Record, Result, SqlError, SqlState};
-use quorate_sql_types::{Type, Typmod, Value, text};
+use quorate_sql_types::{CastContext, Type, Typmod, Value, text};
 
 use super::read::require;
 use crate::call::Call;
@@ -51,6 +51,20 @@ fn fill(call: &Call<'_>, base: &Record, object: &Parsed<'_>) -> Result<Value> {
         }
     }
     Ok(Value::Record(record.into()))
+}
+
+/// Converts a whole document for JSON_QUERY. Unlike in a field, a string keeps its quotes.
+pub(super) fn whole(
+    document: &str,
+    ty: Type,
+    typmod: Typmod,
+    context: &dyn FormatContext,
+) -> Result<Value> {
+    let Some(element) = ty.element() else { return text::input(document, ty, typmod, context) };
+    typmod.apply(
+        array(&Parsed::new(document, Escapes::Checked)?, element, context)?,
+        CastContext::Assignment,
+    )
 }
 
 fn field(part: &Parsed<'_>, ty: Type, context: &dyn FormatContext) -> Result<Value> {

@@ -1,10 +1,9 @@
 //! Takes documents apart.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_sql_types::json::{Escapes, Kind, Node, Parsed};
-use quorate_sql_types::{Jsonb, Result, SqlError, SqlState, Type, Value};
+use quorate_sql_types::{Jsonb, Result, SqlError, Type, Value};
 
 use super::{Document, place, subscript};
 use crate::call::Call;
@@ -147,30 +146,4 @@ pub(super) fn members(call: &Call<'_>) -> Result<Value> {
             collect(&mut whole.members().map(|(key, it)| row(key, &|ty| binary_part(it, ty))))
         }
     }
-}
-
-/// Takes a text, the kind that it must have, and whether its keys must be unique.
-pub(super) fn is_json(call: &mut Call<'_>) -> Result<Value> {
-    let escapes = if call.flag(2) { Escapes::Checked } else { Escapes::Unchecked };
-    let whole = match Parsed::new(call.text(0)?, escapes) {
-        Ok(whole) => whole,
-        Err(error) => match error.code {
-            SqlState::STATEMENT_TOO_COMPLEX | SqlState::PROGRAM_LIMIT_EXCEEDED => {
-                return Err(error);
-            }
-            _ => return Ok(false.into()),
-        },
-    };
-    let fits = match call.text(1)? {
-        "value" => true,
-        "scalar" => whole.kind().is_scalar(),
-        name => whole.kind().name() == name,
-    };
-    Ok((fits && (!call.flag(2) || has_unique_keys(&whole))).into())
-}
-
-fn has_unique_keys(part: &Parsed<'_>) -> bool {
-    let mut keys = BTreeSet::new();
-    part.elements().iter().all(has_unique_keys)
-        && part.members().all(|(key, value)| keys.insert(key) && has_unique_keys(value))
 }

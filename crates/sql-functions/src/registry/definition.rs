@@ -65,10 +65,6 @@ pub enum Role {
     /// An argument names the time zone. PostgreSQL counts such a function as immutable, although
     /// the session's zone can define abbreviations.
     NamesZone,
-    /// The SQL/JSON constructor `JSON_ARRAY`.
-    JsonArray,
-    /// The SQL/JSON constructor `JSON_OBJECT`.
-    JsonObject,
     /// The query names the fields of the result, as for `json_to_record`. The binder then appends
     /// an argument: a record of NULLs with these names and types.
     TakesColumns,

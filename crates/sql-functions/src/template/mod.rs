@@ -2,6 +2,7 @@
 
 mod number;
 mod read_time;
+pub(crate) mod standard;
 mod write_time;
 
 use quorate_sql_types::{Result, SqlError, SqlState};

@@ -39,9 +39,9 @@ enum Slot {
     OffsetMinutes,
 }
 
-struct Reader<'a> {
+pub(super) struct Reader<'a> {
     text: &'a str,
-    rest: &'a str,
+    pub(super) rest: &'a str,
     slots: BTreeMap<Slot, i64>,
     /// The patterns that have met some text.
     seen: Vec<&'static str>,
@@ -50,7 +50,7 @@ struct Reader<'a> {
     zone: TimeZone,
 }
 
-fn invalid(message: String) -> SqlError {
+pub(super) fn invalid(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_DATETIME_FORMAT, message)
 }
 
@@ -84,21 +84,29 @@ fn numeric(pattern: &str) -> Option<(Slot, usize)> {
 
 pub(super) fn read(call: &mut Call<'_>) -> Result<Value> {
     let (text, zone) = (call.text(0)?, call.context.settings().time_zone.clone());
-    let mut reader =
-        Reader { text, rest: text, slots: BTreeMap::new(), seen: Vec::new(), surplus: 0, zone };
+    let mut reader = Reader::new(text, zone);
     reader.read(&items(call.text(1)?, TIME_PATTERNS)?)?;
     let (time, days, zone) = (reader.time()?, reader.days()?, reader.zone()?);
     if call.function.result == Type::DATE {
         return Ok(Date::new(days)?.into());
     }
-    let digits =
-        reader.seen.iter().rev().find_map(|pattern| pattern.strip_prefix("FF")?.parse().ok());
-    digits
-        .map_or(Typmod::NONE, Typmod)
+    reader
+        .precision()
         .apply(Value::TimestampTz(zone.instant_of(days, time)?), CastContext::Explicit)
 }
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
+    pub(super) fn new(text: &'a str, zone: TimeZone) -> Self {
+        Self { text, rest: text, slots: BTreeMap::new(), seen: Vec::new(), surplus: 0, zone }
+    }
+
+    /// That of the last pattern from FF1 to FF6.
+    pub(super) fn precision(&self) -> Typmod {
+        let digits =
+            self.seen.iter().rev().find_map(|pattern| pattern.strip_prefix("FF")?.parse().ok());
+        digits.map_or(Typmod::NONE, Typmod)
+    }
+
     fn read(&mut self, items: &[Item]) -> Result<()> {
         // After FX, each character of the template stands for exactly one of the text.
         let mut exact = false;
@@ -134,7 +142,7 @@ impl Reader<'_> {
         (before - self.rest.len()) as isize
     }
 
-    fn field(&mut self, field: Field, next: Option<&Item>) -> Result<()> {
+    pub(super) fn field(&mut self, field: Field, next: Option<&Item>) -> Result<()> {
         self.seen.push(field.pattern);
         // A number takes all digits, unless another number follows directly.
         let fixed = field.prefix != "FM"
@@ -266,7 +274,7 @@ impl Reader<'_> {
         SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, message)
     }
 
-    fn time(&self) -> Result<i64> {
+    pub(super) fn time(&self) -> Result<i64> {
         let get = |slot, default| self.get(slot).unwrap_or(default);
         let total = get(Slot::SecondOfDay, 0);
         let mut hour = get(Slot::Hour, total / 3600);
@@ -299,7 +307,7 @@ impl Reader<'_> {
         sign * written + i64::from(sign * written < 0)
     }
 
-    fn days(&self) -> Result<i64> {
+    pub(super) fn days(&self) -> Result<i64> {
         let is_iso = self.seen.iter().any(|pattern| pattern.starts_with('I'));
         if is_iso
             && self.saw(&[
@@ -343,7 +351,7 @@ impl Reader<'_> {
         if checked.is_valid() { Ok(civil.days()) } else { Err(self.out_of_range()) }
     }
 
-    fn zone(&self) -> Result<TimeZone> {
+    pub(super) fn zone(&self) -> Result<TimeZone> {
         let sign = self.get(Slot::OffsetSign).or(self.saw(&["TZM"]).then_some(1));
         match (
             sign,

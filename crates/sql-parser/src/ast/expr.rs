@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::{OrderItem, Over, QualifiedName, Query, TypeName};
+use super::{Json, OrderItem, Over, QualifiedName, Query, TypeName};
 
 /// An expression.
 #[derive(Clone, Debug)]
@@ -84,8 +84,8 @@ pub enum ExprKind {
     Row(Vec<Expr>),
     /// `CAST`, `::`, or a type before a string.
     Cast(Box<Expr>, Box<TypeName>),
-    /// `operand FORMAT JSON`, in a constructor of SQL/JSON.
-    FormatJson(Box<Expr>),
+    /// A constructor, a query or a test of SQL/JSON.
+    Json(Box<Json>),
     /// `operand COLLATE name`.
     Collate(Box<Expr>, Box<QualifiedName>),
     /// `CASE`.
@@ -220,8 +220,11 @@ impl Expr {
             | QuantifiedArray(first, ..)
             | QuantifiedQuery(first, ..)
             | Cast(first, _)
-            | FormatJson(first)
             | Collate(first, _) => first,
+            Json(json) => match &**json {
+                super::Json::Test(first, _) => first,
+                _ => return self.position,
+            },
             And(operands) | Or(operands) => &operands[0],
             Between(operands) | BetweenSymmetric(operands) => &operands[0],
             _ => return self.position,

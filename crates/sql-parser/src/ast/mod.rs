@@ -4,6 +4,7 @@
 
 mod change;
 mod expr;
+mod json;
 mod query;
 mod window;
 
@@ -11,6 +12,7 @@ use std::fmt;
 
 pub use change::*;
 pub use expr::*;
+pub use json::*;
 pub use query::*;
 pub use window::*;
 

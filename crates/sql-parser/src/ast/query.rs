@@ -1,6 +1,6 @@
 //! Queries and their clauses.
 
-use super::{Change, Expr, Identifier, NamedWindow, QualifiedName, TypeName};
+use super::{Change, Expr, Identifier, JsonTable, NamedWindow, QualifiedName, TypeName};
 use crate::ddl::Persistence;
 
 /// A statement that reads or changes rows.
@@ -201,6 +201,15 @@ pub enum Source {
         lateral: bool,
         /// `WITH ORDINALITY`.
         ordinality: bool,
+    },
+    /// The query of `JSON_ARRAY`, which must have one column.
+    SingleColumn(Box<Query>),
+    /// `JSON_TABLE`, which is always lateral too.
+    JsonTable {
+        /// Its arguments.
+        table: Box<JsonTable>,
+        /// Whether the text says `LATERAL`.
+        lateral: bool,
     },
     /// `JOIN`.
     Join(Box<Join>),

@@ -94,17 +94,17 @@ impl Tokens<'_> {
                 self.parenthesized(|tokens| tokens.keyword_arguments(word, position)).map(Some)
             }
             ("collation", "for") => Err(self.unsupported("COLLATION FOR")),
-            ("json_object" | "json_array" | "json_objectagg" | "json_arrayagg", "(") => {
-                self.json_constructor().map(Some)
-            }
+            ("json" | "json_array" | "json_arrayagg" | "json_object" | "json_objectagg", "(")
+            | (
+                "json_exists" | "json_query" | "json_scalar" | "json_serialize" | "json_value",
+                "(",
+            ) => self.json_call().map(Some),
+            ("json_table", "(") => Err(self.error("JSON_TABLE is allowed only in FROM")),
             ("merge_action", "(") => {
                 self.expect_all(&[word, "(", ")"]).map(|()| Some(ExprKind::MergeAction))
             }
             ("treat", "(") => Err(self.unsupported("TREAT")),
-            (_, "(")
-                if (word.starts_with("xml") || word.starts_with("json"))
-                    && Keyword::find(word).is_some() =>
-            {
+            (_, "(") if word.starts_with("xml") && Keyword::find(word).is_some() => {
                 Err(self.unsupported(word.to_uppercase()))
             }
             _ => Ok(None),

@@ -88,6 +88,8 @@ impl Tokens<'_> {
         let mut source = if self.peek_subquery() {
             let query = self.subquery()?;
             if lateral { Source::Lateral(query) } else { Source::Query(query) }
+        } else if self.eat_all(&["json_table", "("]) {
+            Source::JsonTable { table: self.json_table()?.into(), lateral }
         } else if let Some(calls) = self.table_functions()? {
             Source::Functions { calls, lateral, ordinality: self.eat_all(&["with", "ordinality"]) }
         } else if lateral {

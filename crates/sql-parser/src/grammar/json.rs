@@ -1,102 +1,140 @@
-//! The constructors and the predicate of SQL/JSON. Each becomes a call, with its options in the
-//! function's name or in constant arguments.
+//! The constructors and the predicate of SQL/JSON.
 
-use quorate_sql_types::Result;
+use quorate_sql_types::json::clauses::{Container, Predicate, Shape};
+use quorate_sql_types::{Result, SqlError};
 
-use super::call::with_keywords;
 use crate::Tokens;
-use crate::ast::{Call, Expr, ExprKind, QualifiedName, TypeName};
+use crate::ast::{Alias, Body, Call, Expr, ExprKind, FromItem, Identifier, Json, JsonConstructor};
+use crate::ast::{JsonFormat, JsonInput, JsonOutput, QualifiedName, Select, SelectItem, Source};
 
 impl Tokens<'_> {
-    /// `JSON_OBJECT`, `JSON_ARRAY` or one of their aggregates.
-    pub(super) fn json_constructor(&mut self) -> Result<ExprKind> {
+    /// Any keyword of SQL/JSON with its parentheses.
+    pub(super) fn json_call(&mut self) -> Result<ExprKind> {
         let (word, position) = (self.symbol(0), self.position());
-        let (is_object, is_aggregate) = (word.contains("object"), word.ends_with("agg"));
         self.advance();
-        if self.peek_subquery() && self.symbol(1) != "(" {
-            return Err(self.unsupported("a query in a JSON constructor"));
-        }
         self.expect("(")?;
-        let mut call = Call::plain(QualifiedName::built_in(word, position), Vec::new());
-        let mut has_more = is_aggregate || !matches!(self.symbol(0), ")" | "returning");
+        let json = match word {
+            "json_object" => return self.json_object(position),
+            "json_objectagg" | "json_arrayagg" => return self.json_aggregate(word, position),
+            "json_array" => self.json_array(position)?,
+            "json" => {
+                Json::Parse { input: self.json_input()?, needs_unique_keys: self.unique_keys() }
+            }
+            "json_scalar" => Json::Scalar(self.expression()?),
+            "json_serialize" => Json::Serialize(self.json_input()?, self.json_returning()?),
+            _ => self.json_query(word)?,
+        };
+        self.expect(")").map(|()| ExprKind::Json(json.into()))
+    }
+
+    fn json_object(&mut self, position: u32) -> Result<ExprKind> {
+        let name = QualifiedName::built_in("json_object", position);
+        let mut members = Vec::new();
+        let mut has_more = !matches!(self.symbol(0), ")" | "returning");
         while has_more {
-            call.arguments.push(self.json_value()?);
+            let key = self.expression()?;
             // An ordinary function on arrays has the same name.
-            if word == "json_object"
-                && call.arguments.len() == 1
-                && matches!(self.symbol(0), "," | ")")
-            {
-                call.arguments.extend(self.after(",", Self::expression)?);
+            if members.is_empty() && matches!(self.symbol(0), "," | ")") {
+                let mut call = Call::plain(name, vec![key]);
+                call.arguments.extend(self.after(",", Self::arguments)?.unwrap_or_default());
                 return self.expect(")").map(|()| ExprKind::Call(call.into()));
             }
-            if is_object {
-                self.expect_any(&[":", "value"])?;
-                call.arguments.push(self.json_value()?);
-            }
-            has_more = !is_aggregate && self.eat(",");
+            self.expect_any(&[":", "value"])?;
+            members
+                .extend([JsonInput { value: key, format: JsonFormat::Absent }, self.json_input()?]);
+            has_more = self.eat(",");
         }
-        if word == "json_arrayagg" {
+        let constructor =
+            self.json_options(Container { is_object: true, ..Container::default() })?;
+        self.expect(")").map(|()| ExprKind::Json(Json::Constructor(constructor, members).into()))
+    }
+
+    fn json_array(&mut self, position: u32) -> Result<Json> {
+        let elements = match (self.symbol(0), self.symbol(1)) {
+            ("select" | "with" | "table", _) | ("values", "(") => {
+                return self.nested(|tokens| tokens.json_array_of_query(position));
+            }
+            (")" | "returning", _) => Vec::new(),
+            _ => self.list(Self::json_input)?,
+        };
+        Ok(Json::Constructor(self.json_options(ARRAY)?, elements))
+    }
+
+    /// Short for `SELECT JSON_ARRAYAGG(q.a …) FROM (query) q (a)`. A view prints it that way too.
+    fn json_array_of_query(&mut self, position: u32) -> Result<Json> {
+        let source = Source::SingleColumn(self.select()?.into());
+        let format = self.json_format()?;
+        let constructor = JsonConstructor { container: ARRAY, output: self.json_returning()? };
+        let table = QualifiedName { database: None, schema: None, name: "q".into(), position };
+        let column = ExprKind::Column(Some(table.into()), "a".into()).at(position);
+        let call = Call::plain(QualifiedName::built_in("json_arrayagg", position), vec![column]);
+        let expr = ExprKind::Json(Json::Aggregate(constructor, call, format).into()).at(position);
+        let alias =
+            Alias { table: Identifier { name: "q".into(), position }, columns: vec!["a".into()] };
+        let select = Select {
+            items: vec![SelectItem { expr, alias: None }],
+            from: vec![FromItem { source, alias: Some(alias) }],
+            ..Select::default()
+        };
+        Ok(Json::ArrayOfQuery(Body::Select(select.into()).into()))
+    }
+
+    fn json_aggregate(&mut self, word: &str, position: u32) -> Result<ExprKind> {
+        let mut call =
+            Call::plain(QualifiedName::built_in(word, position), vec![self.expression()?]);
+        let mut container = ARRAY;
+        if word == "json_objectagg" {
+            container = Container { is_object: true, ..Container::default() };
+            self.expect_any(&[":", "value"])?;
+            call.arguments.push(self.expression()?);
+        }
+        let format = self.json_format()?;
+        if !container.is_object {
             call.order_by = self.order_by()?;
         }
-        let skips_nulls = self.eat_all(&["absent", "on", "null"])
-            || !self.eat_all(&["null", "on", "null"]) && !is_object;
-        let is_unique = is_object && self.unique_keys();
-        let returning = self.after("returning", Self::json_result)?;
+        let constructor = self.json_options(container)?;
         self.expect(")")?;
+        self.aggregate_clauses(&mut call)?;
+        Ok(ExprKind::Json(Json::Aggregate(constructor, call, format).into()))
+    }
 
-        // Without RETURNING, the binder chooses the prefix by the types of the arguments.
-        let prefix = returning
-            .as_ref()
-            .map_or("", |ty| if ty.name.name == "jsonb" { "jsonb" } else { "json" });
-        call.has_keywords = true;
-        call.name.name = if is_aggregate {
-            self.aggregate_clauses(&mut call)?;
-            let parts = [
-                (is_object, "_object"),
-                (true, "_agg"),
-                (is_unique, "_unique"),
-                (skips_nulls, "_strict"),
-            ];
-            parts
-                .iter()
-                .filter(|(applies, _)| *applies)
-                .fold(prefix.to_owned(), |name, (_, part)| name + part)
-        } else {
-            let options = [skips_nulls].into_iter().chain(is_object.then_some(is_unique));
-            call.arguments.splice(..0, options.map(|it| ExprKind::Bool(it).at(position)));
-            word.replace("json", prefix).to_uppercase()
+    /// `[… ON NULL] [… UNIQUE KEYS] [RETURNING …]`.
+    fn json_options(&mut self, mut container: Container) -> Result<JsonConstructor> {
+        if let Some(word) = self.eat_any(&["absent", "null"]) {
+            self.expect_all(&["on", "null"])?;
+            container.skips_nulls = word == "absent";
+        }
+        container.needs_unique_keys = container.is_object && self.unique_keys();
+        Ok(JsonConstructor { container, output: self.json_returning()? })
+    }
+
+    pub(super) fn json_input(&mut self) -> Result<JsonInput> {
+        Ok(JsonInput { value: self.expression()?, format: self.json_format()? })
+    }
+
+    pub(super) fn json_returning(&mut self) -> Result<Option<JsonOutput>> {
+        self.after("returning", Self::json_output)
+    }
+
+    pub(super) fn json_output(&mut self) -> Result<JsonOutput> {
+        Ok(JsonOutput { ty: self.type_name()?, format: self.json_format()? })
+    }
+
+    fn json_format(&mut self) -> Result<JsonFormat> {
+        if !self.eat_all(&["format", "json"]) {
+            return Ok(JsonFormat::Absent);
+        }
+        let Some(Identifier { name, position }) =
+            self.after("encoding", Self::located_identifier)?
+        else {
+            return Ok(JsonFormat::Json);
         };
-        let call = ExprKind::Call(call.into());
-        Ok(match returning {
-            Some(ty) => ExprKind::Cast(call.at(position).into(), ty.into()),
-            None => call,
+        let known =
+            ["UTF8", "UTF16", "UTF32"].into_iter().find(|known| known.eq_ignore_ascii_case(&name));
+        known.map(JsonFormat::Encoded).ok_or_else(|| {
+            SqlError::invalid_parameter(format!("unrecognized JSON encoding: {name}"))
+                .with_position(position)
         })
-    }
-
-    fn json_value(&mut self) -> Result<Expr> {
-        let (value, position) = (self.expression()?, self.position());
-        Ok(if self.json_format()? {
-            ExprKind::FormatJson(value.into()).at(position)
-        } else {
-            value
-        })
-    }
-
-    fn json_format(&mut self) -> Result<bool> {
-        let is_given = self.eat_all(&["format", "json"]);
-        if is_given && self.peek("encoding") {
-            return Err(self.unsupported("FORMAT JSON with ENCODING"));
-        }
-        Ok(is_given)
-    }
-
-    fn json_result(&mut self) -> Result<TypeName> {
-        let ty = self.type_name()?;
-        self.json_format()?;
-        match (ty.name.name.as_str(), &ty.modifiers[..], ty.is_array) {
-            ("json" | "jsonb" | "text" | "varchar", [], false) => Ok(ty),
-            _ => Err(self.unsupported("RETURNING a type other than json, jsonb or text")),
-        }
     }
 
     fn unique_keys(&mut self) -> bool {
@@ -108,9 +146,18 @@ impl Tokens<'_> {
     }
 
     /// What follows `IS [NOT] JSON`.
-    pub(super) fn json_test(&mut self, operand: Expr, position: u32) -> ExprKind {
-        let kind = self.eat_any(&["value", "object", "array", "scalar"]).unwrap_or("value");
-        let (kind, is_unique) = (ExprKind::String(kind.into()), ExprKind::Bool(self.unique_keys()));
-        with_keywords("IS JSON", vec![operand, kind.at(position), is_unique.at(position)], position)
+    pub(super) fn json_test(&mut self, operand: Expr) -> ExprKind {
+        let shape = match self.eat_any(&["value", "object", "array", "scalar"]) {
+            Some("object") => Shape::Object,
+            Some("array") => Shape::Array,
+            Some("scalar") => Shape::Scalar,
+            _ => Shape::Any,
+        };
+        let predicate = Predicate { shape, needs_unique_keys: self.unique_keys() };
+        ExprKind::Json(Json::Test(operand, predicate).into())
     }
 }
+
+/// Unlike an object, an array leaves out NULL by default.
+const ARRAY: Container =
+    Container { is_object: false, skips_nulls: true, needs_unique_keys: false };

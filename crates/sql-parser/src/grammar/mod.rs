@@ -4,6 +4,7 @@ mod call;
 mod change;
 mod from;
 mod json;
+mod json_query;
 mod operand;
 mod operator;
 mod query;

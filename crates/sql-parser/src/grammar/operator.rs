@@ -220,7 +220,7 @@ impl Tokens<'_> {
             self.expect("from")?;
             ExprKind::IsDistinct(left, self.above(Level::Is, syntax)?.into())
         } else if syntax == Syntax::Full && self.eat("json") {
-            self.json_test(*left, position)
+            self.json_test(*left)
         } else if syntax == Syntax::Full
             && (self.peek("normalized") || self.symbol(0).starts_with("nf"))
         {

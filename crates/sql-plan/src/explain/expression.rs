@@ -195,6 +195,10 @@ impl<'a> Names<'a> {
             Op::Slice => call("slice"),
             Op::WithElement => call("with_element"),
             Op::WithSlice => call("with_slice"),
+            Op::Json(json) => {
+                let ty = name_types(&expr.ty.to_string(), self.format);
+                super::sql_json::describe(json, &args, &ty)
+            }
             Op::Row(_) => call("ROW"),
             Op::Field(place) => format!("({}).f{}", args[0], place + 1),
             Op::Subquery(subquery) => format!("(SubPlan {})", subquery.id + 1),

@@ -3,6 +3,7 @@
 mod expression;
 mod json;
 mod operator;
+mod sql_json;
 
 use std::time::Duration;
 

@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use quorate_sql_functions::{Effect, Function, FunctionContext, FunctionKind, Volatility};
+use quorate_sql_functions::{Occasion, Outcome, SqlJson};
 use quorate_sql_types::work::{self, BYTES_PER_STEP};
 use quorate_sql_types::{
     Array, Oid, Result, SliceBounds, SqlError, SqlState, Type, VALUE_BYTES_MAX, Value,
@@ -170,10 +171,11 @@ impl<'a> Evaluator<'a> {
                 self.operand = outer;
                 result
             }
+            (Op::Json(json), args) => self.json(json, args)?,
             (Op::Operand, []) => self.operand.clone(),
             (Op::InSorted, [left, array]) => in_sorted(&self.value(left)?, &self.value(array)?),
             (_, args) => {
-                let arguments = args.iter().map(|arg| self.value(arg)).collect::<Result<_, _>>()?;
+                let arguments = self.values(args)?;
                 self.apply(expr, arguments)?
             }
         })
@@ -199,6 +201,30 @@ impl<'a> Evaluator<'a> {
             }
         }
         self.value(otherwise)
+    }
+
+    /// A query computes the value of ON EMPTY or ON ERROR only if it needs that.
+    #[inline(never)]
+    fn json(&mut self, json: &SqlJson, args: &[Expr]) -> Result<Value, Stop> {
+        let (SqlJson::Query(query), [inputs @ .., on_empty, on_error]) = (json, args) else {
+            let arguments = self.values(args)?;
+            let value = json.apply(&arguments, self.context)?;
+            return self.produced(value);
+        };
+        let inputs = self.values(inputs)?;
+        let value = match query.run(&inputs, self.context)? {
+            Outcome::Found(value) => value,
+            Outcome::Missing(occasion) => {
+                let value =
+                    self.value(if occasion == Occasion::Empty { on_empty } else { on_error })?;
+                query.fall_back(occasion, value, self.context)?
+            }
+        };
+        self.produced(value)
+    }
+
+    fn values(&mut self, exprs: &[Expr]) -> Result<Vec<Value>, Stop> {
+        exprs.iter().map(|expr| self.value(expr)).collect()
     }
 
     /// The less frequent operations, which need all their arguments.

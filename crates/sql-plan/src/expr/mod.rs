@@ -8,7 +8,9 @@ use std::num::NonZeroU32;
 use std::ops::Range;
 use std::sync::Arc;
 
-use quorate_sql_functions::{Cast, CastContext, Comparison, Function, FunctionKind, Volatility};
+use quorate_sql_functions::{
+    Cast, CastContext, Comparison, Function, FunctionKind, SqlJson, Volatility,
+};
 use quorate_sql_types::key::Order;
 use quorate_sql_types::work;
 use quorate_sql_types::{Oid, SqlError, Type, Typmod, Value};
@@ -157,6 +159,8 @@ pub enum Op {
     Row(Arc<[String]>),
     /// `[record]`.
     Field(usize),
+    /// An operation of SQL/JSON, which says what it takes.
+    Json(Arc<SqlJson>),
     /// A subquery, with one argument for each of its parameters.
     Subquery(SubqueryRef),
     /// `[argument, …, sort key, …, filter]`. The binder moves it into its query's aggregation.
@@ -387,7 +391,11 @@ impl Expr {
 
     /// Whether this is a call of a set-returning function.
     pub fn returns_set(&self) -> bool {
-        matches!(&self.op, Op::Call(function) if function.kind() == FunctionKind::SetReturning)
+        match &self.op {
+            Op::Call(function) => function.kind() == FunctionKind::SetReturning,
+            Op::Json(json) => matches!(**json, SqlJson::Table(_)),
+            _ => false,
+        }
     }
 }
 
@@ -408,6 +416,7 @@ impl Op {
                 function.volatility()
             }
             Self::Cast(cast) => cast.volatility(),
+            Self::Json(json) => json.volatility(),
             Self::Identity(_) => Volatility::Volatile,
             Self::Subquery(subquery) if subquery.is_volatile => Volatility::Volatile,
             Self::Subquery(_) | Self::Parameter(_) => Volatility::Stable,
@@ -430,6 +439,7 @@ impl Op {
         match self {
             Self::Call(function) | Self::Any(function) | Self::All(function) => function.can_fail(),
             Self::Cast(cast) => cast.can_fail(),
+            Self::Json(_) => true,
             Self::Fail(_) | Self::Fit(..) | Self::NestedArray | Self::Subquery(_) => true,
             _ => false,
         }

@@ -4,6 +4,7 @@
 //! so reading a row builds no tree: a [`Node`] points into the bytes. New documents start as a
 //! [`Draft`], which can borrow nodes of others.
 
+pub mod clauses;
 mod draft;
 mod node;
 mod number;

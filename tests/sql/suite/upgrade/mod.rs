@@ -120,3 +120,26 @@ async fn a_new_cluster_starts_at_the_level_that_its_founder_offers() {
     restart(&mut held, 0, program()).await;
     eventually("the level", async || query(&held, levels).await == ["2|2|2|f"]).await;
 }
+
+#[tokio::test]
+async fn level_1_stores_only_the_sql_json_that_its_release_can_read() {
+    let cluster = crate::start(1, &[HOLD]).await;
+    let session = &mut cluster.connect(0).await;
+    for (query, expected) in [
+        (
+            "SELECT JSON_ARRAY(1 RETURNING text), 'a' IS JSON, JSON_OBJECTAGG(1: '2' FORMAT JSON)",
+            "ok",
+        ),
+        ("SELECT JSON_ARRAY(1 RETURNING char(3))", "55000"),
+        ("SELECT JSON_ARRAY(SELECT 1)", "55000"),
+        ("SELECT 'a'::bytea IS JSON", "55000"),
+        ("SELECT JSON('1')", "55000"),
+        ("SELECT JSON_SCALAR(1)", "55000"),
+        ("SELECT JSON_SERIALIZE('1')", "55000"),
+        ("SELECT JSON_VALUE('1', '$')", "55000"),
+        ("SELECT * FROM JSON_TABLE('1', '$' COLUMNS (a int))", "55000"),
+    ] {
+        let view = format!("CREATE VIEW v AS {query}");
+        assert_eq!(crate::code(session.query(&view).await), expected, "{query}");
+    }
+}

@@ -2,7 +2,7 @@
 
 use quorate_sql_types::json::{Draft, Kind, Node};
 use quorate_sql_types::{
-    CastContext, Jsonb, Result, SqlError, SqlState, Type, Typmod, Value, text,
+    CastContext, Jsonb, Result, SqlError, SqlState, TimeZone, Type, Typmod, Value, text,
 };
 
 use super::predicate::string;
@@ -10,6 +10,7 @@ use super::walk::emit;
 use super::{Flow, Item, Moment, Receiver, Run, Scope};
 use crate::json::convert;
 use crate::scalar::numeric::floor;
+use crate::template::standard::{Reading, Template};
 
 /// Larger than any offset within a document.
 const FOREIGN_IDS: i64 = 10_000_000_000;
@@ -48,7 +49,9 @@ impl Run<'_> {
                 );
             }
             ("datetime", _) if !arguments.is_empty() => {
-                return Err(SqlError::unsupported("a template in .datetime()").into());
+                let code = SqlState::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION;
+                let text = string(item).ok_or_else(|| refusal(code))?;
+                return next(Item::Moment(&self.read_by_template(text, &arguments[0])?));
             }
             _ if name.starts_with("date") || name.starts_with("time") => {
                 let invalid = || refusal(SqlState::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION);
@@ -66,6 +69,15 @@ impl Run<'_> {
             }
         };
         emit(result, next)
+    }
+
+    fn read_by_template(&self, text: &str, template: &Jsonb) -> Result<Moment> {
+        let template = template.root().as_str().unwrap_or_default();
+        self.work.borrow_mut().spend(template.len())?;
+        let zone =
+            self.session.map_or(TimeZone::UTC, |session| session.settings().time_zone.clone());
+        let Reading { value, ty, east } = Template::parse(template)?.read(text, zone)?;
+        Ok(Moment { value, ty, east })
     }
 
     fn members(&self, object: Node<'_>, next: Receiver<'_>) -> Flow {

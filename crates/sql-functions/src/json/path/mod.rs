@@ -6,7 +6,9 @@
 mod method;
 mod moment;
 mod predicate;
+mod search;
 mod walk;
+pub(super) mod zones;
 
 use std::cell::{Cell, RefCell};
 
@@ -15,9 +17,11 @@ use quorate_sql_types::json::{Draft, Kind, Node};
 use quorate_sql_types::{FormatContext, Jsonb, Result, SqlError, SqlState, Value};
 
 use crate::call::Call;
+use crate::template::standard::blames_template;
 use crate::work::Work;
 use moment::Moment;
 pub use predicate::check_patterns;
+pub(super) use search::{Passed, Search};
 
 #[derive(Clone, Copy)]
 enum Item<'a> {
@@ -26,7 +30,7 @@ enum Item<'a> {
 }
 
 /// An item that outlives its step.
-enum Kept {
+pub(crate) enum Kept {
     Json(Jsonb),
     Moment(Box<Moment>),
 }
@@ -42,10 +46,41 @@ impl<'a> Item<'a> {
 }
 
 impl Kept {
+    /// Outside a path, a date or time is a string.
+    pub(super) fn to_document(&self) -> Result<Jsonb> {
+        match self {
+            Self::Json(document) => Ok(document.clone()),
+            Self::Moment(moment) => Draft::String(moment.text()?.into()).finish(),
+        }
+    }
+
     fn item(&self) -> Item<'_> {
         match self {
             Self::Json(document) => Item::Json(document.root()),
             Self::Moment(moment) => Item::Moment(moment),
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Variables<'a> {
+    /// The members of a function's argument.
+    Object(Node<'a>),
+    Passed(&'a [Passed]),
+}
+
+impl<'a> Variables<'a> {
+    fn count(self) -> usize {
+        match self {
+            Self::Object(object) => object.count(),
+            Self::Passed(all) => all.len(),
+        }
+    }
+
+    fn get(self, name: &str) -> Option<Item<'a>> {
+        match self {
+            Self::Object(object) => object.get(name).map(Item::Json),
+            Self::Passed(all) => Some(all.iter().find(|passed| passed.name == name)?.value.item()),
         }
     }
 }
@@ -70,8 +105,8 @@ type Receiver<'r> = &'r mut dyn FnMut(Item<'_>) -> Flow;
 struct Run<'a> {
     path: &'a JsonPath,
     root: Node<'a>,
-    variables: Option<Node<'a>>,
-    /// Only the functions that end in `_tz` may read the session's zone.
+    variables: Variables<'a>,
+    /// Only the functions that end in `_tz` and SQL/JSON may read the session's zone.
     session: Option<&'a dyn FormatContext>,
     is_silent: bool,
     work: RefCell<Work>,
@@ -101,7 +136,7 @@ impl<'a> Run<'a> {
         Ok(Self {
             path,
             root: call.jsonb(0)?,
-            variables,
+            variables: variables.map_or(Variables::Passed(&[]), Variables::Object),
             // Only the variants with the suffix `_tz` are stable.
             session: (call.function.volatility() == crate::Volatility::Stable)
                 .then_some(&*call.context),
@@ -154,8 +189,9 @@ fn ended(flow: Flow) -> Result<()> {
 }
 
 /// Whether the document caused the error. Predicates and silent calls suppress only these.
-fn is_about_data(error: &SqlError) -> bool {
+pub(super) fn is_about_data(error: &SqlError) -> bool {
     error.code.as_str().starts_with("22")
+        && !blames_template(error)
         && !matches!(
             error.code,
             SqlState::INVALID_PARAMETER_VALUE | SqlState::INVALID_REGULAR_EXPRESSION
@@ -178,11 +214,7 @@ pub(super) fn query(call: &Call<'_>) -> Result<Vec<Jsonb>> {
         Err(error) if run.is_silent && is_about_data(&error) => {}
         outcome => outcome?,
     }
-    let documents = items.iter().map(|item| match item {
-        Kept::Json(document) => Ok(document.clone()),
-        Kept::Moment(moment) => Draft::String(moment.text()?.into()).finish(),
-    });
-    documents.collect()
+    items.iter().map(Kept::to_document).collect()
 }
 
 pub(super) fn matches(call: &mut Call<'_>) -> Result<Value> {

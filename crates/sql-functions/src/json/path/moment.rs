@@ -12,14 +12,14 @@ use crate::json::convert;
 use crate::{Cast, find_cast};
 
 #[derive(Clone)]
-pub(super) struct Moment {
-    pub(super) value: Value,
-    pub(super) ty: Type,
+pub(crate) struct Moment {
+    pub(crate) value: Value,
+    pub(crate) ty: Type,
     /// A `timestamptz` prints with the offset that it was written with, in seconds.
-    east: i32,
+    pub(super) east: i32,
 }
 
-fn has_zone(ty: Type) -> bool {
+pub(super) fn has_zone(ty: Type) -> bool {
     matches!(ty, Type::TIMETZ | Type::TIMESTAMPTZ)
 }
 

@@ -17,6 +17,10 @@ pub(super) struct Sequence<'r> {
 }
 
 impl Sequence<'_> {
+    pub(super) fn into_items(mut self) -> Vec<Kept> {
+        std::mem::take(&mut self.items)
+    }
+
     pub(super) fn push(&mut self, item: Item<'_>) -> Flow {
         let bytes = 2 * size_of::<Kept>() + item.node().map_or(0, Node::size);
         self.bytes += bytes;
@@ -71,11 +75,11 @@ impl Run<'_> {
             Expr::Last => emit(Draft::Number(scope.last.into()), next),
             Expr::Literal(scalar) => next(Item::Json(scalar.root())),
             Expr::Variable(name) => {
-                self.work.borrow_mut().spend(self.variables.map_or(0, Node::count))?;
-                next(Item::Json(self.variables.and_then(|all| all.get(name)).ok_or_else(|| {
+                self.work.borrow_mut().spend(self.variables.count())?;
+                next(self.variables.get(name).ok_or_else(|| {
                     let message = format!("could not find jsonpath variable \"{name}\"");
                     SqlError::new(SqlState::UNDEFINED_OBJECT, message)
-                })?))
+                })?)
             }
             Expr::Steps(head, steps) => {
                 self.each(head, scope, &mut |item| self.steps(steps, item, scope, next))

@@ -1,0 +1,328 @@
+//! The constructors and the predicate of SQL/JSON, and what they share with its queries.
+
+mod query;
+mod table;
+
+use quorate_sql_functions::SqlJson;
+use quorate_sql_parser::ast::{self, Json, JsonConstructor, JsonFormat, JsonInput, JsonOutput};
+use quorate_sql_plan::expr::{Expr, Op};
+use quorate_sql_types::json::clauses::{Container, Predicate};
+use quorate_sql_types::{CastContext, Category, Result, Type, Typmod, Value};
+
+use crate::coerce::fit;
+use crate::{Binder, error};
+pub(crate) use table::{BoundColumn, BoundRows};
+
+/// The checked clause RETURNING.
+#[derive(Clone, Copy)]
+pub(crate) struct Returning {
+    pub(crate) ty: Type,
+    pub(crate) typmod: Typmod,
+    pub(crate) format: JsonFormat,
+}
+
+impl Returning {
+    fn plain(ty: Type) -> Self {
+        Self { ty, typmod: Typmod::NONE, format: JsonFormat::Absent }
+    }
+
+    /// The type in which a constructor builds its result.
+    fn document_type(self) -> Type {
+        if self.ty == Type::JSONB { Type::JSONB } else { Type::JSON }
+    }
+}
+
+fn operation(json: SqlJson, args: Vec<Expr>, ty: Type) -> Expr {
+    Expr::new(Op::Json(json.into()), args, ty)
+}
+
+fn is_document(ty: Type) -> bool {
+    matches!(ty, Type::JSON | Type::JSONB)
+}
+
+/// Whether its values can be the text of a document.
+fn holds_text(ty: Type) -> bool {
+    ty == Type::BYTEA || ty.category() == Category::String
+}
+
+impl Binder<'_> {
+    pub(crate) fn json(&mut self, json: &Json, position: u32) -> Result<Expr> {
+        match json {
+            Json::Constructor(constructor, inputs) => self.json_constructor(constructor, inputs),
+            Json::Aggregate(constructor, call, format) => {
+                self.json_aggregate(constructor, call, *format)
+            }
+            Json::ArrayOfQuery(query) => {
+                self.note_new_syntax();
+                let mut bound = self.scalar_subquery(query, position)?;
+                self.print(|out| out.json_array_of_query(&mut bound));
+                Ok(bound)
+            }
+            Json::Parse { input, needs_unique_keys: false } => self.json_parse(input),
+            Json::Parse { input, needs_unique_keys: true } => self.json_parse_unique(input),
+            Json::Scalar(value) => {
+                self.note_new_syntax();
+                let value = self.json_operand(value)?;
+                let mut bound = operation(SqlJson::Scalar(value.ty), vec![value], Type::JSON);
+                self.print(|out| out.json_scalar(&mut bound));
+                Ok(bound)
+            }
+            Json::Serialize(input, output) => self.json_serialize(input, output.as_ref()),
+            Json::Test(operand, predicate) => self.json_test(operand, *predicate),
+            Json::Query(subject, query) => self.json_query(subject, query),
+        }
+    }
+
+    /// A value that may be written into a document. A literal is a string.
+    fn json_operand(&mut self, value: &ast::Expr) -> Result<Expr> {
+        let mut bound = self.expr(value)?;
+        self.settle(&mut bound)?;
+        self.note_text_form(bound.ty);
+        Ok(bound)
+    }
+
+    /// A key stays a literal without a type, as a view shows it.
+    fn json_key(&mut self, key: &ast::Expr) -> Result<Expr> {
+        match key.kind {
+            ast::ExprKind::String(_) | ast::ExprKind::Null => self.expr(key),
+            _ => self.json_operand(key),
+        }
+    }
+
+    /// A value of a constructor or of PASSING. FORMAT JSON makes a document of a string.
+    fn json_value(&mut self, value: &ast::Expr, format: JsonFormat) -> Result<Expr> {
+        let value = self.json_operand(value)?;
+        let is_read = format != JsonFormat::Absent && !is_document(value.ty);
+        let ty = if is_read { Type::JSON } else { value.ty };
+        if is_read && !holds_text(value.ty) {
+            let message = "cannot use non-string types with explicit FORMAT JSON clause";
+            return Err(error!(DATATYPE_MISMATCH, value.position, "{message}"));
+        }
+        self.read_json(value, format, ty)
+    }
+
+    /// Converts a value to `ty`. It prints as the text has it, without that conversion.
+    fn read_json(&mut self, mut value: Expr, format: JsonFormat, ty: Type) -> Result<Expr> {
+        let term = self.printer.as_ref().map(|out| out.json_input(&value, format));
+        match (format, value.ty) {
+            (JsonFormat::Encoded(name), Type::BYTEA) => {
+                value = self.recode("convert_from", value, name)?;
+            }
+            (JsonFormat::Encoded(_), _) => {
+                let message = "JSON ENCODING clause is only allowed for bytea input type";
+                return Err(error!(DATATYPE_MISMATCH, value.position, "{message}"));
+            }
+            // Only a `json` is read from bytes without FORMAT JSON.
+            (_, Type::BYTEA) if format == JsonFormat::Json || ty == Type::JSON => {
+                value = self.recode("convert_from", value, "UTF8")?;
+            }
+            _ => {}
+        }
+        let value = self.cast(value, ty)?;
+        Ok(self.printed_as(value, term))
+    }
+
+    /// Calls a function that converts between `text` and `bytea`.
+    fn recode(&mut self, function: &str, value: Expr, encoding: &str) -> Result<Expr> {
+        self.note_new_syntax();
+        self.function(function, vec![value, Expr::constant(Value::text(encoding), Type::NAME)])
+    }
+
+    fn json_returning(
+        &mut self,
+        JsonOutput { ty: name, format }: &JsonOutput,
+    ) -> Result<Returning> {
+        let (ty, typmod) = self.type_named(name)?;
+        let problem = match *format {
+            _ if ty.category() == Category::Pseudo => {
+                "returning pseudo-types is not supported in SQL/JSON functions"
+            }
+            JsonFormat::Encoded(_) if ty != Type::BYTEA => {
+                "cannot set JSON encoding for non-bytea output types"
+            }
+            JsonFormat::Encoded(encoding) if encoding != "UTF8" => "unsupported JSON encoding",
+            format => return Ok(Returning { ty, typmod, format }),
+        };
+        Err(error!(FEATURE_NOT_SUPPORTED, name.name.position, "{problem}"))
+    }
+
+    /// Without RETURNING, one `jsonb` among the values makes the result a `jsonb`.
+    fn constructor_returning<'e>(
+        &mut self,
+        output: Option<&JsonOutput>,
+        mut values: impl Iterator<Item = (&'e Expr, JsonFormat)>,
+    ) -> Result<Returning> {
+        let Some(output) = output else {
+            let has_jsonb = values.any(|(value, format)| {
+                value.ty == Type::JSONB
+                    && (format == JsonFormat::Absent || !self.keeps_former_type())
+            });
+            return Ok(Returning::plain(if has_jsonb { Type::JSONB } else { Type::JSON }));
+        };
+        let returning = self.json_returning(output)?;
+        let was_known =
+            matches!(returning.ty, Type::JSON | Type::JSONB | Type::TEXT | Type::VARCHAR);
+        if !was_known || returning.typmod != Typmod::NONE {
+            self.note_new_syntax();
+        }
+        Ok(returning)
+    }
+
+    /// Converts a constructed document to the type that its RETURNING names.
+    fn write_json(
+        &mut self,
+        document: Expr,
+        Returning { ty, typmod, .. }: Returning,
+    ) -> Result<Expr> {
+        if ty == Type::BYTEA {
+            let text = self.cast(document, Type::TEXT)?;
+            return self.recode("convert_to", text, "UTF8");
+        }
+        let converted = self.convert(document, ty, CastContext::Assignment, &|from| {
+            error!(CANNOT_COERCE, 0, "cannot cast type {from} to {ty}")
+        })?;
+        Ok(fit(converted, typmod, CastContext::Assignment))
+    }
+
+    fn json_constructor(
+        &mut self,
+        constructor: &JsonConstructor,
+        inputs: &[JsonInput],
+    ) -> Result<Expr> {
+        let JsonConstructor { container, ref output } = *constructor;
+        let mut args = Vec::with_capacity(inputs.len());
+        for (place, JsonInput { value, format }) in inputs.iter().enumerate() {
+            let is_key = container.is_object && place.is_multiple_of(2);
+            args.push(if is_key {
+                self.json_key(value)?
+            } else {
+                self.json_value(value, *format)?
+            });
+        }
+        let formats = inputs.iter().map(|input| input.format);
+        let returning = self.constructor_returning(output.as_ref(), args.iter().zip(formats))?;
+        let term =
+            self.printer.as_ref().map(|out| out.json_constructor(container, &args, returning));
+
+        let (types, result) = (args.iter().map(|arg| arg.ty).collect(), returning.document_type());
+        let document = operation(SqlJson::Construct { container, types, result }, args, result);
+        let bound = self.write_json(document, returning)?;
+        Ok(self.printed_as(bound, term))
+    }
+
+    fn json_aggregate(
+        &mut self,
+        constructor: &JsonConstructor,
+        call: &ast::Call,
+        format: JsonFormat,
+    ) -> Result<Expr> {
+        let JsonConstructor { container, ref output } = *constructor;
+        let (value, key) = call.arguments.split_last().expect("the parser requires a value");
+        let mut args = key.iter().map(|key| self.json_key(key)).collect::<Result<Vec<_>>>()?;
+        args.push(self.json_value(value, format)?);
+        let returning =
+            self.constructor_returning(output.as_ref(), args.iter().map(|arg| (arg, format)))?;
+        let given = self.printer.as_ref().map(|out| Vec::from_iter(out.terms(&args)));
+
+        let bound = self.function(&aggregate_name(container, returning), args)?;
+        let bound = self.apply_clauses(call, bound)?;
+        let windows = &self.text.levels.last().expect("an aggregate has a query").windows;
+        let term = self.printer.as_ref().zip(given).map(|(out, given)| {
+            out.with_clauses(call, windows, &bound, &|order| {
+                out.json_aggregate(container, &given, order, returning)
+            })
+        });
+        let bound = self.write_json(bound, returning)?;
+        Ok(self.printed_as(bound, term))
+    }
+
+    fn json_parse(&mut self, input: &JsonInput) -> Result<Expr> {
+        self.note_new_syntax();
+        let value = self.json_operand(&input.value)?;
+        let bound = self.read_json(value, input.format, Type::JSON)?;
+        let term = self.printer.as_ref().map(|out| out.json_call("JSON", &bound, ""));
+        Ok(self.printed_as(bound, term))
+    }
+
+    fn json_parse_unique(&mut self, JsonInput { value, format }: &JsonInput) -> Result<Expr> {
+        self.note_new_syntax();
+        let value = self.json_operand(value)?;
+        if !holds_text(value.ty) {
+            return Err(error!(
+                DATATYPE_MISMATCH,
+                0, "cannot use non-string types with WITH UNIQUE KEYS clause"
+            ));
+        }
+        let text = self.json_text(value, *format)?;
+        let term =
+            self.printer.as_ref().map(|out| out.json_call("JSON", &text, " WITH UNIQUE KEYS"));
+        Ok(self.printed_as(operation(SqlJson::ParseUnique, vec![text], Type::JSON), term))
+    }
+
+    /// Text that is not yet known to be JSON.
+    fn json_text(&mut self, value: Expr, format: JsonFormat) -> Result<Expr> {
+        let is_bytes = value.ty == Type::BYTEA && format == JsonFormat::Absent;
+        self.read_json(
+            value,
+            if is_bytes { JsonFormat::Encoded("UTF8") } else { format },
+            Type::TEXT,
+        )
+    }
+
+    fn json_serialize(&mut self, input: &JsonInput, output: Option<&JsonOutput>) -> Result<Expr> {
+        self.note_new_syntax();
+        let value = self.json_operand(&input.value)?;
+        if !is_document(value.ty) && !holds_text(value.ty) {
+            return Err(error!(
+                DATATYPE_MISMATCH,
+                0, "cannot use non-string types with implicit FORMAT JSON clause"
+            ));
+        }
+        let document = self.read_json(value, input.format, Type::JSON)?;
+        let returning = output
+            .map_or(Ok(Returning::plain(Type::TEXT)), |output| self.json_returning(output))?;
+        if !holds_text(returning.ty) {
+            let ty = returning.ty;
+            return Err(error!(
+                DATATYPE_MISMATCH,
+                0, "cannot use type {ty} in RETURNING clause of JSON_SERIALIZE()"
+            )
+            .with_hint("Return a string type or bytea."));
+        }
+        let term = self
+            .printer
+            .as_ref()
+            .map(|out| out.json_call("JSON_SERIALIZE", &document, out.json_returning(returning)));
+        let bound = self.write_json(document, returning)?;
+        Ok(self.printed_as(bound, term))
+    }
+
+    fn json_test(&mut self, operand: &ast::Expr, predicate: Predicate) -> Result<Expr> {
+        let mut operand = self.json_operand(operand)?;
+        if operand.ty.category() == Category::String {
+            operand = self.cast(operand, Type::TEXT)?;
+        }
+        if !is_document(operand.ty) && !holds_text(operand.ty) {
+            return Err(error!(
+                DATATYPE_MISMATCH,
+                0, "cannot use type {} in IS JSON predicate", operand.ty
+            ));
+        }
+        let term = self.printer.as_ref().map(|out| out.json_test(&operand, predicate));
+        let text = self.json_text(operand, JsonFormat::Absent)?;
+        Ok(self.printed_as(operation(SqlJson::Test(predicate), vec![text], Type::BOOL), term))
+    }
+}
+
+/// The ordinary aggregate that does the work, such as `jsonb_object_agg_unique`.
+fn aggregate_name(container: Container, returning: Returning) -> String {
+    let part = |applies, part| if applies { part } else { "" };
+    [
+        returning.document_type().name(),
+        part(container.is_object, "_object"),
+        "_agg",
+        part(container.needs_unique_keys, "_unique"),
+        part(container.skips_nulls, "_strict"),
+    ]
+    .concat()
+}

@@ -1,0 +1,208 @@
+//! `JSON_EXISTS`, `JSON_VALUE` and `JSON_QUERY`.
+
+use quorate_sql_functions::{Fallback, JsonQuery, JsonVariable, Occasion, SqlJson};
+use quorate_sql_parser::ast::{self, ExprKind, JsonFallback, JsonFormat, JsonSubject};
+use quorate_sql_plan::expr::{Expr, Op};
+use quorate_sql_types::json::clauses::{Behavior, QueryKind};
+use quorate_sql_types::{CastContext, Category, Jsonb, Result, Type, Value};
+
+use super::{Returning, holds_text, is_document, operation};
+use crate::coerce::fit;
+use crate::window::is_window_call;
+use crate::{Binder, error};
+
+/// The bound document and variables of a path.
+#[derive(Clone)]
+pub(super) struct Subject {
+    pub(super) document: Expr,
+    pub(super) variables: Vec<JsonVariable>,
+    pub(super) values: Vec<Expr>,
+}
+
+/// The place of a query, with what that has decided.
+pub(super) struct Site<'t> {
+    pub(super) kind: QueryKind,
+    pub(super) returning: Returning,
+    /// Present in `JSON_TABLE`.
+    pub(super) column: Option<&'t str>,
+}
+
+impl Binder<'_> {
+    pub(super) fn json_query(
+        &mut self,
+        subject: &JsonSubject,
+        query: &ast::JsonQuery,
+    ) -> Result<Expr> {
+        let kind = query.kind;
+        self.note_new_syntax();
+        let returning = match (&query.output, kind) {
+            (Some(output), QueryKind::Value) if output.format != JsonFormat::Absent => {
+                let message = "cannot specify FORMAT JSON in RETURNING clause of JSON_VALUE()";
+                return Err(error!(SYNTAX_ERROR, output.ty.name.position, "{message}"));
+            }
+            (Some(output), _) => self.json_returning(output)?,
+            (None, QueryKind::Exists) => Returning::plain(Type::BOOL),
+            (None, QueryKind::Value) => Returning::plain(Type::TEXT),
+            (None, QueryKind::Query(..)) => Returning::plain(Type::JSONB),
+        };
+        let subject = self.json_subject(subject)?;
+        let bound = self.query_at(&Site { kind, returning, column: None }, subject, query)?;
+        let term = self.printer.as_ref().map(|out| out.json_query(&bound, returning));
+        Ok(self.printed_as(bound, term))
+    }
+
+    pub(super) fn json_subject(
+        &mut self,
+        JsonSubject { document, variables }: &JsonSubject,
+    ) -> Result<Subject> {
+        let value = self.json_operand(&document.value)?;
+        let document = self.read_json(value, document.format, Type::JSONB)?;
+        let mut subject = Subject { document, variables: Vec::new(), values: Vec::new() };
+        for ast::JsonVariable { input, name } in variables {
+            let value = self.json_value(&input.value, input.format)?;
+            subject.variables.push(JsonVariable { name: name.clone(), ty: value.ty });
+            subject.values.push(value);
+        }
+        Ok(subject)
+    }
+
+    pub(super) fn json_path(&mut self, path: &ast::Expr) -> Result<Expr> {
+        let path = self.expr(path)?;
+        self.convert(path, Type::JSONPATH, CastContext::Explicit, &|from| {
+            error!(
+                DATATYPE_MISMATCH,
+                0, "JSON path expression must be of type jsonpath, not of type {from}"
+            )
+        })
+    }
+
+    pub(super) fn query_at(
+        &mut self,
+        site: &Site<'_>,
+        subject: Subject,
+        written: &ast::JsonQuery,
+    ) -> Result<Expr> {
+        let Returning { ty, typmod, format } = site.returning;
+        if format != JsonFormat::Absent && !is_document(ty) && !holds_text(ty) {
+            return Err(error!(
+                FEATURE_NOT_SUPPORTED,
+                0, "cannot use JSON format with non-string output types"
+            ));
+        }
+        self.note_text_form(ty);
+        let path = self.json_path(&written.path)?;
+        let (on_empty, empty_value) =
+            self.fallback(site, written.on_empty.as_ref(), Occasion::Empty)?;
+        let (on_error, error_value) =
+            self.fallback(site, written.on_error.as_ref(), Occasion::Error)?;
+
+        let Subject { document, variables, values } = subject;
+        let column = site.column.map(String::from);
+        let mut query = JsonQuery {
+            kind: site.kind,
+            variables,
+            ty,
+            typmod,
+            on_empty,
+            on_error,
+            column,
+            reads_session: true,
+        };
+        query.reads_session = query.may_read_session(match path.as_constant() {
+            Some(Value::JsonPath(path)) => Some(path),
+            _ => None,
+        });
+        let args = [document, path].into_iter().chain(values).chain([empty_value, error_value]);
+        Ok(operation(SqlJson::Query(query), args.collect(), ty).with_typmod(typmod))
+    }
+
+    /// The clause with its value. That has the query's type, or else is a document.
+    fn fallback(
+        &mut self,
+        site: &Site<'_>,
+        written: Option<&JsonFallback>,
+        occasion: Occasion,
+    ) -> Result<(Fallback, Expr)> {
+        let behavior = written.map_or(site.kind.usual_behavior(), |written| written.behavior);
+        check_behavior(site, behavior, occasion)?;
+        let ty = site.returning.ty;
+        let document =
+            |text| Jsonb::parse(text).map(|document| Expr::constant(document.into(), Type::JSONB));
+        let value = match (behavior, written.and_then(|written| written.value.as_ref())) {
+            (_, Some(value)) => self.fallback_default(value, site.returning)?,
+            (Behavior::True | Behavior::False, _) if matches!(ty, Type::BOOL | Type::INT4) => {
+                self.cast(Expr::truth(behavior == Behavior::True), ty)?
+            }
+            (Behavior::True, _) => document("true")?,
+            (Behavior::False, _) => document("false")?,
+            (Behavior::EmptyArray, _) => document("[]")?,
+            (Behavior::EmptyObject, _) => document("{}")?,
+            _ => Expr::null(ty),
+        };
+        Ok((Fallback { behavior, is_document: value.ty != ty }, value))
+    }
+
+    fn fallback_default(
+        &mut self,
+        written: &ast::Expr,
+        Returning { ty, typmod, .. }: Returning,
+    ) -> Result<Expr> {
+        let value = self.expr(written)?;
+        let problem = if !is_simple(written)
+            || value.op.grouped_level().is_some()
+            || is_window_call(&value)
+        {
+            Some(
+                "can only specify a constant, non-aggregate function, or operator expression for DEFAULT",
+            )
+        } else if value.any(&|part| matches!(part.op, Op::Var(_))) {
+            Some("DEFAULT expression must not contain column references")
+        } else {
+            value.any(&Expr::returns_set).then_some("DEFAULT expression must not return a set")
+        };
+        if let Some(problem) = problem {
+            return Err(error!(DATATYPE_MISMATCH, written.start(), "{problem}"));
+        }
+        if value.ty == Type::JSONB {
+            return Ok(value);
+        }
+        // A string that is too long is an error, where an explicit cast would cut it.
+        let context = if ty.category() == Category::String {
+            CastContext::Assignment
+        } else {
+            CastContext::Explicit
+        };
+        let value = self.convert(value, ty, context, &|from| {
+            error!(CANNOT_COERCE, 0, "cannot cast behavior expression of type {from} to {ty}")
+        })?;
+        Ok(fit(value, typmod, context))
+    }
+}
+
+/// Whether it is a constant, a call or an operator, apart from casts.
+fn is_simple(mut expr: &ast::Expr) -> bool {
+    use ExprKind::{Bool, Call, Cast, Collate, Infix, Integer, Null, Number, Prefix, String};
+    while let Cast(inner, _) | Collate(inner, _) = &expr.kind {
+        expr = inner;
+    }
+    matches!(
+        expr.kind,
+        Null | Bool(_) | Integer(_) | Number(_) | String(_) | Call(_) | Infix(..) | Prefix(..)
+    )
+}
+
+fn check_behavior(site: &Site<'_>, behavior: Behavior, occasion: Occasion) -> Result<()> {
+    use Behavior::{Default, EmptyArray, EmptyObject, Error, False, Null, True, Unknown};
+    let allowed: &[_] = match site.kind {
+        QueryKind::Exists => &[Error, True, False, Unknown],
+        QueryKind::Value => &[Error, Null, Default],
+        QueryKind::Query(..) => &[Error, Null, EmptyArray, EmptyObject, Default],
+    };
+    if allowed.contains(&behavior) {
+        return Ok(());
+    }
+    let column = site.column.map(|name| format!(" for column \"{name}\"")).unwrap_or_default();
+    let allowed = Vec::from_iter(allowed.iter().map(Behavior::to_string)).join(", ");
+    Err(error!(SYNTAX_ERROR, 0, "invalid {} behavior{column}", occasion.clause())
+        .with_detail(format!("It must be one of {allowed}.")))
+}
