@@ -94,7 +94,7 @@ pub(crate) fn session_defaults(viewer: Viewer<'_>, out: &mut Sink<'_>) {
 }
 
 impl<'a> Viewer<'a> {
-    pub(super) fn extensions(self) -> &'a [Extension] {
+    pub(crate) fn extensions(self) -> &'a [Extension] {
         self.catalog.database(self.path.database).map_or(&[], |it| &it.extensions)
     }
 

@@ -2,6 +2,8 @@
 //!
 //! Their functions are always in the registry. CREATE EXTENSION only gives them a schema.
 
+use quorate_sql_types::Oid;
+
 use crate::registry::Definition;
 
 /// Declares each module, and lists its `EXTENSION`.
@@ -18,6 +20,7 @@ extensions! {
     pg_stat_statements,
     pgcrypto,
     plpgsql,
+    unaccent,
     uuid_ossp,
 }
 
@@ -31,6 +34,8 @@ pub struct Extension {
     pub comment: &'static str,
     /// The format level that it and its functions need. `None` if every release has it.
     pub since_level: Option<u32>,
+    /// The OID of its text search dictionary, which has the name of the extension.
+    pub dictionary: Option<Oid>,
     /// Its functions and operators, as lines of `postgres/signatures.txt`. Their OIDs lie between
     /// 15000 and 16383, and never change, because `regproc` values can be stored.
     pub(crate) signatures: &'static [&'static str],
@@ -46,6 +51,7 @@ impl Extension {
         version: "",
         comment: "",
         since_level: None,
+        dictionary: None,
         signatures: &[],
         casts: &[],
         definitions: &[],
