@@ -186,6 +186,10 @@ fn fuzz_patterns_and_templates() {
         ("to_date", "21 24 366 XII 2451545;FXCC YY DDD RM J"),
         ("to_number", "-1,234.5;S9G999D99L"),
         ("decode", "w6k=;base64"),
+        ("unistr", r"a\0061\+01F600\ud83d\ude00\U000000e9\\"),
+        ("to_number", " mcmXIV;RN"),
+        ("to_number", "-12345;S99V999"),
+        ("to_date", "2,024th;Y,YYYth"),
     ] {
         let count = sample.split(';').count();
         let call = resolve_function(name, &vec![Type::TEXT; count]).unwrap();
@@ -206,6 +210,8 @@ fn fuzz_patterns_and_templates() {
     for (ty, value, sample) in [
         (Type::TIMESTAMPTZ, Value::TimestampTz(Timestamp(0)), r#"FMDay DDth "\"é" Y,YYY FF3 OF"#),
         (Type::FLOAT8, Value::Float8(-0.25), "FML9,099.90PRth"),
+        (Type::FLOAT8, Value::Float8(-0.25), "9.99EEEE"),
+        (Type::INT4, Value::Int(14), "S99V9"),
     ] {
         let function = resolve_function("to_char", &[ty, Type::TEXT]).unwrap().function;
         fuzz(2, &[sample], |bytes| {
@@ -213,5 +219,20 @@ fn fuzz_patterns_and_templates() {
                 .and_then(|text| run(function, &[value.clone(), text.into()]))
                 .is_ok()
         });
+    }
+}
+
+/// Valid settings are slow on purpose, so this cuts and garbles them instead of fuzzing.
+#[test]
+fn crypt_handles_damaged_salts() {
+    let crypt = resolve_function("crypt", &[Type::TEXT; 2]).unwrap().function;
+    for setting in ["$2a$04$abcdefghijklmnopqrstuu", "$1$abcdefgh$", "$5$rounds=1000$a$"] {
+        for cut in 0..setting.len() {
+            let (head, tail) = (&setting[..cut], &setting[cut + 1..]);
+            for damaged in [head.to_owned(), format!("{head}é{tail}")] {
+                let result = run(crypt, &["é".into(), damaged.clone().into()]);
+                assert!(is_proper(&result, Type::TEXT), "{damaged} gives {result:?}");
+            }
+        }
     }
 }

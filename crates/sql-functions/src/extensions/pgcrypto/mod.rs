@@ -1,10 +1,12 @@
-//! `pgcrypto`: digests, HMAC and random bytes.
+//! `pgcrypto`: digests, HMAC, hashes of passwords and random bytes.
 
-use quorate_sql_types::{Result, SqlError, SqlState, Value};
+mod crypt;
+
+use hmac::{EagerHash, Hmac, KeyInit, Mac};
+use quorate_sql_types::{Result, SqlError, SqlState};
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 
 use super::Extension;
-use crate::call::Call;
 use crate::registry::scalar;
 use crate::scalar::random::random_bytes;
 
@@ -54,8 +56,11 @@ pub(super) const EXTENSION: Extension = Extension {
         "pgp_sym_encrypt_bytea;bytea text text;bytea;fv!;0;15016",
     ],
     definitions: &[
-        scalar("digest", |c| Ok(digest(c.text(1)?, c.bytes(0)?)?.into())),
-        scalar("hmac", hmac),
+        scalar("digest", |c| Ok((Algorithm::named(c.text(1)?)?.digest)(c.bytes(0)?).into())),
+        scalar("hmac", |c| Ok((Algorithm::named(c.text(2)?)?.hmac)(c.bytes(0)?, c.bytes(1)?).into())),
+        scalar("crypt", |c| Ok(crypt::crypt(c.text(0)?, c.text(1)?)?.into())).since_level(2),
+        scalar("gen_salt", crypt::gen_salt).since_level(2),
+        scalar("fips_mode", |_| Ok(false.into())).since_level(2),
         scalar("gen_random_bytes", |c| match c.int(0)? {
             count @ 1..=RANDOM_BYTES_MAX => Ok(random_bytes(c, count as usize)?.into()),
             _ => Err(SqlError::new(
@@ -67,27 +72,32 @@ pub(super) const EXTENSION: Extension = Extension {
     ..Extension::EMPTY
 };
 
-fn digest(algorithm: &str, bytes: &[u8]) -> Result<Vec<u8>> {
-    Ok(match &*algorithm.to_ascii_lowercase().replace("sha-", "sha") {
-        "md5" => md5::Md5::digest(bytes).to_vec(),
-        "sha1" => <sha1::Sha1 as sha1::Digest>::digest(bytes).to_vec(),
-        "sha224" => Sha224::digest(bytes).to_vec(),
-        "sha256" => Sha256::digest(bytes).to_vec(),
-        "sha384" => Sha384::digest(bytes).to_vec(),
-        "sha512" => Sha512::digest(bytes).to_vec(),
-        _ => return Err(SqlError::unsupported(format_args!("hash algorithm \"{algorithm}\""))),
-    })
+struct Algorithm {
+    digest: fn(&[u8]) -> Vec<u8>,
+    /// Takes the message, and then the key.
+    hmac: fn(&[u8], &[u8]) -> Vec<u8>,
 }
 
-/// RFC 2104. Our hashes come from two generations of crates, and no crate for HMAC takes both.
-fn hmac(call: &mut Call<'_>) -> Result<Value> {
-    let (message, key, algorithm) = (call.bytes(0)?, call.bytes(1)?, call.text(2)?);
-    let hashed = digest(algorithm, key)?;
-    let block_bytes = if hashed.len() > 32 { 128 } else { 64 };
-    let mut key = if key.len() > block_bytes { hashed } else { key.to_vec() };
-    key.resize(block_bytes, 0);
-    let round = |pad: u8, bytes: &[u8]| {
-        digest(algorithm, &[&Vec::from_iter(key.iter().map(|byte| byte ^ pad)), bytes].concat())
-    };
-    Ok(round(0x5C, &round(0x36, message)?)?.into())
+impl Algorithm {
+    fn named(name: &str) -> Result<Self> {
+        Ok(match &*name.to_ascii_lowercase().replace("sha-", "sha") {
+            "md5" => Self::of::<md5::Md5>(),
+            "sha1" => Self::of::<sha1::Sha1>(),
+            "sha224" => Self::of::<Sha224>(),
+            "sha256" => Self::of::<Sha256>(),
+            "sha384" => Self::of::<Sha384>(),
+            "sha512" => Self::of::<Sha512>(),
+            _ => return Err(SqlError::unsupported(format_args!("hash algorithm \"{name}\""))),
+        })
+    }
+
+    fn of<Hash: Digest + EagerHash>() -> Self {
+        Self {
+            digest: |bytes| Hash::digest(bytes).to_vec(),
+            hmac: |message, key| {
+                let keyed = Hmac::<Hash>::new_from_slice(key).expect("HMAC takes keys of any length");
+                keyed.chain_update(message).finalize().into_bytes().to_vec()
+            },
+        }
+    }
 }
