@@ -5,6 +5,7 @@ use quorate_sql_schema::{Acl, AclItem, ColumnId, Privileges, Relation, Rights, S
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
 
 use crate::Viewer;
+use crate::pg::routines::listed_function;
 
 impl Viewer<'_> {
     pub(crate) fn stored_acl(self, object: Oid) -> Option<Value> {
@@ -123,6 +124,7 @@ impl Viewer<'_> {
             Subject::Role => self.role_oid(name),
             Subject::Schema => self.schema_oid(name),
             Subject::Database => self.database_oid(name),
+            Subject::Function => self.object_oid(Type::REGPROCEDURE, name),
             Subject::Type => self.object_oid(Type::REGTYPE, name),
             Subject::AnyColumn | Subject::Column | Subject::Sequence | Subject::Table => {
                 self.object_oid(Type::REGCLASS, name)
@@ -142,6 +144,7 @@ impl Viewer<'_> {
             Subject::Schema => Securable::Schema,
             Subject::Sequence => Securable::Sequence,
             Subject::Table => Securable::Table,
+            Subject::Function => Securable::Function,
             Subject::Type => Securable::Type,
             Subject::AnyColumn | Subject::Column => Securable::Column,
             Subject::Role => unreachable!("roles have members, not privileges"),
@@ -154,6 +157,11 @@ impl Viewer<'_> {
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
         }
         let all_if = |has_all| if has_all { kind.all() } else { Privileges::NONE };
+        if kind == Securable::Function {
+            // Every role may call the built-in functions.
+            let held = Held { kind, granted: kind.all(), grantable: all_if(rights.is_superuser()) };
+            return Ok((rights.is_superuser() || listed_function(object).is_some()).then_some(held));
+        }
         if let (Securable::Type, Ok(ty)) = (kind, Type::try_from(object)) {
             let built_in =
                 Held { kind, granted: kind.all(), grantable: all_if(rights.is_superuser()) };

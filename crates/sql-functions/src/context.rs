@@ -60,6 +60,8 @@ pub enum Fact {
     Database,
     /// `Value::Text`: the result of `version()`.
     Version,
+    /// `Value::Text`: the running statement, as the client sent it.
+    Query,
     /// `Value::Int`: the ID that the client received for cancelling.
     BackendPid,
     /// `Value::TimestampTz`: when the statement arrived.

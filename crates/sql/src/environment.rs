@@ -44,6 +44,8 @@ pub(crate) struct Environment {
     pub(crate) sequences: SequenceValues,
     seeded_random: Option<SeededRandom>,
     pub(crate) statement_time: Timestamp,
+    /// The text of the running statement.
+    pub(crate) query: Option<Arc<String>>,
     /// The snapshot of the running statement, if that is the snapshot of its whole transaction.
     pub(crate) snapshot: Option<quorate_range_placement::Timestamp>,
     pub(crate) catalog: Arc<Catalog>,
@@ -91,6 +93,7 @@ impl Environment {
             step: StepState::default(),
             sequences: SequenceValues::default(),
             seeded_random: None,
+            query: None,
             acting_as: None,
             snapshot: None,
             statement_time: service.now(),
@@ -241,6 +244,7 @@ impl FunctionContext for Environment {
             Fact::ClientPort => self.login.client.map(|it| i64::from(it.port())).into(),
             Fact::ServerAddress => self.login.server.map(|it| Value::Inet(it.ip().into())).into(),
             Fact::ServerPort => self.login.server.map(|it| i64::from(it.port())).into(),
+            Fact::Query => self.query.as_ref().map(|text| text.as_str()).into(),
             Fact::Database => Value::text(&self.login.database),
             Fact::Version => Value::text(format!("PostgreSQL {SERVER_VERSION}")),
             Fact::BackendPid => Value::Int(self.connection.process_id().into()),

@@ -42,6 +42,8 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     catalog("has_any_column_privilege", CatalogFunction::HasPrivilege(Subject::AnyColumn)),
     catalog("has_column_privilege", CatalogFunction::HasPrivilege(Subject::Column)),
     catalog("has_database_privilege", CatalogFunction::HasPrivilege(Subject::Database)),
+    catalog("has_function_privilege", CatalogFunction::HasPrivilege(Subject::Function))
+        .since_level(2),
     catalog("pg_has_role", CatalogFunction::HasPrivilege(Subject::Role)),
     catalog("has_schema_privilege", CatalogFunction::HasPrivilege(Subject::Schema)),
     catalog("has_sequence_privilege", CatalogFunction::HasPrivilege(Subject::Sequence)),
@@ -149,6 +151,8 @@ pub enum Subject {
     Column,
     /// `has_database_privilege`
     Database,
+    /// `has_function_privilege`
+    Function,
     /// `pg_has_role`
     Role,
     /// `has_schema_privilege`

@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
 use md5::Md5;
 use quorate_sql_types::work::stepping;
-use quorate_sql_types::{Result, SqlError, SqlState, Timestamp, Value, text};
+use quorate_sql_types::{Encoding, Result, SqlError, SqlState, Timestamp, Value, text};
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 
 use super::string::{length, overlay_range, substring_range};
@@ -20,11 +20,9 @@ const BASE64_LINE_BYTES: usize = 57;
 pub(crate) const MICROS_FROM_1582_TO_1970: i64 = 12_219_292_800_000_000;
 
 pub(crate) const DEFINITIONS: &[Definition] = &[
-    scalar("length(bytea, ..); octet_length(bytea|string)", |c| match c.optional_text(1) {
-        Some(_) => Ok(length(as_utf8(c)?).into()),
-        None => Ok((c.bytes(0)?.len() as i64).into()),
-    })
-    .cheap(),
+    scalar("length(bytea); octet_length(bytea|string)", |c| Ok((c.bytes(0)?.len() as i64).into()))
+        .cheap(),
+    scalar("length(bytea, name)", |c| Ok(length(&encoding(c, 1)?.decode(c.bytes(0)?)?).into())),
     scalar("bit_length(bytea|text)", |c| Ok((c.bytes(0)?.len() as i64 * 8).into())),
     scalar("bit_count(bytea)", |c| {
         Ok(c.bytes(0)?.iter().map(|byte| i64::from(byte.count_ones())).sum::<i64>().into())
@@ -63,8 +61,11 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("sha512", |c| Ok(Sha512::digest(c.bytes(0)?)[..].into())),
     scalar("encode", encode),
     scalar("decode", decode),
-    scalar("convert_from", |c| Ok(as_utf8(c)?.into())),
-    scalar("convert_to", |c| Ok(as_utf8(c)?.as_bytes().into())),
+    scalar("convert_from", |c| Ok(Value::text(encoding(c, 1)?.decode(c.bytes(0)?)?))),
+    scalar("convert_to", |c| Ok(encoding(c, 1)?.encode(c.text(0)?)?.into_owned().into())),
+    scalar("convert", convert).since_level(2),
+    scalar("crc32", |c| Ok(i64::from(crc32fast::hash(c.bytes(0)?)).into())).since_level(2),
+    scalar("crc32c", |c| Ok(i64::from(crc32c::crc32c(c.bytes(0)?)).into())).since_level(2),
     scalar("uuid_extract_version", |c| Ok(uuid_bits(c)?.map(|bits| bits >> 12 & 15).into())),
     scalar("uuid_extract_timestamp", |c| {
         Ok(uuid_bits(c)?.and_then(uuid_time).map(Value::TimestampTz).into())
@@ -80,11 +81,28 @@ pub(super) fn as_latin1(bytes: &[u8]) -> String {
     bytes.iter().copied().map(char::from).collect()
 }
 
-fn as_utf8<'a>(call: &Call<'a>) -> Result<&'a str> {
-    match &*call.text(1)?.to_ascii_lowercase().replace(['-', '_'], "") {
-        "utf8" | "unicode" | "sqlascii" => text::from_utf8(call.bytes(0)?),
-        _ => Err(SqlError::unsupported(format_args!("encoding \"{}\"", call.text(1)?))),
+fn encoding(call: &Call<'_>, place: usize) -> Result<Encoding> {
+    Encoding::parse(call.text(place)?)
+}
+
+fn convert(call: &mut Call<'_>) -> Result<Value> {
+    let (bytes, source, target) = (call.bytes(0)?, encoding(call, 1)?, encoding(call, 2)?);
+    // Without a conversion, the bytes must only be valid in the target. A single byte always is.
+    if source == target || source == Encoding::SqlAscii || target == Encoding::SqlAscii {
+        if target == Encoding::Utf8 {
+            text::from_utf8(bytes)?;
+        }
+        return Ok(bytes.into());
     }
+    if source != Encoding::Utf8 && target != Encoding::Utf8 {
+        let message = format!(
+            "default conversion function for encoding \"{}\" to \"{}\" does not exist",
+            source.name(),
+            target.name()
+        );
+        return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message));
+    }
+    Ok(target.encode(&source.decode(bytes)?)?.into_owned().into())
 }
 
 /// Tests whether the second argument has a byte.

@@ -2,7 +2,7 @@
 
 use quorate_sql_types::work;
 use quorate_sql_types::{Result, SqlError, SqlState, Type, Value, check_size};
-use quorate_sql_types::{binary, quote_identifier, quote_literal, text};
+use quorate_sql_types::{binary, codec, quote_identifier, quote_literal, text};
 
 use crate::call::Call;
 use crate::registry::{Definition, scalar};
@@ -24,11 +24,16 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("num_nonnulls", |c| {
         Ok((c.arguments.iter().filter(|value| !value.is_null()).count() as i64).into())
     }),
-    scalar("int2send, int4send, int8send, textsend, uuid_send", |c| {
-        let mut bytes = Vec::new();
-        binary::output(c.value(0)?, c.function.types[0], c.context, &mut bytes)
-            .map(|()| bytes.into())
-    }),
+    scalar("int2send, int4send, int8send, textsend, uuid_send", send),
+    scalar(
+        "array_send, boolsend, bpcharsend, byteasend, charsend, cidr_send, date_send, enum_send, \
+         float4send, float8send, inet_send, interval_send, json_send, jsonb_send, jsonpath_send, \
+         namesend, numeric_send, oidsend, pg_lsn_send, record_send, regclasssend, regtypesend, \
+         time_send, timestamp_send, timestamptz_send, timetz_send, varcharsend, xid8send, xidsend",
+        send,
+    )
+    .since_level(2),
+    scalar("pg_column_size", column_size).since_level(2),
     scalar("||(text, text|anynonarray); ||(anynonarray, text)", concatenate).casts_to_text(),
 ];
 
@@ -159,4 +164,20 @@ fn format(call: &mut Call<'_>) -> Result<Value> {
         out.extend(if width < 0 { [shown, padding] } else { [padding, shown] });
     }
     Ok((out + input.rest).into())
+}
+
+fn send(call: &mut Call<'_>) -> Result<Value> {
+    let mut bytes = Vec::new();
+    binary::output(call.value(0)?, call.function.types[0], call.context, &mut bytes)?;
+    Ok(bytes.into())
+}
+
+/// A type of fixed length has PostgreSQL's size. Other values have that of their stored form.
+fn column_size(call: &mut Call<'_>) -> Result<Value> {
+    if let length @ 1.. = call.function.types[0].length() {
+        return Ok(i64::from(length).into());
+    }
+    let mut bytes = Vec::new();
+    codec::encode(call.value(0)?, &mut bytes);
+    Ok((bytes.len() as i64).into())
 }

@@ -21,7 +21,13 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("!~~(string, text)", |c| Ok((!like(c.text(0)?, c.text(1)?)?).into())).cheap(),
     scalar("~~*", |c| Ok(like_ignoring_case(c)?.into())).cheap(),
     scalar("!~~*", |c| Ok((!like_ignoring_case(c)?).into())).cheap(),
-    scalar("like_escape(text, text)", like_escape),
+    scalar("like_escape(text, text)", |c| Ok(like_escape(c.text(0)?, escape(c, 1)?).into())),
+    scalar("like_escape(bytea, bytea)", |c| {
+        let pattern =
+            like_escape(&as_latin1(c.bytes(0)?), only_character(&as_latin1(c.bytes(1)?))?);
+        Ok(Vec::from_iter(pattern.chars().map(|character| character as u8)).into())
+    })
+    .since_level(2),
     scalar("similar_to_escape", |c| Ok(similar_to_regex(c.text(0)?, escape(c, 1)?)?.into())),
     scalar("~(string, text)", |c| Ok(is_match(c, &*regex(c, 2)?)?.into())).role(Role::RegexMatch),
     scalar("regexp_like", |c| Ok(is_match(c, &*regex(c, 2)?)?.into())),
@@ -90,7 +96,11 @@ fn like(text: &str, pattern: &str) -> Result<bool> {
 }
 
 fn escape(call: &Call<'_>, place: usize) -> Result<Option<char>> {
-    let mut chars = call.optional_text(place).unwrap_or("\\").chars();
+    only_character(call.optional_text(place).unwrap_or("\\"))
+}
+
+fn only_character(escape: &str) -> Result<Option<char>> {
+    let mut chars = escape.chars();
     match (chars.next(), chars.next()) {
         (escape, None) => Ok(escape),
         _ => Err(SqlError::new(SqlState::INVALID_ESCAPE_SEQUENCE, "invalid escape string")
@@ -98,8 +108,8 @@ fn escape(call: &Call<'_>, place: usize) -> Result<Option<char>> {
     }
 }
 
-fn like_escape(call: &mut Call<'_>) -> Result<Value> {
-    let (mut chars, escape, mut out) = (call.text(0)?.chars(), escape(call, 1)?, String::new());
+fn like_escape(pattern: &str, escape: Option<char>) -> String {
+    let (mut chars, mut out) = (pattern.chars(), String::new());
     while let Some(c) = chars.next() {
         match c {
             _ if Some(c) == escape => out.extend(std::iter::once('\\').chain(chars.next())),
@@ -107,7 +117,7 @@ fn like_escape(call: &mut Call<'_>) -> Result<Value> {
             _ => out.push(c),
         }
     }
-    Ok(out.into())
+    out
 }
 
 fn similar_to_regex(pattern: &str, escape: Option<char>) -> Result<String> {

@@ -2,7 +2,8 @@
 
 use std::f64::consts::TAU;
 
-use quorate_sql_types::{Array, Result, SqlError, Value};
+use num_bigint::BigInt;
+use quorate_sql_types::{Array, Numeric, Result, SqlError, Value};
 
 use crate::call::Call;
 use crate::registry::{Definition, scalar};
@@ -33,6 +34,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("setseed", set_seed),
     scalar("random()", |c| fraction(c).map(Value::from)),
     scalar("random(integer, integer)", between),
+    scalar("random(numeric, numeric)", between_numerics).since_level(2),
     // Box and Muller's transform.
     scalar("random_normal", |c| {
         let standard =
@@ -78,11 +80,51 @@ fn up_to(most: u64, draw: &mut dyn FnMut() -> Result<u64>) -> Result<u64> {
 fn between(call: &mut Call<'_>) -> Result<Value> {
     let (low, high) = (call.int(0)?, call.int(1)?);
     if low > high {
-        return Err(SqlError::invalid_parameter(
-            "lower bound must be less than or equal to upper bound",
-        ));
+        return Err(reversed_bounds());
     }
     Ok(low.wrapping_add_unsigned(up_to(high.abs_diff(low), &mut || bits(call))?).into())
+}
+
+fn reversed_bounds() -> SqlError {
+    SqlError::invalid_parameter("lower bound must be less than or equal to upper bound")
+}
+
+/// Draws the digits in the groups that PostgreSQL uses, so that a seed gives the same numbers.
+fn between_numerics(call: &mut Call<'_>) -> Result<Value> {
+    let (low, high) = (call.numeric(0)?, call.numeric(1)?);
+    for (bound, name) in [(low, "lower"), (high, "upper")] {
+        if !bound.is_finite() {
+            let kind = if bound.is_nan() { "NaN" } else { "infinity" };
+            return Err(SqlError::invalid_parameter(format!("{name} bound cannot be {kind}")));
+        }
+    }
+    if low > high {
+        return Err(reversed_bounds());
+    }
+    let width = high.subtract(low)?;
+    let most = width.units().to_string();
+    // Groups of four digits align with the point. The first four groups are drawn together.
+    let padding = (-width.scale()).rem_euclid(4) as usize;
+    let tail = (most.len() + padding).next_multiple_of(4).saturating_sub(16 + padding);
+    let head = most[..most.len() - tail].parse().expect("sixteen digits fit");
+    // At least half of all draws lie within the bounds.
+    loop {
+        let mut units = BigInt::from(up_to(head, &mut || bits(call))?);
+        let mut left = tail as u32;
+        while left > 0 {
+            let count = if left >= 16 { 16 } else { left.min(4) };
+            let limit = 10_u64.pow(count);
+            quorate_sql_types::work::read(units.bits() as usize / 8);
+            let drawn = up_to(limit - 1, &mut || bits(call))?;
+            // The lowest group of a draw comes first.
+            let groups = (0..count.div_ceil(4)).map(|group| drawn / 10_000_u64.pow(group) % 10_000);
+            units = units * limit + groups.fold(0, |digits, group| digits * 10_000 + group);
+            left -= count;
+        }
+        if units <= *width.units() {
+            return Ok(low.add(&Numeric::from_units(units, width.scale())?)?.into());
+        }
+    }
 }
 
 /// Draws from the first dimension. As in PostgreSQL, `setseed` does not apply.

@@ -1,13 +1,15 @@
 //! Functions of the session: its time, UUIDs, settings and channels.
 
-use quorate_sql_types::{Result, SqlError, SqlState, Timestamp, Type, Value};
+use quorate_sql_types::{Encoding, Interval, Result, SqlError, SqlState, Timestamp, Type, Value};
 
 use crate::call::Call;
 use crate::registry::{Definition, rows, scalar};
 use crate::sets::elements;
+use crate::template::format_time;
 use crate::{ChannelFunction, Fact, SettingScope};
 
-const UTF8: i64 = 6;
+/// PostgreSQL numbers its encodings from zero.
+const ENCODING_COUNT: i64 = 42;
 /// The errors for an unknown setting, and for one that only PostgreSQL has.
 const MISSING_SETTING: [SqlState; 2] =
     [SqlState::UNDEFINED_OBJECT, SqlState::FEATURE_NOT_SUPPORTED];
@@ -36,15 +38,18 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("pg_stat_clear_snapshot", |_| Ok(Value::void())),
     scalar("getdatabaseencoding", |_| Ok("UTF8".into())),
     scalar("pg_client_encoding", |c| Ok(c.context.setting("client_encoding")?.into())),
-    scalar("pg_encoding_to_char", |c| match c.int(0)? {
-        UTF8 => Ok("UTF8".into()),
-        ..0 => Ok("".into()),
-        other => Err(SqlError::unsupported(format_args!("encoding {other}"))),
+    scalar("pg_encoding_to_char", |c| {
+        Ok(numbered_encoding(c.int(0)?)?.map_or("", Encoding::name).into())
     }),
-    scalar("pg_char_to_encoding", |c| match c.text(0)? {
-        name if name.replace('-', "").eq_ignore_ascii_case("utf8") => Ok(UTF8.into()),
-        other => Err(SqlError::unsupported(format_args!("encoding {other}"))),
+    scalar("pg_char_to_encoding", |c| match Encoding::parse(c.text(0)?) {
+        Err(error) if error.code == SqlState::FEATURE_NOT_SUPPORTED => Err(error),
+        parsed => Ok(parsed.map_or(-1, encoding_number).into()),
     }),
+    scalar("pg_encoding_max_length", |c| {
+        let encoding = numbered_encoding(c.int(0)?)?;
+        Ok(encoding.map(|encoding| if encoding == Encoding::Utf8 { 4_i64 } else { 1 }).into())
+    })
+    .since_level(2),
     scalar("current_setting", |c| match c.context.setting(c.text(0)?) {
         Err(error) if MISSING_SETTING.contains(&error.code) && c.flag(1) => Ok(Value::Null),
         setting => Ok(setting?.into()),
@@ -55,11 +60,39 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     }),
     scalar("set_config", set_config),
     scalar("gen_random_uuid, uuidv4", |c| c.context.random().and_then(|bits| uuid(c, 4, bits))),
-    scalar("uuidv7()", uuid_with_time),
+    scalar("uuidv7()", |c| uuid_with_time(c, Interval::default())),
+    scalar("uuidv7(interval)", |c| c.interval(0).and_then(|shift| uuid_with_time(c, shift)))
+        .since_level(2),
     rows("pg_listening_channels", |c| {
         c.context.channel_function(ChannelFunction::Listening, &[]).map(elements)
     }),
+    scalar("timeofday", |c| {
+        let now = c.context.fact(Fact::ClockTime)?;
+        format_time(&now, "Dy Mon DD HH24:MI:SS.US YYYY TZ", &c.context.settings().time_zone)
+    })
+    .since_level(2),
+    scalar("current_query", |c| c.context.fact(Fact::Query)).since_level(2),
 ];
+
+fn encoding_number(encoding: Encoding) -> i64 {
+    match encoding {
+        Encoding::SqlAscii => 0,
+        Encoding::Utf8 => 6,
+        Encoding::Latin1 => 8,
+        Encoding::Win1252 => 24,
+    }
+}
+
+/// `None` if PostgreSQL has no such encoding either.
+fn numbered_encoding(number: i64) -> Result<Option<Encoding>> {
+    let known = [Encoding::SqlAscii, Encoding::Utf8, Encoding::Latin1, Encoding::Win1252];
+    match known.into_iter().find(|encoding| encoding_number(*encoding) == number) {
+        None if (0..ENCODING_COUNT).contains(&number) => {
+            Err(SqlError::unsupported(format_args!("encoding {number}")))
+        }
+        found => Ok(found),
+    }
+}
 
 fn set_config(call: &mut Call<'_>) -> Result<Value> {
     let unnamed = || SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "SET requires parameter name");
@@ -75,10 +108,15 @@ fn uuid(call: &mut Call<'_>, version: u64, first_half: u64) -> Result<Value> {
     Ok(Value::Uuid((u128::from(first) << 64 | u128::from(second)).to_be_bytes()))
 }
 
-fn uuid_with_time(call: &mut Call<'_>) -> Result<Value> {
+fn uuid_with_time(call: &mut Call<'_>, shift: Interval) -> Result<Value> {
     let Value::TimestampTz(now) = call.context.fact(Fact::ClockTime)? else {
         return Err(call.function.misused());
     };
-    let micros = now.0.abs_diff(Timestamp::UNIX_EPOCH.0);
+    let time = super::time::add(now, shift, &call.context.settings().time_zone)?;
+    let micros = time.0.abs_diff(Timestamp::UNIX_EPOCH.0);
+    // The UUID has 48 bits for the milliseconds since 1970.
+    if time < Timestamp::UNIX_EPOCH || (micros / 1000) >> 48 != 0 {
+        return Err(super::time::impossible("timestamp out of range for UUID version 7"));
+    }
     uuid(call, 7, ((micros / 1000) << 16) | (micros % 1000 * 4096 / 1000))
 }

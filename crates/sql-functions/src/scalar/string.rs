@@ -69,6 +69,13 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("translate(string, ..)", translate),
     scalar("split_part(string, ..)", split_part),
     scalar("quote_ident(string, ..)", |c| Ok(Value::text(quote_identifier(c.text(0)?)))),
+    scalar("unicode_assigned", |c| Ok(stepping(c.text(0)?.chars()).all(is_assigned).into()))
+        .since_level(2),
+    scalar("unicode_version", |_| {
+        let (major, minor, _) = unicode_normalization::UNICODE_VERSION;
+        Ok(format!("{major}.{minor}").into())
+    })
+    .since_level(2),
 ];
 
 pub(super) fn length(text: &str) -> i64 {
@@ -145,6 +152,11 @@ fn normalize(call: &Call<'_>) -> Result<String> {
             }
         };
     Ok(stepping(chars).take(quorate_sql_types::VALUE_BYTES_MAX + 1).collect())
+}
+
+fn is_assigned(character: char) -> bool {
+    let is_private = matches!(u32::from(character), 0xE000..=0xF8FF | 0xF_0000..=0xF_FFFD | 0x10_0000..=0x10_FFFD);
+    is_private || unicode_normalization::char::is_public_assigned(character)
 }
 
 fn translate(call: &mut Call<'_>) -> Result<Value> {

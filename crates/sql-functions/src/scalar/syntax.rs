@@ -1,7 +1,7 @@
 //! Functions that read a text in some notation.
 
 use quorate_sql_types::text::{self, is_space};
-use quorate_sql_types::{Numeric, Result, SqlError, Type, Typmod, Value};
+use quorate_sql_types::{Numeric, Result, SqlError, SqlState, Type, Typmod, Value, work};
 
 use super::array::collect;
 use crate::CatalogFunction;
@@ -11,7 +11,9 @@ use crate::registry::{Definition, scalar};
 pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("parse_ident", parse_ident),
     scalar("pg_size_bytes", size_bytes),
-    scalar("pg_input_is_valid", input_is_valid),
+    scalar("pg_input_is_valid", |c| Ok(input_error(c)?.is_none().into())),
+    scalar("pg_input_error_info", input_error_info).since_level(2),
+    scalar("unistr", unistr).since_level(2),
 ];
 
 fn parse_ident(call: &mut Call<'_>) -> Result<Value> {
@@ -66,7 +68,8 @@ fn size_bytes(call: &mut Call<'_>) -> Result<Value> {
     crate::cast::numeric_to_integer(&bytes, Type::INT8)
 }
 
-fn input_is_valid(call: &mut Call<'_>) -> Result<Value> {
+/// The reason why a text is no value of a type.
+fn input_error(call: &mut Call<'_>) -> Result<Option<SqlError>> {
     let ty = Type::try_from(call.context.object_oid(Type::REGTYPE, call.text(1)?)?)?;
     let typmod =
         call.context.catalog_function(CatalogFunction::TypeModifier, call.from(1))?.as_int();
@@ -78,6 +81,63 @@ fn input_is_valid(call: &mut Call<'_>) -> Result<Value> {
     ) {
         // Our own limits say nothing about the text.
         Err(error) if ["0A", "54"].contains(&&error.code.as_str()[..2]) => Err(error),
-        read => Ok(read.is_ok().into()),
+        read => Ok(read.err().map(|error| error.name_types(call.context))),
     }
+}
+
+fn input_error_info(call: &mut Call<'_>) -> Result<Value> {
+    let fields = match input_error(call)? {
+        Some(error) => vec![
+            error.message.as_str().into(),
+            error.detail.as_deref().into(),
+            error.hint.as_deref().into(),
+            error.code.as_str().into(),
+        ],
+        None => vec![Value::Null; 4],
+    };
+    let names = Vec::from_iter(call.function.columns().into_iter().map(|(name, _)| name.into()));
+    Ok(Value::named_record(names, vec![Type::TEXT; 4], fields))
+}
+
+fn unistr(call: &mut Call<'_>) -> Result<Value> {
+    let bad_pair = || SqlError::new(SqlState::SYNTAX_ERROR, "invalid Unicode surrogate pair");
+    let (mut rest, mut out) = (call.text(0)?, String::new());
+    while let Some((plain, escaped)) = rest.split_once('\\') {
+        work::spend(1);
+        out.push_str(plain);
+        rest = escaped;
+        let mut code = take_escape(&mut rest)?;
+        if let high @ 0xD800..0xDC00 = code {
+            rest = rest.strip_prefix('\\').ok_or_else(bad_pair)?;
+            let low @ 0xDC00..0xE000 = take_escape(&mut rest)? else { return Err(bad_pair()) };
+            code = 0x1_0000 + ((high - 0xD800) << 10) + (low - 0xDC00);
+        }
+        out.push(char::from_u32(code).ok_or_else(bad_pair)?);
+    }
+    Ok((out + rest).into())
+}
+
+/// Reads what follows a backslash, as a code point that may be a surrogate.
+fn take_escape(rest: &mut &str) -> Result<u32> {
+    let (start, end) = match rest.bytes().next() {
+        Some(b'\\') => {
+            *rest = &rest[1..];
+            return Ok('\\'.into());
+        }
+        Some(b'u') => (1, 5),
+        Some(b'+') => (1, 7),
+        Some(b'U') => (1, 9),
+        _ => (0, 4),
+    };
+    let digits =
+        rest.get(start..end).filter(|digits| digits.bytes().all(|byte| byte.is_ascii_hexdigit()));
+    let Some(code) = digits.and_then(|digits| u32::from_str_radix(digits, 16).ok()) else {
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "invalid Unicode escape")
+            .with_hint(r"Write \XXXX, \+XXXXXX, \uXXXX or \UXXXXXXXX."));
+    };
+    if code == 0 || code > char::MAX.into() {
+        return Err(SqlError::invalid_parameter(format!("invalid Unicode code point: {code:04X}")));
+    }
+    *rest = &rest[end..];
+    Ok(code)
 }

@@ -8,6 +8,7 @@ mod write_time;
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use crate::registry::{Definition, scalar};
+pub(crate) use write_time::format_time;
 
 const TEMPLATE_BYTES_MAX: usize = 1 << 16;
 

@@ -3,7 +3,7 @@
 use quorate_sql_types::datetime::{
     Civil, HOUR, JULIAN_2000, MINUTE, MONTHS, SECOND, WEEKDAYS, weekday,
 };
-use quorate_sql_types::{Result, SqlError, SqlState, Timestamp, Value};
+use quorate_sql_types::{Result, SqlError, SqlState, TimeZone, Timestamp, Value};
 
 use super::{Field, Item, ROMAN_MONTHS, TIME_PATTERNS, fraction_digits, items, ordinal_suffix};
 use crate::calendar::{IsoWeek, day_of_year, period};
@@ -19,7 +19,10 @@ struct Moment {
 }
 
 pub(super) fn to_char(call: &mut Call<'_>) -> Result<Value> {
-    let zone = &call.context.settings().time_zone;
+    format_time(call.value(0)?, call.text(1)?, &call.context.settings().time_zone)
+}
+
+pub(crate) fn format_time(value: &Value, template: &str, zone: &TimeZone) -> Result<Value> {
     let plain = |civil, days, micros| Moment {
         civil,
         days,
@@ -29,8 +32,8 @@ pub(super) fn to_char(call: &mut Call<'_>) -> Result<Value> {
     };
     let local =
         |time: Timestamp| plain(Civil::from_days(time.days()), Some(time.days()), time.time().0);
-    let moment = match *call.value(0)? {
-        _ if call.text(1)?.is_empty() => return Ok(Value::Null),
+    let moment = match *value {
+        _ if template.is_empty() => return Ok(Value::Null),
         Value::Timestamp(time) if time.is_finite() => local(time),
         Value::TimestampTz(time) if time.is_finite() => Moment {
             offset: zone.offset_at(time),
@@ -47,7 +50,7 @@ pub(super) fn to_char(call: &mut Call<'_>) -> Result<Value> {
         }
         _ => return Ok(Value::Null),
     };
-    let pieces = items(call.text(1)?, TIME_PATTERNS)?.into_iter().map(|item| match item {
+    let pieces = items(template, TIME_PATTERNS)?.into_iter().map(|item| match item {
         Item::Literal(c) | Item::Quoted(c) => Ok(c.into()),
         Item::Field(field) => match (moment.number(field), field.ordinal) {
             (Some(digits), Some(case)) => {

@@ -18,7 +18,8 @@ pub(super) struct Measurement {
 }
 
 impl Session {
-    pub(super) fn report_start(&self, source: &Source) -> Measurement {
+    pub(super) fn report_start(&mut self, source: &Source) -> Measurement {
+        self.environment.query = Some(std::sync::Arc::clone(&source.text));
         let (environment, fingerprint) = (&self.environment, source.fingerprint());
         // These statements can hold a password.
         let is_secret = matches!(source.statement, Statement::Ddl(Ddl::Access(_)));
