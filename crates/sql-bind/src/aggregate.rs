@@ -19,7 +19,7 @@ pub(crate) fn misplaced_aggregate(clause: Clause, position: u32) -> SqlError {
 /// Checks that a call has the star and the WITHIN GROUP that its function needs.
 pub(crate) fn check_form(call: &ast::Call, function: Function) -> Result<()> {
     let name = &call.name;
-    let problem = match (function.direct_arguments(), call.within_group) {
+    let problem = match (function.direct_arguments(call.order_by.len()), call.within_group) {
         (Some(count), true) if count == call.arguments.len() => return Ok(()),
         (Some(count), true) => {
             return Err(error!(
@@ -53,8 +53,8 @@ impl Binder<'_> {
             args.iter_mut()
                 .try_for_each(|arg| self.settle(arg).and_then(|()| check_ordered(arg)))?;
         }
-        for item in &call.order_by {
-            let mut key = match args.last().filter(|_| call.within_group) {
+        for (place, item) in (call.arguments.len()..).zip(&call.order_by) {
+            let mut key = match args.get(place).filter(|_| call.within_group) {
                 Some(sorted) if sorted.is_volatile() => {
                     return Err(unsupported("a volatile function in WITHIN GROUP", 0));
                 }
@@ -83,7 +83,7 @@ impl Binder<'_> {
             let message = "aggregate function calls cannot contain window function calls";
             return Err(error!(GROUPING_ERROR, 0, "{message}"));
         }
-        if let Some(direct) = function.direct_arguments()
+        if let Some(direct) = function.direct_arguments(call.order_by.len())
             && self.aggregated_level(&args[direct..])? < self.aggregated_level(&args)?
         {
             let problem = "a direct argument cannot read a query within that of its aggregate";

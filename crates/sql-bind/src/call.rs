@@ -167,7 +167,14 @@ impl Binder<'_> {
             }));
         }
         let resolve = if call.variadic { resolve_variadic } else { resolve_function };
-        let resolved = resolve(name, &types_of(&args))?;
+        let mut resolved = resolve(name, &types_of(&args))?;
+        if resolved.function.ranks_hypothetical_row() {
+            let (direct, sorted) = args.split_at_mut(call.arguments.len());
+            for (direct, sorted) in direct.iter_mut().zip(sorted) {
+                self.unify(vec![sorted, direct], "WITHIN GROUP")?;
+            }
+            resolved.arguments = types_of(&args);
+        }
         if resolved.function.role() == Some(Role::TypeOf) {
             // The argument stays, because it may be an aggregate or return a set.
             args.push(Expr::constant(Value::Oid(args[0].ty.oid()), Type::REGTYPE));

@@ -153,7 +153,9 @@ impl<'a> Binder<'a> {
             }
             Op::Aggregate { ref spec, .. } if self.is_own_aggregate(expr) => {
                 // A direct argument must have one value for the whole group.
-                for direct in &expr.args[..spec.function.direct_arguments().unwrap_or(0)] {
+                for direct in
+                    &expr.args[..spec.function.direct_arguments(spec.order.len()).unwrap_or(0)]
+                {
                     let first_var = self.level().first_var;
                     if grouping.set_number.is_some() && direct.reads(&|var| var >= first_var) {
                         return Err(unsupported(

@@ -5,6 +5,7 @@ use std::fmt;
 use quorate_sql_types::{CastContext, Oid, Result, SqlError, Type, Value, check_size, work};
 use serde::{Deserialize, Serialize};
 
+use crate::aggregate::Kind;
 use crate::call::Call;
 use crate::comparison::checked_order;
 use crate::polymorphic::ANY;
@@ -243,7 +244,8 @@ impl Function {
     /// Whether the parameter for the argument at this place has the type `"any"`.
     pub fn takes_any(&self, place: usize) -> bool {
         let parameters = &self.entry.parameters;
-        parameters.get(place).or(parameters.last()) == Some(&ANY)
+        // A hypothetical row and its sort keys are cast to common types.
+        parameters.get(place).or(parameters.last()) == Some(&ANY) && !self.ranks_hypothetical_row()
     }
 
     /// The place of the variadic parameter, if PostgreSQL passes its arguments as an array.
@@ -258,10 +260,18 @@ impl Function {
     }
 
     /// The number of arguments before WITHIN GROUP, if this aggregate needs that clause. Its rows
-    /// must be sorted, and hold these arguments before the sorted value.
-    pub fn direct_arguments(&self) -> Option<usize> {
+    /// must be sorted, and hold these arguments before the sorted values.
+    pub fn direct_arguments(&self, sort_keys: usize) -> Option<usize> {
+        if self.ranks_hypothetical_row() {
+            return Some(sort_keys);
+        }
         matches!(self.body(), Body::Aggregate(kind) if kind.is_ordered())
             .then(|| self.entry.parameters.len() - 1)
+    }
+
+    /// Whether it compares each direct argument with a key of WITHIN GROUP, as `rank` does.
+    pub fn ranks_hypothetical_row(&self) -> bool {
+        matches!(self.body(), Body::Aggregate(Kind::Hypothetical(_)))
     }
 
     /// Whether the state of this aggregate grows with its rows.

@@ -120,7 +120,10 @@ impl Group {
         let mut accumulators = Vec::with_capacity(aggregate.calls.len());
         for call in &aggregate.calls {
             let sorter = call.sorts().then(|| sorter_for(call).into());
-            accumulators.push(Accumulator { state: call.spec.function.aggregate()?, sorter });
+            accumulators.push(Accumulator {
+                state: call.spec.function.aggregate()?.sorted_by(&call.spec.order),
+                sorter,
+            });
         }
         Ok(Self(accumulators))
     }

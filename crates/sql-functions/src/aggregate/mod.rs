@@ -1,8 +1,10 @@
 //! Aggregates and their states.
 
+mod hypothetical;
 mod ordered;
 mod regression;
 
+use quorate_sql_types::key::Order;
 use quorate_sql_types::{
     Array, FormatContext, Numeric, Result, Spread, SqlError, SqlState, Type, Value, check_size,
     text,
@@ -12,6 +14,7 @@ use crate::comparison::checked_order;
 use crate::json::build;
 use crate::registry::{Definition, Role, aggregate};
 use crate::scalar::{float, interval, transcendental};
+use hypothetical::{Measure, Standing};
 use regression::Statistic;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -35,6 +38,7 @@ pub(crate) enum Kind {
     Mode,
     ContinuousPercentile,
     DiscretePercentile,
+    Hypothetical(Measure),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -77,6 +81,10 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     aggregate("regr_intercept", Kind::Regression(Statistic::Intercept)),
     aggregate("regr_r2", Kind::Regression(Statistic::Determination)),
     aggregate("corr", Kind::Regression(Statistic::Correlation)),
+    aggregate("rank(any)", Kind::Hypothetical(Measure::Rank)).since_level(2),
+    aggregate("dense_rank(any)", Kind::Hypothetical(Measure::DenseRank)).since_level(2),
+    aggregate("percent_rank(any)", Kind::Hypothetical(Measure::PercentRank)).since_level(2),
+    aggregate("cume_dist(any)", Kind::Hypothetical(Measure::CumulativeDistribution)).since_level(2),
 ];
 
 impl Kind {
@@ -122,6 +130,7 @@ enum Memory {
     Bytes(Vec<u8>),
     Json(Box<build::Builder>),
     Moments(Box<regression::Moments>),
+    Standing(Box<Standing>),
     /// With WITHIN GROUP, the direct argument comes before the values.
     List {
         values: Vec<Value>,
@@ -161,17 +170,27 @@ impl AggregateState {
                 Memory::Json(build::Builder::new(recipe, first_argument, result).into())
             }
             Kind::Regression(_) => Memory::Moments(Box::default()),
+            Kind::Hypothetical(_) => Memory::Standing(Box::default()),
             _ if kind.grows() => Memory::List { values: Vec::new(), size: 0 },
             _ => Memory::Folded(Value::Null),
         };
         Self { kind, result, count: 0, memory }
     }
 
+    /// Tells the state how its rows are sorted. An aggregate with WITHIN GROUP needs that.
+    #[must_use]
+    pub fn sorted_by(mut self, order: &[Order]) -> Self {
+        if let Memory::Standing(standing) = &mut self.memory {
+            standing.order = order.to_vec();
+        }
+        self
+    }
+
     /// Adds a row. Aggregates skip NULL, unless they build arrays or documents.
     pub fn update(&mut self, arguments: &[Value], context: &dyn FormatContext) -> Result<()> {
         let value = arguments.first().unwrap_or(&Value::Bool(true));
         let is_skipped = match self.memory {
-            Memory::List { .. } | Memory::Json(_) => false,
+            Memory::List { .. } | Memory::Json(_) | Memory::Standing(_) => false,
             Memory::Bytes(_) => value.is_null(),
             _ => arguments.iter().any(Value::is_null),
         };
@@ -202,6 +221,7 @@ impl AggregateState {
                 check_size(bytes.len())?;
             }
             Memory::Json(builder) => builder.add(arguments, context)?,
+            Memory::Standing(standing) => standing.add(arguments),
             Memory::Moments(moments) => {
                 moments.add(inexact(arguments.get(1).ok_or_else(mismatch)?)?, inexact(value)?)?;
             }
@@ -232,6 +252,9 @@ impl AggregateState {
         let divisor = self.count - i64::from(is_sample);
         Ok(match (&self.memory, self.kind) {
             (_, Kind::Count) => self.count.into(),
+            (Memory::Standing(standing), Kind::Hypothetical(measure)) => {
+                standing.result(measure, self.count)
+            }
             _ if divisor <= 0 => Value::Null,
             (Memory::Folded(Value::Interval(sum)), Kind::Average) => {
                 interval::divide(*sum, divisor as f64)?.into()
@@ -255,7 +278,7 @@ impl AggregateState {
             (Memory::Bytes(bytes), _) => text::from_utf8(bytes)?.into(),
             (Memory::Json(builder), _) => builder.finish()?,
             (Memory::Moments(moments), Kind::Regression(statistic)) => moments.result(statistic),
-            (Memory::Moments(_), _) => return Err(mismatch()),
+            (Memory::Moments(_) | Memory::Standing(_), _) => return Err(mismatch()),
             (Memory::List { values, .. }, kind) if kind.is_ordered() => {
                 ordered::finish(kind, &values[1..], &values[0])?
             }
@@ -271,6 +294,7 @@ impl AggregateState {
                 Memory::Folded(value) => value.memory_size() - size_of::<Value>(),
                 Memory::Floats { .. } => 0,
                 Memory::Moments(_) => size_of::<regression::Moments>(),
+                Memory::Standing(standing) => standing.memory_size(),
                 Memory::Json(builder) => builder.memory_size(),
                 Memory::Exact(spread) => size_of::<Spread>() + spread.heap_size(),
                 Memory::Bytes(bytes) => bytes.capacity(),
