@@ -210,7 +210,7 @@ pub(super) fn log(base: &Numeric, x: &Numeric) -> Result<Numeric> {
     ratio(&fixed.ln(x), &fixed.ln(base), scale)
 }
 
-pub(super) fn power(base: &Numeric, exponent: &Numeric) -> Result<Numeric> {
+pub(crate) fn power(base: &Numeric, exponent: &Numeric) -> Result<Numeric> {
     let is_whole = exponent.min_scale() == 0;
     if *base == Numeric::ZERO && exponent.signum() < 0 {
         return Err(power_of_zero());

@@ -1,5 +1,6 @@
 //! `to_char`, `to_date`, `to_timestamp` and `to_number`, in the locale C.
 
+mod notation;
 mod number;
 mod read_time;
 pub(crate) mod standard;

@@ -2,8 +2,10 @@
 
 use quorate_sql_types::{Numeric, Result, SqlError, SqlState, Value};
 
+use super::notation::{ROMAN_WIDTH, parse_roman, roman, scientific};
 use super::{Field, Item, items, ordinal_suffix, take_char};
 use crate::call::Call;
+use crate::scalar::transcendental::power;
 
 const PATTERNS: &[&str] = &[
     "9", "0", ".", ",", "B", "C", "D", "EEEE", "FM", "G", "L", "MI", "PL", "PR", "RN", "SG", "SP",
@@ -21,6 +23,19 @@ struct Template {
     sign_leads: bool,
     /// FM
     compact: bool,
+    notation: Notation,
+    /// After V, the number of places. The value is multiplied by this power of ten.
+    shift: Option<i32>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq)]
+enum Notation {
+    #[default]
+    Decimal,
+    /// EEEE
+    Scientific,
+    /// RN
+    Roman,
 }
 
 /// What one place of the template shows.
@@ -39,11 +54,15 @@ impl Template {
         for item in &template.items {
             let Item::Field(Field { pattern, .. }) = *item else { continue };
             match pattern {
+                _ if template.notation == Notation::Scientific => {
+                    return syntax("\"EEEE\" must be the last pattern used");
+                }
                 "9" | "0" if template.sign == "PR" => {
                     return syntax("digits must be ahead of \"PR\"");
                 }
                 "9" | "0" => {
                     template.places.push_str(pattern);
+                    template.shift = template.shift.map(|places| places + 1);
                     template.sign_leads |= template.sign == "S" && !after_point;
                 }
                 "." | "D" if std::mem::replace(&mut after_point, true) => {
@@ -53,17 +72,43 @@ impl Template {
                 "S" | "MI" | "PL" | "SG" | "PR" if template.sign.is_empty() => {
                     template.sign = pattern;
                 }
+                "PL" if matches!(template.sign, "MI" | "PL" | "SG") => {}
+                "MI" | "SG" if matches!(template.sign, "MI" | "PL" | "SG") => {
+                    template.sign = pattern;
+                }
                 "S" | "MI" | "PL" | "SG" | "PR" => {
-                    return Err(SqlError::unsupported("a template with two signs"));
+                    return syntax("\"S\" and \"PR\" allow no other sign");
                 }
                 "FM" => template.compact = true,
-                "EEEE" | "RN" | "V" => {
-                    return Err(SqlError::unsupported(format_args!("the pattern {pattern}")));
+                "V" => template.shift = template.shift.or(Some(0)),
+                "EEEE" | "RN" if template.notation == Notation::Roman => {
+                    return syntax("\"RN\" allows no other notation");
                 }
+                "EEEE" => template.notation = Notation::Scientific,
+                "RN" => template.notation = Notation::Roman,
                 _ => {}
             }
         }
-        Ok(template)
+        template.check_combination().map(|()| template)
+    }
+
+    fn check_combination(&self) -> Result<()> {
+        let has_blank =
+            self.items.iter().any(|item| matches!(item, Item::Field(Field { pattern: "B", .. })));
+        let is_plain = self.sign.is_empty() && self.shift.is_none() && !has_blank;
+        let message = match self.notation {
+            Notation::Decimal if self.shift.is_some() && self.places.contains('.') => {
+                "cannot use \"V\" and decimal point together"
+            }
+            Notation::Scientific if !is_plain || self.compact => {
+                "\"EEEE\" is incompatible with other formats"
+            }
+            Notation::Roman if !is_plain || self.places.contains(['0', '.']) => {
+                "\"RN\" is incompatible with other formats"
+            }
+            _ => return Ok(()),
+        };
+        Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
     }
 
     /// The numbers of digits before and after the point.
@@ -126,9 +171,39 @@ fn rounded(value: &Value, decimals: usize) -> Result<String> {
 }
 
 pub(super) fn to_char(call: &mut Call<'_>) -> Result<Value> {
-    let template = Template::new(call.text(1)?)?;
-    let decimals = decimals(call.value(0)?, template.size().1)?;
-    let number = rounded(call.value(0)?, decimals)?;
+    let (value, template) = (call.value(0)?, Template::new(call.text(1)?)?);
+    let (whole, decimals) = template.size();
+    Ok(Value::from(match (template.notation, template.shift) {
+        (Notation::Decimal, None) => write_decimal(value, &template)?,
+        (Notation::Decimal, Some(places)) => write_decimal(&shifted(value, places)?, &template)?,
+        (Notation::Scientific, _) => scientific(value, whole, decimals)?,
+        (Notation::Roman, _) => write_roman(value, &template)?,
+    }))
+}
+
+fn shifted(value: &Value, places: i32) -> Result<Value> {
+    Ok(match value {
+        Value::Float4(number) => (number * 10_f32.powi(places)).into(),
+        Value::Float8(number) => (number * 10_f64.powi(places)).into(),
+        Value::Numeric(number) => number.multiply(&Numeric::parse(&format!("1e{places}"))?)?.into(),
+        _ => shifted(&Numeric::from(value.as_int().unwrap_or(0)).into(), places)?,
+    })
+}
+
+fn write_roman(value: &Value, template: &Template) -> Result<String> {
+    let numeral = roman(rounded(value, 0)?.parse().ok());
+    let width = if template.compact { 0 } else { ROMAN_WIDTH };
+    let pieces = template.items.iter().map(|item| match *item {
+        Item::Field(Field { pattern: "RN", case, .. }) => case.apply(&format!("{numeral:>width$}")),
+        Item::Field(_) => String::new(),
+        Item::Literal(c) | Item::Quoted(c) => c.into(),
+    });
+    Ok(pieces.collect())
+}
+
+fn write_decimal(value: &Value, template: &Template) -> Result<String> {
+    let decimals = decimals(value, template.size().1)?;
+    let number = rounded(value, decimals)?;
     let (negative, cells) =
         (number.starts_with('-'), template.cells(number.trim_start_matches('-'), decimals));
     let has_point = cells.contains(&Cell::Shown('.'));
@@ -187,7 +262,7 @@ pub(super) fn to_char(call: &mut Call<'_>) -> Result<Value> {
             _ => {}
         }
     }
-    Ok(out.into())
+    Ok(out)
 }
 
 struct Reader<'a> {
@@ -243,12 +318,16 @@ pub(super) fn to_number(call: &mut Call<'_>) -> Result<Value> {
         return Ok(Value::Null);
     }
     let template = Template::new(call.text(1)?)?;
+    if template.notation == Notation::Scientific {
+        return Err(SqlError::unsupported("the pattern EEEE for input"));
+    }
     let mut reader =
         Reader { rest: call.text(0)?, sign: None, digits: String::new(), decimals: None };
     for item in &template.items {
         match if let Item::Field(field) = item { field.pattern } else { "" } {
             "" => _ = take_char(&mut reader.rest),
             pattern @ ("9" | "0" | "." | "D") => reader.place(&template, pattern),
+            "RN" => return Ok(Numeric::from(parse_roman(reader.rest)?).into()),
             "," | "G" => _ = reader.take(&|c| c == ',' && !template.compact),
             "MI" | "SG" if reader.rest.starts_with('-') => {
                 reader.sign = take_char(&mut reader.rest);
@@ -267,5 +346,9 @@ pub(super) fn to_number(call: &mut Call<'_>) -> Result<Value> {
     if whole.trim_start_matches('0').len() > template.size().0 {
         return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "numeric field overflow"));
     }
+    let number = match template.shift {
+        Some(places) => number.multiply(&power(&10.into(), &i64::from(-places).into())?)?,
+        None => number,
+    };
     Ok(if matches!(reader.sign, Some('-' | '<')) { number.negate() } else { number }.into())
 }

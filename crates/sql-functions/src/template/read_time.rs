@@ -144,6 +144,9 @@ impl<'a> Reader<'a> {
 
     pub(super) fn field(&mut self, field: Field, next: Option<&Item>) -> Result<()> {
         self.seen.push(field.pattern);
+        if field.pattern == "Y,YYY" {
+            return self.year_with_comma(field);
+        }
         // A number takes all digits, unless another number follows directly.
         let fixed = field.prefix != "FM"
             && field.ordinal.is_none()
@@ -176,6 +179,20 @@ impl<'a> Reader<'a> {
             _ => number,
         };
         self.set(slot, number)
+    }
+
+    fn year_with_comma(&mut self, field: Field) -> Result<()> {
+        let millennia = self.number(None)?;
+        self.rest = self.rest.strip_prefix(',').ok_or_else(|| self.mismatch())?;
+        let digits = self.rest.bytes().take(3).take_while(u8::is_ascii_digit).count();
+        let years: i64 = self.rest[..digits].parse().map_err(|_| self.mismatch())?;
+        self.rest =
+            &self.rest[self.rest.ceil_char_boundary(digits + field.ordinal.map_or(0, |_| 2))..];
+        let year = i32::try_from(millennia * 1000 + years);
+        self.set(
+            Slot::Year,
+            year.map_err(|_| quorate_sql_types::datetime::overflow("year"))?.into(),
+        )
     }
 
     fn word(&mut self, pattern: &str, width: Option<usize>) -> Result<()> {

@@ -97,7 +97,7 @@ impl Moment {
             "YYYY" | "YYY" | "YY" | "Y" => last_digits(year),
             "IYYY" | "IYY" | "IY" | "I" => last_digits(period(IsoWeek::of(days?).year, 1).abs()),
             "CC" => two(days.map_or(year / 100, |_| period(civil.year, 100))),
-            "Q" => (days.map(|_| (civil.month + 2) / 3)?, 0),
+            "Q" if civil.month != 0 => ((civil.month - 1) / 3 + 1, 0),
             "W" => ((civil.day - 1) / 7 + 1, 0),
             "WW" => ((day_of_year(days?) + 6) / 7, 2),
             "IW" => (IsoWeek::of(days?).week, 2),
@@ -108,6 +108,12 @@ impl Moment {
             _ => return None,
         };
         Some(if prefix == "FM" { number.to_string() } else { format!("{number:0width$}") })
+    }
+
+    /// From zero. A negative interval counts back from December.
+    fn month_of_interval(&self) -> Option<usize> {
+        let months = self.civil.year * 12 + self.civil.month;
+        (months != 0).then(|| (months - i64::from(months > 0)).rem_euclid(12) as usize)
     }
 
     fn word(&self, Field { pattern, prefix, .. }: Field) -> Result<String> {
@@ -122,7 +128,14 @@ impl Moment {
                 return Ok(dotted(if self.micros / HOUR % 24 < 12 { "A.M." } else { "P.M." }));
             }
             (_, Some(days)) => days,
-            ("IYYY" | "IYY" | "IY" | "I" | "IW" | "IDDD" | "Q" | "WW" | "J" | "RM", None) => {
+            // An interval of whole years has no quarter.
+            ("Q", None) => return Ok(String::new()),
+            ("RM", None) => {
+                return Ok(self
+                    .month_of_interval()
+                    .map_or(String::new(), |month| padded(ROMAN_MONTHS[month], 4)));
+            }
+            ("IYYY" | "IYY" | "IY" | "I" | "IW" | "IDDD" | "WW" | "J", None) => {
                 return Err(SqlError::unsupported(format_args!(
                     "the pattern {pattern} for an interval"
                 )));
