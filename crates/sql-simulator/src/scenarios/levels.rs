@@ -26,13 +26,14 @@ fn use_level(scene: &mut Scene<'_>, level: FormatLevel) -> Result<()> {
     })
 }
 
+fn old_program(config: &mut Config) {
+    config.release.known = FormatLevel::ONE;
+    config.release.offered = FormatLevel::ONE;
+    config.release.required = FormatLevel::ONE;
+}
+
 #[test]
 fn level_1_keeps_its_descriptors_and_names_the_nodes_to_upgrade() {
-    let old_program = |config: &mut Config| {
-        config.release.known = FormatLevel::ONE;
-        config.release.offered = FormatLevel::ONE;
-        config.release.required = FormatLevel::ONE;
-    };
     play(old_program, |scene| {
         let error = use_level(scene, FormatLevel::ONE).unwrap_err();
         assert_eq!(error.code, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE);
@@ -46,4 +47,24 @@ fn level_1_keeps_its_descriptors_and_names_the_nodes_to_upgrade() {
 #[test]
 fn a_new_cluster_has_tagged_descriptors_and_refuses_nothing() {
     play(|_| {}, |scene| use_level(scene, FormatLevel::LATEST).unwrap());
+}
+
+#[test]
+fn level_1_runs_new_functions_but_stores_none() {
+    play(old_program, |scene| {
+        scene
+            .query('a', "CREATE TABLE t (x float8 CHECK (sinh(x) > 0)); CREATE EXTENSION pgcrypto");
+        scene.query('a', "SELECT asinh(1), unaccent('é')");
+        for statement in [
+            "CREATE VIEW v AS SELECT asinh(x) FROM t",
+            "CREATE VIEW v AS SELECT rank(1) WITHIN GROUP (ORDER BY x) FROM t",
+            "CREATE INDEX ON t (asinh(x))",
+            "ALTER TABLE t ADD CHECK (asinh(x) > 0)",
+            "ALTER TABLE t ADD salt text DEFAULT gen_salt('bf')",
+            "CREATE EXTENSION unaccent",
+        ] {
+            let error = scene.error('a', statement);
+            assert_eq!(error.code, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "{statement}");
+        }
+    });
 }

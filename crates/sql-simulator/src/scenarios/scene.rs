@@ -69,6 +69,11 @@ impl Scene<'_> {
         self.result(session, 60_000 * MS).expect(statement).expect(statement)
     }
 
+    pub(super) fn error(&mut self, session: char, statement: &str) -> SqlError {
+        self.send(session, statement);
+        self.result(session, 60_000 * MS).expect(statement).expect_err(statement)
+    }
+
     fn log_in(&mut self, name: char, login: Login) {
         let service = self.services.on(node_of(name));
         let pending =
