@@ -144,7 +144,7 @@ impl Viewer<'_> {
             Searched::Relation => {
                 self.relation(oid).map(|it| self.is_visible(it.schema(), it.name()))
             }
-            Searched::Function => listed_function(oid).map(|_| true),
+            Searched::Function => listed_function(oid).map(|entry| self.is_function_visible(entry)),
             Searched::Collation => is_fixed("pg_collation"),
             Searched::OperatorClass => is_fixed("pg_opclass"),
             Searched::Operator => is_fixed("pg_operator"),

@@ -1,7 +1,7 @@
 //! The names of objects, and the text forms of `regclass` and its kin.
 
 use quorate_sql_bind::resolve_type;
-use quorate_sql_functions::{EXTENSIONS, Extension, function_oids, functions};
+use quorate_sql_functions::{EXTENSIONS, Entry, Extension, function_oids, functions};
 use quorate_sql_schema::{ColumnId, Relation};
 use quorate_sql_types::{
     Oid, Result, SqlError, SqlState, Type, Typmod, Value, quote_identifier, split_identifiers,
@@ -29,9 +29,7 @@ impl<'a> Viewer<'a> {
                     _ => format!("pg_catalog.{}", quoted(entry.name)),
                 })
             }
-            Type::REGPROCEDURE => listed_function(oid).map(|entry| {
-                format!("{}({})", quoted(entry.name), self.type_names(&entry.parameters).join(","))
-            }),
+            Type::REGPROCEDURE => listed_function(oid).map(|entry| self.function_signature(entry)),
             Type::REGNAMESPACE => {
                 let schema = self.catalog.schema(oid)?;
                 schema
@@ -131,10 +129,13 @@ impl<'a> Viewer<'a> {
             .collect::<Result<Vec<_>>>()?;
         let parts = split_identifiers(name, '.').unwrap_or_default();
         let (schema, name) = self.catalog.split_name(self.path.database, &parts)?;
-        let found = functions().find(|entry| entry.name == name && entry.parameters == types);
-        let found = found.filter(|_| schema.is_none_or(|it| it == "pg_catalog"));
-        found
-            .map(|it| it.oid)
+        let is_in_schema = |entry: &Entry| {
+            schema.is_none()
+                || schema == self.function_schema(entry).map(|oid| self.schema_name(oid))
+        };
+        functions()
+            .find(|entry| entry.name == name && entry.parameters == types && is_in_schema(entry))
+            .map(|entry| entry.oid)
             .ok_or_else(|| missing(SqlState::UNDEFINED_FUNCTION, "function", text))
     }
 

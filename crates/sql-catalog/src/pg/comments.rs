@@ -1,6 +1,6 @@
 //! `pg_description` and `pg_shdescription`.
 
-use quorate_sql_schema::{Address, CatalogRow, Class, Properties, Relation};
+use quorate_sql_schema::{Address, CatalogRow, Class, Extension, Part, Properties, Relation};
 use quorate_sql_types::{Oid, Value};
 
 use crate::{Sink, Viewer, emit};
@@ -11,7 +11,8 @@ pub(crate) fn descriptions(viewer: Viewer<'_>, out: &mut Sink<'_>) {
         Some(object) => vec![viewer.properties_about(object)],
         None => viewer.catalog.all_properties().map(|it| &**it).collect(),
     };
-    for (at, text) in holders.into_iter().flat_map(|it| viewer.comments_in(it)) {
+    let stored = holders.into_iter().flat_map(|properties| viewer.comments_in(properties));
+    for (at, text) in stored.chain(viewer.initial_comments()) {
         if matches!(at.class, Class::Database | Class::Role) == is_shared {
             emit!(
                 out,
@@ -27,10 +28,23 @@ pub(crate) fn descriptions(viewer: Viewer<'_>, out: &mut Sink<'_>) {
 impl<'a> Viewer<'a> {
     /// `table` names the table of `pg_catalog` that lists the object.
     pub(crate) fn comment(self, object: Oid, column: i64, table: Option<&str>) -> Option<&'a str> {
-        let mut all = self.comments_in(self.properties_about(object));
+        let mut all =
+            self.comments_in(self.properties_about(object)).chain(self.initial_comments());
         let (at, text) = all.find(|(at, _)| at.oid == object && i64::from(at.column) == column)?;
         (table.is_none() || table == self.relation(at.class as Oid).map(Relation::name))
             .then_some(text)
+    }
+
+    /// An extension has its own description until COMMENT replaces or removes it.
+    fn initial_comments(self) -> impl Iterator<Item = (CatalogRow, &'a str)> {
+        let stored = &self.catalog.properties(self.path.database).comments;
+        let installed = self.extensions().iter().cloned().chain([Extension::always_present()]);
+        installed
+            .filter(|extension| !stored.contains_key(&Part::Extension(extension.oid)))
+            .filter_map(|extension| {
+                let row = CatalogRow { class: Class::Extension, oid: extension.oid, column: 0 };
+                Some((row, quorate_sql_functions::Extension::named(&extension.name)?.comment))
+            })
     }
 
     /// The properties that would hold a comment on this object.
@@ -51,9 +65,11 @@ impl<'a> Viewer<'a> {
         let object = properties.object;
         let is_local =
             self.catalog.database_with(object).is_none_or(|own| own == self.path.database);
-        properties.comments.iter().filter_map(move |(part, text)| {
-            let row = self.catalog.locate(Address { object, part: *part })?;
-            (is_local || row.class == Class::Database).then_some((row, text.as_str()))
-        })
+        properties.comments.iter().filter(|(_, text)| !text.is_empty()).filter_map(
+            move |(part, text)| {
+                let row = self.catalog.locate(Address { object, part: *part })?;
+                (is_local || row.class == Class::Database).then_some((row, text.as_str()))
+            },
+        )
     }
 }

@@ -21,7 +21,10 @@ impl Context<'_> {
             }
         };
         properties.comments.insert(found.1, text.into());
-        properties.comments.retain(|_, text| !text.is_empty());
+        // An empty comment stays only to hide the description that an extension brings along.
+        properties
+            .comments
+            .retain(|part, text| !text.is_empty() || matches!(part, Part::Extension(_)));
         if properties.comments.values().map(String::len).sum::<usize>() > COMMENT_BYTES_MAX {
             return Err(error!(
                 PROGRAM_LIMIT_EXCEEDED,

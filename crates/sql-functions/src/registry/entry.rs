@@ -112,6 +112,16 @@ impl Entry {
         }
     }
 
+    /// Whether `pg_catalog` has a function with the same signature, which hides this one.
+    pub fn is_copy(&self) -> bool {
+        !super::overloads(self.name).iter().any(|entry| std::ptr::eq(entry, self))
+    }
+
+    /// `None` if the parameter has no name.
+    pub fn parameter_name(&self, place: usize) -> Option<&'static str> {
+        self.names.split_terminator(' ').nth(place)
+    }
+
     /// Whether it belongs in `pg_proc`.
     pub fn is_listed_function(&self) -> bool {
         self.class != Class::Operator && self.oid != 0
