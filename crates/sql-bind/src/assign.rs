@@ -7,6 +7,7 @@ use quorate_sql_schema::{Column, Generated, Privileges};
 use quorate_sql_types::{Result, SqlError};
 
 use crate::assign_part::part_has_no_default;
+use crate::domain::unguarded;
 use crate::names::Clause;
 use crate::target::Target;
 use crate::{Binder, error};
@@ -64,6 +65,10 @@ impl<'a> Binder<'a> {
                     SYNTAX_ERROR,
                     0, "multiple assignments to same column \"{}\"", column.column.name
                 ));
+            }
+            // The column's domain applies only after the last of its parts has changed.
+            if let Some(earlier) = definitions.iter_mut().rfind(|old| old.var == new.var) {
+                unguarded(&mut earlier.expr);
             }
             definitions.push(new);
         }

@@ -1,13 +1,14 @@
-//! Assignment to a part of a column, such as `a[1]`, `a[2:3]` or `document['key']`.
+//! Assignment to a part of a column, such as `a[1]`, `a[2:3]`, `row.field` or `document['key']`.
 
 use quorate_sql_parser::ast::{self, Subscript, TargetStep};
 use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_schema::Column;
-use quorate_sql_types::{Result, SqlError, Type};
+use quorate_sql_types::{CastContext, Result, SqlError, Type, Typmod};
 
 use crate::coerce::array_of;
 use crate::composite::subscripted;
-use crate::{Binder, at, error};
+use crate::domain::unguarded;
+use crate::{Binder, Reach, at, error};
 
 /// Only a whole column has a default.
 pub(crate) fn part_has_no_default(target: &ast::Target) -> SqlError {
@@ -22,7 +23,7 @@ impl Binder<'_> {
     /// The new value of a column, whose value so far is `whole`.
     pub(crate) fn assign_to(
         &mut self,
-        whole: Expr,
+        mut whole: Expr,
         target: &ast::Target,
         value: Expr,
         column: &Column,
@@ -30,6 +31,8 @@ impl Binder<'_> {
         if target.steps.is_empty() {
             return self.assign(value, column, column.ty);
         }
+        // The column's domain applies only after the last of its parts has changed.
+        unguarded(&mut whole);
         self.replace_part(whole, &target.steps, value, column).map_err(at(target.column.position))
     }
 
@@ -43,7 +46,16 @@ impl Binder<'_> {
         column: &Column,
     ) -> Result<Expr> {
         let [step, rest @ ..] = steps else { return self.assign(value, column, whole.ty) };
+        // The elements of an array under a domain have the domain's modifier.
+        let column = &Column {
+            typmod: if whole.typmod == Typmod::NONE { column.typmod } else { whole.typmod },
+            ..column.clone()
+        };
         let ty = whole.ty;
+        if ty.is_domain() {
+            let changed = self.replace_part(self.without_domain(whole), steps, value, column)?;
+            return self.guarded(Expr { ty, ..changed }, CastContext::Assignment, Reach::Outer);
+        }
         match step {
             TargetStep::Subscripts(subscripts) if ty == Type::JSONB => {
                 let path = self.document_path(subscripts)?;
@@ -74,6 +86,25 @@ impl Binder<'_> {
                     [whole, part].into_iter().chain(indexes).collect(),
                     ty,
                 ))
+            }
+            TargetStep::Field(name) if ty.is_composite() => {
+                let attributes = self.attributes(ty);
+                let Some(place) = attributes.iter().position(|own| own.name == *name) else {
+                    let field = format!("field \"{name}\" of column \"{}\"", column.name);
+                    let reason = format!("there is no such column in data type {ty}");
+                    return Err(error!(
+                        UNDEFINED_COLUMN,
+                        0, "cannot assign to {field} because {reason}"
+                    ));
+                };
+                let field = &attributes[place];
+                let mut old = Expr::null(field.ty);
+                if !rest.is_empty() {
+                    old = Expr::new(Op::Field(place), vec![self.copy(&whole)?], field.ty);
+                }
+                let part = self.replace_part(old, rest, value, field)?;
+                let row = Expr::new(Op::Coalesce, vec![whole, self.empty_row(ty)], ty);
+                Ok(Expr::new(Op::WithField(place), vec![row, part], ty))
             }
             TargetStep::Field(name) => {
                 let field = format!("field \"{name}\" of column \"{}\"", column.name);

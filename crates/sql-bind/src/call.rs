@@ -101,10 +101,16 @@ impl Binder<'_> {
             let types = Vec::from_iter(args.iter().map(|arg| arg.ty.to_string())).join(", ");
             return Err(error!(UNDEFINED_FUNCTION, 0, "function {name}({types}) does not exist"));
         }
+        if let Some(field) = self.call_as_field(call, &args)? {
+            return check_no_aggregate_clause(call).map(|()| field);
+        }
         let given = self.printer.as_ref().map(|out| out.given(&args)).unwrap_or_default();
         let bound = self.resolve(call, args)?;
         let bound = self.define_result(bound, fields)?;
         let mut bound = self.apply_clauses(call, bound)?;
+        if matches!(bound.op, Op::Call(function) if function.takes_columns()) {
+            bound = self.guarded_row(bound)?;
+        }
         self.print_level(|out, level| out.call(call, &given, &level.windows, &mut bound));
         Ok(bound)
     }
@@ -196,7 +202,20 @@ impl Binder<'_> {
                 return Err(unsupported("a column definition list for this function", 0));
             }
             (false, false) => return problem("not allowed for this function"),
+            (true, false) if call.ty != Type::RECORD && call.ty.is_row() => {
+                return problem("redundant for a function returning a named composite type");
+            }
             (true, false) => defined,
+            (true, true) if call.ty != Type::RECORD => {
+                if !call.ty.is_row() {
+                    return Err(error!(
+                        DATATYPE_MISMATCH,
+                        0, "the first argument must be a row type"
+                    ));
+                }
+                call.args.push(self.empty_row(call.ty.base()));
+                return Ok(call);
+            }
             (true, true) => match self.fields_of(&call.args[0]) {
                 Some(fields) => fields,
                 None => return problem("required for functions returning \"record\""),

@@ -5,11 +5,11 @@ use std::mem::take;
 use quorate_sql_functions::{Function, common_type, find_cast};
 use quorate_sql_parser::ast::{QualifiedName, TypeName};
 use quorate_sql_plan::expr::{Expr, Op};
-use quorate_sql_schema::{Column, Relation, TypeBinding, oids};
-use quorate_sql_types::{CastContext, Result, SqlError, Type, Typmod, Value};
+use quorate_sql_schema::{Column, TypeBinding, oids};
+use quorate_sql_types::{CastContext, Category, Result, SqlError, Type, Typmod, Value};
 
 use crate::stored::{add_once, parts_of};
-use crate::{Binder, Scope, at, error, unsupported};
+use crate::{Binder, Reach, Scope, at, error, unsupported};
 
 const STANDARD_DOMAINS: [&str; 5] =
     ["cardinal_number", "character_data", "sql_identifier", "time_stamp", "yes_or_no"];
@@ -22,16 +22,11 @@ pub fn resolve_type(type_name: &TypeName, scope: &Scope<'_>) -> Result<(Type, Ty
     let name = &type_name.name;
     check_database(name, scope)?;
     let ty = scope.catalog.resolve_type(scope.path, name.schema.as_deref(), &name.name).map_err(
-        |error| match scope.catalog.resolve(scope.path, &parts_of(name)) {
-            Ok(Relation::Index(..) | Relation::Sequence(_)) => at(name.position)(error),
-            Ok(_) => unsupported("the row type of a table", name.position),
-            Err(_)
-                if name.schema.as_deref() == Some("information_schema")
-                    && STANDARD_DOMAINS.contains(&&*name.name) =>
-            {
+        |error| match name.schema.as_deref() {
+            Some("information_schema") if STANDARD_DOMAINS.contains(&&*name.name) => {
                 unsupported(format_args!("the domain {name}"), name.position)
             }
-            Err(_) => at(name.position)(error),
+            _ => at(name.position)(error),
         },
     )?;
     modified(ty, type_name)
@@ -77,7 +72,7 @@ pub(crate) fn array_of(element: Type) -> Result<Type> {
 
 /// Checks that equal values can be found. Two types have equality, but no order.
 pub(crate) fn check_groupable(expr: &Expr) -> Result<()> {
-    match expr.ty.element().unwrap_or(expr.ty) {
+    match expr.ty.leaf() {
         Type::XID | Type::ACLITEM => Ok(()),
         _ => check_ordered(expr),
     }
@@ -112,11 +107,12 @@ impl Binder<'_> {
             );
         }
         let (ty, typmod) = resolve_type(type_name, &self.scope)?;
-        self.plan.reads_catalog |= ty.definition().is_some();
-        if let (Some(sql), Some(oid)) = (self.recorded(), ty.definition()) {
-            let ty = if type_name.is_array { Type::of_enum(oid) } else { ty };
-            add_once(&mut sql.types, TypeBinding { name: name(), ty });
-            add_once(&mut sql.user_types, oid);
+        self.plan.reads_catalog |= ty.is_user_defined();
+        if let Some(sql) = self.recorded().filter(|_| ty.is_user_defined()) {
+            let element = ty.element().unwrap_or(ty);
+            let named = if type_name.is_array { element } else { ty };
+            add_once(&mut sql.types, TypeBinding { name: name(), ty: named });
+            add_once(&mut sql.user_types, element.oid());
         }
         Ok((ty, typmod))
     }
@@ -132,6 +128,19 @@ impl Binder<'_> {
         let Expr { ty: from, position, .. } = expr;
         match (&mut expr.op, from) {
             _ if from == ty => return Ok(expr),
+            // A row keeps its type where any record will do.
+            _ if ty == Type::RECORD && from.is_row() => return Ok(expr),
+            _ if ty == Type::RECORD_ARRAY && from.base().element().is_some_and(Type::is_row) => {
+                return Ok(expr);
+            }
+            (_, Type::RECORD) if ty.is_composite() => {
+                return self.convert_record(expr, ty, context, refusal);
+            }
+            (op, _)
+                if ty.is_domain() && !matches!((&*op, from), (Op::Parameter(_), Type::UNKNOWN)) =>
+            {
+                return self.convert_to_domain(expr, ty, context, refusal);
+            }
             (Op::Constant(Value::Null), Type::UNKNOWN) => {}
             (Op::Constant(_), Type::UNKNOWN) if matches!(ty, Type::TEXT | Type::VARCHAR) => {}
             (Op::Constant(value), Type::UNKNOWN) => {
@@ -156,11 +165,17 @@ impl Binder<'_> {
                 expr = Expr::new(Op::Cast(cast), vec![expr], ty);
             }
         }
-        Ok(Expr { ty, typmod: Typmod::NONE, position, ..expr })
+        let converted = Expr { ty, typmod: Typmod::NONE, position, ..expr };
+        match from.category() {
+            Category::Unknown | Category::String => {
+                self.guarded(converted, CastContext::Assignment, Reach::Nested)
+            }
+            _ => self.guarded(converted, context, Reach::Outer),
+        }
     }
 
     /// Like `convert`, and enforces a length or precision.
-    fn convert_to_fit(
+    pub(crate) fn convert_to_fit(
         &mut self,
         mut expr: Expr,
         (ty, typmod): (Type, Typmod),
@@ -233,7 +248,13 @@ impl Binder<'_> {
         construct: &str,
     ) -> Result<(Type, Typmod)> {
         let types = Vec::from_iter(exprs.iter().map(|expr| expr.ty));
-        let ty = common_type(&types, construct).map_err(|error| {
+        // In 0.3.0 all rows had the type `record`, so a stored text can mix them.
+        let are_rows = types.iter().all(|ty| ty.is_row() || *ty == Type::UNKNOWN);
+        let common = common_type(&types, construct).or_else(|error| match self.text.stored {
+            Some(_) if are_rows => Ok(Type::RECORD),
+            _ => Err(error),
+        });
+        let ty = common.map_err(|error| {
             let mut known = exprs.iter().filter(|expr| expr.ty != Type::UNKNOWN);
             let category = known.next().map(|first| first.ty.category());
             at(known
@@ -254,6 +275,6 @@ impl Binder<'_> {
 
     /// Notes that a value of this type may be read from text, or written as text.
     pub(crate) fn note_text_form(&mut self, ty: Type) {
-        self.plan.reads_catalog |= ty.element().unwrap_or(ty).is_oid_alias();
+        self.plan.reads_catalog |= ty.leaf().is_oid_alias();
     }
 }

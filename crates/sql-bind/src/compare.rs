@@ -29,10 +29,24 @@ impl Binder<'_> {
     }
 
     pub(crate) fn operator(&mut self, left: Expr, operator: &str, right: Expr) -> Result<Expr> {
-        if left.ty == Type::RECORD {
+        if left.ty.is_row() {
             self.check_same_fields(&left, &right)?;
         }
-        self.apply(&resolve_operator(operator, Some(left.ty), right.ty)?, vec![left, right])
+        let are_alike = left.ty.base() == right.ty.base() && self.is_ordered_row(left.ty.base());
+        let mut bound =
+            self.apply(&resolve_operator(operator, Some(left.ty), right.ty)?, vec![left, right])?;
+        // Such rows need no look at the types of their fields, so indexes and hashes can serve.
+        if let Some(comparison) = Comparison::from_symbol(operator).filter(|_| are_alike) {
+            bound.op = Op::Compare(comparison);
+        }
+        Ok(bound)
+    }
+
+    fn is_ordered_row(&self, ty: Type) -> bool {
+        let catalog = self.scope.catalog;
+        let parts =
+            || catalog.definitions_within(ty).into_iter().flat_map(|oid| catalog.type_parts(oid));
+        ty.is_composite() && parts().all(Type::is_ordered)
     }
 
     pub(crate) fn infix(
@@ -134,6 +148,7 @@ impl Binder<'_> {
         let equals = resolve_operator("=", Some(left.ty), right.ty)?;
         // The result has the type of the operator's left side. PostgreSQL has operators that take
         // these types as they are, where we widen them.
+        left = self.without_domain(left);
         if !matches!(left.ty, Type::FLOAT4 | Type::DATE | Type::TIMESTAMP) {
             left = self.cast(left, equals.arguments[0])?;
         }
@@ -186,6 +201,7 @@ impl Binder<'_> {
         operator: &str,
         quantifier: Quantifier,
     ) -> Result<Expr> {
+        array = self.without_domain(array);
         let requires = |what| error!(WRONG_OBJECT_TYPE, 0, "op ANY/ALL (array) requires {what}");
         let element = match array.ty {
             Type::UNKNOWN => Type::UNKNOWN,

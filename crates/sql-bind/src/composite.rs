@@ -54,7 +54,7 @@ impl Binder<'_> {
         array: &ast::Expr,
         subscripts: &[Subscript],
     ) -> Result<Expr> {
-        let array = self.expr(array)?;
+        let array = self.expr(array).map(|array| self.without_domain(array))?;
         if let (Type::NAME, [Subscript::Index(index)]) = (array.ty, subscripts) {
             return Ok(Expr::new(Op::Element, vec![array, self.index(index)?], Type::CHAR));
         }
@@ -122,7 +122,7 @@ impl Binder<'_> {
                 ));
             };
             let key = self.expr(key)?;
-            let ty = if key.ty.is_integer() { Type::INT4 } else { Type::TEXT };
+            let ty = if key.ty.base().is_integer() { Type::INT4 } else { Type::TEXT };
             self.convert(key, ty, CastContext::Implicit, &|from| {
                 error!(DATATYPE_MISMATCH, 0, "subscript type {from} is not supported")
             })

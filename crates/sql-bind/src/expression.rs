@@ -2,11 +2,11 @@
 
 use quorate_sql_parser::ast::{self, ExprKind, Test};
 use quorate_sql_plan::expr::{Expr, Op};
-use quorate_sql_types::{Numeric, Result, Type, Value};
+use quorate_sql_types::{CastContext, Numeric, Result, Type, Value};
 
 use crate::coerce::{check_ordered, is_built_in};
 use crate::names::Clause;
-use crate::{Binder, at, error, unsupported};
+use crate::{Binder, Reach, at, error, unsupported};
 
 /// The protocol counts parameters in 16 bits.
 const PARAMETERS_MAX: u32 = 65_535;
@@ -118,7 +118,8 @@ impl Binder<'_> {
         }
         let (types, index) = (&mut self.plan.parameters, number as usize - 1);
         types.resize(types.len().max(index + 1), Type::UNKNOWN);
-        Ok(Expr::new(Op::Parameter(index), Vec::new(), types[index]))
+        let parameter = Expr::new(Op::Parameter(index), Vec::new(), types[index]);
+        self.guarded(parameter, CastContext::Assignment, Reach::Nested)
     }
 
     fn logical(&mut self, op: Op, operands: &[ast::Expr], construct: &str) -> Result<Expr> {
@@ -142,11 +143,11 @@ impl Binder<'_> {
         ty: &ast::TypeName,
         position: u32,
     ) -> Result<Expr> {
-        let (ty, typmod) = match self.type_named(ty) {
-            Ok(found) => found,
-            Err(error) => return self.cast_to_row(operand, ty).ok_or(error),
-        };
-        let operand = match (&operand.kind, ty.element()) {
+        if let Some(row) = self.cast_to_own_row(operand, ty) {
+            return Ok(row);
+        }
+        let (ty, typmod) = self.type_named(ty)?;
+        let operand = match (&operand.kind, self.scope.catalog.base_type(ty, typmod).0.element()) {
             (ExprKind::Array(elements), element @ Some(_)) => self.array(elements, element)?,
             _ => self.expr(operand)?,
         };

@@ -55,7 +55,7 @@ impl<'a> Binder<'a> {
             Source::Functions { calls, ordinality, lateral: _ } => {
                 let (node, mut entry) = self.functions(calls, alias_name)?;
                 if *ordinality {
-                    entry.kind = EntryKind::Other;
+                    (entry.kind, entry.whole) = (EntryKind::Other, None);
                 } else {
                     entry.columns.pop();
                 }
@@ -96,6 +96,7 @@ impl<'a> Binder<'a> {
             name: Some(relation.name().into()),
             schema: Some(self.schema_name(relation.schema())),
             relation: Some(relation),
+            row_type: relation.row_type(),
             table_oid: Some(oid).filter(|_| relation.noun() != "view"),
             ..Entry::default()
         };
@@ -138,12 +139,12 @@ impl<'a> Binder<'a> {
                 entry.columns = vars.iter().zip(SEQUENCE_COLUMNS).map(column).collect();
                 Node::leaf(Kind::Sequence(vars, Arc::clone(sequence)))
             }
-            Relation::Index(..) => {
+            Relation::Index(..) | Relation::Composite(_) => {
                 return Err(error!(
                     WRONG_OBJECT_TYPE,
                     name.position, "cannot open relation \"{}\"", name.name
                 )
-                .with_detail("This operation is not supported for indexes."));
+                .with_detail("This operation is not supported for indexes and composite types."));
             }
         };
         self.mentions[mention].vars = Vars { first, count: self.plan.var_count - first };

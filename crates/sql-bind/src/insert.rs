@@ -4,7 +4,7 @@ use quorate_sql_parser::ast::{self, Body, ExprKind, Overriding};
 use quorate_sql_plan::expr::{Expr, Var};
 use quorate_sql_plan::tree::{Action, ConflictUpdate, Definition, Kind, Node, OnConflict};
 use quorate_sql_schema::{Column, Privileges, RowLock, Table};
-use quorate_sql_types::Result;
+use quorate_sql_types::{CastContext, Result};
 
 use crate::assign::{always_generated, is_always_generated};
 use crate::assign_part::part_has_no_default;
@@ -12,7 +12,7 @@ use crate::names::{Clause, relation_columns};
 use crate::select::{check_column_count, check_same_length};
 use crate::stored::add_once;
 use crate::target::Target;
-use crate::{Binder, Rows, error};
+use crate::{Binder, Reach, Rows, error};
 
 /// The rows to insert.
 struct Supplied {
@@ -270,7 +270,8 @@ impl<'a> Binder<'a> {
                 [var].into_iter(),
                 None,
             ));
-            values[place] = Some(Expr::var(var, table.columns[place].ty));
+            let read = Expr::var(var, table.columns[place].ty);
+            values[place] = Some(self.guarded(read, CastContext::Assignment, Reach::Nested)?);
         }
         let values = self.with_defaults(table, values, Some(Overriding::System))?;
         let change = self.checked_change(target, Action::Insert(values, None))?;

@@ -9,6 +9,7 @@ mod change;
 mod coerce;
 mod compare;
 mod composite;
+mod domain;
 mod expression;
 mod from;
 mod group;
@@ -26,6 +27,7 @@ mod print;
 mod record;
 mod rights;
 mod row_expression;
+mod row_type;
 mod select;
 mod set_operation;
 mod statement;
@@ -41,13 +43,14 @@ mod with;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use quorate_sql_plan::expr::{Expr, Op, Var};
+use quorate_sql_plan::expr::{Expr, Guards, Op, Var};
 use quorate_sql_plan::tree::{Definition, Kind, Node};
 use quorate_sql_plan::{Plan, Tree, too_complex};
 use quorate_sql_schema::{Catalog, ColumnRef, SearchPath, StoredSql};
-use quorate_sql_types::{FormatContext, Oid, Result, SqlError, Type, work};
+use quorate_sql_types::{CastContext, FormatContext, Oid, Result, SqlError, Type, work};
 
 pub use coerce::resolve_type;
+pub use domain::{Reach, compile_domain_check, compile_guards};
 pub use print::{print_expression, print_index_key, print_view};
 pub use quorate_sql_print::Style;
 pub use row_expression::{Described, Purpose, compile_expression, describe_expression};
@@ -119,6 +122,8 @@ struct Binder<'a> {
     printer: Option<Box<print::Printer<'a>>>,
     /// The lists of fields to which the notes of expressions refer.
     record_fields: Vec<Vec<record::Field>>,
+    /// The guards that have been compiled so far.
+    known_guards: BTreeMap<(Type, CastContext, Reach), Guards>,
     /// The variables that count the generations of common tables.
     generations: Vec<Var>,
     /// The decisions for the views so far.
@@ -205,6 +210,7 @@ impl<'a> Binder<'a> {
             mentions: Vec::new(),
             printer: None,
             record_fields: Vec::new(),
+            known_guards: BTreeMap::new(),
             generations: Vec::new(),
             view_twins: BTreeMap::new(),
             size: 0,
@@ -247,7 +253,7 @@ impl<'a> Binder<'a> {
     }
 
     fn nested<T>(&mut self, bind: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
-        if self.depth == DEPTH_MAX {
+        if self.depth >= DEPTH_MAX {
             return Err(too_complex(DEPTH_MAX as usize, "levels"));
         }
         work::spend(4);

@@ -104,6 +104,10 @@ pub(crate) struct Entry<'a> {
     pub(crate) present: Option<Vec<Column<'a>>>,
     pub(crate) columns: Vec<Column<'a>>,
     pub(crate) kind: EntryKind<'a>,
+    /// The type of its whole row, unless that is `record`.
+    pub(crate) row_type: Option<Type>,
+    /// The result of a function, if its columns are the fields of that.
+    pub(crate) whole: Option<Expr>,
     /// All variables that its source sets.
     pub(crate) vars: Vars,
     /// Whether its columns need the table's name, because a join has taken them over.
@@ -284,6 +288,7 @@ impl<'a> Binder<'a> {
             name: Some(table.name.as_str().into()),
             schema: Some(self.schema_name(table.schema)),
             table_oid: Some(table.oid),
+            row_type: Some(Type::of_row(table.oid)),
             columns: relation_columns(table.oid, &table.columns, vars.iter(), mention),
             kind: EntryKind::Table(table),
             vars,
@@ -406,13 +411,11 @@ impl<'a> Binder<'a> {
         let fields = known.iter().map(|it| Field::of(&it.name, &it.expr)).collect();
         // Even without a variable for presence, CASE tells this from a row constructor, which
         // compares by other rules.
-        let (range, is_relation) = (entry.range, entry.relation.is_some());
-        let mut row = entry.if_present(Expr::new(Op::Row(names), values, Type::RECORD));
+        let (range, ty) = (entry.range, entry.row_type.unwrap_or(Type::RECORD));
+        let built = || entry.if_present(Expr::new(Op::Row(names), values, ty));
+        let mut row = entry.whole.clone().unwrap_or_else(built);
         for column in entry.present.clone().iter().flatten() {
             self.need_on(column, Privileges::SELECT);
-        }
-        if let Some(recording) = &mut self.text.recording {
-            recording.has_whole_row |= is_relation;
         }
         self.print(|out| {
             let term = range.map_or_else(|| out.term(&row.args[1]), Term::Row);

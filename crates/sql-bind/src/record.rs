@@ -1,8 +1,9 @@
-//! Records. Their type does not name their fields, so the binder tracks those.
+//! Records and their fields. The type `record` does not name those, so the binder tracks them.
 
 use std::num::NonZeroU32;
 
 use quorate_sql_functions::Role;
+use quorate_sql_functions::resolve_function;
 use quorate_sql_parser::ast::{self, ExprKind};
 use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_types::{CastContext, Result, Type, Typmod};
@@ -60,10 +61,30 @@ impl<'a> Binder<'a> {
     pub(crate) fn field(&mut self, record: &ast::Expr, name: &str) -> Result<Expr> {
         let record = self.expr(record)?;
         let fields = self.known_fields(&record)?;
-        let place = fields.iter().position(|field| field.name == name).ok_or_else(|| {
-            error!(UNDEFINED_COLUMN, 0, "could not identify column \"{name}\" in record data type")
+        let place = fields.iter().position(|field| field.name == name);
+        let place = place.ok_or_else(|| match record.ty {
+            Type::RECORD => error!(
+                UNDEFINED_COLUMN,
+                0, "could not identify column \"{name}\" in record data type"
+            ),
+            ty => error!(UNDEFINED_COLUMN, 0, "column \"{name}\" not found in data type {ty}"),
         })?;
         self.select_field(&record, place, &fields[place])
+    }
+
+    /// `name(row)` means `(row).name`, unless a function fits.
+    pub(crate) fn call_as_field(
+        &mut self,
+        call: &ast::Call,
+        args: &[Expr],
+    ) -> Result<Option<Expr>> {
+        let ([record], None, []) = (args, &call.name.schema, &call.argument_names[..]) else {
+            return Ok(None);
+        };
+        let fields = self.fields_of(record).filter(|_| record.ty.is_row()).unwrap_or_default();
+        let place = fields.iter().position(|field| field.name == call.name.name);
+        let place = place.filter(|_| resolve_function(&call.name.name, &[record.ty]).is_err());
+        place.map(|place| self.select_field(record, place, &fields[place])).transpose()
     }
 
     pub(crate) fn field_columns(&mut self, record: &Expr) -> Result<Vec<Column<'a>>> {
@@ -77,39 +98,33 @@ impl<'a> Binder<'a> {
 
     fn select_field(&mut self, record: &Expr, place: usize, field: &Field) -> Result<Expr> {
         let value = Expr::new(Op::Field(place), vec![self.copy(record)?], field.ty);
-        let mut value = fit(value, field.typmod, CastContext::Assignment);
-        self.print(|out| out.field(record, place, &field.name, &mut value));
+        let (mut value, name) = if record.ty == Type::RECORD {
+            (fit(value, field.typmod, CastContext::Assignment), &field.name)
+        } else {
+            self.record_attributes(record.ty, Some(place));
+            let present = self.attributes(record.ty).get(place);
+            (value.with_typmod(field.typmod), present.map_or(&field.name, |own| &own.name))
+        };
+        self.print(|out| out.field(record, place, name, &mut value));
         Ok(value)
     }
 
-    /// The casts to the row type of a relation that convert nothing.
-    pub(crate) fn cast_to_row(&mut self, operand: &ast::Expr, ty: &ast::TypeName) -> Option<Expr> {
-        match &operand.kind {
-            _ if ty.is_array || !ty.modifiers.is_empty() => None,
-            ExprKind::Null => self.null_row(ty),
-            // A dump writes a whole row like this.
-            ExprKind::Star(Some(table)) => {
-                let named = self.find_relation(&ty.name).ok()?.relation.oid();
-                let entry = self.entry(table).ok()?;
-                let own = entry.table_oid.or(entry.relation.map(|it| it.oid()));
-                self.whole_row(table).ok().filter(|_| own == Some(named))
-            }
-            _ => None,
-        }
-    }
-
-    /// `NULL::table`, which names the fields for `json_populate_record` and its relatives.
-    fn null_row(&mut self, ty: &ast::TypeName) -> Option<Expr> {
-        if self.text.recording.is_some() {
-            return None;
-        }
-        let columns =
-            self.scope.catalog.resolve(self.scope.path, &parts_of(&ty.name)).ok()?.columns();
-        let fields =
-            columns.iter().map(|it| Field { name: it.name.clone(), ty: it.ty, typmod: it.typmod });
-        self.plan.reads_catalog = true;
-        self.spend(columns.len()).ok()?;
-        Some(self.with_fields(Expr::null(Type::RECORD), fields.collect()))
+    /// `t.*::t`, as a dump writes a whole row. It names the relation, so format level 1 can store it.
+    pub(crate) fn cast_to_own_row(
+        &mut self,
+        operand: &ast::Expr,
+        ty: &ast::TypeName,
+    ) -> Option<Expr> {
+        let ExprKind::Star(Some(table)) = &operand.kind else { return None };
+        let entry = self.entry(table).ok().filter(|_| !ty.is_array && ty.modifiers.is_empty())?;
+        let own = entry.table_oid.or(entry.relation.map(|relation| relation.oid()))?;
+        let name = parts_of(&ty.name);
+        let named = match self.text.stored {
+            Some(sql) => sql.binding(&name)?.oid,
+            None => self.scope.catalog.resolve(self.scope.path, &name).ok()?.oid(),
+        };
+        (named == own)
+            .then(|| self.find_relation(&ty.name).and_then(|_| self.whole_row(table)).ok())?
     }
 
     pub(crate) fn with_fields(&mut self, mut record: Expr, fields: Vec<Field>) -> Expr {
@@ -121,6 +136,7 @@ impl<'a> Binder<'a> {
     /// Puts the fields into the notes, before a variable replaces the expression.
     pub(crate) fn keep_fields(&mut self, expr: &mut Expr) {
         if expr.notes.fields.is_none()
+            && expr.ty.leaf() == Type::RECORD
             && let Some(fields) = self.fields_of(expr)
         {
             *expr = self.with_fields(std::mem::take(expr), fields);
@@ -129,7 +145,7 @@ impl<'a> Binder<'a> {
 
     fn known_fields(&self, record: &Expr) -> Result<Vec<Field>> {
         match record.ty {
-            Type::RECORD => self
+            ty if ty.is_row() => self
                 .fields_of(record)
                 .ok_or_else(|| unsupported("selecting a field of this record", record.position)),
             ty => Err(error!(WRONG_OBJECT_TYPE, record.position, "type {ty} is not composite")),
@@ -139,8 +155,9 @@ impl<'a> Binder<'a> {
     /// The fields of a record, or of all records in an array.
     pub(crate) fn fields_of(&self, record: &Expr) -> Option<Vec<Field>> {
         match (&record.op, record.notes.fields) {
-            _ if !matches!(record.ty, Type::RECORD | Type::RECORD_ARRAY) => None,
+            _ if !record.ty.leaf().is_row() => None,
             (_, Some(number)) => Some(self.record_fields[number.get() as usize - 1].clone()),
+            _ if record.ty.leaf().is_composite() => Some(self.visible_fields(record.ty.leaf())),
             (Op::Element | Op::Slice | Op::Aggregate { .. }, _) => self.fields_of(&record.args[0]),
             (Op::Call(function), _) if function.role() == Some(Role::Unnest) => {
                 self.fields_of(&record.args[0])

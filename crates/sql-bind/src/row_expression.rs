@@ -4,11 +4,11 @@ use quorate_sql_functions::{Role, Volatility};
 use quorate_sql_parser::{Sourced, ast, parse_expression};
 use quorate_sql_plan::expr::{Expr, Op, Vars};
 use quorate_sql_schema::{Column, ColumnId, StoredSql, Table};
-use quorate_sql_types::{Result, Type, Typmod};
+use quorate_sql_types::{CastContext, Result, Type, Typmod};
 
 use crate::names::Clause;
 use crate::stored::{as_stored, names_of, record};
-use crate::{Binder, Parameters, Scope, error, unsupported};
+use crate::{Binder, Parameters, Reach, Scope, error, unsupported};
 
 /// The job of an expression. It decides what the expression may contain, and its type.
 #[derive(Clone, Copy, Debug)]
@@ -21,6 +21,8 @@ pub enum Purpose<'a> {
     Using(&'a Column),
     /// A CHECK constraint.
     Check,
+    /// A CHECK of a domain. The table is [`Domain::as_table`](quorate_sql_schema::Domain::as_table).
+    DomainCheck,
     /// A part of an index's key.
     IndexKey,
     /// The WHERE of a partial index.
@@ -37,7 +39,7 @@ impl Purpose<'_> {
             Self::Default(_) => Clause::Default,
             Self::Generated(_) => Clause::OfRow("column generation expressions"),
             Self::Using(_) => Clause::OfRow("transform expressions"),
-            Self::Check => Clause::OfRow("check constraints"),
+            Self::Check | Self::DomainCheck => Clause::OfRow("check constraints"),
             Self::IndexKey => Clause::OfRow("index expressions"),
             Self::IndexPredicate => Clause::OfRow("index predicates"),
             Self::FeedFilter => Clause::OfRow("feed filters"),
@@ -47,7 +49,7 @@ impl Purpose<'_> {
 
     fn check(self, expr: &Expr, table: &Table) -> Result<()> {
         let message = match self {
-            Self::Default(_) | Self::Using(_) | Self::Check => return Ok(()),
+            Self::Default(_) | Self::Using(_) | Self::Check | Self::DomainCheck => return Ok(()),
             Self::Generated(_) => "generation expression is not immutable",
             Self::IndexKey => "functions in index expression must be marked IMMUTABLE",
             Self::IndexPredicate => "functions in index predicate must be marked IMMUTABLE",
@@ -76,7 +78,8 @@ impl Purpose<'_> {
 fn counts_as_immutable(expr: &Expr) -> bool {
     let names_zone =
         matches!(expr.op, Op::Call(function) if function.role() == Some(Role::NamesZone));
-    names_zone || expr.op.volatility() == Volatility::Immutable
+    // PostgreSQL does not look into the constraints of a domain either.
+    names_zone || matches!(expr.op, Op::Guard(_)) || expr.op.volatility() == Volatility::Immutable
 }
 
 /// An expression that is ready for the catalog.
@@ -146,7 +149,13 @@ impl<'a> Binder<'a> {
                 column.ty,
             );
         }
-        let Some(sql) = &column.default else { return Ok(Expr::null(column.ty)) };
+        if column.generation.is_some() {
+            return Ok(Expr::null(column.ty));
+        }
+        let of_domain = || self.scope.catalog.domain_chain(column.ty).next()?.default.as_ref();
+        let Some(sql) = column.default.as_ref().or_else(of_domain) else {
+            return self.guarded(Expr::null(column.ty), CastContext::Assignment, Reach::Outer);
+        };
         self.within(sql, |binder| {
             binder.open_level(Clause::Default);
             binder.expression_for(&parse_expression(&sql.text)?, Purpose::Default(column))
@@ -179,7 +188,13 @@ impl<'a> Binder<'a> {
         }
         self.print(|out| _ = out.add_range(&table.name, 0, None, &mut entry));
         // A whole row keeps its columns, since stored keys and values depend on it.
-        entry.present = None;
+        (entry.present, entry.row_type) = (None, None);
+        if let Purpose::DomainCheck = purpose {
+            entry.table_oid = None;
+            for column in &mut entry.columns {
+                self.print(|out| out.keyword(&mut column.expr, "VALUE"));
+            }
+        }
         // USING can name the columns that its statement has dropped, but its whole row lacks them.
         if let (Purpose::Using(_), Some(altered)) = (purpose, self.scope.catalog.table(table.oid)) {
             let mut kept = entry.columns.clone();
@@ -198,7 +213,7 @@ impl<'a> Binder<'a> {
             Purpose::Default(column) | Purpose::Generated(column) | Purpose::Using(column) => {
                 self.assign(value, column, column.ty)
             }
-            Purpose::Check => self.require(value, Type::BOOL, "CHECK"),
+            Purpose::Check | Purpose::DomainCheck => self.require(value, Type::BOOL, "CHECK"),
             Purpose::IndexPredicate | Purpose::FeedFilter | Purpose::RowFilter => {
                 self.require(value, Type::BOOL, "WHERE")
             }

@@ -20,8 +20,6 @@ use crate::{Binder, Column, Parameters, Scope, Text, at, error};
 pub(crate) struct Recording {
     pub(crate) sql: StoredSql,
     pub(crate) columns: BTreeSet<ColumnRef>,
-    /// Whether it uses the whole row of a relation, which has its own type in PostgreSQL.
-    pub(crate) has_whole_row: bool,
 }
 
 impl Recording {
@@ -31,7 +29,9 @@ impl Recording {
 
     pub(crate) fn store(mut self, text: &str) -> StoredSql {
         let mut sql = StoredSql { text: text.into(), ..std::mem::take(&mut self.sql) };
-        for Binding { oid, names, columns, .. } in &mut sql.bindings {
+        sql.row_types.retain(|own| sql.bindings.iter().all(|named| named.oid != own.oid));
+        for Binding { oid, names, columns, .. } in sql.bindings.iter_mut().chain(&mut sql.row_types)
+        {
             columns.extend(names.iter().filter(|it| self.uses(*oid, it)).map(|it| it.id));
         }
         sql.literals.sort_by(|a, b| a.key().cmp(&b.key()));
@@ -142,7 +142,7 @@ impl<'a> Binder<'a> {
     pub(crate) fn literal(&mut self, literal: &str, ty: Type, typmod: Typmod) -> Result<Value> {
         let known = self.text.stored.map_or(&[][..], |sql| &sql.literals);
         if let Ok(place) = known.binary_search_by_key(&(literal, ty, typmod), Literal::key) {
-            return Ok(known[place].value.clone());
+            return self.present_value(&known[place].value, ty);
         }
         if ty == Type::REGCLASS
             && literal != "-"
@@ -155,12 +155,19 @@ impl<'a> Binder<'a> {
         let value = text::input(literal, ty, typmod, self.scope.format)?;
         check_patterns(&value).or_else(|error| self.refuse_unless_stored(error))?;
         if !text::input_is_immutable(ty) {
-            self.note_text_form(ty);
-            self.plan.is_cacheable &=
-                ty.element().unwrap_or(ty).is_oid_alias() || ty.definition().is_some();
+            let (catalog, row_types) = (self.scope.catalog, self.row_types_within(ty));
+            let fields = row_types.iter().filter_map(|own| own.definition());
+            for part in fields.flat_map(|oid| catalog.type_parts(oid)).chain([ty]) {
+                self.note_text_form(part);
+                // A time can be `now`, or depend on the session's zone.
+                self.plan.is_cacheable &= text::input_is_immutable(part)
+                    || part.leaf().is_oid_alias()
+                    || part.leaf().is_user_defined();
+            }
+            row_types.into_iter().for_each(|own| self.record_attributes(own, None));
             if let Some(sql) = self.recorded() {
-                if let Some(oid) = ty.definition() {
-                    add_once(&mut sql.user_types, oid);
+                if ty.is_user_defined() {
+                    add_once(&mut sql.user_types, ty.element().unwrap_or(ty).oid());
                 }
                 sql.literals.push(Literal {
                     text: literal.into(),

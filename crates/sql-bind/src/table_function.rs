@@ -5,6 +5,7 @@ use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_plan::tree::{Expand, Kind, Node};
 use quorate_sql_types::{Result, Type};
 
+use crate::domain::{unguarded, with_guards};
 use crate::names::{Clause, Entry, EntryKind};
 use crate::record::Field;
 use crate::select::check_column_count;
@@ -31,13 +32,15 @@ impl<'a> Binder<'a> {
         self.level().set_calls = 0;
         let (name, mut kind) = (Some(results[0].name.clone()), EntryKind::Other);
         if let [only] = &mut results[..]
-            && only.expr.ty != Type::RECORD
+            && !only.expr.ty.is_row()
         {
             kind = EntryKind::Scalar;
             only.name = alias.unwrap_or(&only.name).to_owned().into();
         }
         let (mut sets, mut columns) = (Vec::new(), Vec::new());
+        let (mut guarded, mut whole, is_alone) = (Vec::new(), None, results.len() == 1);
         for mut result in results {
+            let guards = unguarded(&mut result.expr);
             if result.expr.args.iter().any(|arg| arg.any(&Expr::returns_set)) {
                 let message = "set-returning functions must appear at top level of FROM";
                 return Err(error!(FEATURE_NOT_SUPPORTED, result.expr.position, "{message}"));
@@ -48,16 +51,26 @@ impl<'a> Binder<'a> {
                 result.name = name.into();
             }
             sets.push(self.extract(&mut result.expr));
+            if let Some(guards) = guards {
+                result.expr = with_guards(result.expr, guards);
+                guarded.push(self.extract(&mut result.expr));
+            }
+            if is_alone && result.expr.ty.base().is_composite() {
+                whole = Some(result.expr.clone());
+            }
             match result.expr.ty {
-                Type::RECORD => columns.extend(self.field_columns(&result.expr)?),
+                ty if ty.is_row() => columns.extend(self.field_columns(&result.expr)?),
                 _ => columns.push(result),
             }
         }
         let ordinality = self.plan.new_var();
         columns.push(Column::new("ordinality", Expr::var(ordinality, Type::INT8)));
-        let node = Node::default().then(Kind::Expand(Expand { sets, ordinality }));
+        let mut node = Node::default().then(Kind::Expand(Expand { sets, ordinality }));
+        if !guarded.is_empty() {
+            node = node.then(Kind::Compute(guarded));
+        }
         let Rows { node, columns, .. } = self.compute_all(Rows { node, columns, first_var })?;
-        Ok((node, Entry { name, columns, kind, ..Entry::default() }))
+        Ok((node, Entry { name, columns, kind, whole, ..Entry::default() }))
     }
 
     fn defined_fields(&mut self, definitions: &[FieldDefinition]) -> Result<Vec<Field>> {

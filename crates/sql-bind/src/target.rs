@@ -6,7 +6,7 @@ use quorate_sql_parser::ast::{self, Body, Source};
 use quorate_sql_plan::expr::{Expr, Vars};
 use quorate_sql_plan::tree::{Kind, Node, ViewCheck};
 use quorate_sql_schema::{self as schema, ColumnUse, Privileges, Relation, Table, TableLock, View};
-use quorate_sql_types::{Result, SqlError};
+use quorate_sql_types::{Result, SqlError, Type};
 
 use crate::names::{Clause, Entry, relation_columns, rename_columns};
 use crate::stored::Found;
@@ -204,7 +204,14 @@ impl<'a> Binder<'a> {
                     .for_each(|(column, value)| column.expr = target.on_row(value, row));
                 let (name, schema) =
                     (Some(target.name().into()), Some(self.schema_name(view.schema)));
-                Entry { name, schema, columns, vars: row, ..Entry::default() }
+                Entry {
+                    name,
+                    schema,
+                    columns,
+                    vars: row,
+                    row_type: Some(Type::of_row(view.oid)),
+                    ..Entry::default()
+                }
             }
         };
         if let Some(alias) = &target.alias { entry.renamed(alias) } else { entry }

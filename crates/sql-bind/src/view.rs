@@ -7,7 +7,7 @@ use quorate_sql_schema::{StoredSql, View};
 use quorate_sql_types::{FormatSettings, Result, Type, Typmod, text};
 
 use crate::stored::record;
-use crate::{Binder, Rows, Scope, error, unsupported};
+use crate::{Binder, Rows, Scope, error};
 
 /// Checks a view, and returns its stored form and its columns. Fails like [`plan`](crate::plan()).
 pub fn describe_view(
@@ -24,10 +24,6 @@ pub fn describe_view(
         }
         binder.result_columns(&mut rows)
     })?;
-    let is_record = |it: &ResultColumn| matches!(it.ty, Type::RECORD | Type::RECORD_ARRAY);
-    if recording.has_whole_row && columns.iter().any(is_record) {
-        return Err(unsupported("a column with the row type of a table", 0));
-    }
     Ok((recording.store(&query.text), columns))
 }
 

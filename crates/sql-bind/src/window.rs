@@ -202,8 +202,8 @@ impl<'a> Binder<'a> {
                     order: *order,
                 };
                 let accepted = match distance.ty {
-                    _ if !key.ty.is_integer() => step,
-                    Type::UNKNOWN => key.ty,
+                    _ if !key.ty.base().is_integer() => step,
+                    Type::UNKNOWN => key.ty.base(),
                     _ => Type::INT8,
                 };
                 let distance =
@@ -311,6 +311,7 @@ impl<'a> Binder<'a> {
 
 /// The types of a key and a distance, such that their sum cannot overflow an integer.
 fn range_types(key: Type) -> Result<[Type; 2]> {
+    let key = key.base();
     Ok(match key {
         Type::INT2 | Type::INT4 | Type::INT8 | Type::NUMERIC => [Type::NUMERIC; 2],
         Type::FLOAT4 | Type::FLOAT8 => [Type::FLOAT8; 2],

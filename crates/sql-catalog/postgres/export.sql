@@ -30,4 +30,5 @@ SELECT 'pg_operator', oid, oprname, oprnamespace, oprowner, oprkind, oprcanmerge
 FROM pg_operator ORDER BY oid;
 SELECT 'pg_opfamily', * FROM pg_opfamily WHERE opfmethod IN (403, 405, 2742) ORDER BY oid;
 SELECT 'pg_tablespace', * FROM pg_tablespace ORDER BY oid;
-SELECT 'pg_type', * FROM pg_type WHERE oid < 10000 AND typtype IN ('b', 'p') ORDER BY oid;
+SELECT 'pg_type', * FROM pg_type WHERE oid < 10000 AND typtype IN ('b', 'p')
+  AND typelem NOT IN (SELECT reltype FROM pg_class WHERE reltype <> 0) ORDER BY oid;

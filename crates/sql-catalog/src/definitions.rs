@@ -4,8 +4,8 @@ use std::fmt::Display;
 
 use quorate_sql_bind::{Purpose, Scope, Style, print_expression, print_index_key, print_view};
 use quorate_sql_schema::{
-    Check, Column, ColumnId, Deferral, ForeignKey, Index, IndexColumn, IndexKind, KeyAction,
-    Relation, Rule, Table, View, part_oid,
+    Check, Column, ColumnId, Deferral, Domain, ForeignKey, Index, IndexColumn, IndexKind,
+    KeyAction, Relation, Rule, Table, View, part_oid,
 };
 use quorate_sql_types::{Oid, Result, quote_identifier, quote_literal};
 
@@ -26,6 +26,11 @@ impl Tree {
     pub(crate) fn of(self, table: &Table, part: impl Display) -> String {
         format!("{self:?} {} {part}", table.oid)
     }
+
+    /// `part` is the OID of a constraint, or zero.
+    pub(crate) fn of_domain(self, domain: &Domain, part: Oid) -> String {
+        format!("{self:?} {} {part}", domain.oid)
+    }
 }
 
 impl<'a> Viewer<'a> {
@@ -35,6 +40,12 @@ impl<'a> Viewer<'a> {
 
     pub(crate) fn expression(self, tree: &str, style: Style) -> Option<Result<String>> {
         let [kind, table, part] = Vec::from_iter(tree.split(' '))[..] else { return None };
+        if let Some(domain) = self.domains().find(|own| Ok(own.oid) == table.parse()) {
+            return match domain.checks.iter().find(|check| Ok(check.oid) == part.parse()) {
+                Some(check) => Some(self.domain_condition(domain, check, style)),
+                None => self.domain_default(domain, style),
+            };
+        }
         let Relation::Table(table) = self.relation(table.parse().ok()?)? else { return None };
         let (oid, id) = (part.parse::<Oid>().ok()?, part.parse::<ColumnId>().ok());
         let index = table.indexes.iter().find(|it| it.oid == oid);
@@ -75,6 +86,38 @@ impl<'a> Viewer<'a> {
 
     pub(crate) fn condition(self, table: &Table, check: &Check, style: Style) -> Result<String> {
         print_expression(&check.condition, table, Purpose::Check, style, &self.scope())
+    }
+
+    pub(crate) fn domain_default(self, domain: &Domain, style: Style) -> Option<Result<String>> {
+        let (sql, table) = (domain.default.as_ref()?, domain.as_table());
+        Some(print_expression(
+            sql,
+            &table,
+            Purpose::Default(&table.columns[0]),
+            style,
+            &self.scope(),
+        ))
+    }
+
+    pub(crate) fn domain_condition(
+        self,
+        domain: &Domain,
+        check: &Check,
+        style: Style,
+    ) -> Result<String> {
+        let table = domain.as_table();
+        print_expression(&check.condition, &table, Purpose::DomainCheck, style, &self.scope())
+    }
+
+    fn domain_constraint(self, oid: Oid, style: Style) -> Result<Option<String>> {
+        let found =
+            self.catalog.domain_with_constraint(oid).filter(|own| self.is_listed(own.schema));
+        let Some(domain) = found else { return Ok(None) };
+        let Some(check) = domain.checks.iter().find(|check| check.oid == oid) else {
+            return Ok(Some("NOT NULL".into()));
+        };
+        let condition = self.domain_condition(domain, check, style)?;
+        Ok(Some(format!("CHECK ({condition}){}", when(!check.is_valid, " NOT VALID"))))
     }
 
     pub(crate) fn view_definition(self, oid: Oid, style: Style) -> Result<Option<String>> {
@@ -145,7 +188,9 @@ impl<'a> Viewer<'a> {
 
     pub(crate) fn constraint_definition(self, oid: Oid, style: Style) -> Result<Option<String>> {
         let holder = self.catalog.constraint_holder(oid).filter(|it| self.is_listed(it.schema()));
-        let Some(Relation::Table(table)) = holder else { return Ok(None) };
+        let Some(Relation::Table(table)) = holder else {
+            return self.domain_constraint(oid, style);
+        };
         let Some(rule) = table.constraints().find(|it| it.oid == oid).map(|it| it.rule) else {
             return Ok(None);
         };

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use quorate_sql_functions::function_oids;
 use quorate_sql_schema::{Column, Constraint, IndexMethod, Row, VirtualTable, oids};
 use quorate_sql_types::work;
-use quorate_sql_types::{FormatSettings, Oid, Type, Typmod, Value, text};
+use quorate_sql_types::{FormatSettings, Oid, Type, TypeKind, Typmod, Value, text};
 
 use crate::{Sink, sources};
 
@@ -129,11 +129,15 @@ pub(crate) fn emit_rows(out: &mut Sink<'_>) {
 
 /// The built-in type that PostgreSQL stores like this one.
 pub(crate) fn model(ty: Type) -> Oid {
-    match ty.definition() {
-        None => ty.oid(),
-        Some(_) if ty.is_array() => Type::OID_ARRAY.oid(),
-        Some(_) => Type::OID.oid(),
-    }
+    let plain = ty.without_domains().unwrap_or(ty.leaf().array().unwrap_or(ty));
+    let model = match (plain.is_array(), plain.leaf().kind()) {
+        _ if !plain.is_user_defined() => plain,
+        (true, TypeKind::Composite) => Type::RECORD_ARRAY,
+        (true, _) => Type::OID_ARRAY,
+        (false, TypeKind::Composite) => Type::RECORD,
+        (false, _) => Type::OID,
+    };
+    model.oid()
 }
 
 /// A column of `pg_type` about the storage of values.
@@ -157,11 +161,13 @@ pub(crate) fn access_method(name: &str) -> Oid {
 pub(crate) fn operator_class(method: IndexMethod, ty: Type, name: Option<&String>) -> Oid {
     let (classes, method) =
         (Fixed::of("pg_opclass"), ("opcmethod", Value::Oid(access_method(method.name()))));
+    let ty = ty.base();
     let indexed = match (name, ty) {
         (Some(name), _) => return classes.find([("opcname", Value::text(name)), method]),
         _ if ty.is_array() => Type::ANYARRAY,
         _ if ty.is_enum() => return classes.find([("opcname", "enum_ops".into()), method]),
         _ if ty.is_oid_alias() => Type::OID,
+        _ if ty.is_composite() => Type::RECORD,
         (_, Type::VARCHAR) => Type::TEXT,
         (_, Type::CIDR) => Type::INET,
         _ => ty,

@@ -7,6 +7,7 @@ use quorate_sql_schema::{ColumnRef, Privileges, Relation, StorageId, Table, oids
 use quorate_sql_types::{Oid, Result, SqlState, Type, Typmod, Value};
 
 use crate::fixed::{self, Fixed};
+use crate::objects::RowId;
 use crate::pg::routines::listed_function;
 use crate::standard::Sizes;
 use crate::{Cell, Viewer};
@@ -40,8 +41,17 @@ impl<'a> Arguments<'a> {
         if let Some(Value::Char(letter)) = self.0.first() { *letter } else { 0 }
     }
 
+    fn list(self, place: usize) -> &'a [Value] {
+        self.0.get(place).and_then(Value::as_array).map_or(&[], |array| array.elements())
+    }
+
+    fn row(self) -> RowId {
+        let column = self.0.get(2).and_then(Value::as_int).unwrap_or(0);
+        RowId { class: self.oid(0), oid: self.oid(1), column }
+    }
+
     fn elements(self) -> &'a [Value] {
-        self.0.first().and_then(Value::as_array).map_or(&[], |array| array.elements())
+        self.list(0)
     }
 }
 
@@ -58,6 +68,11 @@ impl Viewer<'_> {
             F::AclDefault => self.initial_acl(arguments.letter(), arguments.oid(1))?,
             F::AclExplode => self.explode(arguments.elements())?,
             F::AvailableExtensions => available_extensions(),
+            F::BaseType => self.base_type(oid).value(),
+            F::DescribeObject => self.describe_object(arguments.row())?.into(),
+            F::IdentifyObject => self.identify_object(arguments.row())?,
+            F::ObjectNames => self.object_names(arguments.row())?,
+            F::FindObject => self.find_object(text(0), arguments.list(1), arguments.list(2))?,
             F::ConstraintDefinition => self.constraint_definition(oid, style)?.into(),
             F::CurrentSchema => self.path.schemas.first().map(|oid| self.schema_name(*oid)).into(),
             F::CurrentSchemas if arguments.flag() => self.schema_names(self.path.searched()),
@@ -150,10 +165,9 @@ impl Viewer<'_> {
             Searched::Operator => is_fixed("pg_operator"),
             Searched::OperatorFamily => is_fixed("pg_opfamily"),
             Searched::Type => is_fixed("pg_type").or_else(|| {
-                let it = self.catalog.enum_type(
-                    self.catalog.type_with_oid(self.path.database, oid)?.definition()?,
-                )?;
-                Some(self.catalog.resolve_type(self.path, None, &it.name) == Ok(it.ty()))
+                let ty = self.catalog.type_with_oid(self.path.database, oid)?;
+                let (_, name) = self.catalog.type_name(ty)?;
+                Some(self.catalog.resolve_type(self.path, None, &name) == Ok(ty))
             }),
         }
     }

@@ -5,13 +5,14 @@ mod definitions;
 mod fixed;
 mod functions;
 mod names;
+mod objects;
 mod pg;
 mod privileges;
 mod sink;
 mod sources;
 mod standard;
 
-use quorate_sql_schema::{Catalog, Enum, Relation, Rights, Schema, SearchPath, oids};
+use quorate_sql_schema::{Catalog, Domain, Enum, Relation, Rights, Schema, SearchPath, oids};
 use quorate_sql_types::{FormatContext, Oid};
 
 pub use fixed::{is_postgres_setting, virtual_tables};
@@ -53,6 +54,10 @@ impl<'a> Viewer<'a> {
 
     fn enums(self) -> impl Iterator<Item = &'a Enum> {
         self.catalog.enums().map(|it| &**it).filter(move |it| self.is_listed(it.schema))
+    }
+
+    fn domains(self) -> impl Iterator<Item = &'a Domain> {
+        self.catalog.domains().map(|own| &**own).filter(move |own| self.is_listed(own.schema))
     }
 
     fn rights(&self) -> Rights<'a> {

@@ -113,7 +113,7 @@ impl<'a> Viewer<'a> {
     }
 
     /// Reads `name(type, …)`.
-    fn overload_oid(self, text: &str) -> Result<Oid> {
+    pub(crate) fn overload_oid(self, text: &str) -> Result<Oid> {
         let Some((name, types)) =
             text.trim_end().strip_suffix(')').and_then(|it| it.split_once('('))
         else {
@@ -144,7 +144,7 @@ impl<'a> Viewer<'a> {
     }
 
     /// Also finds the types that only `pg_type` has.
-    fn type_oid(self, text: &str) -> Result<Oid> {
+    pub(crate) fn type_oid(self, text: &str) -> Result<Oid> {
         let (parsed, types) = (quorate_sql_parser::parse_type_name(text)?, Fixed::of("pg_type"));
         let ty = match self.catalog.resolve_type(
             self.path,
@@ -178,6 +178,13 @@ impl<'a> Viewer<'a> {
             None if ty.definition().is_none() => ty.to_string(),
             _ => self.catalog.format_type(self.path, ty, Typmod(typmod.unwrap_or(-1) as i32)),
         })
+    }
+
+    pub(crate) fn base_type(self, oid: Oid) -> Option<Oid> {
+        match self.catalog.type_with_oid(self.path.database, oid) {
+            Some(ty) => Some(self.catalog.base_type(ty, Typmod::NONE).0.oid()),
+            None => Fixed::of("pg_type").get(oid, "oid").as_oid(),
+        }
     }
 
     pub(crate) fn role_oid(self, name: &str) -> Result<Oid> {

@@ -165,7 +165,10 @@ impl Viewer<'_> {
         if let (Securable::Type, Ok(ty)) = (kind, Type::try_from(object)) {
             let built_in =
                 Held { kind, granted: kind.all(), grantable: all_if(rights.is_superuser()) };
-            let Some(oid) = ty.definition() else { return Ok(Some(built_in)) };
+            // The row type of a table has no grants either.
+            let has_grants =
+                |oid: &Oid| self.catalog.header(*oid).is_none_or(|own| own.kind == Some(kind));
+            let Some(oid) = ty.definition().filter(has_grants) else { return Ok(Some(built_in)) };
             object = oid;
         }
         let Some(owned) = self.catalog.header(object) else { return Ok(None) };

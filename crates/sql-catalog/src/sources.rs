@@ -3,7 +3,7 @@
 //! Most tables have some rows for each relation. An index then leads from a value to the few
 //! relations that can have such rows, through the maps of the catalog.
 
-use quorate_sql_schema::{Relation, Row, Table, VirtualScan};
+use quorate_sql_schema::{Domain, Relation, Row, Table, VirtualScan};
 use quorate_sql_types::{Result, SqlError, Value};
 
 use crate::pg::{
@@ -11,11 +11,17 @@ use crate::pg::{
 };
 use crate::{Sink, Viewer, fixed, standard};
 
+type DomainRows = fn(Viewer<'_>, &Domain, &mut Sink<'_>) -> Result<()>;
+
 enum Source {
     /// For each relation.
     Relations(fn(Viewer<'_>, &Relation, &mut Sink<'_>) -> Result<()>),
     /// For each stored table.
     Tables(fn(Viewer<'_>, &Table, &mut Sink<'_>) -> Result<()>),
+    /// For each domain.
+    Domains(DomainRows),
+    /// For each stored table, and each domain.
+    Constraints(fn(Viewer<'_>, &Table, &mut Sink<'_>) -> Result<()>, DomainRows),
     /// All at once. The function uses the indexes itself.
     Whole(fn(Viewer<'_>, &mut Sink<'_>)),
 }
@@ -41,13 +47,13 @@ const EMPTY: &str = "pg_amop pg_amproc pg_conversion pg_event_trigger \
     pg_stat_wal_receiver pg_statistic pg_statistic_ext pg_statistic_ext_data pg_stats pg_stats_ext \
     pg_subscription pg_subscription_rel pg_transform pg_trigger pg_ts_config pg_ts_config_map \
     pg_ts_dict pg_ts_parser pg_ts_template pg_user_mapping pg_user_mappings \
-    attributes column_domain_usage column_options domain_constraints domain_udt_usage domains \
+    column_options \
     foreign_data_wrappers foreign_servers foreign_tables parameters role_routine_grants \
-    routine_privileges routines triggered_update_columns triggers user_defined_types user_mappings \
+    routine_privileges routines triggered_update_columns triggers user_mappings \
     view_routine_usage";
 
 fn source(table: &str) -> Option<Source> {
-    use Source::{Relations, Tables, Whole};
+    use Source::{Constraints, Domains, Relations, Tables, Whole};
     Some(match table {
         "pg_class" => Relations(relations::class),
         "pg_tables" | "pg_views" | "pg_matviews" | "pg_indexes" => Relations(relations::summary),
@@ -60,7 +66,7 @@ fn source(table: &str) -> Option<Source> {
         "pg_attribute" => Relations(columns::attributes),
         "pg_attrdef" => Tables(columns::defaults),
         "pg_index" => Tables(constraints::indexes),
-        "pg_constraint" => Tables(constraints::constraints),
+        "pg_constraint" => Constraints(constraints::constraints, constraints::of_domain),
         "pg_depend" => Whole(dependencies::all),
         "pg_description" | "pg_shdescription" => Whole(comments::descriptions),
         "pg_publication" => Whole(publications::publications),
@@ -96,7 +102,13 @@ fn source(table: &str) -> Option<Source> {
         "table_privileges" | "role_table_grants" => Relations(standard::table_privileges),
         "column_privileges" | "role_column_grants" => Relations(standard::column_privileges),
         "table_constraints" => Tables(standard::table_constraints),
-        "check_constraints" => Tables(standard::checks),
+        "check_constraints" => Constraints(standard::checks, standard::domain_checks),
+        "domains" => Domains(standard::domain),
+        "domain_constraints" => Domains(standard::domain_constraints),
+        "domain_udt_usage" => Domains(standard::domain_base),
+        "column_domain_usage" => Relations(standard::domain_columns),
+        "attributes" => Relations(standard::attributes),
+        "user_defined_types" => Relations(standard::composite_type),
         "key_column_usage" => Tables(standard::key_columns),
         "referential_constraints" => Tables(standard::foreign_keys),
         "constraint_column_usage" => Tables(standard::used_columns),
@@ -152,10 +164,14 @@ impl<'a> Viewer<'a> {
                 self.candidates(&out).into_iter().try_for_each(|it| each(self, it, &mut out))?;
             }
             Some(Source::Tables(each)) => {
-                for relation in self.candidates(&out) {
-                    let Relation::Table(table) = relation else { continue };
-                    each(self, table, &mut out)?;
-                }
+                self.tables(&out).try_for_each(|table| each(self, table, &mut out))?;
+            }
+            Some(Source::Domains(each)) => {
+                self.domains().try_for_each(|domain| each(self, domain, &mut out))?;
+            }
+            Some(Source::Constraints(of_table, of_domain)) => {
+                self.tables(&out).try_for_each(|table| of_table(self, table, &mut out))?;
+                self.domains().try_for_each(|domain| of_domain(self, domain, &mut out))?;
             }
             None => {
                 return Err(SqlError::unsupported(format_args!(
@@ -165,6 +181,13 @@ impl<'a> Viewer<'a> {
             }
         }
         Ok(out.finish())
+    }
+
+    fn tables(self, out: &Sink<'_>) -> impl Iterator<Item = &'a Table> + use<'a> {
+        self.candidates(out).into_iter().filter_map(|relation| match relation {
+            Relation::Table(table) => Some(&**table),
+            _ => None,
+        })
     }
 
     /// The relations that can have rows for a scan, ascending by OID. An index brings its table.

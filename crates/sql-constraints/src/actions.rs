@@ -6,7 +6,7 @@
 use std::slice;
 
 use quorate_sql_bind::Purpose;
-use quorate_sql_plan::expr::{Evaluator, Expr};
+use quorate_sql_plan::expr::{Evaluator, Expr, Guards};
 use quorate_sql_schema::{
     Catalog, KeyAction, Locking, Row, RowChange, RowLock, Storage, Table, TableLock, Wait,
 };
@@ -14,7 +14,7 @@ use quorate_sql_store::EventKind;
 use quorate_sql_types::{CastContext, Result, SqlState, Value};
 
 use crate::children::{Child, Moves};
-use crate::expressions::compile;
+use crate::expressions::{compile, domain_guards};
 use crate::link::Link;
 use crate::{Enforcer, Formula};
 
@@ -23,6 +23,8 @@ struct Update {
     action: KeyAction,
     /// The positions of the columns that it sets.
     targets: Vec<usize>,
+    /// For each of those, the constraints of its domain.
+    guards: Vec<Guards>,
     defaults: Vec<Formula>,
     generated: Vec<Formula>,
     checks: Vec<Expr>,
@@ -31,7 +33,7 @@ struct Update {
 impl Update {
     fn new(catalog: &Catalog, link: &Link, kind: EventKind, action: KeyAction) -> Result<Self> {
         let table = &link.child;
-        let targets = match &link.key.cleared[..] {
+        let targets: Vec<_> = match &link.key.cleared[..] {
             ids @ [_, ..] if kind == EventKind::Deleted => {
                 ids.iter().map(|id| table.position_of(*id)).collect()
             }
@@ -43,7 +45,17 @@ impl Update {
         let checks =
             table.checks.iter().map(|it| compile(catalog, table, &it.condition, Purpose::Check));
         let generated = Formula::of_generated(catalog, table)?;
-        Ok(Self { action, targets, defaults, generated, checks: checks.collect::<Result<_>>()? })
+        let guards =
+            targets.iter().map(|position| domain_guards(catalog, table.columns[*position].ty));
+        let guards = guards.collect::<Result<_>>()?;
+        Ok(Self {
+            action,
+            targets,
+            guards,
+            defaults,
+            generated,
+            checks: checks.collect::<Result<_>>()?,
+        })
     }
 }
 
@@ -168,6 +180,9 @@ impl Enforcer<'_> {
             }
         }
         self.assign(&update.defaults, &mut row).await?;
+        for (&position, guards) in update.targets.iter().zip(&update.guards) {
+            row[position] = guards.apply(std::mem::take(&mut row[position]), self.host)?;
+        }
         self.assign(&update.generated, &mut row).await?;
         self.check_row(&link.child, &update.checks, &row).map(|()| row)
     }

@@ -14,6 +14,7 @@ const FAMILIES: [&[Type]; 5] = [
 
 /// Whether a column of the first type can reference one of the second.
 pub fn can_reference(child: Type, parent: Type) -> bool {
+    let (child, parent) = (child.base(), parent.base());
     Conversion { child, parent }.is_exact()
         || (!parent.is_array() && find_cast(child, parent, CastContext::Implicit).is_some())
 }

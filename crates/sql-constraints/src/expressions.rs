@@ -1,15 +1,18 @@
 //! Evaluates the stored expressions of a table outside any plan.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_sql_bind::{Purpose, Scope, Style, compile_expression, plan_default, print_index_key};
+use quorate_sql_bind::{
+    Purpose, Reach, Scope, Style, compile_expression, compile_guards, plan_default, print_index_key,
+};
 use quorate_sql_exec::{Context, Execution};
 use quorate_sql_functions::FunctionKind;
 use quorate_sql_plan::Plan;
-use quorate_sql_plan::expr::{Evaluator, Expr, Op, Var};
-use quorate_sql_schema::{Catalog, Index, KeySource, Row, SearchPath, StoredSql, Table};
+use quorate_sql_plan::expr::{Evaluator, Expr, Guards, Op, Var};
+use quorate_sql_schema::{Catalog, ColumnId, Index, KeySource, Row, SearchPath, StoredSql, Table};
 use quorate_sql_store::{IndexProgram, PlainFormat};
-use quorate_sql_types::{FormatSettings, Result, SqlError, Value};
+use quorate_sql_types::{FormatSettings, Oid, Result, SqlError, Type, Value};
 
 use crate::Enforcer;
 
@@ -36,6 +39,11 @@ pub(crate) fn compile(
     Ok(expr)
 }
 
+/// From the catalog under which the table was locked, which can be newer than the session's.
+pub(crate) fn domain_guards(catalog: &Catalog, ty: Type) -> Result<Guards> {
+    bind(catalog, |scope| compile_guards(ty, Reach::Outer, scope))
+}
+
 /// Computes a new value for one column of a row.
 pub struct Formula {
     /// The column.
@@ -47,6 +55,9 @@ enum Source {
     Row(Expr),
     /// A default may draw from a sequence, so it needs the executor.
     Plan(Arc<Plan>),
+    /// The column's own value, with the present fields of its row types. Each relation in the map
+    /// had those columns before.
+    Reshaped(Arc<BTreeMap<Oid, Vec<ColumnId>>>),
 }
 
 impl Formula {
@@ -65,6 +76,11 @@ impl Formula {
         purpose: Purpose<'_>,
     ) -> Result<Self> {
         Ok(Self { position, source: Source::Row(compile(catalog, table, sql, purpose)?) })
+    }
+
+    /// Follows a change of the row types inside a column.
+    pub fn reshaping(position: usize, former: Arc<BTreeMap<Oid, Vec<ColumnId>>>) -> Self {
+        Self { position, source: Source::Reshaped(former) }
     }
 
     /// One for each generated column.
@@ -92,6 +108,11 @@ impl Enforcer<'_> {
     pub async fn evaluate(&mut self, formula: &Formula, row: &[Value]) -> Result<Value> {
         match &formula.source {
             Source::Row(expr) => Evaluator::new(row, &[], self.host).immediate(expr),
+            Source::Reshaped(former) => self.transaction.catalog().reshaped(
+                &row[formula.position],
+                &|relation| former.get(&relation).cloned(),
+                &*self.host,
+            ),
             Source::Plan(plan) => {
                 let context = &mut Context { storage: self.transaction, host: self.host };
                 let rows = Box::pin(Execution::new(plan.clone(), Vec::new()).next(context)).await?;

@@ -37,8 +37,10 @@ impl Link {
         };
         let pairs = key.columns.iter().zip(&key.parent_columns).map(|(from, to)| {
             let (from, to) = (child.position_of(*from), parent.position_of(*to));
-            let conversion =
-                Conversion { child: child.columns[from].ty, parent: parent.columns[to].ty };
+            let conversion = Conversion {
+                child: child.columns[from].ty.base(),
+                parent: parent.columns[to].ty.base(),
+            };
             Pair { child: from, parent: to, conversion }
         });
         Some(Self { pairs: pairs.collect(), key, child, parent, place })

@@ -92,7 +92,9 @@ impl Context<'_> {
         loop {
             let mode = needed(&self.find(&alter.name)?);
             let relation = self.open(&alter.name, mode, Wait::Block).await?;
-            if alter.kind != ObjectKind::Table && alter.kind.noun() != relation.noun() {
+            let is_lenient =
+                alter.kind == ObjectKind::Table && !matches!(relation, Relation::Composite(_));
+            if !is_lenient && alter.kind.noun() != relation.noun() {
                 return Err(wrong_kind(&relation, alter.kind.noun()));
             }
             // Another kind of relation may have taken the name during the wait.

@@ -205,13 +205,6 @@ impl Context<'_> {
         self.notices.push(Notice::new(SqlState::SUCCESSFUL_COMPLETION, message));
     }
 
-    /// Keeps the type of a new column until the transaction ends.
-    pub(crate) async fn use_type(&mut self, ty: Type) -> Result<()> {
-        let Some(oid) = ty.definition() else { return Ok(()) };
-        self.rights().require(oid, Privileges::USAGE)?;
-        self.depend_on(&[oid]).await
-    }
-
     /// Takes the strongest lock. Returns `None` if the relation is gone by then.
     pub(crate) async fn seize(&mut self, oid: Oid) -> Result<Option<Relation>> {
         self.transaction.lock_object(oid, TableLock::AccessExclusive, Wait::Block).await?;
@@ -240,6 +233,13 @@ impl Context<'_> {
         self.depend_on(&others).await
     }
 
+    pub(crate) async fn keep_needs_of(&mut self, sql: &StoredSql) -> Result<()> {
+        let mut needed = sql.needed_objects();
+        // A constant can also be a number that names nothing in this database.
+        needed.retain(|oid| self.catalog().database_with(*oid) == Some(self.database));
+        self.keep(&needed).await
+    }
+
     pub(crate) fn bind<T>(&self, binder: impl FnOnce(&Scope<'_>) -> Result<T>) -> Result<T> {
         binder(&Scope { catalog: self.catalog(), path: &self.path(), format: &*self.host })
     }
@@ -251,10 +251,7 @@ impl Context<'_> {
     ) -> Result<(StoredSql, T)> {
         loop {
             let (version, (stored, rest)) = (self.catalog().version(), self.bind(&binder)?);
-            let mut needed = stored.needed_objects();
-            // A constant can also be a number that names nothing in this database.
-            needed.retain(|oid| self.catalog().database_with(*oid) == Some(self.database));
-            self.keep(&needed).await?;
+            self.keep_needs_of(&stored).await?;
             let extensions = Vec::from_iter(
                 stored.extensions.iter().filter_map(|name| self.find_extension(name).ok()),
             );

@@ -19,8 +19,8 @@ impl Context<'_> {
                 ObjectKind::Schema => {
                     self.open_schema(&name.name).await.map(|schema| Some(Address::of(schema.oid)))
                 }
-                ObjectKind::Type => {
-                    self.open_enum(name).await.map(|found| Some(Address::of(found.oid)))
+                ObjectKind::Type | ObjectKind::Domain => {
+                    self.type_to_drop(drop.kind, name).await.map(Some)
                 }
                 ObjectKind::Extension => self.open_extension(&name.name).await.map(|extension| {
                     Some(Address { object: self.database, part: Part::Extension(extension) })
@@ -64,7 +64,7 @@ impl Context<'_> {
     }
 
     /// Refuses what exists only to implement something else.
-    fn check_droppable(&self, target: Address) -> Result<()> {
+    pub(crate) fn check_droppable(&self, target: Address) -> Result<()> {
         let Some(user) = self.implemented_by(target) else { return Ok(()) };
         let [part, user] = [target, user].map(|address| self.describe(address));
         Err(error!(DEPENDENT_OBJECTS_STILL_EXIST, "cannot drop {part} because {user} requires it")

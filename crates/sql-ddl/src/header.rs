@@ -2,7 +2,7 @@
 //! the header changes.
 
 use quorate_sql_parser::QualifiedName;
-use quorate_sql_parser::ddl::{Persistence, RoleName};
+use quorate_sql_parser::ddl::{HeaderChange, Persistence, RoleName};
 use quorate_sql_schema::{Class, HeaderMut, ObjectId};
 use quorate_sql_types::{Oid, Result, SqlError};
 
@@ -22,6 +22,14 @@ impl<'b> Context<'b> {
 }
 
 impl HeaderEditor<'_, '_> {
+    pub(crate) async fn apply(self, change: &HeaderChange) -> Result<()> {
+        match change {
+            HeaderChange::Rename(name) => self.rename(name).await,
+            HeaderChange::Owner(role) => self.give_to(role).await,
+            HeaderChange::Schema(schema) => self.move_to(schema).await,
+        }
+    }
+
     /// RENAME TO, for an object in a schema.
     pub(crate) async fn rename(mut self, name: &str) -> Result<()> {
         let schema = self.schema()?;

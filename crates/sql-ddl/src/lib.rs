@@ -24,7 +24,7 @@ mod removal;
 mod rename;
 mod sequence;
 mod table;
-mod user_type;
+mod types;
 mod view;
 
 pub use context::Context;
@@ -93,6 +93,9 @@ fn start<'a>(ddl: &'a Ddl, context: &'a mut Context<'_>, tag: &'a mut String) ->
         Ddl::Refresh(name, form) => Box::pin(context.refresh(name, *form)),
         Ddl::CreateSequence(name, options) => Box::pin(context.create_sequence(name, options)),
         Ddl::CreateEnum(name, labels) => Box::pin(context.create_enum(name, labels)),
+        Ddl::CreateComposite(name, columns) => Box::pin(context.create_composite(name, columns)),
+        Ddl::CreateDomain(create) => Box::pin(context.create_domain(create)),
+        Ddl::AlterDomain(name, change) => Box::pin(context.alter_domain(name, change)),
         Ddl::CreateExtension(create) => Box::pin(context.create_extension(create)),
         Ddl::CreatePublication(create) => Box::pin(context.create_publication(create)),
         Ddl::AlterPublication(name, change) => Box::pin(context.alter_publication(name, change)),

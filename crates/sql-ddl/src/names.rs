@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::ddl::{NewName, Persistence};
-use quorate_sql_schema::{Privileges, Table};
+use quorate_sql_schema::{Domain, Privileges, Table};
 use quorate_sql_store::Claim;
 use quorate_sql_types::{NAME_BYTES_MAX, Oid, Result};
 
 use crate::Context;
-use crate::user_type::duplicate_type;
+use crate::types::duplicate_type;
 
 impl Context<'_> {
     /// The schema for a new relation. It and the user then stay until the transaction ends.
@@ -81,7 +81,7 @@ impl Context<'_> {
 
     pub(crate) async fn reserve(&mut self, schema: Oid, name: &str) -> Result<()> {
         match self.try_reserve(schema, name).await? {
-            true if self.catalog().enum_named(schema, name).is_some() => Err(duplicate_type(name)),
+            true if self.catalog().type_named(schema, name).is_some() => Err(duplicate_type(name)),
             true => Ok(()),
             false => Err(error!(DUPLICATE_TABLE, "relation \"{name}\" already exists")),
         }
@@ -108,6 +108,18 @@ impl Context<'_> {
             }
         }
         unreachable!("the candidates never end")
+    }
+
+    /// A name that no constraint in the domain's schema has.
+    pub(crate) fn generate_domain_constraint_name(&self, domain: &Domain, label: &str) -> String {
+        let catalog = self.catalog();
+        let others =
+            || catalog.domains().filter(|own| own.schema == domain.schema).map(|own| &**own);
+        let is_free = |name: &String| {
+            others().chain([domain]).all(|own| own.constraint_named(name).is_none())
+                && catalog.tables_with_constraint(domain.schema, name).next().is_none()
+        };
+        candidates(&domain.name, "", label).find(is_free).expect("they never end")
     }
 
     /// A name that no constraint in the table's schema has.

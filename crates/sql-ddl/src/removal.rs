@@ -49,8 +49,10 @@ impl<'a, 'b> Removal<'a, 'b> {
         for address in &doomed {
             self.prepare(*address).await?;
         }
+        let columns = doomed.iter().filter(|address| matches!(address.part, Part::Column(_)));
+        let former = self.context.columns_of(columns.map(|column| column.object));
         doomed.into_iter().for_each(|address| self.remove(address));
-        Ok(())
+        self.context.reshape_stored_values(former).await
     }
 
     fn goes_with_object(&self, address: Address) -> bool {
@@ -141,9 +143,15 @@ impl<'a, 'b> Removal<'a, 'b> {
             return self.context.transaction.remove(object);
         }
         let Some(mut holder) = self.context.catalog().object(ObjectId::Oid(object)) else { return };
-        match &mut holder {
-            Object::Table(table) => remove_from_table(Arc::make_mut(table), part),
-            Object::Database(database) => Arc::make_mut(database)
+        match (&mut holder, part) {
+            (Object::Domain(domain), Part::Constraint(oid)) => {
+                Arc::make_mut(domain).remove_constraint(oid);
+            }
+            (Object::Composite(composite), Part::Column(id)) => {
+                Arc::make_mut(composite).columns.retain(|column| column.id != id);
+            }
+            (Object::Table(table), _) => remove_from_table(Arc::make_mut(table), part),
+            (Object::Database(database), _) => Arc::make_mut(database)
                 .extensions
                 .retain(|extension| part != Part::Extension(extension.oid)),
             _ => unreachable!("{part:?} cannot be dropped alone"),

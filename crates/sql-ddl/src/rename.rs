@@ -54,6 +54,7 @@ impl Context<'_> {
                 &mut Arc::make_mut(table).columns
             }
             Relation::View(view) => &mut Arc::make_mut(view).columns,
+            Relation::Composite(composite) => &mut Arc::make_mut(composite).columns,
             other => return Err(wrong_kind(other, "table or view")),
         };
         let position = columns.iter().position(|column| column.name == *old);

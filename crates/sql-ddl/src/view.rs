@@ -47,9 +47,15 @@ impl Context<'_> {
             self.reserve(schema, &name).await?;
             (self.transaction.new_oid().await?, self.user())
         };
+        for column in &columns {
+            self.use_type(column.ty, oid).await?;
+        }
+        // A new definition can add columns.
+        let mut former = self.columns_of([oid]);
+        former.retain(|_, ids| ids.len() < columns.len());
         self.transaction
             .put(Object::View(View { oid, schema, name, owner, columns, query, options }.into()));
-        Ok(())
+        self.reshape_stored_values(former).await
     }
 
     pub(crate) fn reads_temporary(&self, query: &StoredSql) -> bool {

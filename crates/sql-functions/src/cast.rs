@@ -34,14 +34,22 @@ impl PartialEq for Cast {
     }
 }
 
-/// The cast that PostgreSQL permits in this context. Every type has one to itself.
+/// The cast that PostgreSQL permits in this context. Every type has one to itself. A domain
+/// converts as its base does, and the caller enforces its constraints.
 pub fn find_cast(source: Type, target: Type, context: CastContext) -> Option<Cast> {
-    exists(source, target.oid(), context).then_some(Cast { source, target, saturates: false })
+    let (source, target) = (source.base(), target.base());
+    let is_permitted = match (source.element(), target.element()) {
+        (Some(from), Some(to)) if to.is_domain() => find_cast(from, to, context).is_some(),
+        _ => exists(source, target.oid(), context),
+    };
+    is_permitted.then_some(Cast { source, target, saturates: false })
 }
 
 /// The target may be a type that Quorate lacks.
 pub(crate) fn exists(source: Type, target: Oid, context: CastContext) -> bool {
-    if source.oid() == target || source == Type::UNKNOWN {
+    let source = source.base();
+    let is_any_row = source.is_composite() && target == Type::RECORD.oid();
+    if source.oid() == target || source == Type::UNKNOWN || is_any_row {
         return true;
     }
     if let Some(cast) = listed_cast(source.oid(), target) {
@@ -78,8 +86,15 @@ fn to_vector(array: &Array, ty: Type) -> Result<Value> {
 /// # Errors
 /// 42804 for types of different categories, and 42846 if one has no cast to the result.
 pub fn common_type(types: &[Type], construct: &str) -> Result<Type> {
-    let implicit = |from: Type, to: Type| exists(from, to.oid(), CastContext::Implicit);
-    let mut known = types.iter().copied().filter(|ty| *ty != Type::UNKNOWN);
+    // A domain remains only if all have it.
+    if let [first, rest @ ..] = types
+        && first.is_domain()
+        && rest.iter().all(|ty| ty == first)
+    {
+        return Ok(*first);
+    }
+    let implicit = |from: Type, to: Type| find_cast(from, to, CastContext::Implicit).is_some();
+    let mut known = types.iter().map(|ty| ty.base()).filter(|ty| *ty != Type::UNKNOWN);
     let mut common = known.next().unwrap_or(Type::TEXT);
     for ty in known {
         if ty.category() != common.category() {
@@ -232,7 +247,11 @@ impl Cast {
     }
 
     fn of_elements(&self) -> Option<Self> {
-        Some(Self { source: self.source.element()?, target: self.target.element()?, ..*self })
+        Some(Self {
+            source: self.source.element()?.base(),
+            target: self.target.element()?.base(),
+            ..*self
+        })
     }
 
     fn convert_integer(&self, number: i64) -> Result<Value> {

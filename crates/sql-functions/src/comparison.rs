@@ -36,8 +36,8 @@ pub enum Comparison {
 }
 
 impl Comparison {
-    /// Reads an operator of a JSON path.
-    pub(crate) fn from_symbol(symbol: &str) -> Option<Self> {
+    /// Reads an operator of SQL, or of a JSON path.
+    pub fn from_symbol(symbol: &str) -> Option<Self> {
         Some(match symbol {
             "=" => Self::Eq,
             "<>" => Self::Ne,
@@ -65,7 +65,7 @@ impl Comparison {
 
 /// Arrays and records have comparisons whatever they hold, but some types have none.
 pub(crate) fn check_comparable(ty: Type) -> Result<()> {
-    let ty @ (Type::JSON | Type::JSONPATH) = ty.element().unwrap_or(ty) else { return Ok(()) };
+    let ty @ (Type::JSON | Type::JSONPATH) = ty.leaf() else { return Ok(()) };
     let message = format!("could not identify a comparison function for type {ty}");
     Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message))
 }

@@ -1,6 +1,6 @@
 //! What functions need of the session that calls them.
 
-use quorate_sql_types::{FormatContext, FormatSettings, Result, SqlError, Value};
+use quorate_sql_types::{FormatContext, FormatSettings, Result, SqlError, Type, Value};
 
 use crate::{CatalogFunction, SeededRandom};
 
@@ -15,6 +15,11 @@ pub trait FunctionContext: FormatContext {
 
     /// Where the session keeps the generator of `setseed`.
     fn seeded_random(&mut self) -> Result<&mut Option<SeededRandom>> {
+        Err(no_session())
+    }
+
+    /// Enforces the constraints of all domains in a value that was just read from text.
+    fn check_domains(&mut self, _value: Value, _ty: Type) -> Result<Value> {
         Err(no_session())
     }
 

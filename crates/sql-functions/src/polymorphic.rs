@@ -32,12 +32,15 @@ impl Binding {
     pub(crate) fn new(parameters: &[Oid], arguments: &[Type]) -> Option<Self> {
         let (mut element, mut array, mut compatibles) = (None, None, Vec::new());
         for (&parameter, &argument) in parameters.iter().zip(arguments) {
+            // Only these can stand for a domain itself.
+            let keeps_domain = matches!(parameter, ELEMENT | ENUM | NON_ARRAY | COMPATIBLE);
+            let argument = if keeps_domain { argument } else { argument.base() };
             let agrees = |slot: &mut Option<Type>, ty| *slot.get_or_insert(ty) == ty;
             let fits = match parameter {
                 _ if argument == Type::UNKNOWN => true,
                 ANY => true,
                 ELEMENT | ENUM => agrees(&mut element, argument),
-                NON_ARRAY => !argument.is_array() && agrees(&mut element, argument),
+                NON_ARRAY => !argument.base().is_array() && agrees(&mut element, argument),
                 ARRAY => agrees(&mut array, argument) && agrees(&mut element, argument.element()?),
                 COMPATIBLE | COMPATIBLE_ARRAY => {
                     compatibles.push(if parameter == COMPATIBLE {
@@ -89,7 +92,7 @@ impl Binding {
             return self.actual(parameter);
         }
         // Such functions print values without their types. That fails only for these.
-        let element = argument.element().unwrap_or(argument);
+        let (argument, element) = (argument.base(), argument.leaf());
         let needs_type = element.is_oid_alias() || matches!(element, Type::CIDR | Type::UNKNOWN);
         Ok(match argument {
             Type::INT2VECTOR | Type::OIDVECTOR if result == Type::TEXT.oid() => Type::TEXT,

@@ -81,7 +81,7 @@ pub fn resolve_variadic(name: &str, arguments: &[Type]) -> Result<Resolved> {
     if parameters.len() != arguments.len() || Binding::new(&parameters, arguments).is_none() {
         return Err(undefined("function", format!("{} does not exist", call())));
     }
-    if parameters.last() == Some(&ANY) && arguments.last().is_some_and(|ty| !ty.is_array()) {
+    if parameters.last() == Some(&ANY) && arguments.last().is_some_and(|ty| !ty.base().is_array()) {
         return Err(SqlError::new(
             SqlState::DATATYPE_MISMATCH,
             "VARIADIC argument must be an array",
@@ -138,12 +138,12 @@ fn call_as_cast(name: &str, argument: Type) -> Option<Resolved> {
         _ => false,
     };
     crate::find_cast(argument, ty, crate::CastContext::Explicit)
-        .filter(|_| argument != Type::RECORD && !needs_function)?;
+        .filter(|_| !argument.is_row() && !needs_function)?;
     Some(Resolved { function: Function::identity(ty), arguments: vec![ty], result: ty })
 }
 
 fn exact(name: &str, arguments: &[Type]) -> Option<Candidate> {
-    let oids = || arguments.iter().map(|ty| ty.oid());
+    let oids = || arguments.iter().map(|ty| ty.base().oid());
     let entry = overloads(name)
         .iter()
         .find(|entry| !entry.is_variadic && oids().eq(entry.parameters.iter().copied()))?;
@@ -208,7 +208,7 @@ fn keep_if_any(candidates: &mut Vec<Candidate>, test: &dyn Fn(&Candidate) -> boo
 fn keep_most(candidates: &mut Vec<Candidate>, arguments: &[Type], counts: fn(Oid, Type) -> bool) {
     let score = |candidate: &Candidate| {
         let pairs = candidate.parameters.iter().zip(arguments);
-        pairs.filter(|(oid, ty)| **ty != Type::UNKNOWN && counts(**oid, **ty)).count()
+        pairs.filter(|(oid, ty)| **ty != Type::UNKNOWN && counts(**oid, ty.base())).count()
     };
     let most = candidates.iter().map(score).max();
     candidates.retain(|candidate| Some(score(candidate)) == most);

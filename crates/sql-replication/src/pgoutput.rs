@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use bytes::BufMut as _;
 use quorate_range_placement::Timestamp;
-use quorate_sql_schema::{Catalog, Message, Operation, Table};
+use quorate_sql_schema::{Catalog, Message, Operation, Table, oids};
 use quorate_sql_store::{Lsn, PlainFormat};
 use quorate_sql_types::{
-    self as types, FormatSettings, Oid, Result, Value, binary, check_size, text,
+    self as types, FormatSettings, Oid, Result, Typmod, Value, binary, check_size, text,
 };
 
 use crate::position::transaction_id;
@@ -191,11 +191,11 @@ impl Encoder {
         }
         if known.is_none_or(|it| it.message != message) {
             for ty in choice.positions.iter().map(|at| table.columns[*at].ty) {
-                let Some(it) = ty.definition().and_then(|oid| self.catalog.enum_type(oid)) else {
-                    continue;
-                };
-                let name = [if ty.is_array() { "_" } else { "" }, &it.name].concat();
-                self.spool.push(&self.named(TYPE, ty.oid(), it.schema, &name)?)?;
+                // A subscriber learns the name of a domain's base.
+                let (base, _) = self.catalog.base_type(ty, Typmod::NONE);
+                let named = self.catalog.type_name(base).filter(|_| ty.is_user_defined());
+                let Some((schema, name)) = named else { continue };
+                self.spool.push(&self.named(TYPE, ty.oid(), schema, &name)?)?;
             }
             self.spool.push(&message)?;
         }
@@ -207,7 +207,10 @@ impl Encoder {
         let mut message = vec![kind];
         message.put_u32(oid);
         self.put_string(
-            self.catalog.schema(schema).map_or("", |schema| &schema.name),
+            self.catalog
+                .schema(schema)
+                .filter(|_| schema != oids::PG_CATALOG)
+                .map_or("", |schema| &schema.name),
             &mut message,
         )?;
         self.put_string(name, &mut message)?;

@@ -1,6 +1,6 @@
 //! Names any object of the catalog, or any part of one.
 
-use quorate_sql_types::{Oid, Type, Typmod, quote_identifier};
+use quorate_sql_types::{Oid, Type, Typmod, UserTypes, quote_identifier};
 
 use crate::{Catalog, Column, ColumnId, ColumnRef, Extension, Listing, Relation, SearchPath};
 
@@ -156,6 +156,36 @@ impl Catalog {
         })
     }
 
+    /// The inverse of [`locate`](Self::locate), given the OID of the class.
+    pub fn address_of(&self, class: Oid, oid: Oid, column: ColumnId) -> Option<Address> {
+        let of_relation = self.relation(oid).map(|relation| match column {
+            0 => relation.address(),
+            id => Address { object: oid, part: Part::Column(id) },
+        });
+        let of_constraint = || {
+            let holder = self.constraint_holder(oid).map(Relation::oid);
+            let object = holder.or_else(|| Some(self.domain_with_constraint(oid)?.oid))?;
+            Some(Address { object, part: Part::Constraint(oid) })
+        };
+        let direct =
+            [of_relation, Some(Address::of(oid)), self.handle(oid).and_then(Address::of_type)];
+        // Nothing leads from the OIDs of these parts to their objects.
+        let extensions =
+            self.databases().map(|own| Address { object: own.oid, part: Part::Extension(oid) });
+        let parts = self.all_relations().flat_map(|relation| {
+            let (object, own) = (relation.oid(), part_oid(relation.oid(), 0));
+            let default = ColumnId::try_from(oid.wrapping_sub(own)).ok().map(Part::Default);
+            let parts = [Part::Rule, Part::Listing(oid)].into_iter().chain(default);
+            parts.map(move |part| Address { object, part })
+        });
+        let candidates =
+            direct.into_iter().flatten().chain(std::iter::once_with(of_constraint).flatten());
+        candidates.chain(extensions).chain(parts).find(|address| {
+            let found = self.locate(*address);
+            found.is_some_and(|row| (row.class as Oid, row.oid, row.column) == (class, oid, column))
+        })
+    }
+
     /// Such as "column id of table orders". `None` if nothing has that address.
     pub fn describe(&self, path: &SearchPath, address: Address) -> Option<String> {
         let Address { object, part } = address;
@@ -172,12 +202,18 @@ impl Catalog {
                 _ => self.header(object).map(|own| format!("{} {}", own.noun, own.name))?,
             },
             Part::Column(id) => {
-                format!("column {} of {}", self.column(object, id)?.name, within(Part::Whole)?)
+                let is_composite = matches!(self.relation(object)?, Relation::Composite(_));
+                let adjective = if is_composite { "composite " } else { "" };
+                let name = &self.column(object, id)?.name;
+                format!("column {name} of {adjective}{}", within(Part::Whole)?)
             }
             Part::Index(oid) => self.describe(path, Address::of(oid))?,
             Part::Constraint(oid) => {
                 let name = self.constraint_name(object, oid)?;
-                format!("constraint {name} on {}", within(Part::Whole)?)
+                match self.domain(object) {
+                    Some(_) => format!("constraint {name}"),
+                    None => format!("constraint {name} on {}", within(Part::Whole)?),
+                }
             }
             Part::Extension(oid) => format!("extension {}", self.extension(object, oid)?.name),
             Part::Default(id) => format!("default value for {}", within(Part::Column(id))?),
@@ -209,6 +245,11 @@ impl Catalog {
 
     /// The name of a constraint of this object.
     pub fn constraint_name(&self, object: Oid, constraint: Oid) -> Option<&str> {
+        if let Some(domain) = self.domain(object) {
+            return domain
+                .constraints()
+                .find_map(|(oid, name)| (oid == constraint).then_some(name));
+        }
         Some(self.table(object)?.constraints().find(|rule| rule.oid == constraint)?.name)
     }
 

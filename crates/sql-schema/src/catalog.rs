@@ -445,6 +445,8 @@ impl Catalog {
             Object::Schema(schema) => drop(self.schemas.insert(schema.oid, schema)),
             Object::Publication(it) => drop(self.publications.insert(it.oid, it)),
             Object::Enum(ref member) => drop(self.members.insert_cow(member.oid, object)),
+            Object::Domain(ref member) => drop(self.members.insert_cow(member.oid, object)),
+            Object::Composite(composite) => self.add_relation(Relation::Composite(composite)),
             Object::Properties(it) => drop(self.properties.insert_cow(it.object, it)),
             Object::Table(table) => {
                 for place in 0..table.indexes.len() {

@@ -97,7 +97,9 @@ macro_rules! headers {
 headers! {
     View: Relation, "view", Some(Securable::Table);
     Sequence: Relation, "sequence", Some(Securable::Sequence);
+    Composite: Relation, "type", Some(Securable::Type);
     Enum: Type, "type", Some(Securable::Type);
+    Domain: Type, "type", Some(Securable::Type);
 }
 
 impl Table {
@@ -167,6 +169,7 @@ impl Relation {
             noun: self.noun(),
             kind: match self {
                 Self::Index(..) => None,
+                Self::Composite(_) => Some(Securable::Type),
                 Self::Sequence(_) => Some(Securable::Sequence),
                 Self::Table(_) | Self::View(_) | Self::Virtual(_) => Some(Securable::Table),
             },

@@ -194,7 +194,7 @@ impl IndexColumn {
     pub fn term_class(&self, table: &Table) -> TermClass {
         match self.class.as_deref() {
             Some("jsonb_path_ops") => TermClass::JsonbPath,
-            _ if self.ty(table) == Type::JSONB => TermClass::Jsonb,
+            _ if self.ty(table).base() == Type::JSONB => TermClass::Jsonb,
             _ => TermClass::Array,
         }
     }

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use quorate_sql_types::Oid;
 use serde::{Deserialize, Serialize};
 
-use crate::{Enum, Properties, Publication, Role, Sequence, StorageId, Table, View};
+use crate::{
+    Composite, Domain, Enum, Properties, Publication, Role, Sequence, StorageId, Table, View,
+};
 
 /// The OIDs that every cluster has.
 pub mod oids {
@@ -71,6 +73,10 @@ pub enum Object {
     Properties(Arc<Properties>),
     /// A publication.
     Publication(Arc<Publication>),
+    /// A domain.
+    Domain(Arc<Domain>),
+    /// A composite type.
+    Composite(Arc<Composite>),
 }
 
 /// Names an [`Object`].
@@ -97,6 +103,8 @@ impl Object {
             Self::View(view) => view.oid,
             Self::Sequence(sequence) => sequence.oid,
             Self::Enum(it) => it.oid,
+            Self::Domain(domain) => domain.oid,
+            Self::Composite(composite) => composite.oid,
             Self::Publication(it) => it.oid,
             Self::Properties(it) => return ObjectId::Properties(it.object),
             Self::Statistics(statistics) => return ObjectId::Statistics(statistics.storage),

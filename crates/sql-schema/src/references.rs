@@ -7,10 +7,13 @@
 use std::mem::take;
 use std::sync::Arc;
 
-use quorate_sql_types::{EnumValue, Oid, Type, Value};
+use quorate_sql_types::{EnumValue, Oid, Record, Type, Value};
 
 use crate::DependencyKind::{self, Automatic, Internal, Normal};
-use crate::{Acl, AclItem, Address, Binding, Check, Column, ColumnId, Constraint, Database};
+use crate::{
+    Acl, AclItem, Address, Binding, Check, Column, ColumnId, Composite, Constraint, Database,
+    Domain,
+};
 use crate::{DefaultAcl, Enum, Extension, ForeignKey, Generation, Identity, Index, IndexColumn};
 use crate::{KeyExpression, KeySource, Listing, Literal, Materialized, Membership, Object, Part};
 use crate::{Properties, Publication, PublishedSchema, ReplicaIdentity, Role, Schema, Sequence};
@@ -34,6 +37,13 @@ impl Object {
     /// Replaces each OID with the function's result, which must be even for an enum or a domain.
     pub fn renumber(&mut self, new_oid: &dyn Fn(Oid) -> Oid) {
         Walk::new(new_oid).object(self);
+    }
+
+    /// Whether it has a row type in a column or in stored SQL. Format 1 would take that for an enum.
+    pub fn uses_row_type(&self) -> bool {
+        let mut walk = Walk::new(&|oid| oid);
+        walk.object(&mut self.clone());
+        walk.has_row_type
     }
 
     /// Walks a copy, so that reading and renumbering share all their code.
@@ -71,23 +81,35 @@ pub fn names_objects(ty: Type) -> bool {
     matches!(ty.leaf(), Type::REGCLASS | Type::REGTYPE | Type::REGNAMESPACE | Type::REGROLE)
 }
 
-/// The value of an enum names its type. Its form in a key does not.
+/// The values of enums and row types name their types. Their forms in a key do not.
 pub fn renumbered_value(value: &Value, new_oid: &dyn Fn(Oid) -> Oid) -> Value {
-    each_element(value, &|value| match value {
+    renumbered_parts(value, Type::UNKNOWN, new_oid, &|oid, _| oid)
+}
+
+/// `alias` converts each OID inside the value, given its type.
+fn renumbered_parts(
+    value: &Value,
+    ty: Type,
+    new_oid: &dyn Fn(Oid) -> Oid,
+    alias: &dyn Fn(Oid, Type) -> Oid,
+) -> Value {
+    let part = |(value, ty): (&Value, &Type)| renumbered_parts(value, *ty, new_oid, alias);
+    match value {
+        Value::Oid(oid) => Value::Oid(alias(*oid, ty.leaf())),
         Value::Enum(label) => {
             Value::Enum(EnumValue { ty: label.ty.renumbered(new_oid), ..label.clone() })
         }
+        // This fails only for an array beyond today's limit of size, which an enum's cannot reach.
+        Value::Array(array) => array
+            .map(&|element| Ok(part((element, &ty))))
+            .map_or_else(|_| value.clone(), Value::from),
+        Value::Record(record) => Value::from(Record {
+            ty: record.ty.renumbered(new_oid),
+            names: record.names.clone(),
+            types: record.types.iter().map(|ty| ty.renumbered(new_oid)).collect(),
+            values: record.values.iter().zip(record.types.iter()).map(part).collect(),
+        }),
         other => other.clone(),
-    })
-}
-
-fn each_element(value: &Value, convert: &dyn Fn(&Value) -> Value) -> Value {
-    let has_oid = |element: &Value| matches!(element, Value::Enum(_) | Value::Oid(_));
-    match value {
-        Value::Array(array) if array.elements().iter().any(has_oid) => {
-            array.map(&|element| Ok(convert(element))).expect("the array keeps its size").into()
-        }
-        other => convert(other),
     }
 }
 
@@ -96,11 +118,12 @@ struct Walk<'a> {
     /// The object that is being walked, and the part that has the next references.
     at: Address,
     references: Vec<Reference>,
+    has_row_type: bool,
 }
 
 impl<'a> Walk<'a> {
     fn new(new_oid: &'a dyn Fn(Oid) -> Oid) -> Self {
-        Self { new_oid, at: Address::of(0), references: Vec::new() }
+        Self { new_oid, at: Address::of(0), references: Vec::new(), has_row_type: false }
     }
 
     /// For OIDs that imply no dependency: those of the parts themselves, and of roles.
@@ -130,6 +153,7 @@ impl<'a> Walk<'a> {
 
     fn needs_type(&mut self, ty: &mut Type) {
         *ty = ty.renumbered(self.new_oid);
+        self.has_row_type |= ty.leaf().is_composite();
         Address::of_type(*ty).into_iter().for_each(|needed| self.needs(needed, Normal));
     }
 
@@ -146,6 +170,11 @@ impl<'a> Walk<'a> {
         self.needs_object(schema, Normal);
     }
 
+    fn row_type(&mut self) {
+        self.internal_part(Part::RowType, Part::Whole);
+        self.internal_part(Part::ArrayType, Part::RowType);
+    }
+
     fn object(&mut self, object: &mut Object) {
         match object {
             Object::Database(database) => self.database(Arc::make_mut(database)),
@@ -158,6 +187,8 @@ impl<'a> Walk<'a> {
             Object::View(view) => self.view(Arc::make_mut(view)),
             Object::Sequence(sequence) => self.sequence(Arc::make_mut(sequence)),
             Object::Enum(definition) => self.enum_type(Arc::make_mut(definition)),
+            Object::Domain(domain) => self.domain(Arc::make_mut(domain)),
+            Object::Composite(composite) => self.composite(Arc::make_mut(composite)),
             Object::Publication(publication) => self.publication(Arc::make_mut(publication)),
             Object::Properties(properties) => self.properties(Arc::make_mut(properties)),
             Object::Statistics(_) | Object::Settings(_) => {}
@@ -198,16 +229,14 @@ impl<'a> Walk<'a> {
             valid_from: _,
         } = table;
         self.header(oid, schema, owner);
+        self.row_type();
         if let Some(Materialized { query, is_populated: _ }) = materialized {
             self.internal_part(Part::Rule, Part::Whole);
             self.sql(query);
         }
         columns.iter_mut().for_each(|column| self.column(column));
         listings.iter_mut().for_each(|listing| self.listing(listing));
-        for Check { oid, condition, columns, name: _, is_valid: _, no_inherit: _ } in checks {
-            self.constraint(oid, columns);
-            self.sql(condition);
-        }
+        checks.iter_mut().for_each(|check| self.check(check));
         foreign_keys.iter_mut().for_each(|key| self.foreign_key(key));
         indexes.iter_mut().for_each(|index| self.index(index, &ids));
         if let ReplicaIdentity::Index(index) = replica_identity {
@@ -248,6 +277,12 @@ impl<'a> Walk<'a> {
         self.renumber([&mut *oid]);
         self.at.part = Part::Constraint(*oid);
         self.needs_columns(self.at.object, columns, Automatic);
+    }
+
+    fn check(&mut self, check: &mut Check) {
+        let Check { oid, condition, columns, name: _, is_valid: _, no_inherit: _ } = check;
+        self.constraint(oid, columns);
+        self.sql(condition);
     }
 
     fn foreign_key(&mut self, key: &mut ForeignKey) {
@@ -308,6 +343,7 @@ impl<'a> Walk<'a> {
         View { oid, schema, owner, columns, query, name: _, options: _ }: &mut View,
     ) {
         self.header(oid, schema, owner);
+        self.row_type();
         self.internal_part(Part::Rule, Part::Whole);
         self.sql(query);
         columns.iter_mut().for_each(|column| self.column(column));
@@ -333,6 +369,33 @@ impl<'a> Walk<'a> {
         self.renumber(labels.iter_mut().map(|label| &mut label.oid));
     }
 
+    fn domain(&mut self, domain: &mut Domain) {
+        #[rustfmt::skip]
+        let Domain {
+            oid, schema, owner, base, default, not_null, checks,
+            name: _, typmod: _, collation: _,
+        } = domain;
+        self.header(oid, schema, owner);
+        self.needs_type(base);
+        default.iter_mut().for_each(|sql| self.sql(sql));
+        self.internal_part(Part::ArrayType, Part::Whole);
+        checks.iter_mut().for_each(|check| self.check(check));
+        if let Some(Constraint { oid, name: _ }) = not_null {
+            self.constraint(oid, &[]);
+        }
+    }
+
+    /// Here the relation exists for the type, and not the other way round.
+    fn composite(&mut self, composite: &mut Composite) {
+        let Composite { oid, schema, owner, columns, name: _, last_column: _ } = composite;
+        self.renumber([&mut *oid, owner]);
+        self.at = Address { object: *oid, part: Part::RowType };
+        self.needs_object(schema, Normal);
+        self.internal_part(Part::Whole, Part::RowType);
+        self.internal_part(Part::ArrayType, Part::RowType);
+        columns.iter_mut().for_each(|column| self.column(column));
+    }
+
     fn publication(&mut self, publication: &mut Publication) {
         #[rustfmt::skip]
         let Publication {
@@ -352,6 +415,7 @@ impl<'a> Walk<'a> {
             user_types,
             extensions,
             keys,
+            row_types,
             text: _,
             row: _,
             function_level: _,
@@ -363,6 +427,13 @@ impl<'a> Walk<'a> {
             // One of the relations has the key. The other addresses name nothing.
             for key in keys.iter() {
                 self.needs(Address { object: *oid, part: Part::Constraint(*key) }, Normal);
+            }
+        }
+        for Binding { oid, columns, name: _, schema: _, names: _ } in row_types {
+            self.renumber([&mut *oid]);
+            match &columns[..] {
+                [] => self.needs(Address { object: *oid, part: Part::RowType }, Normal),
+                read => self.needs_columns(*oid, read, Normal),
             }
         }
         for TypeBinding { ty, name: _ } in types {
@@ -392,12 +463,12 @@ impl<'a> Walk<'a> {
             _ => {}
         }
         let new_oid = self.new_oid;
-        *value = each_element(value, &|value| match *value {
-            Value::Oid(oid) if ty.leaf() == Type::REGTYPE => {
-                Value::Oid(Type::try_from(oid).map_or(oid, |named| named.renumbered(new_oid).oid()))
+        *value = renumbered_parts(value, *ty, new_oid, &|oid, alias| match alias {
+            Type::REGTYPE => {
+                Type::try_from(oid).map_or(oid, |named| named.renumbered(new_oid).oid())
             }
-            Value::Oid(oid) if names_objects(*ty) => Value::Oid(new_oid(oid)),
-            _ => renumbered_value(value, new_oid),
+            _ if names_objects(alias) => new_oid(oid),
+            _ => oid,
         });
         *ty = ty.renumbered(new_oid);
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_sql_types::{Oid, Type, Value};
 
-use crate::{Column, ColumnId, Object, StorageId, StoredSql, Table, oids};
+use crate::{Column, ColumnId, Composite, Object, StorageId, StoredSql, Table, oids};
 
 /// A row of `pg_class`. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -17,6 +17,8 @@ pub enum Relation {
     View(Arc<View>),
     /// A sequence.
     Sequence(Arc<Sequence>),
+    /// A composite type.
+    Composite(Arc<Composite>),
     /// A table whose rows the node computes.
     Virtual(Arc<VirtualTable>),
 }
@@ -28,6 +30,7 @@ impl Relation {
             Self::Table(table) => table.oid,
             Self::Index(table, place) => table.indexes[*place].oid,
             Self::View(view) => view.oid,
+            Self::Composite(composite) => composite.oid,
             Self::Sequence(sequence) => sequence.oid,
             Self::Virtual(table) => table.oid,
         }
@@ -39,6 +42,7 @@ impl Relation {
             Self::Table(table) => &table.name,
             Self::Index(table, place) => &table.indexes[*place].name,
             Self::View(view) => &view.name,
+            Self::Composite(composite) => &composite.name,
             Self::Sequence(sequence) => &sequence.name,
             Self::Virtual(table) => &table.name,
         }
@@ -49,6 +53,7 @@ impl Relation {
         match self {
             Self::Table(table) | Self::Index(table, _) => table.schema,
             Self::View(view) => view.schema,
+            Self::Composite(composite) => composite.schema,
             Self::Sequence(sequence) => sequence.schema,
             Self::Virtual(table) => table.schema,
         }
@@ -59,6 +64,7 @@ impl Relation {
         match self {
             Self::Table(table) | Self::Index(table, _) => table.owner,
             Self::View(view) => view.owner,
+            Self::Composite(composite) => composite.owner,
             Self::Sequence(sequence) => sequence.owner,
             Self::Virtual(_) => oids::FIRST_ROLE,
         }
@@ -69,6 +75,7 @@ impl Relation {
         match self {
             Self::Table(table) => &table.columns,
             Self::View(view) => &view.columns,
+            Self::Composite(composite) => &composite.columns,
             Self::Virtual(table) => &table.columns,
             Self::Index(..) | Self::Sequence(_) => &[],
         }
@@ -83,6 +90,11 @@ impl Relation {
         }
     }
 
+    /// The type of its rows. An index or a sequence has none.
+    pub fn row_type(&self) -> Option<Type> {
+        (!matches!(self, Self::Index(..) | Self::Sequence(_))).then(|| Type::of_row(self.oid()))
+    }
+
     /// Whether it has a descriptor of its own.
     pub fn is_stored(&self) -> bool {
         !matches!(self, Self::Index(..) | Self::Virtual(_))
@@ -93,6 +105,7 @@ impl Relation {
         Some(match self {
             Self::Table(table) | Self::Index(table, _) => Object::Table(table),
             Self::View(view) => Object::View(view),
+            Self::Composite(composite) => Object::Composite(composite),
             Self::Sequence(sequence) => Object::Sequence(sequence),
             Self::Virtual(_) => return None,
         })
@@ -106,6 +119,7 @@ impl Relation {
             Self::Table(_) | Self::Virtual(_) => "table",
             Self::Index(..) => "index",
             Self::View(_) => "view",
+            Self::Composite(_) => "type",
             Self::Sequence(_) => "sequence",
         }
     }

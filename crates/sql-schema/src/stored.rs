@@ -27,9 +27,17 @@ pub struct StoredSql {
     /// The format level that its newest function needs. Level 1 cannot store this field, so
     /// commits and restores refuse such a text until the level has risen.
     pub function_level: Option<u32>,
+    /// The row types whose fields it reads or builds, unless it also names their relations.
+    pub row_types: Vec<Binding>,
 }
 
 impl StoredSql {
+    /// The columns that a relation had, if the text relies on them.
+    pub fn known_columns(&self, relation: Oid) -> Option<&[ColumnName]> {
+        let mut all = self.bindings.iter().chain(&self.row_types);
+        all.find(|binding| binding.oid == relation).map(|binding| &binding.names[..])
+    }
+
     /// What a name in the text stands for.
     pub fn binding(&self, name: &[String]) -> Option<&Binding> {
         self.bindings.iter().find(|binding| binding.name == name)

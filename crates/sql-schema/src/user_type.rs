@@ -1,11 +1,9 @@
 //! The types and extensions that users create.
 
-use std::sync::Arc;
-
+use quorate_sql_types::{Attribute, NAME_BYTES_MAX, UserTypes, quote_identifier, truncate_name};
 use quorate_sql_types::{EnumLabel, Oid, Result, SqlError, SqlState, Type, Typmod};
-use quorate_sql_types::{quote_identifier, truncate_name};
 
-use crate::{Catalog, Extension, SearchPath, oids};
+use crate::{Catalog, Class, Extension, Header, Object, Relation, SearchPath, oids};
 
 /// The result of CREATE TYPE … AS ENUM.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,11 +25,6 @@ impl Enum {
     pub fn ty(&self) -> Type {
         Type::of_enum(self.oid)
     }
-
-    /// The name of its array type.
-    pub fn array_name(&self) -> String {
-        truncate_name(&format!("_{}", self.name)).into()
-    }
 }
 
 impl Extension {
@@ -43,25 +36,56 @@ impl Extension {
 }
 
 impl Catalog {
-    /// The enum with this name in a schema.
-    pub fn enum_named(&self, schema: Oid, name: &str) -> Option<&Arc<Enum>> {
-        self.enums().find(|it| it.schema == schema && it.name == name)
+    /// The enum, domain or row type with this name in a schema.
+    pub fn type_named(&self, schema: Oid, name: &str) -> Option<Type> {
+        let member = || {
+            let mut headers = self.members().filter_map(Object::header);
+            let is_named = |own: &Header<'_>| own.parent == Some(schema) && own.name == name;
+            self.type_defined_by(headers.find(|own| own.class == Class::Type && is_named(own))?.oid)
+        };
+        self.relation_named(schema, name).and_then(Relation::row_type).or_else(member)
     }
 
     /// The type that an object defines.
     pub fn type_defined_by(&self, object: Oid) -> Option<Type> {
-        Some(self.enum_type(object)?.ty())
+        (self.relation(object).and_then(Relation::row_type))
+            .or_else(|| Some(self.enum_type(object)?.ty()))
+            .or_else(|| Some(self.domain(object)?.ty()))
     }
 
     /// A built-in type, or a type of this database.
     pub fn type_with_oid(&self, database: Oid, oid: Oid) -> Option<Type> {
-        let ty = Type::try_from(oid).ok()?;
-        let Some(definition) = ty.definition() else { return Some(ty) };
-        self.type_defined_by(definition)?;
-        (self.database_with(definition) == Some(database)).then_some(ty)
+        let owner = |ty: &Type| self.database_with(ty.definition()?);
+        self.handle(oid).filter(|ty| owner(ty).is_none_or(|own| own == database))
     }
 
-    /// Finds a built-in type or an enum, or the array of either, by its name in `pg_type`.
+    /// The schema of any type, and its name in `pg_type`.
+    pub fn type_name(&self, ty: Type) -> Option<(Oid, String)> {
+        let Some(definition) = ty.definition() else {
+            return Some((oids::PG_CATALOG, ty.name().into()));
+        };
+        let header = self.header(definition)?;
+        let (schema, mut name) = (header.parent?, header.name.to_owned());
+        // As in PostgreSQL, an array's name yields to a type that a user has named.
+        for _ in (0..NAME_BYTES_MAX).take_while(|_| ty.is_array()) {
+            name = truncate_name(&format!("_{name}")).into();
+            if self.type_named(schema, &name).is_none() {
+                break;
+            }
+        }
+        Some((schema, name))
+    }
+
+    fn type_or_array_named(&self, schema: Oid, name: &str) -> Option<Type> {
+        self.type_named(schema, name).or_else(|| {
+            let stems =
+                std::iter::successors(name.strip_prefix('_'), |stem| stem.strip_prefix('_'));
+            let mut arrays = stems.filter_map(|stem| self.type_named(schema, stem)?.array());
+            arrays.find(|array| self.type_name(*array).is_some_and(|(_, own)| own == name))
+        })
+    }
+
+    /// Finds a type or an array type by its name in `pg_type`.
     ///
     /// # Errors
     /// 42704 or 3F000 if the type or schema is missing, 0A000 for a type that only PostgreSQL has,
@@ -75,13 +99,11 @@ impl Catalog {
         let missing = |code, noun, name: &str| {
             SqlError::new(code, format!("{noun} \"{name}\" does not exist"))
         };
-        let within = |schema| match schema {
-            oids::PG_CATALOG => Some(Type::from_name(name))
-                .filter(|found| !matches!(found, Err(it) if it.code == SqlState::UNDEFINED_OBJECT)),
-            _ => match self.enum_named(schema, name) {
-                Some(found) => Some(Ok(found.ty())),
-                None => self.enum_named(schema, name.strip_prefix('_')?)?.ty().array().map(Ok),
-            },
+        let within = |schema| {
+            let built_in = (schema == oids::PG_CATALOG).then(|| Type::from_name(name));
+            built_in
+                .filter(|found| !matches!(found, Err(it) if it.code == SqlState::UNDEFINED_OBJECT))
+                .or_else(|| self.type_or_array_named(schema, name).map(Ok))
         };
         let undefined = |name: &str| Err(missing(SqlState::UNDEFINED_OBJECT, "type", name));
         let Some(schema) = schema else {
@@ -95,16 +117,43 @@ impl Catalog {
         }
     }
 
-    /// A type as `format_type` prints it. An enum has its schema unless the path finds it.
+    /// A type as `format_type` prints it. A user's type has its schema unless the path finds it.
     pub fn format_type(&self, path: &SearchPath, ty: Type, typmod: Typmod) -> String {
         let Some(oid) = ty.definition() else { return typmod.format(ty) };
-        let Some(found) = self.enum_type(oid) else { return "???".into() };
-        let name = quote_identifier(&found.name) + if ty.is_array() { "[]" } else { "" };
-        match self.schema(found.schema) {
-            Some(schema) if self.resolve_type(path, None, &found.name) != Ok(found.ty()) => {
+        let Some(header) = self.header(oid) else { return "???".into() };
+        let name = quote_identifier(header.name) + if ty.is_array() { "[]" } else { "" };
+        let found = self.resolve_type(path, None, header.name).ok();
+        match header.parent.and_then(|schema| self.schema(schema)) {
+            Some(schema) if found.and_then(Type::definition) != Some(oid) => {
                 format!("{}.{name}", quote_identifier(&schema.name))
             }
             _ => name.into(),
         }
+    }
+}
+
+impl UserTypes for Catalog {
+    fn handle(&self, oid: Oid) -> Option<Type> {
+        let ty = Type::try_from(oid).ok()?;
+        let Some(definition) = ty.definition() else { return Some(ty) };
+        let element = self.type_defined_by(definition)?;
+        [element].into_iter().chain(element.array()).find(|found| found.oid() == oid)
+    }
+
+    fn labels(&self, ty: Type) -> Option<&[EnumLabel]> {
+        Some(&self.enum_type(ty.oid())?.labels)
+    }
+
+    fn attributes(&self, ty: Type) -> Option<Vec<Attribute<'_>>> {
+        let columns = self.relation(ty.definition()?)?.columns().iter();
+        Some(
+            columns
+                .map(|own| Attribute { name: &own.name, ty: own.ty, typmod: own.typmod })
+                .collect(),
+        )
+    }
+
+    fn domain_base(&self, ty: Type) -> Option<(Type, Typmod)> {
+        self.domain(ty.oid()).map(|_| self.base_type(ty, Typmod::NONE))
     }
 }

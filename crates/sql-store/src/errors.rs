@@ -53,7 +53,7 @@ impl Fault {
             && let (Some((table, Some(index))), Some((_, columns))) =
                 (owner(catalog, key), keys::split(key))
         {
-            let values = keys::decode(table, index, columns).unwrap_or_default();
+            let values = keys::decode(table, index, columns, Some(catalog)).unwrap_or_default();
             return Self::Duplicate { index: index.oid, values };
         }
         self

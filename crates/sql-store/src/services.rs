@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_sql_resources::Share;
 use quorate_sql_schema::{Catalog, Evaluator, Index, Row, Table};
 use quorate_sql_types::{
-    EnumLabel, FormatContext, FormatSettings, Oid, Result, Type, Value, quote_identifier,
+    FormatContext, FormatSettings, Oid, Result, Type, UserTypes, Value, quote_identifier,
 };
 
 /// The store itself knows neither SQL text nor files.
@@ -60,7 +60,7 @@ impl FormatContext for PlainFormat<'_> {
         self.settings.object_oid(ty, name)
     }
 
-    fn enum_labels(&self, ty: Type) -> Option<&[EnumLabel]> {
-        Some(&self.catalog.enum_type(ty.definition()?)?.labels)
+    fn user_types(&self) -> Option<&dyn UserTypes> {
+        Some(self.catalog)
     }
 }

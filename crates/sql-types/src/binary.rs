@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use crate::base::{Io, Operations};
+use crate::user_types::form_of;
 use crate::{FormatContext, Result, SqlError, SqlState, Type, Typmod, Value};
 
 /// Reads a whole parameter or field. The caller applies any type modifier.
@@ -10,6 +11,7 @@ use crate::{FormatContext, Result, SqlError, SqlState, Type, Typmod, Value};
 /// # Errors
 /// 08P01 if bytes are missing, 22P03 if some are left or wrong, or the error of the type's range.
 pub fn input(mut bytes: &[u8], ty: Type, context: &dyn FormatContext) -> Result<Value> {
+    let (ty, _) = form_of(ty, Typmod::NONE, context);
     let value = (ty.readers().binary)(&mut bytes, Io { ty, typmod: Typmod::NONE, context })?;
     if bytes.is_empty() { Ok(value) } else { Err(invalid("incorrect binary data format")) }
 }
@@ -24,6 +26,7 @@ pub fn output(
     context: &dyn FormatContext,
     out: &mut Vec<u8>,
 ) -> Result<()> {
+    let (ty, _) = form_of(ty, Typmod::NONE, context);
     value.write_binary(Io { ty, typmod: Typmod::NONE, context }, out)
 }
 

@@ -17,6 +17,7 @@
 //!                large numeric (scale, units in two's complement)
 //!                array (number of dimensions, lower bound and length of each, elements)
 //!                record (OID and value of each field), and record with names (OID, value, name)
+//!                value of a row type (zero, its OID, then as a record)
 //! 0x40..=0x7F  text of 0 to 63 bytes
 //! 0x80..=0xFF  integer from 0 to 127
 //! ```

@@ -18,7 +18,7 @@
 //! record    values; 0x00
 //! ```
 
-use crate::{Result, SqlError, Type, Value};
+use crate::{Result, SqlError, Type, UserTypes, Value};
 
 /// How one column of a key sorts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -67,10 +67,20 @@ pub fn encode(value: &Value, order: Order, out: &mut Vec<u8>) {
 /// # Errors
 /// XX001 if the bytes are damaged.
 pub fn decode(input: &mut &[u8], ty: Type, order: Order) -> Result<Value> {
+    decode_with(input, ty, order, None)
+}
+
+/// Like [`decode`]. With the catalog, it can also read the values of row types.
+pub fn decode_with(
+    input: &mut &[u8],
+    ty: Type,
+    order: Order,
+    user_types: Option<&dyn UserTypes>,
+) -> Result<Value> {
     let value = match input.split_off_first() {
         Some(&(NULL_FIRST | NULL_LAST)) => Some(Value::Null),
         Some(&NOT_NULL) => {
-            KeyReader { input, mask: if order.descending { 0xFF } else { 0 } }.body(ty)
+            KeyReader { input, user_types, mask: if order.descending { 0xFF } else { 0 } }.body(ty)
         }
         _ => None,
     };
@@ -105,6 +115,7 @@ pub(crate) fn put_values(values: &[Value], out: &mut Vec<u8>) {
 /// Reads the parts of a value's key.
 pub(crate) struct KeyReader<'a, 'b> {
     input: &'a mut &'b [u8],
+    pub(crate) user_types: Option<&'a dyn UserTypes>,
     /// Undoes the inversion.
     mask: u8,
 }
@@ -116,7 +127,7 @@ impl<'b> KeyReader<'_, 'b> {
 
     /// For a part that was written with [`invert`].
     pub(crate) fn inverted(&mut self) -> KeyReader<'_, 'b> {
-        KeyReader { input: self.input, mask: !self.mask }
+        KeyReader { input: self.input, user_types: self.user_types, mask: !self.mask }
     }
 
     pub(crate) fn byte(&mut self) -> Option<u8> {

@@ -20,6 +20,7 @@ pub mod text;
 mod type_names;
 mod types;
 mod typmod;
+mod user_types;
 mod value;
 pub mod work;
 
@@ -40,4 +41,5 @@ pub use state::SqlState;
 pub use type_names::name_types;
 pub use types::{Category, DRAWN_OIDS_END, Oid, Type, TypeKind};
 pub use typmod::{CastContext, Typmod};
+pub use user_types::{Attribute, UserTypes, attributes_of, changed_type};
 pub use value::{VALUE_BYTES_MAX, Value, announce_size, check_size};

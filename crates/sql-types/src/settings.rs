@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::{Encoding, EnumLabel, Oid, Result, SqlError, TimeZone, Timestamp, Type};
+use crate::{Encoding, Oid, Result, SqlError, TimeZone, Timestamp, Type, UserTypes};
 
 /// What text forms need of a session. [`FormatSettings`] is a context without a catalog.
 pub trait FormatContext {
@@ -18,8 +18,8 @@ pub trait FormatContext {
     /// If no such object exists.
     fn object_oid(&self, ty: Type, name: &str) -> Result<Oid>;
 
-    /// The labels of an enum in their order, if it exists.
-    fn enum_labels(&self, _ty: Type) -> Option<&[EnumLabel]> {
+    /// The definitions of users' types, if there is a catalog.
+    fn user_types(&self) -> Option<&dyn UserTypes> {
         None
     }
 }

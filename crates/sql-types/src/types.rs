@@ -278,6 +278,11 @@ impl Type {
         self.kind() == TypeKind::Composite
     }
 
+    /// Whether its values are records: `record`, a row type, or a domain over one.
+    pub fn is_row(self) -> bool {
+        self == Self::RECORD || self.base().is_composite()
+    }
+
     /// Whether only the catalog knows its name.
     pub fn is_user_defined(self) -> bool {
         self.oid() >= FIRST_USER_OID

@@ -192,7 +192,7 @@ variants! {
     Uuid([u8; 16]) = base::uuid::UuidOps, [UUID];
     /// Any array, `int2vector` and `oidvector`.
     Array(Arc<Array>) = base::array::ArrayOps, [ARRAY];
-    /// `record`.
+    /// `record`, and any row type.
     Record(Arc<Record>) = base::record::RecordOps, [RECORD | NAMED_RECORD];
     /// `json`. SQL cannot compare it.
     Json(Arc<str>) = base::json::JsonOps, [JSON];
@@ -239,7 +239,14 @@ impl Value {
     ) -> Self {
         let (names, types) = (names.into(), types.into());
         assert_eq!(types.len(), values.len(), "each field has a type");
-        Self::Record(Arc::new(Record { names, types, values }))
+        Record { ty: Type::RECORD, names, types, values }.into()
+    }
+
+    /// A value of a row type, with one type for each value.
+    pub fn composite(ty: Type, types: impl Into<Arc<[Type]>>, values: Vec<Self>) -> Self {
+        let types = types.into();
+        assert_eq!(types.len(), values.len(), "each field has a type");
+        Record { ty, names: Arc::default(), types, values }.into()
     }
 
     /// An integer of the type `ty`.
@@ -336,6 +343,7 @@ conversions! {
     TimeTz => TimeTz,
     Interval => Interval,
     Array => Array,
+    Record => Record,
     Jsonb => Jsonb,
     JsonPath => JsonPath,
     Inet => Inet,

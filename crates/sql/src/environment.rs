@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_sql_bind::Scope;
+use quorate_sql_bind::{Reach, Scope, compile_guards};
 use quorate_sql_catalog::Viewer;
 use quorate_sql_exec::{Host, RowStream, SequenceValues};
 use quorate_sql_functions::{CatalogFunction, ChannelFunction, Fact, FunctionContext};
@@ -16,7 +16,7 @@ use quorate_sql_schema::{
 };
 use quorate_sql_store::{Connection, SLOTS_MAX, SessionReport, Slots};
 use quorate_sql_types::{
-    EnumLabel, FormatContext, FormatSettings, Notice, Oid, Result, SqlError, Timestamp, Type,
+    FormatContext, FormatSettings, Notice, Oid, Result, SqlError, Timestamp, Type, UserTypes,
     Value, binary, check_size, text,
 };
 
@@ -228,8 +228,8 @@ impl FormatContext for Environment {
         self.view().object_oid(ty, name)
     }
 
-    fn enum_labels(&self, ty: Type) -> Option<&[EnumLabel]> {
-        Some(&self.catalog.enum_type(ty.oid())?.labels)
+    fn user_types(&self) -> Option<&dyn UserTypes> {
+        Some(&*self.catalog)
     }
 }
 
@@ -260,6 +260,10 @@ impl FunctionContext for Environment {
 
     fn seeded_random(&mut self) -> Result<&mut Option<SeededRandom>> {
         Ok(&mut self.seeded_random)
+    }
+
+    fn check_domains(&mut self, value: Value, ty: Type) -> Result<Value> {
+        compile_guards(ty, Reach::Nested, &self.scope())?.apply(value, self)
     }
 
     fn setting(&mut self, name: &str) -> Result<String> {

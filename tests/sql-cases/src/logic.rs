@@ -4,7 +4,7 @@
 //! statement ok                     or: statement count 2, statement error 23505
 //! INSERT INTO t VALUES (1, NULL)
 //!
-//! query 23,25 rowsort colnames     the OIDs of the types, and two options; or: query error 42703
+//! query 23,25 rowsort colnames     the OIDs of the types or `user`, and two options; or: query error 42703
 //! SELECT * FROM t
 //! ----
 //! id | name
@@ -68,7 +68,7 @@ impl<'a> Record<'a> {
             Err(error) => panic!("{error}: {}", self.sql),
             Ok(answer) if self.kind == "query" => {
                 let types =
-                    Vec::from_iter(answer.columns.iter().map(|column| column.type_id.to_string()));
+                    Vec::from_iter(answer.columns.iter().map(|column| type_label(column.type_id)));
                 let rows = self.rows(&answer);
                 (types.join(","), answer.notices, rows)
             }
@@ -186,4 +186,9 @@ pub async fn run(server: &Target, path: &Path, mode: Mode) -> Vec<String> {
         fs::write(path, blocks.join("\n\n") + "\n").expect("the file is writable");
     }
     differences
+}
+
+/// The OID of a user's type differs from server to server.
+fn type_label(oid: u32) -> String {
+    if oid < 16_384 { oid.to_string() } else { "user".into() }
 }

@@ -136,3 +136,23 @@ CREATE PUBLICATION mail FOR TABLE outbox (id, body) WHERE (topic = 'mail') WITH 
 CREATE PUBLICATION audit FOR TABLES IN SCHEMA "Audit Trail";
 CREATE PUBLICATION everything FOR ALL TABLES WITH (publish = 'truncate', publish_generated_columns = stored);
 COMMENT ON PUBLICATION mail IS 'For the mailer';
+
+CREATE DOMAIN percent AS numeric(4, 1) DEFAULT 0 CHECK (VALUE BETWEEN 0 AND 100);
+CREATE DOMAIN stock.label AS text COLLATE "C" CONSTRAINT given NOT NULL CHECK (VALUE <> '');
+CREATE DOMAIN shares AS percent[] CHECK (cardinality(VALUE) < 4);
+CREATE TYPE stock.measure AS (amount percent, note text COLLATE "C", unit stock.unit, source regclass);
+CREATE DOMAIN stock.known AS stock.measure CHECK ((VALUE).amount IS NOT NULL OR VALUE IS NULL);
+CREATE TABLE gauges (reading stock.measure PRIMARY KEY, label stock.label DEFAULT 'plain', split shares,
+    last stock.known DEFAULT ROW(1, 'first', 'kg', NULL), history stock.measure[] DEFAULT '{"(2,,piece,)"}', currency currencies);
+CREATE INDEX ON gauges (((reading).unit));
+INSERT INTO gauges (reading, split, currency) VALUES ('(1,"a ""b""",kg,)', '{1,2}', '(EUR,2)'), ('(99,,piece,)', NULL, NULL);
+ALTER TYPE stock.measure DROP ATTRIBUTE source;
+ALTER DOMAIN percent ADD CONSTRAINT whole CHECK (VALUE = round(VALUE)) NOT VALID;
+ALTER DOMAIN stock.label OWNER TO shop_owner;
+CREATE VIEW readings AS SELECT (reading).amount, g AS whole, ROW(5, label, 'kg')::stock.measure AS built, 7::percent AS share FROM gauges g;
+COMMENT ON DOMAIN percent IS 'Of the whole';
+COMMENT ON CONSTRAINT whole ON DOMAIN percent IS 'No fractions';
+COMMENT ON TYPE stock.measure IS 'An amount with its unit';
+COMMENT ON COLUMN stock.measure.note IS 'Free text';
+REVOKE USAGE ON DOMAIN shares FROM PUBLIC;
+GRANT USAGE ON TYPE stock.measure TO shop_app;

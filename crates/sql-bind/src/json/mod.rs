@@ -28,7 +28,7 @@ impl Returning {
 
     /// The type in which a constructor builds its result.
     fn document_type(self) -> Type {
-        if self.ty == Type::JSONB { Type::JSONB } else { Type::JSON }
+        if self.ty.base() == Type::JSONB { Type::JSONB } else { Type::JSON }
     }
 }
 
@@ -37,7 +37,7 @@ fn operation(json: SqlJson, args: Vec<Expr>, ty: Type) -> Expr {
 }
 
 fn is_document(ty: Type) -> bool {
-    matches!(ty, Type::JSON | Type::JSONB)
+    matches!(ty.base(), Type::JSON | Type::JSONB)
 }
 
 /// Whether its values can be the text of a document.
@@ -154,7 +154,7 @@ impl Binder<'_> {
     ) -> Result<Returning> {
         let Some(output) = output else {
             let has_jsonb = values.any(|(value, format)| {
-                value.ty == Type::JSONB
+                value.ty.base() == Type::JSONB
                     && (format == JsonFormat::Absent || !self.keeps_former_type())
             });
             return Ok(Returning::plain(if has_jsonb { Type::JSONB } else { Type::JSON }));

@@ -9,7 +9,7 @@ use quorate_sql_types::{CastContext, Category, Jsonb, Result, Type, Value};
 use super::{Returning, holds_text, is_document, operation};
 use crate::coerce::fit;
 use crate::window::is_window_call;
-use crate::{Binder, error};
+use crate::{Binder, Reach, error};
 
 /// The bound document and variables of a path.
 #[derive(Clone)]
@@ -76,7 +76,32 @@ impl Binder<'_> {
         })
     }
 
+    /// The query returns the base of a domain. A value that the domain refuses counts as an error.
     pub(super) fn query_at(
+        &mut self,
+        site: &Site<'_>,
+        subject: Subject,
+        written: &ast::JsonQuery,
+    ) -> Result<Expr> {
+        let wanted = site.returning;
+        let (ty, typmod) = self.scope.catalog.base_type(wanted.ty, wanted.typmod);
+        let plain = Site { returning: Returning { ty, typmod, ..wanted }, ..*site };
+        let query = self.plain_query(&plain, subject, written)?;
+        let fallback =
+            query.args.last().filter(|_| ty != wanted.ty || ty.is_user_defined()).cloned();
+        let query = Expr { ty: wanted.ty, typmod: wanted.typmod, ..query };
+        let mut guarded = self.guarded(query, CastContext::Assignment, Reach::Nested)?;
+        let fails = written.on_error.as_ref().is_some_and(|own| own.behavior == Behavior::Error);
+        if let (Op::Guard(_), Some(mut fallback), false) = (&guarded.op, fallback, fails) {
+            if fallback.ty != ty {
+                fallback = self.cast(fallback, Type::TEXT).and_then(|text| self.cast(text, ty))?;
+            }
+            guarded.args.push(fallback);
+        }
+        Ok(guarded)
+    }
+
+    fn plain_query(
         &mut self,
         site: &Site<'_>,
         subject: Subject,

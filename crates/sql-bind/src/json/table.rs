@@ -137,7 +137,8 @@ impl<'a> Binder<'a> {
         };
         self.spend(layout.subject.values.len())?;
         let returning = self.json_returning(query.output.as_ref().expect("a column has a type"))?;
-        let has_parts = is_document(returning.ty) || returning.ty.is_array();
+        let has_parts =
+            is_document(returning.ty) || returning.ty.base().is_array() || returning.ty.is_row();
         let kind =
             if query.kind == QueryKind::Value && has_parts { QueryKind::PLAIN } else { query.kind };
         let document = layout.field(JsonTable::item_field(path), Type::JSONB);

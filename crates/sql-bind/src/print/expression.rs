@@ -91,6 +91,11 @@ impl Printer<'_> {
                 self.cast(bound, CastContext::Explicit)
             }
 
+            (ExprKind::Cast(..), Op::Row(_)) => Kind::Closed.of(pieces![
+                self.term(bound),
+                "::",
+                self.type_name(bound.ty, Typmod::NONE)
+            ]),
             (ExprKind::Infix(_, operator, _), Op::Compare(_)) => self.operator(operator, bound),
             (ExprKind::And(parts) | ExprKind::Or(parts), _) => self.chain(source, &parts[0], bound),
             (ExprKind::Not(inner), _) if inner.position == source.position => {
@@ -232,7 +237,7 @@ impl Printer<'_> {
     /// IS DISTINCT FROM NULL is a test for NULL, except on a record.
     fn null_test(&self, distinct: &Expr, test: &'static str) -> Option<Term> {
         let null = distinct.args.iter().rposition(|arg| *arg == Expr::default())?;
-        let operand = Some(&distinct.args[1 - null]).filter(|it| it.ty != Type::RECORD)?;
+        let operand = Some(&distinct.args[1 - null]).filter(|it| !it.ty.is_row())?;
         Some(Kind::Test.of(pieces![Operand(self.term(operand)), test]))
     }
 
@@ -279,13 +284,27 @@ impl Printer<'_> {
                 "]"
             ],
         });
-        let base = match self.term(&bound.args[0]) {
+        let array = match &bound.args[0] {
+            cast @ Expr { op: Op::Cast(_), args, .. } if self.note(cast).is_none() => &args[0],
+            array => array,
+        };
+        let base = match self.term(array) {
             base @ (Term::Column { .. } | Term::Name(..) | Term::Form(Kind::Field, _)) => {
                 base.into()
             }
             base => pieces!["(", base, ")"],
         };
         Kind::Closed.of(pieces![base, list(brackets, "")])
+    }
+
+    pub(crate) fn keyword(&mut self, value: &mut Expr, word: &'static str) {
+        self.attach(value, Kind::Closed.of(pieces![word]));
+    }
+
+    /// For the conversion of a record that is no row constructor.
+    pub(crate) fn record_cast(&mut self, cast: &mut Expr, context: CastContext) {
+        let term = self.converted(self.term(&cast.args[0]), cast, Conversion::Transparent, context);
+        self.attach(cast, term);
     }
 
     pub(crate) fn field(&mut self, record: &Expr, place: usize, name: &str, bound: &mut Expr) {
@@ -296,6 +315,9 @@ impl Printer<'_> {
                     Some(Note::Term(column, _)) => column.clone(),
                     _ => Term::Column { range, place },
                 }
+            }
+            record @ Term::Form(Kind::Field, _) => {
+                Kind::Field.of(pieces![record, ".", Piece::name(name)])
             }
             record => Kind::Field.of(pieces!["(", record, ").", Piece::name(name)]),
         };
@@ -378,6 +400,7 @@ fn conversion(from: Type, to: Type) -> Conversion {
     let is_string = |ty: Type| ty.category() == Category::String;
     let is_number = |ty: Type| ty.holds_oid() || ty == Type::INT4;
     let has_function = match (from, to) {
+        _ if from.is_domain() || to.is_domain() => false,
         (Type::TEXT | Type::VARCHAR, Type::TEXT | Type::VARCHAR | Type::BPCHAR) => false,
         (Type::JSON, _) | (_, Type::JSON) | (Type::CIDR, Type::INET) => false,
         _ if from.is_array() || is_number(from) && is_number(to) => false,

@@ -60,10 +60,10 @@ fn of_index(table: &Table, index: &Index) -> Vec<Column> {
 
 /// With the dropped columns.
 pub(super) fn count(relation: &Relation) -> ColumnId {
-    if let Relation::Table(table) = relation {
-        table.last_column
-    } else {
-        columns(relation).len() as ColumnId
+    match relation {
+        Relation::Table(table) => table.last_column,
+        Relation::Composite(composite) => composite.last_column,
+        _ => columns(relation).len() as ColumnId,
     }
 }
 
@@ -87,7 +87,7 @@ pub(crate) fn attributes(
             atttypid = ty,
             attlen = ty.length(),
             atttypmod = column.typmod.0,
-            attndims = i64::from(ty.is_array() && relation.noun() == "table"),
+            attndims = i64::from(ty.is_array() && matches!(relation.noun(), "table" | "type")),
             attbyval = type_property(ty, "typbyval"),
             attalign = type_property(ty, "typalign"),
             attstorage = type_property(ty, "typstorage"),

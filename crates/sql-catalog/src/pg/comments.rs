@@ -53,7 +53,10 @@ impl<'a> Viewer<'a> {
             Some(Relation::Index(table, _)) => table.oid,
             Some(_) => object,
             None if self.extensions().iter().any(|it| it.oid == object) => self.path.database,
-            None => self.catalog.constraint_holder(object).map_or(object, Relation::oid),
+            None => (self.catalog.constraint_holder(object).map(Relation::oid))
+                .or_else(|| self.catalog.domain_with_constraint(object).map(|domain| domain.oid))
+                .or_else(|| self.catalog.type_with_oid(self.path.database, object)?.definition())
+                .unwrap_or(object),
         })
     }
 

@@ -1,7 +1,7 @@
 //! `pg_index` and `pg_constraint`.
 
 use quorate_sql_schema::{
-    Deferral, IndexColumn, IndexKind, IndexState, KeyAction, ReplicaIdentity, Rule, Table,
+    Deferral, Domain, IndexColumn, IndexKind, IndexState, KeyAction, ReplicaIdentity, Rule, Table,
 };
 use quorate_sql_types::{Array, Result, Value};
 
@@ -105,6 +105,26 @@ pub(crate) fn constraints(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> R
             conrelid = table.oid,
             conislocal = true,
             conkey = it.rule.columns(table),
+        );
+    }
+    Ok(())
+}
+
+pub(crate) fn of_domain(_: Viewer<'_>, domain: &Domain, out: &mut Sink<'_>) -> Result<()> {
+    for (oid, name) in domain.constraints() {
+        let check = domain.checks.iter().find(|check| check.oid == oid);
+        fill!(out, confupdtype = b' ', confdeltype = b' ', confmatchtype = b' ');
+        emit!(
+            out,
+            oid = oid,
+            conname = name,
+            connamespace = domain.schema,
+            contype = if check.is_some() { b'c' } else { b'n' },
+            conenforced = true,
+            convalidated = check.is_none_or(|check| check.is_valid),
+            contypid = domain.oid,
+            conislocal = true,
+            conbin = check.map(|_| Tree::Check.of_domain(domain, oid)),
         );
     }
     Ok(())

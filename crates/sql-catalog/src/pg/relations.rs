@@ -2,7 +2,7 @@
 
 use quorate_sql_bind::Style;
 use quorate_sql_schema::{Relation, Table, part_oid};
-use quorate_sql_types::Result;
+use quorate_sql_types::{Result, Type};
 
 use super::columns;
 use crate::fixed::access_method;
@@ -16,6 +16,7 @@ pub(crate) fn class(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>)
             (b'i', table.indexes[*place].method.name(), &table.indexes[*place].options)
         }
         Relation::Sequence(_) => (b'S', "", &[]),
+        Relation::Composite(_) => (b'c', "", &[]),
         Relation::View(view) => (b'v', "", &view.options),
         Relation::Virtual(table) if table.is_view => (b'v', "", &[]),
         Relation::Virtual(_) => (b'r', "heap", &[]),
@@ -36,6 +37,7 @@ pub(crate) fn class(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>)
         oid = relation.oid(),
         relname = relation.name(),
         relnamespace = relation.schema(),
+        reltype = relation.row_type().map_or(0, Type::oid),
         relowner = relation.owner(),
         relam = access_method(method),
         relpersistence = persistence(viewer, relation),
@@ -43,7 +45,7 @@ pub(crate) fn class(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>)
         relnatts = columns::count(relation),
         relhasrules = matches!(kind, b'v' | b'm'),
         relispopulated = viewer.catalog.table(relation.oid()).is_none_or(|it| it.is_populated()),
-        relacl = viewer.stored_acl(relation.oid()),
+        relacl = (kind != b'c').then(|| viewer.stored_acl(relation.oid())),
         reloptions = options.to_vec(),
     );
     Ok(())

@@ -1,41 +1,84 @@
 //! `pg_type` and `pg_enum`.
 
+use quorate_sql_bind::Style;
 use quorate_sql_functions::function_oids;
-use quorate_sql_schema::Enum;
-use quorate_sql_types::{Type, Value};
+use quorate_sql_schema::{Enum, Object, Relation, Securable};
+use quorate_sql_types::{Oid, Type, Value};
 
+use crate::definitions::Tree;
 use crate::fixed::{self, Fixed};
 use crate::{Sink, Viewer, emit, fill};
 
+const NO_FUNCTION: Oid = 0;
+
 pub(crate) fn types(viewer: Viewer<'_>, out: &mut Sink<'_>) {
     fixed::emit_rows(out);
-    for it in enums(viewer, out.sought("oid")) {
-        let begin = |out: &mut Sink<'_>, ty: Type| {
-            out.copy(&Fixed::of("pg_type").rows[&fixed::model(ty)]);
-            fill!(
+    let catalog = viewer.catalog;
+    let definitions = match out.sought("oid").and_then(Value::as_oid) {
+        Some(oid) => Vec::from_iter(Type::try_from(oid).ok().and_then(Type::definition)),
+        None => {
+            let members = catalog.members().filter_map(Object::header).map(|header| header.oid);
+            members.chain(viewer.relations().map(Relation::oid)).collect()
+        }
+    };
+    for header in definitions.into_iter().filter_map(|oid| catalog.header(oid)) {
+        let is_listed = header.parent.is_some_and(|schema| viewer.is_listed(schema));
+        let Some(ty) = catalog.type_defined_by(header.oid).filter(|_| is_listed) else { continue };
+        for own in [ty].into_iter().chain(ty.array()) {
+            out.copy(&Fixed::of("pg_type").rows[&fixed::model(own)]);
+            describe_kind(viewer, own, out);
+            if let Some(name) = catalog.domain_collation(own) {
+                fill!(out, typcollation = fixed::collation(own, Some(name)));
+            }
+            let has_grants = own == ty && header.kind == Some(Securable::Type);
+            emit!(
                 out,
-                oid = ty,
-                typnamespace = it.schema,
-                typowner = it.owner,
-                typispreferred = false
+                oid = own,
+                typname = catalog.type_name(own).map(|(_, name)| name),
+                typnamespace = header.parent,
+                typowner = header.owner,
+                typcategory = own.category() as u8,
+                typispreferred = false,
+                typelem = own.element().map_or(0, Type::oid),
+                typarray = own.array().map_or(0, Type::oid),
+                typmodin = NO_FUNCTION,
+                typmodout = NO_FUNCTION,
+                typacl = has_grants.then(|| viewer.stored_acl(header.oid)),
             );
-        };
-        let array = it.ty().array().expect("every enum has an array");
-        begin(out, it.ty());
-        emit!(
+        }
+    }
+}
+
+/// Sets the columns in which a user's type differs from the built-in one that is stored like it.
+fn describe_kind(viewer: Viewer<'_>, ty: Type, out: &mut Sink<'_>) {
+    let function = |name| function_oids(name).pop();
+    if ty.base().is_enum() {
+        fill!(
             out,
-            typname = &it.name,
             typtype = b'e',
-            typcategory = b'E',
-            typarray = array,
-            typinput = function_oids("enum_in").pop(),
-            typoutput = function_oids("enum_out").pop(),
-            typreceive = function_oids("enum_recv").pop(),
-            typsend = function_oids("enum_send").pop(),
-            typacl = viewer.stored_acl(it.oid),
+            typinput = function("enum_in"),
+            typoutput = function("enum_out")
         );
-        begin(out, array);
-        emit!(out, typname = it.array_name(), typelem = it.oid);
+        fill!(out, typreceive = function("enum_recv"), typsend = function("enum_send"));
+    }
+    if ty.is_array() {
+        fill!(out, typtype = b'b');
+    } else if ty.is_composite() {
+        fill!(out, typtype = b'c', typrelid = ty.definition());
+    } else if let Some(domain) = viewer.catalog.domain(ty.oid()) {
+        fill!(
+            out,
+            typtype = b'd',
+            typinput = function("domain_in"),
+            typreceive = function("domain_recv"),
+            typsubscript = NO_FUNCTION,
+            typnotnull = domain.not_null.is_some(),
+            typbasetype = domain.base,
+            typtypmod = domain.typmod.0,
+            typndims = i64::from(domain.base.is_array()),
+            typdefaultbin = domain.default.as_ref().map(|_| Tree::Default.of_domain(domain, 0)),
+            typdefault = viewer.domain_default(domain, Style::Plain).and_then(Result::ok),
+        );
     }
 }
 

@@ -15,6 +15,11 @@ const UNLIMITED_BYTES: i32 = 1 << 30;
 const FRACTION_DIGITS_MAX: i32 = 6;
 
 impl Viewer<'_> {
+    pub(super) fn refuses_null(self, column: &Column) -> bool {
+        let domain = self.catalog.domain_chain(column.ty).next();
+        column.not_null.is_some() || domain.is_some_and(|own| own.not_null.is_some())
+    }
+
     pub(super) fn shows_column(self, relation: &Relation, column: &Column) -> bool {
         let (rights, oid) = (self.rights(), relation.oid());
         let is_granted = || {
@@ -31,16 +36,15 @@ pub(crate) fn columns(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_
         relation.columns().iter().enumerate().filter(|(_, it)| viewer.shows_column(relation, it))
     {
         viewer.name_table(relation, out);
-        describe_type(viewer, column.ty, column.typmod, out);
-        describe_identity(viewer, column, out);
-        if let Some(name) = &column.collation {
-            fill!(
-                out,
-                collation_catalog = viewer.database_name(),
-                collation_schema = "pg_catalog",
-                collation_name = name
-            );
+        match viewer.catalog.domain_chain(column.ty).next() {
+            Some(domain) => {
+                viewer.name_domain(domain, out);
+                describe_type(viewer, domain.base, domain.typmod, out);
+            }
+            None => describe_type(viewer, column.ty, column.typmod, out),
         }
+        describe_identity(viewer, column, out);
+        describe_collation(viewer, column.collation.as_ref(), out);
         if let Relation::Table(table) = relation {
             let expression = || viewer.column_expression(table, column, Style::Plain);
             match column.generation {
@@ -52,7 +56,7 @@ pub(crate) fn columns(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_
             out,
             column_name = &column.name,
             ordinal_position = column.id,
-            is_nullable = yes_no(column.not_null.is_none()),
+            is_nullable = yes_no(!viewer.refuses_null(column)),
             dtd_identifier = column.id.to_string(),
             is_self_referencing = "NO",
             is_generated = if column.generation.is_some() { "ALWAYS" } else { "NEVER" },
@@ -60,6 +64,21 @@ pub(crate) fn columns(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_
         );
     }
     Ok(())
+}
+
+pub(super) fn describe_collation(
+    viewer: Viewer<'_>,
+    collation: Option<&String>,
+    out: &mut Sink<'_>,
+) {
+    if let Some(name) = collation {
+        fill!(
+            out,
+            collation_catalog = viewer.database_name(),
+            collation_schema = "pg_catalog",
+            collation_name = name
+        );
+    }
 }
 
 fn describe_identity(viewer: Viewer<'_>, column: &Column, out: &mut Sink<'_>) {
@@ -102,21 +121,14 @@ pub(crate) fn element_types(
 }
 
 fn name_type(viewer: Viewer<'_>, ty: Type, out: &mut Sink<'_>) {
-    fill!(out, udt_catalog = viewer.database_name());
-    match ty.definition().and_then(|oid| viewer.catalog.enum_type(oid)) {
-        None => {
-            fill!(out, data_type = ty.to_string(), udt_schema = "pg_catalog", udt_name = ty.name());
-        }
-        Some(it) => fill!(
-            out,
-            data_type = "USER-DEFINED",
-            udt_schema = viewer.schema_name(it.schema),
-            udt_name = if ty.is_array() { it.array_name() } else { it.name.clone() },
-        ),
-    }
-    if ty.is_array() {
-        fill!(out, data_type = "ARRAY");
-    }
+    let Some((schema, name)) = viewer.catalog.type_name(ty) else { return };
+    let data_type = match ty {
+        _ if ty.is_array() => "ARRAY".into(),
+        _ if ty.is_user_defined() => "USER-DEFINED".into(),
+        _ => ty.to_string(),
+    };
+    fill!(out, udt_catalog = viewer.database_name(), udt_schema = viewer.schema_name(schema));
+    fill!(out, udt_name = name, data_type = data_type);
 }
 
 pub(super) fn describe_type(viewer: Viewer<'_>, ty: Type, typmod: Typmod, out: &mut Sink<'_>) {

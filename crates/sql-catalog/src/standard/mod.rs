@@ -4,6 +4,7 @@ mod columns;
 mod constraints;
 mod grants;
 mod objects;
+mod types;
 
 use quorate_sql_schema::{Privileges, Relation};
 
@@ -15,6 +16,10 @@ pub(crate) use self::grants::{
     applicable_roles, column_privileges, enabled_roles, table_privileges,
 };
 pub(crate) use self::objects::{database, schemata, sequence, table, view, view_tables};
+pub(crate) use self::types::{
+    attributes, composite_type, domain, domain_base, domain_checks, domain_columns,
+    domain_constraints,
+};
 use crate::{Sink, Viewer, fill};
 
 fn yes_no(is_so: bool) -> &'static str {

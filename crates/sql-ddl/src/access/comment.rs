@@ -1,8 +1,9 @@
 //! COMMENT.
 
-use quorate_sql_parser::access::Subject;
-use quorate_sql_schema::{Part, Relation};
-use quorate_sql_types::{Oid, Result};
+use quorate_sql_parser::access::{Class, Subject};
+use quorate_sql_parser::ddl::ObjectKind;
+use quorate_sql_schema::{Address, Part, Relation};
+use quorate_sql_types::{Oid, Result, SqlError};
 
 use crate::Context;
 use crate::context::wrong_kind;
@@ -41,6 +42,25 @@ impl Context<'_> {
             Subject::Role(name) => {
                 let role = self.find_role(name)?;
                 return self.check_manages(role, "alter").map(|()| (role.oid, Part::Whole));
+            }
+            Subject::Object(Class::Type, name) => {
+                let ty = self.find_type(ObjectKind::Type, name)?;
+                let address = Address::of_type(ty)
+                    .filter(|own| self.catalog().database_with(own.object).is_some());
+                let address =
+                    address.ok_or_else(|| SqlError::unsupported("a comment on a built-in type"))?;
+                (address.object, address.part)
+            }
+            Subject::DomainConstraint(domain, name) => {
+                let oid = self.object_named(Class::Domain, domain)?;
+                let found = self.catalog().domain(oid).and_then(|own| own.constraint_named(name));
+                let missing = || {
+                    error!(
+                        UNDEFINED_OBJECT,
+                        "constraint \"{name}\" for domain {domain} does not exist"
+                    )
+                };
+                (oid, Part::Constraint(found.ok_or_else(missing)?))
             }
             Subject::Object(class, name) => (self.object_named(*class, name)?, Part::Whole),
             Subject::Relation(noun, name) => match self.find(name)? {

@@ -128,9 +128,9 @@ impl Context<'_> {
     /// The privileges that a statement names, by their column.
     fn wanted(&self, grant: &Grant, object: Oid) -> Result<BTreeMap<Option<ColumnId>, Privileges>> {
         let owned = self.header(object)?;
-        let Some(kind) =
-            owned.kind.filter(|it| grant.class == Class::Table || *it == securable(grant.class))
-        else {
+        let Some(kind) = owned.kind.filter(|it| {
+            grant.class == Class::Table && *it != Securable::Type || *it == securable(grant.class)
+        }) else {
             return Err(error!(
                 WRONG_OBJECT_TYPE,
                 "this grant cannot apply to {} \"{}\"", owned.noun, owned.name
@@ -177,7 +177,7 @@ pub(super) fn securable(class: Class) -> Securable {
         Class::Schema => Securable::Schema,
         Class::Table => Securable::Table,
         Class::Sequence => Securable::Sequence,
-        Class::Type => Securable::Type,
+        Class::Type | Class::Domain => Securable::Type,
         Class::Function => Securable::Function,
     }
 }

@@ -12,6 +12,7 @@ mod role;
 
 use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::access::{Access, Class};
+use quorate_sql_parser::ddl::ObjectKind;
 use quorate_sql_schema::{ColumnId, Header, Object, Pending, Properties, TableLock, Wait};
 use quorate_sql_store::Claim;
 use quorate_sql_types::{Oid, Result};
@@ -80,14 +81,8 @@ impl Context<'_> {
         match class {
             Class::Database => self.database_oid(&name.name),
             Class::Schema => Ok(self.find_schema(&name.name)?.oid),
-            Class::Type => match self.catalog().resolve_type(
-                &self.path(),
-                name.schema.as_deref(),
-                &name.name,
-            )? {
-                ty if ty.is_enum() => Ok(ty.oid()),
-                _ => Err(error!(WRONG_OBJECT_TYPE, "type \"{name}\" is not an enum")),
-            },
+            Class::Type => self.definition_of_type(self.find_type(ObjectKind::Type, name)?),
+            Class::Domain => Ok(self.find_type(ObjectKind::Domain, name)?.oid()),
             Class::Table | Class::Sequence | Class::Function => Ok(self.find(name)?.oid()),
         }
     }

@@ -42,7 +42,7 @@ pub(super) fn class_for(
     ty: Type,
     class: Option<&str>,
 ) -> Result<Option<String>> {
-    let (family, method_name) = (family(method, ty), method.name());
+    let (family, method_name) = (family(method, ty.base()), method.name());
     let Some(class) = class else {
         let missing = || {
             error!(
@@ -61,6 +61,7 @@ pub(super) fn class_for(
         }
         (IndexMethod::Gin, _) => None,
         (_, "enum") => Some("enum"),
+        (_, "record") => Some("record"),
         (_, "text_pattern" | "varchar_pattern") => Some("text"),
         (_, "bpchar_pattern") => Some("bpchar"),
         _ => Type::from_name(stem).ok().and_then(|ty| self::family(method, ty)),

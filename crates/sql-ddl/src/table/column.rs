@@ -1,18 +1,38 @@
 //! Adds and drops columns.
 
+use std::sync::Arc;
+
 use quorate_sql_bind::resolve_type;
 use quorate_sql_constraints::Formula;
 use quorate_sql_parser::TypeName;
-use quorate_sql_parser::ddl::{AddColumn, ColumnDefinition, DropPart, ValueSource};
+use quorate_sql_parser::ddl::{AddColumn, ColumnDefinition, DropPart};
 use quorate_sql_plan::ResultColumn;
-use quorate_sql_schema::{Column, ColumnId, ColumnRef, KeySource, Table};
-use quorate_sql_types::{Category, Result, Type};
+use quorate_sql_schema::{Column, ColumnId, ColumnRef, KeySource, Scan, Storage, Table};
+use quorate_sql_types::{Category, Result, SqlError, Type};
 
 use super::{Editor, position_of};
+use crate::Context;
 
 /// As in PostgreSQL, dropped columns count too.
 const COLUMNS_MAX: ColumnId = 1600;
 const SYSTEM_COLUMNS: [&str; 6] = ["tableoid", "ctid", "xmin", "xmax", "cmin", "cmax"];
+
+impl Context<'_> {
+    /// Gives a column its type. Without COLLATE, it takes the collation of its domain.
+    pub(crate) fn typed_column(
+        &self,
+        column: Column,
+        ty: &TypeName,
+        collation: Option<&str>,
+    ) -> Result<Column> {
+        let (ty, typmod) = self.bind(|scope| resolve_type(ty, scope))?;
+        let collation = match collation {
+            Some(_) => collation_for(ty, collation)?,
+            None => self.catalog().domain_collation(ty).cloned(),
+        };
+        Ok(Column { ty, typmod, collation, ..column })
+    }
+}
 
 impl Editor<'_, '_> {
     /// Appends a column, still without its default.
@@ -32,18 +52,17 @@ impl Editor<'_, '_> {
         ty: &TypeName,
         collation: Option<&str>,
     ) -> Result<Column> {
-        let (ty, typmod) = self.context.bind(|scope| resolve_type(ty, scope))?;
-        let column = Column { ty, typmod, collation: collation_for(ty, collation)?, ..column };
-        check_type(&column).map(|()| column)
+        let column = self.context.typed_column(column, ty, collation)?;
+        check_column_type(&column).map(|()| column)
     }
 
     /// Gives the column the next ID.
     pub(super) async fn push_column(&mut self, mut column: Column) -> Result<()> {
         check_column_name(&column.name)?;
-        self.context.use_type(column.ty).await?;
+        self.context.use_type(column.ty, self.table.oid).await?;
         column.id = self.table.last_column + 1;
         self.table.last_column = column.id;
-        append(&mut self.table.columns, column)
+        append_column(&mut self.table.columns, column)
     }
 
     pub(crate) async fn add_column(&mut self, add: &AddColumn) -> Result<()> {
@@ -55,26 +74,53 @@ impl Editor<'_, '_> {
             );
             return if add.if_not_exists { self.context.skip(error) } else { Err(error) };
         }
+        let former = self.context.columns_of([self.table.oid]);
         self.define_column(&add.column).await?;
-        if let Some(source) = &add.column.source {
-            self.set_source(position, Some(source)).await?;
-            let table = self.save();
-            let default = Formula::of_default(self.context.catalog(), &table, position)?;
-            // One value can stand for all stored rows, unless each needs its own.
-            if matches!(source, ValueSource::Generated { .. }) {
-                self.rewrite(&table, &[]).await?;
-            } else if default.is_uniform() {
-                self.table.columns[position].missing =
-                    self.context.enforcer().evaluate(&default, &[]).await?;
-            } else {
-                self.rewrite(&table, &[default]).await?;
-            }
+        self.set_source(position, add.column.source.as_ref()).await?;
+        let column = &self.table.columns[position];
+        if column.stored_sql().is_some() || column.identity.is_some() {
+            self.context.check_unstored(self.table.oid)?;
         }
+        if add.column.source.is_some() || column.ty.is_domain() {
+            self.fill_column(position).await?;
+        }
+        self.save();
+        self.context.reshape_stored_values(former).await?;
         // All stored rows show this value, so NOT NULL needs no look at them.
         if !self.table.columns[position].missing.is_null() {
             self.add_not_nulls(&add.constraints).await?;
         }
         self.add_constraints(&add.constraints).await
+    }
+
+    /// Gives the stored rows their values in a new column.
+    async fn fill_column(&mut self, position: usize) -> Result<()> {
+        let table = self.save();
+        if table.columns[position].generation.is_some() {
+            return self.rewrite(&table, &[]).await;
+        }
+        let default = Formula::of_default(self.context.catalog(), &table, position);
+        // A value that its domain refuses is an error only if the table has a row.
+        let is_refused = |error: &SqlError| error.code.as_str().starts_with("23");
+        let default = match default {
+            Err(error) if is_refused(&error) => return self.require_empty(&table, error).await,
+            default => default?,
+        };
+        if !default.is_uniform() {
+            return self.rewrite(&table, &[default]).await;
+        }
+        // One value can stand for all stored rows.
+        match self.context.enforcer().evaluate(&default, &[]).await {
+            Err(error) if is_refused(&error) => return self.require_empty(&table, error).await,
+            value => self.table.columns[position].missing = value?,
+        }
+        Ok(())
+    }
+
+    async fn require_empty(&mut self, table: &Arc<Table>, error: SqlError) -> Result<()> {
+        let mut cursor =
+            self.context.transaction.scan(Scan { limit: Some(1), ..Scan::all(table, &[]) })?;
+        self.context.transaction.next(&mut cursor).await?.map_or(Ok(()), |_| Err(error))
     }
 
     pub(crate) async fn drop_column(&mut self, part: &DropPart) -> Result<()> {
@@ -97,7 +143,7 @@ pub(crate) fn check_column_name(name: &str) -> Result<()> {
     }
 }
 
-fn check_type(Column { name, ty, .. }: &Column) -> Result<()> {
+pub(crate) fn check_column_type(Column { name, ty, .. }: &Column) -> Result<()> {
     match ty.category() {
         Category::Pseudo | Category::Unknown => {
             Err(error!(INVALID_TABLE_DEFINITION, "column \"{name}\" has pseudo-type {ty}"))
@@ -119,12 +165,15 @@ pub(crate) fn columns_of_query(results: &[ResultColumn], names: &[String]) -> Re
     let mut columns = Vec::new();
     for (result, id) in results.iter().zip(1..) {
         let name = names.get(columns.len()).unwrap_or(&result.name);
-        append(&mut columns, Column { typmod: result.typmod, ..Column::new(id, name, result.ty) })?;
+        append_column(
+            &mut columns,
+            Column { typmod: result.typmod, ..Column::new(id, name, result.ty) },
+        )?;
     }
     Ok(columns)
 }
 
-fn append(columns: &mut Vec<Column>, column: Column) -> Result<()> {
+pub(crate) fn append_column(columns: &mut Vec<Column>, column: Column) -> Result<()> {
     let Column { id, name, .. } = &column;
     if *id > COLUMNS_MAX {
         return Err(error!(TOO_MANY_COLUMNS, "tables can have at most {COLUMNS_MAX} columns"));
@@ -132,7 +181,7 @@ fn append(columns: &mut Vec<Column>, column: Column) -> Result<()> {
     if columns.iter().any(|other| other.name == *name) {
         return Err(error!(DUPLICATE_COLUMN, "column \"{name}\" specified more than once"));
     }
-    check_type(&column)?;
+    check_column_type(&column)?;
     columns.push(column);
     Ok(())
 }

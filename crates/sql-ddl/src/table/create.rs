@@ -108,6 +108,10 @@ impl<'b> Context<'b> {
                     plan.parameters.len()
                 ));
             }
+            // A type that changes during this wait brings a new version, and so a new plan.
+            for column in &plan.columns {
+                self.keep_type(column.ty).await?;
+            }
             if self.transaction.begin_statement(&plan.relations, version, Extent::Part).await?
                 == Begun::Ready
             {

@@ -34,7 +34,7 @@ impl Editor<'_, '_> {
             .context
             .open_with(name, TableLock::AccessShare, Wait::Block, Some(Privileges::SELECT))
             .await?;
-        if !matches!(relation, Relation::Table(_) | Relation::View(_)) {
+        if !matches!(relation, Relation::Table(_) | Relation::View(_) | Relation::Composite(_)) {
             return Err(error!(
                 WRONG_OBJECT_TYPE,
                 "relation \"{}\" is invalid in LIKE clause",

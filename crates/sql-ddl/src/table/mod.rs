@@ -17,7 +17,9 @@ mod source;
 
 use std::sync::Arc;
 
-pub(crate) use column::{check_column_name, columns_of_query, remove_column};
+pub(crate) use column::{
+    append_column, check_column_name, check_column_type, columns_of_query, remove_column,
+};
 pub(crate) use constraint::check_unused;
 use quorate_sql_bind::{Described, Purpose, Style, describe_expression, print_expression};
 use quorate_sql_parser::ddl::Behavior;
@@ -49,7 +51,7 @@ impl<'b> Context<'b> {
         Ok(Editor { table: self.table(table)?, context: self, contents: Contents::Stored })
     }
 
-    async fn describe_for(
+    pub(crate) async fn describe_for(
         &mut self,
         table: &Table,
         source: &Sourced<Expr>,

@@ -7,10 +7,11 @@ use quorate_sql_constraints::Formula;
 use quorate_sql_parser::ddl::{IdentityChange, NewType, SequenceOptions};
 use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_schema::{Column, ColumnId, ColumnRef, Dependency, Part, Relation, Table};
-use quorate_sql_types::{Result, SqlError, SqlState, Value, quote_identifier};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value, quote_identifier};
 
 use super::source::check_identity_type;
 use super::{Editor, parsed, position_of};
+use crate::Context;
 
 impl Editor<'_, '_> {
     /// USING reads the rows of `original`, which still has the columns that the statement drops.
@@ -20,6 +21,7 @@ impl Editor<'_, '_> {
         changes: Vec<&NewType>,
     ) -> Result<()> {
         let old = self.save();
+        self.context.check_unstored(old.oid)?;
         // Columns that only get a longer limit need no further work. With another type, their
         // expressions can have other results. With a formula, the table needs new rows.
         let (mut retyped, mut rewritten, mut formulas) = (Vec::new(), Vec::new(), Vec::new());
@@ -74,7 +76,7 @@ impl Editor<'_, '_> {
             ));
         }
         let mut after = self.with_type(before.clone(), &change.ty, change.collation.as_deref())?;
-        self.context.use_type(after.ty).await?;
+        self.context.use_type(after.ty, old.oid).await?;
 
         let itself = parsed(quote_identifier(name).into_owned())?;
         let using = self
@@ -110,7 +112,7 @@ impl Editor<'_, '_> {
                 None => after.default = Some(sql),
             }
         }
-        self.check_unread(before)?;
+        self.context.check_unread(old.oid, before)?;
         if before.identity.is_some() {
             check_identity_type(after.ty)?;
             let options =
@@ -124,34 +126,6 @@ impl Editor<'_, '_> {
         }
         self.table.columns[position] = after;
         Ok(formula)
-    }
-
-    /// Views and generated columns have fixed the types of their results.
-    fn check_unread(&self, column: &Column) -> Result<()> {
-        let catalog = self.context.catalog();
-        let target = ColumnRef { table: self.table.oid, column: column.id };
-        for Dependency { dependent: user, .. } in catalog.dependents(target.into()) {
-            let kind = match user.part {
-                Part::Column(_) => "a generated column",
-                Part::Listing(_) => "a publication",
-                Part::Whole
-                    if catalog.relation(user.object).and_then(Relation::query).is_some() =>
-                {
-                    "a view or rule"
-                }
-                _ => continue,
-            };
-            return Err(error!(
-                FEATURE_NOT_SUPPORTED,
-                "cannot alter type of a column used by {kind}"
-            )
-            .with_detail(format!(
-                "{} depends on column \"{}\"",
-                self.context.describe(user),
-                column.name
-            )));
-        }
-        Ok(())
     }
 
     /// Binds the checks and indexes of these columns to their new types. Returns the places of the
@@ -175,6 +149,37 @@ impl Editor<'_, '_> {
             }
         }
         Ok(computed)
+    }
+}
+
+impl Context<'_> {
+    /// Views and generated columns have fixed the types of their results.
+    pub(crate) fn check_unread(&self, relation: Oid, column: &Column) -> Result<()> {
+        let catalog = self.catalog();
+        let target = ColumnRef { table: relation, column: column.id };
+        for Dependency { dependent: user, .. } in catalog.dependents(target.into()) {
+            let kind = match user.part {
+                Part::Column(_) => "a generated column",
+                Part::Listing(_) => "a publication",
+                Part::Whole
+                    if catalog.relation(user.object).and_then(Relation::query).is_some() =>
+                {
+                    "a view or rule"
+                }
+                _ if catalog.table(relation).is_none() => "a stored expression",
+                _ => continue,
+            };
+            return Err(error!(
+                FEATURE_NOT_SUPPORTED,
+                "cannot alter type of a column used by {kind}"
+            )
+            .with_detail(format!(
+                "{} depends on column \"{}\"",
+                self.describe(user),
+                column.name
+            )));
+        }
+        Ok(())
     }
 }
 

@@ -33,7 +33,7 @@ impl Editor<'_, '_> {
 
     /// Copies the rows of an earlier descriptor into new keys, because their order or their values
     /// change. The formulas read and set the old rows, which can also have dropped columns.
-    pub(super) async fn rewrite(&mut self, old: &Arc<Table>, formulas: &[Formula]) -> Result<()> {
+    pub(crate) async fn rewrite(&mut self, old: &Arc<Table>, formulas: &[Formula]) -> Result<()> {
         self.check_republication()?;
         self.renew_storage().await?;
         let new = self.save();

@@ -48,7 +48,18 @@ impl Editor<'_, '_> {
     ) -> Result<()> {
         self.table.columns[position].default = match source {
             None => None,
-            Some(ValueSource::Default(default)) if default.tree.kind == ExprKind::Null => None,
+            // For a domain, DEFAULT NULL overrides the domain's own.
+            Some(ValueSource::Default(default))
+                if default.tree.kind == ExprKind::Null
+                    && !self.table.columns[position].ty.is_domain() =>
+            {
+                None
+            }
+            Some(ValueSource::Generated { is_virtual: true, .. })
+                if self.table.columns[position].ty.is_domain() =>
+            {
+                return Err(SqlError::unsupported("a virtual generated column of a domain"));
+            }
             Some(ValueSource::Default(default)) => {
                 let column = &self.table.columns[position];
                 Some(

@@ -8,6 +8,11 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     catalog("acldefault", CatalogFunction::AclDefault),
     catalog("aclexplode", CatalogFunction::AclExplode),
     catalog("col_description, obj_description, shobj_description", CatalogFunction::Description),
+    catalog("pg_basetype", CatalogFunction::BaseType).since_level(2),
+    catalog("pg_describe_object", CatalogFunction::DescribeObject).since_level(2),
+    catalog("pg_identify_object", CatalogFunction::IdentifyObject).since_level(2),
+    catalog("pg_identify_object_as_address", CatalogFunction::ObjectNames).since_level(2),
+    catalog("pg_get_object_address", CatalogFunction::FindObject).since_level(2),
     catalog("current_schema", CatalogFunction::CurrentSchema),
     catalog("current_schemas", CatalogFunction::CurrentSchemas),
     catalog("format_type", CatalogFunction::FormatType),
@@ -88,6 +93,16 @@ pub enum CatalogFunction {
     AclExplode,
     /// `col_description`, `obj_description`, `shobj_description`
     Description,
+    /// `pg_basetype`
+    BaseType,
+    /// `pg_describe_object`
+    DescribeObject,
+    /// `pg_identify_object`
+    IdentifyObject,
+    /// `pg_identify_object_as_address`
+    ObjectNames,
+    /// `pg_get_object_address`
+    FindObject,
     /// `current_schema`
     CurrentSchema,
     /// `current_schemas`

@@ -260,18 +260,14 @@ impl Writer<'_> {
                 );
             }
             Value::Array(array) => {
-                self.array(
-                    array.elements(),
-                    array.dimensions(),
-                    ty.element().unwrap_or(ty),
-                    separator,
-                )?;
+                self.array(array.elements(), array.dimensions(), ty.leaf(), separator)?;
             }
             Value::Record(record) => {
                 self.out.push('{');
+                let names = record.names(self.context)?;
                 for (place, (field, ty)) in record.values.iter().zip(&*record.types).enumerate() {
                     self.out.extend((place > 0).then_some(separator));
-                    quote(&record.name(place), self.out);
+                    quote(&names[place], self.out);
                     self.out.push(':');
                     self.value(field, *ty, ",")?;
                 }

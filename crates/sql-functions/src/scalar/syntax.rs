@@ -70,15 +70,16 @@ fn size_bytes(call: &mut Call<'_>) -> Result<Value> {
 
 /// The reason why a text is no value of a type.
 fn input_error(call: &mut Call<'_>) -> Result<Option<SqlError>> {
-    let ty = Type::try_from(call.context.object_oid(Type::REGTYPE, call.text(1)?)?)?;
+    let oid = call.context.object_oid(Type::REGTYPE, call.text(1)?)?;
+    let known = call.context.user_types().and_then(|types| types.handle(oid));
+    let ty = known.map_or_else(|| Type::try_from(oid), Ok)?;
     let typmod =
         call.context.catalog_function(CatalogFunction::TypeModifier, call.from(1))?.as_int();
-    match text::input(
-        call.text(0)?,
-        ty,
-        typmod.map_or(Typmod::NONE, |it| Typmod(it as i32)),
-        call.context,
-    ) {
+    let typmod = typmod.map_or(Typmod::NONE, |typmod| Typmod(typmod as i32));
+    let read = text::input(call.text(0)?, ty, typmod, call.context);
+    match read.and_then(|value| {
+        if ty.is_user_defined() { call.context.check_domains(value, ty) } else { Ok(value) }
+    }) {
         // Our own limits say nothing about the text.
         Err(error) if ["0A", "54"].contains(&&error.code.as_str()[..2]) => Err(error),
         read => Ok(read.err().map(|error| error.name_types(call.context))),

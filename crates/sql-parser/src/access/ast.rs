@@ -160,6 +160,8 @@ pub enum Class {
     Sequence,
     /// TYPE.
     Type,
+    /// DOMAIN.
+    Domain,
     /// FUNCTIONS, PROCEDURES or ROUTINES.
     Function,
 }
@@ -195,6 +197,8 @@ pub enum Subject {
     Column(QualifiedName, String),
     /// A constraint of a table.
     Constraint(QualifiedName, String),
+    /// A constraint of a domain.
+    DomainConstraint(QualifiedName, String),
     /// A role.
     Role(RoleName),
     /// An extension.

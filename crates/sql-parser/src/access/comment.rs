@@ -23,6 +23,7 @@ fn subject(tokens: &mut Tokens<'_>) -> Result<Subject> {
         "database" => Class::Database,
         "schema" => Class::Schema,
         "type" => Class::Type,
+        "domain" => Class::Domain,
         "role" => return role_name(tokens).map(Subject::Role),
         "extension" => return tokens.identifier().map(Subject::Extension),
         "publication" => return tokens.identifier().map(Subject::Publication),
@@ -31,7 +32,8 @@ fn subject(tokens: &mut Tokens<'_>) -> Result<Subject> {
             let name = tokens.identifier()?;
             tokens.expect("on")?;
             if tokens.peek("domain") && !matches!(tokens.symbol(1), "is" | ".") {
-                return Err(tokens.unsupported("COMMENT ON a constraint of a domain"));
+                tokens.advance();
+                return Ok(Subject::DomainConstraint(tokens.qualified_name()?, name));
             }
             return Ok(Subject::Constraint(tokens.qualified_name()?, name));
         }

@@ -134,8 +134,9 @@ fn singular(tokens: &mut Tokens<'_>) -> Result<Class> {
         "database" => Class::Database,
         "schema" => Class::Schema,
         "type" => Class::Type,
-        word @ ("domain" | "foreign" | "function" | "language" | "large" | "parameter"
-        | "procedure" | "routine" | "tablespace") => {
+        "domain" => Class::Domain,
+        word @ ("foreign" | "function" | "language" | "large" | "parameter" | "procedure"
+        | "routine" | "tablespace") => {
             return Err(tokens.unsupported(format_args!("a grant ON {}", word.to_uppercase())));
         }
         _ => return Ok(Class::Table),

@@ -108,7 +108,7 @@ fn action(tokens: &mut Tokens<'_>, table: &str) -> Result<Action> {
     }
 }
 
-fn drop_part(tokens: &mut Tokens<'_>) -> Result<DropPart> {
+pub(super) fn drop_part(tokens: &mut Tokens<'_>) -> Result<DropPart> {
     Ok(DropPart {
         if_exists: if_exists(tokens),
         name: tokens.identifier()?,

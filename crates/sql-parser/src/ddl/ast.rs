@@ -7,7 +7,8 @@ pub use alter::*;
 pub use table::*;
 
 use super::{
-    CreateExtension, CreateMaterialized, CreatePublication, PublicationChange, Refresh, TypeChange,
+    CreateDomain, CreateExtension, CreateMaterialized, CreatePublication, DomainChange,
+    PublicationChange, Refresh, TypeChange,
 };
 use crate::{QualifiedName, Query, Sourced, TypeName};
 
@@ -36,6 +37,12 @@ pub enum Ddl {
     CreateSequence(NewName, Box<SequenceOptions>),
     /// `CREATE TYPE name AS ENUM (labels)`.
     CreateEnum(QualifiedName, Vec<String>),
+    /// `CREATE TYPE name AS (attributes)`.
+    CreateComposite(QualifiedName, Vec<ColumnDefinition>),
+    /// `CREATE DOMAIN`.
+    CreateDomain(Box<CreateDomain>),
+    /// `ALTER DOMAIN`.
+    AlterDomain(QualifiedName, DomainChange),
     /// `CREATE EXTENSION`.
     CreateExtension(CreateExtension),
     /// `CREATE PUBLICATION`.
@@ -83,7 +90,9 @@ impl Ddl {
             Self::CreateMaterialized(_) => "CREATE MATERIALIZED VIEW",
             Self::Refresh(..) => "REFRESH MATERIALIZED VIEW",
             Self::CreateSequence(..) => "CREATE SEQUENCE",
-            Self::CreateEnum(..) => "CREATE TYPE",
+            Self::CreateEnum(..) | Self::CreateComposite(..) => "CREATE TYPE",
+            Self::CreateDomain(_) => "CREATE DOMAIN",
+            Self::AlterDomain(..) => "ALTER DOMAIN",
             Self::CreateExtension(_) => "CREATE EXTENSION",
             Self::CreatePublication(_) => "CREATE PUBLICATION",
             Self::AlterPublication(..) => "ALTER PUBLICATION",
@@ -141,6 +150,7 @@ object_kinds! {
     MaterializedView: "materialized view" "MATERIALIZED VIEW",
     Sequence: "sequence" "SEQUENCE",
     Type: "type" "TYPE",
+    Domain: "domain" "DOMAIN",
     Extension: "extension" "EXTENSION",
     Publication: "publication" "PUBLICATION",
 }

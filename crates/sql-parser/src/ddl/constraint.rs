@@ -123,7 +123,7 @@ pub(super) struct Attributes {
     pub(super) deferral: Option<Deferral>,
     pub(super) not_valid: bool,
     pub(super) no_inherit: bool,
-    enforced: bool,
+    pub(super) enforced: bool,
 }
 
 pub(super) fn attributes(tokens: &mut Tokens<'_>) -> Result<Attributes> {

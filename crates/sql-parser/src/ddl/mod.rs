@@ -3,6 +3,7 @@
 mod alter;
 mod ast;
 mod constraint;
+mod domain;
 mod index;
 mod maintenance;
 mod materialized;
@@ -14,18 +15,19 @@ mod user_type;
 mod vacuum;
 
 pub use ast::*;
+pub use domain::{CreateDomain, DomainChange, DomainConstraint};
 pub use materialized::{CreateMaterialized, Refresh};
 pub use publication::{
     CreatePublication, PublicationChange, PublishedObjects, PublishedTable, ReplicaIdentity,
 };
 use quorate_sql_types::{Result, SqlError, SqlState};
-pub use user_type::{CreateExtension, LabelPlace, TypeChange};
+pub use user_type::{AttributeChange, CreateExtension, HeaderChange, LabelPlace, TypeChange};
 
 use crate::{QualifiedName, Tokens};
 
 /// PostgreSQL's other objects. A longer name comes before its prefix.
 const UNSUPPORTED_OBJECTS: &str = "access method,aggregate,cast,collation,constraint trigger,\
-    conversion,default conversion,domain,event trigger,foreign data wrapper,\
+    conversion,default conversion,event trigger,foreign data wrapper,\
     foreign table,function,language,large object,operator,policy,\
     procedural language,procedure,recursive view,routine,rule,server,statistics,\
     subscription,tablespace,text search,transform,trigger,trusted,\
@@ -70,6 +72,7 @@ fn create(tokens: &mut Tokens<'_>) -> Result<Ddl> {
         ObjectKind::Sequence => sequence::create(tokens, persistence),
         ObjectKind::MaterializedView => materialized::create(tokens),
         ObjectKind::Type => user_type::create(tokens),
+        ObjectKind::Domain => domain::create(tokens),
         ObjectKind::Extension => user_type::create_extension(tokens),
         ObjectKind::Publication => publication::create(tokens),
         ObjectKind::Index | ObjectKind::View => unreachable!("handled above"),
@@ -105,6 +108,7 @@ fn alter(tokens: &mut Tokens<'_>) -> Result<Ddl> {
             Ok(Ddl::AlterOwner(kind, name, object::role_name(tokens)?))
         }
         ObjectKind::Type => user_type::alter(tokens),
+        ObjectKind::Domain => domain::alter(tokens),
         ObjectKind::Publication => publication::alter(tokens),
         ObjectKind::Extension => Err(tokens.unsupported("ALTER EXTENSION")),
         kind => alter::relation(tokens, kind),
@@ -143,6 +147,7 @@ fn object_kind(tokens: &mut Tokens<'_>, verb: &str) -> Result<ObjectKind> {
         "table" => ObjectKind::Table,
         "index" => ObjectKind::Index,
         "type" => ObjectKind::Type,
+        "domain" => ObjectKind::Domain,
         "extension" => ObjectKind::Extension,
         "publication" => ObjectKind::Publication,
         "view" => ObjectKind::View,
@@ -268,6 +273,9 @@ mod tests {
             "CREATE USER u PASSWORD 'p' CREATEDB; CREATE DATABASE d OWNER = u; CREATE SCHEMA s",
             "TRUNCATE t RESTART IDENTITY; LOCK t IN SHARE MODE NOWAIT; VACUUM (ANALYZE on) t (a)",
             "CREATE TYPE e AS ENUM ('a'); ALTER TYPE e ADD VALUE 'b' AFTER 'a'; CREATE EXTENSION x",
+            "CREATE DOMAIN d AS text COLLATE \"C\" DEFAULT 'a' NOT NULL CONSTRAINT c CHECK (VALUE)",
+            "ALTER DOMAIN d ADD CHECK (a) NOT VALID; ALTER DOMAIN d RENAME CONSTRAINT c TO e",
+            "CREATE TYPE c AS (a int); ALTER TYPE c ADD ATTRIBUTE b c[], ALTER ATTRIBUTE a TYPE d",
             "CREATE MATERIALIZED VIEW m (a) AS TABLE t WITH NO DATA; REFRESH MATERIALIZED VIEW m",
             "CREATE PUBLICATION p FOR TABLE t (a) WHERE (b), u, TABLES IN SCHEMA s WITH (c = 'd')",
             "ALTER PUBLICATION p SET TABLE ONLY t; ALTER TABLE t REPLICA IDENTITY USING INDEX i",

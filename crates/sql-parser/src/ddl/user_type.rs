@@ -1,8 +1,12 @@
-//! Enums and extensions.
+//! Enums, composite types and extensions.
 
 use quorate_sql_types::Result;
 
-use super::{Ddl, RoleName, object, refuse, set_once, value};
+use super::alter::drop_part;
+use super::{
+    ColumnDefinition, Ddl, DropPart, Renaming, RoleName, behavior, collation, object, refuse,
+    set_once, value,
+};
 use crate::{QualifiedName, Tokens};
 
 /// What `ALTER TYPE` does.
@@ -19,6 +23,28 @@ pub enum TypeChange {
     },
     /// `RENAME VALUE old TO new`.
     RenameLabel(String, String),
+    /// `RENAME TO`, `OWNER TO` or `SET SCHEMA`.
+    Header(HeaderChange),
+    /// `ADD`, `DROP` and `ALTER ATTRIBUTE`.
+    Attributes(Vec<AttributeChange>),
+    /// `RENAME ATTRIBUTE`.
+    RenameAttribute(Renaming),
+}
+
+/// A change of a composite type.
+#[derive(Clone, Debug)]
+pub enum AttributeChange {
+    /// `ADD ATTRIBUTE`.
+    Add(ColumnDefinition),
+    /// `DROP ATTRIBUTE`.
+    Drop(DropPart),
+    /// `ALTER ATTRIBUTE … TYPE`.
+    SetType(ColumnDefinition),
+}
+
+/// The changes that every object in a schema has.
+#[derive(Clone, Debug)]
+pub enum HeaderChange {
     /// `RENAME TO`.
     Rename(String),
     /// `OWNER TO`.
@@ -52,7 +78,14 @@ pub struct CreateExtension {
 pub(super) fn create(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     let name = tokens.qualified_name()?;
     match (tokens.symbol(0), tokens.symbol(1)) {
-        ("as", "(") => return Err(tokens.unsupported("a composite type")),
+        ("as", "(") => {
+            tokens.advance();
+            let mut attributes = Vec::new();
+            if !tokens.eat_all(&["(", ")"]) {
+                attributes = tokens.parenthesized_list(attribute)?;
+            }
+            return Ok(Ddl::CreateComposite(name, attributes));
+        }
         ("as", "range") => return Err(tokens.unsupported("a range type")),
         _ if tokens.peek("(") || tokens.at_end() => return Err(tokens.unsupported("a base type")),
         _ => tokens.expect_all(&["as", "enum"])?,
@@ -63,10 +96,8 @@ pub(super) fn create(tokens: &mut Tokens<'_>) -> Result<Ddl> {
 }
 
 pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Ddl> {
-    const UNSUPPORTED: &str =
-        "add attribute,alter attribute,drop attribute,rename attribute,drop value,set (";
     let name = tokens.qualified_name()?;
-    refuse(tokens, "ALTER TYPE ... ", UNSUPPORTED)?;
+    refuse(tokens, "ALTER TYPE ... ", "drop value,set (")?;
     let change = if tokens.eat_all(&["add", "value"]) {
         let if_not_exists = tokens.eat_all(&["if", "not", "exists"]);
         let label = tokens.string()?;
@@ -80,15 +111,58 @@ pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Ddl> {
         let old = tokens.string()?;
         tokens.expect("to")?;
         TypeChange::RenameLabel(old, tokens.string()?)
-    } else if tokens.eat_all(&["rename", "to"]) {
-        TypeChange::Rename(tokens.identifier()?)
-    } else if tokens.eat_all(&["owner", "to"]) {
-        TypeChange::Owner(object::role_name(tokens)?)
+    } else if tokens.eat_all(&["rename", "attribute"]) {
+        let old = tokens.identifier()?;
+        tokens.expect("to")?;
+        let new = tokens.identifier()?;
+        // CASCADE concerns only typed tables, which do not exist.
+        behavior(tokens);
+        TypeChange::RenameAttribute(Renaming { old, new })
+    } else if let Some(change) = header_change(tokens)? {
+        TypeChange::Header(change)
     } else {
-        tokens.expect_all(&["set", "schema"])?;
-        TypeChange::Schema(tokens.identifier()?)
+        TypeChange::Attributes(tokens.list(attribute_change)?)
     };
     Ok(Ddl::AlterType(name, change))
+}
+
+pub(super) fn header_change(tokens: &mut Tokens<'_>) -> Result<Option<HeaderChange>> {
+    Ok(Some(if tokens.eat_all(&["rename", "to"]) {
+        HeaderChange::Rename(tokens.identifier()?)
+    } else if tokens.eat_all(&["owner", "to"]) {
+        HeaderChange::Owner(object::role_name(tokens)?)
+    } else if tokens.eat_all(&["set", "schema"]) {
+        HeaderChange::Schema(tokens.identifier()?)
+    } else {
+        return Ok(None);
+    }))
+}
+
+fn attribute(tokens: &mut Tokens<'_>) -> Result<ColumnDefinition> {
+    let name = tokens.identifier()?;
+    typed(tokens, name)
+}
+
+fn typed(tokens: &mut Tokens<'_>, name: String) -> Result<ColumnDefinition> {
+    let (ty, collation) = (tokens.type_name()?, collation(tokens)?);
+    Ok(ColumnDefinition { name, ty, collation, source: None })
+}
+
+fn attribute_change(tokens: &mut Tokens<'_>) -> Result<AttributeChange> {
+    let verb = tokens.expect_any(&["add", "drop", "alter"])?;
+    tokens.expect("attribute")?;
+    let change = match verb {
+        "add" => AttributeChange::Add(attribute(tokens)?),
+        "drop" => return drop_part(tokens).map(AttributeChange::Drop),
+        _ => {
+            let name = tokens.identifier()?;
+            tokens.eat_all(&["set", "data"]);
+            tokens.expect("type")?;
+            AttributeChange::SetType(typed(tokens, name)?)
+        }
+    };
+    behavior(tokens);
+    Ok(change)
 }
 
 pub(super) fn create_extension(tokens: &mut Tokens<'_>) -> Result<Ddl> {

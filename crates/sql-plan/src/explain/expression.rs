@@ -200,6 +200,8 @@ impl<'a> Names<'a> {
                 super::sql_json::describe(json, &args, &ty)
             }
             Op::Row(_) => call("ROW"),
+            Op::WithField(_) => call("with_field"),
+            Op::Guard(_) => call("check_domain"),
             Op::Field(place) => format!("({}).f{}", args[0], place + 1),
             Op::Subquery(subquery) => format!("(SubPlan {})", subquery.id + 1),
             Op::Fail(_) | Op::Aggregate { .. } | Op::Grouping(_) | Op::Mark(_) | Op::Window(..) => {

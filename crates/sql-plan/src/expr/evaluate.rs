@@ -7,7 +7,7 @@ use quorate_sql_functions::{Effect, Function, FunctionContext, FunctionKind, Vol
 use quorate_sql_functions::{Occasion, Outcome, SqlJson};
 use quorate_sql_types::work::{self, BYTES_PER_STEP};
 use quorate_sql_types::{
-    Array, Oid, Result, SliceBounds, SqlError, SqlState, Type, VALUE_BYTES_MAX, Value,
+    Array, Oid, Record, Result, SliceBounds, SqlError, SqlState, Type, VALUE_BYTES_MAX, Value,
 };
 
 use super::{Expr, Op, SubqueryRef};
@@ -269,12 +269,18 @@ impl<'a> Evaluator<'a> {
             (Op::WithElement, [array, value, at @ ..]) => with_element(array, value, at)?.into(),
             (Op::WithSlice, [array, source, at @ ..]) => with_slice(array, source, at)?.into(),
             (Op::Row(names), _) => {
-                let types = Vec::from_iter(expr.args.iter().map(|arg| arg.ty));
-                if names.is_empty() {
-                    Value::record(types, arguments)
-                } else {
-                    Value::named_record(Arc::clone(names), types, arguments)
-                }
+                let types = expr.args.iter().map(|arg| arg.ty).collect();
+                Record { ty: expr.ty.base(), names: Arc::clone(names), types, values: arguments }
+                    .into()
+            }
+            (Op::WithField(place), [Value::Record(record), value]) => {
+                let mut record = Record::clone(record);
+                *record.values.get_mut(*place).ok_or_else(malformed)? = value.clone();
+                record.into()
+            }
+            (Op::Guard(guards), [value]) => guards.apply(value.clone(), self.context)?,
+            (Op::Guard(guards), [value, fallback]) => {
+                guards.apply_or(value, fallback, self.context)?
             }
             (Op::Field(place), [Value::Record(record)]) => {
                 record.values.get(*place).cloned().into()
@@ -326,7 +332,7 @@ impl<'a> Evaluator<'a> {
 }
 
 /// A recursive query could otherwise nest records until comparing them overflows the stack.
-const RECORD_DEPTH_MAX: usize = 16;
+const RECORD_DEPTH_MAX: usize = 64;
 
 fn check_nesting(value: &Value, depth_left: usize) -> Result<()> {
     let parts = match value {

@@ -3,7 +3,7 @@
 use std::mem::take;
 
 use quorate_sql_functions::{Comparison, Volatility};
-use quorate_sql_types::{FormatSettings, Type, Value, work};
+use quorate_sql_types::{FormatSettings, Value, work};
 
 use super::{Evaluator, Expr, Op};
 
@@ -159,8 +159,8 @@ fn negate(mut expr: Expr) -> Expr {
         Op::Not => return expr.args.remove(0),
         Op::And => return flatten(Op::Or, expr.args.into_iter().map(negate).collect()),
         Op::Or => return flatten(Op::And, expr.args.into_iter().map(negate).collect()),
-        Op::IsNull if expr.args[0].ty != Type::RECORD => Op::IsNotNull,
-        Op::IsNotNull if expr.args[0].ty != Type::RECORD => Op::IsNull,
+        Op::IsNull if !expr.args[0].ty.is_row() => Op::IsNotNull,
+        Op::IsNotNull if !expr.args[0].ty.is_row() => Op::IsNull,
         Op::Compare(comparison) => Op::Compare(match comparison {
             Eq => Ne,
             Ne => Eq,

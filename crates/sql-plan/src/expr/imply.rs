@@ -1,7 +1,7 @@
 //! Proves that one condition follows from another, for partial indexes.
 
 use quorate_sql_functions::Comparison::{self, Eq, Ge, Gt, Le, Lt, Ne};
-use quorate_sql_types::{Type, Value};
+use quorate_sql_types::Value;
 
 use super::{Expr, Op};
 
@@ -34,7 +34,7 @@ impl Proof {
                     fact.args.iter().all(|branch| self.follows(goal, branch.conjuncts()))
                 }
                 _ if goal.op == Op::IsNotNull => {
-                    goal.args[0].ty != Type::RECORD && rejects_null(fact, &goal.args[0])
+                    !goal.args[0].ty.is_row() && rejects_null(fact, &goal.args[0])
                 }
                 _ => narrows(fact, goal) == Some(true),
             }),

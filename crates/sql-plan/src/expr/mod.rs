@@ -2,6 +2,7 @@
 
 mod evaluate;
 mod fold;
+mod guard;
 mod imply;
 
 use std::num::NonZeroU32;
@@ -17,6 +18,7 @@ use quorate_sql_types::{Oid, SqlError, Type, Typmod, Value};
 
 pub use evaluate::{Evaluator, Request, Stop, Wanted, check_row_size};
 pub(crate) use fold::Folder;
+pub use guard::{Guard, Guards};
 pub(crate) use imply::mirrored;
 
 /// The place of one value of the current row. Each is unique within its statement.
@@ -161,6 +163,11 @@ pub enum Op {
     Field(usize),
     /// An operation of SQL/JSON, which says what it takes.
     Json(Arc<SqlJson>),
+    /// `[record, value]`: the record with one field replaced.
+    WithField(usize),
+    /// `[value]`: enforces the constraints of its domains. With `[value, fallback]`, the fallback
+    /// replaces a value that they refuse, and must pass too.
+    Guard(Guards),
     /// A subquery, with one argument for each of its parameters.
     Subquery(SubqueryRef),
     /// `[argument, …, sort key, …, filter]`. The binder moves it into its query's aggregation.
@@ -417,6 +424,7 @@ impl Op {
             }
             Self::Cast(cast) => cast.volatility(),
             Self::Json(json) => json.volatility(),
+            Self::Guard(guards) => guards.volatility(),
             Self::Identity(_) => Volatility::Volatile,
             Self::Subquery(subquery) if subquery.is_volatile => Volatility::Volatile,
             Self::Subquery(_) | Self::Parameter(_) => Volatility::Stable,
@@ -441,6 +449,7 @@ impl Op {
             Self::Cast(cast) => cast.can_fail(),
             Self::Json(_) => true,
             Self::Fail(_) | Self::Fit(..) | Self::NestedArray | Self::Subquery(_) => true,
+            Self::Guard(_) => true,
             _ => false,
         }
     }

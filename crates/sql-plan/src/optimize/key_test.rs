@@ -95,6 +95,8 @@ fn single(condition: &Expr, scan: &Scan) -> Option<Branch> {
         (Op::Not, [column]) => {
             (indexed(column)?, KeyPart::Match(KeyMatch::Equal(Expr::truth(false))))
         }
+        // These tests look at the fields of a row.
+        (Op::IsNull | Op::IsNotNull, [column]) if column.ty.is_row() => return None,
         (Op::IsNull, [column]) => (indexed(column)?, KeyPart::Match(KeyMatch::Null)),
         (Op::IsNotNull, [column]) => (indexed(column)?, KeyPart::Bound(KeyBound::NotNull)),
         (Op::Compare(comparison), [left, right]) => match indexed(left) {

@@ -2,7 +2,7 @@
 
 use std::mem::take;
 
-use quorate_sql_types::{Result, Type};
+use quorate_sql_types::Result;
 
 use super::{Planner, recheck};
 use crate::expr::{Expr, Op, Var};
@@ -87,7 +87,7 @@ fn rejected_nulls(condition: &Expr, vars: &mut Vec<Var>) {
         }
     }
     match &condition.op {
-        Op::IsNotNull | Op::IsTrue if condition.args[0].ty != Type::RECORD => {
+        Op::IsNotNull | Op::IsTrue if !condition.args[0].ty.is_row() => {
             strict_inputs(&condition.args[0], vars);
         }
         Op::Any(operator) if operator.is_strict() => strict_inputs(&condition.args[0], vars),

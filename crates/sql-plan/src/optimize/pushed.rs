@@ -23,6 +23,7 @@ fn fits(expr: &Expr, row: Vars, depth_left: usize) -> bool {
         Op::Any(_) | Op::All(_) => super::key_test::list_length(&expr.args[1])
             .is_some_and(|length| length <= PUSHED_SIZE_MAX),
         Op::Fit(..) | Op::Array | Op::NestedArray | Op::Row(_) | Op::Json(_) => false,
+        Op::Guard(_) => false,
         _ => true,
     };
     is_cheap

@@ -209,6 +209,8 @@ structs! {
         8 keys: Vec<u32> [uint32, repeated],
         #[serde(skip)]
         9 function_level: Option<u32> [uint32, optional],
+        #[serde(skip)]
+        12 row_types: Vec<Binding> [message, repeated],
     }
     Binding {
         1 name: Vec<String> [string, repeated],
@@ -285,6 +287,26 @@ structs! {
         4 owner: u32 [uint32],
         5 labels: Vec<EnumLabel> [message, repeated],
     }
+    Domain {
+        1 oid: u32 [uint32],
+        2 schema: u32 [uint32],
+        3 name: String [string],
+        4 owner: u32 [uint32],
+        5 base: u64 [uint64],
+        6 typmod: i32 [sint32],
+        7 collation: Option<String> [string, optional],
+        8 default: Option<StoredSql> [message, optional],
+        9 not_null: Option<Constraint> [message, optional],
+        10 checks: Vec<Check> [message, repeated],
+    }
+    Composite {
+        1 oid: u32 [uint32],
+        2 schema: u32 [uint32],
+        3 name: String [string],
+        4 owner: u32 [uint32],
+        5 columns: Vec<Column> [message, repeated],
+        6 last_column: i32 [sint32],
+    }
     EnumLabel {
         1 oid: u32 [uint32],
         2 name: String [string],
@@ -351,6 +373,10 @@ enums! {
         9 Enum(content: Enum) [message],
         10 Properties(content: Properties) [message],
         11 Publication(content: Publication) [message],
+        #[serde(skip)]
+        14 Domain(content: Domain) [message],
+        #[serde(skip)]
+        15 Composite(content: Composite) [message],
     }
     Part in part {
         1 Whole [message],

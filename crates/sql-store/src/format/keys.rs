@@ -32,7 +32,7 @@ use quorate_sql_schema::{
     AdvisoryLock, Index, IndexKind, IndexMethod, KeySpan, ObjectId, StorageId, Table,
 };
 use quorate_sql_types::key::{self, Order};
-use quorate_sql_types::{Result, SqlError, Value};
+use quorate_sql_types::{Result, SqlError, UserTypes, Value};
 use serde::Serialize;
 
 use super::row::RowId;
@@ -274,9 +274,14 @@ fn with_id(mut bytes: Vec<u8>, id: RowId) -> Bytes {
 }
 
 /// Reads the columns of an index back, for messages. Some types return only an equal value.
-pub(crate) fn decode(table: &Table, index: &Index, mut columns: &[u8]) -> Result<Vec<Value>> {
+pub(crate) fn decode(
+    table: &Table,
+    index: &Index,
+    mut columns: &[u8],
+    user_types: Option<&dyn UserTypes>,
+) -> Result<Vec<Value>> {
     let parts = index.columns.iter();
-    parts.map(|it| key::decode(&mut columns, it.ty(table), it.order)).collect()
+    parts.map(|it| key::decode_with(&mut columns, it.ty(table), it.order, user_types)).collect()
 }
 
 /// Disjoint and ascending. Without an index, all rows of the table.

@@ -43,7 +43,7 @@ pub(crate) fn storage_of(relation: &Relation) -> Option<StorageId> {
         Relation::Table(table) => Some(table.storage),
         Relation::Index(table, place) => Some(table.indexes[*place].storage),
         Relation::Sequence(sequence) => Some(sequence.storage),
-        Relation::View(_) | Relation::Virtual(_) => None,
+        Relation::View(_) | Relation::Composite(_) | Relation::Virtual(_) => None,
     }
 }
 
@@ -146,8 +146,8 @@ impl Owner<'_> {
             let mut part = || key::decode(&mut columns, Type::INT8, Order::ASC).ok()?.as_int();
             return Some(format!("{}.{}", part()?, part()?));
         };
-        let values =
-            (index.method == IndexMethod::Btree).then(|| keys::decode(table, index, columns))?;
+        let values = (index.method == IndexMethod::Btree)
+            .then(|| keys::decode(table, index, columns, None))?;
         Some(errors::key_text(table, index, &values.ok()?, &FormatSettings::default()))
     }
 }

@@ -136,7 +136,8 @@ fn read_array(bytes: &mut &[u8], element: Type, context: &dyn FormatContext) -> 
         return Err(invalid("invalid array flags"));
     }
     let (given, expected) = (int4(bytes)? as u32, element.oid());
-    if given != expected {
+    // Drivers can name a domain's base, and the OIDs of users' types differ between clusters.
+    if given != expected && !element.is_user_defined() {
         let message =
             format!("binary data has array element type {given} instead of expected {expected}");
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));

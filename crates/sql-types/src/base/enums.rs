@@ -11,6 +11,7 @@ use super::{ALLOCATION, Io, Operations};
 use crate::binary::{put_text, take_text};
 use crate::codec::{ENUM, put_body, put_signed, signed};
 use crate::key::{KeyReader, put_string};
+use crate::user_types::missing_type;
 use crate::{FormatContext, Oid, Result, SqlError, SqlState, Type, Value};
 
 /// A value of any enum.
@@ -64,10 +65,7 @@ impl EnumLabel {
 /// # Errors
 /// 42704 if the type no longer exists.
 pub fn labels_of(ty: Type, context: &dyn FormatContext) -> Result<&[EnumLabel]> {
-    context.enum_labels(ty).ok_or_else(|| {
-        let message = format!("type with OID {} does not exist", ty.oid());
-        SqlError::new(SqlState::UNDEFINED_OBJECT, message)
-    })
+    context.user_types().and_then(|types| types.labels(ty)).ok_or_else(|| missing_type(ty))
 }
 
 pub(crate) struct EnumOps;

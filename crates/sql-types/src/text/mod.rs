@@ -7,17 +7,19 @@ use std::io::Write;
 
 use crate::base::Io;
 pub use crate::base::bytea::{parse_escaped, parse_hex, write_hex};
+use crate::user_types::form_of;
 use crate::{CastContext, Category, FormatContext, Result, SqlError, SqlState};
 use crate::{Type, Typmod, Value, work};
 pub(crate) use number::{split_radix, split_sign, without_underscores};
 
 /// Reads a value, and applies `typmod` as an assignment does. The modifier of an interval also
-/// gives bare numbers their unit.
+/// gives bare numbers their unit. A domain is read as its base, and the caller enforces its constraints.
 ///
 /// # Errors
 /// Those of PostgreSQL, such as 22P02 for wrong syntax and 22003 for a number that is too large.
 pub fn input(text: &str, ty: Type, typmod: Typmod, context: &dyn FormatContext) -> Result<Value> {
     work::read(text.len());
+    let (ty, typmod) = form_of(ty, typmod, context);
     let value = (ty.readers().text)(text, Io { ty, typmod, context })?;
     // An array has applied the modifier to each element.
     if ty.is_array() { Ok(value) } else { typmod.apply(value, CastContext::Assignment) }
@@ -25,9 +27,10 @@ pub fn input(text: &str, ty: Type, typmod: Typmod, context: &dyn FormatContext) 
 
 /// Whether [`input`] ignores the settings, the time and the catalog for this type.
 pub fn input_is_immutable(ty: Type) -> bool {
-    let ty = ty.element().unwrap_or(ty);
+    let ty = ty.leaf();
     !ty.is_oid_alias()
-        && !matches!(ty.category(), Category::DateTime | Category::Timespan | Category::Enum)
+        && !ty.is_user_defined()
+        && !matches!(ty.category(), Category::DateTime | Category::Timespan)
 }
 
 /// Appends a value in UTF-8. NULL appends nothing. The type matters only for OID aliases, `cidr`
@@ -42,7 +45,7 @@ pub fn output(
     out: &mut Vec<u8>,
 ) -> Result<()> {
     work::spend(1 + value.steps());
-    value.write_text(Io { ty, typmod: Typmod::NONE, context }, out)
+    value.write_text(Io { ty: ty.base(), typmod: Typmod::NONE, context }, out)
 }
 
 /// As [`output`], into a new string.

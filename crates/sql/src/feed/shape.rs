@@ -11,7 +11,7 @@ use quorate_sql_parser::{Sourced, ast};
 use quorate_sql_plan::expr::{Evaluator, Expr};
 use quorate_sql_schema::{Catalog, Column, Row, SearchPath, Table};
 use quorate_sql_types::{
-    EnumLabel, FormatContext, FormatSettings, Oid, Result, SqlError, SqlState, Type, Value,
+    FormatContext, FormatSettings, Oid, Result, SqlError, SqlState, Type, UserTypes, Value,
     quote_identifier, text,
 };
 
@@ -65,7 +65,7 @@ impl Shape {
         let mut types = Arc::clone(&self.types);
         for (position, value) in row.iter_mut().enumerate() {
             let ty = types[position];
-            if ty.element().unwrap_or(ty) == Type::JSON
+            if (ty.leaf() == Type::JSON || ty.leaf().is_composite())
                 && style.json(Value::record([ty], vec![value.clone()])).is_err()
             {
                 let mut source = Vec::new();
@@ -135,9 +135,20 @@ impl Style {
             (Some(old), Some(new)) => old.labels.iter().all(|label| new.labels.contains(label)),
             _ => true,
         };
+        let keeps_fields = |oid| {
+            let [old, new] = [&*self.catalog, next].map(|catalog| {
+                let columns = catalog.relation(oid).map_or(&[][..], |relation| relation.columns());
+                Vec::from_iter(columns.iter().map(|column| (column.id, &column.name)))
+            });
+            old == new
+        };
         let has_changed = |column: &&Column| {
             !new.columns.iter().any(|it| it.id == column.id && it.name == column.name)
-                || !column.ty.definition().is_none_or(keeps_labels)
+                || !self
+                    .catalog
+                    .definitions_within(column.ty)
+                    .into_iter()
+                    .all(|oid| keeps_labels(oid) && keeps_fields(oid))
         };
         let Some(column) = old.columns.iter().filter(|it| used.contains(&it.id)).find(has_changed)
         else {
@@ -146,7 +157,9 @@ impl Style {
         let message =
             format!("column \"{}\" of table \"{}\" has changed its meaning", column.name, old.name);
         Err(in_filter(SqlError::new(SqlState::UNDEFINED_COLUMN, message))
-            .with_detail("The column was dropped or renamed, or a label of its enum was renamed.")
+            .with_detail(
+                "The column was dropped or renamed, or a label or field of its type has changed.",
+            )
             .with_hint("Discard your copy, and start a new feed with the initial rows."))
     }
 
@@ -177,8 +190,8 @@ impl FormatContext for Style {
         self.view().object_oid(ty, name)
     }
 
-    fn enum_labels(&self, ty: Type) -> Option<&[EnumLabel]> {
-        Some(&self.catalog.enum_type(ty.oid())?.labels)
+    fn user_types(&self) -> Option<&dyn UserTypes> {
+        Some(&*self.catalog)
     }
 }
 

@@ -50,7 +50,12 @@ impl Environment {
     fn plan_anew(&self, source: &Source, parameters: Parameters<'_>) -> Result<Arc<Plan>> {
         count(&self.service.counters.plans);
         let query = source.query().expect("only a statement with a query is planned");
-        quorate_sql_bind::plan(query, &self.scope(), parameters).map(Arc::new)
+        let mut plan = quorate_sql_bind::plan(query, &self.scope(), parameters)?;
+        // As in PostgreSQL, a client sees a column of a domain as its base.
+        for column in &mut plan.columns {
+            (column.ty, column.typmod) = self.catalog.base_type(column.ty, column.typmod);
+        }
+        Ok(Arc::new(plan))
     }
 
     pub(crate) fn plan_for(&self, invocation: Invocation<'_>) -> Result<Arc<Plan>> {

@@ -19,7 +19,10 @@ const MORE: &str = "ALTER ROLE shop_app IN DATABASE shop SET work_mem = '5MB';
 const CHANGES: &str = "UPDATE jobs SET id = DEFAULT; DELETE FROM order_lines WHERE line = 2;
     TRUNCATE coupons; UPDATE \"order\" SET state = 'paid' WHERE id < 9; DROP TABLE settings";
 /// Queries whose results name objects, and have no OID.
-const DEFINITIONS: [&str; 12] = [
+const DEFINITIONS: [&str; 14] = [
+    "SELECT oid::regtype, typbasetype::regtype, typdefault, typacl, obj_description(oid, 'pg_type') FROM pg_type
+        WHERE typtype IN ('c', 'd') AND typname <> 'scratch'",
+    "SELECT to_json(g) FROM gauges g WHERE reading = '(99,,piece)'::stock.measure AND (reading).unit = 'piece'",
     "SELECT oid::regclass, relowner::regrole, relacl, reloptions, obj_description(oid, 'pg_class'),
         pg_get_viewdef(oid) FROM pg_class WHERE oid >= 16384 AND relpersistence <> 't'",
     "SELECT pg_get_indexdef(indexrelid), indisreplident FROM pg_index WHERE indrelid >= 16384",
@@ -67,6 +70,7 @@ async fn assert_restored(session: &mut Connection, expected: &[String]) {
         code(session.query("INSERT INTO customers (email) VALUES ('7@example.org')").await),
         "23505"
     );
+    assert_eq!(code(session.query("UPDATE gauges SET split[1] = 0.5").await), "23514");
     assert_eq!(code(session.query("DELETE FROM customers WHERE id = 7").await), "23001");
 }
 

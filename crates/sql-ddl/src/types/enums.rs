@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 
 use quorate_sql_parser::QualifiedName;
-use quorate_sql_parser::ddl::{LabelPlace, Persistence, TypeChange};
-use quorate_sql_schema::{Enum, Object, Relation};
-use quorate_sql_store::Claim;
-use quorate_sql_types::{EnumLabel, NAME_BYTES_MAX, Notice, Oid, Result, SqlError};
+use quorate_sql_parser::ddl::{LabelPlace, TypeChange};
+use quorate_sql_schema::{Enum, Object};
+use quorate_sql_types::{EnumLabel, NAME_BYTES_MAX, Notice, Oid, Result};
 
 use crate::Context;
 
@@ -19,9 +18,7 @@ impl Context<'_> {
         name: &QualifiedName,
         labels: &[String],
     ) -> Result<()> {
-        let (schema, owner) =
-            (self.creation_schema(name, Persistence::Permanent).await?, self.user());
-        self.reserve_type_name(schema, &name.name).await?;
+        let (schema, owner) = (self.place_type(name).await?, self.user());
         let mut seen = BTreeSet::new();
         if let Some(label) = labels.iter().find(|label| !seen.insert(*label)) {
             return Err(error!(UNIQUE_VIOLATION, "enum label \"{label}\" used more than once"));
@@ -33,28 +30,6 @@ impl Context<'_> {
         }
         self.transaction.put(Object::Enum(new.into()));
         Ok(())
-    }
-
-    /// An even OID, whose successor is ours too. OIDs come in batches, so this takes few draws.
-    async fn new_type_oid(&mut self) -> Result<Oid> {
-        loop {
-            let oid = self.transaction.new_oid().await?;
-            if oid % 2 == 0 && self.transaction.new_oid().await? == oid + 1 {
-                return Ok(oid);
-            }
-        }
-    }
-
-    /// In PostgreSQL, tables and views are types too.
-    pub(crate) async fn reserve_type_name(&mut self, schema: Oid, name: &str) -> Result<()> {
-        self.transaction.claim(&[Claim::NameIn(schema, name)]).await?;
-        match (self.catalog().enum_named(schema, name), self.catalog().relation_named(schema, name))
-        {
-            (Some(_), _) | (_, Some(Relation::Table(_) | Relation::View(_))) => {
-                Err(duplicate_type(name))
-            }
-            _ => Ok(()),
-        }
     }
 
     async fn insert_label(
@@ -77,12 +52,10 @@ impl Context<'_> {
         Ok(())
     }
 
-    pub(crate) async fn alter_type(
-        &mut self,
-        name: &QualifiedName,
-        change: &TypeChange,
-    ) -> Result<()> {
-        let mut changed = self.open_enum(name).await?;
+    pub(super) async fn change_labels(&mut self, oid: Oid, change: &TypeChange) -> Result<()> {
+        let Some(mut changed) = self.catalog().enum_type(oid).map(|own| Enum::clone(own)) else {
+            return Err(error!(WRONG_OBJECT_TYPE, "{} is not an enum", self.header(oid)?.name));
+        };
         match change {
             TypeChange::AddLabel { label, place, if_not_exists } => {
                 match check_free(&changed, label) {
@@ -108,35 +81,11 @@ impl Context<'_> {
                 check_free(&changed, new)?;
                 changed.labels[place].name.clone_from(new);
             }
-            TypeChange::Rename(new) => return self.edit_header(changed.oid).rename(new).await,
-            TypeChange::Owner(role) => return self.edit_header(changed.oid).give_to(role).await,
-            TypeChange::Schema(new) => return self.edit_header(changed.oid).move_to(new).await,
+            other => unreachable!("{other:?} changes no label"),
         }
         self.transaction.put(Object::Enum(changed.into()));
         Ok(())
     }
-
-    /// Finds an enum of the user's, and claims its definition.
-    pub(crate) async fn open_enum(&mut self, name: &QualifiedName) -> Result<Enum> {
-        let mut claimed = None;
-        loop {
-            self.stated_schema(name)?;
-            let ty =
-                self.catalog().resolve_type(&self.path(), name.schema.as_deref(), &name.name)?;
-            let Some(found) = self.catalog().enum_type(ty.oid()) else {
-                return Err(error!(WRONG_OBJECT_TYPE, "{ty} is not an enum"));
-            };
-            self.check_owner(found.owner, "type", &found.name)?;
-            if claimed.replace(ty) == Some(ty) {
-                return Ok(Enum::clone(found));
-            }
-            self.transaction.claim(&[Claim::Definition(ty.oid())]).await?;
-        }
-    }
-}
-
-pub(crate) fn duplicate_type(name: &str) -> SqlError {
-    error!(DUPLICATE_OBJECT, "type \"{name}\" already exists")
 }
 
 fn place_of(within: &Enum, label: &str) -> Result<usize> {

@@ -1,0 +1,153 @@
+//! Keeps the values in tables right when their domain or row type changes.
+//!
+//! A change first excludes new uses of its type: see [`Context::keep_type`]. Then it locks the tables
+//! that have the type. A writer on any node either commits before that, or plans again afterwards.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use quorate_sql_constraints::Formula;
+use quorate_sql_plan::expr::{Evaluator, Expr};
+use quorate_sql_schema::{Catalog, Column, ColumnId, Scan, Storage, Table, TableLock, Wait};
+use quorate_sql_store::Claim;
+use quorate_sql_types::work::yield_now;
+use quorate_sql_types::{Oid, Result, SqlError, Type, Value};
+
+use crate::Context;
+
+/// The IDs of the columns that each relation had before a change.
+pub(crate) type FormerColumns = BTreeMap<Oid, Vec<ColumnId>>;
+
+/// A constraint of a domain.
+pub(super) enum Demand {
+    NotNull,
+    /// Its only variable is the value.
+    Check(Expr),
+}
+
+/// Some definitions, and all types that have one of them inside.
+struct Affected(BTreeSet<Oid>);
+
+impl Affected {
+    fn by(catalog: &Catalog, definitions: impl IntoIterator<Item = Oid>) -> Self {
+        Self(definitions.into_iter().flat_map(|oid| catalog.definitions_around(oid)).collect())
+    }
+
+    fn has(&self, ty: Type) -> bool {
+        ty.definition().is_some_and(|oid| self.0.contains(&oid))
+    }
+
+    fn positions(&self, table: &Table) -> Vec<usize> {
+        (0..table.columns.len()).filter(|position| self.has(table.columns[*position].ty)).collect()
+    }
+
+    /// The tables that have such values in their rows or in their keys.
+    fn tables(&self, catalog: &Catalog) -> BTreeSet<Oid> {
+        let stores_one = |table: &&Arc<Table>| {
+            let keys =
+                table.indexes.iter().flat_map(|index| &index.columns).map(|key| key.ty(table));
+            table.columns.iter().map(|column| column.ty).chain(keys).any(|ty| self.has(ty))
+        };
+        let users = self.0.iter().flat_map(|oid| catalog.user_oids(*oid));
+        users
+            .filter_map(|oid| catalog.table(oid))
+            .filter(stores_one)
+            .map(|table| table.oid)
+            .collect()
+    }
+}
+
+fn in_use(ty: Type, table: &Table) -> SqlError {
+    error!(FEATURE_NOT_SUPPORTED, "cannot alter type {ty} because table \"{}\" uses it", table.name)
+}
+
+impl Context<'_> {
+    pub(crate) fn columns_of(&self, relations: impl IntoIterator<Item = Oid>) -> FormerColumns {
+        let ids = |oid| {
+            Some((oid, self.catalog().relation(oid)?.columns().iter().map(|own| own.id).collect()))
+        };
+        relations.into_iter().filter_map(ids).collect()
+    }
+
+    /// As in PostgreSQL, a row type that a table stores can change only in ways that compute no value.
+    pub(crate) fn check_unstored(&self, relation: Oid) -> Result<()> {
+        let affected = Affected::by(self.catalog(), [relation]);
+        let first =
+            affected.tables(self.catalog()).first().and_then(|oid| self.catalog().table(*oid));
+        first.map_or(Ok(()), |table| Err(in_use(Type::of_row(relation), table)))
+    }
+
+    /// Rewrites the tables that store rows of these relations, which have gained or lost columns. Keys
+    /// hold the fields too, so converting values as they are read would not be enough.
+    pub(crate) async fn reshape_stored_values(&mut self, former: FormerColumns) -> Result<()> {
+        let former = Arc::new(former);
+        let affected = Affected::by(self.catalog(), former.keys().copied());
+        for oid in affected.tables(self.catalog()) {
+            if self.seize(oid).await?.is_none() {
+                continue;
+            }
+            self.check_no_events(oid, "ALTER TABLE").await?;
+            self.transaction.remove_unfinished_indexes(oid).await?;
+            let mut editor = self.edit(oid)?;
+            let (old, mut formulas) = (Arc::new(editor.table.clone()), Vec::new());
+            for position in affected.positions(&old) {
+                editor.table.columns[position].missing = Value::Null;
+                formulas.push(Formula::reshaping(position, Arc::clone(&former)));
+            }
+            Box::pin(editor.rewrite(&old, &formulas)).await?;
+        }
+        Ok(())
+    }
+
+    /// Checks the stored values of a domain, and of the domains over it.
+    pub(super) async fn validate_domain(&mut self, domain: Type, demand: &Demand) -> Result<()> {
+        self.transaction.claim(&[Claim::Existence(domain.oid())]).await?;
+        let affected = Affected::by(self.catalog(), [domain.oid()]);
+        for oid in affected.tables(self.catalog()) {
+            self.transaction.lock_object(oid, TableLock::Share, Wait::Block).await?;
+            let Some(table) = self.catalog().table(oid).cloned() else { continue };
+            let positions = affected.positions(&table);
+            let is_nested = |column: &Column| {
+                self.catalog().domain_chain(column.ty).all(|own| own.oid != domain.oid())
+            };
+            if positions.iter().map(|own| &table.columns[*own]).any(is_nested) {
+                return Err(in_use(domain, &table));
+            }
+            let mut cursor = self.transaction.scan(Scan::all(&table, &positions))?;
+            while let Some(rows) = self.transaction.next(&mut cursor).await? {
+                for row in &rows {
+                    positions
+                        .iter()
+                        .try_for_each(|own| self.check_value(&table, *own, &row[*own], demand))?;
+                }
+                yield_now().await;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_value(
+        &mut self,
+        table: &Table,
+        position: usize,
+        value: &Value,
+        demand: &Demand,
+    ) -> Result<()> {
+        let (name, column) = (&table.name, &table.columns[position].name);
+        let subject = format_args!("column \"{column}\" of table \"{name}\" contains");
+        let error = match demand {
+            Demand::NotNull if value.is_null() => {
+                error!(NOT_NULL_VIOLATION, "{subject} null values")
+            }
+            Demand::NotNull => return Ok(()),
+            Demand::Check(condition) => {
+                let mut evaluator = Evaluator::new(std::slice::from_ref(value), &[], self.host);
+                if evaluator.immediate(condition)?.as_bool() != Some(false) {
+                    return Ok(());
+                }
+                error!(CHECK_VIOLATION, "{subject} values that violate the new constraint")
+            }
+        };
+        Err(error.with_table(name).with_column(column))
+    }
+}

@@ -1,0 +1,106 @@
+//! Composite types, and how types contain each other.
+//!
+//! Every table and view has a row type. A composite type is a relation that has nothing else.
+
+use std::collections::BTreeSet;
+
+use quorate_sql_types::{
+    FormatContext, Oid, Record, Result, Type, Value, changed_type, text, work,
+};
+
+use crate::{Catalog, Column, ColumnId};
+
+/// The result of CREATE TYPE … AS (…).
+#[derive(Clone, Debug)]
+pub struct Composite {
+    /// The OID of its relation, from which that of the type derives.
+    pub oid: Oid,
+    /// Its schema.
+    pub schema: Oid,
+    /// Its name.
+    pub name: String,
+    /// The role that owns it.
+    pub owner: Oid,
+    /// Its attributes, ascending by ID.
+    pub columns: Vec<Column>,
+    /// The highest ID that an attribute has had.
+    pub last_column: ColumnId,
+}
+
+/// Gives the IDs of the columns that a relation had, if they may have changed.
+pub type FormerColumns<'a> = &'a dyn Fn(Oid) -> Option<Vec<ColumnId>>;
+
+impl Catalog {
+    /// The types that a definition is directly made of: a domain's base, or a relation's columns.
+    pub fn type_parts(&self, definition: Oid) -> impl Iterator<Item = Type> {
+        let columns = self.relation(definition).map_or(&[][..], |relation| relation.columns());
+        let base = self.domain(definition).map(|domain| domain.base);
+        columns.iter().map(|column| column.ty).chain(base)
+    }
+
+    /// The definitions that have this one, or its array, as a direct part.
+    pub fn type_containers(&self, definition: Oid) -> impl Iterator<Item = Oid> {
+        self.user_oids(definition).filter(move |user| {
+            self.type_parts(*user).any(|part| part.definition() == Some(definition))
+        })
+    }
+
+    /// The type's definition, and all definitions inside it.
+    pub fn definitions_within(&self, ty: Type) -> BTreeSet<Oid> {
+        closure(ty.definition(), |oid| self.type_parts(oid).filter_map(Type::definition).collect())
+    }
+
+    /// This definition, and all that have it inside them.
+    pub fn definitions_around(&self, definition: Oid) -> BTreeSet<Oid> {
+        closure(Some(definition), |oid| self.type_containers(oid).collect())
+    }
+
+    /// Gives all rows inside a value the present columns of their types. New ones are NULL.
+    ///
+    /// # Errors
+    /// If a field has got another type, which cannot read its text.
+    pub fn reshaped(
+        &self,
+        value: &Value,
+        former: FormerColumns<'_>,
+        format: &dyn FormatContext,
+    ) -> Result<Value> {
+        work::spend(1);
+        let reshape = |part: &Value| self.reshaped(part, former, format);
+        let record = match value {
+            Value::Array(array) => return Ok(array.map(&reshape)?.into()),
+            Value::Record(record) => record,
+            other => return Ok(other.clone()),
+        };
+        let values = record.values.iter().map(reshape).collect::<Result<Vec<_>>>()?;
+        let relation = record.ty.definition().and_then(|oid| self.relation(oid));
+        let Some((relation, ids)) = relation.and_then(|own| Some((own, former(own.oid())?))) else {
+            return Ok(Record { values, ..Record::clone(record) }.into());
+        };
+        if ids.len() != values.len() {
+            return Err(changed_type(record.ty));
+        }
+        let field = |column: &Column| match ids.binary_search(&column.id) {
+            Err(_) => Ok(Value::Null),
+            Ok(place) if record.types[place] == column.ty || values[place].is_null() => {
+                Ok(values[place].clone())
+            }
+            Ok(place) => {
+                let written = text::to_string(&values[place], record.types[place], format)?;
+                text::input(&written, column.ty, column.typmod, format)
+            }
+        };
+        let fields = relation.columns().iter().map(field).collect::<Result<_>>()?;
+        Ok(Value::composite(record.ty, Vec::from_iter(self.type_parts(relation.oid())), fields))
+    }
+}
+
+fn closure(start: Option<Oid>, neighbours: impl Fn(Oid) -> Vec<Oid>) -> BTreeSet<Oid> {
+    let (mut found, mut pending) = (BTreeSet::new(), Vec::from_iter(start));
+    while let Some(oid) = pending.pop() {
+        if found.insert(oid) {
+            pending.extend(neighbours(oid));
+        }
+    }
+    found
+}
