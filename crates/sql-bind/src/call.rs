@@ -186,7 +186,13 @@ impl Binder<'_> {
             args.push(Expr::constant(Value::Oid(args[0].ty.oid()), Type::REGTYPE));
             return Ok(Expr::new(Op::Let, args, Type::REGTYPE));
         }
-        self.apply(&resolved, args)
+        let call = self.apply(&resolved, args)?;
+        if resolved.function.role() == Some(Role::TestsRecord)
+            && call.args[0].ty.base().is_composite()
+        {
+            return self.json_fits(call.args);
+        }
+        Ok(call)
     }
 
     /// Tells a function such as `json_to_record` which fields to return.
@@ -218,6 +224,12 @@ impl Binder<'_> {
             }
             (true, true) => match self.fields_of(&call.args[0]) {
                 Some(fields) => fields,
+                None if call.args.len() > 1 && self.level().clause != Clause::FromFunction => {
+                    return Err(error!(
+                        FEATURE_NOT_SUPPORTED,
+                        0, "could not determine row type for result"
+                    ));
+                }
                 None => return problem("required for functions returning \"record\""),
             },
         };

@@ -109,7 +109,12 @@ impl Binder<'_> {
         }
     }
 
-    fn guards(&mut self, ty: Type, context: CastContext, reach: Reach) -> Result<Guards> {
+    pub(crate) fn guards(
+        &mut self,
+        ty: Type,
+        context: CastContext,
+        reach: Reach,
+    ) -> Result<Guards> {
         if let Some(known) = self.known_guards.get(&(ty, context, reach)) {
             return Ok(known.clone());
         }

@@ -34,7 +34,7 @@ pub use hosted::effect::{
 pub use hosted::window::WindowFunction;
 pub use json::path::check_patterns;
 pub use json::standard::{Fallback, JsonQuery, JsonTable, JsonVariable, NestedPath};
-pub use json::standard::{Occasion, Outcome, SqlJson};
+pub use json::standard::{Occasion, Outcome, SqlJson, blames_value};
 pub use named::{Argument, arrange_arguments};
 pub use quorate_sql_types::CastContext;
 pub use registry::{Class, Entry, Home, Role};

@@ -10,7 +10,7 @@ use quorate_sql_types::json::clauses::{Container, Predicate};
 use quorate_sql_types::{CastContext, Category, Result, Type, Typmod, Value};
 
 use crate::coerce::fit;
-use crate::{Binder, error};
+use crate::{Binder, Reach, error};
 pub(crate) use table::{BoundColumn, BoundRows};
 
 /// The checked clause RETURNING.
@@ -33,7 +33,7 @@ impl Returning {
 }
 
 fn operation(json: SqlJson, args: Vec<Expr>, ty: Type) -> Expr {
-    Expr::new(Op::Json(json.into()), args, ty)
+    Expr::new(Op::Json(json.into(), Vec::new().into()), args, ty)
 }
 
 fn is_document(ty: Type) -> bool {
@@ -42,7 +42,7 @@ fn is_document(ty: Type) -> bool {
 
 /// Whether its values can be the text of a document.
 fn holds_text(ty: Type) -> bool {
-    ty == Type::BYTEA || ty.category() == Category::String
+    ty.base() == Type::BYTEA || ty.category() == Category::String
 }
 
 impl Binder<'_> {
@@ -71,6 +71,13 @@ impl Binder<'_> {
             Json::Test(operand, predicate) => self.json_test(operand, *predicate),
             Json::Query(subject, query) => self.json_query(subject, query),
         }
+    }
+
+    /// `jsonb_populate_record_valid`, with its converted arguments.
+    pub(crate) fn json_fits(&mut self, args: Vec<Expr>) -> Result<Expr> {
+        let ty = args[0].ty;
+        let guards = self.guards(ty, CastContext::Assignment, Reach::Nested)?;
+        Ok(Expr::new(Op::Json(SqlJson::Fits(ty).into(), guards), args, Type::BOOL))
     }
 
     /// A value that may be written into a document. A literal is a string.
@@ -104,7 +111,7 @@ impl Binder<'_> {
     /// Converts a value to `ty`. It prints as the text has it, without that conversion.
     fn read_json(&mut self, mut value: Expr, format: JsonFormat, ty: Type) -> Result<Expr> {
         let term = self.printer.as_ref().map(|out| out.json_input(&value, format));
-        match (format, value.ty) {
+        match (format, value.ty.base()) {
             (JsonFormat::Encoded(name), Type::BYTEA) => {
                 value = self.recode("convert_from", value, name)?;
             }
@@ -171,12 +178,12 @@ impl Binder<'_> {
     /// Converts a constructed document to the type that its RETURNING names.
     fn write_json(
         &mut self,
-        document: Expr,
+        mut document: Expr,
         Returning { ty, typmod, .. }: Returning,
     ) -> Result<Expr> {
-        if ty == Type::BYTEA {
+        if ty.base() == Type::BYTEA {
             let text = self.cast(document, Type::TEXT)?;
-            return self.recode("convert_to", text, "UTF8");
+            document = self.recode("convert_to", text, "UTF8")?;
         }
         let converted = self.convert(document, ty, CastContext::Assignment, &|from| {
             error!(CANNOT_COERCE, 0, "cannot cast type {from} to {ty}")
@@ -261,7 +268,7 @@ impl Binder<'_> {
 
     /// Text that is not yet known to be JSON.
     fn json_text(&mut self, value: Expr, format: JsonFormat) -> Result<Expr> {
-        let is_bytes = value.ty == Type::BYTEA && format == JsonFormat::Absent;
+        let is_bytes = value.ty.base() == Type::BYTEA && format == JsonFormat::Absent;
         self.read_json(
             value,
             if is_bytes { JsonFormat::Encoded("UTF8") } else { format },

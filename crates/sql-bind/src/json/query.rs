@@ -2,12 +2,13 @@
 
 use quorate_sql_functions::{Fallback, JsonQuery, JsonVariable, Occasion, SqlJson};
 use quorate_sql_parser::ast::{self, ExprKind, JsonFallback, JsonFormat, JsonSubject};
-use quorate_sql_plan::expr::{Expr, Op};
+use quorate_sql_plan::expr::{Expr, Guard, Op};
 use quorate_sql_types::json::clauses::{Behavior, QueryKind};
 use quorate_sql_types::{CastContext, Category, Jsonb, Result, Type, Value};
 
-use super::{Returning, holds_text, is_document, operation};
+use super::{Returning, holds_text, is_document};
 use crate::coerce::fit;
+use crate::domain::unguarded;
 use crate::window::is_window_call;
 use crate::{Binder, Reach, error};
 
@@ -60,7 +61,7 @@ impl Binder<'_> {
         let mut subject = Subject { document, variables: Vec::new(), values: Vec::new() };
         for ast::JsonVariable { input, name } in variables {
             let value = self.json_value(&input.value, input.format)?;
-            subject.variables.push(JsonVariable { name: name.clone(), ty: value.ty });
+            subject.variables.push(JsonVariable { name: name.clone(), ty: value.ty.base() });
             subject.values.push(value);
         }
         Ok(subject)
@@ -76,32 +77,7 @@ impl Binder<'_> {
         })
     }
 
-    /// The query returns the base of a domain. A value that the domain refuses counts as an error.
     pub(super) fn query_at(
-        &mut self,
-        site: &Site<'_>,
-        subject: Subject,
-        written: &ast::JsonQuery,
-    ) -> Result<Expr> {
-        let wanted = site.returning;
-        let (ty, typmod) = self.scope.catalog.base_type(wanted.ty, wanted.typmod);
-        let plain = Site { returning: Returning { ty, typmod, ..wanted }, ..*site };
-        let query = self.plain_query(&plain, subject, written)?;
-        let fallback =
-            query.args.last().filter(|_| ty != wanted.ty || ty.is_user_defined()).cloned();
-        let query = Expr { ty: wanted.ty, typmod: wanted.typmod, ..query };
-        let mut guarded = self.guarded(query, CastContext::Assignment, Reach::Nested)?;
-        let fails = written.on_error.as_ref().is_some_and(|own| own.behavior == Behavior::Error);
-        if let (Op::Guard(_), Some(mut fallback), false) = (&guarded.op, fallback, fails) {
-            if fallback.ty != ty {
-                fallback = self.cast(fallback, Type::TEXT).and_then(|text| self.cast(text, ty))?;
-            }
-            guarded.args.push(fallback);
-        }
-        Ok(guarded)
-    }
-
-    fn plain_query(
         &mut self,
         site: &Site<'_>,
         subject: Subject,
@@ -115,6 +91,8 @@ impl Binder<'_> {
             ));
         }
         self.note_text_form(ty);
+        let guards = self.guards(ty, CastContext::Assignment, Reach::Nested)?;
+        let (base, base_typmod) = self.scope.catalog.base_type(ty, typmod);
         let path = self.json_path(&written.path)?;
         let (on_empty, empty_value) =
             self.fallback(site, written.on_empty.as_ref(), Occasion::Empty)?;
@@ -123,11 +101,13 @@ impl Binder<'_> {
 
         let Subject { document, variables, values } = subject;
         let column = site.column.map(String::from);
+        let has_constraints = guards.steps().iter().any(|step| !matches!(step, Guard::Fit(..)));
         let mut query = JsonQuery {
             kind: site.kind,
             variables,
-            ty,
-            typmod,
+            ty: base,
+            typmod: base_typmod,
+            has_constraints,
             on_empty,
             on_error,
             column,
@@ -138,7 +118,8 @@ impl Binder<'_> {
             _ => None,
         });
         let args = [document, path].into_iter().chain(values).chain([empty_value, error_value]);
-        Ok(operation(SqlJson::Query(query), args.collect(), ty).with_typmod(typmod))
+        Ok(Expr::new(Op::Json(SqlJson::Query(query).into(), guards), args.collect(), ty)
+            .with_typmod(typmod))
     }
 
     /// The clause with its value. That has the query's type, or else is a document.
@@ -150,7 +131,7 @@ impl Binder<'_> {
     ) -> Result<(Fallback, Expr)> {
         let behavior = written.map_or(site.kind.usual_behavior(), |written| written.behavior);
         check_behavior(site, behavior, occasion)?;
-        let ty = site.returning.ty;
+        let (ty, _) = self.scope.catalog.base_type(site.returning.ty, site.returning.typmod);
         let document =
             |text| Jsonb::parse(text).map(|document| Expr::constant(document.into(), Type::JSONB));
         let value = match (behavior, written.and_then(|written| written.value.as_ref())) {
@@ -164,7 +145,10 @@ impl Binder<'_> {
             (Behavior::EmptyObject, _) => document("{}")?,
             _ => Expr::null(ty),
         };
-        Ok((Fallback { behavior, is_document: value.ty != ty }, value))
+        Ok((
+            Fallback { behavior, is_document: value.ty == Type::JSONB && ty != Type::JSONB },
+            value,
+        ))
     }
 
     fn fallback_default(
@@ -197,9 +181,11 @@ impl Binder<'_> {
         } else {
             CastContext::Explicit
         };
-        let value = self.convert(value, ty, context, &|from| {
+        let mut value = self.convert(value, ty, context, &|from| {
             error!(CANNOT_COERCE, 0, "cannot cast behavior expression of type {from} to {ty}")
         })?;
+        // The query itself enforces a domain.
+        unguarded(&mut value);
         Ok(fit(value, typmod, context))
     }
 }

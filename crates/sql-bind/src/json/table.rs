@@ -150,7 +150,7 @@ impl<'a> Binder<'a> {
 }
 
 fn raises_errors(column: &Expr) -> bool {
-    let Op::Json(json) = &column.op else { return false };
+    let Op::Json(json, _) = &column.op else { return false };
     matches!(&**json, SqlJson::Query(query) if [query.on_empty.behavior, query.on_error.behavior].contains(&Behavior::Error))
 }
 

@@ -46,6 +46,12 @@ impl Printer<'_> {
             (Op::Window(function, _), _) => self.with_clauses(call, windows, bound, &|order| {
                 self.plain_call(call, *function, given, bound, order)
             }),
+            (Op::Json(..), args) => Kind::Call.of(pieces![
+                Piece::name(&call.name.name),
+                "(",
+                list(self.terms(args), ", "),
+                ")"
+            ]),
             _ => Kind::Call.of(pieces![
                 Piece::name(&call.name.name),
                 "(",

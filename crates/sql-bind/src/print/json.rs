@@ -195,7 +195,7 @@ impl Printer<'_> {
 }
 
 fn as_query(expr: &Expr) -> Option<&JsonQuery> {
-    let Op::Json(json) = &expr.op else { return None };
+    let Op::Json(json, _) = &expr.op else { return None };
     if let SqlJson::Query(query) = &**json { Some(query) } else { None }
 }
 

@@ -91,7 +91,7 @@ impl Expanding {
 fn start_rows(op: &Op, arguments: &[Value], run: &mut Run<'_>) -> Result<Rows> {
     match op {
         Op::Call(function) => function.rows(arguments, run.host),
-        Op::Json(json) if let SqlJson::Table(table) = &**json => table.rows(arguments, run.host),
+        Op::Json(json, _) if let SqlJson::Table(table) = &**json => table.rows(arguments, run.host),
         _ => unreachable!("nothing else returns a set"),
     }
 }

@@ -1,13 +1,13 @@
-//! Turns objects into records.
+//! Turns objects into records. The caller enforces the domains and modifiers of their fields.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use quorate_sql_types::json::{Escapes, Kind, Parsed};
 use quorate_sql_types::{Array, Dimension, FormatContext, Record, Result, SqlError, SqlState};
 use quorate_sql_types::{CastContext, Type, Typmod, Value, attributes_of, text};
 
 use super::read::require;
+use super::standard::{SqlJson, blames_value};
 use crate::call::Call;
 use crate::scalar::array::collect;
 
@@ -27,91 +27,113 @@ fn arguments<'a>(call: &Call<'a>) -> Result<(&'a Record, Option<String>)> {
         let message = "function return row and query-specified return row do not match";
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
     }
-    let document = Some(call.value(has_base.into())?).filter(|it| !it.is_null());
-    Ok((base, document.map(|it| text::to_string(it, Type::JSON, call.context)).transpose()?))
+    let document = Some(call.value(has_base.into())?).filter(|document| !document.is_null());
+    Ok((
+        base,
+        document.map(|document| text::to_string(document, Type::JSON, call.context)).transpose()?,
+    ))
 }
 
 pub(super) fn record(call: &mut Call<'_>) -> Result<Value> {
     let (base, Some(text)) = arguments(call)? else { return call.value(0).cloned() };
-    fill(call, base, &Parsed::new(&text, Escapes::Checked)?)
+    let object = Parsed::new(&text, Escapes::Checked)?;
+    require(call, Kind::Object, object.kind())?;
+    fill(base.clone(), &object, call.context)
+}
+
+/// Only for the type `record`. A row type can have domains, so the binder replaces such a call.
+pub(super) fn is_valid(call: &mut Call<'_>) -> Result<Value> {
+    if call.function.types[0] != Type::RECORD {
+        return Err(SqlError::new(
+            SqlState::DATATYPE_MISMATCH,
+            "the first argument must be a row type",
+        ));
+    }
+    match SqlJson::Fits(Type::RECORD).apply(call.arguments, call.context) {
+        Ok(Value::Null) => Ok(Value::Null),
+        Err(error) if !blames_value(&error) => Err(error),
+        filled => Ok(filled.is_ok().into()),
+    }
 }
 
 pub(super) fn records(call: &Call<'_>) -> Result<Value> {
     let (base, Some(text)) = arguments(call)? else { return Ok(Value::Null) };
     let whole = Parsed::new(&text, Escapes::Checked)?;
     require(call, Kind::Array, whole.kind())?;
-    collect(&mut whole.elements().iter().map(|object| fill(call, base, object)))
+    collect(&mut whole.elements().iter().map(|object| {
+        require(call, Kind::Object, object.kind())?;
+        fill(base.clone(), object, call.context)
+    }))
 }
 
-fn fill(call: &Call<'_>, base: &Record, object: &Parsed<'_>) -> Result<Value> {
-    require(call, Kind::Object, object.kind())?;
-    filled(base, object, call.context)
-}
-
-/// Converts a whole document for JSON_QUERY. Unlike in a field, a string keeps its quotes.
+/// Converts a whole document. Unlike in a field, a string keeps its quotes, and `null` is no NULL.
+/// A row starts from `base`, which may be NULL.
 pub(super) fn whole(
     document: &str,
     ty: Type,
     typmod: Typmod,
+    base: &Value,
     context: &dyn FormatContext,
 ) -> Result<Value> {
-    if ty.is_composite() {
-        return row(&Parsed::new(document, Escapes::Checked)?, &Value::Null, ty, context);
+    let parsed = || Parsed::new(document, Escapes::Checked);
+    match ty.base().element() {
+        Some(element) => {
+            typmod.apply(array(&parsed()?, element, context)?, CastContext::Assignment)
+        }
+        None if ty.is_row() => row(&parsed()?, ty.base(), base, context),
+        None => text::input(document, ty, typmod, context),
     }
-    let Some(element) = ty.element() else { return text::input(document, ty, typmod, context) };
-    typmod.apply(
-        array(&Parsed::new(document, Escapes::Checked)?, element, context)?,
-        CastContext::Assignment,
-    )
 }
 
-fn filled(base: &Record, object: &Parsed<'_>, context: &dyn FormatContext) -> Result<Value> {
-    let (members, mut record) = (BTreeMap::from_iter(object.members()), base.clone());
-    for (place, name) in base.names(context)?.iter().enumerate() {
-        if let Some(part) = members.get(&**name) {
-            record.values[place] = field(part, &base.values[place], base.types[place], context)?;
+/// Replaces the fields for which the object has a member.
+fn fill(mut record: Record, object: &Parsed<'_>, context: &dyn FormatContext) -> Result<Value> {
+    let members = BTreeMap::from_iter(object.members());
+    let parts =
+        Vec::from_iter(record.names(context)?.iter().map(|name| members.get(&**name).copied()));
+    for ((value, ty), part) in record.values.iter_mut().zip(record.types.iter()).zip(parts) {
+        if let Some(part) = part {
+            *value = field(part, ty.base(), value, context)?;
         }
     }
     Ok(record.into())
 }
 
-/// A nested object fills a nested row. `old` has the fields that it omits.
-fn row(part: &Parsed<'_>, old: &Value, ty: Type, context: &dyn FormatContext) -> Result<Value> {
-    if part.kind() != Kind::Object {
-        return Err(SqlError::invalid_parameter(format!(
-            "a value of type {ty} needs a JSON object"
-        )));
-    }
-    if let Value::Record(base) = old {
-        return filled(base, part, context);
-    }
-    let types: Arc<[Type]> = attributes_of(ty, context)?.iter().map(|own| own.ty).collect();
-    let values = vec![Value::Null; types.len()];
-    filled(&Record { ty, names: Arc::default(), types, values }, part, context)
-}
-
-/// The binder enforces lengths and domains on the result.
-fn field(part: &Parsed<'_>, old: &Value, ty: Type, context: &dyn FormatContext) -> Result<Value> {
-    let ty = ty.base();
+fn field(part: &Parsed<'_>, ty: Type, old: &Value, context: &dyn FormatContext) -> Result<Value> {
+    let read = |text: &str| text::input(text, ty, Typmod::NONE, context);
     match (part.kind(), ty.element()) {
         (Kind::Null, _) => Ok(Value::Null),
-        _ if matches!(ty, Type::JSON | Type::JSONB) => {
-            text::input(part.text, ty, Typmod::NONE, context)
-        }
-        (kind, _) if kind != Kind::String && ty.is_composite() => row(part, old, ty, context),
-        (Kind::String, _) | (_, None) => text::input(&part.unquoted(), ty, Typmod::NONE, context),
+        _ if matches!(ty, Type::JSON | Type::JSONB) => read(part.text),
+        (Kind::String, _) => read(&part.unquoted()),
         (_, Some(element)) => array(part, element, context),
+        _ if ty.is_row() => row(part, ty, old, context),
+        _ => read(part.text),
     }
+}
+
+fn row(part: &Parsed<'_>, ty: Type, old: &Value, context: &dyn FormatContext) -> Result<Value> {
+    if part.kind() != Kind::Object {
+        let message = format!("cannot fill a row of type {ty} from a JSON {}", part.kind().name());
+        return Err(SqlError::invalid_parameter(message));
+    }
+    if let Value::Record(old) = old {
+        return fill(Record::clone(old), part, context);
+    }
+    if ty == Type::RECORD {
+        return Err(SqlError::unsupported("filling a NULL of type record"));
+    }
+    let types: Vec<_> = attributes_of(ty, context)?.iter().map(|attribute| attribute.ty).collect();
+    let values = vec![Value::Null; types.len()];
+    fill(Record { ty, names: [].into(), types: types.into(), values }, part, context)
 }
 
 /// The first element of each level decides whether another dimension follows.
 fn array(part: &Parsed<'_>, element: Type, context: &dyn FormatContext) -> Result<Value> {
     let (mut level, mut dimensions) = (vec![part], Vec::new());
     while let Some(first) =
-        level.first().filter(|it| dimensions.is_empty() || it.kind() == Kind::Array)
+        level.first().filter(|first| dimensions.is_empty() || first.kind() == Kind::Array)
     {
         let length = first.elements().len();
-        if level.iter().any(|it| it.kind() != Kind::Array || it.elements().len() != length) {
+        if level.iter().any(|item| item.kind() != Kind::Array || item.elements().len() != length) {
             return Err(SqlError::new(
                 SqlState::INVALID_TEXT_REPRESENTATION,
                 "malformed JSON array",
@@ -120,6 +142,8 @@ fn array(part: &Parsed<'_>, element: Type, context: &dyn FormatContext) -> Resul
         dimensions.push(Dimension { lower: 1, length: length as i32 });
         level = level.into_iter().flat_map(Parsed::elements).collect();
     }
-    let flat = collect(&mut level.into_iter().map(|it| field(it, &Value::Null, element, context)))?;
+    let flat = collect(
+        &mut level.into_iter().map(|item| field(item, element.base(), &Value::Null, context)),
+    )?;
     Ok(Array::new(dimensions, flat.as_array().map_or(&[][..], Array::elements).to_vec())?.into())
 }

@@ -68,6 +68,8 @@ pub enum Role {
     /// The query names the fields of the result, as for `json_to_record`. The binder then appends
     /// an argument: a record of NULLs with these names and types.
     TakesColumns,
+    /// `jsonb_populate_record_valid`. The binder replaces it for a row type, whose domains only a plan can check.
+    TestsRecord,
 }
 
 pub(crate) const fn define(selectors: &'static str, body: Body) -> Definition {

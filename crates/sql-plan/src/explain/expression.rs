@@ -195,7 +195,7 @@ impl<'a> Names<'a> {
             Op::Slice => call("slice"),
             Op::WithElement => call("with_element"),
             Op::WithSlice => call("with_slice"),
-            Op::Json(json) => {
+            Op::Json(json, _) => {
                 let ty = name_types(&expr.ty.to_string(), self.format);
                 super::sql_json::describe(json, &args, &ty)
             }

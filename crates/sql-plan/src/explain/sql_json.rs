@@ -15,6 +15,7 @@ pub(super) fn describe(json: &SqlJson, args: &[String], result: &str) -> String 
         SqlJson::Scalar(_) => format!("JSON_SCALAR({})", args[0]),
         SqlJson::ParseUnique => format!("JSON({} WITH UNIQUE KEYS)", args[0]),
         SqlJson::Test(predicate) => format!("({} {predicate})", args[0]),
+        SqlJson::Fits(_) => format!("jsonb_populate_record_valid({})", args.join(", ")),
         SqlJson::Query(query) => describe_query(query, args, result),
         SqlJson::Table(table) => {
             let (inputs, values) = args.split_at(1 + table.paths.len());

@@ -4,7 +4,6 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use quorate_sql_functions::{Effect, Function, FunctionContext, FunctionKind, Volatility};
-use quorate_sql_functions::{Occasion, Outcome, SqlJson};
 use quorate_sql_types::work::{self, BYTES_PER_STEP};
 use quorate_sql_types::{
     Array, Oid, Record, Result, SliceBounds, SqlError, SqlState, Type, VALUE_BYTES_MAX, Value,
@@ -37,7 +36,7 @@ pub struct Evaluator<'a> {
     pub journal: Vec<Value>,
     row: &'a [Value],
     parameters: &'a [Value],
-    context: &'a mut dyn FunctionContext,
+    pub(super) context: &'a mut dyn FunctionContext,
     replayed: usize,
     operand: Value,
     steps: usize,
@@ -171,7 +170,10 @@ impl<'a> Evaluator<'a> {
                 self.operand = outer;
                 result
             }
-            (Op::Json(json), args) => self.json(json, args)?,
+            (Op::Json(json, guards), args) => {
+                let value = self.json(json, guards, args)?;
+                self.produced(value)?
+            }
             (Op::Operand, []) => self.operand.clone(),
             (Op::InSorted, [left, array]) => in_sorted(&self.value(left)?, &self.value(array)?),
             (_, args) => {
@@ -203,27 +205,7 @@ impl<'a> Evaluator<'a> {
         self.value(otherwise)
     }
 
-    /// A query computes the value of ON EMPTY or ON ERROR only if it needs that.
-    #[inline(never)]
-    fn json(&mut self, json: &SqlJson, args: &[Expr]) -> Result<Value, Stop> {
-        let (SqlJson::Query(query), [inputs @ .., on_empty, on_error]) = (json, args) else {
-            let arguments = self.values(args)?;
-            let value = json.apply(&arguments, self.context)?;
-            return self.produced(value);
-        };
-        let inputs = self.values(inputs)?;
-        let value = match query.run(&inputs, self.context)? {
-            Outcome::Found(value) => value,
-            Outcome::Missing(occasion) => {
-                let value =
-                    self.value(if occasion == Occasion::Empty { on_empty } else { on_error })?;
-                query.fall_back(occasion, value, self.context)?
-            }
-        };
-        self.produced(value)
-    }
-
-    fn values(&mut self, exprs: &[Expr]) -> Result<Vec<Value>, Stop> {
+    pub(super) fn values(&mut self, exprs: &[Expr]) -> Result<Vec<Value>, Stop> {
         exprs.iter().map(|expr| self.value(expr)).collect()
     }
 
@@ -279,9 +261,6 @@ impl<'a> Evaluator<'a> {
                 record.into()
             }
             (Op::Guard(guards), [value]) => guards.apply(value.clone(), self.context)?,
-            (Op::Guard(guards), [value, fallback]) => {
-                guards.apply_or(value, fallback, self.context)?
-            }
             (Op::Field(place), [Value::Record(record)]) => {
                 record.values.get(*place).cloned().into()
             }

@@ -34,7 +34,7 @@ impl Folder {
     /// Afterwards, AND and OR are flat, NOT is as far inside as it can be, and no cast is left
     /// that changes nothing.
     pub(crate) fn fold(&mut self, expr: &mut Expr) {
-        if expr.args.is_empty() && !matches!(expr.op, Op::Call(_) | Op::Array | Op::Json(_)) {
+        if expr.args.is_empty() && !matches!(expr.op, Op::Call(_) | Op::Array | Op::Json(..)) {
             return;
         }
         work::spend(expr.args.len());

@@ -75,20 +75,6 @@ impl Guards {
         work::spend(1);
         self.steps.iter().try_fold(value, |value, step| step.apply(value, context))
     }
-
-    pub(super) fn apply_or(
-        &self,
-        value: &Value,
-        fallback: &Value,
-        context: &mut dyn FunctionContext,
-    ) -> Result<Value> {
-        match self.apply(value.clone(), context) {
-            Err(error) if ["22", "23"].contains(&&error.code.as_str()[..2]) => {
-                self.apply(fallback.clone(), context)
-            }
-            result => result,
-        }
-    }
 }
 
 impl Guard {

@@ -4,6 +4,7 @@ mod evaluate;
 mod fold;
 mod guard;
 mod imply;
+mod sql_json;
 
 use std::num::NonZeroU32;
 use std::ops::Range;
@@ -161,12 +162,12 @@ pub enum Op {
     Row(Arc<[String]>),
     /// `[record]`.
     Field(usize),
-    /// An operation of SQL/JSON, which says what it takes.
-    Json(Arc<SqlJson>),
+    /// An operation of SQL/JSON, which says what it takes. The guards are for the value that it reads
+    /// from a document, since it can recover from their errors.
+    Json(Arc<SqlJson>, Guards),
     /// `[record, value]`: the record with one field replaced.
     WithField(usize),
-    /// `[value]`: enforces the constraints of its domains. With `[value, fallback]`, the fallback
-    /// replaces a value that they refuse, and must pass too.
+    /// `[value]`: enforces the constraints of its domains.
     Guard(Guards),
     /// A subquery, with one argument for each of its parameters.
     Subquery(SubqueryRef),
@@ -400,7 +401,7 @@ impl Expr {
     pub fn returns_set(&self) -> bool {
         match &self.op {
             Op::Call(function) => function.kind() == FunctionKind::SetReturning,
-            Op::Json(json) => matches!(**json, SqlJson::Table(_)),
+            Op::Json(json, _) => matches!(**json, SqlJson::Table(_)),
             _ => false,
         }
     }
@@ -423,7 +424,7 @@ impl Op {
                 function.volatility()
             }
             Self::Cast(cast) => cast.volatility(),
-            Self::Json(json) => json.volatility(),
+            Self::Json(json, guards) => json.volatility().max(guards.volatility()),
             Self::Guard(guards) => guards.volatility(),
             Self::Identity(_) => Volatility::Volatile,
             Self::Subquery(subquery) if subquery.is_volatile => Volatility::Volatile,
@@ -447,7 +448,7 @@ impl Op {
         match self {
             Self::Call(function) | Self::Any(function) | Self::All(function) => function.can_fail(),
             Self::Cast(cast) => cast.can_fail(),
-            Self::Json(_) => true,
+            Self::Json(..) => true,
             Self::Fail(_) | Self::Fit(..) | Self::NestedArray | Self::Subquery(_) => true,
             Self::Guard(_) => true,
             _ => false,

@@ -22,7 +22,7 @@ fn fits(expr: &Expr, row: Vars, depth_left: usize) -> bool {
         Op::Call(function) => function.is_cheap(),
         Op::Any(_) | Op::All(_) => super::key_test::list_length(&expr.args[1])
             .is_some_and(|length| length <= PUSHED_SIZE_MAX),
-        Op::Fit(..) | Op::Array | Op::NestedArray | Op::Row(_) | Op::Json(_) => false,
+        Op::Fit(..) | Op::Array | Op::NestedArray | Op::Row(_) | Op::Json(..) => false,
         Op::Guard(_) => false,
         _ => true,
     };

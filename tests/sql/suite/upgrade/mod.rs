@@ -139,7 +139,7 @@ async fn level_1_stores_only_the_sql_json_that_its_release_can_read() {
         ("SELECT JSON_VALUE('1', '$')", "55000"),
         ("SELECT * FROM JSON_TABLE('1', '$' COLUMNS (a int))", "55000"),
     ] {
-        let view = format!("CREATE VIEW v AS {query}");
+        let view = format!("DROP VIEW IF EXISTS v; CREATE VIEW v AS {query}");
         assert_eq!(crate::code(session.query(&view).await), expected, "{query}");
     }
 }

@@ -9,10 +9,11 @@ use std::collections::BTreeSet;
 use quorate_sql_types::json::clauses::{Container, Predicate, Shape};
 use quorate_sql_types::json::{Escapes, Kind, Parsed};
 use quorate_sql_types::{
-    CastContext, FormatContext, Result, SqlError, SqlState, Type, Value, work,
+    CastContext, FormatContext, Result, SqlError, SqlState, Type, Typmod, Value, text, work,
 };
 
 use super::build::{self, Builder};
+use super::populate;
 use crate::{Volatility, find_cast};
 pub use query::{Fallback, JsonQuery, JsonVariable, Occasion, Outcome};
 pub use table::{JsonTable, NestedPath};
@@ -35,6 +36,8 @@ pub enum SqlJson {
     ParseUnique,
     /// `[text]`: `IS JSON`.
     Test(Predicate),
+    /// `[base, document]`: `jsonb_populate_record_valid` for a row of this type.
+    Fits(Type),
     /// `[document, path, variable, …, value on empty, value on error]`.
     Query(JsonQuery),
     /// `[document, path, …, variable, …]`: the rows of `JSON_TABLE`.
@@ -53,16 +56,22 @@ impl SqlJson {
             Self::Scalar(ty) => json_form_volatility(*ty),
             Self::ParseUnique | Self::Test(_) => Volatility::Immutable,
             Self::Query(query) if !query.reads_session => Volatility::Immutable,
-            Self::Query(_) | Self::Table(_) => Volatility::Stable,
+            Self::Fits(_) | Self::Query(_) | Self::Table(_) => Volatility::Stable,
         }
     }
 
-    /// Computes an operation other than a query or a table, which have methods of their own.
+    /// Computes an operation other than a query or a table, which have methods of their own. For
+    /// [`SqlJson::Fits`] it returns the row, whose domains the caller must still check.
     pub fn apply(&self, arguments: &[Value], context: &dyn FormatContext) -> Result<Value> {
         work::spend(1 + arguments.iter().map(Value::steps).sum::<usize>());
         match (self, arguments) {
             (Self::Construct { container, types, result }, _) => {
                 Builder::construct(*container, arguments, types, *result, context)
+            }
+            (Self::Fits(_), [base, Value::Null]) => Ok(base.clone()),
+            (Self::Fits(ty), [base, document]) => {
+                let document = text::to_string(document, Type::JSONB, context)?;
+                populate::whole(&document, *ty, Typmod::NONE, base, context)
             }
             (_, [Value::Null]) => Ok(Value::Null),
             (Self::Scalar(ty), [value]) => {
@@ -117,6 +126,6 @@ fn has_unique_keys(part: &Parsed<'_>) -> bool {
 }
 
 /// Whether a conversion has failed because of its input, and not of a limit or a missing feature.
-fn blames_value(error: &SqlError) -> bool {
+pub fn blames_value(error: &SqlError) -> bool {
     ["22", "23", "3F", "42"].contains(&&error.code.as_str()[..2])
 }

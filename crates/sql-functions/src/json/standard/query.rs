@@ -22,10 +22,12 @@ pub struct JsonQuery {
     pub kind: QueryKind,
     /// `PASSING`.
     pub variables: Vec<JsonVariable>,
-    /// `RETURNING`.
+    /// `RETURNING`. For a domain this is its base, and the caller enforces its constraints.
     pub ty: Type,
     /// The length or precision of that type.
     pub typmod: Typmod,
+    /// Whether there are such constraints. PostgreSQL then spells out a truth value.
+    pub has_constraints: bool,
     /// `ON EMPTY`.
     pub on_empty: Fallback,
     /// `ON ERROR`.
@@ -128,16 +130,16 @@ impl JsonQuery {
         };
         match result {
             Ok(Ok(value)) => Ok(Outcome::Found(value)),
-            Ok(Err(error)) => self.recover(error),
-            Err(error) if is_about_data(&error) => self.recover(error),
+            Ok(Err(error)) => self.recover(error).map(Outcome::Missing),
+            Err(error) if is_about_data(&error) => self.recover(error).map(Outcome::Missing),
             Err(error) => Err(error),
         }
     }
 
     /// Applies ON ERROR to the failure of a conversion.
-    pub fn recover(&self, error: SqlError) -> Result<Outcome> {
+    pub fn recover(&self, error: SqlError) -> Result<Occasion> {
         if self.on_error.behavior != Behavior::Error && blames_value(&error) {
-            return Ok(Outcome::Missing(Occasion::Error));
+            return Ok(Occasion::Error);
         }
         Err(error)
     }
@@ -150,16 +152,16 @@ impl JsonQuery {
         context: &dyn FormatContext,
     ) -> Result<Value> {
         match value {
-            Value::Jsonb(document) if self.fallback(occasion).is_document => self
-                .convert_document(&document, context)
-                .map_err(|error| self.misfit(occasion, error)),
+            Value::Jsonb(document) if self.fallback(occasion).is_document => {
+                self.convert_document(&document, context)
+            }
             value => Ok(value),
         }
     }
 
     /// The error for a value of ON EMPTY or ON ERROR that does not fit the query's type.
     pub fn misfit(&self, occasion: Occasion, cause: SqlError) -> SqlError {
-        if !blames_value(&cause) {
+        if self.on_error.behavior == Behavior::Error || !blames_value(&cause) {
             return cause;
         }
         let value =
@@ -229,8 +231,8 @@ impl JsonQuery {
             }
             _ if self.returns_document() => read(&shown(&document, context)?),
             (_, Kept::Moment(moment)) => read(&text::to_string(&moment.value, moment.ty, context)?),
-            (Kind::True, _) => read("t"),
-            (Kind::False, _) => read("f"),
+            (Kind::True, _) if !self.has_constraints => read("t"),
+            (Kind::False, _) if !self.has_constraints => read("f"),
             _ => read(root.scalar_text().unwrap_or_default()),
         }
     }
@@ -243,7 +245,13 @@ impl JsonQuery {
             Some(content) if omits_quotes => read(content),
             _ if self.ty == Type::JSONB => Ok(document.clone().into()),
             _ if omits_quotes => read(&shown(document, context)?),
-            _ => populate::whole(&shown(document, context)?, self.ty, self.typmod, context),
+            _ => populate::whole(
+                &shown(document, context)?,
+                self.ty,
+                self.typmod,
+                &Value::Null,
+                context,
+            ),
         }
     }
 }
