@@ -7,6 +7,7 @@ use quorate_sql_types::{Result, SqlError, Type};
 
 use crate::call::misplaced_set;
 use crate::coerce::check_ordered;
+use crate::collation::{Compared, finish_call};
 use crate::names::Clause;
 use crate::order::order_of;
 use crate::window::is_window_call;
@@ -47,7 +48,9 @@ impl Binder<'_> {
         function: Function,
         bound: Expr,
     ) -> Result<Expr> {
-        let Expr { mut args, ty, .. } = bound;
+        // Only the arguments decide the collation of the result, and ORDER BY does not.
+        let Expr { mut args, ty, collation, .. } = bound;
+        let arity = args.len();
         check_form(call, function)?;
         if call.distinct {
             args.iter_mut()
@@ -64,8 +67,10 @@ impl Binder<'_> {
             self.settle(&mut key)?;
             check_ordered(&key)?;
             // An implicit cast looks like a written one, so a key may lack either.
-            let is_key =
-                |arg: &Expr| *arg == key || matches!(arg.op, Op::Cast(_)) && arg.args[0] == key;
+            let is_key = |arg: &Expr| {
+                (*arg == key || matches!(arg.op, Op::Cast(_)) && arg.args[0] == key)
+                    && self.can_stand_for(arg, &key)
+            };
             if call.distinct && !args.iter().any(is_key) {
                 let rule = "ORDER BY expressions must appear in argument list";
                 return Err(error!(
@@ -73,7 +78,7 @@ impl Binder<'_> {
                     key.position, "in an aggregate with DISTINCT, {rule}"
                 ));
             }
-            args.push(key);
+            args.push(self.collated(key, Compared::Order)?);
         }
         args.push(Expr::connect(Op::And, self.filter(call.filter.as_ref(), Clause::Filter)?));
         if args.iter().any(|arg| arg.any(&Expr::returns_set)) {
@@ -91,7 +96,14 @@ impl Binder<'_> {
         }
         let order = call.order_by.iter().map(order_of).collect();
         let spec = AggregateSpec { function, distinct: call.distinct, order }.into();
-        Ok(Expr::new(Op::Aggregate { spec, level: self.grouped_query(&args)? }, args, ty))
+        let collating = self.collate_call(&mut { function }, &mut args[..arity])?;
+        if call.distinct && !function.compares_arguments() || function.ranks_hypothetical_row() {
+            for arg in &mut args[..arity] {
+                *arg = self.collated(std::mem::take(arg), Compared::Order)?;
+            }
+        }
+        let op = Op::Aggregate { spec, level: self.grouped_query(&args)? };
+        Ok(finish_call(Expr { collation, ..Expr::new(op, args, ty) }, &collating))
     }
 
     pub(crate) fn grouping(&mut self, keys: &[ast::Expr]) -> Result<Expr> {

@@ -3,11 +3,12 @@
 use quorate_sql_functions::{Argument, FunctionKind, Home, Resolved, Role, arrange_arguments};
 use quorate_sql_functions::{extension_with, home_of, resolve_function, resolve_variadic};
 use quorate_sql_parser::ast;
-use quorate_sql_plan::expr::{Expr, Op};
+use quorate_sql_plan::expr::{Derivation, Expr, Op};
 use quorate_sql_schema::Extension;
 use quorate_sql_types::{CastContext, Result, SqlError, Type, Typmod, Value};
 
 use crate::coerce::{fit, is_built_in};
+use crate::collation::finish_call;
 use crate::names::Clause;
 use crate::record::Field;
 use crate::stored::add_once;
@@ -66,17 +67,20 @@ impl Binder<'_> {
         {
             *arg = self.cast_argument(std::mem::take(arg), *ty, resolved.function)?;
         }
-        let function = resolved.function;
+        let mut function = resolved.function;
         if let Some(sql) = self.recorded() {
             sql.function_level = sql.function_level.max(function.since_level());
         }
         self.plan.has_feed |= function.is_feed();
         self.plan.reads_catalog |= !function.is_operator() && function.reads_catalog();
-        Ok(Expr::new(
-            function.comparison().map_or(Op::Call(function), Op::Compare),
-            args,
-            resolved.result,
-        ))
+        self.check_explicit(Derivation::of_all(&args))?;
+        if let FunctionKind::Aggregate | FunctionKind::Window(_) = function.kind() {
+            // Their clauses come first.
+            return Ok(Expr::new(Op::Call(function), args, resolved.result));
+        }
+        let collating = self.collate_call(&mut function, &mut args)?;
+        let op = function.comparison().map_or(Op::Call(function), Op::Compare);
+        Ok(finish_call(Expr::new(op, args, resolved.result), &collating))
     }
 
     pub(crate) fn session_value(&mut self, keyword: &str, precision: Option<i32>) -> Result<Expr> {
@@ -178,6 +182,8 @@ impl Binder<'_> {
             let (direct, sorted) = args.split_at_mut(call.arguments.len());
             for (direct, sorted) in direct.iter_mut().zip(sorted) {
                 self.unify(vec![sorted, direct], "WITHIN GROUP")?;
+                sorted.collation = Derivation::of_all([&*sorted, &*direct]);
+                direct.collation = sorted.collation;
             }
             resolved.arguments = types_of(&args);
         }
@@ -185,6 +191,12 @@ impl Binder<'_> {
             // The argument stays, because it may be an aggregate or return a set.
             args.push(Expr::constant(Value::Oid(args[0].ty.oid()), Type::REGTYPE));
             return Ok(Expr::new(Op::Let, args, Type::REGTYPE));
+        }
+        if resolved.function.role() == Some(Role::CollationOf) {
+            if let Some(sql) = self.recorded() {
+                sql.function_level = sql.function_level.max(resolved.function.since_level());
+            }
+            return self.collation_for(args.remove(0));
         }
         let call = self.apply(&resolved, args)?;
         if resolved.function.role() == Some(Role::TestsRecord)

@@ -153,10 +153,10 @@ impl Binder<'_> {
             left = self.cast(left, equals.arguments[0])?;
         }
         let Expr { ty, typmod, .. } = left;
-        let operand = Expr::new(Op::Operand, Vec::new(), ty);
+        let (operand, collation) = (left.as_operand(), left.collation.with(right.collation));
         let equal = self.apply(&equals, vec![operand.clone(), right])?;
         let case = Expr::new(Op::Case, vec![equal, Expr::null(ty), operand], ty);
-        Ok(Expr::new(Op::Let, vec![left, case], ty).with_typmod(typmod))
+        Ok(Expr { collation, typmod, ..Expr::new(Op::Let, vec![left, case], ty) })
     }
 
     /// The items that read no column form one array if they have a common type. Each other item
@@ -216,10 +216,12 @@ impl Binder<'_> {
             array =
                 self.cast_argument(array, array_of(resolved.arguments[1])?, resolved.function)?;
         }
+        let (mut function, mut args) = (resolved.function, vec![left, array]);
+        self.collate_call(&mut function, &mut args)?;
         let op = match quantifier {
-            Quantifier::Any => Op::Any(resolved.function),
-            Quantifier::All => Op::All(resolved.function),
+            Quantifier::Any => Op::Any(function),
+            Quantifier::All => Op::All(function),
         };
-        Ok(Expr::new(op, vec![left, array], Type::BOOL))
+        Ok(Expr::new(op, args, Type::BOOL))
     }
 }

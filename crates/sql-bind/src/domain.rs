@@ -4,7 +4,7 @@
 //! such a value arises: casts, literals, parameters, COPY, defaults and the results of JSON functions.
 
 use quorate_sql_functions::{FunctionKind, find_cast};
-use quorate_sql_plan::expr::{Expr, Guard, Guards, Op};
+use quorate_sql_plan::expr::{Derivation, Expr, Guard, Guards, Op};
 use quorate_sql_schema::{Domain, StoredSql};
 use quorate_sql_types::{CastContext, Result, SqlError, Type, TypeKind, Typmod};
 
@@ -44,8 +44,8 @@ pub(crate) fn with_guards(expr: Expr, guards: Guards) -> Expr {
     if guards.steps().is_empty() {
         return expr;
     }
-    let Expr { ty, typmod, position, notes, .. } = expr;
-    Expr { op: Op::Guard(guards), args: vec![expr], ty, typmod, position, notes }
+    let Expr { ty, typmod, collation, position, notes, .. } = expr;
+    Expr { op: Op::Guard(guards), args: vec![expr], ty, typmod, collation, position, notes }
 }
 
 /// Changes only the type, between a domain and its base.
@@ -79,7 +79,11 @@ impl Binder<'_> {
         // PostgreSQL prints one cast, and not the step through the base.
         let is_hidden = self.printer.is_some() && expr.ty != Type::UNKNOWN && !expr.ty.is_row();
         let plain = if is_hidden { expr } else { self.convert(expr, base, context, refusal)? };
-        self.guarded(relabelled(plain, ty), context, Reach::Outer)
+        let mut value = relabelled(plain, ty);
+        if let Some(own) = self.scope.catalog.domain_collation(ty) {
+            value.collation = Derivation::of_type(ty, Some(own));
+        }
+        self.guarded(value, context, Reach::Outer)
     }
 
     /// Enforces the domains in the expression's type. The printer shows no guards, so it gets none.

@@ -4,20 +4,19 @@ use quorate_sql_parser::ast::{self, ExprKind, Test};
 use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_types::{CastContext, Numeric, Result, Type, Value};
 
-use crate::coerce::{check_ordered, is_built_in};
+use crate::coerce::check_ordered;
+use crate::collation::Compared;
 use crate::names::Clause;
 use crate::{Binder, Reach, at, error, unsupported};
 
 /// The protocol counts parameters in 16 bits.
 const PARAMETERS_MAX: u32 = 65_535;
 
-/// All of these order text by its bytes.
-pub(crate) const COLLATIONS: [&str; 4] = ["default", "C", "POSIX", "ucs_basic"];
-
 impl Binder<'_> {
     pub(crate) fn expr(&mut self, expr: &ast::Expr) -> Result<Expr> {
         self.spend(1)?;
         let mut bound = self.nested(|binder| binder.dispatch(expr)).map_err(at(expr.position))?;
+        self.check_explicit(bound.collation).map_err(at(expr.position))?;
         let inner = [bound.position, bound.args.first().map_or(0, |first| first.position)];
         bound.position = inner.into_iter().filter(|inner| *inner > 0).fold(expr.position, u32::min);
         self.print(|out| out.expression(expr, &mut bound));
@@ -154,20 +153,6 @@ impl Binder<'_> {
         self.cast_to_fit(operand, (ty, typmod), position)
     }
 
-    fn collate(&mut self, operand: &ast::Expr, collation: &ast::QualifiedName) -> Result<Expr> {
-        let operand = self.expr(operand)?;
-        if operand.ty != Type::UNKNOWN && !operand.ty.is_collatable() {
-            return Err(error!(
-                DATATYPE_MISMATCH,
-                0, "collations are not supported by type {}", operand.ty
-            ));
-        }
-        if !is_built_in(collation, &self.scope)? || !COLLATIONS.contains(&collation.name.as_str()) {
-            return Err(unsupported(format_args!("collation \"{collation}\""), 0));
-        }
-        Ok(operand)
-    }
-
     fn case(&mut self, ast::Case { operand, branches, otherwise }: &ast::Case) -> Result<Expr> {
         let mut operand = operand.as_ref().map(|operand| self.expr(operand)).transpose()?;
         operand.iter_mut().try_for_each(|operand| self.settle(operand))?;
@@ -175,7 +160,7 @@ impl Binder<'_> {
         for (when, then) in branches {
             let mut condition = self.expr(when)?;
             if let Some(operand) = &operand {
-                let operand = Expr::new(Op::Operand, Vec::new(), operand.ty);
+                let operand = operand.as_operand();
                 condition = self.operator(operand, "=", condition).map_err(at(when.position))?;
             }
             args.extend([self.require(condition, Type::BOOL, "CASE/WHEN")?, self.expr(then)?]);
@@ -197,10 +182,12 @@ impl Binder<'_> {
     fn choice(&mut self, op: Op, list: &[ast::Expr], construct: &str) -> Result<Expr> {
         let mut args = self.exprs(list)?;
         let (ty, typmod) = self.unify(args.iter_mut().collect(), construct)?;
-        if op != Op::Coalesce {
-            check_ordered(&args[0])?;
+        if op == Op::Coalesce {
+            return Ok(Expr::new(op, args, ty).with_typmod(typmod));
         }
-        Ok(Expr::new(op, args, ty).with_typmod(typmod))
+        check_ordered(&args[0])?;
+        let collating = self.collate_arguments(&mut args, Compared::Order)?;
+        Ok(Expr::new(op, args, ty).with_typmod(typmod).uncollated(&collating))
     }
 
     /// Binds a construct in which no function may return a set.

@@ -119,7 +119,8 @@ impl<'a> Binder<'a> {
             rows.push(step);
         }
         let totals = self.repeat_for_sets(rows, &mut grouping)?;
-        let Grouping { keys, aggregates, .. } = grouping;
+        let Grouping { mut keys, aggregates, .. } = grouping;
+        let plain_keys = self.collate_group_keys(&mut keys)?;
         let calls = aggregates.into_iter().map(|Definition { var, mut expr }| {
             let (Op::Aggregate { spec, .. }, Some(filter)) = (expr.op, expr.args.pop()) else {
                 unreachable!("only aggregates were collected");
@@ -132,6 +133,7 @@ impl<'a> Binder<'a> {
             merges: false,
             totals,
         }));
+        rows.push(plain_keys);
         rows.push(Kind::Filter(having.into_conjuncts()));
         Ok(())
     }

@@ -7,6 +7,7 @@ mod assign_part;
 mod call;
 mod change;
 mod coerce;
+mod collation;
 mod compare;
 mod composite;
 mod domain;
@@ -50,6 +51,7 @@ use quorate_sql_schema::{Catalog, ColumnRef, SearchPath, StoredSql};
 use quorate_sql_types::{CastContext, FormatContext, Oid, Result, SqlError, Type, work};
 
 pub use coerce::resolve_type;
+pub use collation::resolve_collation;
 pub use domain::{Reach, compile_domain_check, compile_guards};
 pub use print::{print_expression, print_index_key, print_view};
 pub use quorate_sql_print::Style;

@@ -4,25 +4,24 @@
 //!
 //! - A constant is a key only as the result column that GROUP BY names.
 //! - A result column that repeats an earlier one is another key.
-//! - COLLATE makes another key, although no collation changes the bound expression.
+//! - COLLATE makes another key, even without grouping sets: it can form other groups.
 
 use quorate_sql_functions::Volatility;
 use quorate_sql_parser::ast::{self, ExprKind};
-use quorate_sql_plan::expr::{Expr, Mark, Op};
+use quorate_sql_plan::expr::{Derivation, Expr, Mark, Op};
 use quorate_sql_types::Type;
 
-use crate::expression::COLLATIONS;
 use crate::{Binder, Column};
 
 impl Binder<'_> {
     /// Marks an expression whose text ends with COLLATE.
     pub(crate) fn mark_collation(&mut self, expr: &mut Expr, written: &ast::Expr) {
-        if let ExprKind::Collate(_, collation) = &written.kind
-            && self.level().has_grouping_sets
-            && expr.ty != Type::UNKNOWN
-            && let Some(place) = COLLATIONS.iter().position(|name| *name == collation.name)
-        {
-            add(expr, Mark::Collation(place));
+        let (ExprKind::Collate(..), Derivation::Explicit(id)) = (&written.kind, expr.collation)
+        else {
+            return;
+        };
+        if expr.ty != Type::UNKNOWN && self.level().has_group_by {
+            add(expr, Mark::Collation(id));
         }
     }
 }
@@ -55,6 +54,5 @@ pub(crate) fn is_constant(expr: &Expr) -> bool {
 }
 
 fn add(expr: &mut Expr, mark: Mark) {
-    let outer = Expr { op: Op::Mark(mark), args: Vec::new(), ..*expr };
-    *expr = Expr { args: vec![std::mem::take(expr)], ..outer };
+    *expr = std::mem::take(expr).within(Op::Mark(mark));
 }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use quorate_sql_parser::ast::{Alias, QualifiedName};
-use quorate_sql_plan::expr::{Expr, Op, Var, Vars};
+use quorate_sql_plan::expr::{Derivation, Expr, Op, Var, Vars};
 use quorate_sql_print::Term;
 use quorate_sql_schema::{self as schema, Binding, ColumnRef, Privileges, Table};
 use quorate_sql_types::work;
@@ -32,6 +32,7 @@ pub(crate) struct Level<'a> {
     pub(crate) windows: Vec<BoundWindow>,
     /// In the RETURNING of MERGE, the name of the row's action.
     pub(crate) merge_action: Option<Var>,
+    pub(crate) has_group_by: bool,
     pub(crate) has_grouping_sets: bool,
     /// A key of GROUP BY, ORDER BY or DISTINCT can repeat these.
     pub(crate) subqueries: Vec<KnownSubquery>,
@@ -178,7 +179,11 @@ pub(crate) fn relation_columns(
 ) -> Vec<Column<'_>> {
     let columns = columns.iter().zip(vars).map(|(column, var)| Column {
         name: column.name.as_str().into(),
-        expr: Expr::var(var, column.ty).with_typmod(column.typmod),
+        expr: Expr {
+            typmod: column.typmod,
+            collation: Derivation::of_type(column.ty, column.collation),
+            ..Expr::var(var, column.ty)
+        },
         origin: Some(ColumnRef { table, column: column.id }),
         mention,
     });
@@ -265,6 +270,7 @@ impl<'a> Binder<'a> {
             set_calls: 0,
             windows: Vec::new(),
             merge_action: None,
+            has_group_by: false,
             has_grouping_sets: false,
             subqueries: Vec::new(),
         });
@@ -370,6 +376,7 @@ impl<'a> Binder<'a> {
 
     pub(crate) fn use_column(&mut self, column: &mut Column<'a>, position: u32) -> Result<()> {
         column.expr.position = position;
+        column.expr.collation = column.expr.collation.implicit();
         self.need_on(column, Privileges::SELECT);
         if let Some(recording) = &mut self.text.recording {
             recording.columns.extend(column.origin);

@@ -2,11 +2,12 @@
 
 use quorate_sql_parser::ast::{self, ExprKind};
 use quorate_sql_plan::expr::Expr;
-use quorate_sql_plan::tree::{Kind, Limit, SortKey};
+use quorate_sql_plan::tree::{Kind, Limit};
 use quorate_sql_types::key::Order;
 use quorate_sql_types::{Result, Type};
 
 use crate::coerce::check_ordered;
+use crate::collation::Compared;
 use crate::marks::unmarked;
 use crate::names::Clause;
 use crate::select::check_column_count;
@@ -123,7 +124,10 @@ impl<'a> Binder<'a> {
             place
         } else {
             let expr = self.expr(key)?;
-            columns.iter().position(|column| *unmarked(&column.expr) == expr).unwrap_or_else(|| {
+            let is_key = |column: &Column<'_>| {
+                *unmarked(&column.expr) == expr && self.can_stand_for(&column.expr, &expr)
+            };
+            columns.iter().position(is_key).unwrap_or_else(|| {
                 columns.push(Column::new("", expr));
                 columns.len() - 1
             })
@@ -135,12 +139,19 @@ impl<'a> Binder<'a> {
     /// Only the keys are computed before the sort. LIMIT may spare the other columns.
     pub(crate) fn sort(&mut self, rows: &mut Rows<'a>, ordering: &Ordering<'_>) -> Result<()> {
         self.compute(rows, &ordering.places)?;
-        let keys = ordering.places.iter().enumerate().map(|(rank, &place)| SortKey {
-            var: rows.columns[place].expr.as_var().expect("the keys are computed"),
-            order: ordering.orders.get(rank).copied().unwrap_or(Order::ASC),
+        let keys = ordering.places.iter().enumerate().map(|(rank, &place)| {
+            let order = ordering.orders.get(rank).copied().unwrap_or(Order::ASC);
+            self.sort_key(&rows.columns[place].expr, order)
         });
-        rows.push(Kind::Sort(keys.collect()));
+        rows.push(Kind::Sort(keys.collect::<Result<_>>()?));
         Ok(())
+    }
+
+    /// The columns at these places, as keys that tell rows apart.
+    pub(crate) fn equal_keys(&self, rows: &Rows<'a>, places: &[usize]) -> Result<Vec<Expr>> {
+        let key =
+            |&place: &usize| self.collated(rows.columns[place].expr.clone(), Compared::Equality);
+        places.iter().map(key).collect()
     }
 
     /// Applies LIMIT and OFFSET, and drops the columns that only the order needed.
@@ -164,7 +175,7 @@ impl<'a> Binder<'a> {
             );
             self.compute(&mut rows, &volatile)?;
             let tied = &ordering.places[..if query.with_ties { ordering.orders.len() } else { 0 }];
-            let ties = tied.iter().map(|&place| rows.columns[place].expr.clone()).collect();
+            let ties = self.equal_keys(&rows, tied)?;
             rows.push(Kind::Limit(Limit { offset, count, ties }.into()));
         }
         rows.columns.truncate(ordering.width);

@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use quorate_sql_functions::Role;
 use quorate_sql_functions::resolve_function;
 use quorate_sql_parser::ast::{self, ExprKind};
-use quorate_sql_plan::expr::{Expr, Op};
+use quorate_sql_plan::expr::{Derivation, Expr, Op};
 use quorate_sql_types::{CastContext, Result, Type, Typmod};
 
 use crate::coerce::fit;
@@ -17,12 +17,13 @@ pub(crate) struct Field {
     pub(crate) name: String,
     pub(crate) ty: Type,
     pub(crate) typmod: Typmod,
+    pub(crate) collation: Derivation,
 }
 
 impl Field {
     pub(crate) fn of(name: &str, value: &Expr) -> Self {
         let ty = if value.ty == Type::UNKNOWN { Type::TEXT } else { value.ty };
-        Self { name: name.into(), ty, typmod: value.typmod }
+        Self { name: name.into(), ty, typmod: value.typmod, collation: value.collation.implicit() }
     }
 }
 
@@ -98,6 +99,7 @@ impl<'a> Binder<'a> {
 
     fn select_field(&mut self, record: &Expr, place: usize, field: &Field) -> Result<Expr> {
         let value = Expr::new(Op::Field(place), vec![self.copy(record)?], field.ty);
+        let value = Expr { collation: field.collation, ..value };
         let (mut value, name) = if record.ty == Type::RECORD {
             (fit(value, field.typmod, CastContext::Assignment), &field.name)
         } else {
@@ -158,7 +160,10 @@ impl<'a> Binder<'a> {
             _ if !record.ty.leaf().is_row() => None,
             (_, Some(number)) => Some(self.record_fields[number.get() as usize - 1].clone()),
             _ if record.ty.leaf().is_composite() => Some(self.visible_fields(record.ty.leaf())),
-            (Op::Element | Op::Slice | Op::Aggregate { .. }, _) => self.fields_of(&record.args[0]),
+            (
+                Op::Element | Op::Slice | Op::Aggregate { .. } | Op::Collate(_) | Op::Uncollate(_),
+                _,
+            ) => self.fields_of(&record.args[0]),
             (Op::Call(function), _) if function.role() == Some(Role::Unnest) => {
                 self.fields_of(&record.args[0])
             }

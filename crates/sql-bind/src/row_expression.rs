@@ -2,6 +2,7 @@
 
 use quorate_sql_functions::{Role, Volatility};
 use quorate_sql_parser::{Sourced, ast, parse_expression};
+use quorate_sql_plan::ColumnCollation;
 use quorate_sql_plan::expr::{Expr, Op, Vars};
 use quorate_sql_schema::{Column, ColumnId, StoredSql, Table};
 use quorate_sql_types::{CastContext, Result, Type, Typmod};
@@ -91,6 +92,8 @@ pub struct Described {
     pub ty: Type,
     /// The length or precision of that.
     pub typmod: Typmod,
+    /// The collation of that.
+    pub collation: ColumnCollation,
     /// The columns that it reads.
     pub columns: Vec<ColumnId>,
     /// Its name as a column of an index, such as `lower` or `expr`.
@@ -109,10 +112,11 @@ pub fn describe_expression(
     purpose: Purpose<'_>,
     scope: &Scope<'_>,
 ) -> Result<Described> {
-    let (mut recording, (expr, name)) = record(scope, |binder| {
+    let (mut recording, (expr, name, collation)) = record(scope, |binder| {
         let row = binder.row_vars(table);
         let expr = binder.row_expression(&source.tree, table, row, purpose)?;
-        Ok((expr, binder.column_name(&source.tree)))
+        let collation = binder.declared_collation(&expr);
+        Ok((expr, binder.column_name(&source.tree), collation))
     })?;
     purpose.check(&expr, table)?;
     recording.sql.row =
@@ -122,6 +126,7 @@ pub fn describe_expression(
         sql: recording.store(&source.text),
         ty: expr.ty,
         typmod: expr.typmod,
+        collation,
         name: if name == "?column?" { "expr".into() } else { name.into() },
         position: expr.as_var().map(|var| var.0),
     })

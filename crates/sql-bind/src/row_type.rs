@@ -3,13 +3,18 @@
 //! Attributes can be added, dropped and renamed. A stored text therefore records the attributes that
 //! it has seen, and later bindings match them by their IDs.
 
-use quorate_sql_plan::expr::{Expr, Op};
+use quorate_sql_plan::expr::{Derivation, Expr, Op};
 use quorate_sql_schema::{Binding, Column, ColumnName, ColumnRef};
 use quorate_sql_types::{CastContext, Result, SqlError, Type, Value};
 
 use crate::record::Field;
 use crate::stored::names_of;
 use crate::{Binder, at, error};
+
+fn field_named(attribute: &Column, name: &str) -> Field {
+    let Column { ty, typmod, collation, .. } = *attribute;
+    Field { name: name.into(), ty, typmod, collation: Derivation::of_type(ty, collation) }
+}
 
 impl<'a> Binder<'a> {
     /// The attributes of a row type, or of a domain over one.
@@ -19,16 +24,15 @@ impl<'a> Binder<'a> {
     }
 
     pub(crate) fn present_fields(&self, ty: Type) -> Vec<Field> {
-        let field = |own: &Column| Field { name: own.name.clone(), ty: own.ty, typmod: own.typmod };
-        self.attributes(ty).iter().map(field).collect()
+        self.attributes(ty).iter().map(|own| field_named(own, &own.name)).collect()
     }
 
     /// The fields under the names that the text knows. Added ones are last, and stay hidden.
     pub(crate) fn visible_fields(&self, ty: Type) -> Vec<Field> {
         let Some(known) = self.recorded_attributes(ty) else { return self.present_fields(ty) };
         let field = |own: &Column| {
-            let name = known[known.binary_search_by_key(&own.id, |old| old.id).ok()?].name.clone();
-            Some(Field { name, ty: own.ty, typmod: own.typmod })
+            let place = known.binary_search_by_key(&own.id, |old| old.id).ok()?;
+            Some(field_named(own, &known[place].name))
         };
         self.attributes(ty).iter().map_while(field).collect()
     }

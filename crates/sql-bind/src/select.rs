@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use quorate_sql_parser::ast::{self, Body, ExprKind, GroupItem};
-use quorate_sql_plan::expr::Expr;
+use quorate_sql_plan::expr::{Derivation, Expr};
 use quorate_sql_plan::tree::{Definition, Expand, Kind, Node};
 use quorate_sql_types::Result;
 
@@ -82,6 +82,7 @@ impl<'a> Binder<'a> {
                 into.name.position, "SELECT ... INTO is not allowed here"
             ));
         }
+        self.level().has_group_by = !group_by.is_empty();
         self.level().has_grouping_sets = group_by.iter().any(|it| !matches!(it, GroupItem::Key(_)));
         // The clauses are bound in PostgreSQL's order, which decides the types of parameters.
         let node = self.tables(None, from)?;
@@ -131,9 +132,7 @@ impl<'a> Binder<'a> {
         }
         self.sort(&mut rows, &order)?;
         if !distinct_on.is_empty() {
-            rows.push(Kind::Unique(
-                distinct_on.iter().map(|&place| rows.columns[place].expr.clone()).collect(),
-            ));
+            rows.push(Kind::Unique(self.equal_keys(&rows, &distinct_on)?));
         }
         self.expand_columns(&mut rows);
         self.lock(&mut rows, &query.locking)?;
@@ -158,9 +157,9 @@ impl<'a> Binder<'a> {
 
     pub(crate) fn distinct(&mut self, rows: Rows<'a>) -> Result<Rows<'a>> {
         let mut rows = self.compute_all(rows)?;
-        let keys = rows.exprs();
-        keys.iter().try_for_each(check_groupable)?;
-        rows.push(Kind::Distinct(keys));
+        rows.columns.iter().try_for_each(|column| check_groupable(&column.expr))?;
+        let places = Vec::from_iter(0..rows.columns.len());
+        rows.push(Kind::Distinct(self.equal_keys(&rows, &places)?));
         Ok(rows)
     }
 
@@ -201,10 +200,10 @@ impl<'a> Binder<'a> {
         for (place, var) in vars.iter().enumerate() {
             let (ty, typmod) =
                 self.unify(rows.iter_mut().map(|row| &mut row[place]).collect(), "VALUES")?;
-            columns.push(Column::new(
-                format!("column{}", place + 1),
-                Expr::var(var, ty).with_typmod(typmod),
-            ));
+            let collation = Derivation::of_all(rows.iter().map(|row| &row[place]));
+            self.check_explicit(collation)?;
+            let value = Expr { typmod, collation: collation.implicit(), ..Expr::var(var, ty) };
+            columns.push(Column::new(format!("column{}", place + 1), value));
         }
         self.print(|out| out.values(&rows, &mut columns));
         Ok(Rows {

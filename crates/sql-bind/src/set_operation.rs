@@ -65,7 +65,9 @@ impl<'a> Binder<'a> {
     fn count_sides(&mut self, rows: &mut Rows<'a>) -> Result<[Expr; 2]> {
         let is_left = rows.columns.remove(rows.columns.len() - 1).expr;
         rows.columns.iter().try_for_each(|column| check_groupable(&column.expr))?;
-        let keys = rows.columns.iter_mut().map(|column| self.extract(&mut column.expr)).collect();
+        let mut keys =
+            Vec::from_iter(rows.columns.iter_mut().map(|column| self.extract(&mut column.expr)));
+        let plain_keys = self.collate_group_keys(&mut keys)?;
         let function = resolve_function("count", &[])?.function;
         let calls = [is_left.clone(), is_left.test(Op::Not)].map(|side| AggregateCall {
             var: self.plan.new_var(),
@@ -80,6 +82,7 @@ impl<'a> Binder<'a> {
             merges: false,
             totals: Vec::new(),
         }));
+        rows.push(plain_keys);
         Ok(counts)
     }
 
@@ -109,7 +112,10 @@ impl<'a> Binder<'a> {
             if self.fields_of(&a.expr) != self.fields_of(&b.expr) {
                 a.expr.notes.fields = None;
             }
-            columns.push(Column::new(a.name.clone(), a.expr.stand_in(var).with_typmod(typmod)));
+            let collation = a.expr.collation.with(b.expr.collation);
+            self.check_explicit(collation)?;
+            let value = Expr { typmod, collation: collation.implicit(), ..a.expr.stand_in(var) };
+            columns.push(Column::new(a.name.clone(), value));
         }
         self.print(|out| out.unified([&left, &right]));
         let inputs = [left, right].map(|side| {

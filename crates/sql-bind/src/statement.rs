@@ -119,7 +119,13 @@ impl<'a> Binder<'a> {
             self.settle(expr)?;
             self.note_text_form(expr.ty);
             let name = std::mem::take(name).into_owned();
-            Ok(ResultColumn { name, ty: expr.ty, typmod: expr.typmod, origin: *origin })
+            Ok(ResultColumn {
+                name,
+                ty: expr.ty,
+                typmod: expr.typmod,
+                collation: self.declared_collation(expr),
+                origin: *origin,
+            })
         };
         rows.columns.iter_mut().map(describe).collect()
     }

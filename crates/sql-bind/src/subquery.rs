@@ -8,7 +8,7 @@ use quorate_sql_types::{Result, Type, work};
 
 use crate::coerce::array_of;
 use crate::names::Clause;
-use crate::{Binder, Rows, error};
+use crate::{Binder, Column, Rows, error};
 
 /// A subquery whose rows are compared with a row of the outer query.
 struct Compared<'a> {
@@ -118,7 +118,11 @@ impl<'a> Binder<'a> {
         let (record, types) = self.record_subquery(query)?;
         check_width(types.len(), left.len())?;
         let operand = Expr::new(Op::Operand, Vec::new(), Type::RECORD);
-        let field = |(place, ty)| Expr::new(Op::Field(place), vec![operand.clone()], ty);
+        let fields = self.fields_of(&record).unwrap_or_default();
+        let field = |(place, ty)| {
+            let value = Expr::new(Op::Field(place), vec![operand.clone()], ty);
+            Expr { collation: fields[place].collation, ..value }
+        };
         let test =
             self.compare_rows(left, operator, types.into_iter().enumerate().map(field).collect())?;
         let mut bound = Expr::new(Op::Let, vec![record, test], Type::BOOL);
@@ -148,7 +152,10 @@ impl<'a> Binder<'a> {
         query: &ast::Query,
     ) -> Result<Compared<'a>> {
         let rows = self.subquery(query)?;
-        let rows = self.compute_all(rows)?;
+        let mut rows = self.compute_all(rows)?;
+        for Column { expr, .. } in &mut rows.columns {
+            expr.collation = expr.collation.implicit();
+        }
         let mut fields = match self.expr(left)? {
             Expr { op: Op::Row(_), args, .. } => args,
             single => vec![single],
@@ -196,7 +203,7 @@ impl<'a> Binder<'a> {
         mut output: Expr,
     ) -> Expr {
         self.keep_fields(&mut output);
-        let Expr { ty, typmod, notes: Notes { fields, .. }, .. } = output;
+        let Expr { ty, typmod, collation, notes: Notes { fields, .. }, .. } = output;
         let mut tree = Tree { root: rows.node, outputs: vec![output] };
         let captured = self.capture(&mut tree, rows.first_var);
         // A subquery that ignores the outer row runs once, even if it calls `random()`.
@@ -214,7 +221,12 @@ impl<'a> Binder<'a> {
             tree: Some(tree),
         });
         let call = Expr::new(Op::Subquery(SubqueryRef { id, is_volatile }), args, ty);
-        Expr { typmod, notes: Notes { fields, term: None }, ..call }
+        Expr {
+            typmod,
+            collation: collation.implicit(),
+            notes: Notes { fields, term: None },
+            ..call
+        }
     }
 
     /// Replaces all that a tree takes from outer queries with parameters: their columns, and

@@ -84,7 +84,7 @@ impl<'a> Binder<'a> {
                 ));
             }
             let (ty, typmod) = self.type_named(ty)?;
-            fields.push(Field { name: name.clone(), ty, typmod });
+            fields.push(Field::of(name, &Expr::null(ty).with_typmod(typmod)));
         }
         Ok(fields)
     }

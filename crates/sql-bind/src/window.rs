@@ -4,13 +4,14 @@ use quorate_sql_functions::{Function, FunctionKind, resolve_operator};
 use quorate_sql_parser::ast::{self, Exclusion, FrameBound, FrameUnit, Over};
 use quorate_sql_plan::expr::{AggregateSpec, Expr, Op};
 use quorate_sql_plan::too_complex;
-use quorate_sql_plan::tree::{AggregateCall, Frame, FrameEdge, Kind, Measure, SortKey, Window};
+use quorate_sql_plan::tree::{AggregateCall, Frame, FrameEdge, Kind, Measure, Window};
 use quorate_sql_types::key::Order;
 use quorate_sql_types::{CastContext, Result, SqlError, Type};
 
 use crate::aggregate::check_form;
 use crate::call::misplaced_set;
 use crate::coerce::check_ordered;
+use crate::collation::{Compared, finish_call};
 use crate::names::Clause;
 use crate::order::order_of;
 use crate::select::check_column_count;
@@ -88,6 +89,7 @@ impl<'a> Binder<'a> {
         if self.level().clause != Clause::Select {
             return Err(misplaced_window(self.level().clause));
         }
+        let collating = self.collate_call(&mut { function }, &mut args)?;
         args.push(Expr::connect(Op::And, self.filter(call.filter.as_ref(), Clause::Filter)?));
         let place = match over {
             Over::Name(name) => self.window_named(name)?,
@@ -98,7 +100,7 @@ impl<'a> Binder<'a> {
                 }
             }
         };
-        Ok(Expr::new(Op::Window(function, place), args, ty))
+        Ok(finish_call(Expr::new(Op::Window(function, place), args, ty), &collating))
     }
 
     fn add_window(&mut self, name: Option<String>, window: &ast::Window) -> Result<usize> {
@@ -257,19 +259,12 @@ impl<'a> Binder<'a> {
                 .iter()
                 .map(|key| (key, Order::ASC))
                 .chain(order.iter().map(|(key, order)| (key, *order)));
-            let sort = Vec::from_iter(keys.map(|(key, order)| SortKey {
-                var: key.as_var().expect("the keys are computed"),
-                order,
-            }));
-            steps.push((
-                sort,
-                Window {
-                    partition,
-                    order: order.into_iter().map(|(key, _)| key).collect(),
-                    frame,
-                    calls,
-                },
-            ));
+            let sort: Vec<_> =
+                keys.map(|(key, order)| self.sort_key(key, order)).collect::<Result<_>>()?;
+            let equal = |key| self.collated(key, Compared::Equality);
+            let partition = partition.into_iter().map(equal).collect::<Result<_>>()?;
+            let order = order.into_iter().map(|(key, _)| equal(key)).collect::<Result<_>>()?;
+            steps.push((sort, Window { partition, order, frame, calls }));
         }
         rows.push(Kind::Compute(computed));
         // As in PostgreSQL, the first window usually sorts last. One sort serves all its prefixes.

@@ -7,6 +7,7 @@ use quorate_sql_plan::{CommonTable, Timing};
 use quorate_sql_types::{Result, SqlError, Type, Typmod};
 
 use crate::coerce::check_groupable;
+use crate::collation::Compared;
 use crate::names::{Entry, rename_columns};
 use crate::{Binder, Column, Rows, error, unsupported};
 
@@ -182,7 +183,8 @@ impl<'a> Binder<'a> {
         let mut columns =
             Vec::from_iter(first_term.columns.iter().map(|Column { name, expr, .. }| {
                 let ty = if expr.ty == Type::UNKNOWN { Type::TEXT } else { expr.ty };
-                Column::new(name.clone(), Expr::null(ty).with_typmod(expr.typmod))
+                let (typmod, collation) = (expr.typmod, expr.collation.implicit());
+                Column::new(name.clone(), Expr { typmod, collation, ..Expr::null(ty) })
             }));
         rename_columns(&mut columns, &common.alias)?;
         common.meaning = Meaning::Working(Source { table, columns, generation });
@@ -220,6 +222,20 @@ impl<'a> Binder<'a> {
             if !union.all {
                 check_groupable(&overall.expr)?;
             }
+            if first.expr.ty == overall.expr.ty
+                && first.expr.ty.is_collatable()
+                && !self.compare_alike(&first.expr, &overall.expr)
+            {
+                let name = &self.plan.common_tables[working.table].name;
+                let problem = "has another collation in its non-recursive term than overall";
+                return Err(error!(
+                    COLLATION_MISMATCH,
+                    position, "recursive query \"{name}\" column {number} {problem}"
+                )
+                .with_hint(
+                    "Use the COLLATE clause to set the collation of the non-recursive term.",
+                ));
+            }
             let [first, overall] =
                 [&first.expr, &overall.expr].map(|expr| Typmod::format(expr.typmod, expr.ty));
             if first != overall {
@@ -233,13 +249,12 @@ impl<'a> Binder<'a> {
                 .with_hint("Cast the output of the non-recursive term to the correct type."));
             }
         }
+        let columns =
+            rows.columns.iter().map(|column| self.collating(&column.expr, Compared::Equality));
+        let distinct = (!union.all).then(|| columns.collect::<Result<_>>()).transpose()?;
         let generation = working.generation.expect("a working table has generations");
-        rows.node.kind = Kind::Recursive(Recursive {
-            working_table: working.table,
-            generation,
-            vars,
-            distinct: !union.all,
-        });
+        rows.node.kind =
+            Kind::Recursive(Recursive { working_table: working.table, generation, vars, distinct });
         Ok(rows)
     }
 

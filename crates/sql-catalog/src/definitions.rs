@@ -178,7 +178,7 @@ impl<'a> Viewer<'a> {
             quote_identifier(&index.name),
             self.styled_name(table.schema, &table.name, style),
             index.method.name(),
-            join(index.columns.iter().map(|it| Ok(key(it)? + &key_options(it))))?,
+            join(index.columns.iter().map(|it| Ok(key(it)? + &key_options(self, it))))?,
             included(table, index),
             when(index.has_nulls_not_distinct(), " NULLS NOT DISTINCT"),
             clause(" WITH (", &storage_options(index), ")"),
@@ -250,16 +250,16 @@ pub(crate) fn action_words(action: KeyAction) -> &'static str {
     }
 }
 
-fn key_options(key: &IndexColumn) -> String {
+fn key_options(viewer: Viewer<'_>, key: &IndexColumn) -> String {
     let order = match (key.order.descending, key.order.nulls_first) {
         (false, false) => "",
         (false, true) => " NULLS FIRST",
         (true, true) => " DESC",
         (true, false) => " DESC NULLS LAST",
     };
-    let [collation, class] = [&key.collation, &key.class]
-        .map(|it| it.as_deref().map(quote_identifier).unwrap_or_default());
-    clause(" COLLATE ", &collation, "") + &clause(" ", &class, "") + order
+    let collation = key.collation.and_then(|id| viewer.catalog.format_collation(viewer.path, id));
+    let class = key.class.as_deref().map(quote_identifier).unwrap_or_default();
+    clause(" COLLATE ", &collation.unwrap_or_default(), "") + &clause(" ", &class, "") + order
 }
 
 fn storage_options(index: &Index) -> String {

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use quorate_sql_functions::function_oids;
 use quorate_sql_schema::{Column, Constraint, IndexMethod, Row, VirtualTable, oids};
 use quorate_sql_types::work;
-use quorate_sql_types::{FormatSettings, Oid, Type, TypeKind, Typmod, Value, text};
+use quorate_sql_types::{CollationId, FormatSettings, Oid, Type, TypeKind, Typmod, Value, text};
 
 use crate::{Sink, sources};
 
@@ -30,12 +30,16 @@ fn table(line: &str) -> Option<VirtualTable> {
     let [oid, schema, name, kind, access, columns] = line.split('|').collect::<Vec<_>>()[..] else {
         return None;
     };
+    // In PostgreSQL, these sort alike in all databases.
+    let has_stored_strings = kind == "r" || schema != "pg_catalog";
     let columns = columns.split(' ').zip(1..).map(|(column, id)| {
         let (name, ty) = column.trim_end_matches('!').split_once(':')?;
         // Only tables without rows have types that Quorate lacks.
         let ty = Type::from_name(ty).unwrap_or(Type::TEXT);
         Some(Column {
             not_null: column.ends_with('!').then(Constraint::default),
+            collation: (has_stored_strings && ty.is_collatable() && ty.leaf() != Type::NAME)
+                .then_some(CollationId::C),
             ..Column::new(id, name, ty)
         })
     });
@@ -145,12 +149,10 @@ pub(crate) fn type_property(ty: Type, column: &str) -> Value {
     Fixed::of("pg_type").get(model(ty), column)
 }
 
-/// The OID of the named collation, or else of the type's.
-pub(crate) fn collation(ty: Type, name: Option<&String>) -> Value {
-    match name {
-        Some(name) => Value::Oid(Fixed::of("pg_collation").find([("collname", Value::text(name))])),
-        None => type_property(ty, "typcollation"),
-    }
+/// The OID of a declared collation, or else of the type's. Zero if the type has none.
+pub(crate) fn collation(ty: Type, declared: Option<CollationId>) -> Value {
+    let id = declared.unwrap_or(CollationId::of_type(ty));
+    Value::Oid(if ty.is_collatable() { id.0 } else { 0 })
 }
 
 pub(crate) fn access_method(name: &str) -> Oid {

@@ -4,6 +4,7 @@ use quorate_sql_bind::{Style, resolve_type};
 use quorate_sql_functions::{CatalogFunction, EXTENSIONS, Measure, Searched, Subject, TypeSize};
 use quorate_sql_parser::parse_type_name;
 use quorate_sql_schema::{ColumnRef, Privileges, Relation, StorageId, Table, oids};
+use quorate_sql_types::CollationId;
 use quorate_sql_types::{Oid, Result, SqlState, Type, Typmod, Value};
 
 use crate::fixed::{self, Fixed};
@@ -160,7 +161,10 @@ impl Viewer<'_> {
                 self.relation(oid).map(|it| self.is_visible(it.schema(), it.name()))
             }
             Searched::Function => listed_function(oid).map(|entry| self.is_function_visible(entry)),
-            Searched::Collation => is_fixed("pg_collation"),
+            Searched::Collation => {
+                let name = &self.collation(CollationId(oid))?.name;
+                Some(self.catalog.resolve_collation(self.path, None, name) == Ok(CollationId(oid)))
+            }
             Searched::OperatorClass => is_fixed("pg_opclass"),
             Searched::Operator => is_fixed("pg_operator"),
             Searched::OperatorFamily => is_fixed("pg_opfamily"),

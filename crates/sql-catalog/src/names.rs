@@ -3,6 +3,7 @@
 use quorate_sql_bind::resolve_type;
 use quorate_sql_functions::{EXTENSIONS, Entry, Extension, function_oids, functions};
 use quorate_sql_schema::{ColumnId, Relation};
+use quorate_sql_types::CollationId;
 use quorate_sql_types::{
     Oid, Result, SqlError, SqlState, Type, Typmod, Value, quote_identifier, split_identifiers,
 };
@@ -40,7 +41,8 @@ impl<'a> Viewer<'a> {
             Type::REGDICTIONARY => self.dictionary_name(oid),
             Type::REGROLE => self.catalog.role(oid).map(|it| quoted(&it.name)),
             Type::REGCOLLATION => {
-                Fixed::of("pg_collation").get(oid, "collname").as_str().map(quoted)
+                self.collation(CollationId(oid))?;
+                self.catalog.format_collation(self.path, CollationId(oid))
             }
             _ => None,
         }
@@ -70,9 +72,18 @@ impl<'a> Viewer<'a> {
             (Type::REGNAMESPACE, [name]) => self.schema_oid(name),
             (Type::REGDICTIONARY, [_, ..]) => self.dictionary_oid(&parts),
             (Type::REGROLE, [name]) => self.role_oid(name),
-            (Type::REGCLASS | Type::REGPROC | Type::REGNAMESPACE | Type::REGROLE, _) => {
-                Err(SqlError::new(SqlState::INVALID_NAME, "invalid name syntax"))
+            (Type::REGCOLLATION, [_, ..]) => {
+                let (schema, name) = self.catalog.split_name(self.path.database, &parts)?;
+                Ok(self.catalog.resolve_collation(self.path, schema, name)?.0)
             }
+            (
+                Type::REGCOLLATION
+                | Type::REGCLASS
+                | Type::REGPROC
+                | Type::REGNAMESPACE
+                | Type::REGROLE,
+                _,
+            ) => Err(SqlError::new(SqlState::INVALID_NAME, "invalid name syntax")),
             _ => Err(SqlError::unsupported(format_args!("a name as {ty}"))),
         }
     }

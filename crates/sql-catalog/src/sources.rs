@@ -7,7 +7,8 @@ use quorate_sql_schema::{Domain, Relation, Row, Table, VirtualScan};
 use quorate_sql_types::{Result, SqlError, Value};
 
 use crate::pg::{
-    cluster, columns, comments, constraints, dependencies, publications, relations, roles, types,
+    cluster, collations, columns, comments, constraints, dependencies, publications, relations,
+    roles, types,
 };
 use crate::{Sink, Viewer, fixed, standard};
 
@@ -76,6 +77,8 @@ fn source(table: &str) -> Option<Source> {
         "pg_type" => Whole(types::types),
         "pg_enum" => Whole(types::labels),
         "pg_proc" => Whole(crate::pg::routines::functions),
+        "pg_collation" => Whole(collations::collations),
+        "collations" => Whole(collations::standard_collations),
         "pg_database" => Whole(cluster::databases),
         "pg_namespace" => Whole(cluster::schemas),
         "pg_extension" => Whole(cluster::extensions),
@@ -87,8 +90,8 @@ fn source(table: &str) -> Option<Source> {
         "pg_auth_members" => Whole(roles::memberships),
         "pg_default_acl" => Whole(roles::default_privileges),
         "pg_init_privs" => Whole(roles::initial_privileges),
-        "pg_am" | "pg_cast" | "pg_collation" | "pg_language" | "pg_opclass" | "pg_operator"
-        | "pg_opfamily" | "pg_tablespace" => Whole(|_, out| fixed::emit_rows(out)),
+        "pg_am" | "pg_cast" | "pg_language" | "pg_opclass" | "pg_operator" | "pg_opfamily"
+        | "pg_tablespace" => Whole(|_, out| fixed::emit_rows(out)),
         "schemata" => Whole(standard::schemata),
         "character_sets" | "information_schema_catalog_name" => Whole(standard::database),
         "enabled_roles" => Whole(standard::enabled_roles),
@@ -134,6 +137,8 @@ pub(crate) fn indexes(table: &str) -> &'static [(&'static str, Key)] {
         "pg_rewrite" => &[("ev_class", Oid)],
         "pg_enum" => &[("enumtypid", Oid)],
         "pg_namespace" | "pg_opclass" | "pg_type" => &[("oid", Oid)],
+        "pg_collation" => &[("oid", Oid), ("collname", Name)],
+        "collations" => &[("collation_name", Name)],
         "pg_tables" => &[("tablename", Name)],
         "pg_indexes" => &[("indexname", Name), ("tablename", Name)],
         "pg_views" => &[("viewname", Name)],

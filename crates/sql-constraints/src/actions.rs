@@ -13,7 +13,7 @@ use quorate_sql_schema::{
 use quorate_sql_store::EventKind;
 use quorate_sql_types::{CastContext, Result, SqlState, Value};
 
-use crate::children::{Child, Moves};
+use crate::children::{Child, Move, Moves};
 use crate::expressions::{compile, domain_guards};
 use crate::link::Link;
 use crate::{Enforcer, Formula};
@@ -67,9 +67,9 @@ impl Enforcer<'_> {
         action: KeyAction,
         rows: Vec<Row>,
     ) -> Result<()> {
-        let mut moves = Moves::from_iter(rows.into_iter().map(|mut old| {
-            let new = old.split_off(link.pairs.len());
-            (old, new)
+        let mut moves = Moves::from_iter(rows.into_iter().map(|mut old_key| {
+            let new_key = old_key.split_off(link.pairs.len());
+            (link.comparable(&old_key), Move { old_key, new_key })
         }));
         match action {
             KeyAction::Restrict => return self.refuse_children(link, action, &moves).await,
@@ -87,7 +87,7 @@ impl Enforcer<'_> {
             KeyAction::NoAction => {}
         }
         // Another row of this transaction may have taken the key.
-        let keys = Vec::from_iter(moves.keys().map(|key| link.arranged(key)));
+        let keys = Vec::from_iter(moves.values().map(|moved| link.arranged(&moved.old_key)));
         let mut has_returned =
             self.transaction.hold_parents(&link.parent, link.index(), &keys).await?.into_iter();
         moves.retain(|_, _| has_returned.next() == Some(false));
@@ -175,7 +175,8 @@ impl Enforcer<'_> {
             }
             // If the column has rounded the new key back to the old one, the child would look unchanged.
             let key = link.child_key(&row);
-            if child.old_key != child.new_key && key == link.child_key(&child.row) {
+            let has_changed = link.comparable(child.old_key) != link.comparable(child.new_key);
+            if has_changed && key == link.child_key(&child.row) {
                 return Err(self.orphan_error(link, &key));
             }
         }

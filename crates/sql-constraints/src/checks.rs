@@ -49,8 +49,9 @@ impl Enforcer<'_> {
         while let Some(rows) = self.transaction.next(&mut children).await? {
             let keys = rows.iter().map(|row| link.child_key(row));
             let keys = Vec::from_iter(keys.filter(|key| link.key.needs_parent(key)));
-            let mut missing =
-                BTreeSet::from_iter(keys.iter().filter_map(|key| self.index_key(link, key)));
+            let sought = |key: &Row| self.index_key(link, key).map(|key| indexed(link, &key));
+            let wanted = Vec::from_iter(keys.iter().map(sought));
+            let mut missing = BTreeSet::from_iter(wanted.iter().flatten().cloned());
             let spans = Vec::from_iter(
                 missing.iter().map(|key| KeySpan { prefix: key.clone(), range: None }),
             );
@@ -62,17 +63,27 @@ impl Enforcer<'_> {
             let mut parents = self.transaction.scan_beside(&scan, &children)?;
             while let Some(parents) = self.transaction.next(&mut parents).await? {
                 for parent in parents {
-                    missing.remove(&Row::from_iter(columns.iter().map(|it| parent[*it].clone())));
+                    let key = Row::from_iter(columns.iter().map(|place| parent[*place].clone()));
+                    missing.remove(&indexed(link, &key));
                 }
             }
-            if let Some(orphan) = keys
-                .iter()
-                .find(|key| self.index_key(link, key).is_none_or(|it| missing.contains(&it)))
-            {
-                return Err(self.orphan_error(link, orphan));
+            let is_missing =
+                |key: &Option<Row>| key.as_ref().is_none_or(|key| missing.contains(key));
+            if let Some(place) = wanted.iter().position(is_missing) {
+                return Err(self.orphan_error(link, &keys[place]));
             }
             yield_now().await;
         }
         Ok(())
     }
+}
+
+/// A key as the referenced index compares it.
+fn indexed(link: &Link, key: &[Value]) -> Row {
+    link.index()
+        .columns
+        .iter()
+        .zip(key)
+        .map(|(column, value)| column.key(value).into_owned())
+        .collect()
 }

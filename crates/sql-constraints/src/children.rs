@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_sql_schema::{
-    Cursor, Index, IndexMethod, KeySpan, Locked, Locking, Row, Scan, Storage,
+    Cursor, Index, IndexColumn, IndexMethod, KeySpan, Locked, Locking, Row, Scan, Storage,
 };
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, Value, key};
@@ -11,8 +11,15 @@ use quorate_sql_types::{Result, Value, key};
 use crate::link::{Link, Pair};
 use crate::{Enforcer, compile_index};
 
-/// The former keys of parents, each with its new key. That is empty after a deletion.
-pub(crate) type Moves = BTreeMap<Row, Row>;
+/// By the [comparable](Link::comparable) form of the old key.
+pub(crate) type Moves = BTreeMap<Row, Move>;
+
+/// A parent has lost its key.
+pub(crate) struct Move {
+    pub(crate) old_key: Row,
+    /// Empty after a deletion.
+    pub(crate) new_key: Row,
+}
 
 pub(crate) struct Children<'a> {
     link: &'a Link,
@@ -40,7 +47,8 @@ impl Enforcer<'_> {
         link: &'a Link,
         moves: &'a Moves,
     ) -> Result<Children<'a>> {
-        let models = Vec::from_iter(moves.keys().filter_map(|key| self.model(link, key)));
+        let models =
+            Vec::from_iter(moves.values().filter_map(|moved| self.model(link, &moved.old_key)));
         let indexes = link.child.indexes.iter().enumerate().rev();
         let best = indexes
             .map(|(place, index)| (place, leading_columns(link, index)))
@@ -75,8 +83,9 @@ impl Enforcer<'_> {
     /// Whether the index has entries for all children, as with `WHERE parent IS NOT NULL`.
     fn has_all(&self, link: &Link, index: &Index, models: &[Row]) -> bool {
         let is_known = |id| {
-            shared_column(link, link.child.position_of(id))
-                .is_some_and(|it| !key::is_lossy(it.conversion.child))
+            shared_column(link, link.child.position_of(id)).is_some_and(|pair| {
+                !key::is_lossy(pair.conversion.child) && pair.equality.is_deterministic()
+            })
         };
         index.predicate.is_none()
             || index.reads.iter().copied().all(is_known)
@@ -116,7 +125,7 @@ impl Enforcer<'_> {
 
     fn as_child<'a>(&self, children: &Children<'a>, row: Row) -> Option<Child<'a>> {
         let key = children.link.parent_key(&children.link.child_key(&row), &*self.host)?;
-        let (old_key, new_key) = children.moves.get_key_value(&key)?;
+        let Move { old_key, new_key } = children.moves.get(&children.link.comparable(&key))?;
         Some(Child { row, old_key, new_key })
     }
 }
@@ -129,5 +138,9 @@ fn shared_column(link: &Link, position: usize) -> Option<&Pair> {
 fn leading_columns(link: &Link, index: &Index) -> Vec<usize> {
     let columns =
         index.columns.iter().filter(|_| index.is_ready() && index.method != IndexMethod::Gin);
-    columns.map_while(|column| Some(shared_column(link, column.position()?)?.child)).collect()
+    let shared = |column: &IndexColumn| {
+        let pair = shared_column(link, column.position()?)?;
+        (pair.equality == column.key_collation.for_equality()).then_some(pair.child)
+    };
+    columns.map_while(shared).collect()
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_sql_schema::{
     Catalog, ColumnId, ForeignKey, Index, KeyAction, Privileges, Relation, Row, Table,
 };
-use quorate_sql_types::{FormatContext, Oid, SqlError, SqlState, Value, text};
+use quorate_sql_types::{Collation, FormatContext, Oid, SqlError, SqlState, Value, text};
 
 use crate::Enforcer;
 use crate::conversion::Conversion;
@@ -25,6 +25,8 @@ pub(crate) struct Pair {
     pub(crate) child: usize,
     pub(crate) parent: usize,
     pub(crate) conversion: Conversion,
+    /// When the referenced index takes two strings for equal.
+    pub(crate) equality: Collation,
 }
 
 impl Link {
@@ -41,7 +43,10 @@ impl Link {
                 child: child.columns[from].ty.base(),
                 parent: parent.columns[to].ty.base(),
             };
-            Pair { child: from, parent: to, conversion }
+            let mut keys = parent.indexes[place].columns.iter();
+            let referenced = keys.find(|column| column.position() == Some(to));
+            let equality = referenced.map_or(Collation::C, |key| key.key_collation.for_equality());
+            Pair { child: from, parent: to, conversion, equality }
         });
         Some(Self { pairs: pairs.collect(), key, child, parent, place })
     }
@@ -69,6 +74,11 @@ impl Link {
             .zip(child_key)
             .map(|(pair, value)| pair.conversion.to_parent(value, format))
             .collect()
+    }
+
+    /// A parent's key in a form that equals all the keys that reference it.
+    pub(crate) fn comparable(&self, key: &[Value]) -> Row {
+        self.pairs.iter().zip(key).map(|(pair, value)| pair.equality.collate(value)).collect()
     }
 
     /// A parent's key in the order of its index.

@@ -29,9 +29,10 @@ impl Context<'_> {
         let owner = options.iter().find(|option| option.name == "owner");
         let owner = owner.map_or(RoleName::Current, |option| RoleName::Named(option.value.clone()));
         let owner = self.new_owner(&owner).await?.oid;
+        let locale = self.database_locale(options).await?;
         self.reserve_database(name).await?;
         let oid = self.transaction.new_oid().await?;
-        let database = Database { oid, name: name.into(), owner, extensions: Vec::new() };
+        let database = Database { oid, name: name.into(), owner, extensions: Vec::new(), locale };
         self.transaction.put(Object::Database(database.into()));
         let public = self.put_new_schema(oid, "public", oids::DATABASE_OWNER).await?;
         self.transaction.put(Object::Properties(Properties::of_public_schema(public).into()));
@@ -213,28 +214,27 @@ impl Context<'_> {
     }
 }
 
-/// Accepts the values that describe every database.
+/// Accepts a locale, and the values that describe every database.
 fn check_option(Parameter { name, value }: &Parameter) -> Result<()> {
     let is_any = |choices: &[&str]| choices.iter().any(|it| it.eq_ignore_ascii_case(value));
     let is_supported = match &**name {
         "owner" => true,
         "template" => TEMPLATES.contains(&&**value),
         "encoding" => is_any(&["utf8", "utf-8", "unicode", "6"]),
-        // It sorts as C does, but has other classes of characters.
-        "lc_collate" if is_any(&["C.UTF-8", "C.utf8"]) => true,
-        "locale" | "lc_collate" | "lc_ctype" | "builtin_locale" => is_any(&["C", "POSIX"]),
-        "locale_provider" => is_any(&["libc", "builtin"]),
+        // The version names the library that built the source's indexes. Ours are built here.
+        "collation_version" => true,
+        name if crate::locale::OPTIONS.contains(&name) => true,
         "strategy" => is_any(&["wal_log", "file_copy"]),
         "tablespace" => value == "pg_default",
         "connection_limit" => value == "-1",
         "allow_connections" => text::parse_bool(value) == Some(true),
         "is_template" => text::parse_bool(value) == Some(false),
-        "collation_version" | "icu_locale" | "icu_rules" | "location" | "oid" => false,
+        "icu_rules" | "location" | "oid" => false,
         _ => return Err(error!(SYNTAX_ERROR, "option \"{name}\" not recognized")),
     };
     let refusal = || {
         SqlError::unsupported(format_args!("a database with {name} \"{value}\""))
-            .with_hint("Every database has the encoding UTF8 and the locale C, and begins empty.")
+            .with_hint("Every database has the encoding UTF8, and begins empty.")
     };
     is_supported.then_some(()).ok_or_else(refusal)
 }

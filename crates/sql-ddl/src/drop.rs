@@ -16,6 +16,9 @@ impl Context<'_> {
             let opened = match drop.kind {
                 ObjectKind::Database => self.drop_database(&name.name, drop).await.map(|()| None),
                 ObjectKind::Publication => self.drop_publication(&name.name).await.map(|()| None),
+                ObjectKind::Collation => {
+                    self.open_collation(name).await.map(|oid| Some(Address::of(oid)))
+                }
                 ObjectKind::Schema => {
                     self.open_schema(&name.name).await.map(|schema| Some(Address::of(schema.oid)))
                 }

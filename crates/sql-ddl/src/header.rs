@@ -85,6 +85,7 @@ impl HeaderEditor<'_, '_> {
         match self.context.header(self.object)?.class {
             Class::Relation => self.context.reserve(schema, name).await,
             Class::Type => self.context.reserve_type_name(schema, name).await,
+            Class::Collation => self.context.reserve_collation_name(schema, name).await,
             other => unreachable!("no {other:?} is in a schema"),
         }
     }

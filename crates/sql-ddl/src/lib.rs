@@ -10,11 +10,13 @@ macro_rules! error {
 
 mod access;
 mod alter;
+mod collation;
 mod context;
 mod database;
 mod drop;
 mod extension;
 mod header;
+mod locale;
 mod maintenance;
 mod names;
 mod parameters;
@@ -82,6 +84,8 @@ fn start<'a>(ddl: &'a Ddl, context: &'a mut Context<'_>, tag: &'a mut String) ->
         Ddl::CreateDatabase(name, options) => Box::pin(context.create_database(name, options)),
         Ddl::Access(statement) => access::start(statement, context),
         Ddl::CreateSchema(create) => Box::pin(context.create_schema(create)),
+        Ddl::CreateCollation(create) => Box::pin(context.create_collation(create)),
+        Ddl::AlterCollation(name, change) => Box::pin(context.alter_collation(name, change)),
         Ddl::CreateTable(create) => Box::pin(context.create_table(create)),
         Ddl::CreateTableAs(create) => Box::pin(context.create_table_as(create, tag)),
         Ddl::CreateIndex(create) if create.is_concurrent => {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_range_placement::{NodeState, Rule};
+use quorate_range_placement::{FormatLevel, NodeState, Rule};
 use quorate_sql_schema::{Object, Relation, Settings, Table};
 use quorate_sql_store::{Claim, ClusterSetting, cluster_rule, rule_options, table_rule};
 use quorate_sql_types::{Notice, Result, SqlError, SqlState};
@@ -31,6 +31,9 @@ impl Context<'_> {
             });
         }
         let setting = name.map(find_setting).transpose()?;
+        if setting == Some(ClusterSetting::DefaultLocale) && value.is_some() {
+            self.transaction.require_level(FormatLevel::TWO, "quorate.default_locale").await?;
+        }
         self.transaction.claim(&[Claim::Settings]).await?;
         let mut values = self.catalog().settings().0.clone();
         match (setting, value) {

@@ -3,7 +3,9 @@
 use quorate_sql_bind::describe_view;
 use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::ddl::{CreateView, Persistence};
-use quorate_sql_schema::{Column, Object, Relation, StoredSql, TableLock, View, Wait};
+use quorate_sql_schema::{
+    Column, NamedCollation, Object, Relation, StoredSql, TableLock, View, Wait,
+};
 use quorate_sql_types::Result;
 
 use crate::Context;
@@ -77,6 +79,12 @@ fn check_replacement(old: &[Column], new: &[Column]) -> Result<()> {
                 "cannot change name of view column \"{name}\" to \"{}\"", new.name
             ));
         }
+        if old.ty == new.ty && has_other_collation(old, new) {
+            return Err(error!(
+                INVALID_TABLE_DEFINITION,
+                "cannot change collation of view column \"{name}\""
+            ));
+        }
         if (old.ty, old.typmod) != (new.ty, new.typmod) {
             let [from, to] = [old, new].map(|column| column.typmod.format(column.ty));
             return Err(error!(
@@ -86,4 +94,11 @@ fn check_replacement(old: &[Column], new: &[Column]) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Views of format level 1 have not recorded collations, but those all had the order of bytes.
+fn has_other_collation(old: &Column, new: &Column) -> bool {
+    let is_of_level_1 =
+        new.collation.is_none_or(|id| NamedCollation::name_at_level_1(id).is_some());
+    old.collation != new.collation && !(old.collation.is_none() && is_of_level_1)
 }

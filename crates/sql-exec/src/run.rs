@@ -78,6 +78,10 @@ impl State {
 pub(crate) struct Variables(pub(crate) Vec<Value>);
 
 impl Variables {
+    pub(crate) fn get(&self, var: Var) -> &Value {
+        &self.0[var.0]
+    }
+
     pub(crate) fn set(&mut self, var: Var, value: Value) {
         self.0[var.0] = value;
     }

@@ -2,7 +2,8 @@
 
 use quorate_sql_types::json::Node;
 use quorate_sql_types::{
-    Array, Date, Inet, Interval, Numeric, Result, Time, TimeTz, Timestamp, Value,
+    Array, Collation, Date, Inet, Interval, Numeric, Result, SqlError, SqlState, Time, TimeTz,
+    Timestamp, Value,
 };
 
 use crate::{Function, FunctionContext};
@@ -48,6 +49,18 @@ impl<'a> Call<'a> {
         inet -> Inet { Value::Inet(inet) => *inet }
         jsonb -> Node<'a> { Value::Jsonb(document) => document.root() }
         array -> &'a Array { Value::Array(array) => array }
+    }
+
+    pub(crate) fn collation(&self) -> Collation {
+        self.function.collation
+    }
+
+    /// For an operation that compares single characters.
+    pub(crate) fn deterministic_collation(&self, operation: &str) -> Result<Collation> {
+        Some(self.collation()).filter(|collation| collation.is_deterministic()).ok_or_else(|| {
+            let message = format!("nondeterministic collations are not supported for {operation}");
+            SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+        })
     }
 
     /// The arguments from this place on.

@@ -5,15 +5,20 @@ use std::cmp::Ordering;
 use quorate_sql_types::{Result, SqlError, SqlState, Type, Value};
 use serde::{Deserialize, Serialize};
 
+use crate::CollationUse::PatternOrder;
 use crate::registry::{Body, Definition, define, scalar};
 
 pub(crate) const DEFINITIONS: &[Definition] = &[
     define("=(!xid, _); =(xid, xid)", Body::Comparison(Comparison::Eq)),
     define("<>(!xid, _); <>(xid, xid)", Body::Comparison(Comparison::Ne)),
-    define("<, ~<~", Body::Comparison(Comparison::Lt)),
-    define("<=, ~<=~", Body::Comparison(Comparison::Le)),
-    define(">, ~>~", Body::Comparison(Comparison::Gt)),
-    define(">=, ~>=~", Body::Comparison(Comparison::Ge)),
+    define("<", Body::Comparison(Comparison::Lt)),
+    define("~<~", Body::Comparison(Comparison::Lt)).uses(PatternOrder),
+    define("<=", Body::Comparison(Comparison::Le)),
+    define("~<=~", Body::Comparison(Comparison::Le)).uses(PatternOrder),
+    define(">", Body::Comparison(Comparison::Gt)),
+    define("~>~", Body::Comparison(Comparison::Gt)).uses(PatternOrder),
+    define(">=", Body::Comparison(Comparison::Ge)),
+    define("~>=~", Body::Comparison(Comparison::Ge)).uses(PatternOrder),
     scalar("=(xid, int4)", |c| Ok((c.int(0)? as u32 == c.int(1)? as u32).into())),
     scalar("<>(xid, int4)", |c| Ok((c.int(0)? as u32 != c.int(1)? as u32).into())),
 ];

@@ -2,7 +2,9 @@
 
 use std::fmt;
 
-use quorate_sql_types::{CastContext, Oid, Result, SqlError, Type, Value, check_size, work};
+use quorate_sql_types::{
+    CastContext, Collation, Oid, Result, SqlError, Type, Value, check_size, work,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::aggregate::Kind;
@@ -19,12 +21,14 @@ use crate::{find_cast, sets};
 #[serde(try_from = "SerialForm", into = "SerialForm")]
 pub struct Function {
     entry: &'static Entry,
-    definition: &'static Definition,
+    pub(crate) definition: &'static Definition,
     /// The types of the first arguments, which tell all overloads apart; `void` where none is.
     pub(crate) types: [Type; 3],
     pub(crate) result: Type,
     /// The last argument is an array of the variadic arguments.
     pub(crate) spreads: bool,
+    /// It is no part of the serial form.
+    pub(crate) collation: Collation,
 }
 
 /// How the executor runs a function.
@@ -58,7 +62,14 @@ impl Function {
     pub(crate) fn new(entry: &'static Entry, arguments: &[Type], result: Type) -> Option<Self> {
         let types =
             std::array::from_fn(|place| arguments.get(place).copied().unwrap_or(Type::VOID));
-        Some(Self { entry, definition: entry.definition?, types, result, spreads: false })
+        Some(Self {
+            entry,
+            definition: entry.definition?,
+            types,
+            result,
+            spreads: false,
+            collation: Collation::C,
+        })
     }
 
     pub(crate) fn identity(ty: Type) -> Self {
@@ -300,6 +311,7 @@ impl PartialEq for Function {
         std::ptr::eq(self.entry, other.entry)
             && self.types == other.types
             && self.spreads == other.spreads
+            && self.collation == other.collation
     }
 }
 

@@ -5,6 +5,7 @@ mod aggregate;
 mod calendar;
 mod call;
 mod cast;
+mod collation;
 mod comparison;
 mod context;
 mod extensions;
@@ -23,6 +24,7 @@ mod work;
 
 pub use aggregate::AggregateState;
 pub use cast::{Cast, common_type, find_cast};
+pub use collation::CollationUse;
 pub use comparison::Comparison;
 pub use context::{ChannelFunction, Fact, FunctionContext, SettingScope};
 pub use extensions::{EXTENSIONS, Extension};

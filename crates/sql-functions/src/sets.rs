@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 
 use quorate_sql_types::{Numeric, Result, SqlError, Type, Value};
 
+use crate::CollationUse::{Pattern, Search};
 use crate::call::Call;
 use crate::registry::{Definition, Role, rows};
 use crate::scalar::{array, pattern, time};
@@ -36,9 +37,9 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         let numbered = elements(c.value(0)?.clone()).zip(1_i64..);
         Ok(Box::new(numbered.map(move |(x, n)| Ok(Value::record(types, vec![x?, n.into()])))))
     }),
-    rows("string_to_table", |c| array::split(c).map(elements)),
-    rows("regexp_split_to_table", |c| pattern::split(c).map(elements)),
-    rows("regexp_matches", |c| pattern::all_matches(c).map(elements)),
+    rows("string_to_table", |c| array::split(c).map(elements)).uses(Search),
+    rows("regexp_split_to_table", |c| pattern::split(c).map(elements)).uses(Pattern),
+    rows("regexp_matches", |c| pattern::all_matches(c).map(elements)).uses(Pattern),
 ];
 
 pub(crate) fn elements(array: Value) -> Rows {

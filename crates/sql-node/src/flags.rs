@@ -84,6 +84,16 @@ pub(crate) struct PortFlags {
     /// Serve no console at --http-address, so that this port accepts no logins or queries.
     #[arg(long)]
     pub(crate) no_console: bool,
+    /// Locale of a new cluster's databases, such as C.UTF-8 or en_US.UTF-8 [default: C]. Give all
+    /// founders the same. An existing cluster keeps its own.
+    #[arg(long, value_name = "NAME", value_parser = locale)]
+    pub(crate) locale: Option<String>,
+}
+
+fn locale(name: &str) -> Result<String, String> {
+    quorate_sql::check_locale(name)
+        .map(|()| name.into())
+        .map_err(|error| error.hint.clone().unwrap_or_default())
 }
 
 /// The flags of `quorate sql shell`.

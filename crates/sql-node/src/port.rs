@@ -16,7 +16,7 @@ use quorate_range_node::{
 };
 use quorate_range_placement::Span;
 use quorate_range_txn::Task;
-use quorate_sql::{Limits, Password, Service};
+use quorate_sql::{AsciiCase, Limits, Password, Service, databases_with_ascii_case};
 use quorate_sql_backup::{Agent, Health};
 use quorate_sql_console::{Console, Exposure};
 use quorate_sql_resources::Budget;
@@ -241,6 +241,7 @@ impl Guest for SqlPort {
             let system = System::new(open.premises.clone());
             let system = CloseOnDrop(Arc::new(system));
             let service = Service::start(node, Arc::<System>::clone(&system.0), open.limits);
+            self.flags.locale.iter().for_each(|name| service.choose_founding_locale(name));
             let agent = Agent::start(service.store().clone());
             *self.backups() = Arc::downgrade(&agent);
             service.enable_backups(agent);
@@ -293,7 +294,15 @@ impl Guest for SqlPort {
     }
 
     fn warnings(&self) -> Vec<Warning> {
-        Vec::from_iter(health::warning(&self.backup_health()))
+        let catalog = self.service().map(|service| service.store().local_catalog());
+        let databases = catalog.iter().flat_map(|catalog| databases_with_ascii_case(catalog));
+        let of_case = databases.map(|AsciiCase { database, example }| Warning {
+            problem: format!(
+                "database {database} has the locale C, so {example} knows the case of ASCII only"
+            ),
+            remedy: "if its text has other letters, choose a locale (docs/sql/locales.md)".into(),
+        });
+        health::warning(&self.backup_health()).into_iter().chain(of_case).collect()
     }
 
     fn metrics(&self, page: &mut MetricsPage) {

@@ -9,4 +9,6 @@ pub mod tree;
 
 pub use explain::{ExplainOptions, Measured};
 pub use optimize::{optimize, too_complex};
-pub use plan::{Command, CommonTable, Plan, ResultColumn, Subquery, SubqueryKind, Timing, Tree};
+pub use plan::{
+    ColumnCollation, Command, CommonTable, Plan, ResultColumn, Subquery, SubqueryKind, Timing, Tree,
+};

@@ -1,7 +1,7 @@
 //! A planned statement.
 
 use quorate_sql_schema::{ColumnRef, RelationUse};
-use quorate_sql_types::{SqlError, Type, Typmod};
+use quorate_sql_types::{CollationId, SqlError, Type, Typmod};
 
 use crate::expr::{Expr, Var, Vars};
 use crate::tree::Node;
@@ -89,8 +89,21 @@ pub struct ResultColumn {
     pub ty: Type,
     /// Its length or precision.
     pub typmod: Typmod,
+    /// For a table or a view that is made from the query.
+    pub collation: ColumnCollation,
     /// The column of a relation that it shows unchanged.
     pub origin: Option<ColumnRef>,
+}
+
+/// The collation of a query's column.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ColumnCollation {
+    /// The one that its type has, if any.
+    OfType,
+    /// Another one.
+    Own(CollationId),
+    /// Its sources disagree.
+    Indeterminate,
 }
 
 /// Operators, and the values to take from each of their rows.

@@ -41,7 +41,7 @@ pub enum Term {
         /// How PostgreSQL converts.
         conversion: Conversion,
     },
-    /// `operand COLLATE name`.
+    /// `operand COLLATE name`. The name has its quotes.
     Collate(Rc<Term>, String),
     /// An operator with one or two operands.
     Operator(String, Rc<[Term]>),

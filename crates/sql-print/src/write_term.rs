@@ -85,7 +85,7 @@ impl Writer {
             Term::Collate(operand, name) => self.enclosed_if(is_plain, |out| {
                 out.operand(operand, casts, Parent::Other);
                 out.push(" COLLATE ");
-                out.name(name);
+                out.push(name);
             }),
             Term::Operator(name, operands) => {
                 self.enclosed_if(is_plain, |out| out.operator(name, operands));

@@ -1,6 +1,6 @@
 //! Names any object of the catalog, or any part of one.
 
-use quorate_sql_types::{Oid, Type, Typmod, UserTypes, quote_identifier};
+use quorate_sql_types::{CollationId, Oid, Type, Typmod, UserTypes, quote_identifier};
 
 use crate::{Catalog, Column, ColumnId, ColumnRef, Extension, Listing, Relation, SearchPath};
 
@@ -60,6 +60,8 @@ pub enum Class {
     Rule = 2618,
     /// `pg_extension`.
     Extension = 3079,
+    /// `pg_collation`.
+    Collation = 3456,
     /// `pg_publication`.
     Publication = 6104,
     /// `pg_publication_rel`.
@@ -195,6 +197,9 @@ impl Catalog {
             Part::Whole => match self.locate(address)?.class {
                 Class::Role => format!("role {}", self.role(object)?.name),
                 Class::Type => of_type(self.type_defined_by(object)?),
+                Class::Collation => {
+                    format!("collation {}", self.format_collation(path, CollationId(object))?)
+                }
                 Class::Relation => {
                     let relation = self.relation(object)?;
                     format!("{} {}", relation.noun(), self.visible_name(path, relation))

@@ -106,8 +106,13 @@ impl Catalog {
             name: "public".into(),
             owner: oids::DATABASE_OWNER,
         };
-        let database =
-            Database { oid: database, name: "postgres".into(), owner, extensions: Vec::new() };
+        let database = Database {
+            oid: database,
+            name: "postgres".into(),
+            owner,
+            extensions: Vec::new(),
+            locale: None,
+        };
         [
             Object::Role(Role::first().into()),
             Object::Database(database.into()),
@@ -447,6 +452,7 @@ impl Catalog {
             Object::Enum(ref member) => drop(self.members.insert_cow(member.oid, object)),
             Object::Domain(ref member) => drop(self.members.insert_cow(member.oid, object)),
             Object::Composite(composite) => self.add_relation(Relation::Composite(composite)),
+            Object::NamedCollation(ref member) => drop(self.members.insert_cow(member.oid, object)),
             Object::Properties(it) => drop(self.properties.insert_cow(it.object, it)),
             Object::Table(table) => {
                 for place in 0..table.indexes.len() {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_sql_types::{Oid, Type, Typmod};
+use quorate_sql_types::{CollationId, Oid, Type, Typmod};
 
 use crate::{Catalog, Check, Column, Constraint, Object, StoredSql, Table};
 
@@ -22,7 +22,7 @@ pub struct Domain {
     /// The length or precision of that.
     pub typmod: Typmod,
     /// As for a column. New columns of the domain take it.
-    pub collation: Option<String>,
+    pub collation: Option<CollationId>,
     /// For the columns that have no default of their own.
     pub default: Option<StoredSql>,
     /// Present if it refuses NULL.
@@ -41,7 +41,7 @@ impl Domain {
     pub fn as_table(&self) -> Table {
         let value = Column {
             typmod: self.typmod,
-            collation: self.collation.clone(),
+            collation: self.collation,
             ..Column::new(1, "value", self.base)
         };
         Table { oid: self.oid, schema: self.schema, columns: vec![value], ..Table::default() }
@@ -97,7 +97,7 @@ impl Catalog {
     }
 
     /// The collation of a domain, or of an array of one.
-    pub fn domain_collation(&self, ty: Type) -> Option<&String> {
-        self.domain(ty.definition()?)?.collation.as_ref()
+    pub fn domain_collation(&self, ty: Type) -> Option<CollationId> {
+        self.domain(ty.definition()?)?.collation
     }
 }

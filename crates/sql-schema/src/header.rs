@@ -100,6 +100,7 @@ headers! {
     Composite: Relation, "type", Some(Securable::Type);
     Enum: Type, "type", Some(Securable::Type);
     Domain: Type, "type", Some(Securable::Type);
+    NamedCollation: Collation, "collation", None;
 }
 
 impl Table {

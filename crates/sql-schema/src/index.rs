@@ -1,8 +1,11 @@
 //! Indexes, and the keys that they enforce.
 
+use std::borrow::Cow;
+
+use quorate_sql_types::collation::{has_sort_keys, uncollate};
 use quorate_sql_types::inverted::TermClass;
 use quorate_sql_types::key::Order;
-use quorate_sql_types::{Oid, Type, Typmod};
+use quorate_sql_types::{Collation, CollationId, Oid, Type, Typmod, Value};
 
 use crate::{ColumnId, Deferral, StorageId, StoredSql, Table, ValidFrom};
 
@@ -78,6 +81,15 @@ impl Index {
     pub fn stored_sql(&self) -> impl Iterator<Item = &StoredSql> {
         let expressions = self.columns.iter().filter_map(IndexColumn::expression);
         expressions.map(|it| &it.sql).chain(&self.predicate)
+    }
+
+    /// Whether two rows have the same key in its plain columns.
+    pub fn has_same_key(&self, left: &[Value], right: &[Value]) -> bool {
+        self.columns.iter().all(|column| {
+            column
+                .position()
+                .is_none_or(|position| column.equates(&left[position], &right[position]))
+        })
     }
 
     /// The positions of the plain columns in its key.
@@ -162,14 +174,22 @@ pub struct IndexColumn {
     pub order: Order,
     /// Its operator class, unless that is the default one.
     pub class: Option<String>,
-    /// Its collation, unless that is the column's. All collations have the same order.
-    pub collation: Option<String>,
+    /// The collation after COLLATE, unless the column or the expression has it anyway.
+    pub collation: Option<CollationId>,
+    /// How the entries compare strings. That also depends on the method and the operator class.
+    pub key_collation: Collation,
 }
 
 impl IndexColumn {
-    /// A plain column.
+    /// A plain column whose strings compare by their bytes.
     pub fn new(position: usize, order: Order) -> Self {
-        Self { source: KeySource::Column(position), order, class: None, collation: None }
+        Self {
+            source: KeySource::Column(position),
+            order,
+            class: None,
+            collation: None,
+            key_collation: Collation::C,
+        }
     }
 
     /// The position of a plain column.
@@ -182,12 +202,36 @@ impl IndexColumn {
         if let KeySource::Expression(it) = &self.source { Some(it) } else { None }
     }
 
+    /// A value as the entries compare it. A search can bring the sort keys of another collation.
+    pub fn key<'a>(&self, value: &'a Value) -> Cow<'a, Value> {
+        let plain =
+            if has_sort_keys(value) { Cow::Owned(uncollate(value)) } else { Cow::Borrowed(value) };
+        if self.key_collation.is_bytewise() {
+            plain
+        } else {
+            Cow::Owned(self.key_collation.collate(&plain))
+        }
+    }
+
+    /// Whether the entries take two values for equal.
+    pub fn equates(&self, left: &Value, right: &Value) -> bool {
+        left == right || !self.key_collation.is_deterministic() && self.key(left) == self.key(right)
+    }
+
     /// The type of its values.
     pub fn ty(&self, table: &Table) -> Type {
         match &self.source {
             KeySource::Column(position) => table.columns[*position].ty,
             KeySource::Expression(expression) => expression.ty,
         }
+    }
+
+    /// The collation of its values, unless that is the one of their type.
+    pub fn declared_collation(&self, table: &Table) -> Option<CollationId> {
+        self.collation.or(match &self.source {
+            KeySource::Column(position) => table.columns[*position].collation,
+            KeySource::Expression(expression) => expression.collation,
+        })
     }
 
     /// How an inverted index divides its values.
@@ -228,4 +272,6 @@ pub struct KeyExpression {
     pub typmod: Typmod,
     /// Such as `lower` or `expr`.
     pub name: String,
+    /// The collation of its result, unless that is the one of its type.
+    pub collation: Option<CollationId>,
 }

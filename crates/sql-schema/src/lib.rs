@@ -4,6 +4,7 @@
 mod access;
 mod address;
 mod catalog;
+mod collation;
 mod constraint;
 mod dependency;
 mod domain;
@@ -26,6 +27,7 @@ mod user_type;
 pub use access::{Acl, AclItem, Membership, Privileges, Rights, Role, Securable};
 pub use address::{Address, CatalogRow, Class, Part, part_oid};
 pub use catalog::{Catalog, CatalogVersion, SearchPath};
+pub use collation::{Locale, NamedCollation, Provider};
 pub use constraint::{Check, Constraint, Deferral, ForeignKey, KeyAction};
 pub use dependency::{Dependency, DependencyKind};
 pub use domain::Domain;
@@ -47,7 +49,7 @@ pub use storage::{
     Conflict, Cursor, Direction, Evaluator, KeySpan, Locked, Locking, Pending, Program, Pushed,
     Reads, Row, RowChange, Scan, Storage,
 };
-pub use stored::{Binding, ColumnName, Literal, StoredSql, TypeBinding};
+pub use stored::{Binding, CollationBinding, ColumnName, Literal, StoredSql, TypeBinding};
 pub use table::{
     Column, ColumnId, Generated, Generation, Identity, Materialized, OnCommit, StorageId, Table,
     ValidFrom,

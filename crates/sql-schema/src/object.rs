@@ -7,7 +7,8 @@ use quorate_sql_types::Oid;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Composite, Domain, Enum, Properties, Publication, Role, Sequence, StorageId, Table, View,
+    Composite, Domain, Enum, Locale, NamedCollation, Properties, Publication, Role, Sequence,
+    StorageId, Table, View,
 };
 
 /// The OIDs that every cluster has.
@@ -77,6 +78,8 @@ pub enum Object {
     Domain(Arc<Domain>),
     /// A composite type.
     Composite(Arc<Composite>),
+    /// A collation.
+    NamedCollation(Arc<NamedCollation>),
 }
 
 /// Names an [`Object`].
@@ -106,6 +109,7 @@ impl Object {
             Self::Domain(domain) => domain.oid,
             Self::Composite(composite) => composite.oid,
             Self::Publication(it) => it.oid,
+            Self::NamedCollation(collation) => collation.oid,
             Self::Properties(it) => return ObjectId::Properties(it.object),
             Self::Statistics(statistics) => return ObjectId::Statistics(statistics.storage),
             Self::Settings(_) => return ObjectId::Settings,
@@ -125,7 +129,7 @@ impl Object {
     }
 }
 
-/// A database. Its encoding is UTF8, and its locale C.
+/// A database. Its encoding is UTF8.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Database {
     /// Its OID.
@@ -136,6 +140,8 @@ pub struct Database {
     pub owner: Oid,
     /// Oldest first.
     pub extensions: Vec<Extension>,
+    /// It never changes. `None` is the locale C.
+    pub locale: Option<Locale>,
 }
 
 /// The record of CREATE EXTENSION. Its functions are built in.

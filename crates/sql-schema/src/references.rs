@@ -7,13 +7,11 @@
 use std::mem::take;
 use std::sync::Arc;
 
-use quorate_sql_types::{EnumValue, Oid, Record, Type, Value};
+use quorate_sql_types::{CollationId, EnumValue, Oid, Record, Type, Value};
 
 use crate::DependencyKind::{self, Automatic, Internal, Normal};
-use crate::{
-    Acl, AclItem, Address, Binding, Check, Column, ColumnId, Composite, Constraint, Database,
-    Domain,
-};
+use crate::{Acl, AclItem, Address, Binding, Check, CollationBinding, Column, ColumnId, Composite};
+use crate::{Constraint, Database, Domain, NamedCollation, oids};
 use crate::{DefaultAcl, Enum, Extension, ForeignKey, Generation, Identity, Index, IndexColumn};
 use crate::{KeyExpression, KeySource, Listing, Literal, Materialized, Membership, Object, Part};
 use crate::{Properties, Publication, PublishedSchema, ReplicaIdentity, Role, Schema, Sequence};
@@ -39,11 +37,12 @@ impl Object {
         Walk::new(new_oid).object(self);
     }
 
-    /// Whether it has a row type in a column or in stored SQL. Format 1 would take that for an enum.
-    pub fn uses_row_type(&self) -> bool {
+    /// Whether a node of format level 1 would misread it, although the format can hold it. That node
+    /// takes a row type for an enum, and any collation for the order of bytes.
+    pub fn would_mislead_level_1(&self) -> bool {
         let mut walk = Walk::new(&|oid| oid);
         walk.object(&mut self.clone());
-        walk.has_row_type
+        walk.has_row_type || walk.has_new_collation
     }
 
     /// Walks a copy, so that reading and renumbering share all their code.
@@ -78,7 +77,10 @@ impl Reference {
 
 /// Whether values of this type can be the OIDs of a user's objects.
 pub fn names_objects(ty: Type) -> bool {
-    matches!(ty.leaf(), Type::REGCLASS | Type::REGTYPE | Type::REGNAMESPACE | Type::REGROLE)
+    matches!(
+        ty.leaf(),
+        Type::REGCLASS | Type::REGTYPE | Type::REGNAMESPACE | Type::REGROLE | Type::REGCOLLATION
+    )
 }
 
 /// The values of enums and row types name their types. Their forms in a key do not.
@@ -119,11 +121,18 @@ struct Walk<'a> {
     at: Address,
     references: Vec<Reference>,
     has_row_type: bool,
+    has_new_collation: bool,
 }
 
 impl<'a> Walk<'a> {
     fn new(new_oid: &'a dyn Fn(Oid) -> Oid) -> Self {
-        Self { new_oid, at: Address::of(0), references: Vec::new(), has_row_type: false }
+        Self {
+            new_oid,
+            at: Address::of(0),
+            references: Vec::new(),
+            has_row_type: false,
+            has_new_collation: false,
+        }
     }
 
     /// For OIDs that imply no dependency: those of the parts themselves, and of roles.
@@ -155,6 +164,13 @@ impl<'a> Walk<'a> {
         *ty = ty.renumbered(self.new_oid);
         self.has_row_type |= ty.leaf().is_composite();
         Address::of_type(*ty).into_iter().for_each(|needed| self.needs(needed, Normal));
+    }
+
+    fn needs_collation(&mut self, id: &mut CollationId) {
+        self.has_new_collation |= NamedCollation::name_at_level_1(*id).is_none();
+        if id.0 >= oids::FIRST_FREE {
+            self.needs_object(&mut id.0, Normal);
+        }
     }
 
     /// Moves on to a part that exists only for another part of the same object.
@@ -190,12 +206,17 @@ impl<'a> Walk<'a> {
             Object::Domain(domain) => self.domain(Arc::make_mut(domain)),
             Object::Composite(composite) => self.composite(Arc::make_mut(composite)),
             Object::Publication(publication) => self.publication(Arc::make_mut(publication)),
+            Object::NamedCollation(collation) => {
+                let NamedCollation { oid, schema, owner, name: _, locale: _ } =
+                    Arc::make_mut(collation);
+                self.header(oid, schema, owner);
+            }
             Object::Properties(properties) => self.properties(Arc::make_mut(properties)),
             Object::Statistics(_) | Object::Settings(_) => {}
         }
     }
 
-    fn database(&mut self, Database { oid, name: _, owner, extensions }: &mut Database) {
+    fn database(&mut self, Database { oid, name: _, owner, extensions, locale: _ }: &mut Database) {
         self.renumber([oid, owner]);
         for Extension { oid, name: _, schema, since_level: _ } in extensions {
             self.renumber([&mut *oid]);
@@ -247,11 +268,12 @@ impl<'a> Walk<'a> {
     fn column(&mut self, column: &mut Column) {
         #[rustfmt::skip]
         let Column {
-            id, ty, not_null, default, identity, generation, missing,
-            name: _, typmod: _, collation: _,
+            id, ty, not_null, default, identity, generation, collation, missing,
+            name: _, typmod: _,
         } = column;
         self.at.part = Part::Column(*id);
         self.needs_type(ty);
+        collation.iter_mut().for_each(|id| self.needs_collation(id));
         *missing = renumbered_value(missing, self.new_oid);
         // The sequence depends on the column, and not the other way round.
         if let Some(Identity { sequence, generated: _ }) = identity {
@@ -316,9 +338,11 @@ impl<'a> Walk<'a> {
             self.at.part = Part::Index(*oid);
             self.needs_columns(self.at.object, &used, Automatic);
         }
-        for IndexColumn { source, order: _, class: _, collation: _ } in columns {
+        for IndexColumn { source, order: _, class: _, collation, key_collation: _ } in columns {
+            collation.iter_mut().for_each(|id| self.needs_collation(id));
             if let KeySource::Expression(expression) = source {
-                let KeyExpression { sql, ty, typmod: _, name: _ } = &mut **expression;
+                let KeyExpression { sql, ty, collation, typmod: _, name: _ } = &mut **expression;
+                collation.iter_mut().for_each(|id| self.needs_collation(id));
                 *ty = ty.renumbered(self.new_oid);
                 self.sql(sql);
             }
@@ -372,11 +396,11 @@ impl<'a> Walk<'a> {
     fn domain(&mut self, domain: &mut Domain) {
         #[rustfmt::skip]
         let Domain {
-            oid, schema, owner, base, default, not_null, checks,
-            name: _, typmod: _, collation: _,
+            oid, schema, owner, base, collation, default, not_null, checks, name: _, typmod: _,
         } = domain;
         self.header(oid, schema, owner);
         self.needs_type(base);
+        collation.iter_mut().for_each(|id| self.needs_collation(id));
         default.iter_mut().for_each(|sql| self.sql(sql));
         self.internal_part(Part::ArrayType, Part::Whole);
         checks.iter_mut().for_each(|check| self.check(check));
@@ -408,18 +432,14 @@ impl<'a> Walk<'a> {
     }
 
     fn sql(&mut self, sql: &mut StoredSql) {
+        #[rustfmt::skip]
         let StoredSql {
-            bindings,
-            types,
-            literals,
-            user_types,
-            extensions,
-            keys,
-            row_types,
-            text: _,
-            row: _,
-            function_level: _,
+            bindings, types, literals, user_types, extensions, keys, collations, row_types,
+            text: _, row: _, default_collation: _, function_level: _,
         } = sql;
+        for CollationBinding { id, name: _ } in collations {
+            self.needs_collation(id);
+        }
         self.renumber(keys.iter_mut());
         for Binding { oid, columns, name: _, schema: _, names: _ } in bindings {
             self.renumber([&mut *oid]);
@@ -460,6 +480,7 @@ impl<'a> Walk<'a> {
         match (ty.base(), value.as_oid()) {
             (Type::REGTYPE, Some(mut oid)) => self.type_oid(&mut oid),
             (Type::REGNAMESPACE, Some(mut oid)) => self.needs_object(&mut oid, Normal),
+            (Type::REGCOLLATION, Some(mut oid)) => self.needs_object(&mut oid, Normal),
             _ => {}
         }
         let new_oid = self.new_oid;

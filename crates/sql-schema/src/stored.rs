@@ -1,6 +1,6 @@
 //! Expressions and queries in the catalog.
 
-use quorate_sql_types::{Oid, Type, Typmod, Value};
+use quorate_sql_types::{Collation, CollationId, Oid, Type, Typmod, Value};
 
 use crate::ColumnId;
 
@@ -29,6 +29,10 @@ pub struct StoredSql {
     pub function_level: Option<u32>,
     /// The row types whose fields it reads or builds, unless it also names their relations.
     pub row_types: Vec<Binding>,
+    /// The collations that it names, except those of format level 1.
+    pub collations: Vec<CollationBinding>,
+    /// The locale of its database.
+    pub default_collation: Collation,
 }
 
 impl StoredSql {
@@ -75,6 +79,15 @@ pub struct TypeBinding {
     pub name: Vec<String>,
     /// The type.
     pub ty: Type,
+}
+
+/// What the name of a collation meant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CollationBinding {
+    /// The folded parts of the name, as written.
+    pub name: Vec<String>,
+    /// The collation.
+    pub id: CollationId,
 }
 
 /// What a literal meant, such as `'now'` or the label of an enum.

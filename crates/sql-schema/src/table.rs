@@ -1,6 +1,6 @@
 //! Tables and their columns.
 
-use quorate_sql_types::{Oid, Type, Typmod, Value};
+use quorate_sql_types::{CollationId, Oid, Type, Typmod, Value};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -161,8 +161,8 @@ pub struct Column {
     pub identity: Option<Identity>,
     /// Present for a generated column, which has no default.
     pub generation: Option<Generation>,
-    /// The name after COLLATE, unless it is the default. All collations have the same order.
-    pub collation: Option<String>,
+    /// Its collation, unless that is [the one of its type](CollationId::of_type).
+    pub collation: Option<CollationId>,
     /// Its value in rows that were written before it was added.
     pub missing: Value,
 }

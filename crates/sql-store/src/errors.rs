@@ -150,7 +150,8 @@ pub(crate) fn duplicate(shared: &Shared, catalog: &Catalog, index: Oid, key: &[V
         .with_schema(catalog.schema(table.schema).map_or("", |schema| &schema.name))
         .with_table(&table.name)
         .with_constraint(&index.name);
-    let Ok(program) = shared.program(catalog, table, index) else { return error };
+    // Under a nondeterministic collation, a key from a range does not show its values.
+    let (Ok(program), [_, ..]) = (shared.program(catalog, table, index), key) else { return error };
     let values = key_text(table, index, key, &PlainFormat::new(catalog));
     error.with_detail(format!("Key ({})=({values}) already exists.", program.label()))
 }

@@ -144,6 +144,12 @@ impl Array {
         Ok(Self { dimensions: self.dimensions.clone(), elements: elements.collect::<Result<_>>()? })
     }
 
+    /// An array of the same shape, without a limit on its size.
+    pub(crate) fn with_elements(&self, elements: Vec<Value>) -> Self {
+        assert_eq!(elements.len(), self.elements.len(), "the shape stays");
+        Self { dimensions: self.dimensions.clone(), elements }
+    }
+
     /// `a[i][j]`, which is NULL outside the bounds.
     pub fn get(&self, subscripts: &[i32]) -> Value {
         self.offset(subscripts).and_then(|at| self.elements.get(at)).cloned().into()

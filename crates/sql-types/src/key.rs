@@ -8,6 +8,8 @@
 //! float     8 bytes, with the sign bit set, or all bits inverted if negative
 //! string    its bytes, with 0x00 as 0x01 0x01 and 0x01 as 0x01 0x02; then 0x00
 //!           also the key of an enum's label
+//! collated  the weights from ICU4X as a string, unless the order is that of bytes; then the string,
+//!           unless the collation is nondeterministic. [`crate::collation::VERSION`] covers it
 //! numeric   0 -Infinity | 1 inverted magnitude | 2 zero | 3 magnitude | 4 Infinity | 5 NaN
 //! magnitude the place of the point as an integer; 1 + each pair of digits; 0x00
 //! timetz    two integers: the time in UTC, and the offset to the west
@@ -18,7 +20,7 @@
 //! record    values; 0x00
 //! ```
 
-use crate::{Result, SqlError, Type, UserTypes, Value};
+use crate::{Collation, Result, SqlError, Type, UserTypes, Value};
 
 /// How one column of a key sorts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -67,21 +69,30 @@ pub fn encode(value: &Value, order: Order, out: &mut Vec<u8>) {
 /// # Errors
 /// XX001 if the bytes are damaged.
 pub fn decode(input: &mut &[u8], ty: Type, order: Order) -> Result<Value> {
-    decode_with(input, ty, order, None)
+    decode_with(input, ty, order, Collation::C, None)
 }
 
-/// Like [`decode`]. With the catalog, it can also read the values of row types.
+/// Like [`decode`], for a value whose strings were [collated](Collation::collate). With the catalog,
+/// it can also read the values of row types.
+///
+/// # Errors
+/// XX001 also if [the keys have no text](Collation::keys_have_text).
 pub fn decode_with(
     input: &mut &[u8],
     ty: Type,
     order: Order,
+    collation: Collation,
     user_types: Option<&dyn UserTypes>,
 ) -> Result<Value> {
     let value = match input.split_off_first() {
         Some(&(NULL_FIRST | NULL_LAST)) => Some(Value::Null),
-        Some(&NOT_NULL) => {
-            KeyReader { input, user_types, mask: if order.descending { 0xFF } else { 0 } }.body(ty)
+        Some(&NOT_NULL) => KeyReader {
+            input,
+            user_types,
+            collation,
+            mask: if order.descending { 0xFF } else { 0 },
         }
+        .body(ty),
         _ => None,
     };
     value.ok_or_else(|| SqlError::corrupt("key"))
@@ -118,6 +129,7 @@ pub(crate) struct KeyReader<'a, 'b> {
     pub(crate) user_types: Option<&'a dyn UserTypes>,
     /// Undoes the inversion.
     mask: u8,
+    collation: Collation,
 }
 
 impl<'b> KeyReader<'_, 'b> {
@@ -127,7 +139,12 @@ impl<'b> KeyReader<'_, 'b> {
 
     /// For a part that was written with [`invert`].
     pub(crate) fn inverted(&mut self) -> KeyReader<'_, 'b> {
-        KeyReader { input: self.input, user_types: self.user_types, mask: !self.mask }
+        KeyReader {
+            input: self.input,
+            user_types: self.user_types,
+            mask: !self.mask,
+            collation: self.collation,
+        }
     }
 
     pub(crate) fn byte(&mut self) -> Option<u8> {
@@ -156,6 +173,11 @@ impl<'b> KeyReader<'_, 'b> {
                 byte => bytes.push(byte),
             }
         }
+    }
+
+    /// The content of a value of a collatable type.
+    pub(crate) fn collated_text(&mut self) -> Option<String> {
+        self.collation.read_key(self)
     }
 
     pub(crate) fn text(&mut self) -> Option<String> {

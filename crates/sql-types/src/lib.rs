@@ -5,6 +5,7 @@ mod array;
 mod base;
 pub mod binary;
 pub mod codec;
+pub mod collation;
 pub mod datetime;
 mod encoding;
 mod error;
@@ -25,8 +26,10 @@ mod value;
 pub mod work;
 
 pub use array::{ARRAY_DIMENSIONS_MAX, ARRAY_ELEMENTS_MAX, Array, Dimension, SliceBounds};
+pub use base::collated::Collated;
 pub use base::enums::{EnumLabel, EnumValue, labels_of};
 pub use base::record::Record;
+pub use collation::{Collating, Collation, CollationId};
 pub use datetime::{Date, Interval, Time, TimeTz, TimeZone, Timestamp};
 pub use encoding::Encoding;
 pub use error::{Notice, Report, Result, Severity, SqlError};

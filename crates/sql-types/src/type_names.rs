@@ -5,9 +5,9 @@
 
 use crate::{FormatContext, SqlError, Type};
 
-/// Encloses the OID that an enum's type prints instead of its name. Unicode reserves this code for
-/// internal use.
-pub(crate) const MARKER: char = '\u{FDD0}';
+/// Encloses the OID that an enum's type prints instead of its name. No text of SQL can hold this
+/// character, so a user's input in the same message is never mistaken for a type.
+pub(crate) const MARKER: char = '\0';
 
 /// Inserts the names of enums into a text that `Display` of [`Type`] has contributed to.
 pub fn name_types(mut text: &str, context: &dyn FormatContext) -> String {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::{self, Readers};
 use crate::type_names::MARKER;
-use crate::{SqlError, SqlState};
+use crate::{Collation, SqlError, SqlState};
 
 /// The number of a type, a table or another object of the catalog.
 pub type Oid = u32;
@@ -411,6 +411,11 @@ impl Type {
     /// Whether COLLATE applies.
     pub fn is_collatable(self) -> bool {
         self.leaf().category() == Category::String || self == Self::PG_NODE_TREE
+    }
+
+    /// How its strings compare under a collation, in a database with this locale.
+    pub fn compares_by(self, collation: Collation, _database: Collation) -> Collation {
+        collation
     }
 
     /// Whether SQL can sort and index the values.

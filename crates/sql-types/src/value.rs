@@ -206,6 +206,8 @@ variants! {
     Lsn(u64) = base::lsn::LsnOps, [LSN];
     /// A value of any enum.
     Enum(EnumValue) = base::enums::EnumOps, [ENUM];
+    /// A string that compares by a [collation](crate::collation).
+    Collated(Arc<base::collated::Collated>) = base::collated::CollatedOps, [COLLATED];
 }
 
 const _: () = assert!(size_of::<Value>() <= 32);

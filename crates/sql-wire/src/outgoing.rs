@@ -116,7 +116,7 @@ impl Output {
     fn columns(&mut self, columns: &[ResultColumn], formats: &Formats) {
         const BYTES_PER_COLUMN: usize = 32;
         let mut body = Vec::with_capacity(BYTES_PER_COLUMN * columns.len());
-        for (place, ResultColumn { name, ty, typmod, origin }) in columns.iter().enumerate() {
+        for (place, ResultColumn { name, ty, typmod, origin, .. }) in columns.iter().enumerate() {
             body.put_slice(&self.encoding.encode_lossy(name));
             body.put_u8(0);
             body.put_u32(origin.map_or(0, |origin| origin.table));

@@ -111,6 +111,7 @@ impl Binder<'_> {
             on_empty,
             on_error,
             column,
+            collation: self.default_collation().for_case(),
             reads_session: true,
         };
         query.reads_session = query.may_read_session(match path.as_constant() {

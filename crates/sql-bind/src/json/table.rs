@@ -75,7 +75,12 @@ impl<'a> Binder<'a> {
 
         let Layout { row, subject: Subject { variables, values, .. }, paths, path_values, .. } =
             layout;
-        let table = JsonTable { paths, variables, raises_errors: written.raises_errors };
+        let table = JsonTable {
+            paths,
+            variables,
+            collation: self.default_collation().for_case(),
+            raises_errors: written.raises_errors,
+        };
         self.print(|out| out.json_table(&table, &document, &values, &rows));
         let args = [document].into_iter().chain(path_values).chain(values).collect();
         let items =

@@ -67,11 +67,11 @@ impl Printer<'_> {
     /// Attaches the term of an expression that has just been bound from `source`.
     pub(crate) fn expression(&mut self, source: &ast::Expr, bound: &mut Expr) {
         let term = match (&source.kind, self.note(bound)) {
-            (ExprKind::Collate(_, it), _) if bound.ty == Type::UNKNOWN => {
-                return self.add_note(bound, Note::Collation(it.name.clone()));
+            (ExprKind::Collate(..), _) if bound.ty == Type::UNKNOWN => {
+                return self.add_note(bound, Note::Collation(self.collation_name(bound)));
             }
-            (ExprKind::Collate(_, it), _) => {
-                Term::Collate(self.term(bound).into(), it.name.clone())
+            (ExprKind::Collate(..), _) => {
+                Term::Collate(self.term(bound).into(), self.collation_name(bound))
             }
             (ExprKind::Cast(..), Some(Note::Term(term, typmod))) if *typmod != bound.typmod => {
                 self.converted(term.clone(), bound, Conversion::Transparent, CastContext::Explicit)

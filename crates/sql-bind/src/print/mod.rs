@@ -13,7 +13,7 @@ mod query;
 
 use std::num::NonZeroU32;
 
-use quorate_sql_plan::expr::Expr;
+use quorate_sql_plan::expr::{Derivation, Expr};
 use quorate_sql_print::{Piece, Query, Range, Style, Term, Writer};
 use quorate_sql_schema::{IndexColumn, StoredSql, Table, View};
 use quorate_sql_types::{Result, Type, Typmod, quote_identifier};
@@ -48,7 +48,8 @@ pub fn print_index_key(
     };
     let (printer, expr) = watch_expression(&stored.sql, table, Purpose::IndexKey, scope)?;
     let term = match printer.term(&expr) {
-        Term::Collate(operand, _) if key.collation.is_some() => Term::clone(&operand),
+        // It belongs to the key, and not to the expression.
+        Term::Collate(operand, _) => Term::clone(&operand),
         term => term,
     };
     Writer::new(style, printer.ranges).index_key(&term)
@@ -131,6 +132,12 @@ impl Printer<'_> {
 
     fn type_name(&self, ty: Type, typmod: Typmod) -> String {
         self.scope.catalog.format_type(self.scope.path, ty, typmod)
+    }
+
+    /// The name after the COLLATE that an expression ends with.
+    fn collation_name(&self, expr: &Expr) -> String {
+        let Derivation::Explicit(id) = expr.collation else { return String::new() };
+        self.scope.catalog.format_collation(self.scope.path, id).unwrap_or_default()
     }
 
     fn take_query(&mut self) -> Query {

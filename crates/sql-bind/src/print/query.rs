@@ -246,7 +246,10 @@ impl Printer<'_> {
     fn sort_key(&self, column: &Expr, written: &ast::Expr) -> Term {
         match (self.term(column), &written.kind) {
             (term @ Term::Collate(..), _) => term,
-            (term, ast::ExprKind::Collate(_, it)) => Term::Collate(term.into(), it.name.clone()),
+            (term, ast::ExprKind::Collate(_, collation)) => Term::Collate(
+                term.into(),
+                quorate_sql_types::quote_identifier(&collation.name).into(),
+            ),
             (term, _) => term,
         }
     }

@@ -7,7 +7,7 @@ use super::{PG_PROC, RowId};
 use crate::Viewer;
 
 /// The words for the objects that only PostgreSQL has, or that have no address here.
-const OTHER_KINDS: &str = "access method,cast,collation,conversion,default acl,event trigger,\
+const OTHER_KINDS: &str = "access method,cast,conversion,default acl,event trigger,\
     foreign table,foreign table column,foreign-data wrapper,function of access method,language,\
     large object,operator,operator class,operator family,operator of access method,parameter ACL,\
     policy,procedure,publication namespace,server,statistics object,subscription,tablespace,\
@@ -44,6 +44,14 @@ impl Viewer<'_> {
         let whole = |class, oid| RowId { class, oid, column: 0 };
         let RowId { class, oid, column } = match kind {
             "type" => whole(Class::Type as Oid, self.type_oid(only(&names, "name")?)?),
+            "collation" => {
+                let (name, outer) = names.split_last().expect("it is not empty");
+                let schema = outer.last().map(String::as_str);
+                whole(
+                    Class::Collation as Oid,
+                    self.catalog.resolve_collation(self.path, schema, name)?.0,
+                )
+            }
             "function" | "aggregate" => {
                 let name =
                     Vec::from_iter(names.iter().map(|part| quote_identifier(part))).join(".");

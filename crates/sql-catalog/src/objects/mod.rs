@@ -22,6 +22,7 @@ const CLASSES: &[(Oid, &str)] = &[
     (Class::Default as Oid, "default value"),
     (Class::Constraint as Oid, "constraint"),
     (Class::Schema as Oid, "schema"),
+    (Class::Collation as Oid, "collation"),
     (Class::Rule as Oid, "rule"),
     (Class::Extension as Oid, "extension"),
     (Class::Publication as Oid, "publication"),

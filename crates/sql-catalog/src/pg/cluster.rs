@@ -3,32 +3,39 @@
 use std::collections::BTreeSet;
 
 use quorate_sql_functions::EXTENSIONS;
-use quorate_sql_schema::{Acl, AclItem, Extension, Privileges, Securable, oids};
+use quorate_sql_schema::{Acl, AclItem, Extension, Locale, Privileges, Securable, oids};
 use quorate_sql_types::{Oid, Value};
 
 use crate::{Sink, Viewer, emit, fill};
 
-const UTF8: i64 = 6;
+pub(super) const UTF8: i64 = 6;
 const DEFAULT_TABLESPACE: Oid = 1663;
 /// CREATE DATABASE accepts these names. They take no connections.
 pub(crate) const TEMPLATES: [(Oid, &str); 2] = [(1, "template1"), (4, "template0")];
 
 pub(crate) fn databases(viewer: Viewer<'_>, out: &mut Sink<'_>) {
-    let finish = |out: &mut Sink<'_>| {
-        fill!(out, encoding = UTF8, datlocprovider = b'c', datcollate = "C", datctype = "C");
+    let finish = |locale: &Locale, out: &mut Sink<'_>| {
+        fill!(out, encoding = UTF8, datlocprovider = locale.provider.letter());
+        fill!(
+            out,
+            datcollate = &locale.collate,
+            datctype = &locale.ctype,
+            datlocale = locale.name.as_ref()
+        );
         emit!(out, datconnlimit = -1, dattablespace = DEFAULT_TABLESPACE);
     };
     for it in viewer.catalog.databases() {
         fill!(out, oid = it.oid, datname = &it.name, datdba = it.owner);
         fill!(out, datallowconn = true, datacl = viewer.stored_acl(it.oid));
-        finish(out);
+        finish(it.locale.as_ref().unwrap_or(&Locale::c()), out);
     }
+    let default = viewer.catalog.default_locale();
     let mut acl = Acl::initial(Securable::Database, oids::FIRST_ROLE);
     acl.revoke(AclItem::new(oids::PUBLIC, oids::FIRST_ROLE, Privileges::TEMPORARY));
     for (oid, name) in TEMPLATES {
         fill!(out, oid = oid, datname = name, datdba = oids::FIRST_ROLE);
         fill!(out, datistemplate = true, datacl = viewer.acl_value(&acl));
-        finish(out);
+        finish(&default, out);
     }
 }
 

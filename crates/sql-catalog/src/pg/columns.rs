@@ -39,12 +39,15 @@ fn of_index(table: &Table, index: &Index) -> Vec<Column> {
             let it = &table.columns[*position];
             Column {
                 typmod: it.typmod,
-                collation: it.collation.clone(),
+                collation: it.collation,
                 ..Column::new(id, &it.name, it.ty)
             }
         }
     };
     let mut columns = Vec::from_iter(sources.zip(1..).map(column));
+    for (column, key) in columns.iter_mut().zip(&index.columns) {
+        column.collation = key.declared_collation(table);
+    }
     for place in 1..columns.len() {
         let (earlier, [own, ..]) = columns.split_at_mut(place) else { continue };
         let (name, mut number) = (own.name.clone(), 0);
@@ -100,7 +103,7 @@ pub(crate) fn attributes(
             }),
             attgenerated =
                 column.generation.as_ref().map_or(0, |it| if it.is_virtual { b'v' } else { b's' }),
-            attcollation = collation(ty, column.collation.as_ref()),
+            attcollation = collation(ty, column.collation),
             attacl = viewer
                 .catalog
                 .properties(relation.oid())

@@ -21,7 +21,6 @@ pub(crate) fn indexes(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Resul
             .map(IndexColumn::position)
             .chain(index.included.iter().copied().map(Some));
         let ids = positions.map(|position| position.map_or(0, |it| table.columns[it].id).into());
-        let inherited = |key: &IndexColumn| table.columns[key.position()?].collation.as_ref();
         emit!(
             out,
             indexrelid = index.oid,
@@ -37,10 +36,7 @@ pub(crate) fn indexes(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Resul
             indislive = true,
             indisreplident = table.replica_identity == ReplicaIdentity::Index(index.oid),
             indkey = Value::from(Array::vector(ids.collect())),
-            indcollation = each_key(&|key| collation(
-                key.ty(table),
-                key.collation.as_ref().or(inherited(key))
-            )),
+            indcollation = each_key(&|key| collation(key.ty(table), key.declared_collation(table))),
             indclass = each_key(&|key| Value::Oid(operator_class(
                 index.method,
                 key.ty(table),

@@ -1,6 +1,7 @@
 //! The tables and views of `pg_catalog`.
 
 pub(crate) mod cluster;
+pub(crate) mod collations;
 pub(crate) mod columns;
 pub(crate) mod comments;
 pub(crate) mod constraints;

@@ -27,8 +27,8 @@ pub(crate) fn types(viewer: Viewer<'_>, out: &mut Sink<'_>) {
         for own in [ty].into_iter().chain(ty.array()) {
             out.copy(&Fixed::of("pg_type").rows[&fixed::model(own)]);
             describe_kind(viewer, own, out);
-            if let Some(name) = catalog.domain_collation(own) {
-                fill!(out, typcollation = fixed::collation(own, Some(name)));
+            if let Some(collation) = catalog.domain_collation(own) {
+                fill!(out, typcollation = collation.0);
             }
             let has_grants = own == ty && header.kind == Some(Securable::Type);
             emit!(

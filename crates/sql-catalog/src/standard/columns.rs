@@ -2,7 +2,7 @@
 
 use quorate_sql_bind::Style;
 use quorate_sql_schema::{Column, Generated, Relation, Securable};
-use quorate_sql_types::{Result, Type, Typmod};
+use quorate_sql_types::{CollationId, Result, Type, Typmod};
 
 use super::yes_no;
 use crate::{Sink, Viewer, emit, fill};
@@ -44,7 +44,7 @@ pub(crate) fn columns(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_
             None => describe_type(viewer, column.ty, column.typmod, out),
         }
         describe_identity(viewer, column, out);
-        describe_collation(viewer, column.collation.as_ref(), out);
+        describe_collation(viewer, column.ty, column.collation, out);
         if let Relation::Table(table) = relation {
             let expression = || viewer.column_expression(table, column, Style::Plain);
             match column.generation {
@@ -68,15 +68,17 @@ pub(crate) fn columns(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_
 
 pub(super) fn describe_collation(
     viewer: Viewer<'_>,
-    collation: Option<&String>,
+    ty: Type,
+    declared: Option<CollationId>,
     out: &mut Sink<'_>,
 ) {
-    if let Some(name) = collation {
+    let id = declared.unwrap_or(CollationId::of_type(ty));
+    if let Some(collation) = viewer.collation(id).filter(|_| id != CollationId::DEFAULT) {
         fill!(
             out,
             collation_catalog = viewer.database_name(),
-            collation_schema = "pg_catalog",
-            collation_name = name
+            collation_schema = viewer.schema_name(collation.schema),
+            collation_name = &collation.name
         );
     }
 }

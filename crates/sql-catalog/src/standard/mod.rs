@@ -27,7 +27,7 @@ fn yes_no(is_so: bool) -> &'static str {
 }
 
 impl<'a> Viewer<'a> {
-    fn database_name(self) -> &'a str {
+    pub(crate) fn database_name(self) -> &'a str {
         self.catalog.database(self.path.database).map_or("", |it| &it.name)
     }
 

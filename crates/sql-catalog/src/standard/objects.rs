@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_sql_bind::{Style, updatable_columns};
 use quorate_sql_schema::{Privileges, Relation};
-use quorate_sql_types::{Result, Typmod};
+use quorate_sql_types::{Collation, Result, Typmod};
 
 use super::columns::describe_type;
 use super::yes_no;
@@ -12,7 +12,9 @@ use crate::{Sink, Viewer, emit, fill};
 
 pub(crate) fn database(viewer: Viewer<'_>, out: &mut Sink<'_>) {
     fill!(out, character_set_name = "UTF8", character_repertoire = "UCS", form_of_use = "UTF8");
-    fill!(out, default_collate_schema = "pg_catalog", default_collate_name = "C");
+    if viewer.catalog.default_collation(viewer.path.database) == Collation::C {
+        fill!(out, default_collate_schema = "pg_catalog", default_collate_name = "C");
+    }
     emit!(
         out,
         catalog_name = viewer.database_name(),

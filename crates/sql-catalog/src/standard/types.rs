@@ -38,7 +38,7 @@ pub(crate) fn domain(viewer: Viewer<'_>, domain: &Domain, out: &mut Sink<'_>) ->
                     if is_built_in { domain.base.to_string() } else { "USER-DEFINED".into() }
             );
         }
-        describe_collation(viewer, domain.collation.as_ref(), out);
+        describe_collation(viewer, domain.base, domain.collation, out);
         let default = || viewer.domain_default(domain, Style::Plain).transpose();
         emit!(out, domain_default = default()?, dtd_identifier = "1");
     }
@@ -116,7 +116,7 @@ pub(crate) fn attributes(
     for column in relation.columns().iter().filter(|_| viewer.shows_composite(relation)) {
         let Some((schema, name)) = viewer.catalog.type_name(column.ty) else { continue };
         describe_type(viewer, column.ty, column.typmod, out);
-        describe_collation(viewer, column.collation.as_ref(), out);
+        describe_collation(viewer, column.ty, column.collation, out);
         emit!(
             out,
             udt_schema = viewer.schema_name(relation.schema()),

@@ -84,6 +84,7 @@ impl Context<'_> {
                 };
                 (relation, Part::Constraint(found.oid))
             }
+            Subject::Collation(name) => (self.own_collation(name)?, Part::Whole),
             Subject::Publication(name) => {
                 (self.catalog().publication_named(self.database, name)?.oid, Part::Whole)
             }

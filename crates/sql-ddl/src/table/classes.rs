@@ -2,7 +2,7 @@
 
 use quorate_sql_parser::ddl::{IndexDefinition, Uniqueness};
 use quorate_sql_schema::IndexMethod;
-use quorate_sql_types::{Result, SqlError, Type};
+use quorate_sql_types::{Collation, Result, SqlError, Type};
 
 pub(super) fn method_of(definition: &IndexDefinition) -> Result<IndexMethod> {
     let method = match definition.method.as_deref() {
@@ -35,8 +35,7 @@ pub(super) fn method_of(definition: &IndexDefinition) -> Result<IndexMethod> {
     ))
 }
 
-/// Checks the class of a key, and returns it unless it is the default. In the locale C, the classes for
-/// patterns sort as the others do.
+/// Checks the class of a key, and returns it unless it is the default.
 pub(super) fn class_for(
     method: IndexMethod,
     ty: Type,
@@ -76,6 +75,22 @@ pub(super) fn class_for(
             DATATYPE_MISMATCH,
             "operator class \"{class}\" does not accept data type {ty}"
         )),
+    }
+}
+
+/// How the entries of an index compare strings whose own order has these rules.
+pub(super) fn key_collation(
+    method: IndexMethod,
+    class: Option<&str>,
+    rules: Collation,
+) -> Result<Collation> {
+    match class.filter(|class| class.ends_with("_pattern_ops")) {
+        Some(class) => rules.for_patterns().ok_or_else(|| {
+            let problem = "nondeterministic collations are not supported for operator class";
+            error!(FEATURE_NOT_SUPPORTED, "{problem} \"{class}\"")
+        }),
+        None if method == IndexMethod::Btree => Ok(rules),
+        None => Ok(rules.for_equality()),
     }
 }
 

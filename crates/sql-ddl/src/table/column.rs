@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use quorate_sql_bind::resolve_type;
 use quorate_sql_constraints::Formula;
-use quorate_sql_parser::TypeName;
 use quorate_sql_parser::ddl::{AddColumn, ColumnDefinition, DropPart};
-use quorate_sql_plan::ResultColumn;
+use quorate_sql_parser::{QualifiedName, TypeName};
+use quorate_sql_plan::{ColumnCollation, ResultColumn};
 use quorate_sql_schema::{Column, ColumnId, ColumnRef, KeySource, Scan, Storage, Table};
-use quorate_sql_types::{Category, Result, SqlError, Type};
+use quorate_sql_types::{Category, CollationId, Result, SqlError, Type};
 
 use super::{Editor, position_of};
 use crate::Context;
@@ -23,12 +23,12 @@ impl Context<'_> {
         &self,
         column: Column,
         ty: &TypeName,
-        collation: Option<&str>,
+        collation: Option<&QualifiedName>,
     ) -> Result<Column> {
         let (ty, typmod) = self.bind(|scope| resolve_type(ty, scope))?;
         let collation = match collation {
-            Some(_) => collation_for(ty, collation)?,
-            None => self.catalog().domain_collation(ty).cloned(),
+            Some(_) => self.declared_collation(ty, collation)?,
+            None => self.catalog().domain_collation(ty),
         };
         Ok(Column { ty, typmod, collation, ..column })
     }
@@ -38,19 +38,15 @@ impl Editor<'_, '_> {
     /// Appends a column, still without its default.
     pub(super) async fn define_column(&mut self, definition: &ColumnDefinition) -> Result<()> {
         let untyped = Column::new(0, &definition.name, Type::UNKNOWN);
-        self.push_column(self.with_type(
-            untyped,
-            &definition.ty,
-            definition.collation.as_deref(),
-        )?)
-        .await
+        self.push_column(self.with_type(untyped, &definition.ty, definition.collation.as_ref())?)
+            .await
     }
 
     pub(super) fn with_type(
         &self,
         column: Column,
         ty: &TypeName,
-        collation: Option<&str>,
+        collation: Option<&QualifiedName>,
     ) -> Result<Column> {
         let column = self.context.typed_column(column, ty, collation)?;
         check_column_type(&column).map(|()| column)
@@ -60,6 +56,7 @@ impl Editor<'_, '_> {
     pub(super) async fn push_column(&mut self, mut column: Column) -> Result<()> {
         check_column_name(&column.name)?;
         self.context.use_type(column.ty, self.table.oid).await?;
+        self.context.use_collation(column.collation).await?;
         column.id = self.table.last_column + 1;
         self.table.last_column = column.id;
         append_column(&mut self.table.columns, column)
@@ -152,12 +149,20 @@ pub(crate) fn check_column_type(Column { name, ty, .. }: &Column) -> Result<()> 
     }
 }
 
-/// `None` stands for the default.
-pub(super) fn collation_for(ty: Type, name: Option<&str>) -> Result<Option<String>> {
-    if name.is_some() && !ty.is_collatable() {
-        return Err(error!(DATATYPE_MISMATCH, "collations are not supported by type {ty}"));
+/// What a column declares that holds the values of an expression. `subject` is for the error.
+pub(super) fn derived_collation(
+    derived: ColumnCollation,
+    subject: &str,
+) -> Result<Option<CollationId>> {
+    match derived {
+        ColumnCollation::OfType => Ok(None),
+        ColumnCollation::Own(id) => Ok(Some(id)),
+        ColumnCollation::Indeterminate => Err(error!(
+            INDETERMINATE_COLLATION,
+            "could not determine which collation to use for {subject}"
+        )
+        .with_hint("Use the COLLATE clause to set the collation explicitly.")),
     }
-    Ok(name.filter(|name| *name != "default").map(String::from))
 }
 
 /// The columns of a view or table that holds the results of a query.
@@ -165,9 +170,10 @@ pub(crate) fn columns_of_query(results: &[ResultColumn], names: &[String]) -> Re
     let mut columns = Vec::new();
     for (result, id) in results.iter().zip(1..) {
         let name = names.get(columns.len()).unwrap_or(&result.name);
+        let collation = derived_collation(result.collation, &format!("column \"{name}\""))?;
         append_column(
             &mut columns,
-            Column { typmod: result.typmod, ..Column::new(id, name, result.ty) },
+            Column { typmod: result.typmod, collation, ..Column::new(id, name, result.ty) },
         )?;
     }
     Ok(columns)

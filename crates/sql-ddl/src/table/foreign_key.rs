@@ -7,10 +7,10 @@ use quorate_sql_constraints::can_reference;
 use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::ddl::{self, Reference};
 use quorate_sql_schema::{
-    ColumnId, Constraint, ForeignKey, Index, IndexKind, KeyAction, OnCommit, Privileges, Relation,
-    Table, TableLock, Wait,
+    Column, ColumnId, Constraint, ForeignKey, Index, IndexKind, KeyAction, OnCommit, Privileges,
+    Relation, Table, TableLock, Wait,
 };
-use quorate_sql_types::{Oid, Result, SqlError};
+use quorate_sql_types::{Collation, Oid, Result, SqlError, Type};
 
 use super::constraint::deferral;
 use super::index::KEY_COLUMNS_MAX;
@@ -58,6 +58,7 @@ impl Editor<'_, '_> {
         };
         check_actions(&child, &key)?;
         check_types(&child, &parent, &key)?;
+        self.context.check_collations(&child, &parent, &key)?;
         self.table.foreign_keys.push(key);
         self.save();
         if new.is_valid && self.contents == Contents::Stored {
@@ -89,7 +90,9 @@ impl Editor<'_, '_> {
             }
         }
         for (child, key) in self.context.foreign_keys_around(table) {
-            check_types(&child, &self.context.table(key.parent)?, &key)?;
+            let parent = self.context.table(key.parent)?;
+            check_types(&child, &parent, &key)?;
+            self.context.check_collations(&child, &parent, &key)?;
             if key.is_valid && has_any(&child, &key, rewritten) {
                 self.context.enforcer().validate_foreign_key(child.oid, key.oid).await?;
             }
@@ -119,6 +122,30 @@ impl Context<'_> {
                 .lock_object(parent.oid, TableLock::ShareRowExclusive, Wait::Block)
                 .await?;
         }
+    }
+
+    /// Both sides must agree on which strings are equal.
+    fn check_collations(&self, child: &Table, parent: &Table, key: &ForeignKey) -> Result<()> {
+        for (from, to) in key.columns.iter().zip(&key.parent_columns) {
+            let [from, to] = [(child, from), (parent, to)]
+                .map(|(table, id)| &table.columns[table.position_of(*id)]);
+            let equality = |column: &Column| {
+                self.order_of(Type::TEXT, column.collation).map(Collation::for_equality)
+            };
+            if equality(from)? != equality(to)? {
+                let detail = format!(
+                    "Key columns \"{}\" of the referencing table and \"{}\" of the referenced table \
+                     have different collations, of which one is nondeterministic.",
+                    from.name, to.name
+                );
+                return Err(error!(
+                    COLLATION_MISMATCH,
+                    "foreign key constraint \"{}\" cannot be implemented", key.name
+                )
+                .with_detail(detail));
+            }
+        }
+        Ok(())
     }
 
     /// The foreign keys from and to a table, each with its child.

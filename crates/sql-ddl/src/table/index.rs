@@ -1,19 +1,20 @@
 //! CREATE INDEX, and the way between the definition of an index and its descriptor.
 
 use quorate_range_placement::FormatLevel;
-use quorate_sql_bind::Purpose;
+use quorate_sql_bind::{Described, Purpose, resolve_collation};
 use quorate_sql_parser::ast::ExprKind;
 use quorate_sql_parser::ddl::{CreateIndex, IndexDefinition, KeyColumn, KeyPart, Uniqueness};
 use quorate_sql_schema::{
-    Index, IndexColumn, IndexKind, IndexMethod, KeyExpression, KeySource, Table, TableLock,
+    Index, IndexColumn, IndexKind, IndexMethod, KeyExpression, KeySource, NamedCollation, Table,
+    TableLock,
 };
 use quorate_sql_store::Claim;
 use quorate_sql_types::key::Order;
-use quorate_sql_types::{Category, Result, SqlError, SqlState};
+use quorate_sql_types::{Category, CollationId, Result, SqlError, SqlState};
 
 use super::Editor;
-use super::classes::{class_for, method_of};
-use super::column::collation_for;
+use super::classes::{class_for, key_collation, method_of};
+use super::column::derived_collation;
 use crate::Context;
 use crate::names::column_list;
 use crate::parameters::{Holder, parameters_of, storage_options};
@@ -46,7 +47,7 @@ impl Context<'_> {
             let order = Some(column.order).filter(|order| *order != Order::ASC);
             Ok(KeyColumn {
                 part,
-                collation: column.collation.clone(),
+                collation: column.collation.map(|id| self.name_of_collation(id)).transpose()?,
                 class: column.class.clone(),
                 order,
             })
@@ -164,41 +165,56 @@ impl Editor<'_, '_> {
         written: &KeyColumn,
         method: IndexMethod,
     ) -> Result<IndexColumn> {
-        let (table, mut collation) = (&self.table, written.collation.as_deref());
-        let source = match &written.part {
-            KeyPart::Column(name) => KeySource::Column(find(table, name)?),
-            KeyPart::Expression(source) => {
-                let it = self.context.describe_for(table, source, Purpose::IndexKey).await?;
-                if it.ty.category() == Category::Pseudo {
-                    return Err(error!(
-                        INVALID_TABLE_DEFINITION,
-                        "column \"{}\" has pseudo-type {}", it.name, it.ty
-                    ));
-                }
-                if let ExprKind::Collate(_, name) = &source.tree.kind {
-                    collation = collation.or(Some(&name.name));
-                }
-                match it.position.filter(|position| table.columns[*position].ty == it.ty) {
-                    Some(position) => KeySource::Column(position),
-                    None => KeySource::Expression(Box::new(KeyExpression {
-                        sql: it.sql,
-                        ty: it.ty,
-                        typmod: it.typmod,
-                        name: it.name,
-                    })),
-                }
-            }
-        };
-        let mut column = IndexColumn {
-            source,
-            order: written.order.unwrap_or(Order::ASC),
-            class: None,
-            collation: None,
-        };
-        let own = column.position().and_then(|it| table.columns[it].collation.as_ref());
-        column.collation = collation_for(column.ty(table), collation)?.filter(|it| Some(it) != own);
-        column.class = class_for(method, column.ty(table), written.class.as_deref())?;
+        let (source, outermost) = self.key_source(written).await?;
+        let order = written.order.unwrap_or(Order::ASC);
+        let mut column = IndexColumn { source, ..IndexColumn::new(0, order) };
+        let (context, ty) = (&mut *self.context, column.ty(&self.table));
+        let own = column.declared_collation(&self.table).unwrap_or(CollationId::of_type(ty));
+        let chosen = written
+            .collation
+            .as_ref()
+            .map(|name| context.bind(|scope| resolve_collation(name, ty, scope)));
+        column.collation = chosen.transpose()?.or(outermost).filter(|id| *id != own);
+        context.use_collation(column.collation).await?;
+        column.class = class_for(method, ty, written.class.as_deref())?;
+        context.check_indexable_fields(ty)?;
+        let rules = context.order_of(ty, column.declared_collation(&self.table))?;
+        column.key_collation = key_collation(method, column.class.as_deref(), rules)?;
         Ok(column)
+    }
+
+    /// Also returns the collation of an expression that ends with COLLATE, which belongs to the key.
+    async fn key_source(
+        &mut self,
+        written: &KeyColumn,
+    ) -> Result<(KeySource, Option<CollationId>)> {
+        let source = match &written.part {
+            KeyPart::Column(name) => {
+                return Ok((KeySource::Column(find(&self.table, name)?), None));
+            }
+            KeyPart::Expression(source) => source,
+        };
+        let Described { sql, ty, typmod, collation, name, position, .. } =
+            self.context.describe_for(&self.table, source, Purpose::IndexKey).await?;
+        if ty.category() == Category::Pseudo {
+            return Err(error!(INVALID_TABLE_DEFINITION, "column \"{name}\" has pseudo-type {ty}"));
+        }
+        let mut collation = match derived_collation(collation, "index expression") {
+            Err(_) if written.collation.is_some() => None,
+            derived => derived?,
+        };
+        let outermost = matches!(source.tree.kind, ExprKind::Collate(..))
+            .then(|| collation.take().unwrap_or(CollationId::of_type(ty)));
+        // Level 1 cannot store it, but its own collations all have the same order.
+        let is_level_1 = self.context.transaction.format_level() < FormatLevel::TWO;
+        collation.take_if(|id| is_level_1 && NamedCollation::name_at_level_1(*id).is_some());
+        Ok(match position.filter(|position| self.table.columns[*position].ty == ty) {
+            Some(position) => (KeySource::Column(position), outermost),
+            None => {
+                let expression = KeyExpression { sql, ty, typmod, name, collation };
+                (KeySource::Expression(expression.into()), outermost)
+            }
+        })
     }
 }
 

@@ -39,7 +39,7 @@ impl Editor<'_, '_> {
                 formula.expression().is_some_and(|it| keeps_value(it, formula.position, before))
                     && (before.generation.is_none()
                         || before.ty == after.ty && before.typmod == after.typmod);
-            if !keeps_values || before.ty != after.ty {
+            if !keeps_values || before.ty != after.ty || before.collation != after.collation {
                 retyped.push(after.id);
             }
             if !keeps_values {
@@ -49,7 +49,8 @@ impl Editor<'_, '_> {
             }
         }
         let computed = self.redefine_users(&old, &retyped).await.map_err(without_position)?;
-        if formulas.is_empty() {
+        let moves_rows = computed.iter().any(|place| self.table.indexes[*place].is_primary());
+        if formulas.is_empty() && !moves_rows {
             for place in computed {
                 self.build_index(place).await?;
             }
@@ -57,6 +58,15 @@ impl Editor<'_, '_> {
             self.rewrite(original, &formulas).await?;
         }
         self.revalidate_checks(&retyped).await?;
+        // Strings that were equal may no longer be.
+        let was_lenient = |column: &&Column| {
+            self.context
+                .order_of(column.ty, column.collation)
+                .is_ok_and(|rules| !rules.is_deterministic())
+        };
+        let lenient =
+            old.columns.iter().filter(|column| retyped.contains(&column.id)).filter(was_lenient);
+        rewritten.extend(lenient.map(|column| column.id));
         self.revalidate_foreign_keys(&retyped, &rewritten).await
     }
 
@@ -75,8 +85,9 @@ impl Editor<'_, '_> {
                 "cannot specify USING when altering type of generated column"
             ));
         }
-        let mut after = self.with_type(before.clone(), &change.ty, change.collation.as_deref())?;
+        let mut after = self.with_type(before.clone(), &change.ty, change.collation.as_ref())?;
         self.context.use_type(after.ty, old.oid).await?;
+        self.context.use_collation(after.collation).await?;
 
         let itself = parsed(quote_identifier(name).into_owned())?;
         let using = self
@@ -129,7 +140,7 @@ impl Editor<'_, '_> {
     }
 
     /// Binds the checks and indexes of these columns to their new types. Returns the places of the
-    /// indexes whose expressions read them.
+    /// indexes that need new entries.
     async fn redefine_users(&mut self, old: &Table, changed: &[ColumnId]) -> Result<Vec<usize>> {
         let has_changed = |ids: &[ColumnId]| ids.iter().any(|id| changed.contains(id));
         for (place, check) in old.checks.iter().enumerate() {
@@ -145,7 +156,9 @@ impl Editor<'_, '_> {
                 let definition = self.context.definition_of(old, index)?;
                 self.table.indexes[place] =
                     Box::pin(self.define_index(index.clone(), &definition)).await?;
-                computed.extend(has_changed(&index.reads).then_some(place));
+                let mut keys = index.columns.iter().zip(&self.table.indexes[place].columns);
+                let has_other_order = keys.any(|(old, new)| old.key_collation != new.key_collation);
+                computed.extend((has_changed(&index.reads) || has_other_order).then_some(place));
             }
         }
         Ok(computed)

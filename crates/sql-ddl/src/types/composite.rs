@@ -82,8 +82,9 @@ impl CompositeEditor<'_, '_> {
 
     async fn typed(&mut self, column: Column, definition: &ColumnDefinition) -> Result<Column> {
         let column =
-            self.context.typed_column(column, &definition.ty, definition.collation.as_deref())?;
+            self.context.typed_column(column, &definition.ty, definition.collation.as_ref())?;
         check_column_type(&column)?;
+        self.context.use_collation(column.collation).await?;
         self.context.use_type(column.ty, self.composite.oid).await.map(|()| column)
     }
 

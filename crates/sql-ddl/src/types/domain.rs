@@ -24,7 +24,7 @@ impl Context<'_> {
         let (schema, name) = (self.place_type(&create.name).await?, create.name.name.clone());
         let untyped = Column::new(0, &name, Type::UNKNOWN);
         let Column { ty: base, typmod, collation, .. } =
-            self.typed_column(untyped, &create.base, create.collation.as_deref())?;
+            self.typed_column(untyped, &create.base, create.collation.as_ref())?;
         if matches!(base.category(), Category::Pseudo | Category::Unknown) {
             return Err(error!(
                 DATATYPE_MISMATCH,
@@ -36,6 +36,7 @@ impl Context<'_> {
             return Err(SqlError::unsupported("a domain over an array of a domain over an array"));
         }
         self.use_type(base, oid).await?;
+        self.use_collation(collation).await?;
         let default = self.catalog().domain_chain(base).next().and_then(|own| own.default.clone());
         if let Some(inherited) = &default {
             self.keep_needs_of(inherited).await?;

@@ -90,6 +90,9 @@ impl Context<'_> {
             self.transaction.remove_unfinished_indexes(oid).await?;
             let mut editor = self.edit(oid)?;
             let (old, mut formulas) = (Arc::new(editor.table.clone()), Vec::new());
+            for key in old.indexes.iter().flat_map(|index| &index.columns) {
+                editor.context.check_indexable_fields(key.ty(&old))?;
+            }
             for position in affected.positions(&old) {
                 editor.table.columns[position].missing = Value::Null;
                 formulas.push(Formula::reshaping(position, Arc::clone(&former)));

@@ -9,6 +9,7 @@ use quorate_sql_plan::expr::Var;
 use quorate_sql_plan::tree::{Aggregate, AggregateCall, Node};
 use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::Row;
+use quorate_sql_types::collation::uncollate;
 use quorate_sql_types::key::Order;
 use quorate_sql_types::{Result, Value};
 
@@ -167,8 +168,11 @@ impl Group {
                 sorter.finish(run).await?;
                 while let Some(row) = sorter.next()? {
                     let arguments: &[Value] = &row[..row.len() - call.spec.order.len()];
+                    // Only DISTINCT needed the sort keys, unless the function compares too.
+                    let plain = (call.spec.distinct && !call.spec.function.compares_arguments())
+                        .then(|| Vec::from_iter(arguments.iter().map(uncollate)));
                     tracked(&mut state, memory, run.host, |state| {
-                        state.update(arguments, run.host)
+                        state.update(plain.as_deref().unwrap_or(arguments), run.host)
                     })?;
                     run.pace().await;
                     while call.spec.distinct && sorter.next_with(arguments)?.is_some() {

@@ -109,11 +109,14 @@ impl Rounds {
                 .await?
             {
                 let row = run.state.row.slice(recursive.vars).to_vec();
-                if recursive.distinct {
-                    if !self.seen.insert(row.clone()) {
+                if let Some(columns) = &recursive.distinct {
+                    let key = columns.iter().zip(&row).map(|(column, value)| column.apply(value));
+                    let key: Row = key.collect::<Result<_>>()?;
+                    let bytes = row_size(&key);
+                    if !self.seen.insert(key) {
                         continue;
                     }
-                    self.memory.grow(row_size(&row), run.host.share())?;
+                    self.memory.grow(bytes, run.host.share())?;
                 }
                 return self.found.add(row, run).map(|()| true);
             }

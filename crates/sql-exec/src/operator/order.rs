@@ -20,14 +20,23 @@ pub(super) async fn sort(
     if let Some(sorter) = sorter {
         return restore_next(sorter, input, run);
     }
-    let columns = keys.iter().map(|&SortKey { var, order }| SortColumn {
-        place: input.output.binary_search(&var).expect("the input supplies each key"),
-        order,
+    // A stored row begins with the collated copies of its keys, and goes on with its variables.
+    let collated = Vec::from_iter(keys.iter().filter(|key| !key.collating.is_bytewise()));
+    let columns = keys.iter().map(|key| {
+        let plain = || {
+            collated.len()
+                + input.output.binary_search(&key.var).expect("the input supplies each key")
+        };
+        let place = collated.iter().position(|other| *other == key).unwrap_or_else(plain);
+        SortColumn { place, order: key.order }
     });
     let sorter = sorter.insert(Sorter::new(columns.collect(), pull.demand.at_most()));
     let mut cursor = Cursor::default();
     while run.pull(input, &mut cursor, Demand::All).await? {
-        sorter.push(run.state.row.save(&input.output), run).await?;
+        let row = &run.state.row;
+        let copies = collated.iter().map(|key| key.collating.apply(row.get(key.var)));
+        let stored = row.save_after(copies.collect::<Result<_>>()?, &input.output);
+        sorter.push(stored, run).await?;
     }
     sorter.finish(run).await?;
     restore_next(sorter, input, run)

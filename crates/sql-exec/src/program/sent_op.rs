@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_sql_functions::{Cast, Comparison, Function};
 use quorate_sql_plan::expr::{Op, Var};
-use quorate_sql_types::{CastContext, Oid, SqlError, Typmod, Value};
+use quorate_sql_types::{CastContext, Collating, Collation, Oid, SqlError, Typmod, Value};
 use serde::{Deserialize, Serialize};
 
 /// A new variant goes at the end. An older range then cannot load the program, and returns its rows.
@@ -48,6 +48,8 @@ pub(super) enum SentOp {
     Window,
     Identity(Oid),
     SaturatingCast(Cast),
+    Collate(Collation),
+    CollatedCall(Function, Collation),
 }
 
 /// Takes the variants that are the same in both types.
@@ -58,6 +60,11 @@ macro_rules! conversions {
             pub(super) fn of(op: Op) -> Option<Self> {
                 match op {
                     Op::Cast(cast) if cast.saturates() => Some(Self::SaturatingCast(cast)),
+                    Op::Call(function) if function.collation() != Collation::C => {
+                        Some(Self::CollatedCall(function, function.collation()))
+                    }
+                    Op::Collate(Collating::Whole(collation)) => Some(Self::Collate(collation)),
+                    Op::Collate(Collating::Fields(_)) | Op::Uncollate(_) => None,
                     $(Op::$variant $(($($part),*))? => Some(Self::$variant $(($($part),*))?),)*
                     Op::Var(Var(position)) => Some(Self::Var(position)),
                     Op::Subquery(_) | Op::Aggregate { .. } | Op::Grouping(_) | Op::Window(..) => None,
@@ -69,6 +76,10 @@ macro_rules! conversions {
                 match self {
                     $(Self::$variant $(($($part),*))? => Some(Op::$variant $(($($part),*))?),)*
                     Self::SaturatingCast(cast) => Some(Op::Cast(cast.for_comparison())),
+                    Self::Collate(collation) => Some(Op::Collate(Collating::Whole(collation))),
+                    Self::CollatedCall(function, collation) => {
+                        Some(Op::Call(function.with_collation(collation)))
+                    }
                     Self::Var(position) => Some(Op::Var(Var(position))),
                     Self::Subquery | Self::Aggregate | Self::Grouping | Self::Window => None,
                 }

@@ -10,6 +10,7 @@ use quorate_sql_types::{
     text,
 };
 
+use crate::CollationUse;
 use crate::comparison::checked_order;
 use crate::json::build;
 use crate::registry::{Definition, Role, aggregate};
@@ -52,8 +53,8 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     aggregate("regr_count", Kind::Count),
     aggregate("sum(integer|float|numeric|interval)", Kind::Sum),
     aggregate("avg", Kind::Average),
-    aggregate("min", Kind::Min).role(Role::Min).compares_elements(),
-    aggregate("max", Kind::Max).role(Role::Max).compares_elements(),
+    aggregate("min", Kind::Min).role(Role::Min).compares_elements().uses(CollationUse::Order),
+    aggregate("max", Kind::Max).role(Role::Max).compares_elements().uses(CollationUse::Order),
     aggregate("bool_and, every", Kind::Min),
     aggregate("bool_or", Kind::Max),
     aggregate("any_value", Kind::Any),
@@ -67,7 +68,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     aggregate("string_agg", Kind::Strings),
     aggregate("array_agg(anyarray)", Kind::Subarrays),
     aggregate("array_agg(anynonarray)", Kind::Elements),
-    aggregate("mode", Kind::Mode),
+    aggregate("mode", Kind::Mode).uses(CollationUse::Order),
     aggregate("percentile_cont", Kind::ContinuousPercentile),
     aggregate("percentile_disc", Kind::DiscretePercentile),
     aggregate("regr_avgx", Kind::Regression(Statistic::AverageX)),

@@ -39,6 +39,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     catalog("pg_relation_is_publishable", CatalogFunction::IsPublishable),
     catalog("to_regtypemod", CatalogFunction::TypeModifier),
     catalog("to_regclass", CatalogFunction::FindOid(Type::REGCLASS)),
+    catalog("to_regcollation", CatalogFunction::FindOid(Type::REGCOLLATION)).since_level(2),
     catalog("to_regnamespace", CatalogFunction::FindOid(Type::REGNAMESPACE)),
     catalog("to_regproc", CatalogFunction::FindOid(Type::REGPROC)),
     catalog("to_regprocedure", CatalogFunction::FindOid(Type::REGPROCEDURE)),

@@ -12,6 +12,7 @@ use quorate_sql_types::inverted::Operator;
 use quorate_sql_types::json::{Draft, Escapes, Node, Parsed};
 use quorate_sql_types::{Jsonb, Result, SqlError, Type, Value};
 
+use crate::CollationUse::Pattern;
 use crate::aggregate::Kind;
 use crate::call::Call;
 use crate::find_cast;
@@ -97,20 +98,25 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("[]=", change::assign),
     scalar("json_strip_nulls, jsonb_strip_nulls", change::strip_nulls),
     // Paths.
-    scalar("@?", path::exists).role(Role::Search(Operator::PathExists)),
-    scalar("@@(jsonb, jsonpath)", path::matches).role(Role::Search(Operator::PathMatches)),
-    scalar("jsonb_path_exists, jsonb_path_exists_tz", path::exists),
-    scalar("jsonb_path_match, jsonb_path_match_tz", path::matches),
+    scalar("@?", path::exists).role(Role::Search(Operator::PathExists)).uses(Pattern),
+    scalar("@@(jsonb, jsonpath)", path::matches)
+        .role(Role::Search(Operator::PathMatches))
+        .uses(Pattern),
+    scalar("jsonb_path_exists, jsonb_path_exists_tz", path::exists).uses(Pattern),
+    scalar("jsonb_path_match, jsonb_path_match_tz", path::matches).uses(Pattern),
     scalar("jsonb_path_query_first, jsonb_path_query_first_tz", |c| {
         Ok(path::query(c)?.into_iter().next().into())
-    }),
+    })
+    .uses(Pattern),
     scalar("jsonb_path_query_array, jsonb_path_query_array_tz", |c| {
         let items = path::query(c)?;
         finished(Draft::Array(items.iter().map(|item| Draft::Node(item.root())).collect()))
-    }),
+    })
+    .uses(Pattern),
     rows("jsonb_path_query, jsonb_path_query_tz", |c| {
         Ok(Box::new(path::query(c)?.into_iter().map(|item| Ok(item.into()))))
-    }),
+    })
+    .uses(Pattern),
 ];
 
 const fn collect(names: &'static str, recipe: Recipe) -> Definition {

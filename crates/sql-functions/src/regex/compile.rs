@@ -7,8 +7,9 @@ use std::rc::Rc;
 use quorate_sql_types::Result;
 use quorate_sql_types::work;
 
-use super::parse::{Anchor, Look, Node, Preference, Quantifier, Reference, Set, parse};
+use super::parse::{Anchor, Look, Node, Preference, Quantifier, Reference, parse};
 use super::screen::Screen;
+use super::set::Set;
 use super::{Flags, too_complex};
 
 /// Counted repetitions multiply the size of a pattern.
@@ -25,7 +26,7 @@ pub(crate) struct Regex {
     pub(super) has_references: bool,
     pub(super) screen: Option<Screen>,
     pattern: String,
-    flags: Flags,
+    pub(super) flags: Flags,
 }
 
 pub(super) enum Instruction {
@@ -92,7 +93,7 @@ impl Regex {
             whole,
             groups,
             has_references: compiler.references > 0,
-            screen: Screen::new(&tree),
+            screen: Screen::new(&tree, flags.collation),
             pattern: pattern.into(),
             flags,
         })

@@ -9,9 +9,10 @@ mod compile;
 mod parse;
 mod run;
 mod screen;
+mod set;
 mod verify;
 
-use quorate_sql_types::{Result, SqlError, SqlState};
+use quorate_sql_types::{Collation, Result, SqlError, SqlState};
 
 pub(crate) use compile::Regex;
 pub(crate) use run::Matcher;
@@ -26,9 +27,21 @@ pub(crate) struct Flags {
     /// White space and comments in the pattern mean nothing.
     expanded: bool,
     literal: bool,
+    /// Decides case, classes and words.
+    collation: Collation,
 }
 
 impl Flags {
+    /// # Errors
+    /// 0A000 for a nondeterministic collation.
+    pub(crate) fn new(collation: Collation) -> Result<Self> {
+        if !collation.is_deterministic() {
+            let message = "nondeterministic collations are not supported for regular expressions";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        Ok(Self { collation, ..Self::default() })
+    }
+
     /// Returns whether the letter is a flag.
     pub(crate) fn set(&mut self, letter: char) -> Result<bool> {
         match letter {
@@ -64,8 +77,4 @@ pub(crate) fn blames_pattern(error: &SqlError) -> bool {
 
 fn too_complex() -> SqlError {
     invalid("regular expression is too complex")
-}
-
-fn is_word(byte: &u8) -> bool {
-    byte.is_ascii_alphanumeric() || *byte == b'_'
 }

@@ -7,7 +7,8 @@ use quorate_sql_types::text::is_space;
 use quorate_sql_types::{Result, SqlError};
 pub(super) use regex_syntax::hir::Look as Anchor;
 
-use super::{Flags, invalid, is_word, too_complex};
+use super::set::{Polarity, Set};
+use super::{Flags, invalid, too_complex};
 
 const DEPTH_MAX: usize = 100;
 const PATTERN_BYTES_MAX: usize = 100_000;
@@ -67,52 +68,6 @@ pub(super) enum Preference {
 pub(super) struct Look {
     pub behind: bool,
     pub negated: bool,
-}
-
-#[derive(Default)]
-pub(super) struct Set {
-    /// A bit for each ASCII character.
-    ascii: u128,
-    pub others: Vec<RangeInclusive<char>>,
-    pub negated: bool,
-}
-
-impl Set {
-    pub(super) fn contains(&self, c: char) -> bool {
-        let listed = if c.is_ascii() {
-            self.ascii >> c as u8 & 1 == 1
-        } else {
-            self.others.iter().any(|range| range.contains(&c))
-        };
-        listed != self.negated
-    }
-
-    fn add(&mut self, first: char, last: char) {
-        (first..=last).take_while(char::is_ascii).for_each(|c| self.ascii |= 1 << c as u8);
-        self.others.extend((!last.is_ascii()).then_some(first..=last));
-    }
-}
-
-/// The ASCII characters of a class. In the locale C, only `cntrl` has others.
-fn class(name: &str) -> Result<u128> {
-    let test: fn(&u8) -> bool = match name {
-        "alnum" => u8::is_ascii_alphanumeric,
-        "alpha" => u8::is_ascii_alphabetic,
-        "ascii" => u8::is_ascii,
-        "blank" => |c| b" \t".contains(c),
-        "cntrl" => u8::is_ascii_control,
-        "digit" => u8::is_ascii_digit,
-        "graph" => u8::is_ascii_graphic,
-        "lower" => u8::is_ascii_lowercase,
-        "print" => |c| !c.is_ascii_control(),
-        "punct" => u8::is_ascii_punctuation,
-        "space" => |c| is_space((*c).into()),
-        "upper" => u8::is_ascii_uppercase,
-        "word" => is_word,
-        "xdigit" => u8::is_ascii_hexdigit,
-        _ => return Err(invalid("invalid character class")),
-    };
-    Ok((0..128).filter(test).fold(0, |bits, c| bits | 1 << c))
 }
 
 /// Returns the tree and the number of its groups.
@@ -317,15 +272,8 @@ impl<'a> Parser<'a> {
         self.with_flags(set)
     }
 
-    fn with_flags(&self, mut set: Set) -> Node {
-        if self.flags.ignore_case {
-            let letters = (set.ascii >> b'A' | set.ascii >> b'a') & ((1 << 26) - 1);
-            set.ascii |= letters << b'A' | letters << b'a';
-        }
-        if set.negated && self.flags.stop_at_newline {
-            set.add('\n', '\n');
-        }
-        Node::Set(set.into())
+    fn with_flags(&self, set: Set) -> Node {
+        Node::Set(set.finish(self.flags).into())
     }
 
     fn bracket(&mut self, set: &mut Set) -> Result<()> {
@@ -352,8 +300,7 @@ impl<'a> Parser<'a> {
         match self.next(BRACKETS)? {
             '[' if self.eat(":") => {
                 let name = self.until(":]");
-                set.ascii |= class(name)?;
-                set.others.extend((name == "cntrl").then_some('\u{80}'..='\u{9F}'));
+                set.add_class(name, Polarity::Members, self.flags)?;
                 Ok(None)
             }
             '[' if self.rest.starts_with(['.', '=']) => {
@@ -371,8 +318,8 @@ impl<'a> Parser<'a> {
             .iter()
             .find(|name| name.starts_with(letter.to_ascii_lowercase()))
         {
-            set.ascii |= if letter.is_uppercase() { !class(name)? } else { class(name)? };
-            set.others.extend(letter.is_uppercase().then_some('\u{80}'..=char::MAX));
+            let polarity = if letter.is_uppercase() { Polarity::Others } else { Polarity::Members };
+            set.add_class(name, polarity, self.flags)?;
             return Ok(None);
         }
         let code = match letter {

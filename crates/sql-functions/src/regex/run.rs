@@ -2,10 +2,11 @@
 
 use std::ops::Range;
 
+use quorate_sql_types::Collation;
 use quorate_sql_types::Result;
+use quorate_sql_types::collation::CharClass;
 
 use super::compile::{Instruction, Part, Regex, Shape};
-use super::is_word;
 use super::parse::{Anchor, Preference};
 use super::screen::Screen;
 use crate::work::Work;
@@ -103,7 +104,7 @@ impl<'a> Matcher<'a> {
         mut starts_before: usize,
         found: &mut dyn FnMut(Span) -> usize,
     ) -> Result<()> {
-        let (bytes, mut at) = (self.text.as_bytes(), span.start);
+        let mut at = span.start;
         let (mut stack, mut advanced) = (Vec::new(), Vec::new());
         loop {
             self.steps += 1;
@@ -125,11 +126,13 @@ impl<'a> Matcher<'a> {
                 let onward = to(instruction + 1);
                 match &self.regex.code[instruction] {
                     Instruction::Set(set) => {
-                        self.work.spend(set.others.len() / 8)?;
                         advanced.extend(next.is_some_and(|c| set.contains(c)).then_some(onward));
                     }
                     Instruction::Anchor(anchor) => {
-                        stack.extend(is_at(*anchor, bytes, at).then_some(onward));
+                        stack.extend(
+                            is_at(*anchor, self.text, at, self.regex.flags.collation)
+                                .then_some(onward),
+                        );
                     }
                     Instruction::Fork(other) => stack.extend([to(*other), onward]),
                     Instruction::Jump(target) => stack.push(to(*target)),
@@ -263,14 +266,15 @@ impl<'a> Matcher<'a> {
     }
 }
 
-fn is_at(anchor: Anchor, bytes: &[u8], at: usize) -> bool {
-    let (before, after) = (bytes[..at].last(), bytes.get(at));
-    let words = [before, after].map(|byte| byte.is_some_and(is_word));
+fn is_at(anchor: Anchor, text: &str, at: usize, collation: Collation) -> bool {
+    let (before, after) = (text[..at].chars().next_back(), text[at..].chars().next());
+    let is_word = |c: char| c == '_' || collation.is_in(CharClass::Alnum, c);
+    let words = [before, after].map(|side| side.is_some_and(is_word));
     match anchor {
         Anchor::Start => before.is_none(),
         Anchor::End => after.is_none(),
-        Anchor::StartLF => matches!(before, None | Some(b'\n')),
-        Anchor::EndLF => matches!(after, None | Some(b'\n')),
+        Anchor::StartLF => matches!(before, None | Some('\n')),
+        Anchor::EndLF => matches!(after, None | Some('\n')),
         Anchor::WordStartAscii => words == [false, true],
         Anchor::WordEndAscii => words == [true, false],
         Anchor::WordAscii => words[0] != words[1],

@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 
+use quorate_sql_types::{Collation, work};
 use regex_automata::Input;
 use regex_automata::hybrid::dfa::{Cache, DFA};
 use regex_automata::nfa::thompson::{NFA, WhichCaptures};
@@ -11,6 +12,8 @@ use super::parse::{Node, Quantifier};
 
 /// Limits both the library's automaton and its states, and thereby the time to build them.
 const MEMORY_BYTES_MAX: usize = 1 << 20;
+/// More ranges of characters would not fit into that memory.
+const RANGES_MAX: usize = 200_000;
 
 pub(super) struct Screen {
     dfa: DFA,
@@ -19,11 +22,12 @@ pub(super) struct Screen {
 
 impl Screen {
     /// `None` if the library cannot express the pattern within the limit.
-    pub(super) fn new(tree: &Node) -> Option<Self> {
+    pub(super) fn new(tree: &Node, collation: Collation) -> Option<Self> {
+        let hir = Translation { collation, ranges_left: RANGES_MAX }.node(tree)?;
         let small = NFA::config()
             .which_captures(WhichCaptures::None)
             .nfa_size_limit(Some(MEMORY_BYTES_MAX));
-        let nfa = NFA::compiler().configure(small).build_from_hir(&translate(tree)?).ok()?;
+        let nfa = NFA::compiler().configure(small).build_from_hir(&hir).ok()?;
         let bounded =
             DFA::config().cache_capacity(MEMORY_BYTES_MAX).minimum_cache_clear_count(Some(0));
         let dfa = DFA::builder().configure(bounded).build_from_nfa(nfa).ok()?;
@@ -43,28 +47,50 @@ impl Screen {
     }
 }
 
-fn translate(node: &Node) -> Option<Hir> {
-    let all = |nodes: &[Node]| nodes.iter().map(translate).collect::<Option<_>>();
-    Some(match node {
-        // The library also finds `\Y` between the bytes of one character.
-        Node::Look(..) | Node::Reference(_) | Node::Anchor(Look::WordAsciiNegate) => return None,
-        Node::Anchor(anchor) => Hir::look(*anchor),
-        Node::Set(set) => {
-            let ascii = ('\0'..='\x7F').filter(|c| set.contains(*c) != set.negated).map(|c| c..=c);
-            let ranges = ascii.chain(set.others.iter().cloned());
-            let mut class = ClassUnicode::new(
-                ranges.map(|range| ClassUnicodeRange::new(*range.start(), *range.end())),
-            );
-            if set.negated {
-                class.negate();
+/// Turns our tree into the library's.
+struct Translation {
+    collation: Collation,
+    ranges_left: usize,
+}
+
+impl Translation {
+    fn all(&mut self, nodes: &[Node]) -> Option<Vec<Hir>> {
+        nodes.iter().map(|node| self.node(node)).collect()
+    }
+
+    fn node(&mut self, node: &Node) -> Option<Hir> {
+        Some(match node {
+            // The library also finds `\Y` between the bytes of one character.
+            Node::Look(..) | Node::Reference(_) | Node::Anchor(Look::WordAsciiNegate) => {
+                return None;
             }
-            Hir::class(Class::Unicode(class))
-        }
-        Node::Group(_, inner) => translate(inner)?,
-        Node::Sequence(nodes) => Hir::concat(all(nodes)?),
-        Node::Choice(nodes) => Hir::alternation(all(nodes)?),
-        &Node::Repeat(Quantifier { min, max, .. }, ref inner) => {
-            Hir::repetition(Repetition { min, max, greedy: true, sub: translate(inner)?.into() })
-        }
-    })
+            Node::Anchor(Look::WordAscii | Look::WordStartAscii | Look::WordEndAscii)
+                if !self.collation.has_ascii_case() =>
+            {
+                return None;
+            }
+            Node::Anchor(anchor) => Hir::look(*anchor),
+            Node::Set(set) => {
+                let ranges = set.ranges();
+                self.ranges_left = self.ranges_left.checked_sub(ranges.len())?;
+                work::spend(4 * ranges.len());
+                let mut class = ClassUnicode::new(
+                    ranges.iter().map(|range| ClassUnicodeRange::new(*range.start(), *range.end())),
+                );
+                if set.negated {
+                    class.negate();
+                }
+                Hir::class(Class::Unicode(class))
+            }
+            Node::Group(_, inner) => self.node(inner)?,
+            Node::Sequence(nodes) => Hir::concat(self.all(nodes)?),
+            Node::Choice(nodes) => Hir::alternation(self.all(nodes)?),
+            &Node::Repeat(Quantifier { min, max, .. }, ref inner) => Hir::repetition(Repetition {
+                min,
+                max,
+                greedy: true,
+                sub: self.node(inner)?.into(),
+            }),
+        })
+    }
 }

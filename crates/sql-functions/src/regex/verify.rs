@@ -75,12 +75,15 @@ impl Matcher<'_> {
         times: Quantifier,
     ) -> Result<bool> {
         self.work.spend(1 + span.len() / Work::BYTES_PER_STEP)?;
-        let (taken, text) = (&self.text.as_bytes()[taken], &self.text.as_bytes()[span]);
-        let Some(count) = text.len().checked_div(taken.len()) else { return Ok(text.is_empty()) };
+        let (taken, text) = (&self.text[taken], &self.text[span]);
+        let (length, taken_length) = (text.chars().count(), taken.chars().count());
+        let Some(count) = length.checked_div(taken_length) else { return Ok(text.is_empty()) };
+        let lower = |c| self.regex.flags.collation.cases_of(c)[0];
         let is_equal =
-            |it: &[u8]| it == taken || (reference.ignores_case && it.eq_ignore_ascii_case(taken));
+            |(a, b): (char, char)| a == b || reference.ignores_case && lower(a) == lower(b);
         Ok((times.min..=times.max.unwrap_or(u32::MAX)).contains(&(count as u32))
-            && text.chunks(taken.len()).all(is_equal))
+            && length == count * taken_length
+            && text.chars().zip(taken.chars().cycle()).all(is_equal))
     }
 
     fn sequence(

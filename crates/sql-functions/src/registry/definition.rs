@@ -5,7 +5,7 @@ use quorate_sql_types::inverted::Operator;
 use crate::aggregate::Kind;
 use crate::call::Scalar;
 use crate::sets::Start;
-use crate::{CatalogFunction, Comparison, Effect, WindowFunction};
+use crate::{CatalogFunction, CollationUse, Comparison, Effect, WindowFunction};
 
 /// A line of a module's table. The methods of the same names explain the properties.
 #[derive(Clone, Copy)]
@@ -21,6 +21,7 @@ pub(crate) struct Definition {
     pub casts_to_text: bool,
     pub compares_elements: bool,
     pub spreads_null: bool,
+    pub collation_use: CollationUse,
 }
 
 #[derive(Clone, Copy)]
@@ -60,6 +61,8 @@ pub enum Role {
     Unnest,
     /// `pg_typeof`, whose result the binder knows.
     TypeOf,
+    /// COLLATION FOR, whose result the binder knows too.
+    CollationOf,
     /// A cast that is written as a call. Casting its argument does all the work.
     Identity,
     /// An argument names the time zone. PostgreSQL counts such a function as immutable, although
@@ -84,6 +87,11 @@ pub(crate) const fn define(selectors: &'static str, body: Body) -> Definition {
         casts_to_text: false,
         compares_elements: matches!(body, Body::Comparison(_)),
         spreads_null: false,
+        collation_use: match body {
+            Body::Comparison(Comparison::Eq | Comparison::Ne) => CollationUse::Equality,
+            Body::Comparison(_) => CollationUse::Order,
+            _ => CollationUse::None,
+        },
     }
 }
 
@@ -132,6 +140,11 @@ impl Definition {
     /// The first argument, or its elements, must have an order.
     pub(crate) const fn compares_elements(self) -> Self {
         Self { compares_elements: true, ..self }
+    }
+
+    /// Its result depends on the collation of its arguments.
+    pub(crate) const fn uses(self, collation_use: CollationUse) -> Self {
+        Self { collation_use, ..self }
     }
 
     /// `VARIADIC NULL` stands for no arguments. For other functions, it makes the result NULL.

@@ -42,6 +42,7 @@ const BUILT_IN: &[&[Definition]] = &[
     scalar::inet::DEFINITIONS,
     scalar::integer::DEFINITIONS,
     scalar::interval::DEFINITIONS,
+    scalar::like::DEFINITIONS,
     scalar::lsn::DEFINITIONS,
     scalar::make::DEFINITIONS,
     scalar::numeric::DEFINITIONS,

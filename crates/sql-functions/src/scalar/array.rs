@@ -8,7 +8,8 @@ use quorate_sql_types::{
     ARRAY_ELEMENTS_MAX, Array, Dimension, Result, SqlError, SqlState, Type, Value,
 };
 
-use super::{format, string};
+use super::format;
+use crate::CollationUse::{Equality, Order, Search};
 use crate::call::Call;
 use crate::registry::{Definition, Role, scalar};
 
@@ -25,18 +26,21 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         Ok(found_in(c.array(1)?, c.array(0)?).all(|found| found).into())
     })
     .compares_elements()
+    .uses(Equality)
     .cheap()
     .role(Role::Search(Operator::Contains)),
     scalar("<@(anyarray, anyarray)", |c| {
         Ok(found_in(c.array(0)?, c.array(1)?).all(|found| found).into())
     })
     .compares_elements()
+    .uses(Equality)
     .cheap()
     .role(Role::ContainedBy),
     scalar("&&(anyarray, anyarray)", |c| {
         Ok(found_in(c.array(0)?, c.array(1)?).any(|found| found).into())
     })
     .compares_elements()
+    .uses(Equality)
     .cheap()
     .role(Role::Search(Operator::Overlaps)),
     scalar("cardinality", |c| Ok((c.array(0)?.elements().len() as i64).into())),
@@ -51,8 +55,10 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
             c.array(0)?.dimensions().iter().map(|d| format!("[{}:{}]", d.lower, d.upper()));
         Ok(bounds.reduce(|all, next| all + &next).into())
     }),
-    scalar("array_position", position).compares_elements(),
-    scalar("array_positions", |c| Ok(positions(c)?.map(Value::array).into())).compares_elements(),
+    scalar("array_position", position).compares_elements().uses(Equality),
+    scalar("array_positions", |c| Ok(positions(c)?.map(Value::array).into()))
+        .compares_elements()
+        .uses(Equality),
     scalar("array_remove", |c| {
         let (Some(array), unwanted) = (flat(c, "removing elements from")?, c.value(1)?) else {
             return Ok(Value::Null);
@@ -62,12 +68,14 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
             array.elements().iter().filter(|element| *element != unwanted).cloned().collect(),
         )
     })
-    .compares_elements(),
+    .compares_elements()
+    .uses(Equality),
     scalar("array_replace", |c| {
         let [Value::Array(array), old, new] = c.arguments else { return Ok(Value::Null) };
         Ok(array.map(&|element| Ok(if element == old { new } else { element }.clone()))?.into())
     })
-    .compares_elements(),
+    .compares_elements()
+    .uses(Equality),
     scalar("array_to_string", |c| {
         let [Value::Array(array), Value::Text(separator), null @ ..] = c.arguments else {
             return Ok(Value::Null);
@@ -78,12 +86,14 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
             .map(|value| null.first().filter(|_| value.is_null()).unwrap_or(value));
         format::join(c, &mut values, c.function.types[0].element().unwrap_or(Type::TEXT), separator)
     }),
-    scalar("string_to_array", split),
+    scalar("string_to_array", split).uses(Search),
     scalar("array_fill", fill),
     scalar("array_reverse", |c| rearrange(c.array(0)?, &|rows| rows.reverse())),
-    scalar("array_sort", sort).compares_elements(),
+    scalar("array_sort", sort).compares_elements().uses(Order),
     scalar("trim_array", trim),
-    scalar("width_bucket(anycompatible, anycompatiblearray)", bucket).compares_elements(),
+    scalar("width_bucket(anycompatible, anycompatiblearray)", bucket)
+        .compares_elements()
+        .uses(Order),
 ];
 
 /// An array of one dimension. It stops reading the values when they become too large.
@@ -191,10 +201,13 @@ pub(crate) fn split(call: &mut Call<'_>) -> Result<Value> {
         (None, _) => return Ok(Value::Null),
         (Some(""), _) => return Ok(Array::default().into()),
         (Some(text), None) => &mut text.matches(|_| true),
-        (Some(text), Some(delimiter)) => &mut string::fields(text, delimiter),
+        (Some(text), Some(delimiter)) => &mut call.collation().split(text, delimiter),
     };
-    let values =
-        parts.map(|part| Some(part).filter(|part| Some(*part) != call.optional_text(2)).into());
+    let key = |text: &str| call.collation().collate(&text.into());
+    let null = call.optional_text(2).map(key);
+    let values = parts.map(|part| {
+        Some(part).filter(|part| null.as_ref().is_none_or(|null| key(part) != *null)).into()
+    });
     like(&Array::default(), stepping(values).take(ARRAY_ELEMENTS_MAX + 1).collect())
 }
 

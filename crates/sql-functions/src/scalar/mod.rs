@@ -13,6 +13,7 @@ pub(crate) mod hash;
 pub(crate) mod inet;
 pub(crate) mod integer;
 pub(crate) mod interval;
+pub(crate) mod like;
 pub(crate) mod lsn;
 pub(crate) mod make;
 pub(crate) mod numeric;
@@ -24,6 +25,7 @@ pub(crate) mod syntax;
 pub(crate) mod time;
 pub(crate) mod transcendental;
 
+use quorate_sql_types::SqlError;
 use quorate_sql_types::{CastContext, Result, Type, Value};
 
 use crate::call::Call;
@@ -39,6 +41,9 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         |c| c.cast(c.value(0)?.clone(), c.function.types[0]),
     ),
     scalar("pg_typeof", |c| Ok(Value::Oid(c.function.types[0].oid()))).role(Role::TypeOf),
+    scalar("pg_collation_for", |_| Err(SqlError::unsupported("this call of pg_collation_for")))
+        .role(Role::CollationOf)
+        .since_level(2),
 ];
 
 impl Call<'_> {

@@ -1,26 +1,18 @@
-//! LIKE, SIMILAR TO, and the functions of regular expressions.
+//! SIMILAR TO, the ESCAPE of patterns, and the functions of regular expressions.
 
 use std::ops::Range;
 use std::rc::Rc;
 
-use quorate_sql_types::{Result, SqlError, SqlState, Value, check_size};
+use quorate_sql_types::{Collation, Result, SqlError, SqlState, Value, check_size};
 
 use super::bytes::as_latin1;
 use super::string;
+use crate::CollationUse::{Case, Pattern};
 use crate::call::Call;
 use crate::regex::{Flags, Matcher, Regex};
 use crate::registry::{Definition, Role, scalar};
-use crate::work::Work;
 
 pub(crate) const DEFINITIONS: &[Definition] = &[
-    scalar("~~, like(bytea, bytea)", |c| Ok(like_bytes(c)?.into())).cheap(),
-    scalar("!~~(bytea, bytea)", |c| Ok((!like_bytes(c)?).into())).cheap(),
-    scalar("~~, like(string, text)", |c| Ok(like(c.text(0)?, c.text(1)?)?.into()))
-        .cheap()
-        .role(Role::Like),
-    scalar("!~~(string, text)", |c| Ok((!like(c.text(0)?, c.text(1)?)?).into())).cheap(),
-    scalar("~~*", |c| Ok(like_ignoring_case(c)?.into())).cheap(),
-    scalar("!~~*", |c| Ok((!like_ignoring_case(c)?).into())).cheap(),
     scalar("like_escape(text, text)", |c| Ok(like_escape(c.text(0)?, escape(c, 1)?).into())),
     scalar("like_escape(bytea, bytea)", |c| {
         let pattern =
@@ -29,15 +21,20 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     })
     .since_level(2),
     scalar("similar_to_escape", |c| Ok(similar_to_regex(c.text(0)?, escape(c, 1)?)?.into())),
-    scalar("~(string, text)", |c| Ok(is_match(c, &*regex(c, 2)?)?.into())).role(Role::RegexMatch),
-    scalar("regexp_like", |c| Ok(is_match(c, &*regex(c, 2)?)?.into())),
-    scalar("!~", |c| Ok((!is_match(c, &*regex(c, 2)?)?).into())),
-    scalar("~*", |c| Ok(is_match(c, &*compile(c.text(1)?, "i")?)?.into())),
-    scalar("!~*", |c| Ok((!is_match(c, &*compile(c.text(1)?, "i")?)?).into())),
-    scalar("substring(text, text, ..)", substring),
-    scalar("regexp_match", |c| Ok(matches(&*regex(c, 2)?, c.text(0)?, 1)?.pop().into())),
-    scalar("regexp_replace", replace),
-    scalar("regexp_split_to_array", split),
+    scalar("~(string, text)", |c| Ok(is_match(c, &*regex(c, 2)?)?.into()))
+        .role(Role::RegexMatch)
+        .uses(Pattern),
+    scalar("regexp_like", |c| Ok(is_match(c, &*regex(c, 2)?)?.into())).uses(Pattern),
+    scalar("!~", |c| Ok((!is_match(c, &*regex(c, 2)?)?).into())).uses(Pattern),
+    scalar("~*", |c| Ok(is_match(c, &*compile(c.text(1)?, "i", c.collation())?)?.into()))
+        .uses(Case),
+    scalar("!~*", |c| Ok((!is_match(c, &*compile(c.text(1)?, "i", c.collation())?)?).into()))
+        .uses(Case),
+    scalar("substring(text, text, ..)", substring).uses(Pattern),
+    scalar("regexp_match", |c| Ok(matches(&*regex(c, 2)?, c.text(0)?, 1)?.pop().into()))
+        .uses(Pattern),
+    scalar("regexp_replace", replace).uses(Pattern),
+    scalar("regexp_split_to_array", split).uses(Pattern),
     scalar("regexp_count", |c| {
         let (from, regex) = (start(c, 2)?, regex(c, 3)?);
         let (mut matcher, mut count) = (Matcher::new(&regex, c.text(0)?, from), 0);
@@ -45,54 +42,19 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
             count += 1;
         }
         Ok(Value::Int(count))
-    }),
-    scalar("regexp_substr", |c| Ok(piece(c.text(0)?, locate(c, 4)?))),
+    })
+    .uses(Pattern),
+    scalar("regexp_substr", |c| Ok(piece(c.text(0)?, locate(c, 4)?))).uses(Pattern),
     scalar("regexp_instr", |c| {
         let side = parameter(c, 4, "endoption", 0..2)?;
         let Some(span) = locate(c, 5)? else { return Ok(0.into()) };
         Ok((string::length(&c.text(0)?[..[span.start, span.end][side]]) + 1).into())
-    }),
+    })
+    .uses(Pattern),
 ];
 
 fn is_match(call: &Call<'_>, regex: &Regex) -> Result<bool> {
     Matcher::new(regex, call.text(0)?, 0).is_match()
-}
-
-fn like_bytes(call: &Call<'_>) -> Result<bool> {
-    like(&as_latin1(call.bytes(0)?), &as_latin1(call.bytes(1)?))
-}
-
-fn like_ignoring_case(call: &Call<'_>) -> Result<bool> {
-    like(&call.text(0)?.to_ascii_lowercase(), &call.text(1)?.to_ascii_lowercase())
-}
-
-/// After a mismatch, only the latest `%` needs to take one more character.
-fn like(text: &str, pattern: &str) -> Result<bool> {
-    let (mut text, mut pattern) = (text.chars(), pattern.chars());
-    let (mut retry, mut work) = (None, Work::default());
-    while !text.as_str().is_empty() {
-        work.spend(1)?;
-        let matched = match pattern.next() {
-            Some('%') if pattern.as_str().is_empty() => return Ok(true),
-            Some('%') => {
-                retry = Some((text.clone(), pattern.clone()));
-                continue;
-            }
-            Some('_') => text.next().is_some(),
-            Some('\\') if pattern.as_str().is_empty() => {
-                let message = "LIKE pattern must not end with escape character";
-                return Err(SqlError::new(SqlState::INVALID_ESCAPE_SEQUENCE, message));
-            }
-            Some('\\') => pattern.next() == text.next(),
-            literal => literal == text.next(),
-        };
-        if !matched {
-            let Some(retry) = &mut retry else { return Ok(false) };
-            retry.0.next();
-            (text, pattern) = retry.clone();
-        }
-    }
-    Ok(pattern.all(|c| c == '%'))
 }
 
 fn escape(call: &Call<'_>, place: usize) -> Result<Option<char>> {
@@ -155,8 +117,8 @@ fn similar_to_regex(pattern: &str, escape: Option<char>) -> Result<String> {
     Ok(out + ")$")
 }
 
-pub(crate) fn compile(pattern: &str, letters: &str) -> Result<Rc<Regex>> {
-    let mut flags = Flags::default();
+pub(crate) fn compile(pattern: &str, letters: &str, collation: Collation) -> Result<Rc<Regex>> {
+    let mut flags = Flags::new(collation)?;
     for letter in letters.chars().filter(|letter| *letter != 'g') {
         if !flags.set(letter)? {
             return Err(SqlError::invalid_parameter(format!(
@@ -175,7 +137,7 @@ fn regex(call: &Call<'_>, place: usize) -> Result<Rc<Regex>> {
             "{name}() does not support the \"global\" option"
         )));
     }
-    compile(call.text(1)?, letters)
+    compile(call.text(1)?, letters, call.collation())
 }
 
 /// An optional number, whose default is the least valid one.
@@ -230,13 +192,14 @@ fn matches(regex: &Regex, text: &str, limit: usize) -> Result<Vec<Value>> {
 pub(crate) fn all_matches(call: &mut Call<'_>) -> Result<Value> {
     let letters = call.optional_text(2).unwrap_or("");
     let limit = if letters.contains('g') { usize::MAX } else { 1 };
-    matches(&*compile(call.text(1)?, letters)?, call.text(0)?, limit).map(Value::array)
+    matches(&*compile(call.text(1)?, letters, call.collation())?, call.text(0)?, limit)
+        .map(Value::array)
 }
 
 fn substring(call: &mut Call<'_>) -> Result<Value> {
     let regex = match call.arguments.len() {
-        2 => compile(call.text(1)?, "")?,
-        _ => compile(&similar_to_regex(call.text(1)?, escape(call, 2)?)?, "")?,
+        2 => compile(call.text(1)?, "", call.collation())?,
+        _ => compile(&similar_to_regex(call.text(1)?, escape(call, 2)?)?, "", call.collation())?,
     };
     Ok(matches(&regex, call.text(0)?, 1)?
         .first()
@@ -269,7 +232,7 @@ fn replace(call: &mut Call<'_>) -> Result<Value> {
     } else {
         usize::from(!letters.contains('g'))
     };
-    let regex = compile(call.text(1)?, letters)?;
+    let regex = compile(call.text(1)?, letters, call.collation())?;
     let (mut matcher, mut out, mut done) = (Matcher::new(&regex, text, from), String::new(), 0);
     for number in 1..=if wanted == 0 { usize::MAX } else { wanted } {
         let Some(span) = matcher.next_match()? else { break };

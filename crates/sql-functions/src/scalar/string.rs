@@ -1,4 +1,4 @@
-//! Functions of `text`. Positions count characters, and only ASCII has case, as in the locale C.
+//! Functions of `text`. Positions count characters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -8,6 +8,7 @@ use quorate_sql_types::{Result, SqlError, SqlState, Type, Value};
 use quorate_sql_types::{announce_size, quote_identifier};
 use unicode_normalization::UnicodeNormalization;
 
+use crate::CollationUse::{Case, Search};
 use crate::call::Call;
 use crate::registry::{Definition, scalar};
 
@@ -17,9 +18,10 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         Ok(length(c.text(0)?.trim_end_matches(|c| is_padded && c == ' ')).into())
     })
     .cheap(),
-    scalar("lower, casefold(string, ..)", |c| Ok(c.text(0)?.to_ascii_lowercase().into())).cheap(),
-    scalar("upper(string, ..)", |c| Ok(c.text(0)?.to_ascii_uppercase().into())).cheap(),
-    scalar("initcap(string, ..)", initcap),
+    scalar("lower(string, ..)", |c| Ok(c.collation().lower(c.text(0)?).into())).cheap().uses(Case),
+    scalar("upper(string, ..)", |c| Ok(c.collation().upper(c.text(0)?).into())).cheap().uses(Case),
+    scalar("casefold", |c| Ok(c.collation().fold(c.text(0)?).into())).cheap().uses(Case),
+    scalar("initcap", |c| Ok(c.collation().capitalize(c.text(0)?).into())).uses(Case),
     scalar("ascii(string, ..)", |c| Ok(c.text(0)?.chars().next().map_or(0, |c| c as i64).into())),
     scalar("reverse(string, ..)", |c| Ok(c.text(0)?.chars().rev().collect::<String>().into())),
     scalar("substring, substr(text, int4, ..)", |c| {
@@ -39,10 +41,17 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         Ok([split(text, cut.start).0, new, split(text, cut.end).1].concat().into())
     }),
     scalar("position, strpos(string, ..)", |c| {
-        Ok(c.text(0)?.split_once(c.text(1)?).map_or(0, |(before, _)| length(before) + 1).into())
-    }),
-    scalar("starts_with, ^@(string, ..)", |c| Ok(c.text(0)?.starts_with(c.text(1)?).into()))
-        .cheap(),
+        let (text, wanted) = (c.text(0)?, c.text(1)?);
+        let found = if wanted.is_empty() { Some(0..0) } else { c.collation().find(text, wanted) };
+        Ok(found.map_or(0, |found| length(&text[..found.start]) + 1).into())
+    })
+    .uses(Search),
+    scalar("starts_with, ^@(string, ..)", |c| {
+        c.deterministic_collation("substring searches")?;
+        Ok(c.text(0)?.starts_with(c.text(1)?).into())
+    })
+    .cheap()
+    .uses(Search),
     scalar("btrim(string, ..)", |c| Ok(c.text(0)?.trim_matches(trimmed(c)).into())),
     scalar("ltrim(string, ..)", |c| Ok(c.text(0)?.trim_start_matches(trimmed(c)).into())),
     scalar("rtrim(string, ..)", |c| Ok(c.text(0)?.trim_end_matches(trimmed(c)).into())),
@@ -55,19 +64,18 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         announce_size(text.len().saturating_mul(count))?;
         Ok(text.repeat(count).into())
     }),
-    scalar("replace(string, ..)", |c| match (c.text(0)?, c.text(1)?, c.text(2)?) {
-        (text, "", _) => Ok(text.into()),
-        (text, old, new) => {
-            announce_size(stepping(text.matches(old)).count().saturating_mul(new.len()))?;
-            let mut parts = stepping(text.split(old));
-            let first = parts.next().unwrap_or_default().to_owned();
-            Ok(parts.fold(first, |replaced, part| replaced + new + part).into())
-        }
-    }),
+    scalar("replace(string, ..)", |c| {
+        let (text, old, new) = (c.text(0)?, c.text(1)?, c.text(2)?);
+        announce_size((c.collation().split(text, old).count() - 1).saturating_mul(new.len()))?;
+        let mut parts = c.collation().split(text, old);
+        let first = parts.next().unwrap_or_default().to_owned();
+        Ok(parts.fold(first, |replaced, part| replaced + new + part).into())
+    })
+    .uses(Search),
     scalar("normalize(string, ..)", |c| normalize(c).map(Value::from)),
     scalar("is_normalized(string, ..)", |c| Ok((normalize(c)? == c.text(0)?).into())),
     scalar("translate(string, ..)", translate),
-    scalar("split_part(string, ..)", split_part),
+    scalar("split_part(string, ..)", split_part).uses(Search),
     scalar("quote_ident(string, ..)", |c| Ok(Value::text(quote_identifier(c.text(0)?)))),
     scalar("unicode_assigned", |c| Ok(stepping(c.text(0)?.chars()).all(is_assigned).into()))
         .since_level(2),
@@ -128,15 +136,6 @@ fn padding<'a>(call: &Call<'a>) -> Result<(&'a str, String)> {
     Ok((text, fill.repeat((missing / width) as usize) + split(fill, missing % width).0))
 }
 
-fn initcap(call: &mut Call<'_>) -> Result<Value> {
-    let mut in_word = false;
-    let convert = |c: char| match std::mem::replace(&mut in_word, c.is_ascii_alphanumeric()) {
-        true => c.to_ascii_lowercase(),
-        false => c.to_ascii_uppercase(),
-    };
-    Ok(call.text(0)?.chars().map(convert).collect::<String>().into())
-}
-
 fn normalize(call: &Call<'_>) -> Result<String> {
     let text = stepping(call.text(0)?.chars());
     let chars: &mut dyn Iterator<Item = char> =
@@ -169,21 +168,16 @@ fn translate(call: &mut Call<'_>) -> Result<Value> {
     Ok(chars.collect::<String>().into())
 }
 
-/// Splits at a delimiter. An empty one never occurs.
-pub(super) fn fields<'a>(text: &'a str, delimiter: &'a str) -> impl Iterator<Item = &'a str> {
-    stepping(text.splitn(if delimiter.is_empty() { 1 } else { usize::MAX }, delimiter))
-}
-
 fn split_part(call: &mut Call<'_>) -> Result<Value> {
     let (text, delimiter) = (call.text(0)?, call.text(1)?);
     let place = match call.int(2)? {
         0 => return Err(SqlError::invalid_parameter("field position must not be zero")),
-        back @ ..0 => fields(text, delimiter).count() as i64 + back,
+        back @ ..0 => call.collation().split(text, delimiter).count() as i64 + back,
         place => place - 1,
     };
     Ok(usize::try_from(place)
         .ok()
-        .and_then(|place| fields(text, delimiter).nth(place))
+        .and_then(|place| call.collation().split(text, delimiter).nth(place))
         .unwrap_or("")
         .into())
 }

@@ -205,4 +205,6 @@ pub enum Subject {
     Extension(String),
     /// A publication.
     Publication(String),
+    /// A collation.
+    Collation(QualifiedName),
 }

@@ -27,6 +27,7 @@ fn subject(tokens: &mut Tokens<'_>) -> Result<Subject> {
         "role" => return role_name(tokens).map(Subject::Role),
         "extension" => return tokens.identifier().map(Subject::Extension),
         "publication" => return tokens.identifier().map(Subject::Publication),
+        "collation" => return tokens.qualified_name().map(Subject::Collation),
         "column" => return column(tokens),
         "constraint" => {
             let name = tokens.identifier()?;

@@ -7,8 +7,8 @@ pub use alter::*;
 pub use table::*;
 
 use super::{
-    CreateDomain, CreateExtension, CreateMaterialized, CreatePublication, DomainChange,
-    PublicationChange, Refresh, TypeChange,
+    CollationChange, CreateCollation, CreateDomain, CreateExtension, CreateMaterialized,
+    CreatePublication, DomainChange, PublicationChange, Refresh, TypeChange,
 };
 use crate::{QualifiedName, Query, Sourced, TypeName};
 
@@ -21,6 +21,10 @@ pub enum Ddl {
     Access(Box<crate::access::Access>),
     /// `CREATE SCHEMA`.
     CreateSchema(CreateSchema),
+    /// `CREATE COLLATION`.
+    CreateCollation(CreateCollation),
+    /// `ALTER COLLATION`.
+    AlterCollation(QualifiedName, CollationChange),
     /// `CREATE TABLE`.
     CreateTable(Box<CreateTable>),
     /// `CREATE TABLE … AS`.
@@ -82,6 +86,8 @@ impl Ddl {
         match self {
             Self::CreateDatabase(..) => "CREATE DATABASE",
             Self::Access(access) => access.command(),
+            Self::CreateCollation(_) => "CREATE COLLATION",
+            Self::AlterCollation(..) => "ALTER COLLATION",
             Self::CreateSchema(_) => "CREATE SCHEMA",
             Self::CreateTable(_) => "CREATE TABLE",
             Self::CreateTableAs(_) => "CREATE TABLE AS",
@@ -153,6 +159,7 @@ object_kinds! {
     Domain: "domain" "DOMAIN",
     Extension: "extension" "EXTENSION",
     Publication: "publication" "PUBLICATION",
+    Collation: "collation" "COLLATION",
 }
 
 /// `name = value`.

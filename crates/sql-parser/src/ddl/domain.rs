@@ -15,7 +15,7 @@ pub struct CreateDomain {
     /// The type after AS.
     pub base: TypeName,
     /// The name after COLLATE.
-    pub collation: Option<String>,
+    pub collation: Option<QualifiedName>,
     /// DEFAULT.
     pub default: Option<Sourced<Expr>>,
     /// In the order of the text.

@@ -2,6 +2,7 @@
 
 mod alter;
 mod ast;
+mod collation;
 mod constraint;
 mod domain;
 mod index;
@@ -15,6 +16,7 @@ mod user_type;
 mod vacuum;
 
 pub use ast::*;
+pub use collation::{CollationChange, CollationSource, CreateCollation};
 pub use domain::{CreateDomain, DomainChange, DomainConstraint};
 pub use materialized::{CreateMaterialized, Refresh};
 pub use publication::{
@@ -26,7 +28,7 @@ pub use user_type::{AttributeChange, CreateExtension, HeaderChange, LabelPlace, 
 use crate::{QualifiedName, Tokens};
 
 /// PostgreSQL's other objects. A longer name comes before its prefix.
-const UNSUPPORTED_OBJECTS: &str = "access method,aggregate,cast,collation,constraint trigger,\
+const UNSUPPORTED_OBJECTS: &str = "access method,aggregate,cast,constraint trigger,\
     conversion,default conversion,event trigger,foreign data wrapper,\
     foreign table,function,language,large object,operator,policy,\
     procedural language,procedure,recursive view,routine,rule,server,statistics,\
@@ -71,6 +73,7 @@ fn create(tokens: &mut Tokens<'_>) -> Result<Ddl> {
         ObjectKind::Table => table::create(tokens, persistence),
         ObjectKind::Sequence => sequence::create(tokens, persistence),
         ObjectKind::MaterializedView => materialized::create(tokens),
+        ObjectKind::Collation => collation::create(tokens),
         ObjectKind::Type => user_type::create(tokens),
         ObjectKind::Domain => domain::create(tokens),
         ObjectKind::Extension => user_type::create_extension(tokens),
@@ -107,6 +110,7 @@ fn alter(tokens: &mut Tokens<'_>) -> Result<Ddl> {
             }
             Ok(Ddl::AlterOwner(kind, name, object::role_name(tokens)?))
         }
+        ObjectKind::Collation => collation::alter(tokens),
         ObjectKind::Type => user_type::alter(tokens),
         ObjectKind::Domain => domain::alter(tokens),
         ObjectKind::Publication => publication::alter(tokens),
@@ -142,6 +146,7 @@ fn object_kind(tokens: &mut Tokens<'_>, verb: &str) -> Result<ObjectKind> {
         return Ok(ObjectKind::MaterializedView);
     }
     let kind = match tokens.symbol(0) {
+        "collation" => ObjectKind::Collation,
         "database" => ObjectKind::Database,
         "schema" => ObjectKind::Schema,
         "table" => ObjectKind::Table,
@@ -234,15 +239,9 @@ fn default_only(tokens: &mut Tokens<'_>, keyword: &str, default: &str) -> Result
     }
 }
 
-/// `[COLLATE name]`, for the names of the one order that there is.
-fn collation(tokens: &mut Tokens<'_>) -> Result<Option<String>> {
-    match tokens.after("collate", Tokens::qualified_name)? {
-        Some(name) if !matches!(&*name.name, "default" | "C" | "POSIX") => {
-            Err(SqlError::unsupported(format_args!("collation \"{name}\""))
-                .with_position(name.position))
-        }
-        name => Ok(name.map(|it| it.name)),
-    }
+/// `[COLLATE name]`.
+fn collation(tokens: &mut Tokens<'_>) -> Result<Option<QualifiedName>> {
+    tokens.after("collate", Tokens::qualified_name)
 }
 
 pub(crate) fn set_once<T>(option: &mut Option<T>, value: T, position: u32) -> Result<()> {

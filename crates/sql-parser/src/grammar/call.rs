@@ -93,7 +93,10 @@ impl Tokens<'_> {
                 self.advance();
                 self.parenthesized(|tokens| tokens.keyword_arguments(word, position)).map(Some)
             }
-            ("collation", "for") => Err(self.unsupported("COLLATION FOR")),
+            ("collation", "for") => {
+                self.expect_all(&[word, "for"])?;
+                self.parenthesized(|tokens| tokens.keyword_arguments(word, position)).map(Some)
+            }
             ("json" | "json_array" | "json_arrayagg" | "json_object" | "json_objectagg", "(")
             | (
                 "json_exists" | "json_query" | "json_scalar" | "json_serialize" | "json_value",
@@ -123,6 +126,7 @@ impl Tokens<'_> {
             "nullif" => {
                 ExprKind::NullIf(self.expression_before(",")?.into(), self.expression()?.into())
             }
+            "collation" => built_in("pg_collation_for", vec![self.expression()?], position),
             "extract" => {
                 let field = self.eat_string().map_or_else(|| self.identifier(), Ok)?;
                 self.expect("from")?;

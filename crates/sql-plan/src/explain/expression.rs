@@ -167,6 +167,7 @@ impl<'a> Names<'a> {
                 format!("{}::{}", args[0], name_types(&expr.ty.to_string(), self.format))
             }
             Op::Fit(..) => call("fit"),
+            Op::Collate(_) | Op::Uncollate(_) => args[0].clone(),
             Op::And => infix("AND"),
             Op::Or => infix("OR"),
             Op::Not => format!("(NOT {})", args[0]),

@@ -77,7 +77,7 @@ impl Names<'_> {
             Kind::Distinct(keys) | Kind::Unique(keys) => vec![("Group Key", self.list(keys))],
             Kind::Sort(keys) => vec![(
                 "Sort Key",
-                Vec::from_iter(keys.iter().map(|key| self.sort_key(*key))).join(", "),
+                Vec::from_iter(keys.iter().map(|key| self.sort_key(key))).join(", "),
             )],
             Kind::Change(change) => {
                 let Action::Insert(_, Some(on_conflict)) = &change.action else {
@@ -121,14 +121,14 @@ impl Names<'_> {
         Vec::from_iter(indexed).join(" AND ")
     }
 
-    fn sort_key(&self, SortKey { var, order }: SortKey) -> String {
+    fn sort_key(&self, SortKey { var, order, .. }: &SortKey) -> String {
         let suffix = match (order.descending, order.nulls_first) {
             (false, false) => "",
             (false, true) => " NULLS FIRST",
             (true, true) => " DESC",
             (true, false) => " DESC NULLS LAST",
         };
-        format!("{}{suffix}", self.var(var))
+        format!("{}{suffix}", self.var(*var))
     }
 
     fn ranges(&self, scan: &Scan) -> String {

@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use quorate_sql_functions::{Effect, Function, FunctionContext, FunctionKind, Volatility};
+use quorate_sql_types::collation::uncollate;
 use quorate_sql_types::work::{self, BYTES_PER_STEP};
 use quorate_sql_types::{
     Array, Oid, Record, Result, SliceBounds, SqlError, SqlState, Type, VALUE_BYTES_MAX, Value,
@@ -234,6 +235,8 @@ impl<'a> Evaluator<'a> {
                 });
                 connect(matches!(expr.op, Op::Any(_)), results)?
             }
+            (Op::Collate(collating), [value]) => collating.apply(value)?,
+            (Op::Uncollate(_), [value]) => uncollate(value),
             (Op::Array, _) => Value::array(arguments),
             (Op::NestedArray, parts) => {
                 check_row_size(parts.iter().map(Value::memory_size).sum())?;

@@ -56,6 +56,9 @@ impl Folder {
         let is_constant = |arg: &Expr| arg.as_constant().is_some();
         match &expr.op {
             Op::Cast(cast) if cast.is_noop() => expr.args.remove(0),
+            Op::Collate(outer) if matches!(&expr.args[0].op, Op::Uncollate(inner) if inner == outer) => {
+                expr.args.remove(0).args.remove(0)
+            }
             Op::And | Op::Or => flatten(expr.op, expr.args),
             Op::Not => negate(expr.args.remove(0)),
             Op::Case => case(expr),

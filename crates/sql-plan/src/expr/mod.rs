@@ -1,5 +1,6 @@
 //! Expressions whose names and types are resolved.
 
+mod derivation;
 mod evaluate;
 mod fold;
 mod guard;
@@ -15,8 +16,9 @@ use quorate_sql_functions::{
 };
 use quorate_sql_types::key::Order;
 use quorate_sql_types::work;
-use quorate_sql_types::{Oid, SqlError, Type, Typmod, Value};
+use quorate_sql_types::{Collating, Collation, CollationId, Oid, SqlError, Type, Typmod, Value};
 
+pub use derivation::Derivation;
 pub use evaluate::{Evaluator, Request, Stop, Wanted, check_row_size};
 pub(crate) use fold::Folder;
 pub use guard::{Guard, Guards};
@@ -79,6 +81,8 @@ pub struct Expr {
     pub ty: Type,
     /// Its length or precision.
     pub typmod: Typmod,
+    /// The collation of the result. Only the binder reads it, to place [`Op::Collate`].
+    pub collation: Derivation,
     /// Where it starts in the text, or 0 if the text does not have it.
     pub position: u32,
     /// What else the binder knows about it.
@@ -186,6 +190,10 @@ pub enum Op {
     Window(Function, usize),
     /// The next value of an identity column. Unlike `nextval`, it needs no right on the sequence.
     Identity(Oid),
+    /// `[value]`: the value with a sort key for each string, so that it compares by a collation.
+    Collate(Collating),
+    /// `[value]`: undoes an [`Op::Collate`] with the same collation.
+    Uncollate(Collating),
 }
 
 /// What sets a key apart. Under grouping sets, keys with one value can be NULL in different rows.
@@ -193,8 +201,8 @@ pub enum Op {
 pub enum Mark {
     /// The key is only the result column at this place.
     Column(usize),
-    /// The key has COLLATE, with the collation at this place in the binder's list.
-    Collation(usize),
+    /// The key has COLLATE, with this collation.
+    Collation(CollationId),
 }
 
 /// Names a subquery.
@@ -235,9 +243,17 @@ impl Default for Expr {
 }
 
 impl Expr {
-    /// An expression without a type modifier.
+    /// An expression without a type modifier. A string has the collation of its arguments.
     pub fn new(op: Op, args: Vec<Self>, ty: Type) -> Self {
-        Self { op, args, ty, typmod: Typmod::NONE, position: 0, notes: Notes::default() }
+        // The first argument of `Let` counts only where the body uses it.
+        let sources = args.iter().skip(usize::from(matches!(op, Op::Let)));
+        let collation = match Derivation::of_all(sources) {
+            Derivation::Default => Derivation::of_type(ty, None),
+            _ if !ty.is_collatable() => Derivation::Default,
+            derived => derived,
+        };
+        let (typmod, notes) = (Typmod::NONE, Notes::default());
+        Self { op, args, ty, typmod, collation, position: 0, notes }
     }
 
     /// A value.
@@ -270,9 +286,38 @@ impl Expr {
         Self { op: Op::Var(var), args: Vec::new(), ..*self }
     }
 
+    /// What stands for this expression in the body of an [`Op::Let`].
+    pub fn as_operand(&self) -> Self {
+        Self { collation: self.collation, ..Self::new(Op::Operand, Vec::new(), self.ty) }
+    }
+
     /// Declares a length or precision, without enforcing it.
     pub fn with_typmod(self, typmod: Typmod) -> Self {
         Self { typmod, ..self }
+    }
+
+    /// The same value, which compares by this collation.
+    pub fn collated(self, collating: &Collating) -> Self {
+        if collating.is_bytewise() { self } else { self.within(Op::Collate(collating.clone())) }
+    }
+
+    /// Undoes [`collated`](Self::collated), also for a value that is made of collated ones.
+    pub fn uncollated(self, collating: &Collating) -> Self {
+        if collating.is_bytewise() { self } else { self.within(Op::Uncollate(collating.clone())) }
+    }
+
+    /// Applies an operation that keeps the type.
+    pub fn within(self, op: Op) -> Self {
+        let outer = Self { op, args: Vec::new(), ..self };
+        Self { args: vec![self], ..outer }
+    }
+
+    /// The plain value, and the one collation by which this expression compares.
+    pub(crate) fn without_collation(&self) -> (&Self, Collation) {
+        match &self.op {
+            Op::Collate(Collating::Whole(collation)) => (&self.args[0], *collation),
+            _ => (self, Collation::C),
+        }
     }
 
     /// Applies an operation whose result is a boolean.
@@ -440,6 +485,7 @@ impl Op {
                 function.is_strict() && function.kind() != FunctionKind::SetReturning
             }
             Self::Compare(_) | Self::Cast(_) | Self::Fit(..) | Self::Not | Self::InSorted => true,
+            Self::Collate(_) | Self::Uncollate(_) => true,
             _ => false,
         }
     }

@@ -1,6 +1,7 @@
 //! Chooses the index and the key ranges for a scan.
 
 use quorate_sql_schema::{Direction, Index, IndexMethod, Table};
+use quorate_sql_types::Collating;
 
 use super::choose::{Chosen, Goal};
 use super::key_test::{Branch, EXPANDED_SIZE_MAX, KeyPart, KeyTest, branches, list_length};
@@ -233,19 +234,30 @@ impl<'t> Paths<'t> {
                 .iter()
                 .filter(move |test| test.key == var && !matches!(test.part, KeyPart::Search(..)))
         };
-        let is_fixed = |var| {
-            tests_of(var).any(|test| {
+        let equalities = |var| {
+            tests_of(var).filter(|test| {
                 matches!(test.part, KeyPart::Match(KeyMatch::Equal(_) | KeyMatch::Null))
+            })
+        };
+        // Strings that are equal in one collation can still differ in another.
+        let is_fixed = |key: &SortKey| {
+            equalities(key.var).any(|test| {
+                test.collation.is_deterministic()
+                    || key.collating == Collating::Whole(test.collation)
             })
         };
         let own = self.scan.keys(place);
         let row_key = table.primary_key().into_iter().flat_map(|_| self.scan.keys(0));
-        let columns = own
-            .clone()
-            .chain(row_key.filter(|(var, _)| own.clone().all(|(other, _)| other != *var)));
-        let mut columns = columns.filter(|(var, _)| !is_fixed(*var));
+        // A column of the primary key breaks no ties if the index's own key has told its values apart.
+        let breaks_ties = |(var, _): &(Var, _)| {
+            own.clone()
+                .all(|(other, column)| other != *var || !column.key_collation.is_deterministic())
+        };
+        let columns = own.clone().chain(row_key.filter(breaks_ties));
+        let mut columns =
+            columns.filter(|(var, column)| !equalities(*var).any(|test| test.suits(column)));
         let mut reversal = None;
-        for key in order.iter().filter(|key| !is_fixed(key.var)) {
+        for key in order.iter().filter(|key| !is_fixed(key)) {
             let position = vars.position(key.var);
             let Some((var, column)) = columns.next() else {
                 // Behind the whole primary key, there are no ties to break.
@@ -257,8 +269,8 @@ impl<'t> Paths<'t> {
                 || tests_of(var).next().is_some();
             let nulls_agree =
                 has_no_nulls || (column.order.nulls_first != key.order.nulls_first) == is_reversed;
-            if var != key.var || *reversal.get_or_insert(is_reversed) != is_reversed || !nulls_agree
-            {
+            let is_key = var == key.var && key.collating == Collating::Whole(column.key_collation);
+            if !is_key || *reversal.get_or_insert(is_reversed) != is_reversed || !nulls_agree {
                 return None;
             }
         }
@@ -308,7 +320,10 @@ fn usable_tests<'t>(scan: &Scan, place: usize, tests: &[&'t KeyTest]) -> Vec<&'t
 
 fn term_search(scan: &Scan, place: usize, test: &KeyTest) -> Option<TermSearch> {
     let KeyPart::Search(operator, operand) = &test.part else { return None };
-    let (part, (_, key)) = scan.keys(place).enumerate().find(|(_, (var, _))| *var == test.key)?;
+    let (part, (_, key)) = scan
+        .keys(place)
+        .enumerate()
+        .find(|(_, (var, column))| *var == test.key && test.suits(column))?;
     let class = key.term_class(&scan.table);
     class.serves(*operator).then(|| TermSearch {
         part,
@@ -321,8 +336,8 @@ fn term_search(scan: &Scan, place: usize, test: &KeyTest) -> Option<TermSearch> 
 /// One match for each of the index's first columns, then the bounds on the next.
 fn leading_tests<'t>(scan: &Scan, place: usize, tests: &[&'t KeyTest]) -> Vec<&'t KeyTest> {
     let (mut usable, mut combinations) = (Vec::new(), 1);
-    for (key, _) in scan.keys(place) {
-        let on_column = tests.iter().copied().filter(|test| test.key == key);
+    for (key, column) in scan.keys(place) {
+        let on_column = tests.iter().copied().filter(|test| test.key == key && test.suits(column));
         let matches = on_column.clone().filter_map(|test| match &test.part {
             KeyPart::Match(KeyMatch::AnyOf(array)) => {
                 Some((list_length(array).unwrap_or(COMBINATIONS_MAX), test))

@@ -1,8 +1,8 @@
 //! Aggregates that need not see every row: extremes from an index, and partial results of ranges.
 
 use quorate_sql_functions::Role;
-use quorate_sql_types::Result;
 use quorate_sql_types::key::Order;
+use quorate_sql_types::{Collating, Result};
 
 use super::choose::{Chosen, Goal, passing};
 use super::pushed::{PUSHED_SIZE_MAX, can_push};
@@ -25,6 +25,10 @@ impl Planner<'_> {
         if !aggregate.keys.is_empty() && aggregate.totals.is_empty() {
             let mut on_keys =
                 passing(filters, &|var| aggregate.calls.iter().any(|call| call.var == var));
+            // A test of the string that stands for a group could tell its equal members apart.
+            let tells_apart =
+                |test: &mut Expr| test.any(&|part| matches!(part.op, Op::Uncollate(_)));
+            filters.extend(on_keys.extract_if(.., tells_apart));
             below = self.substitute(&mut on_keys, &aggregate.keys);
             filters.splice(..0, on_keys);
         }
@@ -56,7 +60,7 @@ impl Planner<'_> {
         }
         let mut candidates = Vec::new();
         for (key, call) in order.into_iter().zip(&aggregate.calls) {
-            let not_null = vec![call.args[0].clone().test(Op::IsNotNull)];
+            let not_null = vec![call.args[0].without_collation().0.clone().test(Op::IsNotNull)];
             let rows = self.choose(
                 input.clone(),
                 not_null,
@@ -110,5 +114,6 @@ fn extreme_order(call: &AggregateCall) -> Option<SortKey> {
         (Role::Max, [_], []) => Order::DESC,
         _ => return None,
     };
-    Some(SortKey { var: call.args[0].as_var()?, order })
+    let (value, collation) = call.args[0].without_collation();
+    Some(SortKey { var: value.as_var()?, order, collating: Collating::Whole(collation) })
 }

@@ -210,7 +210,7 @@ impl Planner<'_> {
         let order = Vec::from_iter(
             goal.order
                 .iter()
-                .map(|key| SortKey { var: source(key.var).unwrap_or(key.var), ..*key }),
+                .map(|key| SortKey { var: source(key.var).unwrap_or(key.var), ..key.clone() }),
         );
         let goal = Goal { order: &order, lookup: if is_volatile { &[] } else { &lookup }, ..goal };
         Ok(self.choose(input, below, goal)?.then(Kind::Compute(definitions)))

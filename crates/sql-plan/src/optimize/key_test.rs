@@ -1,8 +1,9 @@
 //! Reads conditions as tests of single columns, from which key ranges can be built.
 
 use quorate_sql_functions::{Comparison, Role};
+use quorate_sql_schema::IndexColumn;
 use quorate_sql_types::inverted::Operator;
-use quorate_sql_types::{Type, Value};
+use quorate_sql_types::{Collation, Type, Value};
 
 use crate::expr::{Expr, Op, Var, mirrored};
 use crate::tree::{KeyBound, KeyMatch, Scan};
@@ -15,6 +16,21 @@ pub(super) const EXPANDED_SIZE_MAX: usize = 200_000;
 pub(super) struct KeyTest {
     pub(super) key: Var,
     pub(super) part: KeyPart,
+    /// How the test compares strings.
+    pub(super) collation: Collation,
+}
+
+impl KeyTest {
+    /// Whether the keys of an index's column answer the test exactly.
+    pub(super) fn suits(&self, column: &IndexColumn) -> bool {
+        match self.part {
+            KeyPart::Match(KeyMatch::Null) | KeyPart::Bound(KeyBound::NotNull) => true,
+            KeyPart::Match(_) | KeyPart::Search(..) => {
+                self.collation.for_equality() == column.key_collation.for_equality()
+            }
+            KeyPart::Bound(_) => self.collation == column.key_collation,
+        }
+    }
 }
 
 #[derive(Clone)]
@@ -39,6 +55,7 @@ pub(super) fn list_length(array: &Expr) -> Option<usize> {
     match &array.op {
         Op::Constant(value) => Some(value.as_array()?.elements().len()),
         Op::Array => Some(array.args.len()),
+        Op::Collate(_) => list_length(&array.args[0]),
         _ => None,
     }
 }
@@ -86,7 +103,10 @@ fn multiply(mut left: Vec<Branch>, mut right: Vec<Branch>) -> Vec<Branch> {
 }
 
 fn single(condition: &Expr, scan: &Scan) -> Option<Branch> {
-    let indexed = |expr| scan.key_for(expr);
+    let indexed = |expr: &Expr| scan.key_for(expr.without_collation().0);
+    // Both sides have the same collation, but a constant side has been folded.
+    let mut compared_by = condition.args.iter().map(|side| side.without_collation().1);
+    let collation = compared_by.find(|side| !side.is_bytewise()).unwrap_or_default();
     let fixed = |value: &Expr| value.is_fixed_for(scan.vars).then(|| value.clone());
     let (key, part) = match (&condition.op, &condition.args[..]) {
         _ if indexed(condition).is_some() => {
@@ -108,7 +128,9 @@ fn single(condition: &Expr, scan: &Scan) -> Option<Branch> {
             (indexed(column)?, KeyPart::Match(KeyMatch::AnyOf(fixed(array)?)))
         }
         (Op::Call(like), [column, pattern])
-            if like.role() == Some(Role::Like) && column.ty == Type::TEXT =>
+            if like.role() == Some(Role::Like)
+                && column.ty == Type::TEXT
+                && like.collation().is_deterministic() =>
         {
             return like_prefix(indexed(column)?, pattern.as_constant()?.as_str()?);
         }
@@ -127,7 +149,7 @@ fn single(condition: &Expr, scan: &Scan) -> Option<Branch> {
         _ => return None,
     };
     let size = condition.size() + condition.args.last().and_then(list_length).unwrap_or(0);
-    Some(Branch { tests: vec![KeyTest { key, part }], is_exact: true, size })
+    Some(Branch { tests: vec![KeyTest { key, part, collation }], is_exact: true, size })
 }
 
 fn compared(comparison: Comparison, value: Expr) -> Option<KeyPart> {
@@ -141,7 +163,7 @@ fn compared(comparison: Comparison, value: Expr) -> Option<KeyPart> {
     })
 }
 
-/// `LIKE 'ab%'` lies between `ab` and `ac`.
+/// `LIKE 'ab%'` lies between `ab` and `ac` in the order of bytes.
 fn like_prefix(key: Var, pattern: &str) -> Option<Branch> {
     let prefix = pattern.split(['%', '_', '\\']).next()?;
     let mut end = prefix.to_owned();
@@ -149,6 +171,7 @@ fn like_prefix(key: Var, pattern: &str) -> Option<Branch> {
     end.push(successor);
     let text = |text: &str| Expr::constant(Value::text(text), Type::TEXT);
     let bounds = [KeyBound::AtLeast(text(prefix)), KeyBound::Below(text(&end))];
-    let tests = bounds.map(|bound| KeyTest { key, part: KeyPart::Bound(bound) });
+    let tests =
+        bounds.map(|bound| KeyTest { key, part: KeyPart::Bound(bound), collation: Collation::C });
     Some(Branch { size: tests.len(), tests: tests.into(), is_exact: false })
 }

@@ -40,7 +40,7 @@ fn visit(expr: &mut Expr, plan: &mut Plan) {
 
 fn may_vary(part: &Expr) -> bool {
     match &part.op {
-        Op::Parameter(_) | Op::Constant(_) | Op::Array => false,
+        Op::Parameter(_) | Op::Constant(_) | Op::Array | Op::Collate(_) => false,
         Op::Cast(cast) => cast.volatility() != Volatility::Immutable,
         _ => true,
     }

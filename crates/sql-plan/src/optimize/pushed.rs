@@ -4,6 +4,7 @@
 //! of immutable, cheap operations. The executor first computes the parts that ignore the row.
 
 use quorate_sql_functions::Volatility;
+use quorate_sql_types::{Collating, Collation};
 
 use crate::expr::{Expr, Op, Vars};
 use crate::tree::PUSHED_DEPTH_MAX;
@@ -20,8 +21,10 @@ fn fits(expr: &Expr, row: Vars, depth_left: usize) -> bool {
         _ if depth_left == 0 => return false,
         _ if expr.is_fixed_for(row) => return true,
         Op::Call(function) => function.is_cheap(),
+        Op::Any(operator) | Op::All(operator) if operator.collation() != Collation::C => false,
         Op::Any(_) | Op::All(_) => super::key_test::list_length(&expr.args[1])
             .is_some_and(|length| length <= PUSHED_SIZE_MAX),
+        Op::Collate(Collating::Fields(_)) | Op::Uncollate(_) => false,
         Op::Fit(..) | Op::Array | Op::NestedArray | Op::Row(_) | Op::Json(..) => false,
         Op::Guard(_) => false,
         _ => true,

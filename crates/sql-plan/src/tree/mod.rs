@@ -8,6 +8,7 @@ mod window;
 use std::sync::Arc;
 
 use quorate_sql_schema::{Row, Sequence, VirtualTable};
+use quorate_sql_types::Collating;
 use quorate_sql_types::key::Order;
 
 pub use change::{Action, Change, ConflictUpdate, Lock, LockTarget, OnConflict, Recheck};
@@ -230,12 +231,14 @@ impl AggregateCall {
 }
 
 /// A key of [`Kind::Sort`].
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct SortKey {
     /// A variable of the input.
     pub var: Var,
     /// Its direction, and the place of NULL.
     pub order: Order,
+    /// The order of its strings.
+    pub collating: Collating,
 }
 
 /// See [`Kind::Limit`].
@@ -269,8 +272,8 @@ pub struct Recursive {
     pub generation: Var,
     /// Both inputs set these.
     pub vars: Vars,
-    /// Whether it drops rows that it has yielded before.
-    pub distinct: bool,
+    /// If it drops rows that it has yielded before: the collation by which each column compares.
+    pub distinct: Option<Vec<Collating>>,
 }
 
 impl Limit {

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_sql_types::{Type, Typmod, Value, codec};
+use quorate_sql_types::{Collation, CollationId, Type, Typmod, Value, codec};
 
 use super::forms;
-use crate::{Acl, Privileges, Settings, StorageId};
+use crate::{Acl, NamedCollation, Privileges, Settings, StorageId};
 
 /// A working type that has a stored form.
 pub(super) trait Stored: Sized {
@@ -45,6 +45,13 @@ conversions! {
     usize as u64: |number| *number as u64, |form| form.try_into().ok();
     String as String: |text| text.clone(), |form| Some(form);
     Type as u64: |ty| ty.to_bits(), |form| Self::from_bits(form);
+    // Level 1 stores the names of its collations, and has only the rules of C.
+    CollationId as String:
+        |id| NamedCollation::name_at_level_1(*id).map_or_else(|| id.0.to_string(), String::from),
+        |form| form.parse().ok().map(Self).or_else(|| NamedCollation::built_in_named(&form));
+    Collation as String:
+        |rules| if *rules == Self::C { String::new() } else { rules.to_string() },
+        |form| if form.is_empty() { Some(Self::C) } else { form.parse().ok() };
     Typmod as i32: |typmod| typmod.0, |form| Some(Self(form));
     StorageId as u32: |storage| storage.0, |form| Some(Self(form));
     Privileges as u32: |set| set.0.into(), |form| form.try_into().ok().map(Self);

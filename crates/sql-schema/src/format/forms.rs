@@ -96,6 +96,8 @@ structs! {
         2 order: Order [message, required],
         3 class: Option<String> [string, optional],
         4 collation: Option<String> [string, optional],
+        #[serde(skip)]
+        5 key_collation: String [string],
     }
     KeyExpression {
         1 sql: StoredSql [message, required],
@@ -103,12 +105,34 @@ structs! {
         2 ty: u64 [uint64],
         3 typmod: i32 [sint32],
         4 name: String [string],
+        #[serde(skip)]
+        5 collation: Option<String> [string, optional],
     }
     Database {
         1 oid: u32 [uint32],
         2 name: String [string],
         3 owner: u32 [uint32],
         4 extensions: Vec<Extension> [message, repeated],
+        #[serde(skip)]
+        5 locale: Option<Locale> [message, optional],
+    }
+    Locale {
+        1 provider: Provider [message, required],
+        2 collate: String [string],
+        3 ctype: String [string],
+        4 name: Option<String> [string, optional],
+        5 rules: String [string],
+    }
+    NamedCollation {
+        1 oid: u32 [uint32],
+        2 schema: u32 [uint32],
+        3 name: String [string],
+        4 owner: u32 [uint32],
+        5 locale: Locale [message, required],
+    }
+    CollationBinding {
+        1 name: Vec<String> [string, repeated],
+        2 id: String [string],
     }
     Extension {
         1 oid: u32 [uint32],
@@ -211,6 +235,9 @@ structs! {
         9 function_level: Option<u32> [uint32, optional],
         #[serde(skip)]
         12 row_types: Vec<Binding> [message, repeated],
+        10 collations: Vec<CollationBinding> [message, repeated],
+        #[serde(skip)]
+        11 default_collation: String [string],
     }
     Binding {
         1 name: Vec<String> [string, repeated],
@@ -377,6 +404,7 @@ enums! {
         14 Domain(content: Domain) [message],
         #[serde(skip)]
         15 Composite(content: Composite) [message],
+        12 NamedCollation(content: NamedCollation) [message],
     }
     Part in part {
         1 Whole [message],
@@ -415,6 +443,11 @@ enums! {
     Generated in generated {
         1 Always [message],
         2 ByDefault [message],
+    }
+    Provider in provider {
+        1 Libc [message],
+        2 Builtin [message],
+        3 Icu [message],
     }
     OnCommit in on_commit {
         1 Preserve [message],

@@ -15,7 +15,7 @@ use super::record;
 pub(crate) fn encode(object: &Object, level: FormatLevel) -> Option<Bytes> {
     let stored = StoredObject::of(object);
     if level == FormatLevel::ONE {
-        return record::encode_without_loss(&stored).filter(|_| !object.uses_row_type());
+        return record::encode_without_loss(&stored).filter(|_| !object.would_mislead_level_1());
     }
     Some([vec![level.number()], stored.to_tagged()].concat().into())
 }

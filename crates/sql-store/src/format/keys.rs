@@ -171,7 +171,7 @@ pub(crate) fn moved(key: &[u8], to: StorageId) -> Option<Bytes> {
 pub(crate) fn of_values<'a>(index: &Index, values: impl IntoIterator<Item = &'a Value>) -> Vec<u8> {
     let mut bytes = prefix(index.storage);
     for (column, value) in index.columns.iter().zip(values) {
-        key::encode(value, column.order, &mut bytes);
+        key::encode(&column.key(value), column.order, &mut bytes);
     }
     if index.method == IndexMethod::Hash && bytes.len() > PREFIX_BYTES {
         let hash = crc32c::crc32c(&bytes.split_off(PREFIX_BYTES));
@@ -281,7 +281,17 @@ pub(crate) fn decode(
     user_types: Option<&dyn UserTypes>,
 ) -> Result<Vec<Value>> {
     let parts = index.columns.iter();
-    parts.map(|it| key::decode_with(&mut columns, it.ty(table), it.order, user_types)).collect()
+    parts
+        .map(|part| {
+            key::decode_with(
+                &mut columns,
+                part.ty(table),
+                part.order,
+                part.key_collation,
+                user_types,
+            )
+        })
+        .collect()
 }
 
 /// Disjoint and ascending. Without an index, all rows of the table.
@@ -320,13 +330,13 @@ fn span(index: &Index, keys: &KeySpan) -> Span {
     let Some((lower, upper)) = &keys.range else {
         return if is_point(index, keys) { Span::of_key(&prefix) } else { beginning_with(prefix) };
     };
-    let order = index.columns[keys.prefix.len()].order;
+    let column = &index.columns[keys.prefix.len()];
     let equal = |value| {
         let mut bytes = prefix.clone();
-        key::encode(value, order, &mut bytes);
+        key::encode(&column.key(value), column.order, &mut bytes);
         beginning_with(bytes)
     };
-    let (first, last) = if order.descending { (upper, lower) } else { (lower, upper) };
+    let (first, last) = if column.order.descending { (upper, lower) } else { (lower, upper) };
     let start = match first {
         Bound::Included(value) => equal(value).start,
         Bound::Excluded(value) => equal(value).end,

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use quorate_range_placement::{self as placement, REPLICAS_MAX, Rule};
-use quorate_sql_schema::Catalog;
+use quorate_sql_schema::{Catalog, Locale};
 use quorate_sql_types::{Result, SqlError};
 
 use super::backups::KEEP_DEFAULT;
@@ -40,6 +40,8 @@ pub enum ClusterSetting {
     BackupRate,
     /// The directory or bucket of scheduled backups; none, if it is empty.
     BackupTo,
+    /// The locale of new databases.
+    DefaultLocale,
     /// The silence after which a node's replicas are replaced.
     DeadNodeTimeout,
     /// The bytes per second that each node receives.
@@ -87,7 +89,8 @@ impl ClusterSetting {
         Self::BackupRate,
         Self::BackupTo,
     ];
-    const OTHERS: [Self; 7] = [
+    const OTHERS: [Self; 8] = [
+        Self::DefaultLocale,
         Self::DeadNodeTimeout,
         Self::MoveRate,
         Self::MergeDelay,
@@ -109,6 +112,7 @@ impl ClusterSetting {
             Self::BackupKeep => "quorate.backup_keep",
             Self::BackupRate => "quorate.backup_rate",
             Self::BackupTo => "quorate.backup_to",
+            Self::DefaultLocale => Locale::SETTING,
             Self::DeadNodeTimeout => "quorate.dead_node_timeout",
             Self::MoveRate => "quorate.move_rate",
             Self::MergeDelay => "quorate.merge_delay",
@@ -138,6 +142,7 @@ impl ClusterSetting {
     pub fn quantity(self) -> Option<Quantity> {
         let (unit, range, wording) = match self {
             Self::Zones | Self::LeaderZone | Self::BackupTo | Self::BackupKeep => return None,
+            Self::DefaultLocale => return None,
             Self::BackupHold => {
                 (Unit::Seconds, 0..=3650 * DAY_S, "a time up to 3650d, in the unit s, min, h or d")
             }
@@ -190,6 +195,7 @@ impl ClusterSetting {
             return number.map(|it| it.to_string()).ok_or_else(|| invalid(wording));
         }
         match self {
+            Self::DefaultLocale => return Locale::named(text.trim()).map(|_| text.trim().into()),
             // The session has checked it.
             Self::BackupTo => return Ok(text.trim().into()),
             Self::BackupKeep => {
@@ -294,6 +300,7 @@ impl Store {
             ClusterSetting::BackupKeep => {
                 return setting.stored(catalog).unwrap_or(KEEP_DEFAULT).into();
             }
+            ClusterSetting::DefaultLocale => return setting.stored(catalog).unwrap_or("C").into(),
             ClusterSetting::BackupInterval => backups.interval_s,
             ClusterSetting::BackupFullInterval => backups.full_interval_s,
             ClusterSetting::BackupHold => backups.hold_s,

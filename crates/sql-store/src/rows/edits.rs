@@ -89,7 +89,7 @@ impl<'a> Edits<'a> {
     pub(super) fn update(&mut self, RowChange { old, new }: &RowChange) -> Result<Bytes> {
         let table = self.table;
         let Handle { mut header, key: old_key, .. } = Handle::of_row(table, old)?;
-        let differs = |index: &Index| keys::values(index, old).ne(keys::values(index, new));
+        let differs = |index: &Index| !index.has_same_key(old, new);
         let (mut key, mut need) = (old_key.clone(), Need::Nothing);
         if table.primary_key().is_some_and(differs) {
             (key, need) = (keys::row(table, header.id, new), self.row_vacancy(new));

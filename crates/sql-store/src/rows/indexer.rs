@@ -106,7 +106,7 @@ impl Indexer<'_> {
             IndexMethod::Gin => {
                 let parts = index.columns.iter().zip(&values).zip(0..);
                 let terms = parts.flat_map(|((column, value), part)| {
-                    let terms = column.term_class(self.table).terms(value).into_iter();
+                    let terms = column.term_class(self.table).terms(&column.key(value)).into_iter();
                     terms.map(move |term| keys::of_term(index, part, term))
                 });
                 terms.map(|term| keys::with_row(term, row_key)).collect()

@@ -174,14 +174,16 @@ impl SqlTransaction {
         let columns = Vec::from_iter(index.positions());
         let mut cursor =
             self.scan(Scan { index: Some(place), spans, ..Scan::all(table, &columns) })?;
-        let mut last = Row::new();
+        let mut last: Option<Row> = None;
         while let Some(rows) = self.next(&mut cursor).await? {
             for row in rows {
-                let values = Row::from_iter(keys::values(index, &row).cloned());
-                if values == last && keys::is_unique(index, &values) {
-                    return Err(self.explain(Fault::Duplicate { index: index.oid, values }));
+                if last.is_some_and(|last| index.has_same_key(&last, &row)) {
+                    let values = Row::from_iter(keys::values(index, &row).cloned());
+                    if keys::is_unique(index, &values) {
+                        return Err(self.explain(Fault::Duplicate { index: index.oid, values }));
+                    }
                 }
-                last = values;
+                last = Some(row);
             }
         }
         Ok(())

@@ -45,7 +45,7 @@ impl SqlTransaction {
             statement.extent == Extent::WholeTransaction && isolation == Isolation::ReadCommitted;
         if statement.is_ddl || (may_defer && statement.inserted_rows >= BULK_ROWS_MIN) {
             self.write_in_bulk(edits).await
-        } else if may_defer && is_alone {
+        } else if may_defer && is_alone && edits.list.iter().all(is_told_by_key) {
             self.write_unchecked(edits).await
         } else {
             self.write_checked(edits).await
@@ -166,4 +166,10 @@ impl SqlTransaction {
         }
         Ok(())
     }
+}
+
+/// Whether an error for a duplicate can show the values although the range reports only the key.
+fn is_told_by_key(edit: &Edit<'_>) -> bool {
+    let Need::Vacancy(index, _) = &edit.need else { return true };
+    index.columns.iter().all(|column| column.key_collation.is_deterministic())
 }

@@ -8,6 +8,7 @@ pub(crate) mod array;
 mod array_text;
 pub(crate) mod boolean;
 pub(crate) mod bytea;
+pub(crate) mod collated;
 pub(crate) mod enums;
 pub(crate) mod float;
 pub(crate) mod integer;

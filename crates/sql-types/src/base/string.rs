@@ -81,7 +81,7 @@ impl Operations for TextOps {
     }
 
     fn read_key(key: &mut KeyReader<'_, '_>, _: Type) -> Option<Value> {
-        key.text().map(Value::from)
+        key.collated_text().map(Value::from)
     }
 
     fn write_key(string: &Arc<str>, out: &mut Vec<u8>) {
@@ -152,7 +152,7 @@ impl Operations for BpcharOps {
     }
 
     fn read_key(key: &mut KeyReader<'_, '_>, _: Type) -> Option<Value> {
-        Some(Value::Bpchar(key.text()?.into()))
+        Some(Value::Bpchar(key.collated_text()?.into()))
     }
 
     fn write_key(string: &Arc<str>, out: &mut Vec<u8>) {

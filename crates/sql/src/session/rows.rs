@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::vec;
 
 use quorate_sql_exec::{BufferPosition, Execution, RowBuffer};
-use quorate_sql_plan::{Command, Plan, ResultColumn};
+use quorate_sql_plan::{ColumnCollation, Command, Plan, ResultColumn};
 use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::Row;
 use quorate_sql_store::Suspended;
@@ -52,6 +52,7 @@ pub(super) fn text_columns(names: &[&str]) -> Vec<ResultColumn> {
         name: name.into(),
         ty: Type::TEXT,
         typmod: Typmod::NONE,
+        collation: ColumnCollation::OfType,
         origin: None,
     };
     names.iter().map(column).collect()

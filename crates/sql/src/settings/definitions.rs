@@ -134,6 +134,7 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         cluster(ClusterSetting::BackupTo, "The directory or bucket of scheduled backups; none, if it is empty."),
         cluster(ClusterSetting::CheckInterval, "The time within which the replicas of each range are compared."),
         cluster(ClusterSetting::DeadNodeTimeout, "The silence after which the replicas of a node are replaced."),
+        cluster(ClusterSetting::DefaultLocale, "The locale of new databases."),
         cluster(ClusterSetting::HotRangeRequests, "The requests per second at which a range splits."),
         cluster(ClusterSetting::LeaderZone, "The zone of leaders; any, if it is empty."),
         setting(MAX_STALENESS, "0", Integer { min: 0, max: 86_400_000, units: TIME }, "Above 0, transactions only read, from the nearest replicas, at most this far behind."),

@@ -14,7 +14,7 @@ use std::cell::{Cell, RefCell};
 
 use quorate_sql_types::json::path::{Expr, JsonPath};
 use quorate_sql_types::json::{Draft, Kind, Node};
-use quorate_sql_types::{FormatContext, Jsonb, Result, SqlError, SqlState, Value};
+use quorate_sql_types::{Collation, FormatContext, Jsonb, Result, SqlError, SqlState, Value};
 
 use crate::call::Call;
 use crate::template::standard::blames_template;
@@ -108,6 +108,8 @@ struct Run<'a> {
     variables: Variables<'a>,
     /// Only the functions that end in `_tz` and SQL/JSON may read the session's zone.
     session: Option<&'a dyn FormatContext>,
+    /// For `like_regex`.
+    collation: Collation,
     is_silent: bool,
     work: RefCell<Work>,
     kept_bytes: Cell<usize>,
@@ -140,6 +142,7 @@ impl<'a> Run<'a> {
             // Only the variants with the suffix `_tz` are stable.
             session: (call.function.volatility() == crate::Volatility::Stable)
                 .then_some(&*call.context),
+            collation: call.collation(),
             is_silent: call.function.is_operator() || call.flag(3),
             work: RefCell::default(),
             kept_bytes: Cell::new(0),

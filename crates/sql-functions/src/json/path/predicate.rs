@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use quorate_sql_types::json::Kind;
 use quorate_sql_types::json::path::{Expr, Step};
-use quorate_sql_types::{Result, Value};
+use quorate_sql_types::{Collation, Result, Value};
 
 use super::{Item, Run, Scope, is_about_data};
 use crate::Comparison;
@@ -37,7 +37,7 @@ impl Run<'_> {
                 self.any(&mut pairs.map(|(a, b)| self.compare(a, sign, b)))?
             }
             Expr::LikeRegex { text, pattern, flags } => {
-                let regex = compile(pattern, flags)?;
+                let regex = compile(pattern, flags, self.collation)?;
                 self.any(&mut self.operands(text, scope)?.iter().map(|it| {
                     let Some(text) = string(it.item()) else { return Ok(None) };
                     let mut matcher = Matcher::new(&regex, text, 0);
@@ -87,14 +87,14 @@ pub(super) fn string(item: Item<'_>) -> Option<&str> {
     item.node()?.as_str()
 }
 
-fn compile(pattern: &str, flags: &str) -> Result<Rc<Regex>> {
+fn compile(pattern: &str, flags: &str, collation: Collation) -> Result<Rc<Regex>> {
     let newlines = match (flags.contains('s'), flags.contains('m')) {
         (false, false) => "p",
         (false, true) => "n",
         (true, false) => "s",
         (true, true) => "w",
     };
-    pattern::compile(pattern, &[flags, newlines].concat())
+    pattern::compile(pattern, &[flags, newlines].concat(), collation)
 }
 
 /// Checks the regular expressions of a value that is a JSON path. Its parser does not know their
@@ -119,7 +119,9 @@ pub fn check_patterns(value: &Value) -> Result<()> {
                 pending.extend(steps.iter().flat_map(expressions_in));
             }
             Expr::LikeRegex { text, pattern, flags } => {
-                if let Some(error) = compile(pattern, flags).err().filter(blames_pattern) {
+                if let Some(error) =
+                    compile(pattern, flags, Collation::C).err().filter(blames_pattern)
+                {
                     return Err(error);
                 }
                 pending.push(text);

@@ -2,7 +2,7 @@
 
 use quorate_sql_types::json::Draft;
 use quorate_sql_types::json::path::JsonPath;
-use quorate_sql_types::{Category, FormatContext, Jsonb, Result, Type, Value};
+use quorate_sql_types::{Category, Collation, FormatContext, Jsonb, Result, Type, Value};
 
 use super::{Kept, Moment, Run, Variables};
 use crate::JsonVariable;
@@ -48,6 +48,8 @@ pub(crate) struct Search<'a> {
     pub(crate) path: &'a JsonPath,
     pub(crate) variables: &'a [Passed],
     pub(crate) session: Option<&'a dyn FormatContext>,
+    /// For `like_regex`.
+    pub(crate) collation: Collation,
     /// Whether the caller will suppress an error that the document causes.
     pub(crate) is_silent: bool,
 }
@@ -69,6 +71,7 @@ impl<'a> Search<'a> {
             root: document.root(),
             variables: Variables::Passed(self.variables),
             session: self.session,
+            collation: self.collation,
             is_silent: self.is_silent,
             work: Default::default(),
             kept_bytes: Default::default(),

@@ -7,7 +7,7 @@ use quorate_sql_types::json::clauses::{Behavior, QueryKind, Quotes, Wrapper};
 use quorate_sql_types::json::path::JsonPath;
 use quorate_sql_types::json::{Draft, Kind};
 use quorate_sql_types::{
-    FormatContext, Jsonb, Result, SqlError, SqlState, Type, Typmod, Value, text, work,
+    Collation, FormatContext, Jsonb, Result, SqlError, SqlState, Type, Typmod, Value, text, work,
 };
 
 use super::{blames_value, json_form_volatility, malformed};
@@ -34,6 +34,8 @@ pub struct JsonQuery {
     pub on_error: Fallback,
     /// The column of `JSON_TABLE` that it computes, for errors.
     pub column: Option<String>,
+    /// That of the database, for `like_regex`.
+    pub collation: Collation,
     /// The result of [`JsonQuery::may_read_session`].
     pub reads_session: bool,
 }
@@ -118,6 +120,7 @@ impl JsonQuery {
             path,
             variables: &Passed::all(&self.variables, values, context)?,
             session: self.reads_session.then_some(context),
+            collation: self.collation,
             is_silent: self.on_error.behavior != Behavior::Error,
         };
         let result = if self.kind == QueryKind::Exists {

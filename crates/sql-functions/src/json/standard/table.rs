@@ -4,7 +4,9 @@
 //! path that has no part in the row. Each item of a path joins the rows of its nested paths, which
 //! follow each other. If those have none, it is a row by itself.
 
-use quorate_sql_types::{FormatContext, FormatSettings, Jsonb, Result, Type, Value, work};
+use quorate_sql_types::{
+    Collation, FormatContext, FormatSettings, Jsonb, Result, Type, Value, work,
+};
 
 use super::{JsonVariable, malformed};
 use crate::Rows;
@@ -17,6 +19,8 @@ pub struct JsonTable {
     pub paths: Vec<NestedPath>,
     /// `PASSING`.
     pub variables: Vec<JsonVariable>,
+    /// That of the database, for `like_regex`.
+    pub collation: Collation,
     /// `ERROR ON ERROR`.
     pub raises_errors: bool,
 }
@@ -81,8 +85,13 @@ impl Walk {
     fn open(&mut self, place: usize, document: &Jsonb) -> Result<()> {
         let Some(Value::JsonPath(path)) = self.paths.get(place) else { return Err(malformed()) };
         let is_silent = !self.table.raises_errors;
-        let search =
-            Search { path, variables: &self.variables, session: Some(&self.settings), is_silent };
+        let search = Search {
+            path,
+            variables: &self.variables,
+            session: Some(&self.settings),
+            collation: self.table.collation,
+            is_silent,
+        };
         let items = match search.items(document) {
             Err(error) if is_silent && is_about_data(&error) => Vec::new(),
             items => items?,

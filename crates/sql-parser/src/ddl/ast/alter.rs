@@ -88,7 +88,7 @@ pub struct NewType {
     /// Its new type.
     pub ty: TypeName,
     /// COLLATE.
-    pub collation: Option<String>,
+    pub collation: Option<QualifiedName>,
     /// USING.
     pub using: Option<Sourced<Expr>>,
 }

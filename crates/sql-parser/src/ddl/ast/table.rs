@@ -75,7 +75,7 @@ pub struct ColumnDefinition {
     /// Its type. For `serial` and its kinds, the integer type.
     pub ty: TypeName,
     /// COLLATE.
-    pub collation: Option<String>,
+    pub collation: Option<QualifiedName>,
     /// Where its values come from if INSERT gives none.
     pub source: Option<ValueSource>,
 }
@@ -230,7 +230,7 @@ pub struct KeyColumn {
     /// Its values.
     pub part: KeyPart,
     /// COLLATE.
-    pub collation: Option<String>,
+    pub collation: Option<QualifiedName>,
     /// The operator class.
     pub class: Option<String>,
     /// Its direction and the place of NULL, if it states either.

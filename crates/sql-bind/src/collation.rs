@@ -1,0 +1,281 @@
+//! Decides by which collation strings compare.
+//!
+//! Each expression [derives](Derivation) a collation from its parts. Wherever a query compares,
+//! sorts or groups strings, the binder resolves that collation, and wraps the strings in
+//! [`Op::Collate`] unless their bytes already compare the right way.
+
+use quorate_sql_functions::{CollationUse, Function};
+use quorate_sql_parser::ast::{self, QualifiedName};
+use quorate_sql_plan::ColumnCollation;
+use quorate_sql_plan::expr::{Derivation, Expr, Op};
+use quorate_sql_plan::tree::{Definition, Kind, SortKey};
+use quorate_sql_schema::{CollationBinding, NamedCollation};
+use quorate_sql_types::key::Order;
+use quorate_sql_types::{Collating, Collation, CollationId, Result, SqlError, Type};
+
+use crate::coerce::check_database;
+use crate::stored::{add_once, parts_of};
+use crate::{Binder, Scope, at, error};
+
+/// What a query asks of strings.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Compared {
+    /// Most collations agree on this, so it seldom needs sort keys.
+    Equality,
+    Order,
+    /// As bytes, unless the type compares in lower case.
+    Patterns,
+}
+
+/// Finds the collation after COLLATE.
+///
+/// # Errors
+/// 42704 if there is none, and 42804 if the type has no collations.
+pub fn resolve_collation(name: &QualifiedName, ty: Type, scope: &Scope<'_>) -> Result<CollationId> {
+    check_database(name, scope)?;
+    let found = scope.catalog.resolve_collation(scope.path, name.schema.as_deref(), &name.name);
+    let id = found.map_err(at(name.position))?;
+    check_collatable(ty).map(|()| id)
+}
+
+fn check_collatable(ty: Type) -> Result<()> {
+    if ty == Type::UNKNOWN || ty.is_collatable() {
+        return Ok(());
+    }
+    Err(error!(DATATYPE_MISMATCH, 0, "collations are not supported by type {ty}"))
+}
+
+fn has_strings(ty: Type) -> bool {
+    ty.is_collatable() || ty.leaf().is_row()
+}
+
+/// A result that is one of the collated arguments, or is made of them, becomes plain again.
+pub(crate) fn finish_call(result: Expr, arguments: &Collating) -> Expr {
+    if has_strings(result.ty) { result.uncollated(arguments) } else { result }
+}
+
+impl Binder<'_> {
+    /// `operand COLLATE name`.
+    pub(crate) fn collate(&mut self, operand: &ast::Expr, name: &QualifiedName) -> Result<Expr> {
+        let operand = self.expr(operand)?;
+        check_collatable(operand.ty)?;
+        let id = match self.text.stored {
+            // A text records every collation but those of format level 1.
+            Some(sql) => {
+                let known = sql.collations.iter().find(|known| known.name == parts_of(name));
+                let id = known.map(|known| known.id);
+                id.or_else(|| NamedCollation::built_in_named(&name.name))
+                    .ok_or_else(|| SqlError::corrupt("collation"))?
+            }
+            None => resolve_collation(name, operand.ty, &self.scope)?,
+        };
+        if let Some(sql) = self.recorded()
+            && NamedCollation::name_at_level_1(id).is_none()
+        {
+            add_once(&mut sql.collations, CollationBinding { name: parts_of(name), id });
+        }
+        Ok(Expr { collation: Derivation::Explicit(id), ..operand })
+    }
+
+    /// The locale of the database. A stored text is also bound outside any session, so it has its own.
+    pub(crate) fn default_collation(&self) -> Collation {
+        match self.text.stored {
+            Some(sql) => sql.default_collation,
+            None => self.scope.catalog.default_collation(self.scope.path.database),
+        }
+    }
+
+    pub(crate) fn check_explicit(&self, derivation: Derivation) -> Result<()> {
+        let Derivation::Mismatch(both) = derivation else { return Ok(()) };
+        self.refuse_unless_stored(self.mismatch("explicit", both))
+    }
+
+    fn mismatch(&self, kind: &str, both: [CollationId; 2]) -> SqlError {
+        let name = |id| self.scope.catalog.collation(id).map(|found| found.name.clone());
+        let [left, right] = both.map(|id| name(id).unwrap_or_default());
+        error!(
+            COLLATION_MISMATCH,
+            0, "collation mismatch between {kind} collations \"{left}\" and \"{right}\""
+        )
+    }
+
+    /// `Err` holds two collations that would give different results.
+    fn rules(&self, derivation: Derivation) -> Result<Result<Collation, [CollationId; 2]>> {
+        self.check_explicit(derivation)?;
+        let rules_of = |id| self.scope.catalog.collation_rules(id, self.default_collation());
+        Ok(match derivation {
+            Derivation::Default => Ok(self.default_collation()),
+            Derivation::Implicit(id) | Derivation::Explicit(id) => Ok(rules_of(id)?),
+            // Release 0.3.0 has accepted conflicts such as that of "C" and "POSIX".
+            Derivation::Indeterminate(both) | Derivation::Mismatch(both) => {
+                let rules = rules_of(both[0])?;
+                if rules == rules_of(both[1])? { Ok(rules) } else { Err(both) }
+            }
+        })
+    }
+
+    /// The collation for a function of these arguments.
+    fn collation_of_call(&self, args: &[Expr], purpose: &str) -> Result<Collation> {
+        self.rules(Derivation::of_all(args))?.map_err(|_| {
+            error!(
+                INDETERMINATE_COLLATION,
+                0, "could not determine which collation to use for {purpose}"
+            )
+            .with_hint("Use the COLLATE clause to set the collation explicitly.")
+        })
+    }
+
+    /// How a key of a sort or a grouping compares.
+    pub(crate) fn collating(&self, key: &Expr, compared: Compared) -> Result<Collating> {
+        if !key.ty.is_collatable() {
+            return self.collating_of_fields(key, compared);
+        }
+        let rules = self.rules(key.collation)?.map_err(|both| {
+            let hint = "You can choose the collation by applying the COLLATE clause to one or both expressions.";
+            at(key.position)(self.mismatch("implicit", both).with_hint(hint))
+        })?;
+        Ok(self.narrowed(rules, key.ty, compared))
+    }
+
+    /// Only records have strings without being collatable. Each field has its own collation.
+    fn collating_of_fields(&self, value: &Expr, compared: Compared) -> Result<Collating> {
+        if !value.ty.leaf().is_row() {
+            return Ok(Collating::Whole(Collation::C));
+        }
+        // Attributes that were added since a text was stored take part too.
+        let present = value.ty.leaf().is_composite().then(|| self.present_fields(value.ty.leaf()));
+        let Some(fields) = present.or_else(|| self.fields_of(value)) else {
+            return Ok(self.narrowed(self.default_collation(), Type::TEXT, compared));
+        };
+        let each = fields.iter().map(|field| {
+            self.collating(&Expr { collation: field.collation, ..Expr::null(field.ty) }, compared)
+        });
+        Ok(Collating::Fields(each.collect::<Result<_>>()?))
+    }
+
+    fn narrowed(&self, rules: Collation, ty: Type, compared: Compared) -> Collating {
+        let rules = ty.compares_by(rules, self.default_collation());
+        Collating::Whole(match compared {
+            Compared::Equality => rules.for_equality(),
+            Compared::Order => rules.for_order(),
+            Compared::Patterns => rules.for_patterns().unwrap_or_default(),
+        })
+    }
+
+    /// Whether a result column can serve as an equal key of ORDER BY. As in release 0.3.0, the key may
+    /// add a COLLATE that changes nothing.
+    pub(crate) fn can_stand_for(&self, column: &Expr, key: &Expr) -> bool {
+        match key.collation {
+            _ if key.collation == column.collation => true,
+            Derivation::Explicit(id) if NamedCollation::name_at_level_1(id).is_none() => false,
+            _ => self.compare_alike(column, key),
+        }
+    }
+
+    pub(crate) fn compare_alike(&self, left: &Expr, right: &Expr) -> bool {
+        let [left, right] = [left, right].map(|key| self.collating(key, Compared::Order).ok());
+        left == right
+    }
+
+    /// A key that compares by its collation.
+    pub(crate) fn collated(&self, key: Expr, compared: Compared) -> Result<Expr> {
+        let collating = self.collating(&key, compared)?;
+        Ok(if self.printer.is_some() { key } else { key.collated(&collating) })
+    }
+
+    /// Lets the arguments of one operation compare by their common collation, and returns that.
+    pub(crate) fn collate_arguments(
+        &self,
+        args: &mut [Expr],
+        compared: Compared,
+    ) -> Result<Collating> {
+        let collating = match args.iter().find(|arg| has_strings(arg.ty)) {
+            // The printer shows only what the text says.
+            _ if self.printer.is_some() => return Ok(Collating::Whole(Collation::C)),
+            None => return Ok(Collating::Whole(Collation::C)),
+            Some(first) if first.ty.is_collatable() => self.narrowed(
+                self.collation_of_call(args, "string comparison")?,
+                first.ty,
+                compared,
+            ),
+            Some(first) => self.collating_of_fields(first, compared)?,
+        };
+        for arg in args.iter_mut().filter(|arg| has_strings(arg.ty)) {
+            *arg = std::mem::take(arg).collated(&collating);
+        }
+        Ok(collating)
+    }
+
+    /// Lets a call follow the collation of its arguments. Returns what [`finish_call`] must undo.
+    pub(crate) fn collate_call(
+        &self,
+        function: &mut Function,
+        args: &mut [Expr],
+    ) -> Result<Collating> {
+        let compared = match function.collation_use() {
+            CollationUse::None => return Ok(Collating::Whole(Collation::C)),
+            CollationUse::Equality => Compared::Equality,
+            CollationUse::Order => Compared::Order,
+            CollationUse::PatternOrder => Compared::Patterns,
+            CollationUse::Search | CollationUse::Case | CollationUse::Pattern => {
+                *function = function.with_collation(self.collation_of_call(args, function.name())?);
+                return Ok(Collating::Whole(Collation::C));
+            }
+        };
+        self.collate_arguments(args, compared)
+    }
+
+    /// `COLLATION FOR (value)`.
+    pub(crate) fn collation_for(&mut self, value: Expr) -> Result<Expr> {
+        check_collatable(value.ty)?;
+        let id = match value.collation {
+            Derivation::Default => (value.ty != Type::UNKNOWN).then_some(CollationId::DEFAULT),
+            Derivation::Implicit(id) | Derivation::Explicit(id) => Some(id),
+            Derivation::Indeterminate(_) | Derivation::Mismatch(_) => None,
+        };
+        let name = id.and_then(|id| self.scope.catalog.format_collation(self.scope.path, id));
+        // The value stays, because it may be an aggregate or return a set.
+        Ok(Expr::new(Op::Let, vec![value, Expr::constant(name.into(), Type::TEXT)], Type::TEXT))
+    }
+
+    /// `key` is a variable.
+    pub(crate) fn sort_key(&self, key: &Expr, order: Order) -> Result<SortKey> {
+        let var = key.as_var().expect("the keys are computed");
+        Ok(SortKey { var, order, collating: self.collating(key, Compared::Order)? })
+    }
+
+    /// Lets the keys of an aggregation compare by their collations. The operator that this returns
+    /// goes after the aggregation, and gives the keys' variables plain strings again.
+    pub(crate) fn collate_group_keys(&mut self, keys: &mut [Definition]) -> Result<Kind> {
+        let mut plain = Vec::new();
+        for key in keys {
+            let collating = self.collating(&key.expr, Compared::Equality)?;
+            if !collating.is_bytewise() {
+                let var = std::mem::replace(&mut key.var, self.plan.new_var());
+                plain.push(Definition {
+                    var,
+                    expr: key.expr.stand_in(key.var).uncollated(&collating),
+                });
+                key.expr = std::mem::take(&mut key.expr).collated(&collating);
+            }
+        }
+        Ok(Kind::Compute(plain))
+    }
+
+    /// What a table or a view would declare for a column with these values.
+    pub(crate) fn declared_collation(&self, value: &Expr) -> ColumnCollation {
+        match value.collation.implicit() {
+            _ if !value.ty.is_collatable() => ColumnCollation::OfType,
+            derived if derived == Derivation::of_type(value.ty, None) => ColumnCollation::OfType,
+            Derivation::Default => ColumnCollation::Own(CollationId::DEFAULT),
+            Derivation::Implicit(id) | Derivation::Explicit(id) => ColumnCollation::Own(id),
+            derived
+            @ (Derivation::Indeterminate([first, _]) | Derivation::Mismatch([first, _])) => {
+                match self.rules(derived) {
+                    Ok(Ok(_)) => ColumnCollation::Own(first),
+                    _ => ColumnCollation::Indeterminate,
+                }
+            }
+        }
+    }
+}

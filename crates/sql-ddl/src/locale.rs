@@ -1,0 +1,84 @@
+//! The locale of a new database.
+
+use quorate_range_placement::FormatLevel;
+use quorate_sql_parser::ddl::Parameter;
+use quorate_sql_schema::{Locale, Provider};
+use quorate_sql_types::{Collation, Notice, Result, SqlError, SqlState};
+
+use crate::Context;
+
+/// The options of CREATE DATABASE that this module reads.
+pub(crate) const OPTIONS: [&str; 6] =
+    ["builtin_locale", "icu_locale", "lc_collate", "lc_ctype", "locale", "locale_provider"];
+
+impl Context<'_> {
+    /// What a new database stores. `None` is the locale C.
+    pub(crate) async fn database_locale(
+        &mut self,
+        options: &[Parameter],
+    ) -> Result<Option<Locale>> {
+        let locale = chosen(&self.catalog().default_locale(), options)?;
+        self.warn_of_unknown_language(&locale);
+        // Level 1 accepts other names for C, although it cannot store them.
+        let is_level_1 = self.transaction.format_level() < FormatLevel::TWO;
+        if locale == Locale::c() || (is_level_1 && locale.rules == Collation::C) {
+            return Ok(None);
+        }
+        self.transaction.require_level(FormatLevel::TWO, "a locale other than C").await?;
+        Ok(Some(locale))
+    }
+
+    pub(crate) fn warn_of_unknown_language(&mut self, locale: &Locale) {
+        if let (false, Some(tag)) = (locale.has_known_language(), &locale.name) {
+            let message = format!("ICU locale \"{tag}\" has an unknown language");
+            self.notices.push(Notice::warning(SqlState::WARNING, message));
+        }
+    }
+}
+
+/// The cluster's default stands in for PostgreSQL's template: it supplies what the options omit.
+fn chosen(default: &Locale, options: &[Parameter]) -> Result<Locale> {
+    let get =
+        |name: &str| options.iter().find(|given| given.name == name).map(|given| &*given.value);
+    let provider = get("locale_provider").map_or(Ok(default.provider), |word| {
+        let unknown = || error!(INVALID_OBJECT_DEFINITION, "unrecognized locale provider: {word}");
+        Provider::parse(word).ok_or_else(unknown)
+    })?;
+    for (option, own, word) in
+        [("icu_locale", Provider::Icu, "icu"), ("builtin_locale", Provider::Builtin, "builtin")]
+    {
+        // Release 0.3.0 has accepted BUILTIN_LOCALE 'C' by itself.
+        if provider != own && get(option).is_some_and(|name| !is_c(name)) {
+            let option = option.to_uppercase();
+            return Err(error!(INVALID_OBJECT_DEFINITION, "{option} needs LOCALE_PROVIDER {word}"));
+        }
+    }
+    // With another provider, LOCALE can be a name that the C library lacks.
+    let shared =
+        get("locale").filter(|name| provider == Provider::Libc || Locale::libc(name, name).is_ok());
+    let collate = get("lc_collate").or(shared).unwrap_or(&default.collate);
+    let ctype = get("lc_ctype").or(shared).unwrap_or(&default.ctype);
+    let libc = Locale::libc(collate, ctype).map_err(as_wrong_name)?;
+    let inherited = default.name.as_deref().filter(|_| default.provider == provider);
+    let name = |option| get(option).or(get("locale")).or(inherited);
+    let own = match provider {
+        Provider::Libc => return Ok(libc),
+        Provider::Builtin => {
+            Locale::builtin(name("builtin_locale").filter(|name| !is_c(name)).unwrap_or("C"))?
+        }
+        Provider::Icu => Locale::icu(name("icu_locale").ok_or_else(|| {
+            error!(INVALID_PARAMETER_VALUE, "LOCALE or ICU_LOCALE must be specified")
+        })?)?,
+    };
+    Ok(Locale { collate: libc.collate, ctype: libc.ctype, ..own })
+}
+
+fn is_c(name: &str) -> bool {
+    Collation::of_libc(name) == Some(Collation::C)
+}
+
+/// PostgreSQL has another code here than in CREATE COLLATION.
+fn as_wrong_name(mut error: SqlError) -> SqlError {
+    error.code = SqlState::WRONG_OBJECT_TYPE;
+    error
+}
