@@ -107,12 +107,15 @@ impl Binder<'_> {
             );
         }
         let (ty, typmod) = resolve_type(type_name, &self.scope)?;
-        self.plan.reads_catalog |= ty.is_user_defined();
-        if let Some(sql) = self.recorded().filter(|_| ty.is_user_defined()) {
+        self.plan.reads_catalog |= !ty.is_in_pg_catalog();
+        if let Some(sql) = self.recorded().filter(|_| !ty.is_in_pg_catalog()) {
             let element = ty.element().unwrap_or(ty);
             let named = if type_name.is_array { element } else { ty };
             add_once(&mut sql.types, TypeBinding { name: name(), ty: named });
-            add_once(&mut sql.user_types, element.oid());
+            match ty.extension() {
+                Some(extension) => add_once(&mut sql.extensions, extension.into()),
+                None => add_once(&mut sql.user_types, element.oid()),
+            }
         }
         Ok((ty, typmod))
     }

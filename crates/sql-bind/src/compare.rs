@@ -5,6 +5,7 @@ use quorate_sql_parser::ast::{self, ExprKind, Quantifier};
 use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_types::{CastContext, Result, Type};
 
+use crate::call::installed_extension;
 use crate::coerce::array_of;
 use crate::{Binder, error, too_complex, unsupported};
 
@@ -40,6 +41,22 @@ impl Binder<'_> {
             bound.op = Op::Compare(comparison);
         }
         Ok(bound)
+    }
+
+    /// Removes the schema from `OPERATOR(schema.symbol)`, if an extension there has that operator.
+    pub(crate) fn operator_symbol<'t>(&self, written: &'t str) -> &'t str {
+        let Some((schema, symbol)) = written.rsplit_once('.') else { return written };
+        let name = ast::QualifiedName {
+            database: None,
+            schema: Some(schema.into()),
+            name: symbol.into(),
+            position: 0,
+        };
+        let installed = installed_extension(&name, &self.scope);
+        // A stored text may be older than the schema's name.
+        let exists = self.text.stored.is_some()
+            || installed.is_some_and(|own| self.schema_name(own.schema) == schema);
+        if exists { symbol } else { written }
     }
 
     fn is_ordered_row(&self, ty: Type) -> bool {

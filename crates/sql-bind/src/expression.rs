@@ -67,7 +67,9 @@ impl Binder<'_> {
             ExprKind::Field(record, Some(name)) => self.field(record, name),
             ExprKind::Subscript(array, subscripts) => self.subscript(array, subscripts),
             ExprKind::Prefix(operator, operand) => self.prefix(operator, operand),
-            ExprKind::Infix(left, operator, right) => self.infix(left, operator, right),
+            ExprKind::Infix(left, operator, right) => {
+                self.infix(left, self.operator_symbol(operator), right)
+            }
             ExprKind::And(operands) => self.logical(Op::And, operands, "AND"),
             ExprKind::Or(operands) => self.logical(Op::Or, operands, "OR"),
             ExprKind::Not(operand) => self.logical(Op::Not, std::slice::from_ref(operand), "NOT"),
@@ -78,9 +80,10 @@ impl Binder<'_> {
             ExprKind::InList(left, list) => self.in_list(left, list),
             ExprKind::QuantifiedArray(left, operator, quantifier, array) => {
                 let operands = [self.expr(left)?, self.expr(array)?];
-                self.quantified_array(operands, operator, *quantifier)
+                self.quantified_array(operands, self.operator_symbol(operator), *quantifier)
             }
             ExprKind::QuantifiedQuery(left, operator, quantifier, query) => {
+                let operator = self.operator_symbol(operator);
                 self.shared(expr, |it| it.quantified_query(left, operator, *quantifier, query))
             }
             ExprKind::Subquery(query) => {

@@ -178,7 +178,7 @@ impl<'a> Viewer<'a> {
             quote_identifier(&index.name),
             self.styled_name(table.schema, &table.name, style),
             index.method.name(),
-            join(index.columns.iter().map(|it| Ok(key(it)? + &key_options(self, it))))?,
+            join(index.columns.iter().map(|it| Ok(key(it)? + &key_options(self, table, it))))?,
             included(table, index),
             when(index.has_nulls_not_distinct(), " NULLS NOT DISTINCT"),
             clause(" WITH (", &storage_options(index), ")"),
@@ -250,7 +250,7 @@ pub(crate) fn action_words(action: KeyAction) -> &'static str {
     }
 }
 
-fn key_options(viewer: Viewer<'_>, key: &IndexColumn) -> String {
+fn key_options(viewer: Viewer<'_>, table: &Table, key: &IndexColumn) -> String {
     let order = match (key.order.descending, key.order.nulls_first) {
         (false, false) => "",
         (false, true) => " NULLS FIRST",
@@ -258,7 +258,13 @@ fn key_options(viewer: Viewer<'_>, key: &IndexColumn) -> String {
         (true, false) => " DESC NULLS LAST",
     };
     let collation = key.collation.and_then(|id| viewer.catalog.format_collation(viewer.path, id));
-    let class = key.class.as_deref().map(quote_identifier).unwrap_or_default();
+    // A class lies in the schema of its type.
+    let schema = viewer.catalog.extension_schema(viewer.path.database, key.ty(table).base());
+    let class =
+        match (&key.class, schema.filter(|own| viewer.path.searched().all(|oid| oid != *own))) {
+            (Some(class), Some(hidden)) => viewer.qualified_name(hidden, class),
+            (class, _) => class.as_deref().map(quote_identifier).unwrap_or_default().into(),
+        };
     clause(" COLLATE ", &collation.unwrap_or_default(), "") + &clause(" ", &class, "") + order
 }
 

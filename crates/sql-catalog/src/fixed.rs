@@ -135,7 +135,10 @@ pub(crate) fn emit_rows(out: &mut Sink<'_>) {
 pub(crate) fn model(ty: Type) -> Oid {
     let plain = ty.without_domains().unwrap_or(ty.leaf().array().unwrap_or(ty));
     let model = match (plain.is_array(), plain.leaf().kind()) {
-        _ if !plain.is_user_defined() => plain,
+        _ if plain.is_in_pg_catalog() => plain,
+        // An extension's type.
+        (true, TypeKind::Base) => Type::TEXT_ARRAY,
+        (false, TypeKind::Base) => Type::TEXT,
         (true, TypeKind::Composite) => Type::RECORD_ARRAY,
         (true, _) => Type::OID_ARRAY,
         (false, TypeKind::Composite) => Type::RECORD,
@@ -165,6 +168,8 @@ pub(crate) fn operator_class(method: IndexMethod, ty: Type, name: Option<&String
         (Fixed::of("pg_opclass"), ("opcmethod", Value::Oid(access_method(method.name()))));
     let ty = ty.base();
     let indexed = match (name, ty) {
+        // `pg_opclass` lacks the classes of extensions.
+        _ if ty.extension().is_some() && !ty.is_array() => Type::TEXT,
         (Some(name), _) => return classes.find([("opcname", Value::text(name)), method]),
         _ if ty.is_array() => Type::ANYARRAY,
         _ if ty.is_enum() => return classes.find([("opcname", "enum_ops".into()), method]),

@@ -170,7 +170,7 @@ impl Viewer<'_> {
             Searched::OperatorFamily => is_fixed("pg_opfamily"),
             Searched::Type => is_fixed("pg_type").or_else(|| {
                 let ty = self.catalog.type_with_oid(self.path.database, oid)?;
-                let (_, name) = self.catalog.type_name(ty)?;
+                let (_, name) = self.catalog.type_name(self.path.database, ty)?;
                 Some(self.catalog.resolve_type(self.path, None, &name) == Ok(ty))
             }),
         }

@@ -186,7 +186,7 @@ impl<'a> Viewer<'a> {
                 .map(|it| it.strip_prefix('_').map_or(it.into(), |it| format!("{it}[]")));
         };
         Some(match typmod {
-            None if ty.definition().is_none() => ty.to_string(),
+            None if ty.is_in_pg_catalog() => ty.to_string(),
             _ => self.catalog.format_type(self.path, ty, Typmod(typmod.unwrap_or(-1) as i32)),
         })
     }

@@ -3,7 +3,7 @@
 use quorate_sql_parser::ddl::{CreateExtension, Persistence};
 use quorate_sql_schema::{Database, Extension, Object, Privileges};
 use quorate_sql_store::Claim;
-use quorate_sql_types::{Notice, Oid, Result, SqlError};
+use quorate_sql_types::{Notice, Oid, Result, SqlError, Type};
 
 use crate::Context;
 use crate::context::vanished;
@@ -38,6 +38,9 @@ impl Context<'_> {
             Some(built_in) if built_in.database.is_none() => built_in.oid,
             _ => self.creation_schema(&create.name, Persistence::Permanent).await?,
         };
+        for ty in Type::of_extension(name) {
+            self.reserve_type_name(schema, ty.name()).await?;
+        }
         let (oid, mut database) = (self.transaction.new_oid().await?, self.own_database()?);
         database.extensions.push(Extension {
             oid,

@@ -55,6 +55,11 @@ impl<'a> Call<'a> {
         self.function.collation
     }
 
+    /// The same call with other arguments, for a function that another one implements.
+    pub(crate) fn with<'b>(&'b mut self, arguments: &'b [Value]) -> Call<'b> {
+        Call { function: self.function, arguments, context: self.context }
+    }
+
     /// For an operation that compares single characters.
     pub(crate) fn deterministic_collation(&self, operation: &str) -> Result<Collation> {
         Some(self.collation()).filter(|collation| collation.is_deterministic()).ok_or_else(|| {

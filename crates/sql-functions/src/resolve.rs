@@ -131,7 +131,7 @@ fn ambiguous(noun: &str, message: String) -> SqlError {
 
 /// `text(1)` and `date('2000-01-01')` are casts, although no such functions exist.
 fn call_as_cast(name: &str, argument: Type) -> Option<Resolved> {
-    let ty = *Type::ALL.iter().find(|ty| ty.name() == name)?;
+    let ty = Type::from_name(name).ok()?;
     let needs_function = match argument {
         Type::INT2 | Type::INT8 => ty.holds_oid(),
         Type::BOOL | Type::INET | Type::CIDR => matches!(ty, Type::VARCHAR | Type::BPCHAR),

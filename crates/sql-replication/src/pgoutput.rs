@@ -193,7 +193,10 @@ impl Encoder {
             for ty in choice.positions.iter().map(|at| table.columns[*at].ty) {
                 // A subscriber learns the name of a domain's base.
                 let (base, _) = self.catalog.base_type(ty, Typmod::NONE);
-                let named = self.catalog.type_name(base).filter(|_| ty.is_user_defined());
+                let named = self
+                    .catalog
+                    .type_name(self.selection.database, base)
+                    .filter(|_| !ty.is_in_pg_catalog());
                 let Some((schema, name)) = named else { continue };
                 self.spool.push(&self.named(TYPE, ty.oid(), schema, &name)?)?;
             }

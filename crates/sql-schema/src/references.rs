@@ -164,6 +164,12 @@ impl<'a> Walk<'a> {
         *ty = ty.renumbered(self.new_oid);
         self.has_row_type |= ty.leaf().is_composite();
         Address::of_type(*ty).into_iter().for_each(|needed| self.needs(needed, Normal));
+        ty.extension().into_iter().for_each(|name| self.needs_extension(name));
+    }
+
+    fn needs_extension(&mut self, name: &str) {
+        let needed = Needed::Extension(name.into());
+        self.references.push(Reference { dependent: self.at.part, needed, kind: Normal });
     }
 
     fn needs_collation(&mut self, id: &mut CollationId) {
@@ -462,10 +468,7 @@ impl<'a> Walk<'a> {
         user_types.iter_mut().for_each(|oid| self.type_oid(oid));
         literals.iter_mut().for_each(|literal| self.literal(literal));
         literals.sort_by(|a, b| a.key().cmp(&b.key()));
-        for name in extensions {
-            let needed = Needed::Extension(name.clone());
-            self.references.push(Reference { dependent: self.at.part, needed, kind: Normal });
-        }
+        extensions.iter().for_each(|name| self.needs_extension(name));
     }
 
     fn type_oid(&mut self, oid: &mut Oid) {

@@ -53,18 +53,39 @@ impl Catalog {
             .or_else(|| Some(self.domain(object)?.ty()))
     }
 
-    /// A built-in type, or a type of this database.
+    /// The schema of an extension's type, if the database has installed it.
+    pub fn extension_schema(&self, database: Oid, ty: Type) -> Option<Oid> {
+        let (name, installed) = (ty.extension()?, &self.database(database)?.extensions);
+        installed.iter().find(|extension| extension.name == name).map(|extension| extension.schema)
+    }
+
+    /// The type or array type with this name that an extension has put into a schema.
+    pub fn extension_type_named(&self, database: Oid, schema: Oid, name: &str) -> Option<Type> {
+        let installed =
+            self.database(database)?.extensions.iter().filter(|own| own.schema == schema);
+        installed.flat_map(|own| Type::of_extension(&own.name)).find(|ty| ty.name() == name)
+    }
+
+    /// A type of `pg_catalog`, or a type of this database.
     pub fn type_with_oid(&self, database: Oid, oid: Oid) -> Option<Type> {
         let owner = |ty: &Type| self.database_with(ty.definition()?);
-        self.handle(oid).filter(|ty| owner(ty).is_none_or(|own| own == database))
+        let is_installed =
+            |ty: &Type| ty.extension().is_none() || self.extension_schema(database, *ty).is_some();
+        self.handle(oid)
+            .filter(|ty| owner(ty).is_none_or(|own| own == database))
+            .filter(is_installed)
     }
 
     /// The schema of any type, and its name in `pg_type`.
-    pub fn type_name(&self, ty: Type) -> Option<(Oid, String)> {
-        let Some(definition) = ty.definition() else {
-            return Some((oids::PG_CATALOG, ty.name().into()));
-        };
-        let header = self.header(definition)?;
+    pub fn type_name(&self, database: Oid, ty: Type) -> Option<(Oid, String)> {
+        if ty.is_user_defined() {
+            return self.user_type_name(ty);
+        }
+        Some((self.extension_schema(database, ty).unwrap_or(oids::PG_CATALOG), ty.name().into()))
+    }
+
+    fn user_type_name(&self, ty: Type) -> Option<(Oid, String)> {
+        let header = self.header(ty.definition()?)?;
         let (schema, mut name) = (header.parent?, header.name.to_owned());
         // As in PostgreSQL, an array's name yields to a type that a user has named.
         for _ in (0..NAME_BYTES_MAX).take_while(|_| ty.is_array()) {
@@ -81,7 +102,7 @@ impl Catalog {
             let stems =
                 std::iter::successors(name.strip_prefix('_'), |stem| stem.strip_prefix('_'));
             let mut arrays = stems.filter_map(|stem| self.type_named(schema, stem)?.array());
-            arrays.find(|array| self.type_name(*array).is_some_and(|(_, own)| own == name))
+            arrays.find(|array| self.user_type_name(*array).is_some_and(|(_, own)| own == name))
         })
     }
 
@@ -103,6 +124,7 @@ impl Catalog {
             let built_in = (schema == oids::PG_CATALOG).then(|| Type::from_name(name));
             built_in
                 .filter(|found| !matches!(found, Err(it) if it.code == SqlState::UNDEFINED_OBJECT))
+                .or_else(|| self.extension_type_named(path.database, schema, name).map(Ok))
                 .or_else(|| self.type_or_array_named(schema, name).map(Ok))
         };
         let undefined = |name: &str| Err(missing(SqlState::UNDEFINED_OBJECT, "type", name));
@@ -119,15 +141,19 @@ impl Catalog {
 
     /// A type as `format_type` prints it. A user's type has its schema unless the path finds it.
     pub fn format_type(&self, path: &SearchPath, ty: Type, typmod: Typmod) -> String {
-        let Some(oid) = ty.definition() else { return typmod.format(ty) };
-        let Some(header) = self.header(oid) else { return "???".into() };
-        let name = quote_identifier(header.name) + if ty.is_array() { "[]" } else { "" };
-        let found = self.resolve_type(path, None, header.name).ok();
-        match header.parent.and_then(|schema| self.schema(schema)) {
-            Some(schema) if found.and_then(Type::definition) != Some(oid) => {
-                format!("{}.{name}", quote_identifier(&schema.name))
-            }
-            _ => name.into(),
+        if ty.is_in_pg_catalog() {
+            return typmod.format(ty);
+        }
+        let element = ty.element().unwrap_or(ty);
+        let Some((schema, own)) = self.type_name(path.database, element) else {
+            return "???".into();
+        };
+        let name = quote_identifier(&own) + if ty.is_array() { "[]" } else { "" };
+        let is_visible =
+            self.resolve_type(path, None, &own).is_ok_and(|found| found.oid() == element.oid());
+        match self.schema(schema).filter(|_| !is_visible) {
+            Some(schema) => format!("{}.{name}", quote_identifier(&schema.name)),
+            None => name.into(),
         }
     }
 }

@@ -90,14 +90,27 @@ struct Descriptor {
     length: i16,
     category: Category,
     readers: Readers,
+    /// It exists only in the databases that have installed this extension.
+    extension: Option<&'static str>,
+    /// Its strings compare in lower case.
+    ignores_case: bool,
 }
 
-const ARRAY_READERS: Readers = Readers::of::<base::array::ArrayOps>();
+const ARRAY: Descriptor = Descriptor {
+    name: "array",
+    sql_name: "",
+    length: -1,
+    category: Category::Array,
+    readers: Readers::of::<base::array::ArrayOps>(),
+    extension: None,
+    ignores_case: false,
+};
 
 macro_rules! types {
     ($($type:ident = $oid:literal, $name:literal, $sql:literal, $length:literal, $category:ident,
         $module:ident::$operations:ident
-        $(, $array:ident = $array_oid:literal)?;)*) => {
+        $(, $array:ident = $array_oid:literal)?
+        $({ $($field:ident: $value:expr),* })?;)*) => {
         impl Type {
             $(
                 #[doc = concat!("`", $sql, "`")]
@@ -131,6 +144,7 @@ macro_rules! types {
             }
         }
 
+        #[allow(clippy::needless_update, reason = "a line may set every field")]
         fn built_in(oid: Oid) -> Option<&'static Descriptor> {
             Some(match oid {
                 $(
@@ -140,13 +154,13 @@ macro_rules! types {
                         length: $length,
                         category: Category::$category,
                         readers: const { Readers::of::<base::$module::$operations>() },
+                        $($($field: $value,)*)?
+                        ..ARRAY
                     },
                     $($array_oid => &Descriptor {
                         name: concat!("_", $name),
                         sql_name: concat!($sql, "[]"),
-                        length: -1,
-                        category: Category::Array,
-                        readers: ARRAY_READERS,
+                        ..ARRAY
                     },)?
                 )*
                 _ => return None,
@@ -156,7 +170,7 @@ macro_rules! types {
 }
 
 // Each line has the OID, the names in the catalog and in messages, `typlen`, the category, the
-// operations, and the array type.
+// operations, the array type, and in braces any other fields of its `Descriptor`.
 types! {
     BOOL = 16, "bool", "boolean", 1, Boolean, boolean::BoolOps, BOOL_ARRAY = 1000;
     BYTEA = 17, "bytea", "bytea", -1, User, bytea::ByteaOps, BYTEA_ARRAY = 1001;
@@ -340,12 +354,28 @@ impl Type {
         built_in(oid).map(|_| Self(oid.into()))
     }
 
-    /// Finds a type by its name in the catalog: `int4`, not the grammar's `integer`.
+    /// The types that an extension brings, with their arrays.
+    pub fn of_extension(name: &str) -> impl Iterator<Item = Self> {
+        Self::ALL.iter().copied().filter(move |ty| ty.extension() == Some(name))
+    }
+
+    /// The extension that brings this type or its elements. A domain belongs to none.
+    pub fn extension(self) -> Option<&'static str> {
+        built_in(self.element().unwrap_or(self).oid())?.extension
+    }
+
+    /// Whether every database has it, under the same OID as in PostgreSQL.
+    pub fn is_in_pg_catalog(self) -> bool {
+        !self.is_user_defined() && self.extension().is_none()
+    }
+
+    /// Finds a type of `pg_catalog` by its name there: `int4`, not the grammar's `integer`.
     ///
     /// # Errors
     /// 0A000 for a type that only PostgreSQL has, and 42704 for any other name.
     pub fn from_name(name: &str) -> Result<Self, SqlError> {
-        if let Some(found) = Self::ALL.iter().find(|ty| ty.name() == name) {
+        if let Some(found) = Self::ALL.iter().find(|ty| ty.name() == name && ty.is_in_pg_catalog())
+        {
             return Ok(*found);
         }
         let element = name.strip_prefix('_').unwrap_or(name);
@@ -414,8 +444,12 @@ impl Type {
     }
 
     /// How its strings compare under a collation, in a database with this locale.
-    pub fn compares_by(self, collation: Collation, _database: Collation) -> Collation {
-        collation
+    pub fn compares_by(self, collation: Collation, database: Collation) -> Collation {
+        if self.leaf().descriptor().ignores_case {
+            collation.in_lower_case(database)
+        } else {
+            collation
+        }
     }
 
     /// Whether SQL can sort and index the values.
@@ -434,6 +468,7 @@ impl Type {
             length: 4,
             category: Category::Enum,
             readers: Readers::of::<base::enums::EnumOps>(),
+            ..ARRAY
         };
         const COMPOSITE: Descriptor = Descriptor {
             name: "record",
@@ -441,13 +476,7 @@ impl Type {
             length: -1,
             category: Category::Composite,
             readers: Readers::of::<base::record::RecordOps>(),
-        };
-        const ARRAY: Descriptor = Descriptor {
-            name: "array",
-            sql_name: "",
-            length: -1,
-            category: Category::Array,
-            readers: ARRAY_READERS,
+            ..ARRAY
         };
         built_in(self.oid()).unwrap_or_else(|| match self.kind() {
             TypeKind::Domain => self.base().descriptor(),

@@ -7,7 +7,7 @@ use quorate_sql_plan::tree::FrameEdge;
 use quorate_sql_print::Piece::{self, Bare, Operand, SortKey};
 use quorate_sql_print::{Kind, Term, list, pieces};
 use quorate_sql_types::key::Order;
-use quorate_sql_types::{CastContext, Type};
+use quorate_sql_types::{CastContext, Oid, Type};
 
 use super::Printer;
 use crate::call::{installed_extension, is_own};
@@ -140,7 +140,7 @@ impl Printer<'_> {
         }
         let (distinct, star) = (call.distinct.then_some("DISTINCT "), call.star.then_some("*"));
         Kind::Call.of(pieces![
-            self.function_name(&call.name),
+            self.function_name(&call.name, function),
             "(",
             distinct,
             star,
@@ -150,7 +150,18 @@ impl Printer<'_> {
         ])
     }
 
-    fn function_name(&self, name: &ast::QualifiedName) -> Piece {
+    /// The schema of an extension's function, unless the search path has it.
+    pub(super) fn hidden_home(&self, function: Function) -> Option<Oid> {
+        let name = function.entry().extension()?.name;
+        let installed = &self.scope.catalog.database(self.scope.path.database)?.extensions;
+        let schema = installed.iter().find(|extension| extension.name == name)?.schema;
+        self.scope.path.searched().all(|searched| searched != schema).then_some(schema)
+    }
+
+    fn function_name(&self, name: &ast::QualifiedName, function: Function) -> Piece {
+        if function.entry().extension().is_some() {
+            return self.qualified(self.hidden_home(function), &name.name);
+        }
         if is_own(name) {
             return self.qualified(Some(quorate_sql_schema::oids::QUORATE), &name.name);
         }

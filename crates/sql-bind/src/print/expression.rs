@@ -2,12 +2,12 @@
 
 use std::mem::discriminant;
 
-use quorate_sql_functions::Comparison;
+use quorate_sql_functions::{Comparison, resolve_operator};
 use quorate_sql_parser::ast::{self, ExprKind, Quantifier, Subscript, Test};
 use quorate_sql_plan::expr::{Expr, Op, symbol};
 use quorate_sql_print::Piece::{self, Bare, Operand};
 use quorate_sql_print::{Case, Connective, Conversion, Kind, Term, list, pieces};
-use quorate_sql_types::{CastContext, Category, Type, Typmod, Value, text};
+use quorate_sql_types::{CastContext, Category, Type, Typmod, Value, quote_identifier, text};
 
 use super::{Note, Printer};
 
@@ -190,7 +190,22 @@ impl Printer<'_> {
     }
 
     fn operator(&self, name: &str, expr: &Expr) -> Term {
-        Term::Operator(name.into(), self.operands(expr).collect())
+        Term::Operator(self.operator_name(name, expr).into(), self.operands(expr).collect())
+    }
+
+    /// Without its schema, PostgreSQL would take an extension's operator for that of `text`.
+    fn operator_name(&self, written: &str, expr: &Expr) -> String {
+        let symbol = written.rsplit('.').next().unwrap_or(written);
+        let hidden_schema = || {
+            let [left, right] = &expr.args[..] else { return None };
+            let is_quantified = matches!(expr.op, Op::Any(_) | Op::All(_));
+            let right = right.ty.element().filter(|_| is_quantified).unwrap_or(right.ty);
+            let function = resolve_operator(symbol, Some(left.ty), right).ok()?.function;
+            self.scope.catalog.schema(self.hidden_home(function)?)
+        };
+        hidden_schema().map_or(symbol.into(), |schema| {
+            format!("OPERATOR({}.{symbol})", quote_identifier(&schema.name))
+        })
     }
 
     fn quantified(&self, operator: &str, quantifier: &str, expr: &Expr) -> Term {
@@ -200,7 +215,7 @@ impl Printer<'_> {
         let cast = is_scalar.then(|| pieces!["::", self.type_name(array.ty, array.typmod)]);
         Kind::Quantified.of(pieces![
             operands.next(),
-            format!(" {operator} {quantifier} ("),
+            format!(" {} {quantifier} (", self.operator_name(operator, expr)),
             operands.next(),
             cast,
             ")"
@@ -335,10 +350,12 @@ impl Printer<'_> {
             )
         });
         self.compared.clone_from(&left);
+        self.compared_by =
+            tests.first().map_or(operator.into(), |test| self.operator_name(operator, test));
         Kind::RowComparison.of(pieces![
             "(ROW(",
             list(left, ", "),
-            format!(") {operator} ROW("),
+            format!(") {} ROW(", self.compared_by),
             list(right, ", "),
             "))"
         ])
@@ -350,6 +367,7 @@ impl Printer<'_> {
             [only] => pieces!["(", only.clone(), operator, " ("],
             fields => pieces!["((", list(fields.to_vec(), ", "), ")", operator, " ("],
         };
+        let operator = &self.compared_by;
         let (start, end) = match source {
             ExprKind::Subquery(_) => (Piece::from("("), ")"),
             ExprKind::ArrayQuery(_) => {
@@ -360,7 +378,7 @@ impl Printer<'_> {
                 ]));
             }
             ExprKind::Exists(_) => ("(EXISTS (".into(), "))"),
-            ExprKind::QuantifiedQuery(_, operator, quantifier, _) => (
+            ExprKind::QuantifiedQuery(_, _, quantifier, _) => (
                 comparison(match quantifier {
                     Quantifier::Any if operator == "=" => " IN".into(),
                     Quantifier::Any => format!(" {operator} ANY"),
@@ -402,6 +420,9 @@ fn conversion(from: Type, to: Type) -> Conversion {
     let has_function = match (from, to) {
         _ if from.is_domain() || to.is_domain() => false,
         (Type::TEXT | Type::VARCHAR, Type::TEXT | Type::VARCHAR | Type::BPCHAR) => false,
+        _ if from.extension().or(to.extension()).is_some() && is_string(from) && is_string(to) => {
+            false
+        }
         (Type::JSON, _) | (_, Type::JSON) | (Type::CIDR, Type::INET) => false,
         _ if from.is_array() || is_number(from) && is_number(to) => false,
         (Type::BOOL | Type::CHAR | Type::INET | Type::CIDR, _)

@@ -85,10 +85,20 @@ fn watch<'a, T>(
     bind: impl FnOnce(&mut Binder<'a>) -> Result<T>,
 ) -> Result<(Printer<'a>, T)> {
     let mut binder = Binder::new(scope, Parameters::None);
-    let (notes, ranges, row_types, open, finished, compared) = Default::default();
+    let (notes, ranges, row_types, open, finished, compared, compared_by) = Default::default();
     binder.printer = Some(
-        Printer { scope: *scope, notes, ranges, row_types, open, finished, compared, merges }
-            .into(),
+        Printer {
+            scope: *scope,
+            notes,
+            ranges,
+            row_types,
+            open,
+            finished,
+            compared,
+            compared_by,
+            merges,
+        }
+        .into(),
     );
     let bound = bind(&mut binder)?;
     Ok((*binder.printer.expect("the printer stays"), bound))
@@ -106,6 +116,8 @@ pub(crate) struct Printer<'a> {
     finished: Vec<Query>,
     /// The left fields of the last comparison of rows, with their casts.
     compared: Vec<Term>,
+    /// The operator of that comparison.
+    compared_by: String,
     merges: Merges,
 }
 

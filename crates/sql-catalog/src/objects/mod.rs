@@ -200,7 +200,7 @@ impl Viewer<'_> {
 
     fn type_identity(self, oid: Oid) -> Option<Identity> {
         let (schema, name) = match self.catalog.type_with_oid(self.path.database, oid) {
-            Some(ty) => self.catalog.type_name(ty)?,
+            Some(ty) => self.catalog.type_name(self.path.database, ty)?,
             None => (oids::PG_CATALOG, Fixed::of("pg_type").get(oid, "typname").as_str()?.into()),
         };
         let text = self.qualified_type(oid)?;

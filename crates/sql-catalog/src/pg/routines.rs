@@ -2,7 +2,7 @@
 
 use quorate_sql_functions::{Class, Entry, Volatility, entry_with_oid};
 use quorate_sql_schema::oids;
-use quorate_sql_types::{Array, Oid, Result, SqlError, Value, quote_identifier};
+use quorate_sql_types::{Array, Oid, Result, SqlError, Type, Value, quote_identifier};
 
 use crate::{Sink, Viewer, emit};
 
@@ -34,16 +34,19 @@ pub(crate) fn functions(viewer: Viewer<'_>, out: &mut Sink<'_>) {
     }
 }
 
-/// The rows of `pg_depend` that make functions members of their extensions. pg_dump skips those.
+/// The rows of `pg_depend` that make types and functions members of their extensions. pg_dump skips those.
 pub(crate) fn memberships(viewer: Viewer<'_>, out: &mut Sink<'_>) {
     for installed in viewer.extensions() {
         let is_member =
             |entry: &&Entry| entry.extension().is_some_and(|own| own.name == installed.name);
-        for entry in quorate_sql_functions::functions().filter(is_member) {
+        let functions = quorate_sql_functions::functions().filter(is_member);
+        let types = Type::of_extension(&installed.name)
+            .map(|ty| (quorate_sql_schema::Class::Type as Oid, ty.oid()));
+        for (class, member) in functions.map(|entry| (FUNCTION_CLASS, entry.oid)).chain(types) {
             emit!(
                 out,
-                classid = FUNCTION_CLASS,
-                objid = entry.oid,
+                classid = class,
+                objid = member,
                 objsubid = 0,
                 refclassid = quorate_sql_schema::Class::Extension,
                 refobjid = installed.oid,

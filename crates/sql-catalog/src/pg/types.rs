@@ -2,7 +2,7 @@
 
 use quorate_sql_bind::Style;
 use quorate_sql_functions::function_oids;
-use quorate_sql_schema::{Enum, Object, Relation, Securable};
+use quorate_sql_schema::{Enum, Object, Relation, Securable, oids};
 use quorate_sql_types::{Oid, Type, Value};
 
 use crate::definitions::Tree;
@@ -25,28 +25,42 @@ pub(crate) fn types(viewer: Viewer<'_>, out: &mut Sink<'_>) {
         let is_listed = header.parent.is_some_and(|schema| viewer.is_listed(schema));
         let Some(ty) = catalog.type_defined_by(header.oid).filter(|_| is_listed) else { continue };
         for own in [ty].into_iter().chain(ty.array()) {
-            out.copy(&Fixed::of("pg_type").rows[&fixed::model(own)]);
-            describe_kind(viewer, own, out);
-            if let Some(collation) = catalog.domain_collation(own) {
-                fill!(out, typcollation = collation.0);
-            }
             let has_grants = own == ty && header.kind == Some(Securable::Type);
+            describe(viewer, own, out);
             emit!(
                 out,
-                oid = own,
-                typname = catalog.type_name(own).map(|(_, name)| name),
-                typnamespace = header.parent,
                 typowner = header.owner,
-                typcategory = own.category() as u8,
-                typispreferred = false,
-                typelem = own.element().map_or(0, Type::oid),
-                typarray = own.array().map_or(0, Type::oid),
-                typmodin = NO_FUNCTION,
-                typmodout = NO_FUNCTION,
-                typacl = has_grants.then(|| viewer.stored_acl(header.oid)),
+                typacl = has_grants.then(|| viewer.stored_acl(header.oid))
             );
         }
     }
+    for own in viewer.extensions().iter().flat_map(|installed| Type::of_extension(&installed.name))
+    {
+        describe(viewer, own, out);
+        emit!(out, typowner = oids::FIRST_ROLE);
+    }
+}
+
+/// Begins the row of a type that is not in `pg_catalog`.
+fn describe(viewer: Viewer<'_>, ty: Type, out: &mut Sink<'_>) {
+    out.copy(&Fixed::of("pg_type").rows[&fixed::model(ty)]);
+    describe_kind(viewer, ty, out);
+    if let Some(collation) = viewer.catalog.domain_collation(ty) {
+        fill!(out, typcollation = collation.0);
+    }
+    let (schema, name) = viewer.catalog.type_name(viewer.path.database, ty).unzip();
+    fill!(
+        out,
+        oid = ty,
+        typname = name,
+        typnamespace = schema,
+        typcategory = ty.category() as u8,
+        typispreferred = false,
+        typelem = ty.element().map_or(0, Type::oid),
+        typarray = ty.array().map_or(0, Type::oid),
+        typmodin = NO_FUNCTION,
+        typmodout = NO_FUNCTION,
+    );
 }
 
 /// Sets the columns in which a user's type differs from the built-in one that is stored like it.

@@ -123,10 +123,10 @@ pub(crate) fn element_types(
 }
 
 fn name_type(viewer: Viewer<'_>, ty: Type, out: &mut Sink<'_>) {
-    let Some((schema, name)) = viewer.catalog.type_name(ty) else { return };
+    let Some((schema, name)) = viewer.catalog.type_name(viewer.path.database, ty) else { return };
     let data_type = match ty {
         _ if ty.is_array() => "ARRAY".into(),
-        _ if ty.is_user_defined() => "USER-DEFINED".into(),
+        _ if !ty.is_in_pg_catalog() => "USER-DEFINED".into(),
         _ => ty.to_string(),
     };
     fill!(out, udt_catalog = viewer.database_name(), udt_schema = viewer.schema_name(schema));

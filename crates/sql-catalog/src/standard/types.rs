@@ -31,7 +31,7 @@ pub(crate) fn domain(viewer: Viewer<'_>, domain: &Domain, out: &mut Sink<'_>) ->
         viewer.name_domain(domain, out);
         describe_type(viewer, domain.base, domain.typmod, out);
         if domain.base.is_array() {
-            let is_built_in = !domain.base.is_user_defined();
+            let is_built_in = domain.base.is_in_pg_catalog();
             fill!(
                 out,
                 data_type =
@@ -114,7 +114,9 @@ pub(crate) fn attributes(
     out: &mut Sink<'_>,
 ) -> Result<()> {
     for column in relation.columns().iter().filter(|_| viewer.shows_composite(relation)) {
-        let Some((schema, name)) = viewer.catalog.type_name(column.ty) else { continue };
+        let Some((schema, name)) = viewer.catalog.type_name(viewer.path.database, column.ty) else {
+            continue;
+        };
         describe_type(viewer, column.ty, column.typmod, out);
         describe_collation(viewer, column.ty, column.collation, out);
         emit!(

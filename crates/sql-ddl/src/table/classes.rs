@@ -63,6 +63,11 @@ pub(super) fn class_for(
         (_, "record") => Some("record"),
         (_, "text_pattern" | "varchar_pattern") => Some("text"),
         (_, "bpchar_pattern") => Some("bpchar"),
+        _ if ty.base().extension().is_some()
+            && family == Some(stem.trim_end_matches("_pattern")) =>
+        {
+            family
+        }
         _ => Type::from_name(stem).ok().and_then(|ty| self::family(method, ty)),
     };
     match accepted {

@@ -29,7 +29,11 @@ impl Context<'_> {
     /// Tables and views are types too.
     pub(crate) async fn reserve_type_name(&mut self, schema: Oid, name: &str) -> Result<()> {
         self.transaction.claim(&[Claim::NameIn(schema, name)]).await?;
-        self.catalog().type_named(schema, name).map_or(Ok(()), |_| Err(duplicate_type(name)))
+        let of_extension = || self.catalog().extension_type_named(self.database, schema, name);
+        self.catalog()
+            .type_named(schema, name)
+            .or_else(of_extension)
+            .map_or(Ok(()), |_| Err(duplicate_type(name)))
     }
 
     /// An even OID, whose successor is ours too. OIDs come in batches, so this takes few draws.
@@ -90,7 +94,10 @@ impl Context<'_> {
                 self.check_droppable(part)?;
             }
             _ => {
-                let reason = "it is required by the database system";
+                let reason =
+                    ty.extension().map_or("it is required by the database system".into(), |name| {
+                        format!("extension {name} requires it")
+                    });
                 return Err(error!(
                     DEPENDENT_OBJECTS_STILL_EXIST,
                     "cannot drop type {ty} because {reason}"
@@ -123,6 +130,11 @@ impl Context<'_> {
 
     /// Prepares a type to become a part of `container`: a relation's column, or a domain's base.
     pub(crate) async fn use_type(&mut self, ty: Type, container: Oid) -> Result<()> {
+        if let Some(extension) = ty.extension() {
+            self.transaction.depend_on(&[self.find_extension(extension)?]).await?;
+            // It may have been dropped while we waited.
+            self.find_extension(extension)?;
+        }
         let Some(definition) = ty.definition() else { return Ok(()) };
         if self.header(definition)?.kind == Some(Securable::Type) {
             self.rights().require(definition, Privileges::USAGE)?;

@@ -26,13 +26,10 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         .uses(Pattern),
     scalar("regexp_like", |c| Ok(is_match(c, &*regex(c, 2)?)?.into())).uses(Pattern),
     scalar("!~", |c| Ok((!is_match(c, &*regex(c, 2)?)?).into())).uses(Pattern),
-    scalar("~*", |c| Ok(is_match(c, &*compile(c.text(1)?, "i", c.collation())?)?.into()))
-        .uses(Case),
-    scalar("!~*", |c| Ok((!is_match(c, &*compile(c.text(1)?, "i", c.collation())?)?).into()))
-        .uses(Case),
+    scalar("~*", |c| Ok(is_match_ignoring_case(c)?.into())).uses(Case),
+    scalar("!~*", |c| Ok((!is_match_ignoring_case(c)?).into())).uses(Case),
     scalar("substring(text, text, ..)", substring).uses(Pattern),
-    scalar("regexp_match", |c| Ok(matches(&*regex(c, 2)?, c.text(0)?, 1)?.pop().into()))
-        .uses(Pattern),
+    scalar("regexp_match", first_match).uses(Pattern),
     scalar("regexp_replace", replace).uses(Pattern),
     scalar("regexp_split_to_array", split).uses(Pattern),
     scalar("regexp_count", |c| {
@@ -55,6 +52,10 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
 
 fn is_match(call: &Call<'_>, regex: &Regex) -> Result<bool> {
     Matcher::new(regex, call.text(0)?, 0).is_match()
+}
+
+pub(crate) fn is_match_ignoring_case(call: &Call<'_>) -> Result<bool> {
+    is_match(call, &*compile(call.text(1)?, "i", call.collation())?)
 }
 
 fn escape(call: &Call<'_>, place: usize) -> Result<Option<char>> {
@@ -189,6 +190,10 @@ fn matches(regex: &Regex, text: &str, limit: usize) -> Result<Vec<Value>> {
     Ok(rows)
 }
 
+pub(crate) fn first_match(call: &mut Call<'_>) -> Result<Value> {
+    Ok(matches(&*regex(call, 2)?, call.text(0)?, 1)?.pop().into())
+}
+
 pub(crate) fn all_matches(call: &mut Call<'_>) -> Result<Value> {
     let letters = call.optional_text(2).unwrap_or("");
     let limit = if letters.contains('g') { usize::MAX } else { 1 };
@@ -223,7 +228,7 @@ pub(crate) fn split(call: &mut Call<'_>) -> Result<Value> {
     Ok(Value::array(parts))
 }
 
-fn replace(call: &mut Call<'_>) -> Result<Value> {
+pub(crate) fn replace(call: &mut Call<'_>) -> Result<Value> {
     let (text, replacement, from) = (call.text(0)?, call.text(2)?, start(call, 3)?);
     let letters = call.optional_text(3).or(call.optional_text(5)).unwrap_or("");
     // Zero means every match.

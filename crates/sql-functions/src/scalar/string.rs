@@ -158,7 +158,7 @@ fn is_assigned(character: char) -> bool {
     is_private || unicode_normalization::char::is_public_assigned(character)
 }
 
-fn translate(call: &mut Call<'_>) -> Result<Value> {
+pub(crate) fn translate(call: &mut Call<'_>) -> Result<Value> {
     let (mut table, mut new) = (BTreeMap::new(), call.text(2)?.chars());
     for old in stepping(call.text(1)?.chars()) {
         table.entry(old).or_insert(new.next());

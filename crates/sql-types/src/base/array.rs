@@ -137,7 +137,7 @@ fn read_array(bytes: &mut &[u8], element: Type, context: &dyn FormatContext) -> 
     }
     let (given, expected) = (int4(bytes)? as u32, element.oid());
     // Drivers can name a domain's base, and the OIDs of users' types differ between clusters.
-    if given != expected && !element.is_user_defined() {
+    if given != expected && element.is_in_pg_catalog() {
         let message =
             format!("binary data has array element type {given} instead of expected {expected}");
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));

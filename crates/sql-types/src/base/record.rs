@@ -87,7 +87,7 @@ fn read_binary_field(
 ) -> Result<Value> {
     let (given, expected) = (int4(input)?.cast_unsigned(), attribute.ty);
     // The OIDs of users' types differ between clusters, so they prove nothing.
-    if given != expected.oid() && Type::from_oid(given).is_some() && !expected.is_user_defined() {
+    if given != expected.oid() && Type::from_oid(given).is_some() && expected.is_in_pg_catalog() {
         let message = format!(
             "binary data has type {given} instead of expected {} in field \"{}\"",
             expected.oid(),
