@@ -189,7 +189,7 @@ impl Binder<'_> {
     /// The condition has its own variables, so it needs its own binder. That shares our limits,
     /// because a check can cast to its own domain.
     fn domain_check(&mut self, domain: &Domain, check: &StoredSql) -> Result<Expr> {
-        let table = domain.as_table();
+        let table = domain.as_table(self.scope.catalog);
         let mut inner = Binder::new(&self.scope, Parameters::None);
         // Each round through a check takes far more stack than a level of an expression.
         (inner.depth, inner.size) = (self.depth + CHECK_DEPTH, self.size);

@@ -89,7 +89,7 @@ impl<'a> Viewer<'a> {
     }
 
     pub(crate) fn domain_default(self, domain: &Domain, style: Style) -> Option<Result<String>> {
-        let (sql, table) = (domain.default.as_ref()?, domain.as_table());
+        let (sql, table) = (domain.default.as_ref()?, domain.as_table(self.catalog));
         Some(print_expression(
             sql,
             &table,
@@ -105,7 +105,7 @@ impl<'a> Viewer<'a> {
         check: &Check,
         style: Style,
     ) -> Result<String> {
-        let table = domain.as_table();
+        let table = domain.as_table(self.catalog);
         print_expression(&check.condition, &table, Purpose::DomainCheck, style, &self.scope())
     }
 

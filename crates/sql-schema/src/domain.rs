@@ -38,10 +38,11 @@ impl Domain {
     }
 
     /// Its default and its checks are bound as those of this table, whose only column is VALUE.
-    pub fn as_table(&self) -> Table {
+    /// As in PostgreSQL, that has the collation of the base, and not the domain's own.
+    pub fn as_table(&self, catalog: &Catalog) -> Table {
         let value = Column {
             typmod: self.typmod,
-            collation: self.collation,
+            collation: catalog.domain_collation(self.base),
             ..Column::new(1, "value", self.base)
         };
         Table { oid: self.oid, schema: self.schema, columns: vec![value], ..Table::default() }

@@ -188,7 +188,7 @@ pub async fn run(server: &Target, path: &Path, mode: Mode) -> Vec<String> {
     differences
 }
 
-/// The OID of a user's type differs from server to server.
+/// The OID of a user's or an extension's type differs from server to server.
 fn type_label(oid: u32) -> String {
-    if oid < 16_384 { oid.to_string() } else { "user".into() }
+    if oid < 15_000 { oid.to_string() } else { "user".into() }
 }

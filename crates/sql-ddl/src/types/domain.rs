@@ -121,7 +121,7 @@ impl DomainEditor<'_, '_> {
     async fn set_default(&mut self, source: Option<&Sourced<Expr>>) -> Result<()> {
         self.domain.default = None;
         if let Some(source) = source.filter(|source| source.tree.kind != ExprKind::Null) {
-            let table = self.domain.as_table();
+            let table = self.domain.as_table(self.context.catalog());
             let column = Column { name: self.domain.name.clone(), ..table.columns[0].clone() };
             let described = self.context.describe_for(&table, source, Purpose::Default(&column));
             self.domain.default = Some(described.await?.sql);
@@ -144,7 +144,7 @@ impl DomainEditor<'_, '_> {
             self.domain.not_null = Some(Constraint { oid, name });
             return Ok(Some(oid));
         };
-        let table = self.domain.as_table();
+        let table = self.domain.as_table(self.context.catalog());
         let condition = self.context.describe_for(&table, source, Purpose::DomainCheck).await?.sql;
         self.context.bind(|scope| compile_domain_check(&self.domain, &condition, scope))?;
         let (columns, is_valid) = (Vec::new(), new.is_valid);
