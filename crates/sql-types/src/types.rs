@@ -220,6 +220,7 @@ types! {
     REGROLE = 4096, "regrole", "regrole", 4, Numeric, oid::OidOps, REGROLE_ARRAY = 4097;
     REGCOLLATION = 4191, "regcollation", "regcollation", 4, Numeric, oid::OidOps, REGCOLLATION_ARRAY = 4192;
     XID8 = 5069, "xid8", "xid8", 8, User, integer::IntegerOps, XID8_ARRAY = 271;
+    CITEXT = 15900, "citext", "citext", -1, String, string::TextOps, CITEXT_ARRAY = 15901 { extension: Some("citext"), ignores_case: true };
 }
 
 /// PostgreSQL's other types. Naming one is a missing feature, not a user's mistake.

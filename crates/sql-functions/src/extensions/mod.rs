@@ -17,6 +17,7 @@ macro_rules! extensions {
 }
 
 extensions! {
+    citext,
     pg_stat_statements,
     pgcrypto,
     plpgsql,
