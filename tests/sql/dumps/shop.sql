@@ -156,3 +156,17 @@ COMMENT ON TYPE stock.measure IS 'An amount with its unit';
 COMMENT ON COLUMN stock.measure.note IS 'Free text';
 REVOKE USAGE ON DOMAIN shares FROM PUBLIC;
 GRANT USAGE ON TYPE stock.measure TO shop_app;
+
+CREATE EXTENSION citext;
+CREATE COLLATION stock.caseless (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
+CREATE COLLATION natural_order (provider = icu, locale = 'en-u-kn');
+CREATE DOMAIN shelf AS text COLLATE natural_order;
+CREATE TABLE suppliers (email citext PRIMARY KEY CHECK (email LIKE '%@%'), name text COLLATE stock.caseless UNIQUE,
+    town text COLLATE "sv-x-icu", shelf shelf, aliases citext[] DEFAULT '{}');
+CREATE INDEX ON suppliers (town COLLATE "de-x-icu" DESC, lower(town COLLATE pg_c_utf8)) WHERE email <> 'Nobody@';
+CREATE INDEX ON suppliers (email citext_pattern_ops);
+INSERT INTO suppliers VALUES ('Ann@Example.org', 'Ånn', 'Örebro', 'a10'), ('bob@example.org', 'Bob', 'Ystad', 'a9');
+CREATE VIEW known_suppliers AS SELECT max(email) AS email, string_agg(town, ' ' ORDER BY town COLLATE "de-x-icu") AS towns, min(shelf) AS shelf
+    FROM suppliers WHERE email IN ('ANN@example.org', 'BOB@example.org') AND name <> 'CY';
+COMMENT ON COLLATION natural_order IS 'Sorts numbers by their value';
+ALTER COLLATION stock.caseless OWNER TO shop_owner;

@@ -9,6 +9,7 @@ mod drivers;
 mod dumps;
 mod feeds;
 mod interruptions;
+mod locales;
 mod logic;
 mod migrations;
 mod operations;
