@@ -235,6 +235,7 @@ structs! {
         9 function_level: Option<u32> [uint32, optional],
         #[serde(skip)]
         12 row_types: Vec<Binding> [message, repeated],
+        #[serde(skip)]
         10 collations: Vec<CollationBinding> [message, repeated],
         #[serde(skip)]
         11 default_collation: String [string],
@@ -404,6 +405,7 @@ enums! {
         14 Domain(content: Domain) [message],
         #[serde(skip)]
         15 Composite(content: Composite) [message],
+        #[serde(skip)]
         12 NamedCollation(content: NamedCollation) [message],
     }
     Part in part {
