@@ -4,7 +4,7 @@ use std::mem::take;
 
 use quorate_sql_functions::{Function, common_type, find_cast};
 use quorate_sql_parser::ast::{QualifiedName, TypeName};
-use quorate_sql_plan::expr::{Expr, Op};
+use quorate_sql_plan::expr::{Derivation, Expr, Op};
 use quorate_sql_schema::{Column, TypeBinding, oids};
 use quorate_sql_types::{CastContext, Category, Result, SqlError, Type, Typmod, Value};
 
@@ -168,7 +168,11 @@ impl Binder<'_> {
                 expr = Expr::new(Op::Cast(cast), vec![expr], ty);
             }
         }
-        let converted = Expr { ty, typmod: Typmod::NONE, position, ..expr };
+        let collation = match expr.collation {
+            derived if derived != Derivation::Default && ty.is_collatable() => derived,
+            _ => self.collation_of_type(ty),
+        };
+        let converted = Expr { ty, typmod: Typmod::NONE, collation, position, ..expr };
         match from.category() {
             Category::Unknown | Category::String => {
                 self.guarded(converted, CastContext::Assignment, Reach::Nested)

@@ -85,6 +85,11 @@ impl Binder<'_> {
         }
     }
 
+    /// The collation of a value that gets none from its sources.
+    pub(crate) fn collation_of_type(&self, ty: Type) -> Derivation {
+        Derivation::of_type(ty, self.scope.catalog.domain_collation(ty))
+    }
+
     pub(crate) fn check_explicit(&self, derivation: Derivation) -> Result<()> {
         let Derivation::Mismatch(both) = derivation else { return Ok(()) };
         self.refuse_unless_stored(self.mismatch("explicit", both))

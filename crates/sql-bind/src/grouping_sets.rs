@@ -43,13 +43,20 @@ pub(crate) struct Grouping {
     pub(crate) aggregates: Vec<Definition>,
 }
 
+/// Equal expressions can form other groups under another collation.
+fn is_same_key(left: &Expr, right: &Expr) -> bool {
+    left.collation.implicit() == right.collation.implicit() && left == right
+}
+
 impl Grouping {
     /// The key that an expression stands for.
     pub(crate) fn place_of(&self, expr: &Expr) -> Option<usize> {
         let keys = || self.keys.iter().map(|key| &key.expr);
         let position = |expr| keys().position(|key| key == expr);
         let value = unmarked(expr);
-        position(expr)
+        keys()
+            .position(|key| is_same_key(key, expr))
+            .or_else(|| position(expr))
             .or_else(|| position(value))
             .or_else(|| keys().position(|key| unmarked(key) == value))
     }
@@ -156,9 +163,11 @@ impl<'a> Binder<'a> {
     }
 
     fn set_of(&mut self, list: &[Expr], keys: &mut Vec<Definition>) -> Result<Set> {
-        let places = list.iter().filter_map(|key| {
-            let var = self.define_once(keys, key).as_var();
-            keys.iter().position(|known| Some(known.var) == var)
+        let places = list.iter().map(|key| {
+            keys.iter().position(|known| is_same_key(&known.expr, key)).unwrap_or_else(|| {
+                keys.push(self.extract(&mut key.clone()));
+                keys.len() - 1
+            })
         });
         let set = places.collect();
         check_column_count(keys.len()).map(|()| set)

@@ -145,6 +145,25 @@ impl<'a> Binder<'a> {
         }
     }
 
+    /// The same for a variable that can also take the value of `other`. Its fields stay known if
+    /// both records have the same names and types.
+    pub(crate) fn keep_common_fields(&mut self, expr: &mut Expr, other: &Expr) {
+        self.keep_fields(expr);
+        let (own, mut others) = (self.fields_of(expr), self.fields_of(other));
+        if own == others {
+            return;
+        }
+        expr.notes.fields = None;
+        let Some(mut fields) = own else { return };
+        for (field, other) in fields.iter_mut().zip(others.iter_mut().flatten()) {
+            field.collation = field.collation.with(other.collation);
+            other.collation = field.collation;
+        }
+        if others.as_ref() == Some(&fields) {
+            *expr = self.with_fields(std::mem::take(expr), fields);
+        }
+    }
+
     fn known_fields(&self, record: &Expr) -> Result<Vec<Field>> {
         match record.ty {
             ty if ty.is_row() => self

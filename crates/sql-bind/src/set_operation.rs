@@ -108,10 +108,7 @@ impl<'a> Binder<'a> {
         let mut columns = Vec::new();
         for ((a, b), var) in left.columns.iter_mut().zip(&mut right.columns).zip(vars.iter()) {
             let (_, typmod) = self.unify(vec![&mut a.expr, &mut b.expr], construct)?;
-            self.keep_fields(&mut a.expr);
-            if self.fields_of(&a.expr) != self.fields_of(&b.expr) {
-                a.expr.notes.fields = None;
-            }
+            self.keep_common_fields(&mut a.expr, &b.expr);
             let collation = a.expr.collation.with(b.expr.collation);
             self.check_explicit(collation)?;
             let value = Expr { typmod, collation: collation.implicit(), ..a.expr.stand_in(var) };

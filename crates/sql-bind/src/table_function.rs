@@ -84,7 +84,8 @@ impl<'a> Binder<'a> {
                 ));
             }
             let (ty, typmod) = self.type_named(ty)?;
-            fields.push(Field::of(name, &Expr::null(ty).with_typmod(typmod)));
+            let collation = self.collation_of_type(ty);
+            fields.push(Field { name: name.clone(), ty, typmod, collation });
         }
         Ok(fields)
     }

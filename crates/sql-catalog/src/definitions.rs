@@ -259,7 +259,8 @@ fn key_options(viewer: Viewer<'_>, table: &Table, key: &IndexColumn) -> String {
     };
     let collation = key.collation.and_then(|id| viewer.catalog.format_collation(viewer.path, id));
     // A class lies in the schema of its type.
-    let schema = viewer.catalog.extension_schema(viewer.path.database, key.ty(table).base());
+    let schema =
+        viewer.catalog.extension_schema(viewer.path.database, key.compared_type(table).base());
     let class =
         match (&key.class, schema.filter(|own| viewer.path.searched().all(|oid| oid != *own))) {
             (Some(class), Some(hidden)) => viewer.qualified_name(hidden, class),

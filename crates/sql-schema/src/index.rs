@@ -226,6 +226,17 @@ impl IndexColumn {
         }
     }
 
+    /// The type whose operators its class has. An extension's string can have a class of `text`.
+    pub fn compared_type(&self, table: &Table) -> Type {
+        let ty = self.ty(table);
+        let is_borrowed = |class: &String| !class.starts_with(ty.base().name());
+        if ty.is_string_of_extension() && self.class.as_ref().is_some_and(is_borrowed) {
+            Type::TEXT
+        } else {
+            ty
+        }
+    }
+
     /// The collation of its values, unless that is the one of their type.
     pub fn declared_collation(&self, table: &Table) -> Option<CollationId> {
         self.collation.or(match &self.source {

@@ -365,6 +365,11 @@ impl Type {
         built_in(self.element().unwrap_or(self).oid())?.extension
     }
 
+    /// Whether it is an extension's type with the values of `text`, or a domain over one.
+    pub fn is_string_of_extension(self) -> bool {
+        self.base().extension().is_some() && self.base().category() == Category::String
+    }
+
     /// Whether every database has it, under the same OID as in PostgreSQL.
     pub fn is_in_pg_catalog(self) -> bool {
         !self.is_user_defined() && self.extension().is_none()

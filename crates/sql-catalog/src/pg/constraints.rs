@@ -39,7 +39,7 @@ pub(crate) fn indexes(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Resul
             indcollation = each_key(&|key| collation(key.ty(table), key.declared_collation(table))),
             indclass = each_key(&|key| Value::Oid(operator_class(
                 index.method,
-                key.ty(table),
+                key.compared_type(table),
                 key.class.as_ref()
             ))),
             indoption = each_key(&|key| Value::Int(

@@ -76,6 +76,7 @@ pub(super) fn class_for(
             "operator class \"{class}\" does not exist for access method \"{method_name}\""
         )),
         _ if accepted == family => Ok((family != Some(stem)).then(|| class.to_owned())),
+        Some("text") if ty.is_string_of_extension() => Ok(Some(class.to_owned())),
         _ => Err(error!(
             DATATYPE_MISMATCH,
             "operator class \"{class}\" does not accept data type {ty}"

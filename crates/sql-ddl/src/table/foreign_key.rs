@@ -124,7 +124,7 @@ impl Context<'_> {
         }
     }
 
-    /// Both sides must agree on which strings are equal.
+    /// Both sides and the referenced index must agree on which strings are equal.
     fn check_collations(&self, child: &Table, parent: &Table, key: &ForeignKey) -> Result<()> {
         for (from, to) in key.columns.iter().zip(&key.parent_columns) {
             let [from, to] = [(child, from), (parent, to)]
@@ -143,6 +143,20 @@ impl Context<'_> {
                     "foreign key constraint \"{}\" cannot be implemented", key.name
                 )
                 .with_detail(detail));
+            }
+        }
+        let referenced = parent.indexes.iter().filter(|index| index.oid == key.index);
+        for part in referenced.flat_map(|index| &index.columns) {
+            let Some(column) = part.position().map(|position| &parent.columns[position]) else {
+                continue;
+            };
+            let own = self.order_of(column.ty, column.collation)?;
+            if part.key_collation.for_equality() != own.for_equality() {
+                return Err(SqlError::unsupported(format_args!(
+                    "a foreign key to an index that compares \"{}\" otherwise than its column",
+                    column.name
+                ))
+                .with_hint("Add a UNIQUE constraint on the referenced columns."));
             }
         }
         Ok(())
@@ -226,7 +240,13 @@ fn referenced_index<'a>(parent: &'a Table, columns: &[ColumnId]) -> Result<&'a I
     };
     let table = format!("for referenced table \"{}\"", parent.name);
     let kind = if columns.is_empty() { "primary key" } else { "unique constraint" };
-    match parent.indexes.iter().filter(matches).min_by_key(|it| (!it.is_key(), it.oid)) {
+    // With such an option, an index may not agree with its columns on which strings are equal.
+    let has_options = |index: &Index| {
+        let mut keys = index.columns.iter();
+        keys.any(|key| key.collation.is_some() || key.compared_type(parent) != key.ty(parent))
+    };
+    let rank = |index: &&Index| (!index.is_key(), has_options(index), index.oid);
+    match parent.indexes.iter().filter(matches).min_by_key(rank) {
         Some(index) if index.is_key() => Ok(index),
         Some(_) => {
             Err(error!(OBJECT_NOT_IN_PREREQUISITE_STATE, "cannot use a deferrable {kind} {table}"))

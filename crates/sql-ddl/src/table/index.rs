@@ -178,7 +178,8 @@ impl Editor<'_, '_> {
         context.use_collation(column.collation).await?;
         column.class = class_for(method, ty, written.class.as_deref())?;
         context.check_indexable_fields(ty)?;
-        let rules = context.order_of(ty, column.declared_collation(&self.table))?;
+        let compared = column.compared_type(&self.table);
+        let rules = context.order_of(compared, column.declared_collation(&self.table))?;
         column.key_collation = key_collation(method, column.class.as_deref(), rules)?;
         Ok(column)
     }

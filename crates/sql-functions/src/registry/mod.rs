@@ -129,11 +129,12 @@ pub fn entry_with_oid(oid: Oid) -> Option<&'static Entry> {
     BY_OID.get(&oid).copied()
 }
 
-/// The OIDs of the functions with this name, for `regproc`.
+/// The OIDs of the functions with this name, for `regproc`. Those of `pg_catalog` hide their
+/// namesakes in extensions.
 pub fn function_oids(name: &str) -> Vec<Oid> {
     overloads(name)
         .iter()
-        .filter(|entry| entry.is_listed_function())
+        .filter(|entry| entry.is_listed_function() && entry.home == home_of(name))
         .map(|entry| entry.oid)
         .collect()
 }

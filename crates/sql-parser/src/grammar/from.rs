@@ -143,8 +143,12 @@ impl Tokens<'_> {
     }
 
     fn field_definitions(&mut self) -> Result<Vec<FieldDefinition>> {
-        self.parenthesized_list(|it| {
-            Ok(FieldDefinition { name: it.identifier()?, ty: it.type_name()? })
+        self.parenthesized_list(|tokens| {
+            let field = FieldDefinition { name: tokens.identifier()?, ty: tokens.type_name()? };
+            if tokens.peek("collate") {
+                return Err(tokens.unsupported("COLLATE in a column definition list"));
+            }
+            Ok(field)
         })
     }
 
