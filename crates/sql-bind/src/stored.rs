@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_sql_functions::check_patterns;
+use quorate_sql_functions::{check_patterns, has_datetime_template};
 use quorate_sql_parser::ast;
 use quorate_sql_plan::expr::Expr;
 use quorate_sql_schema::{
@@ -155,6 +155,9 @@ impl<'a> Binder<'a> {
         }
         let value = text::input(literal, ty, typmod, self.scope.format)?;
         check_patterns(&value).or_else(|error| self.refuse_unless_stored(error))?;
+        if self.text.recording.is_some() && has_datetime_template(&value) {
+            self.note_new_syntax();
+        }
         if !text::input_is_immutable(ty) {
             let (catalog, row_types) = (self.scope.catalog, self.row_types_within(ty));
             let fields = row_types.iter().filter_map(|own| own.definition());

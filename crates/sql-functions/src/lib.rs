@@ -34,7 +34,7 @@ pub use hosted::effect::{
     AdvisoryAction, AdvisoryMode, Effect, Measure, SessionFunction, SlotAction,
 };
 pub use hosted::window::WindowFunction;
-pub use json::path::check_patterns;
+pub use json::path::{check_patterns, has_datetime_template};
 pub use json::standard::{Fallback, JsonQuery, JsonTable, JsonVariable, NestedPath};
 pub use json::standard::{Occasion, Outcome, SqlJson, blames_value};
 pub use named::{Argument, arrange_arguments};

@@ -135,6 +135,7 @@ async fn level_1_stores_only_the_sql_json_that_its_release_can_read() {
         ("SELECT 'a'::bytea IS JSON", "55000"),
         ("SELECT JSON('1')", "55000"),
         ("SELECT JSON_SCALAR(1)", "55000"),
+        ("SELECT '1'::jsonb @? '$ ? (exists(@.datetime(\"YYYY\")))'", "55000"),
         ("SELECT JSON_SERIALIZE('1')", "55000"),
         ("SELECT JSON_VALUE('1', '$')", "55000"),
         ("SELECT * FROM JSON_TABLE('1', '$' COLUMNS (a int))", "55000"),

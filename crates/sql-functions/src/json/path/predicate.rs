@@ -101,16 +101,39 @@ fn compile(pattern: &str, flags: &str, collation: Collation) -> Result<Rc<Regex>
 /// grammar.
 pub fn check_patterns(value: &Value) -> Result<()> {
     let Value::JsonPath(path) = value else { return Ok(()) };
-    let mut pending = vec![&path.expr];
-    while let Some(expr) = pending.pop() {
+    let refusal = parts_of(&path.expr).find_map(|part| {
+        let Expr::LikeRegex { pattern, flags, .. } = part else { return None };
+        compile(pattern, flags, Collation::C).err().filter(blames_pattern)
+    });
+    refusal.map_or(Ok(()), Err)
+}
+
+/// Whether a value holds a JSON path that gives `.datetime()` a template, which 0.3.0 cannot run.
+pub fn has_datetime_template(value: &Value) -> bool {
+    let takes_template = |step: &Step| match step {
+        Step::Method(name, arguments) => *name == "datetime" && !arguments.is_empty(),
+        _ => false,
+    };
+    match value {
+        Value::Array(array) => array.elements().iter().any(has_datetime_template),
+        Value::JsonPath(path) => parts_of(&path.expr)
+            .any(|part| matches!(part, Expr::Steps(_, steps) if steps.iter().any(takes_template))),
+        _ => false,
+    }
+}
+
+/// An expression, and all expressions inside it.
+fn parts_of(whole: &Expr) -> impl Iterator<Item = &Expr> {
+    let mut pending = vec![whole];
+    std::iter::from_fn(move || {
+        let expr = pending.pop()?;
         match expr {
             Expr::Root | Expr::Current | Expr::Last | Expr::Variable(_) | Expr::Literal(_) => {}
             Expr::Sign(_, inner)
             | Expr::Not(inner)
             | Expr::IsUnknown(inner)
-            | Expr::Exists(inner) => {
-                pending.push(inner);
-            }
+            | Expr::Exists(inner)
+            | Expr::LikeRegex { text: inner, .. } => pending.push(inner),
             Expr::Arithmetic(_, both) | Expr::Compare(_, both) | Expr::Connect(_, both) => {
                 pending.extend(both.iter());
             }
@@ -118,17 +141,9 @@ pub fn check_patterns(value: &Value) -> Result<()> {
                 pending.push(start);
                 pending.extend(steps.iter().flat_map(expressions_in));
             }
-            Expr::LikeRegex { text, pattern, flags } => {
-                if let Some(error) =
-                    compile(pattern, flags, Collation::C).err().filter(blames_pattern)
-                {
-                    return Err(error);
-                }
-                pending.push(text);
-            }
         }
-    }
-    Ok(())
+        Some(expr)
+    })
 }
 
 fn expressions_in(step: &Step) -> Vec<&Expr> {
