@@ -6,7 +6,6 @@ use quorate_sql_plan::expr::{AggregateSpec, Expr, Op};
 use quorate_sql_types::{Result, SqlError, Type};
 
 use crate::call::misplaced_set;
-use crate::coerce::check_ordered;
 use crate::collation::{Compared, finish_call};
 use crate::names::Clause;
 use crate::order::order_of;
@@ -54,7 +53,7 @@ impl Binder<'_> {
         check_form(call, function)?;
         if call.distinct {
             args.iter_mut()
-                .try_for_each(|arg| self.settle(arg).and_then(|()| check_ordered(arg)))?;
+                .try_for_each(|arg| self.settle(arg).and_then(|()| self.check_ordered(arg)))?;
         }
         for (place, item) in (call.arguments.len()..).zip(&call.order_by) {
             let mut key = match args.get(place).filter(|_| call.within_group) {
@@ -65,7 +64,7 @@ impl Binder<'_> {
                 None => self.expr(&item.expr)?,
             };
             self.settle(&mut key)?;
-            check_ordered(&key)?;
+            self.check_ordered(&key)?;
             // An implicit cast looks like a written one, so a key may lack either.
             let is_key = |arg: &Expr| {
                 (*arg == key || matches!(arg.op, Op::Cast(_)) && arg.args[0] == key)

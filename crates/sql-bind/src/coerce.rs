@@ -70,23 +70,6 @@ pub(crate) fn array_of(element: Type) -> Result<Type> {
     })
 }
 
-/// Checks that equal values can be found. Two types have equality, but no order.
-pub(crate) fn check_groupable(expr: &Expr) -> Result<()> {
-    match expr.ty.leaf() {
-        Type::XID | Type::ACLITEM => Ok(()),
-        _ => check_ordered(expr),
-    }
-}
-
-/// Checks that values can be sorted.
-pub(crate) fn check_ordered(expr: &Expr) -> Result<()> {
-    if expr.ty.is_ordered() {
-        return Ok(());
-    }
-    let problem = "could not identify an ordering operator for type";
-    Err(error!(UNDEFINED_FUNCTION, expr.position, "{problem} {}", expr.ty))
-}
-
 pub(crate) fn fit(expr: Expr, typmod: Typmod, context: CastContext) -> Expr {
     if typmod == Typmod::NONE || typmod == expr.typmod {
         return expr.with_typmod(typmod);
@@ -173,10 +156,12 @@ impl Binder<'_> {
             _ => self.collation_of_type(ty),
         };
         let converted = Expr { ty, typmod: Typmod::NONE, collation, position, ..expr };
-        match from.category() {
-            Category::Unknown | Category::String => {
+        match (from.category(), from.leaf().category()) {
+            (Category::Unknown | Category::String, _) => {
                 self.guarded(converted, CastContext::Assignment, Reach::Nested)
             }
+            // Each element is read from its text.
+            (_, Category::String) => self.guarded(converted, context, Reach::Nested),
             _ => self.guarded(converted, context, Reach::Outer),
         }
     }

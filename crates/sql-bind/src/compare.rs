@@ -60,10 +60,36 @@ impl Binder<'_> {
     }
 
     fn is_ordered_row(&self, ty: Type) -> bool {
+        ty.is_composite() && self.types_within(ty).all(Type::is_ordered)
+    }
+
+    /// Checks that values can be sorted.
+    pub(crate) fn check_ordered(&self, expr: &Expr) -> Result<()> {
+        self.check_comparable(expr, Type::is_ordered)
+    }
+
+    /// Checks that equal values can be found. Two types have equality, but no order.
+    pub(crate) fn check_groupable(&self, expr: &Expr) -> Result<()> {
+        let has_equality =
+            |ty: Type| ty.is_ordered() || matches!(ty.leaf(), Type::XID | Type::ACLITEM);
+        self.check_comparable(expr, has_equality)
+    }
+
+    fn check_comparable(&self, expr: &Expr, is_comparable: fn(Type) -> bool) -> Result<()> {
+        // 0.3.0 did not look at the fields of a table's row, so a stored text may rely on that.
+        let has_comparable_fields =
+            || self.text.stored.is_some() || self.types_within(expr.ty).all(is_comparable);
+        if is_comparable(expr.ty) && has_comparable_fields() {
+            return Ok(());
+        }
+        let problem = "could not identify an ordering operator for type";
+        Err(error!(UNDEFINED_FUNCTION, expr.position, "{problem} {}", expr.ty))
+    }
+
+    /// The types of all fields, and the bases of all domains, at any depth inside a type.
+    fn types_within(&self, ty: Type) -> impl Iterator<Item = Type> {
         let catalog = self.scope.catalog;
-        let parts =
-            || catalog.definitions_within(ty).into_iter().flat_map(|oid| catalog.type_parts(oid));
-        ty.is_composite() && parts().all(Type::is_ordered)
+        catalog.definitions_within(ty).into_iter().flat_map(|oid| catalog.type_parts(oid))
     }
 
     pub(crate) fn infix(

@@ -4,7 +4,6 @@ use quorate_sql_parser::ast::{self, ExprKind, Test};
 use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_types::{CastContext, Numeric, Result, Type, Value};
 
-use crate::coerce::check_ordered;
 use crate::collation::Compared;
 use crate::names::Clause;
 use crate::{Binder, Reach, at, error, unsupported};
@@ -188,7 +187,7 @@ impl Binder<'_> {
         if op == Op::Coalesce {
             return Ok(Expr::new(op, args, ty).with_typmod(typmod));
         }
-        check_ordered(&args[0])?;
+        self.check_ordered(&args[0])?;
         let collating = self.collate_arguments(&mut args, Compared::Order)?;
         Ok(Expr::new(op, args, ty).with_typmod(typmod).uncollated(&collating))
     }

@@ -6,7 +6,6 @@ use quorate_sql_plan::tree::{Aggregate, AggregateCall, Definition, Kind};
 use quorate_sql_types::Result;
 
 use crate::aggregate::misplaced_aggregate;
-use crate::coerce::check_groupable;
 use crate::grouping_sets::Grouping;
 use crate::marks::{is_constant, mark_column, unmarked};
 use crate::names::{Clause, Entry, EntryKind};
@@ -74,7 +73,7 @@ impl<'a> Binder<'a> {
             }
         }
         let expr = &bound;
-        check_groupable(expr)?;
+        self.check_groupable(expr)?;
         if expr.any(&|part| self.is_own_aggregate(part)) {
             return Err(misplaced_aggregate(Clause::GroupBy, expr.position));
         }

@@ -6,7 +6,6 @@ use quorate_sql_plan::tree::{Kind, Limit};
 use quorate_sql_types::key::Order;
 use quorate_sql_types::{Result, Type};
 
-use crate::coerce::check_ordered;
 use crate::collation::Compared;
 use crate::marks::unmarked;
 use crate::names::Clause;
@@ -133,7 +132,7 @@ impl<'a> Binder<'a> {
             })
         };
         self.settle(&mut columns[place].expr)?;
-        check_ordered(&columns[place].expr).map(|()| place)
+        self.check_ordered(&columns[place].expr).map(|()| place)
     }
 
     /// Only the keys are computed before the sort. LIMIT may spare the other columns.

@@ -48,6 +48,19 @@ impl Purpose<'_> {
         }
     }
 
+    /// Each change of a row computes its old key again, so a row that has passed must always pass.
+    /// A domain can gain constraints later, so this applies to stored texts too.
+    fn check_domains(self, expr: &Expr) -> Result<()> {
+        let is_mutable = |part: &Expr| {
+            matches!(&part.op, Op::Guard(guards) | Op::Json(_, guards)
+                if guards.volatility() != Volatility::Immutable)
+        };
+        if matches!(self, Self::IndexKey | Self::IndexPredicate) && expr.any(&is_mutable) {
+            return Err(unsupported("an index that converts to a domain with a mutable check", 0));
+        }
+        Ok(())
+    }
+
     fn check(self, expr: &Expr, table: &Table) -> Result<()> {
         let message = match self {
             Self::Default(_) | Self::Using(_) | Self::Check | Self::DomainCheck => return Ok(()),
@@ -209,7 +222,8 @@ impl<'a> Binder<'a> {
         self.open_level(purpose.clause());
         self.level().first_var = row.at(0);
         self.level().entries.push(entry);
-        self.expression_for(expr, purpose)
+        let bound = self.expression_for(expr, purpose)?;
+        purpose.check_domains(&bound).map(|()| bound)
     }
 
     fn expression_for(&mut self, expr: &ast::Expr, purpose: Purpose<'_>) -> Result<Expr> {

@@ -7,7 +7,6 @@ use quorate_sql_plan::expr::{Derivation, Expr};
 use quorate_sql_plan::tree::{Definition, Expand, Kind, Node};
 use quorate_sql_types::Result;
 
-use crate::coerce::check_groupable;
 use crate::names::{Clause, Entry};
 use crate::{Binder, COLUMNS_MAX, Column, Rows, error};
 
@@ -157,7 +156,7 @@ impl<'a> Binder<'a> {
 
     pub(crate) fn distinct(&mut self, rows: Rows<'a>) -> Result<Rows<'a>> {
         let mut rows = self.compute_all(rows)?;
-        rows.columns.iter().try_for_each(|column| check_groupable(&column.expr))?;
+        rows.columns.iter().try_for_each(|column| self.check_groupable(&column.expr))?;
         let places = Vec::from_iter(0..rows.columns.len());
         rows.push(Kind::Distinct(self.equal_keys(&rows, &places)?));
         Ok(rows)

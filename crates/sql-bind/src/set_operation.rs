@@ -6,7 +6,6 @@ use quorate_sql_plan::expr::{AggregateSpec, Expr, Op, Vars};
 use quorate_sql_plan::tree::{Aggregate, AggregateCall, Definition, Kind, Node};
 use quorate_sql_types::{Result, Type};
 
-use crate::coerce::check_groupable;
 use crate::locking::not_lockable;
 use crate::{Binder, Column, Rows, error};
 
@@ -64,7 +63,7 @@ impl<'a> Binder<'a> {
     /// Groups by all columns but the last, which is true for the rows of the left side.
     fn count_sides(&mut self, rows: &mut Rows<'a>) -> Result<[Expr; 2]> {
         let is_left = rows.columns.remove(rows.columns.len() - 1).expr;
-        rows.columns.iter().try_for_each(|column| check_groupable(&column.expr))?;
+        rows.columns.iter().try_for_each(|column| self.check_groupable(&column.expr))?;
         let mut keys =
             Vec::from_iter(rows.columns.iter_mut().map(|column| self.extract(&mut column.expr)));
         let plain_keys = self.collate_group_keys(&mut keys)?;

@@ -10,7 +10,6 @@ use quorate_sql_types::{CastContext, Result, SqlError, Type};
 
 use crate::aggregate::check_form;
 use crate::call::misplaced_set;
-use crate::coerce::check_ordered;
 use crate::collation::{Compared, finish_call};
 use crate::names::Clause;
 use crate::order::order_of;
@@ -148,7 +147,7 @@ impl<'a> Binder<'a> {
     fn window_key(&mut self, key: &ast::Expr) -> Result<Expr> {
         let mut key = self.expr(key)?;
         self.settle(&mut key)?;
-        check_ordered(&key).map(|()| key)
+        self.check_ordered(&key).map(|()| key)
     }
 
     fn frame(&mut self, frame: Option<&ast::Frame>, order: &[(Expr, Order)]) -> Result<Frame> {

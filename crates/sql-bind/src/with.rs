@@ -6,7 +6,6 @@ use quorate_sql_plan::tree::{CommonScan, Kind, Node, Recursive, With};
 use quorate_sql_plan::{CommonTable, Timing};
 use quorate_sql_types::{Result, SqlError, Type, Typmod};
 
-use crate::coerce::check_groupable;
 use crate::collation::Compared;
 use crate::names::{Entry, rename_columns};
 use crate::{Binder, Column, Rows, error, unsupported};
@@ -220,7 +219,7 @@ impl<'a> Binder<'a> {
         for (number, (first, overall)) in (1..).zip(working.columns.iter().zip(&rows.columns)) {
             let position = overall.expr.position;
             if !union.all {
-                check_groupable(&overall.expr)?;
+                self.check_groupable(&overall.expr)?;
             }
             if first.expr.ty == overall.expr.ty
                 && first.expr.ty.is_collatable()

@@ -51,8 +51,15 @@ impl<'a, 'b> Removal<'a, 'b> {
         }
         let columns = doomed.iter().filter(|address| matches!(address.part, Part::Column(_)));
         let former = self.context.columns_of(columns.map(|column| column.object));
-        doomed.into_iter().for_each(|address| self.remove(address));
-        self.context.reshape_stored_values(former).await
+        doomed.iter().for_each(|address| self.remove(*address));
+        self.context.reshape_stored_values(former).await?;
+        // A domain that remains has lost a constraint.
+        for Address { object, .. } in doomed {
+            if self.context.catalog().domain(object).is_some() {
+                self.context.reindex_domain(object).await?;
+            }
+        }
+        Ok(())
     }
 
     fn goes_with_object(&self, address: Address) -> bool {

@@ -36,6 +36,11 @@ pub struct StoredSql {
 }
 
 impl StoredSql {
+    /// The users' types that its casts and constants need.
+    pub fn needed_types(&self) -> impl Iterator<Item = Type> {
+        self.user_types.iter().filter_map(|oid| Type::try_from(*oid).ok())
+    }
+
     /// The columns that a relation had, if the text relies on them.
     pub fn known_columns(&self, relation: Oid) -> Option<&[ColumnName]> {
         let mut all = self.bindings.iter().chain(&self.row_types);

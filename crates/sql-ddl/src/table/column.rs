@@ -83,6 +83,8 @@ impl Editor<'_, '_> {
         }
         self.save();
         self.context.reshape_stored_values(former).await?;
+        // Our own indexes can build rows of this table, and then have new keys.
+        self.table = self.context.table(self.table.oid)?;
         // All stored rows show this value, so NOT NULL needs no look at them.
         if !self.table.columns[position].missing.is_null() {
             self.add_not_nulls(&add.constraints).await?;

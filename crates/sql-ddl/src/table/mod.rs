@@ -60,7 +60,14 @@ impl<'b> Context<'b> {
         let bound = self.bind_stored(|scope| {
             describe_expression(source, table, purpose, scope).map(|it| (it.sql.clone(), it))
         });
-        Ok(bound.await?.1)
+        let (_, described) = bound.await?;
+        // A change of any definition inside these types must find the index, and rebuild it.
+        if matches!(purpose, Purpose::IndexKey | Purpose::IndexPredicate) {
+            for ty in Vec::from_iter(described.sql.needed_types()) {
+                self.keep_type(ty).await?;
+            }
+        }
+        Ok(described)
     }
 
     /// A stored expression with the present names, for use with other types or in another table.

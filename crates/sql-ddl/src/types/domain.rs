@@ -1,5 +1,7 @@
 //! CREATE DOMAIN and ALTER DOMAIN.
 
+use std::collections::BTreeSet;
+
 use quorate_sql_bind::{Purpose, compile_domain_check};
 use quorate_sql_parser::ast::ExprKind;
 use quorate_sql_parser::ddl::{CreateDomain, DomainChange, DomainConstraint, ObjectKind, Renaming};
@@ -62,6 +64,7 @@ impl Context<'_> {
     ) -> Result<()> {
         let oid = self.open_type(ObjectKind::Domain, name).await?;
         let domain = Domain::clone(self.catalog().domain(oid).ok_or_else(|| vanished(oid))?);
+        let former = enforced_constraints(&domain);
         let mut editor = DomainEditor { context: self, domain };
         match change {
             DomainChange::Header(change) => return self.edit_header(oid).apply(change).await,
@@ -90,9 +93,17 @@ impl Context<'_> {
                 editor.validate(constraint).await?;
             }
         }
+        let has_other_constraints = enforced_constraints(&editor.domain) != former;
         editor.save();
+        if has_other_constraints {
+            self.reindex_domain(oid).await?;
+        }
         Ok(())
     }
+}
+
+fn enforced_constraints(domain: &Domain) -> BTreeSet<Oid> {
+    domain.constraints().map(|(oid, _)| oid).collect()
 }
 
 impl DomainEditor<'_, '_> {

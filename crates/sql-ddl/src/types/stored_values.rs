@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use quorate_sql_constraints::Formula;
 use quorate_sql_plan::expr::{Evaluator, Expr};
-use quorate_sql_schema::{Catalog, Column, ColumnId, Scan, Storage, Table, TableLock, Wait};
+use quorate_sql_schema::{Catalog, Column, ColumnId, Scan, Storage, StoredSql, Table};
+use quorate_sql_schema::{TableLock, Wait};
 use quorate_sql_store::Claim;
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Oid, Result, SqlError, Type, Value};
@@ -55,6 +56,22 @@ impl Affected {
             .map(|table| table.oid)
             .collect()
     }
+
+    /// The places of the indexes whose expressions or predicates build such values.
+    fn computed_indexes(&self, table: &Table) -> Vec<usize> {
+        let builds_one = |place: &usize| {
+            let texts = table.indexes[*place].stored_sql();
+            texts.flat_map(StoredSql::needed_types).any(|ty| self.has(ty))
+        };
+        (0..table.indexes.len()).filter(builds_one).collect()
+    }
+
+    fn indexed_tables(&self, catalog: &Catalog) -> BTreeSet<Oid> {
+        let has_index = |oid: &Oid| {
+            catalog.table(*oid).is_some_and(|table| !self.computed_indexes(table).is_empty())
+        };
+        self.0.iter().flat_map(|oid| catalog.user_oids(*oid)).filter(has_index).collect()
+    }
 }
 
 fn in_use(ty: Type, table: &Table) -> SqlError {
@@ -82,7 +99,8 @@ impl Context<'_> {
     pub(crate) async fn reshape_stored_values(&mut self, former: FormerColumns) -> Result<()> {
         let former = Arc::new(former);
         let affected = Affected::by(self.catalog(), former.keys().copied());
-        for oid in affected.tables(self.catalog()) {
+        let rewritten = affected.tables(self.catalog());
+        for &oid in &rewritten {
             if self.seize(oid).await?.is_none() {
                 continue;
             }
@@ -98,6 +116,34 @@ impl Context<'_> {
                 formulas.push(Formula::reshaping(position, Arc::clone(&former)));
             }
             Box::pin(editor.rewrite(&old, &formulas)).await?;
+        }
+        let others = &affected.indexed_tables(self.catalog()) - &rewritten;
+        self.rebuild_computed_indexes(&affected, others).await
+    }
+
+    /// Follows a change of a domain's constraints, which are part of each index that converts to it.
+    /// Without this, a row that violates a new one would have no key, and could not be deleted.
+    pub(crate) async fn reindex_domain(&mut self, domain: Oid) -> Result<()> {
+        self.transaction.claim(&[Claim::Existence(domain)]).await?;
+        let affected = Affected::by(self.catalog(), [domain]);
+        let tables = affected.indexed_tables(self.catalog());
+        self.rebuild_computed_indexes(&affected, tables).await
+    }
+
+    async fn rebuild_computed_indexes(
+        &mut self,
+        affected: &Affected,
+        tables: BTreeSet<Oid>,
+    ) -> Result<()> {
+        for oid in tables {
+            if self.seize(oid).await?.is_none() {
+                continue;
+            }
+            self.transaction.remove_unfinished_indexes(oid).await?;
+            let mut editor = self.edit(oid)?;
+            for place in affected.computed_indexes(&editor.table) {
+                Box::pin(editor.build_index(place)).await?;
+            }
         }
         Ok(())
     }

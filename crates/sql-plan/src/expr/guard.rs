@@ -63,7 +63,8 @@ impl Guards {
         &self.steps
     }
 
-    pub(super) fn volatility(&self) -> Volatility {
+    /// That of its most volatile check.
+    pub fn volatility(&self) -> Volatility {
         self.volatility
     }
 
