@@ -14,6 +14,7 @@ use quorate_sql_types::key::Order;
 use quorate_sql_types::{Collating, Collation, CollationId, Result, SqlError, Type};
 
 use crate::coerce::check_database;
+use crate::record::Field;
 use crate::stored::{add_once, parts_of};
 use crate::{Binder, Scope, at, error};
 
@@ -46,7 +47,7 @@ fn check_collatable(ty: Type) -> Result<()> {
 }
 
 fn has_strings(ty: Type) -> bool {
-    ty.is_collatable() || ty.leaf().is_row()
+    ty.is_collatable() || ty.leaf().is_row() || ty.leaf() == Type::JSONB
 }
 
 /// A result that is one of the collated arguments, or is made of them, becomes plain again.
@@ -142,20 +143,31 @@ impl Binder<'_> {
         Ok(self.narrowed(rules, key.ty, compared))
     }
 
-    /// Only records have strings without being collatable. Each field has its own collation.
+    /// Records and documents have strings without being collatable. Each field has its own
+    /// collation, and a document has that of the database.
     fn collating_of_fields(&self, value: &Expr, compared: Compared) -> Result<Collating> {
-        if !value.ty.leaf().is_row() {
+        if !has_strings(value.ty) {
             return Ok(Collating::Whole(Collation::C));
         }
-        // Attributes that were added since a text was stored take part too.
-        let present = value.ty.leaf().is_composite().then(|| self.present_fields(value.ty.leaf()));
-        let Some(fields) = present.or_else(|| self.fields_of(value)) else {
-            return Ok(self.narrowed(self.default_collation(), Type::TEXT, compared));
-        };
-        let each = fields.iter().map(|field| {
-            self.collating(&Expr { collation: field.collation, ..Expr::null(field.ty) }, compared)
+        match self.compared_fields(value) {
+            Some(fields) => self.collating_of_each(&fields, compared),
+            None => Ok(self.narrowed(self.default_collation(), Type::TEXT, compared)),
+        }
+    }
+
+    fn collating_of_each(&self, fields: &[Field], compared: Compared) -> Result<Collating> {
+        let each = fields.iter().map(|field| match &field.inner {
+            Some(inner) => self.collating_of_each(inner, compared),
+            None => self
+                .collating(&Expr { collation: field.collation, ..Expr::null(field.ty) }, compared),
         });
         Ok(Collating::Fields(each.collect::<Result<_>>()?))
+    }
+
+    fn compared_fields(&self, value: &Expr) -> Option<Vec<Field>> {
+        // Attributes that were added since a text was stored take part too.
+        let present = value.ty.leaf().is_composite().then(|| self.present_fields(value.ty.leaf()));
+        present.or_else(|| self.fields_of(value))
     }
 
     fn narrowed(&self, rules: Collation, ty: Type, compared: Compared) -> Collating {

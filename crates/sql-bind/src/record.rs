@@ -1,12 +1,13 @@
 //! Records and their fields. The type `record` does not name those, so the binder tracks them.
 
 use std::num::NonZeroU32;
+use std::sync::Arc;
 
 use quorate_sql_functions::Role;
 use quorate_sql_functions::resolve_function;
 use quorate_sql_parser::ast::{self, ExprKind};
 use quorate_sql_plan::expr::{Derivation, Expr, Op};
-use quorate_sql_types::{CastContext, Result, Type, Typmod};
+use quorate_sql_types::{CastContext, Result, Type, Typmod, Value};
 
 use crate::coerce::fit;
 use crate::stored::parts_of;
@@ -18,12 +19,25 @@ pub(crate) struct Field {
     pub(crate) ty: Type,
     pub(crate) typmod: Typmod,
     pub(crate) collation: Derivation,
+    /// Its own fields, if it is a record without a type that has them.
+    pub(crate) inner: Option<Arc<[Field]>>,
 }
 
 impl Field {
     pub(crate) fn of(name: &str, value: &Expr) -> Self {
         let ty = if value.ty == Type::UNKNOWN { Type::TEXT } else { value.ty };
-        Self { name: name.into(), ty, typmod: value.typmod, collation: value.collation.implicit() }
+        Self {
+            name: name.into(),
+            ty,
+            typmod: value.typmod,
+            collation: value.collation.implicit(),
+            inner: None,
+        }
+    }
+
+    /// Counts those within them too.
+    fn count(fields: &[Self]) -> usize {
+        fields.iter().map(|field| 1 + field.inner.as_deref().map_or(0, Self::count)).sum()
     }
 }
 
@@ -157,7 +171,7 @@ impl<'a> Binder<'a> {
         let Some(mut fields) = own else { return };
         for (field, other) in fields.iter_mut().zip(others.iter_mut().flatten()) {
             field.collation = field.collation.with(other.collation);
-            other.collation = field.collation;
+            (other.collation, other.inner) = (field.collation, field.inner.clone());
         }
         if others.as_ref() == Some(&fields) {
             *expr = self.with_fields(std::mem::take(expr), fields);
@@ -193,14 +207,31 @@ impl<'a> Binder<'a> {
                     .map(|(name, ty)| Field::of(name, &Expr::null(ty)));
                 Some(Vec::from_iter(fields)).filter(|fields| !fields.is_empty())
             }
-            (Op::Row(_), _) => Some(
-                (1..)
-                    .zip(&record.args)
-                    .map(|(number, value)| Field::of(&format!("f{number}"), value))
-                    .collect(),
-            ),
+            (Op::Row(_), _) => {
+                let field = |(number, value): (usize, &Expr)| {
+                    let inner = (value.ty.leaf() == Type::RECORD).then(|| self.fields_of(value));
+                    // Subqueries can double a record at each level, so only a small one is kept.
+                    let inner = inner.flatten().filter(|inner| Field::count(inner) <= COLUMNS_MAX);
+                    Field { inner: inner.map(Arc::from), ..Field::of(&format!("f{number}"), value) }
+                };
+                Some((1..).zip(&record.args).map(field).collect())
+            }
+            (Op::Field(place), _) => {
+                Some(self.fields_of(&record.args[0])?.get(*place)?.inner.as_ref()?.to_vec())
+            }
+            (Op::Let, _) => self.fields_of(&record.args[1]),
+            (Op::Case | Op::Coalesce | Op::Array, _) => self.common_fields(&record.args),
             _ => None,
         }
+    }
+
+    /// The fields of the records among these expressions, if they all have the same types.
+    fn common_fields(&self, exprs: &[Expr]) -> Option<Vec<Field>> {
+        let is_null = |expr: &Expr| expr.as_constant().is_some_and(Value::is_null);
+        let mut records = exprs.iter().filter(|expr| expr.ty.leaf().is_row() && !is_null(expr));
+        let first = self.fields_of(records.next()?)?;
+        let types = Some(Vec::from_iter(first.iter().map(|field| field.ty)));
+        records.all(|other| self.field_types(other) == types).then_some(first)
     }
 
     fn field_types(&self, record: &Expr) -> Option<Vec<Type>> {

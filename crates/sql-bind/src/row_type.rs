@@ -13,7 +13,13 @@ use crate::{Binder, at, error};
 
 fn field_named(attribute: &Column, name: &str) -> Field {
     let Column { ty, typmod, collation, .. } = *attribute;
-    Field { name: name.into(), ty, typmod, collation: Derivation::of_type(ty, collation) }
+    Field {
+        name: name.into(),
+        ty,
+        typmod,
+        collation: Derivation::of_type(ty, collation),
+        inner: None,
+    }
 }
 
 impl<'a> Binder<'a> {

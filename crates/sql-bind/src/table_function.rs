@@ -85,7 +85,7 @@ impl<'a> Binder<'a> {
             }
             let (ty, typmod) = self.type_named(ty)?;
             let collation = self.collation_of_type(ty);
-            fields.push(Field { name: name.clone(), ty, typmod, collation });
+            fields.push(Field { name: name.clone(), ty, typmod, collation, inner: None });
         }
         Ok(fields)
     }

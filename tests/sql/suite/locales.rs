@@ -17,6 +17,9 @@ const LOCALES: &str = "SELECT concat_ws(' ', datname, datlocprovider, datcollate
 /// The order of the accounts, and what becomes of a second one with another case.
 async fn behavior(session: &mut Connection) -> String {
     let order = rows(session, "TABLE accounts ORDER BY email").await.join(", ");
+    let of_documents =
+        rows(session, "TABLE accounts ORDER BY jsonb_build_object('a', email)").await;
+    assert_eq!(of_documents.join(", "), order);
     let second = code(session.query("BEGIN; INSERT INTO accounts VALUES ('école')").await);
     rows(session, "ROLLBACK").await;
     format!("{order}: {second}")

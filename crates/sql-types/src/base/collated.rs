@@ -1,4 +1,4 @@
-//! Strings with their sort keys. They exist only within a statement, and no type has them.
+//! Strings and documents with their sort keys. They exist only within a statement, and no type has them.
 
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};

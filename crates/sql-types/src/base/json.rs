@@ -130,7 +130,7 @@ impl Operations for JsonbOps {
     }
 
     fn write_key(document: &Jsonb, out: &mut Vec<u8>) {
-        if document.sorts_first() { out.push(END) } else { put_node(document.root(), out) }
+        put_document(document, &put_string, out);
     }
 }
 
@@ -195,15 +195,23 @@ fn check_version(input: &mut &[u8], ty: Type) -> Result<()> {
     }
 }
 
-fn put_node(node: Node<'_>, out: &mut Vec<u8>) {
+/// Writes the key of a string.
+type PutString<'a> = &'a dyn Fn(&[u8], &mut Vec<u8>);
+
+/// The key of a document. Its strings and the names of its members sort as `put_text` decides.
+pub(crate) fn put_document(document: &Jsonb, put_text: PutString<'_>, out: &mut Vec<u8>) {
+    if document.sorts_first() { out.push(END) } else { put_node(document.root(), put_text, out) }
+}
+
+fn put_node(node: Node<'_>, put_text: PutString<'_>, out: &mut Vec<u8>) {
     out.push(1 + node.kind() as u8);
     if let Some(number) = node.as_number() {
         put_numeric(&number, out);
     } else if node.kind() == Kind::String {
-        put_string(node.body(), out);
+        put_text(node.body(), out);
     } else if !node.kind().is_scalar() {
         put_integer(node.count() as i128, out);
-        node.items().for_each(|item| put_node(item, out));
+        node.items().for_each(|item| put_node(item, put_text, out));
     }
 }
 

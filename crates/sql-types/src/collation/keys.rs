@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use super::{Collation, Equality};
 use crate::base::collated::Collated;
+use crate::base::json::put_document;
 use crate::key::{KeyReader, put_string};
-use crate::{Record, Result, SqlError, SqlState, Value, work};
+use crate::{Jsonb, Record, Result, SqlError, SqlState, Value, work};
 
 /// No longer string gets a sort key from a query, because ICU4X cannot pause within one.
 const SORTED_BYTES_MAX: usize = 2 << 20;
@@ -64,12 +65,13 @@ impl Collation {
             return value.clone();
         }
         map_leaves(value, &|leaf| {
-            let text = match leaf {
-                Value::Text(text) => text,
-                Value::Bpchar(padded) => padded.trim_end_matches(' '),
+            let key = match leaf {
+                Value::Text(text) => self.key(text),
+                Value::Bpchar(padded) => self.key(padded.trim_end_matches(' ')),
+                Value::Jsonb(document) => self.document_key(document),
                 _ => return leaf.clone(),
             };
-            Value::Collated(Arc::new(Collated { key: self.key(text).into(), string: leaf.clone() }))
+            Value::Collated(Arc::new(Collated { key: key.into(), string: leaf.clone() }))
         })
     }
 
@@ -90,7 +92,15 @@ impl Collation {
         key
     }
 
-    /// Reads such a key. `None` if it is damaged, or has only weights.
+    fn document_key(self, document: &Jsonb) -> Vec<u8> {
+        let mut key = Vec::new();
+        let put_text =
+            |text: &[u8], out: &mut Vec<u8>| out.extend(self.key(&String::from_utf8_lossy(text)));
+        put_document(document, &put_text, &mut key);
+        key
+    }
+
+    /// Reads the key of a string. `None` if it is damaged, or has only weights.
     pub(crate) fn read_key(self, key: &mut KeyReader<'_, '_>) -> Option<String> {
         if self.order.is_some() {
             key.string()?;
@@ -136,7 +146,10 @@ pub fn has_sort_keys(value: &Value) -> bool {
 }
 
 fn has_long_string(value: &Value) -> bool {
-    has_leaf(value, &|leaf| leaf.as_str().is_some_and(|text| text.len() > SORTED_BYTES_MAX))
+    has_leaf(value, &|leaf| match leaf {
+        Value::Jsonb(_) => leaf.memory_size() > SORTED_BYTES_MAX,
+        _ => leaf.as_str().is_some_and(|text| text.len() > SORTED_BYTES_MAX),
+    })
 }
 
 fn has_leaf(value: &Value, test: &dyn Fn(&Value) -> bool) -> bool {
