@@ -1,6 +1,7 @@
 //! Properties of the forms. `tests/sql/logic/types` has the answers recorded from PostgreSQL.
 
 mod arithmetic; // numeric and the calendar, against plain models
+mod collations;
 mod forms; // fuzzing of the text and binary forms
 mod row_types; // the same for composite values
 mod samples;
