@@ -40,7 +40,12 @@ impl Context<'_> {
 fn chosen(default: &Locale, options: &[Parameter]) -> Result<Locale> {
     let get =
         |name: &str| options.iter().find(|given| given.name == name).map(|given| &*given.value);
-    let provider = get("locale_provider").map_or(Ok(default.provider), |word| {
+    // ICU has no locale C.
+    let implied = match get("locale").is_some_and(is_c) && get("icu_locale").is_none() {
+        true if default.provider == Provider::Icu => Provider::Libc,
+        _ => default.provider,
+    };
+    let provider = get("locale_provider").map_or(Ok(implied), |word| {
         let unknown = || error!(INVALID_OBJECT_DEFINITION, "unrecognized locale provider: {word}");
         Provider::parse(word).ok_or_else(unknown)
     })?;

@@ -1,12 +1,12 @@
 //! The locale that a new cluster begins with, and the databases that probably need another than C.
 
 use quorate_range_placement::FormatLevel;
-use quorate_sql_bind::{Purpose, Scope, compile_expression};
+use quorate_sql_bind::{Purpose, Scope, compile_domain_check, compile_expression};
 use quorate_sql_plan::expr::{Derivation, Expr, Op};
 use quorate_sql_schema::{Catalog, Database, Locale, Object, Relation, SearchPath, Settings};
 use quorate_sql_schema::{StoredSql, Table, oids};
 use quorate_sql_store::{Claim, ClusterSetting, Isolation, PlainFormat};
-use quorate_sql_types::{Collation, Result};
+use quorate_sql_types::{Collation, Oid, Result};
 
 use crate::Service;
 
@@ -63,15 +63,30 @@ pub fn databases_with_ascii_case(catalog: &Catalog) -> Vec<AsciiCase> {
     let is_ascii = |oid| catalog.default_collation(oid).has_ascii_case();
     let suspects = catalog.databases().filter(|database| is_ascii(database.oid));
     let found = suspects.filter_map(|database| {
-        let example = catalog.relations(database.oid).find_map(|relation| match relation {
+        let of_table = catalog.relations(database.oid).find_map(|relation| match relation {
             Relation::Table(table) if !catalog.is_temporary(table.schema) => {
                 Some(format!("{} of table {}", user_of_case(catalog, table)?, table.name))
             }
             _ => None,
-        })?;
+        });
+        let example = of_table.or_else(|| domain_with_case(catalog, database.oid))?;
         Some(AsciiCase { database: database.name.clone(), example })
     });
     found.collect()
+}
+
+fn domain_with_case(catalog: &Catalog, database: Oid) -> Option<String> {
+    let scope = Scope { catalog, path: &SearchPath::default(), format: &PlainFormat::new(catalog) };
+    let mut domains =
+        catalog.domains().filter(|domain| catalog.database_with(domain.oid) == Some(database));
+    let found = domains.find(|domain| {
+        let mut checks = domain
+            .checks
+            .iter()
+            .map(|check| compile_domain_check(domain, &check.condition, &scope));
+        checks.any(|check| check.is_ok_and(|condition| condition.any(&uses_default_case)))
+    });
+    found.map(|domain| format!("domain {}", domain.name))
 }
 
 fn user_of_case(catalog: &Catalog, table: &Table) -> Option<String> {

@@ -51,9 +51,11 @@ async fn each_database_follows_its_locale_also_after_a_restore() {
         let created = admin.query(&format!("CREATE DATABASE wrong {options}")).await;
         assert_eq!(code(created), expected, "{options}");
     }
+    rows(admin, "CREATE DOMAIN login AS text CHECK (VALUE = lower(VALUE))").await;
     let report = output(source.admin("doctor")).await;
     assert!(report.contains("database plain has the locale C, so index one_account"), "{report}");
-    assert_eq!(report.matches("has the locale C").count(), 1, "{report}");
+    assert!(report.contains("database postgres has the locale C, so domain login"), "{report}");
+    assert_eq!(report.matches("has the locale C").count(), 2, "{report}");
 
     // The target's own locale must not reach the restored indexes.
     rows(admin, ACCOUNTS).await;
@@ -63,7 +65,9 @@ async fn each_database_follows_its_locale_also_after_a_restore() {
     for (name, _, expected) in databases.into_iter().chain([("postgres", "", databases[0].2)]) {
         assert_eq!(behavior(&mut open(&target, 0, name).await).await, expected, "{name}");
     }
-    assert_eq!(rows(&mut target.connect(0).await, LOCALES).await, rows(admin, LOCALES).await);
+    let restored = &mut target.connect(0).await;
+    assert_eq!(rows(restored, LOCALES).await, rows(admin, LOCALES).await);
+    assert_eq!(rows(restored, "SHOW quorate.default_locale").await, ["sv_SE.UTF-8"]);
 }
 
 #[tokio::test]
@@ -76,7 +80,7 @@ async fn the_flag_gives_a_new_cluster_its_locale_and_its_default() {
     rows(&mut first, "CREATE DATABASE a").await;
     rows(&mut first, "ALTER SYSTEM SET quorate.default_locale = 'de-x-icu'").await;
     rows(&mut first, "CREATE DATABASE b").await;
-    rows(&mut first, "CREATE DATABASE c LOCALE_PROVIDER libc LOCALE 'C'").await;
+    rows(&mut first, "CREATE DATABASE c LOCALE 'C'").await;
     let expected = ["a c C.UTF-8", "b i C de", "c c C", "postgres c C.UTF-8"];
     assert_eq!(rows(&mut second, LOCALES).await, expected);
 

@@ -190,7 +190,7 @@ impl Printer<'_> {
     }
 
     fn operator(&self, name: &str, expr: &Expr) -> Term {
-        Term::Operator(self.operator_name(name, expr).into(), self.operands(expr).collect())
+        Term::Operator(self.operator_name(name, expr), self.operands(expr).collect())
     }
 
     /// Without its schema, PostgreSQL would take an extension's operator for that of `text`.

@@ -54,7 +54,7 @@ fn stored_sql() -> StoredSql {
         user_types: vec![24],
         extensions: vec!["e".into()],
         keys: vec![25],
-        function_level: None,
+        ..StoredSql::default()
     }
 }
 
@@ -137,6 +137,7 @@ fn objects() -> Vec<Object> {
         ty: Type::JSONB,
         typmod: Typmod::NONE,
         name: "e".into(),
+        collation: None,
     };
     let mut computed = Table { oid: 33, on_commit: OnCommit::Drop, ..table() };
     computed.replica_identity = ReplicaIdentity::Index(21);

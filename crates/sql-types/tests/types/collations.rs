@@ -82,10 +82,11 @@ fn any_accepted_name_gives_a_collation_that_works_and_can_be_stored() {
         let Ok(name) = str::from_utf8(input) else { return false };
         let of_icu = icu_language_tag(name).and_then(|tag| Collation::of_icu(&tag));
         let found = Collation::of_libc(name).or(of_icu.ok()).or(name.parse().ok());
-        found.inspect(|collation| {
-            assert_eq!(collation.to_string().parse(), Ok(*collation));
-            assert!(key_of(*collation, "a", Order::ASC) < key_of(*collation, "b", Order::ASC));
-        })
-        .is_some()
+        found
+            .inspect(|collation| {
+                assert_eq!(collation.to_string().parse(), Ok(*collation));
+                assert!(key_of(*collation, "a", Order::ASC) < key_of(*collation, "b", Order::ASC));
+            })
+            .is_some()
     });
 }

@@ -3,7 +3,7 @@
 use quorate_fuzz::fuzz;
 use quorate_sql_types::key::{self, Order};
 use quorate_sql_types::{Attribute, EnumLabel, FormatContext, FormatSettings, Oid, Result, Type};
-use quorate_sql_types::{Typmod, UserTypes, Value, binary, codec, text};
+use quorate_sql_types::{Collation, Typmod, UserTypes, Value, binary, codec, text};
 
 const OUTER: Oid = 16_400;
 const INNER: Oid = 16_401;
@@ -68,7 +68,7 @@ fn survives(value: &Value, context: &Definitions) -> bool {
         read(&text::to_string(value, ty, context).unwrap(), context),
         binary::input(&binary_of(value, context), ty, context),
         codec::decode(&mut &stored[..]),
-        key::decode_with(&mut &in_key[..], ty, Order::DESC, Some(context)),
+        key::decode_with(&mut &in_key[..], ty, Order::DESC, Collation::C, Some(context)),
     ] {
         assert!(copy.unwrap().is_identical(value), "{value:?}");
     }
