@@ -19,7 +19,7 @@ pub(crate) struct Removal<'a, 'b> {
     context: &'a mut Context<'b>,
     /// The targets, and the dependents found so far. All are locked.
     doomed: BTreeSet<Address>,
-    /// Those that go with another doomed object, even without CASCADE.
+    /// The objects that go with another doomed one, even without CASCADE.
     implied: BTreeSet<Address>,
 }
 

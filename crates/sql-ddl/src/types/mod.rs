@@ -153,8 +153,8 @@ impl Context<'_> {
         self.check_nesting(definition, container)
     }
 
-    /// Keeps every definition inside a type until the transaction ends, and returns them. So whoever
-    /// adds a constraint or an attribute to one of them either waits for us, or sees the new use.
+    /// Keeps every definition inside a type until the transaction ends, and returns them. So a
+    /// transaction that adds a constraint or an attribute to one either waits for us, or sees the new use.
     pub(crate) async fn keep_type(&mut self, ty: Type) -> Result<BTreeSet<Oid>> {
         let mut kept = BTreeSet::new();
         loop {
