@@ -40,7 +40,8 @@ impl<'a> Viewer<'a> {
 
     pub(crate) fn expression(self, tree: &str, style: Style) -> Option<Result<String>> {
         let [kind, table, part] = Vec::from_iter(tree.split(' '))[..] else { return None };
-        if let Some(domain) = self.domains().find(|own| Ok(own.oid) == table.parse()) {
+        let domain = self.catalog.domain(table.parse().ok()?);
+        if let Some(domain) = domain.filter(|own| self.is_listed(own.schema)) {
             return match domain.checks.iter().find(|check| Ok(check.oid) == part.parse()) {
                 Some(check) => Some(self.domain_condition(domain, check, style)),
                 None => self.domain_default(domain, style),

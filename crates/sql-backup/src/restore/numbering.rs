@@ -77,10 +77,14 @@ impl Numbering {
 
     /// Such values can be in keys and in the expressions of indexes, so the load cannot change them.
     pub(super) fn warning(&self, contents: &Contents) -> Option<Notice> {
-        let mut renumbered = contents.tables().filter(|table| self.oid(table.oid) != table.oid);
-        renumbered.find_map(|table| {
-            let column = table.columns.iter().find(|column| names_objects(column.ty))?;
-            Some(warning(format!("the objects have new OIDs, but columns such as {}.{} still contain the former ones", table.name, column.name)))
+        let mut relations = contents.objects.iter().filter_map(|object| match object {
+            Object::Table(table) => Some((table.oid, &table.name, &table.columns)),
+            Object::Composite(row) => Some((row.oid, &row.name, &row.columns)),
+            _ => None,
+        });
+        relations.find_map(|(oid, name, columns)| {
+            let column = columns.iter().find(|column| self.oid(oid) != oid && names_objects(column.ty))?;
+            Some(warning(format!("the objects have new OIDs, but columns such as {name}.{} still contain the former ones", column.name)))
         })
     }
 }
