@@ -53,7 +53,9 @@ impl Numbering {
 
     /// For a plan that is only checked.
     pub(super) fn trial(contents: &Contents) -> Self {
-        Self::new(contents, DRAWN_OIDS_END..DRAWN_OIDS_END)
+        // Above the OIDs in use, but below those that stand for row types.
+        const UNUSED: Oid = DRAWN_OIDS_END / 4 * 3;
+        Self::new(contents, UNUSED..UNUSED)
     }
 
     pub(super) fn oid(&self, old: Oid) -> Oid {
