@@ -18,6 +18,11 @@ pub fn check_locale(name: &str) -> Result<()> {
     Locale::named(name).map(drop)
 }
 
+/// The founding writes the first version.
+fn is_untouched(catalog: &Catalog) -> bool {
+    catalog.version().committed == 1
+}
+
 impl Service {
     /// Chooses the locale of the database `postgres`, and the default for further ones. It counts only
     /// if the cluster's catalog is still untouched when this node opens its first session.
@@ -25,24 +30,25 @@ impl Service {
         self.founding_locale.get_or_init(|| name.into());
     }
 
-    pub(crate) async fn apply_founding_locale(&self) -> Result<()> {
-        let is_untouched = |catalog: &Catalog| catalog.version().committed == 0;
-        let Some(name) = self.founding_locale.get().filter(|_| is_untouched(&self.store.catalog()))
-        else {
-            return Ok(());
-        };
+    /// The locale that this catalog still waits for.
+    pub(crate) fn pending_locale(&self, catalog: &Catalog) -> Option<&str> {
+        let name = self.founding_locale.get().filter(|_| is_untouched(catalog))?;
+        Locale::named(name).is_ok_and(|locale| locale != Locale::c()).then_some(name)
+    }
+
+    pub(crate) async fn apply_founding_locale(&self, name: &str) -> Result<()> {
         let locale = Locale::named(name)?;
         let mut transaction = self.store.begin(Isolation::ReadCommitted, oids::FIRST_ROLE);
         transaction.begin_ddl().await?;
         transaction.claim(&[Claim::Settings, Claim::DatabaseName("postgres")]).await?;
         let catalog = transaction.catalog().clone();
         let Some(first) = catalog.database(oids::FIRST_DATABASE) else { return Ok(()) };
-        if !is_untouched(&catalog) || locale == Locale::c() {
+        if !is_untouched(&catalog) {
             return Ok(());
         }
         transaction.require_level(FormatLevel::TWO, "--locale").await?;
         let first = Database { locale: Some(locale), ..Database::clone(first) };
-        let default = (ClusterSetting::DefaultLocale.name().into(), name.clone());
+        let default = (ClusterSetting::DefaultLocale.name().into(), name.into());
         transaction.put(Object::Database(first.into()));
         transaction.put(Object::Settings(Settings([default].into()).into()));
         transaction.end_statement().await?;

@@ -45,8 +45,11 @@ impl Session {
     /// 28000 if the user may not log in, 3D000 for an unknown database, 42501 without CONNECT or
     /// REPLICATION, 53300 beyond the role's limit, and the errors of SET.
     pub async fn open(service: &Arc<Service>, mut login: Login) -> Result<Self> {
-        Box::pin(service.apply_founding_locale()).await?;
-        let catalog = service.catalog_for(&login).await?;
+        let mut catalog = service.catalog_for(&login).await?;
+        if let Some(locale) = service.pending_locale(&catalog) {
+            Box::pin(service.apply_founding_locale(locale)).await?;
+            catalog = service.catalog_for(&login).await?;
+        }
         let Some(role) = catalog.role_named(&login.user).filter(|role| role.can_login) else {
             let message = format!("role \"{}\" is not permitted to log in", login.user);
             return Err(SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message));
