@@ -42,6 +42,8 @@ fn every_type_that_leaves_a_process_has_a_sample() {
         "sql_store::Event",
         "sql_store::EventKind",
         "sql_store::Timing",
+        // Travels as text.
+        "sql_types::Collation",
     ];
     assert_eq!(format_samples::types_without_samples(), exempt);
 }

@@ -33,6 +33,11 @@ impl Samples {
         self.0.gifts.insert(label, bytes);
     }
 
+    /// Chooses the content of all strings, for a test that uses the values and not the lines.
+    pub fn give_text(&mut self, text: &'static str) {
+        self.0.text = Some(text);
+    }
+
     /// Samples a type and all types in it. Returns values that together have each new variant.
     ///
     /// # Panics

@@ -27,6 +27,8 @@ const DEPTH_MAX: usize = 64;
 pub(crate) struct Sampler {
     pub(crate) lines: BTreeSet<String>,
     pub(crate) gifts: BTreeMap<&'static str, &'static [u8]>,
+    /// Replaces [`TEXT`].
+    pub(crate) text: Option<&'static str>,
     known_enums: BTreeSet<&'static str>,
     /// Each plan has the variants to choose, in order. Beyond its end, the first variant is chosen.
     plans: VecDeque<Vec<u32>>,
@@ -156,10 +158,16 @@ impl Deserializer<'static> for &mut Sampler {
         deserialize_i64 visit_i64 -(WIDE as i64);
         deserialize_f32 visit_f32 0.5;
         deserialize_f64 visit_f64 0.5;
-        deserialize_str visit_borrowed_str TEXT;
-        deserialize_string visit_borrowed_str TEXT;
         deserialize_bytes visit_borrowed_bytes BYTES;
         deserialize_byte_buf visit_borrowed_bytes BYTES;
+    }
+
+    fn deserialize_str<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value> {
+        visitor.visit_borrowed_str(self.emit(self.text.unwrap_or(TEXT)))
+    }
+
+    fn deserialize_string<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value> {
+        self.deserialize_str(visitor)
     }
 
     serde::forward_to_deserialize_any! { <V: Visitor<'static>> i8 char unit_struct identifier ignored_any }

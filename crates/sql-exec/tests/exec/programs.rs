@@ -54,6 +54,11 @@ fn fuzz_programs() {
 fn stored_and_sent_types_match_their_samples() {
     let mut samples = format_samples::Samples::default();
     samples.give("sql_functions::SerialForm", b"\x03mod\x02\x17\x17\x17\x17\xE6\x11\x17\x00");
+    samples.give("sql_exec::SentOp Collate", b"\x131 und icu:und bytes");
+    samples.give(
+        "sql_exec::SentOp CollatedCall",
+        b"\x05lower\x01\x19\x19\xE6\x11\xE6\x11\x19\x00\x101 C simple bytes",
+    );
     samples.add::<quorate_sql_exec::SentProgram>();
     samples.check();
 }

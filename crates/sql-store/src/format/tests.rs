@@ -318,7 +318,10 @@ fn tagged_descriptors_keep_their_bytes() {
 #[test]
 fn every_variant_of_a_descriptor_survives_both_levels() {
     let mut objects = objects();
-    for stored in format_samples::Samples::default().add::<StoredObject>() {
+    let mut samples = format_samples::Samples::default();
+    // Some strings must name a collation.
+    samples.give_text("C");
+    for stored in samples.add::<StoredObject>() {
         let released = record::encode(&stored);
         let object = descriptor::decode(&released).unwrap();
         assert_eq!(encode_at(FormatLevel::ONE, &object), released);
@@ -338,7 +341,7 @@ fn a_tagged_descriptor_may_lack_fields_but_not_have_a_later_level() {
     assert!(matches!(only_a_name, Object::Role(role) if role.name == "r" && !role.is_superuser));
     let later = descriptor::decode(b"\x03\x12\x03\x12\x01r").unwrap_err();
     assert_eq!(later.message, "data of format 3 is not supported");
-    for damaged in [&b""[..], b"\0", b"\x02", b"\x02\x7a\0", b"\x02\x12\x03\x12"] {
+    for damaged in [&b""[..], b"\0", b"\x02", b"\x02\xfa\x07\0", b"\x02\x12\x03\x12"] {
         assert_eq!(descriptor::decode(damaged).unwrap_err().code.to_string(), "XX001");
     }
 }

@@ -9,13 +9,13 @@ use crate::samples::written;
 
 /// The stored form of some collations, with a checksum of their keys and their case.
 const VERSION_1: [(&str, u64); 7] = [
-    ("1 C ascii bytes", 0),
-    ("1 C simple lower", 0),
-    ("1 und icu:und bytes", 0),
-    ("1 und-u-ks-level1 icu:und order", 0),
-    ("1 de-u-co-phonebk-kn-true icu:und bytes", 0),
-    ("1 tr icu:tr bytes", 0),
-    ("1 sv-SE-u-ka-shifted-ks-level4-kv-symbol libc:und bytes", 0),
+    ("1 C ascii bytes", 0xAE51_F3D0_2DFB_9CCD),
+    ("1 C simple lower", 0x0F82_5952_F445_1BF3),
+    ("1 und icu:und bytes", 0xDCC6_D750_02A6_72CF),
+    ("1 und-u-ks-level1 icu:und order", 0xC332_A941_E0F6_0EF9),
+    ("1 de-u-co-phonebk-kn-true icu:und bytes", 0xC48B_805F_3579_5EA8),
+    ("1 tr icu:tr bytes", 0xA8AA_BD7F_AC22_B89E),
+    ("1 sv-SE-u-ka-shifted-ks-level4-kv-symbol libc:und bytes", 0xAC25_7D76_6AAB_90E0),
 ];
 
 fn key_of(collation: Collation, text: &str, order: Order) -> Vec<u8> {

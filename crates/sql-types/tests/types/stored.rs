@@ -3,7 +3,7 @@ use std::hash::{BuildHasher, RandomState};
 use quorate_fuzz::{Random, fuzz};
 use quorate_sql_types::inverted::TermClass;
 use quorate_sql_types::key::{self, Order};
-use quorate_sql_types::{EnumLabel, Type, Value, codec};
+use quorate_sql_types::{Collation, EnumLabel, Type, Value, codec};
 
 use crate::samples::{SAMPLES, read, texts, values, written};
 
@@ -109,6 +109,8 @@ fn version_1_keeps_its_bytes() {
         Value::named_record(["a".into()], [Type::INT4], vec![1.into()]),
     );
     found += &line("json".into(), read("[ 1]", Type::JSON));
+    let in_lower_case = Collation::C.in_lower_case(Collation::C);
+    found += &line("collated".into(), in_lower_case.collate(&"A".into()));
     found += &line("jsonpath".into(), read("$.a", Type::JSONPATH));
     let (document, array) =
         (read(r#"{"a": [1.0, {"b": "c"}]}"#, Type::JSONB), read("{1,NULL}", Type::INT4_ARRAY));
