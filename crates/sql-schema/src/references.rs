@@ -328,14 +328,15 @@ impl<'a> Walk<'a> {
 
     /// `ids` has the ID of the table's column at each position.
     fn index(&mut self, index: &mut Index, ids: &[ColumnId]) {
-        let mut used = Vec::from_iter(index.positions().map(|position| ids[position]));
+        let positions = index.positions().chain(index.included.iter().copied());
+        let mut used = Vec::from_iter(positions.filter_map(|position| ids.get(position).copied()));
         #[rustfmt::skip]
         let Index {
-            oid, constraint, columns, included, predicate, reads,
-            name: _, kind: _, deferral: _, method: _, options: _, storage: _, valid_from: _,
-            state: _, is_readable: _, says_nulls_not_distinct: _,
+            oid, constraint, columns, predicate, reads,
+            included: _, name: _, kind: _, deferral: _, method: _, options: _, storage: _,
+            valid_from: _, state: _, is_readable: _, says_nulls_not_distinct: _,
         } = index;
-        used.extend(included.iter().map(|position| ids[*position]).chain(reads.iter().copied()));
+        used.extend_from_slice(reads);
         self.renumber([&mut *oid]);
         if let Some(constraint) = constraint {
             self.constraint(constraint, &used);
