@@ -98,7 +98,7 @@ pub struct ResultColumn {
 /// The collation of a query's column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ColumnCollation {
-    /// The one that its type has, if any.
+    /// The collation of the column's type, if any.
     OfType,
     /// Another one.
     Own(CollationId),

@@ -198,7 +198,7 @@ impl Catalog {
             .chain(self.databases().map(|database| database.header()))
     }
 
-    /// The database that is or contains an object. `None` for one that all databases share.
+    /// The database that is or contains an object. `None` if all databases share the object.
     pub fn database_with(&self, oid: Oid) -> Option<Oid> {
         match self.header(oid)? {
             Header { class: Class::Database, .. } => Some(oid),

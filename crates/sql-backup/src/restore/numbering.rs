@@ -53,7 +53,7 @@ impl Numbering {
 
     /// For a plan that is only checked.
     pub(super) fn trial(contents: &Contents) -> Self {
-        // Above the OIDs in use, but below those that stand for row types.
+        // Above the OIDs in use, but below the OIDs of row types.
         const UNUSED: Oid = DRAWN_OIDS_END / 4 * 3;
         Self::new(contents, UNUSED..UNUSED)
     }

@@ -63,7 +63,7 @@ fn describe(viewer: Viewer<'_>, ty: Type, out: &mut Sink<'_>) {
     );
 }
 
-/// Sets the columns in which a user's type differs from the built-in one that is stored like it.
+/// Sets the columns in which a user's type differs from the built-in type with the same storage.
 fn describe_kind(viewer: Viewer<'_>, ty: Type, out: &mut Sink<'_>) {
     let function = |name| function_oids(name).pop();
     if ty.base().is_enum() {
