@@ -1,14 +1,18 @@
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
 
+mod context;
 mod explain;
 pub mod expr;
 mod optimize;
 mod plan;
+mod rule;
 pub mod tree;
 
+pub use context::PlanContext;
 pub use explain::{ExplainOptions, Measured};
 pub use optimize::{optimize, too_complex};
 pub use plan::{
     ColumnCollation, Command, CommonTable, Plan, ResultColumn, Subquery, SubqueryKind, Timing, Tree,
 };
+pub use rule::{Rule, Rules};

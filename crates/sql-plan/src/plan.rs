@@ -1,9 +1,9 @@
 //! A planned statement.
 
 use quorate_sql_schema::{ColumnRef, RelationUse};
-use quorate_sql_types::{CollationId, SqlError, Type, Typmod};
+use quorate_sql_types::{CollationId, SqlError, Type, Typmod, Value};
 
-use crate::expr::{Expr, Var, Vars};
+use crate::expr::{Expr, Op, Var, Vars};
 use crate::tree::Node;
 
 /// A statement that is ready to run. It is valid for one version of the catalog and one search
@@ -34,6 +34,10 @@ pub struct Plan {
     pub is_cacheable: bool,
     /// About how many bytes of memory it takes.
     pub size: usize,
+    /// The estimated cost of one run, with all subqueries.
+    pub cost: f64,
+    /// Whether the values of its parameters could lead to a better plan.
+    pub depends_on_values: bool,
     /// The statement itself.
     pub main: Tree,
     /// The queries inside expressions.
@@ -50,6 +54,20 @@ impl Plan {
     /// Whether two runs of the main query on the same data may differ.
     pub fn is_volatile(&self) -> bool {
         self.main.is_volatile()
+    }
+
+    /// Replaces the parameters with constants.
+    pub(crate) fn bind_parameters(&mut self, values: &[Value]) {
+        let subqueries = self.subqueries.iter_mut().map(|subquery| &mut subquery.tree);
+        let common_tables = self.common_tables.iter_mut().map(|table| &mut table.tree);
+        for tree in subqueries.chain(common_tables).flatten().chain([&mut self.main]) {
+            tree.rewrite(&mut |expr| {
+                expr.replace(&mut |part| {
+                    let Op::Parameter(place) = part.op else { return None };
+                    Some(Expr::constant(values.get(place)?.clone(), part.ty))
+                });
+            });
+        }
     }
 
     /// Reserves consecutive variables.

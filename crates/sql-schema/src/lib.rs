@@ -19,6 +19,7 @@ mod references;
 mod relation;
 mod row_type;
 mod rules;
+mod sample;
 mod storage;
 mod stored;
 mod table;
@@ -45,6 +46,7 @@ pub use references::{names_objects, renumbered_value};
 pub use relation::{ColumnRef, Relation, Sequence, View, VirtualScan, VirtualTable};
 pub use row_type::{Composite, FormerColumns};
 pub use rules::{NamedRule, Rule};
+pub use sample::{CommonValue, Distribution, IndexSample, Sample, TableStatistics};
 pub use storage::{
     Conflict, Cursor, Direction, Evaluator, KeySpan, Locked, Locking, Pending, Program, Pushed,
     Reads, Row, RowChange, Scan, Storage,

@@ -159,6 +159,9 @@ impl Run<'_> {
             }
             Kind::Unique(keys) => Box::pin(distinct::Runs::next(cursor.state(), keys, pull, self)),
             Kind::Sort(keys) => Box::pin(order::sort(cursor.state(), keys, pull, self)),
+            Kind::IncrementalSort(_) | Kind::SortedAggregate(_) | Kind::MergeAppend(_) => {
+                unreachable!("no rule plans this operator")
+            }
             Kind::Limit(it) => Box::pin(order::Limiting::next(cursor.state(), it, pull, self)),
             Kind::Append => Box::pin(simple::Appending::next(cursor.state(), pull, self)),
             Kind::With(with) => Box::pin(common::reset(cursor, with, pull, self)),

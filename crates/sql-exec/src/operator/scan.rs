@@ -96,6 +96,7 @@ pub(super) async fn add_spans(
             let value = match part {
                 KeyMatch::Equal(expr) | KeyMatch::AnyOf(expr) => run.value(expr).await?,
                 KeyMatch::Null => Value::Null,
+                KeyMatch::Skip => unreachable!("no rule plans a skip scan"),
             };
             match (part, &value) {
                 (KeyMatch::Equal(_) | KeyMatch::AnyOf(_), Value::Null) => spans.truncate(first),

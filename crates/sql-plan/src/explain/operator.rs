@@ -150,6 +150,7 @@ impl Names<'_> {
         let matches = prefix.iter().map(|part| match part {
             KeyMatch::Equal(value) => test("=", value),
             KeyMatch::AnyOf(array) => test("= ANY", array),
+            KeyMatch::Skip => "SKIPPED".into(),
             KeyMatch::Null => "IS NULL".into(),
         });
         let bounds = bounds.iter().map(|bound| match bound {
@@ -195,6 +196,9 @@ fn name(kind: &Kind) -> String {
         Kind::Distinct(_) => "Distinct",
         Kind::Unique(_) => "Unique",
         Kind::Sort(_) => "Sort",
+        Kind::IncrementalSort(_) => "Incremental Sort",
+        Kind::SortedAggregate(_) => "GroupAggregate",
+        Kind::MergeAppend(_) => "Merge Append",
         Kind::Limit(_) => "Limit",
         Kind::Append => "Append",
         Kind::With(_) => "Reset CTE",

@@ -41,9 +41,10 @@ struct Paths<'t> {
 
 impl Planner<'_> {
     pub(super) fn table_rows(&self, table: &Table) -> f64 {
-        self.catalog
-            .row_count(table)
-            .map_or(cost::UNKNOWN_ROWS, |rows| (rows as f64).max(cost::FEW_ROWS))
+        self.context
+            .statistics(table)
+            .rows
+            .map_or(cost::UNKNOWN_ROWS, |rows| rows.max(cost::FEW_ROWS))
     }
 
     pub(super) fn scan(
@@ -209,7 +210,7 @@ impl<'t> Paths<'t> {
                 KeyPart::Match(KeyMatch::Null) => (rows, is_unique) = (rows * cost::EQUAL, false),
                 KeyPart::Bound(KeyBound::Above(_) | KeyBound::AtLeast(_)) => has_lower = true,
                 KeyPart::Bound(KeyBound::Below(_) | KeyBound::AtMost(_)) => has_upper = true,
-                KeyPart::Bound(KeyBound::NotNull) => {}
+                KeyPart::Bound(KeyBound::NotNull) | KeyPart::Match(KeyMatch::Skip) => {}
             }
             matched += usize::from(matches!(test.part, KeyPart::Match(_)));
         }

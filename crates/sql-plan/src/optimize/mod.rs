@@ -25,17 +25,16 @@ mod system_scan;
 
 use std::mem::take;
 
-use quorate_sql_schema::Catalog;
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use self::choose::Goal;
 use crate::expr::{Expr, Folder, Op};
 use crate::tree::{Access, Cache, HashKeys, Kind, Node};
-use crate::{Plan, SubqueryKind, Timing, Tree};
+use crate::{Plan, PlanContext, SubqueryKind, Timing, Tree};
 
 struct Planner<'a> {
     plan: &'a mut Plan,
-    catalog: &'a Catalog,
+    context: &'a dyn PlanContext,
     folder: Folder,
     pruner: prune::Pruner,
     /// The trees that no planned expression has needed so far. The plan has only finished ones.
@@ -58,13 +57,16 @@ pub fn too_complex(limit: usize, what: &str) -> SqlError {
 ///
 /// # Errors
 /// Those of its constants, 0A000 for a row lock behind an outer join, and 54001 beyond a limit.
-pub fn optimize(plan: &mut Plan, catalog: &Catalog) -> Result<()> {
+pub fn optimize(plan: &mut Plan, context: &dyn PlanContext) -> Result<()> {
+    if let Some(values) = context.parameters() {
+        plan.bind_parameters(values);
+    }
     let main = take(&mut plan.main);
     let mut planner = Planner {
         subqueries: plan.subqueries.iter_mut().map(|subquery| subquery.tree.take()).collect(),
         common_tables: plan.common_tables.iter_mut().map(|table| table.tree.take()).collect(),
         plan,
-        catalog,
+        context,
         folder: Folder::default(),
         pruner: prune::Pruner::default(),
         growth_left: GROWTH_MAX,

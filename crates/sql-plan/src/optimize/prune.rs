@@ -5,7 +5,7 @@
 
 use crate::Tree;
 use crate::expr::{Expr, Var};
-use crate::tree::{AggregateCall, Kind, Lock, Node, Recheck};
+use crate::tree::{AggregateCall, IncrementalSort, Kind, Lock, Node, Recheck};
 
 #[derive(Default)]
 pub(super) struct Pruner {
@@ -88,7 +88,11 @@ impl Pruner {
             }
             Kind::Aggregate(aggregate) => aggregate.calls.retain(|call| self.is_needed(call)),
             Kind::Window(window) => window.calls.retain(|call| self.is_needed(call)),
-            Kind::Sort(keys) => keys.iter().for_each(|key| self.read_var(key.var)),
+            Kind::Sort(keys)
+            | Kind::MergeAppend(keys)
+            | Kind::IncrementalSort(IncrementalSort { keys, .. }) => {
+                keys.iter().for_each(|key| self.read_var(key.var));
+            }
             Kind::Recursive(recursive) => recursive.vars.iter().for_each(|var| self.read_var(var)),
             Kind::Lock(lock) => self.trim_recheck(lock),
             _ => {}

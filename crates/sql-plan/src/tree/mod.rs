@@ -31,8 +31,21 @@ pub struct Node {
     pub output: Vec<Var>,
     /// The estimated number of its rows.
     pub rows: f64,
+    /// The estimated cost of one run, with its inputs.
+    pub cost: Cost,
+    /// The estimated bytes of its output in one row.
+    pub width: f64,
     /// Unique within the plan.
     pub id: usize,
+}
+
+/// Estimated work, in about microseconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Cost {
+    /// Before the first row.
+    pub startup: f64,
+    /// For all rows, including the startup.
+    pub total: f64,
 }
 
 /// The operators.
@@ -67,6 +80,8 @@ pub enum Kind {
     Cache(Cache),
     /// One row for each group.
     Aggregate(Aggregate),
+    /// The same for an input in which equal keys are adjacent. It has keys, and no totals.
+    SortedAggregate(Aggregate),
     /// Adds the results of window functions to each row.
     Window(Box<Window>),
     /// Its input. A condition that can fail stays above it, so no error shows a hidden row.
@@ -77,10 +92,14 @@ pub enum Kind {
     Unique(Vec<Expr>),
     /// Sorts. Rows with equal keys keep their order.
     Sort(Vec<SortKey>),
+    /// Sorts an input that already has the order of the first keys.
+    IncrementalSort(IncrementalSort),
     /// A part of the rows.
     Limit(Box<Limit>),
     /// The rows of each input in turn. All inputs set the same variables.
     Append,
+    /// Like `Append`, for inputs that all have this order. It keeps the order.
+    MergeAppend(Vec<SortKey>),
     /// Resets a common table that depends on an outer row.
     With(With),
     /// The rows of the first input, then those of the second until it yields none.
@@ -241,6 +260,15 @@ pub struct SortKey {
     pub collating: Collating,
 }
 
+/// See [`Kind::IncrementalSort`].
+#[derive(Clone, Debug)]
+pub struct IncrementalSort {
+    /// The whole order.
+    pub keys: Vec<SortKey>,
+    /// The input is sorted by so many of the keys: at least one, and not all.
+    pub presorted: usize,
+}
+
 /// See [`Kind::Limit`].
 #[derive(Clone, Debug)]
 pub struct Limit {
@@ -287,7 +315,8 @@ impl Node {
     /// An operator with the estimate of its first input.
     pub fn new(kind: Kind, inputs: Vec<Self>) -> Self {
         let rows = inputs.first().map_or(1.0, |input| input.rows);
-        Self { kind, inputs, output: Vec::new(), rows, id: 0 }
+        let cost = inputs.first().map(|input| input.cost).unwrap_or_default();
+        Self { kind, inputs, rows, cost, ..Self::default() }
     }
 
     /// An operator without input.

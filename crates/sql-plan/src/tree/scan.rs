@@ -32,6 +32,8 @@ pub struct Scan {
     pub filter: Vec<Expr>,
     /// If present, the scan yields partial results of this in place of rows.
     pub aggregate: Option<Aggregate>,
+    /// It leaves out so many rows at its start. Then it has neither filter nor aggregate.
+    pub offset: usize,
     /// Which call of the storage it uses.
     pub access: Access,
     /// One for each index of the table, if any of them has an expression or a predicate.
@@ -95,6 +97,9 @@ pub enum KeyMatch {
     AnyOf(Expr),
     /// NULL.
     Null,
+    /// Any value. Only the first column of a scan's only range can be skipped. The scan may then
+    /// yield rows outside the range, so its conditions must be tested again.
+    Skip,
 }
 
 /// A bound on one column of a key. Each excludes NULL.
@@ -125,6 +130,7 @@ impl Scan {
             direction: Direction::Forward,
             filter: Vec::new(),
             aggregate: None,
+            offset: 0,
             access: Access::Snapshot,
             computed: None,
         }

@@ -69,13 +69,13 @@ holders! {
         Self::Virtual(VirtualScan { equal, listed: None, .. }) => [equal],
         Self::Virtual(VirtualScan { equal, listed: Some(listed), .. }) => [equal, listed],
         Self::Window(window) => [window],
-        Self::Barrier => [],
+        Self::Barrier | Self::IncrementalSort(_) | Self::MergeAppend(_) => [],
         Self::Filter(list) | Self::Gate(list) | Self::Distinct(list) | Self::Unique(list) => [list],
         Self::Compute(definitions) => [definitions],
         Self::Expand(Expand { sets, .. }) => [sets],
         Self::Join(Join { keys, conditions, .. }) => [keys, conditions],
         Self::Cache(Cache { keys, .. }) => [keys],
-        Self::Aggregate(aggregate) => [aggregate],
+        Self::Aggregate(aggregate) | Self::SortedAggregate(aggregate) => [aggregate],
         Self::Limit(limit) => [limit],
         Self::With(With { parameters, .. }) => [parameters],
         Self::Lock(lock) => [lock],
@@ -92,7 +92,7 @@ holders! {
     FrameEdge { Self { distance, .. } => [distance] }
     KeyRange { Self { prefix, bounds, searches } => [prefix, bounds, searches] }
     TermSearch { Self { operand, .. } => [operand] }
-    KeyMatch { Self::Equal(value) | Self::AnyOf(value) => [value], Self::Null => [] }
+    KeyMatch { Self::Equal(value) | Self::AnyOf(value) => [value], Self::Null | Self::Skip => [] }
     KeyBound {
         Self::Above(end) | Self::AtLeast(end) | Self::Below(end) | Self::AtMost(end) => [end],
         Self::NotNull => [],
@@ -160,7 +160,9 @@ impl Kind {
             Self::Expand(expand) => {
                 expand.sets.iter().map(var).chain([expand.ordinality]).for_each(visit);
             }
-            Self::Aggregate(aggregate) => aggregate.vars().for_each(visit),
+            Self::Aggregate(aggregate) | Self::SortedAggregate(aggregate) => {
+                aggregate.vars().for_each(visit);
+            }
             Self::Window(window) => window.calls.iter().map(|call| call.var).for_each(visit),
             Self::With(with) => visit(with.generation),
             Self::Recursive(recursive) => visit(recursive.generation),
@@ -170,7 +172,7 @@ impl Kind {
             Self::Change(change) => change.returning.iter().flatten().map(var).for_each(visit),
             Self::Unit | Self::Filter(_) | Self::Gate(_) | Self::Join(_) | Self::Cache(_) => {}
             Self::Distinct(_) | Self::Unique(_) | Self::Sort(_) | Self::Limit(_) => {}
-            Self::Append | Self::Barrier => {}
+            Self::Append | Self::MergeAppend(_) | Self::IncrementalSort(_) | Self::Barrier => {}
         }
     }
 }

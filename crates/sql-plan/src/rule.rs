@@ -1,0 +1,98 @@
+//! The names of the planner's optional rewrites and methods.
+
+macro_rules! rules {
+    ($($(#[$doc:meta])* $rule:ident = $name:literal,)*) => {
+        /// A rewrite or method that can be switched off without changing any result.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Rule {
+            $($(#[$doc])* $rule,)*
+        }
+
+        impl Rule {
+            /// Every rule.
+            pub const ALL: &[Self] = &[$(Self::$rule),*];
+
+            /// Its name in `quorate.disabled_rules`.
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Self::$rule => $name,)*
+                }
+            }
+        }
+    };
+}
+
+rules! {
+    /// Replaces the only scan of a part of WITH by its query.
+    InlineWith = "inline_with",
+    /// Turns IN, EXISTS and NOT EXISTS into joins.
+    SemiJoin = "semi_join",
+    /// Turns an outer join into an inner one, if a later condition rejects its NULLs.
+    ReduceOuterJoin = "reduce_outer_join",
+    /// Drops a left join that changes no result.
+    RemoveJoin = "remove_join",
+    /// Lets the tables of a view or subquery take part in the join around it.
+    MergeSubquery = "merge_subquery",
+    /// Turns `a = x OR a = y` into `a IN (x, y)`.
+    OrToList = "or_to_list",
+    /// Derives a condition on one table from an OR over several.
+    ExtractFromOr = "extract_from_or",
+    /// Derives `a = c` from `a = b AND b = c`.
+    CarryEqualities = "carry_equalities",
+    /// Joins tables in another order than the statement names them.
+    ReorderJoins = "reorder_joins",
+    /// Reads `min` and `max` from the ends of an index.
+    MinMax = "min_max",
+    /// Tests conditions where the rows are.
+    FilterAtRange = "filter_at_range",
+    /// Aggregates where the rows are.
+    AggregateAtRange = "aggregate_at_range",
+    /// Skips the rows of OFFSET in the index, without fetching them.
+    OffsetInIndex = "offset_in_index",
+    /// Reads a whole table. If this is off, that is the last resort.
+    SeqScan = "seq_scan",
+    /// Reads through an index.
+    IndexScan = "index_scan",
+    /// Reads one index for each branch of an OR.
+    IndexUnion = "index_union",
+    /// Uses an index without a condition on its first column.
+    SkipScan = "skip_scan",
+    /// Stores one side of a join. If this is off, that is the last resort.
+    HashJoin = "hash_join",
+    /// Reads one side of a join by the keys of a batch of rows.
+    LookupJoin = "lookup_join",
+    /// Reads one side of a join again for each row.
+    NestedLoop = "nested_loop",
+    /// Reads the rows of a correlated subquery once, for all outer rows.
+    Materialize = "materialize",
+    /// Reads the rows of a correlated subquery for a batch of outer rows.
+    BatchSubquery = "batch_subquery",
+    /// Sorts. If this is off, that is the last resort.
+    Sort = "sort",
+    /// Sorts only the rows that are equal in the first keys.
+    IncrementalSort = "incremental_sort",
+    /// Finds groups with a hash table. If this is off, that is the last resort.
+    HashGroups = "hash_groups",
+    /// Finds groups in sorted rows.
+    SortedGroups = "sorted_groups",
+    /// Merges the sorted branches of UNION ALL.
+    MergeAppend = "merge_append",
+}
+
+/// The rules that are switched on. By default, all are.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Rules {
+    disabled: u64,
+}
+
+impl Rules {
+    /// Switches a rule off.
+    pub fn without(self, rule: Rule) -> Self {
+        Self { disabled: self.disabled | 1 << rule as u32 }
+    }
+
+    /// Whether the rule is on.
+    pub fn allow(self, rule: Rule) -> bool {
+        self.disabled & 1 << rule as u32 == 0
+    }
+}
