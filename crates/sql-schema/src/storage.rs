@@ -102,6 +102,10 @@ pub trait Storage: Send {
 
     /// How often the transaction has waited for ranges. Parallel requests count once.
     fn round_trips(&self) -> u64;
+
+    /// The stored rows and index entries that the transaction's scans and reads by key have read,
+    /// including those that a range has filtered or aggregated.
+    fn rows_read(&self) -> u64;
 }
 
 /// What to read.
@@ -114,12 +118,17 @@ pub struct Scan<'a> {
     pub index: Option<usize>,
     /// In any order, and they may overlap. Each row comes once, in the order of the index.
     pub spans: &'a [KeySpan],
+    /// Whether the spans begin at the second column of a B-tree, and hold for each value of the
+    /// first. That must be a plain column. If it has many values, the scan returns further rows.
+    pub skips_first_column: bool,
     /// Along or against that order.
     pub direction: Direction,
     /// The positions of the columns that the caller or the program reads.
     pub columns: &'a [usize],
     /// Whether the rows need handles.
     pub with_handles: bool,
+    /// It leaves out this many stored rows at its start. The next two count from there.
+    pub offset: usize,
     /// The scan ends after this many rows have passed the filter.
     pub limit: Option<usize>,
     /// The caller will probably stop after this many rows, so the first pages are small.
@@ -138,9 +147,11 @@ impl<'a> Scan<'a> {
             table,
             index: None,
             spans: &ALL,
+            skips_first_column: false,
             direction: Direction::Forward,
             columns,
             with_handles: false,
+            offset: 0,
             limit: None,
             expected: None,
             pushed: None,

@@ -9,7 +9,7 @@ use quorate_sql_schema::{
     Table, TableLock, oids,
 };
 use quorate_sql_store::{Begun, Extent, Isolation, SqlTransaction, Store};
-use quorate_sql_types::{Result, Value};
+use quorate_sql_types::{Oid, Result, Value};
 
 use crate::league::NUMBERS;
 
@@ -17,19 +17,24 @@ use crate::league::NUMBERS;
 pub(crate) async fn check_indexes(store: &Store) -> Result<()> {
     for relation in store.catalog().all_relations() {
         let Relation::Table(table) = relation else { continue };
-        let mut transaction = store.begin(Isolation::RepeatableRead, oids::FIRST_ROLE);
-        let used = [RelationUse::new(table.oid, TableLock::AccessShare, Privileges::SELECT)];
-        let mut begun = Begun::PlanAgain;
-        while begun == Begun::PlanAgain {
-            begun = transaction
-                .begin_statement(&used, transaction.catalog().version(), Extent::Part)
-                .await?;
-        }
+        let mut transaction = begin_reading(store, table.oid).await?;
         if let Some(table) = transaction.catalog().table(table.oid).cloned() {
             check_table(&mut transaction, &table).await?;
         }
     }
     Ok(())
+}
+
+pub(crate) async fn begin_reading(store: &Store, table: Oid) -> Result<SqlTransaction> {
+    let mut transaction = store.begin(Isolation::RepeatableRead, oids::FIRST_ROLE);
+    let used = [RelationUse::new(table, TableLock::AccessShare, Privileges::SELECT)];
+    let mut begun = Begun::PlanAgain;
+    while begun == Begun::PlanAgain {
+        begun = transaction
+            .begin_statement(&used, transaction.catalog().version(), Extent::Part)
+            .await?;
+    }
+    Ok(transaction)
 }
 
 async fn check_table(transaction: &mut SqlTransaction, table: &Arc<Table>) -> Result<()> {
@@ -104,11 +109,16 @@ fn probes(
     expected
 }
 
-async fn sorted(transaction: &mut SqlTransaction, scan: Scan<'_>) -> Result<Vec<Row>> {
+pub(crate) async fn read_all(transaction: &mut SqlTransaction, scan: Scan<'_>) -> Result<Vec<Row>> {
     let (mut cursor, mut rows) = (transaction.scan(scan)?, Vec::new());
     while let Some(page) = transaction.next(&mut cursor).await? {
         rows.extend(page);
     }
+    Ok(rows)
+}
+
+async fn sorted(transaction: &mut SqlTransaction, scan: Scan<'_>) -> Result<Vec<Row>> {
+    let mut rows = read_all(transaction, scan).await?;
     rows.sort();
     Ok(rows)
 }

@@ -54,6 +54,7 @@ pub struct SqlTransaction {
     pub(crate) spare_oids: Vec<Oid>,
     /// Round trips for counters.
     pub(crate) side_trips: u64,
+    pub(crate) rows_read: u64,
     pub(crate) is_read_only: bool,
     pub(crate) read_mode: ReadMode,
     /// Present if the user has chosen its moment.
@@ -162,6 +163,7 @@ impl SqlTransaction {
             new_counters: BTreeMap::new(),
             spare_oids: Vec::new(),
             side_trips: 0,
+            rows_read: 0,
             is_read_only: false,
             read_mode: ReadMode::Current,
             past_rights: None,

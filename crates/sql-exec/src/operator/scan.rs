@@ -1,5 +1,6 @@
 //! Reads tables and sequences.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::ops::Bound;
 
@@ -59,16 +60,18 @@ async fn open(scan: &Scan, pull: Pull<'_>, run: &mut Run<'_>) -> Result<schema::
         spans =
             run.state.lookups.remove(&scan.vars.last()).expect("the join has prepared its keys");
     } else {
-        add_spans(scan, &mut spans, run).await?;
+        add_spans(&without_skipped(scan), &mut spans, run).await?;
     }
     let pushed = program::compile(scan, run)?;
     run.storage.scan(schema::Scan {
         table: &scan.table,
         index: scan.index,
         spans: &spans,
+        skips_first_column: skips_first_column(scan),
         direction: scan.direction,
         columns: &scan.columns,
         with_handles: pull.node.output.contains(&scan.vars.last()),
+        offset: scan.offset,
         limit: pull.demand.at_most(),
         expected: pull.demand.likely(),
         pushed: pushed.as_ref(),
@@ -120,6 +123,19 @@ pub(super) async fn add_spans(
         }
     }
     Ok(())
+}
+
+fn skips_first_column(scan: &Scan) -> bool {
+    matches!(&scan.ranges[..], [range] if matches!(range.prefix.first(), Some(KeyMatch::Skip)))
+}
+
+/// The storage supplies the values of a skipped column.
+fn without_skipped(scan: &Scan) -> Cow<'_, Scan> {
+    let mut scan = Cow::Borrowed(scan);
+    if skips_first_column(&scan) {
+        scan.to_mut().ranges[0].prefix.remove(0);
+    }
+    scan
 }
 
 /// Spans of an inverted index that have at least the rows that pass all searches.
@@ -183,7 +199,7 @@ pub(super) async fn point(scan: &Scan, run: &mut Run<'_>) -> Result<bool> {
         Access::LockOne(locking) => run.storage.lock_one(&scan.table, &key, locking).await?,
         _ => run.storage.get(&scan.table, &key, &scan.columns).await?,
     };
-    Ok(row.map(|row| run.state.row.load(scan.vars, row)).is_some())
+    Ok(row.filter(|_| scan.offset == 0).map(|row| run.state.row.load(scan.vars, row)).is_some())
 }
 
 pub(super) async fn sequence(vars: Vars, sequence: &Sequence, run: &mut Run<'_>) -> Result<bool> {

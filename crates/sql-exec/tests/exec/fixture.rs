@@ -8,6 +8,7 @@ use quorate_sql_exec::{Context, Execution, Host, RowStream, SequenceValues, load
 use quorate_sql_functions::{
     CatalogFunction, Fact, FunctionContext, SessionFunction, SettingScope,
 };
+use quorate_sql_plan::tree::Node;
 use quorate_sql_resources::{Account, Budget, FilesInMemory, Share};
 use quorate_sql_schema::*;
 use quorate_sql_types::{FormatContext, FormatSettings, Oid, Result, SqlError, Type, Value, text};
@@ -19,6 +20,8 @@ pub(crate) struct Fixture {
     pub(crate) session: Session,
     /// A statement is dropped when it has yielded this often.
     pub(crate) yields_max: usize,
+    /// Changes each operator of a plan, from the leaves up.
+    pub(crate) rewrite: fn(&mut Node),
 }
 
 #[derive(Default)]
@@ -62,7 +65,13 @@ impl Fixture {
             work_mem: usize::MAX,
             randoms_drawn: 0,
         };
-        Self { catalog, storage: OneTable::default(), session, yields_max: usize::MAX }
+        Self {
+            catalog,
+            storage: OneTable::default(),
+            session,
+            yields_max: usize::MAX,
+            rewrite: |_| (),
+        }
     }
 
     /// The rows as text. `Pending` if the statement was dropped.
@@ -74,8 +83,9 @@ impl Fixture {
         };
         let format = &FormatSettings::default();
         let scope = Scope { catalog: &self.catalog, path: &path, format };
-        let plan =
-            Arc::new(plan(&quorate_sql_parser::parse_query(sql)?, &scope, Parameters::None)?);
+        let mut plan = plan(&quorate_sql_parser::parse_query(sql)?, &scope, Parameters::None)?;
+        rewrite_all(&mut plan.main.root, self.rewrite);
+        let plan = Arc::new(plan);
         let types = Vec::from_iter(plan.columns.iter().map(|column| column.ty));
         let mut context = Context { storage: &mut self.storage, host: &mut self.session };
         let mut statement = std::pin::pin!(async {
@@ -102,6 +112,11 @@ impl Fixture {
             other => panic!("{sql}: {other:?}"),
         }
     }
+}
+
+fn rewrite_all(node: &mut Node, rewrite: fn(&mut Node)) {
+    node.inputs.iter_mut().for_each(|input| rewrite_all(input, rewrite));
+    rewrite(node);
 }
 
 /// The ID is also the handle.
@@ -208,6 +223,10 @@ impl Storage for OneTable {
     }
 
     fn round_trips(&self) -> u64 {
+        0
+    }
+
+    fn rows_read(&self) -> u64 {
         0
     }
 }

@@ -4,6 +4,7 @@ mod costs;
 mod feeds;
 mod levels;
 mod migrations;
+mod scans;
 mod scene;
 mod scripts;
 mod seeds;

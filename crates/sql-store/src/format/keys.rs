@@ -350,7 +350,7 @@ fn span(index: &Index, keys: &KeySpan) -> Span {
     Span { start, end }
 }
 
-fn beginning_with(mut columns: Vec<u8>) -> Span {
+pub(crate) fn beginning_with(mut columns: Vec<u8>) -> Span {
     columns.push(AFTER_COLUMNS);
     let end = Bytes::from(columns);
     Span { start: end.slice(..end.len() - 1), end }

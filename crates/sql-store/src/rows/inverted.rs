@@ -140,6 +140,7 @@ impl SqlTransaction {
         while let Some(entries) = self.inner.next_page(&mut cursor).await? {
             rows.extend(entries.iter().map(|entry| keys::row_of_term(table, &entry.key)));
         }
+        self.rows_read += rows.len() as u64;
         let end = rows.get(limit - 1).map_or(among.end.clone(), |last| Span::of_key(last).end);
         Ok(TermPage { rows, end })
     }

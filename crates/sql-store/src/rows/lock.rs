@@ -141,6 +141,7 @@ impl SqlTransaction {
             }
             return Ok(None);
         };
+        self.rows_read += 1;
         self.locked_rows.remember(&stored, locking);
         Ok(Some(with_handle(&Projection::whole(table), &stored)?))
     }

@@ -9,6 +9,7 @@ mod reader;
 mod references;
 mod scan;
 mod skip;
+mod skip_scan;
 mod write;
 
 use std::sync::Arc;
@@ -132,5 +133,9 @@ impl Storage for SqlTransaction {
 
     fn round_trips(&self) -> u64 {
         self.inner.round_trips() + self.side_trips
+    }
+
+    fn rows_read(&self) -> u64 {
+        self.rows_read
     }
 }

@@ -15,6 +15,7 @@ use quorate_sql_types::{Result, SqlError, SqlState, Value};
 use super::inverted::TermSearch;
 use super::lock::ascending;
 use super::reader::{Reader, Recipe, Work, decode_results, page_length};
+use super::skip_scan::SkipScan;
 use crate::SqlTransaction;
 use crate::errors::Attempt;
 use crate::format::row::Projection;
@@ -38,11 +39,14 @@ const PAGE_VALUES_MAX: usize = 1 << 17;
 pub(super) struct OpenScan {
     table: Arc<Table>,
     cursor: txn::Cursor,
+    /// If present, it replaces the cursor whenever that ends.
+    skip: Option<Box<SkipScan>>,
     access: Access,
     reader: Reader,
     /// The reader's recipe, if ranges should follow it.
     program: Option<Bytes>,
     page_rows: usize,
+    offset_left: usize,
     rows_left: usize,
     /// That of the last page, which the caller keeps until it asks for the next.
     memory: Reservation,
@@ -111,6 +115,11 @@ impl Access {
     }
 }
 
+fn after_offset<T>(mut page: Vec<T>, offset_left: &mut usize) -> Vec<T> {
+    *offset_left -= page.drain(..page.len().min(*offset_left)).len();
+    page
+}
+
 /// `None` if no row can have this primary key.
 pub(super) fn primary_key(table: &Table, values: &[Value]) -> Result<Option<Bytes>> {
     let index = table.primary_key().filter(|index| index.columns.len() == values.len());
@@ -157,6 +166,7 @@ impl SqlTransaction {
             self.verify_row(stored.as_ref()).await?;
         }
         let Some(stored) = stored else { return Ok(None) };
+        self.rows_read += 1;
         let mut row = Row::new();
         Projection::of_rows(table, columns.iter().copied()).read(&stored.value, &mut row)?;
         Ok(Some(row))
@@ -175,7 +185,7 @@ impl SqlTransaction {
     }
 
     pub(super) fn open_scan(&mut self, scan: &Scan<'_>, work: Work) -> Attempt<OpenScan> {
-        let Scan { table, with_handles, .. } = *scan;
+        let Scan { table, with_handles, skips_first_column: skips, .. } = *scan;
         let (access, index) = Access::of(scan);
         let projection = match (&access, index) {
             (Access::Direct, Some(index)) if !index.is_primary() => {
@@ -184,20 +194,22 @@ impl SqlTransaction {
             _ => Projection::of_rows(table, scan.columns.iter().copied()),
         };
         let spans = match (scan.index, index) {
+            _ if skips => Vec::new(),
             (Some(_), None) => vec![keys::all_rows(table)],
             _ => keys::spans(table, index, scan.spans)?,
         };
 
-        let is_point =
-            matches!((index, scan.spans), (Some(index), [span]) if keys::is_point(index, span));
+        let is_point = !skips
+            && matches!((index, scan.spans), (Some(index), [span]) if keys::is_point(index, span));
         let returns_all = matches!(work, Work::Project);
         // The range can apply a limit only if every stored row counts.
-        let limit = scan.limit.filter(|_| returns_all);
+        let limit = scan.limit.filter(|_| returns_all && !skips);
+        let limit = limit.map(|rows| rows.saturating_add(scan.offset));
         let expected = scan.expected.or(scan.limit).filter(|_| limit.is_none() && !is_point);
         let fetches = matches!(access, Access::Fetch(_));
         let snapshot = match scan.reads {
             _ if self.statement.is_ddl || self.statement.is_enforcing => Snapshot::Newest,
-            Reads::Only if !fetches && expected.is_none() => Snapshot::IfNeeded,
+            Reads::Only if !fetches && !skips && expected.is_none() => Snapshot::IfNeeded,
             Reads::Only | Reads::Several => Snapshot::Statement,
         };
         let direction = match scan.direction {
@@ -213,12 +225,14 @@ impl SqlTransaction {
         Ok(OpenScan {
             table: table.clone(),
             cursor,
+            skip: skips.then(|| SkipScan::new(scan, direction)).transpose()?,
             access,
             program: (saves_traffic && !fetches)
                 .then(|| record::encode(&recipe))
                 .filter(|program| program.len() <= PROGRAM_BYTES_MAX),
             reader: Reader::new(recipe, self.shared.services.evaluator),
             page_rows: expected.map_or(usize::MAX, |rows| rows.max(FIRST_PAGE_ROWS_MIN)),
+            offset_left: scan.offset,
             rows_left: scan.limit.unwrap_or(usize::MAX),
             memory: Reservation::default(),
         })
@@ -258,16 +272,23 @@ impl SqlTransaction {
             let Some(found) = Box::pin(self.search_terms(&scan.table, search)).await? else {
                 return Ok(None);
             };
-            keys.extend(found);
+            keys.extend(after_offset(found, &mut scan.offset_left));
             return Ok(Some(Vec::new()));
         }
-        let next = self.inner.next_batch(&mut scan.cursor, scan.page_rows, scan.program.as_ref());
-        let Some(batch) = next.await? else { return Ok(None) };
+        let rows_max = scan.page_rows.saturating_add(scan.offset_left);
+        let program = scan.program.as_ref().filter(|_| scan.offset_left == 0);
+        let Some(batch) = self.inner.next_batch(&mut scan.cursor, rows_max, program).await? else {
+            let Some(skip) = &mut scan.skip else { return Ok(None) };
+            let has_more = Box::pin(self.skip_ahead(&scan.table, skip, &mut scan.cursor)).await?;
+            return Ok(has_more.then(Vec::new));
+        };
+        let length = page_length(&batch)?;
+        self.rows_read += length as u64;
         // An old queue begins with empty ranges, which say nothing about how many rows it needs.
-        scan.page_rows = scan.page_rows.max(page_length(&batch)? * PAGE_GROWTH);
+        scan.page_rows = scan.page_rows.max(length.saturating_sub(scan.offset_left) * PAGE_GROWTH);
         let page = match batch {
             Batch::Reduced(output) => return Ok(Some(decode_results(&output)?)),
-            Batch::Rows(page) => page,
+            Batch::Rows(page) => after_offset(page, &mut scan.offset_left),
         };
         let Access::Fetch(Fetch { source: Source::Entries(entries), keys, .. }) = &mut scan.access
         else {
@@ -304,6 +325,7 @@ impl SqlTransaction {
             bytes += page.iter().map(|row| row.value.len()).sum::<usize>();
             rows.extend(page);
         }
+        self.rows_read += rows.len() as u64;
         fetch.batch_rows = (rows.len() * FETCHED_BYTES / bytes.max(1)).clamp(1, FETCHED_ROWS_MAX);
 
         // Rows arrive in the order of their keys. If the batch was cut short, some are read again.
