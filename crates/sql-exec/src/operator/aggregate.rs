@@ -13,8 +13,9 @@ use quorate_sql_types::collation::uncollate;
 use quorate_sql_types::key::Order;
 use quorate_sql_types::{Result, Value};
 
+use super::lookahead::Lookahead;
 use super::{Cursor, Demand, Pull};
-use crate::run::Run;
+use crate::run::{Run, Variables};
 use crate::spill::{SortColumn, Sorter};
 use crate::{Hasher, Host};
 
@@ -114,6 +115,61 @@ impl Groups {
         self.hashed = Some(groups.into_iter());
         self.sorted.finish(run).await
     }
+}
+
+/// For an input in which equal keys are adjacent. It holds one group at a time.
+#[derive(Default)]
+pub(super) struct SortedGroups {
+    input: Lookahead,
+    /// The key of the row that was put back. It may be volatile, so it is not computed again.
+    next_key: Option<Row>,
+    shared: Shared,
+}
+
+impl SortedGroups {
+    pub(super) async fn next(
+        &mut self,
+        aggregate: &Aggregate,
+        pull: Pull<'_>,
+        run: &mut Run<'_>,
+    ) -> Result<bool> {
+        let input = pull.input();
+        let demand = pull.demand.ahead(input.rows / pull.node.rows.max(1.0));
+        self.shared.memory = Reservation::default();
+        if !self.input.next(input, demand, run).await? {
+            return Ok(false);
+        }
+        let key = match self.next_key.take() {
+            Some(key) => key,
+            None => {
+                run.define(&aggregate.keys).await?;
+                current_key(aggregate, &run.state.row).cloned().collect()
+            }
+        };
+        self.shared.memory.grow(row_size(&key), run.host.share())?;
+        let mut group = Group::new(aggregate)?;
+        loop {
+            group.add(aggregate, &mut self.shared, run).await?;
+            if !self.input.next(input, demand, run).await? {
+                break;
+            }
+            run.define(&aggregate.keys).await?;
+            if current_key(aggregate, &run.state.row).ne(&key) {
+                self.next_key = Some(current_key(aggregate, &run.state.row).cloned().collect());
+                self.input.put_back(input, run)?;
+                break;
+            }
+        }
+        aggregate.vars().zip(key).for_each(|(var, value)| run.state.row.set(var, value));
+        group.finish(aggregate, &mut self.shared.memory, run).await.map(|()| true)
+    }
+}
+
+fn current_key<'a>(
+    aggregate: &'a Aggregate,
+    row: &'a Variables,
+) -> impl Iterator<Item = &'a Value> {
+    aggregate.keys.iter().map(|key| row.get(key.var))
 }
 
 impl Group {

@@ -10,7 +10,9 @@ mod distinct;
 mod expand;
 mod join;
 mod lock;
+mod lookahead;
 mod merge;
+mod merge_append;
 mod order;
 mod scan;
 mod simple;
@@ -69,6 +71,12 @@ impl Demand {
     /// The demand of an operator that may drop rows.
     fn loose(self) -> Self {
         self.likely().map_or(Self::All, Self::Likely)
+    }
+
+    /// The demand of an operator that reads so many rows for each result, and one row ahead.
+    fn ahead(self, rows_per_result: f64) -> Self {
+        let rows = |results| (results as f64 * rows_per_result.max(1.0) + 1.0) as usize;
+        self.likely().map(rows).map_or(Self::All, Self::Likely)
     }
 
     /// What is likely to remain after these rows.
@@ -159,8 +167,14 @@ impl Run<'_> {
             }
             Kind::Unique(keys) => Box::pin(distinct::Runs::next(cursor.state(), keys, pull, self)),
             Kind::Sort(keys) => Box::pin(order::sort(cursor.state(), keys, pull, self)),
-            Kind::IncrementalSort(_) | Kind::SortedAggregate(_) | Kind::MergeAppend(_) => {
-                unreachable!("no rule plans this operator")
+            Kind::IncrementalSort(sort) => {
+                Box::pin(order::PartialSorting::next(cursor.state(), sort, pull, self))
+            }
+            Kind::SortedAggregate(aggregate) => {
+                Box::pin(aggregate::SortedGroups::next(cursor.state(), aggregate, pull, self))
+            }
+            Kind::MergeAppend(keys) => {
+                Box::pin(merge_append::Merging::next(cursor.state(), keys, pull, self))
             }
             Kind::Limit(it) => Box::pin(order::Limiting::next(cursor.state(), it, pull, self)),
             Kind::Append => Box::pin(simple::Appending::next(cursor.state(), pull, self)),

@@ -1,14 +1,48 @@
 //! ORDER BY and LIMIT.
 
 use quorate_sql_plan::expr::Expr;
-use quorate_sql_plan::tree::{Limit, SortKey};
+use quorate_sql_plan::tree::{IncrementalSort, Limit, Node, SortKey};
 use quorate_sql_schema::Row;
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use super::join::restore_next;
+use super::lookahead::Lookahead;
 use super::{Cursor, Demand, Pull};
-use crate::run::Run;
+use crate::run::{Run, Variables};
 use crate::spill::{SortColumn, Sorter};
+
+/// An incremental sort takes small groups together, until it has this many rows.
+const SORTED_ROWS_MIN: usize = 32;
+
+/// Sorts the results of [`sortable_row`].
+fn sorter_for(keys: &[SortKey], pull: Pull<'_>) -> Sorter {
+    let columns = keys.iter().map(|key| {
+        let plain = || {
+            let place = pull.input().output.binary_search(&key.var);
+            collated(keys).count() + place.expect("the input supplies each key")
+        };
+        let place = collated(keys).position(|other| other == key).unwrap_or_else(plain);
+        SortColumn { place, order: key.order }
+    });
+    Sorter::new(columns.collect(), pull.demand.at_most())
+}
+
+fn collated(keys: &[SortKey]) -> impl Iterator<Item = &SortKey> {
+    keys.iter().filter(|key| !key.collating.is_bytewise())
+}
+
+/// The current values of the keys, in a form that compares by their collations.
+pub(super) fn key_values<'a>(
+    keys: impl IntoIterator<Item = &'a SortKey>,
+    row: &Variables,
+) -> Result<Row> {
+    keys.into_iter().map(|key| key.collating.apply(row.get(key.var))).collect()
+}
+
+/// The collated copies of the keys, and then the input's variables.
+fn sortable_row(keys: &[SortKey], input: &Node, row: &Variables) -> Result<Row> {
+    Ok(row.save_after(key_values(collated(keys), row)?, &input.output))
+}
 
 pub(super) async fn sort(
     sorter: &mut Option<Sorter>,
@@ -20,26 +54,58 @@ pub(super) async fn sort(
     if let Some(sorter) = sorter {
         return restore_next(sorter, input, run);
     }
-    // A stored row begins with the collated copies of its keys, and goes on with its variables.
-    let collated = Vec::from_iter(keys.iter().filter(|key| !key.collating.is_bytewise()));
-    let columns = keys.iter().map(|key| {
-        let plain = || {
-            collated.len()
-                + input.output.binary_search(&key.var).expect("the input supplies each key")
-        };
-        let place = collated.iter().position(|other| *other == key).unwrap_or_else(plain);
-        SortColumn { place, order: key.order }
-    });
-    let sorter = sorter.insert(Sorter::new(columns.collect(), pull.demand.at_most()));
-    let mut cursor = Cursor::default();
+    let (sorter, mut cursor) = (sorter.insert(sorter_for(keys, pull)), Cursor::default());
     while run.pull(input, &mut cursor, Demand::All).await? {
-        let row = &run.state.row;
-        let copies = collated.iter().map(|key| key.collating.apply(row.get(key.var)));
-        let stored = row.save_after(copies.collect::<Result<_>>()?, &input.output);
-        sorter.push(stored, run).await?;
+        sorter.push(sortable_row(keys, input, &run.state.row)?, run).await?;
     }
     sorter.finish(run).await?;
     restore_next(sorter, input, run)
+}
+
+/// Sorts a few groups at a time. The rows of a group are equal in the presorted keys.
+#[derive(Default)]
+pub(super) struct PartialSorting {
+    input: Lookahead,
+    sorter: Sorter,
+}
+
+impl PartialSorting {
+    pub(super) async fn next(
+        &mut self,
+        sort: &IncrementalSort,
+        pull: Pull<'_>,
+        run: &mut Run<'_>,
+    ) -> Result<bool> {
+        if self.sorter.peek().is_none() {
+            Box::pin(self.read_groups(sort, pull, run)).await?;
+        }
+        restore_next(&mut self.sorter, pull.input(), run)
+    }
+
+    async fn read_groups(
+        &mut self,
+        IncrementalSort { keys, presorted }: &IncrementalSort,
+        pull: Pull<'_>,
+        run: &mut Run<'_>,
+    ) -> Result<()> {
+        let (input, demand) = (pull.input(), pull.demand.ahead(1.0));
+        self.sorter = sorter_for(keys, pull);
+        let rows_min = pull.demand.batch_rows().min(SORTED_ROWS_MIN);
+        let (mut count, mut last_group) = (0, None);
+        while self.input.next(input, demand, run).await? {
+            count += 1;
+            if count >= rows_min {
+                let group = key_values(&keys[..*presorted], &run.state.row)?;
+                if last_group.as_ref().is_some_and(|last| *last != group) {
+                    self.input.put_back(input, run)?;
+                    break;
+                }
+                last_group = Some(group);
+            }
+            self.sorter.push(sortable_row(keys, input, &run.state.row)?, run).await?;
+        }
+        self.sorter.finish(run).await
+    }
 }
 
 #[derive(Default)]

@@ -190,7 +190,7 @@ impl Node {
     }
 
     /// The variables that the tree sets.
-    pub(crate) fn defined(&self) -> BTreeSet<Var> {
+    pub fn defined(&self) -> BTreeSet<Var> {
         let mut vars = Vec::new();
         self.walk(&mut |node| node.kind.each_defined(&mut |var| vars.push(var)));
         vars.into_iter().collect()

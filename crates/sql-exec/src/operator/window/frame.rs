@@ -7,13 +7,15 @@ use quorate_sql_plan::tree::{Frame, FrameEdge, Measure};
 use quorate_sql_types::key::Order;
 use quorate_sql_types::{Numeric, Result, SqlError, SqlState, Time, Value};
 
+use super::partition::Partition;
 use super::{GROUP, KEY};
 use crate::run::Run;
-use crate::spill::{Finger, RowArray, compare_values};
+use crate::spill::{Finger, compare_values};
 
 /// The numbers of the rows around the current one.
 pub(super) struct Place {
     pub(super) current: usize,
+    /// It may lack the later peers, unless a function or the frame needs them.
     pub(super) peers: Range<usize>,
     /// EXCLUDE cuts a frame into parts: before the gap, the current row, and after the gap.
     pub(super) frame: [Range<usize>; 3],
@@ -21,6 +23,7 @@ pub(super) struct Place {
 
 #[derive(Default)]
 pub(super) struct Framing {
+    group: Value,
     first_peer: usize,
     after_peers: Seeker,
     edges: [Seeker; 2],
@@ -45,11 +48,11 @@ impl Seeker {
         &mut self,
         mark: &Mark,
         stop: Ordering,
-        rows: &mut RowArray,
+        rows: &mut Partition<'_>,
         run: &mut Run<'_>,
     ) -> Result<usize> {
-        while self.number < rows.count() {
-            let row = rows.get(self.number, &mut self.finger)?;
+        while rows.has(self.number, run).await? {
+            let row = rows.stored().get(self.number, &mut self.finger)?;
             if compare_values(mark.order, &row[mark.column], &mark.value) >= stop {
                 break;
             }
@@ -61,24 +64,34 @@ impl Seeker {
 }
 
 impl Framing {
-    pub(super) async fn advance(
+    /// Moves to the next row, without a look at later ones.
+    pub(super) fn advance(&mut self, current: usize, row: &[Value]) -> Place {
+        if row[GROUP] != self.group {
+            (self.group, self.first_peer) = (row[GROUP].clone(), current);
+        }
+        Place { current, peers: self.first_peer..current + 1, frame: Default::default() }
+    }
+
+    pub(super) async fn find_frame(
         &mut self,
-        current: usize,
+        place: &mut Place,
         row: &[Value],
-        frame: &Frame,
         distances: &[Value; 2],
-        rows: &mut RowArray,
+        rows: &mut Partition<'_>,
         run: &mut Run<'_>,
-    ) -> Result<Place> {
+    ) -> Result<()> {
+        let (frame, current) = (&rows.window.frame, place.current);
         let group = |steps: i64| {
             let value = row[GROUP].as_int().map(|own| own.saturating_add(steps)).into();
             Mark { column: GROUP, order: Order::ASC, value }
         };
-        if current == self.after_peers.number {
-            self.first_peer = current;
-            self.after_peers.seek(&group(0), Ordering::Greater, rows, run).await?;
+        if frame.excludes_ties || rows.is_complete() {
+            self.after_peers.number = self.after_peers.number.max(current + 1);
+            place.peers.end =
+                self.after_peers.seek(&group(0), Ordering::Greater, rows, run).await?;
         }
-        let mut ends = [0, rows.count()];
+        // For a frame without an end, the whole partition is stored.
+        let mut ends = [0, rows.stored().count()];
         for (side, edge, stop) in
             [(0, &frame.start, Ordering::Equal), (1, &frame.end, Ordering::Greater)]
         {
@@ -87,9 +100,8 @@ impl Framing {
                 distances[side].as_int().map_or(0, |steps| if *precedes { -steps } else { steps });
             let mark = match *measure {
                 Measure::Rows => {
-                    ends[side] = steps
-                        .saturating_add((current + side) as i64)
-                        .clamp(0, rows.count() as i64) as usize;
+                    let end = steps.saturating_add((current + side) as i64).max(0);
+                    ends[side] = rows.count_up_to(end as usize, run).await?;
                     continue;
                 }
                 Measure::Groups => group(steps),
@@ -107,8 +119,8 @@ impl Framing {
             };
             ends[side] = self.edges[side].seek(&mark, stop, rows, run).await?;
         }
-        let peers = self.first_peer..self.after_peers.number;
-        Ok(Place { current, frame: parts(frame, ends[0]..ends[1], current, &peers), peers })
+        place.frame = parts(frame, ends[0]..ends[1], current, &place.peers);
+        Ok(())
     }
 }
 

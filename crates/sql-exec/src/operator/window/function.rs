@@ -3,13 +3,40 @@
 use std::ops::Range;
 
 use quorate_sql_functions::{Function, FunctionKind, WindowFunction};
+use quorate_sql_plan::tree::Window;
 use quorate_sql_types::{Result, SqlError, SqlState, Value};
 
 use super::GROUP;
 use super::aggregate::Aggregating;
 use super::frame::Place;
+use super::partition::Partition;
 use crate::run::Run;
-use crate::spill::{Finger, RowArray};
+use crate::spill::Finger;
+
+/// How far a function looks ahead.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Reach {
+    #[default]
+    CurrentRow,
+    /// To a row that its argument names. The offset of `lag` can be negative.
+    Offset,
+    Frame,
+    Partition,
+}
+
+impl Reach {
+    pub(super) fn of(window: &Window) -> Self {
+        use WindowFunction::*;
+        let each = window.calls.iter().map(|call| match call.spec.function.kind() {
+            FunctionKind::Window(RowNumber | Rank | DenseRank) => Self::CurrentRow,
+            FunctionKind::Window(Lag | Lead) => Self::Offset,
+            FunctionKind::Window(PercentRank | CumeDist | Ntile) => Self::Partition,
+            _ if window.frame.end.is_none() => Self::Partition,
+            _ => Self::Frame,
+        });
+        each.max().unwrap_or_default()
+    }
+}
 
 /// One call within one partition.
 pub(super) enum Calling {
@@ -44,25 +71,26 @@ impl Calling {
         &mut self,
         row: &[Value],
         place: &Place,
-        rows: &mut RowArray,
+        rows: &mut Partition<'_>,
         run: &mut Run<'_>,
     ) -> Result<Value> {
         match self {
-            Self::Aggregate(aggregate) => aggregate.value(&place.frame, rows, run).await,
-            Self::Builtin(builtin) => builtin.value(row, place, rows),
+            Self::Aggregate(aggregate) => aggregate.value(&place.frame, rows.stored(), run).await,
+            Self::Builtin(builtin) => builtin.value(row, place, rows, run).await,
         }
     }
 }
 
 impl Builtin {
-    fn value(
+    async fn value(
         &mut self,
         row: &[Value],
         Place { current, peers, frame }: &Place,
-        rows: &mut RowArray,
+        rows: &mut Partition<'_>,
+        run: &mut Run<'_>,
     ) -> Result<Value> {
         use WindowFunction::*;
-        let (arguments, count) = (&row[self.arguments.clone()], rows.count());
+        let (arguments, count) = (&row[self.arguments.clone()], rows.stored().count());
         let [before, own, after] = frame.clone();
         let mut frame = before.chain(own).chain(after);
         let Some(steps) = arguments.get(1).map_or(Some(1), Value::as_int) else {
@@ -84,9 +112,11 @@ impl Builtin {
                     - 1,
             ),
         };
-        Ok(match source.filter(|number| *number < count) {
-            Some(number) => rows.get(number, &mut self.finger)?[self.arguments.start].clone(),
-            None => arguments.get(2).cloned().into(),
+        Ok(match source {
+            Some(number) if rows.has(number, run).await? => {
+                rows.stored().get(number, &mut self.finger)?[self.arguments.start].clone()
+            }
+            _ => arguments.get(2).cloned().into(),
         })
     }
 

@@ -1,4 +1,5 @@
-//! Window functions. The operator stores one partition, and then yields its rows.
+//! Window functions. The operator stores the rows of one partition, and reads only as far ahead as
+//! its functions need.
 //!
 //! A stored row has the number of its group and the frame's key. For each call, the result of its
 //! FILTER and its arguments follow. The input's variables come last.
@@ -6,37 +7,50 @@
 mod aggregate;
 mod frame;
 mod function;
+mod partition;
 
-use quorate_sql_plan::tree::{Node, Window};
-use quorate_sql_schema::Row;
+use quorate_sql_plan::tree::Window;
 use quorate_sql_types::{Result, Value};
 
 use self::frame::Framing;
-use self::function::Calling;
-use super::{Cursor, Demand, Pull};
+use self::function::{Calling, Reach};
+use self::partition::{Partition, Reading};
+use super::{Demand, Pull};
 use crate::run::Run;
-use crate::spill::{Finger, RowArray};
+use crate::spill::Finger;
 
 const GROUP: usize = 0;
 const KEY: usize = 1;
 
 #[derive(Default)]
 pub(super) struct Windowing {
-    input: Cursor,
-    /// The distances of the frame's edges.
-    distances: [Value; 2],
-    /// The variables of the next partition's first row, as the input has left them.
-    suspended: Option<Row>,
-    partition: Partition,
+    reading: Reading,
+    /// The distances of the frame's edges. `None` before the first row.
+    distances: Option<[Value; 2]>,
+    /// The greatest of all calls.
+    reach: Reach,
+    progress: Progress,
 }
 
+/// The state within one partition.
 #[derive(Default)]
-struct Partition {
-    rows: RowArray,
+struct Progress {
     yielded: usize,
     finger: Finger,
     framing: Framing,
     calls: Vec<Calling>,
+}
+
+impl Progress {
+    fn new(window: &Window) -> Result<Self> {
+        let (mut progress, mut filter) = (Self::default(), KEY + 1);
+        for call in &window.calls {
+            let end = filter + 1 + call.args.len();
+            progress.calls.push(Calling::new(call.spec.function, filter..end)?);
+            filter = end;
+        }
+        Ok(progress)
+    }
 }
 
 impl Windowing {
@@ -46,64 +60,41 @@ impl Windowing {
         pull: Pull<'_>,
         run: &mut Run<'_>,
     ) -> Result<bool> {
-        let input = pull.input();
-        if self.partition.yielded == self.partition.rows.count()
-            && !Box::pin(self.read(window, input, run)).await?
-        {
-            return Ok(false);
+        let distances = match &mut self.distances {
+            Some(distances) => distances,
+            none => {
+                (self.reach, self.progress) = (Reach::of(window), Progress::new(window)?);
+                none.insert(Box::pin(frame::distances(&window.frame, run)).await?)
+            }
+        };
+        let demand = match self.reach {
+            Reach::CurrentRow => pull.demand,
+            Reach::Partition if window.partition.is_empty() => Demand::All,
+            _ => pull.demand.ahead(1.0),
+        };
+        let rows =
+            &mut Partition { reading: &mut self.reading, window, input: pull.input(), demand };
+        if !rows.has(self.progress.yielded, run).await? {
+            rows.start_next();
+            self.progress = Progress::new(window)?;
+            if !rows.has(0, run).await? {
+                return Ok(false);
+            }
         }
-        let Partition { rows, yielded, finger, framing, calls } = &mut self.partition;
-        let row = rows.get(*yielded, finger)?.clone();
-        let place =
-            framing.advance(*yielded, &row, &window.frame, &self.distances, rows, run).await?;
+        if self.reach == Reach::Partition {
+            rows.count_up_to(usize::MAX, run).await?;
+        }
+        let Progress { yielded, finger, framing, calls } = &mut self.progress;
+        let row = rows.stored().get(*yielded, finger)?.clone();
+        let mut place = framing.advance(*yielded, &row);
+        if self.reach >= Reach::Frame {
+            framing.find_frame(&mut place, &row, distances, rows, run).await?;
+        }
         for (calling, call) in calls.iter_mut().zip(&window.calls) {
             let value = calling.value(&row, &place, rows, run).await?;
             run.state.row.set(call.var, value);
         }
-        run.state.row.restore(&input.output, row);
         *yielded += 1;
-        Ok(true)
-    }
-
-    /// Stores the next partition, and returns false if there is none.
-    async fn read(&mut self, window: &Window, input: &Node, run: &mut Run<'_>) -> Result<bool> {
-        let is_first = std::mem::take(&mut self.partition).rows.count() == 0;
-        if is_first {
-            self.distances = frame::distances(&window.frame, run).await?;
-        }
-        match self.suspended.take() {
-            Some(row) => run.state.row.restore(&input.output, row),
-            None if is_first && run.pull(input, &mut self.input, Demand::All).await? => {}
-            None => return Ok(false),
-        }
-        let mut filter = KEY + 1;
-        for call in &window.calls {
-            let end = filter + 1 + call.args.len();
-            self.partition.calls.push(Calling::new(call.spec.function, filter..end)?);
-            filter = end;
-        }
-        let (partition, mut order, mut group) = (run.values(&window.partition).await?, None, 0);
-        loop {
-            let previous = order.replace(run.values(&window.order).await?);
-            group += i64::from(previous != order);
-            let mut row = vec![group.into(), run.value(&window.frame.key).await?];
-            for call in &window.calls {
-                let counts = run.holds(&call.filter).await?;
-                row.push(counts.into());
-                if counts {
-                    run.append_values(&call.args, &mut row).await?;
-                } else {
-                    row.resize(row.len() + call.args.len(), Value::Null);
-                }
-            }
-            self.partition.rows.push(run.state.row.save_after(row, &input.output), run)?;
-            if !run.pull(input, &mut self.input, Demand::All).await? {
-                return Ok(true);
-            }
-            if run.values(&window.partition).await? != partition {
-                self.suspended = Some(run.state.row.save(&input.output));
-                return Ok(true);
-            }
-        }
+        rows.restore(row, run).map(|()| true)
     }
 }
