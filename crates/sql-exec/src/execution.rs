@@ -1,12 +1,11 @@
 //! One run of a plan.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use quorate_sql_plan::{Command, ExplainOptions, Measured, Plan, Timing};
+use quorate_sql_plan::{Command, Measured, Plan, Timing};
 use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::Row;
-use quorate_sql_types::{FormatContext, Result, Value};
+use quorate_sql_types::{Result, Value};
 
 use crate::operator::{Cursor, Demand, common};
 use crate::run::{Run, State};
@@ -39,7 +38,7 @@ impl Execution {
         Self { plan, state, root, batch_memory, progress: Progress::New, demand: Demand::All }
     }
 
-    /// Like [`Self::new`], and measures each operator for [`Self::explain`].
+    /// Like [`Self::new`], and measures each operator for [`Self::into_measured`].
     pub fn analyzed(plan: Arc<Plan>, parameters: Vec<Value>) -> Self {
         let mut execution = Self::new(plan, parameters);
         execution.state.measured = vec![Measured::default(); execution.plan.node_count];
@@ -116,18 +115,8 @@ impl Execution {
         self.state.rows_affected
     }
 
-    /// The lines of EXPLAIN, with the measurements so far if there are any.
-    pub fn explain(&self, options: ExplainOptions, format: &dyn FormatContext) -> Vec<String> {
-        self.plan.explain(options, format, &self.state.measured)
-    }
-
-    /// The same as one JSON document, in which the named times follow the plan.
-    pub fn explain_json(
-        &self,
-        options: ExplainOptions,
-        format: &dyn FormatContext,
-        times: &[(&str, Duration)],
-    ) -> String {
-        self.plan.explain_json(options, format, &self.state.measured, times)
+    /// What each operator has done, by its ID. Empty unless the execution is analyzed.
+    pub fn into_measured(self) -> Vec<Measured> {
+        self.state.measured
     }
 }

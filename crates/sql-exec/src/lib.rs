@@ -14,7 +14,6 @@ pub use effect::SequenceValues;
 pub use execution::Execution;
 pub use host::{Context, Host, RowStream};
 pub use program::{SentProgram, load_program};
-pub use quorate_sql_plan::ExplainOptions;
 pub use spill::{BufferPosition, RowBuffer};
 
 /// A fixed seed keeps executions deterministic.

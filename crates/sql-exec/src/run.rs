@@ -39,6 +39,8 @@ pub(crate) struct State {
     pub(crate) generations: i64,
     /// By node ID. Empty unless the execution is analyzed.
     pub(crate) measured: Vec<Measured>,
+    /// The sum of `rows_read` in `measured`.
+    pub(crate) claimed_reads: u64,
     /// By the subquery's place in the plan.
     pub(crate) subqueries: BTreeMap<usize, Remembered>,
     /// By the table's place in the plan.

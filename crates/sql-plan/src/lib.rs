@@ -10,7 +10,7 @@ mod rule;
 pub mod tree;
 
 pub use context::PlanContext;
-pub use explain::{ExplainOptions, Measured};
+pub use explain::{ExplainFormat, ExplainOptions, Explanation, Measured, Serialization};
 pub use optimize::{optimize, too_complex};
 pub use plan::{
     ColumnCollation, Command, CommonTable, Plan, ResultColumn, Subquery, SubqueryKind, Timing, Tree,

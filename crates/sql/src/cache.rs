@@ -70,7 +70,15 @@ impl Source {
     }
 
     pub(crate) fn parameters(&self) -> Parameters<'_> {
-        self.declared.as_deref().map_or(Parameters::None, Parameters::Inferred)
+        match (&self.declared, &self.statement) {
+            (Some(types), _) => Parameters::Inferred(types),
+            (None, Statement::Utility(Utility::Explain { options, .. }))
+                if crate::options::is_on(options, "generic_plan") =>
+            {
+                Parameters::Inferred(&[])
+            }
+            (None, _) => Parameters::None,
+        }
     }
 
     /// The part that has a plan.

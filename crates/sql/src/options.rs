@@ -18,6 +18,11 @@ pub(crate) fn flag(option: &CommandOption) -> Result<bool> {
     parse_bool(text(option)?).ok_or_else(|| mistake(option, "requires a Boolean value"))
 }
 
+/// The last mention of an option decides.
+pub(crate) fn is_on(options: &[CommandOption], name: &str) -> bool {
+    options.iter().rfind(|option| option.name == name).is_some_and(|last| flag(last) == Ok(true))
+}
+
 pub(crate) fn mistake(option: &CommandOption, problem: &str) -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, format!("option \"{}\" {problem}", option.name))
         .with_position(option.position)

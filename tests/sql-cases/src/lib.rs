@@ -1,6 +1,7 @@
 //! The file formats for test cases of SQL. Simulated nodes, real nodes and PostgreSQL all run the
 //! files through this crate. Its functions panic instead of returning errors.
 
+mod budget;
 mod exchange;
 pub mod logic;
 pub mod script;

@@ -15,12 +15,17 @@
 //! `messages` also compares notices, and the fields of an error. Before a record, `connection NAME`
 //! chooses another session, and `onlyif quorate` marks an answer that PostgreSQL does not give.
 //! `exchange.rs` describes a third kind of record, for the protocol itself.
+//!
+//! The lines `at most 40 rows read` and `at most 3 round trips` before a record limit its work on
+//! Quorate. Its one statement then runs twice: first under EXPLAIN ANALYZE, which is rolled back.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use quorate_sql_client::{Answer, ClientError, Connection, Report, Target};
+
+use crate::budget;
 
 const OPTIONS: [&str; 3] = ["rowsort", "colnames", "messages"];
 
@@ -48,7 +53,7 @@ impl<'a> Record<'a> {
     fn parse(block: &'a str) -> Option<Self> {
         let is_preface = |line: &&str| {
             ["", "onlyif quorate"].contains(line)
-                || ["#", "connection "].iter().any(|start| line.starts_with(start))
+                || ["#", "connection ", budget::PREFIX].iter().any(|start| line.starts_with(start))
         };
         let preface = Vec::from_iter(block.lines().take_while(is_preface));
         let mut lines = block.lines().skip(preface.len());
@@ -169,6 +174,9 @@ pub async fn run(server: &Target, path: &Path, mode: Mode) -> Vec<String> {
                 sessions.entry(name).or_insert(Connection::open(&target).await.expect("it runs"))
             }
         };
+        if let Some(excess) = budget::check(session, &record.preface, &record.sql).await {
+            differences.push(format!("{place}: {}\n{excess}", record.sql));
+        }
         let mut error = String::new();
         let found = if record.kind == "exchange" {
             record.assemble(record.kind, &crate::exchange::run(session, &record.sql).await)

@@ -22,6 +22,19 @@ async fn session_files_pass_on_one_node() {
 }
 
 #[tokio::test]
+async fn a_record_beyond_its_limits_is_a_difference() {
+    let (cluster, file) = (crate::start(1, &[]).await, tempfile::NamedTempFile::new().unwrap());
+    let records = ["5 rows read", "4 rows read", "0 round trips"]
+        .map(|limit| format!("at most {limit}\nstatement count 1\nSELECT sum(n) FROM t"));
+    let table = "statement count 5\nCREATE TABLE t AS SELECT generate_series(1, 5) n";
+    std::fs::write(&file, format!("{table}\n\n{}", records.join("\n\n"))).unwrap();
+    let differences = run(&cluster.nodes[0].target(), file.path(), Mode::Check).await;
+    let [rows, round_trips] = &differences[..] else { panic!("{differences:?}") };
+    assert!(rows.contains("at most 4 rows read, found 5"), "{rows}");
+    assert!(round_trips.contains("at most 0 round trips, found"), "{round_trips}");
+}
+
+#[tokio::test]
 #[ignore = "slow"]
 async fn all_files_pass_on_one_node() {
     check(&folder(), 1).await;

@@ -1,6 +1,6 @@
 use quorate_sql_bind::{Parameters, Scope, Style, describe_view, plan, print_view};
 use quorate_sql_parser::{Sourced, parse_query};
-use quorate_sql_plan::{ExplainOptions, Plan};
+use quorate_sql_plan::{ExplainFormat, ExplainOptions, Plan};
 use quorate_sql_schema::{Catalog, Column, Index, IndexColumn, IndexKind, Object, SearchPath};
 use quorate_sql_schema::{StorageId, Table, ValidFrom, View, oids};
 use quorate_sql_types::key::Order;
@@ -117,6 +117,7 @@ impl Fixture {
         Ok(self
             .plan(sql)?
             .explain(ExplainOptions::default(), &FormatSettings::default(), &[])
+            .print(ExplainFormat::Text)
             .join("\n"))
     }
 }

@@ -115,7 +115,8 @@ impl Run<'_> {
         if self.state.measured.is_empty() {
             return self.dispatch(node, cursor, demand).await;
         }
-        self.state.measured[node.id].loops += u64::from(!cursor.is_started);
+        let is_first = !cursor.is_started;
+        let unclaimed_reads = self.storage.rows_read() - self.state.claimed_reads;
         let (time, round_trips, spilled) =
             (self.host.clock(), self.storage.round_trips(), self.state.spilled_bytes);
         let has_row = self.dispatch(node, cursor, demand).await?;
@@ -123,7 +124,16 @@ impl Run<'_> {
         measured.rows += u64::from(has_row);
         measured.round_trips += self.storage.round_trips() - round_trips;
         measured.spilled_bytes += self.state.spilled_bytes - spilled;
-        measured.time += self.host.clock().saturating_sub(time);
+        // Inputs and subqueries have claimed their own reads by now.
+        let own_reads = self.storage.rows_read() - self.state.claimed_reads - unclaimed_reads;
+        self.state.claimed_reads += own_reads;
+        measured.rows_read += own_reads;
+        let elapsed = self.host.clock().saturating_sub(time);
+        measured.time += elapsed;
+        if is_first {
+            measured.loops += 1;
+            measured.startup_time += elapsed;
+        }
         Ok(has_row)
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_sql_functions::Role;
 use quorate_sql_schema::Column;
-use quorate_sql_types::{FormatContext, Value, name_types, quote_literal, text};
+use quorate_sql_types::{FormatContext, Oid, Type, Value, name_types, quote_literal, text};
 
 use crate::Plan;
 use crate::expr::{Expr, Op, Var, Vars, symbol};
@@ -18,6 +18,10 @@ pub(super) struct Names<'a> {
     pub(super) plan: &'a Plan,
     format: &'a dyn FormatContext,
     vars: BTreeMap<Var, String>,
+    /// By the start and the count of each source's variables.
+    aliases: BTreeMap<[usize; 2], String>,
+    /// Each alias in use, with the last number that was appended to it.
+    suffixes: BTreeMap<String, usize>,
 }
 
 fn shortened(mut text: String) -> String {
@@ -29,7 +33,8 @@ fn shortened(mut text: String) -> String {
 
 impl<'a> Names<'a> {
     pub(super) fn new(plan: &'a Plan, format: &'a dyn FormatContext) -> Self {
-        let mut names = Self { plan, format, vars: BTreeMap::new() };
+        let (vars, aliases, suffixes) = Default::default();
+        let mut names = Self { plan, format, vars, aliases, suffixes };
         // An outer query comes before its subqueries, whose parameters take their names from it.
         let common = plan.common_tables.iter().flat_map(|table| &table.tree);
         let subqueries = plan.subqueries.iter().rev().flat_map(|subquery| &subquery.tree);
@@ -59,7 +64,9 @@ impl<'a> Names<'a> {
             Kind::Sequence(vars, sequence) => self.learn_numbered(&sequence.name, *vars),
             Kind::Compute(definitions) => self.learn_definitions(definitions),
             Kind::With(with) => self.learn_definitions(&with.parameters),
-            Kind::Aggregate(aggregate) => self.learn_aggregate(aggregate),
+            Kind::Aggregate(aggregate) | Kind::SortedAggregate(aggregate) => {
+                self.learn_aggregate(aggregate)
+            }
             Kind::Window(window) => {
                 for call in &window.calls {
                     self.name(call.var, self.call(call));
@@ -83,7 +90,23 @@ impl<'a> Names<'a> {
         self.vars.entry(var).or_insert(shortened(name));
     }
 
+    /// Tools match columns by their text, so a repeated alias gets a number.
+    fn learn_alias(&mut self, wanted: &str, vars: Vars) -> String {
+        let alias = self.aliases.entry([vars.first, vars.count]).or_insert_with(|| {
+            let mut alias = wanted.to_owned();
+            while self.suffixes.contains_key(&alias) {
+                let suffix = self.suffixes.entry(wanted.into()).or_default();
+                *suffix += 1;
+                alias = format!("{wanted}_{suffix}");
+            }
+            self.suffixes.insert(alias.clone(), 0);
+            alias
+        });
+        alias.clone()
+    }
+
     fn learn_columns(&mut self, table: &str, columns: &[Column], vars: Vars) {
+        let table = self.learn_alias(table, vars);
         let names = columns.iter().map(|column| column.name.as_str()).chain(["(handle)"]);
         vars.iter()
             .zip(names)
@@ -91,6 +114,7 @@ impl<'a> Names<'a> {
     }
 
     fn learn_numbered(&mut self, table: &str, vars: Vars) {
+        let table = self.learn_alias(table, vars);
         vars.iter()
             .zip(1..)
             .for_each(|(var, number)| self.name(var, format!("{table}.column{number}")));
@@ -138,12 +162,33 @@ impl<'a> Names<'a> {
         self.vars.get(&var).map_or("?column?", String::as_str)
     }
 
-    pub(super) fn list<'e>(&self, exprs: impl IntoIterator<Item = &'e Expr>) -> String {
-        Vec::from_iter(exprs.into_iter().map(|expr| self.expr(expr))).join(", ")
+    pub(super) fn vars(&self, vars: impl Iterator<Item = Var>) -> Vec<String> {
+        vars.map(|var| self.var(var).into()).collect()
     }
 
-    pub(super) fn all(&self, conditions: &[Expr]) -> String {
-        Vec::from_iter(conditions.iter().map(|condition| self.expr(condition))).join(" AND ")
+    pub(super) fn alias(&self, vars: Vars) -> &str {
+        &self.aliases[&[vars.first, vars.count]]
+    }
+
+    /// Without quotes.
+    pub(super) fn schema(&self, oid: Oid) -> String {
+        let name = self.format.object_name(Type::REGNAMESPACE, oid).unwrap_or_default();
+        match name.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+            Some(quoted) => quoted.replace("\"\"", "\""),
+            None => name,
+        }
+    }
+
+    pub(super) fn each<'e>(&self, exprs: impl IntoIterator<Item = &'e Expr>) -> Vec<String> {
+        exprs.into_iter().map(|expr| self.expr(expr)).collect()
+    }
+
+    pub(super) fn list<'e>(&self, exprs: impl IntoIterator<Item = &'e Expr>) -> String {
+        self.each(exprs).join(", ")
+    }
+
+    pub(super) fn all<'e>(&self, conditions: impl IntoIterator<Item = &'e Expr>) -> String {
+        self.each(conditions).join(" AND ")
     }
 
     pub(super) fn expr(&self, expr: &Expr) -> String {

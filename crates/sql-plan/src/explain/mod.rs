@@ -1,135 +1,154 @@
-//! Prints a plan in the layout of PostgreSQL's EXPLAIN.
+//! Describes a plan in the structure of PostgreSQL's EXPLAIN.
+//!
+//! This file turns the operators into the entries of an [`Explanation`], from which every format
+//! is printed. `operator.rs` has what is special to each kind of operator.
 
+mod document;
 mod expression;
-mod json;
+mod figures;
+mod formats;
 mod operator;
 mod sql_json;
 
-use std::time::Duration;
+use std::collections::BTreeSet;
 
 use quorate_sql_types::FormatContext;
 
+use self::document::{Entry, Field};
+pub use self::document::{Explanation, Serialization};
 use self::expression::Names;
-use crate::Plan;
+pub use self::figures::Measured;
+pub use self::formats::ExplainFormat;
+use crate::expr::{Expr, Op};
 use crate::tree::{Kind, Node};
-
-/// Deeper operators are not indented further, so the size of the text stays linear.
-const INDENT_MAX: usize = 240;
+use crate::{Plan, Timing, Tree};
 
 /// What EXPLAIN shows.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ExplainOptions {
-    /// The estimated rows.
+    /// The estimates.
     pub costs: bool,
     /// The measured times.
     pub timing: bool,
-    /// Computed columns, and the values that each operator passes on.
+    /// The values that each operator passes on, and the schemas of tables.
     pub verbose: bool,
 }
 
-/// What an operator and its inputs did, summed over all its runs.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Measured {
-    /// The rows that it yielded.
-    pub rows: u64,
-    /// How often it started.
-    pub loops: u64,
-    /// How often it waited for ranges.
-    pub round_trips: u64,
-    /// The bytes that it wrote to temporary files.
-    pub spilled_bytes: u64,
-    /// The elapsed time.
-    pub time: Duration,
-}
-
-struct Printer<'a> {
-    names: Names<'a>,
-    options: ExplainOptions,
-    measured: &'a [Measured],
-    lines: Vec<String>,
-}
-
 impl Plan {
-    /// The lines of EXPLAIN. `measured` is empty, or has an entry for each node's ID.
+    /// `measured` is empty, or has an entry for each node's ID.
     pub fn explain(
         &self,
         options: ExplainOptions,
         format: &dyn FormatContext,
         measured: &[Measured],
-    ) -> Vec<String> {
-        let mut printer =
-            Printer { names: Names::new(self, format), options, measured, lines: Vec::new() };
-        printer.node(&self.main.root, 0);
-        for (title, root) in self.subplans() {
-            printer.lines.push(title);
-            printer.node(root, 6);
+    ) -> Explanation {
+        let names = Names::new(self, format);
+        let mut builder = Builder { names, options, measured, placed: BTreeSet::new() };
+        let mut root = builder.tree(&self.main);
+        for table in &self.common_tables {
+            let Some(tree) = &table.tree else { continue };
+            let entry = builder.tree(tree).into_subplan("InitPlan", format!("CTE {}", table.name));
+            // Otherwise its scans have done the work, and the root has counted it.
+            if table.timing != Timing::OnDemand {
+                root.figures.include(&entry.figures);
+            }
+            root.children.push(entry);
         }
-        printer.lines
-    }
-
-    fn subplans(&self) -> impl Iterator<Item = (String, &Node)> {
-        let common =
-            self.common_tables.iter().map(|table| (format!("CTE {}", table.name), &table.tree));
-        let subqueries = (1..)
-            .zip(&self.subqueries)
-            .map(|(number, query)| (format!("SubPlan {number}"), &query.tree));
-        common.chain(subqueries).filter_map(|(title, tree)| Some((title, &tree.as_ref()?.root)))
+        root.figures.cost.total = root.figures.cost.total.max(self.cost);
+        Explanation::new(root, options)
     }
 }
 
-impl Printer<'_> {
-    fn node(&mut self, node: &Node, indent: usize) {
-        let node = self.shown(node);
-        let arrow = if indent == 0 { "" } else { "->  " };
-        let (name, rest) = self.names.title(&node.kind);
-        let space = if rest.is_empty() { "" } else { " " };
-        let mut line = format!("{arrow:>indent$}{name}{space}{rest}");
-        if self.options.costs {
-            line += &format!("  (rows={:.0})", node.rows);
+struct Builder<'a> {
+    names: Names<'a>,
+    options: ExplainOptions,
+    measured: &'a [Measured],
+    /// A subquery appears once, even if several expressions run it.
+    placed: BTreeSet<usize>,
+}
+
+/// An operator with the filters and computations above it. PostgreSQL has no operators for those,
+/// and tools that look for an outer join at the root would stop at them.
+struct Stack<'a> {
+    /// From the top down to `base`.
+    nodes: Vec<&'a Node>,
+    base: &'a Node,
+}
+
+impl<'a> Stack<'a> {
+    fn below(top: &'a Node) -> Self {
+        let mut stack = Self { nodes: vec![top], base: top };
+        while matches!(stack.base.kind, Kind::Compute(_) | Kind::Filter(_)) {
+            stack.base = &stack.base.inputs[0];
+            stack.nodes.push(stack.base);
         }
-        if let Some(measured) = self.measured.get(node.id) {
-            line += &format!(" ({})", self.measurement(measured));
-        }
-        self.lines.push(line);
-        for (label, text) in self.details(node) {
-            self.lines.push(format!("{:indent$}  {label}: {text}", ""));
-        }
-        node.inputs.iter().for_each(|input| self.node(input, INDENT_MAX.min(indent + 6)));
+        stack
     }
 
-    fn shown<'n>(&self, node: &'n Node) -> &'n Node {
-        match node.kind {
-            Kind::Compute(_) if !self.options.verbose => self.shown(&node.inputs[0]),
-            _ => node,
-        }
+    /// In the order in which they are tested.
+    fn conditions(&self) -> impl Iterator<Item = &'a Expr> {
+        self.nodes.iter().rev().flat_map(|node| match &node.kind {
+            Kind::Filter(conditions) => &conditions[..],
+            _ => operator::local_filter(node),
+        })
     }
+}
 
-    fn details(&self, node: &Node) -> Vec<(&'static str, String)> {
-        let mut details = self.names.details(&node.kind);
+impl Builder<'_> {
+    fn tree(&mut self, tree: &Tree) -> Entry {
+        let mut entry = self.entry(&tree.root);
         if self.options.verbose {
-            details.push((
-                "Output",
-                Vec::from_iter(node.output.iter().map(|var| self.names.var(*var))).join(", "),
-            ));
+            entry.output = self.names.each(&tree.outputs);
         }
-        details.retain(|(_, text)| !text.is_empty());
-        details
+        // These run between two rows of the root, so its measurement lacks them.
+        let mut subplans = Vec::new();
+        tree.outputs.iter().for_each(|output| self.add_subplans(output, &mut subplans));
+        subplans.iter().for_each(|subplan| entry.figures.include(&subplan.figures));
+        entry.children.append(&mut subplans);
+        entry
     }
 
-    fn measurement(
-        &self,
-        Measured { rows, loops, round_trips, spilled_bytes, time }: &Measured,
-    ) -> String {
-        if *loops == 0 {
-            return "never executed".into();
+    fn entry(&mut self, top: &Node) -> Entry {
+        let stack = Stack::below(top);
+        let mut entry = self.describe(&stack);
+        for (place, input) in stack.base.inputs.iter().enumerate() {
+            let child = entry.children.push_mut(self.entry(input));
+            child.relationship = match stack.base.kind {
+                Kind::Append | Kind::MergeAppend(_) => "Member",
+                _ if place == 0 => "Outer",
+                _ => "Inner",
+            };
         }
-        let mut text = format!("actual rows={rows} loops={loops} round trips={round_trips}");
-        if *spilled_bytes > 0 {
-            text += &format!(" spilled={}kB", spilled_bytes.div_ceil(1024));
+        for node in stack.nodes.iter().rev() {
+            node.kind.each_expr(&mut |expr| self.add_subplans(expr, &mut entry.children));
         }
-        if self.options.timing {
-            text += &format!(" time={:.3} ms", time.as_secs_f64() * 1e3);
+        entry
+    }
+
+    fn describe(&self, stack: &Stack<'_>) -> Entry {
+        let mut entry = self.names.entry(stack.base, self.options);
+        entry.figures = stack.figures(self.measured);
+        entry.details.push(Field::text("Filter", self.names.all(stack.conditions())));
+        if self.options.verbose {
+            entry.output = self.names.vars(stack.nodes[0].output.iter().copied());
         }
-        text
+        entry
+    }
+
+    fn add_subplans(&mut self, expr: &Expr, entries: &mut Vec<Entry>) {
+        let mut ids = Vec::new();
+        expr.walk(&mut |part| {
+            if let Op::Subquery(subquery) = part.op {
+                ids.push(subquery.id);
+            }
+        });
+        for id in ids {
+            if let Some(tree) = &self.names.plan.subqueries[id].tree
+                && self.placed.insert(id)
+            {
+                entries
+                    .push(self.tree(tree).into_subplan("SubPlan", format!("SubPlan {}", id + 1)));
+            }
+        }
     }
 }

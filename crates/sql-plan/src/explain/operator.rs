@@ -1,36 +1,71 @@
 //! The titles and details of operators.
 
 use quorate_sql_schema::{Direction, IndexMethod};
-use quorate_sql_types::Value;
+use quorate_sql_types::{Oid, Value};
 
+use super::ExplainOptions;
+use super::document::{Entry, Field};
 use super::expression::Names;
 use crate::expr::Expr;
 use crate::tree::{Access, Action, HashKeys, Join, JoinKind, JoinMethod, KeyBound, KeyMatch};
-use crate::tree::{KeyRange, Kind, Scan, SortKey, VirtualScan};
+use crate::tree::{KeyRange, Kind, Node, Scan, SortKey, VirtualScan};
 
 /// Further ranges of a scan are only counted.
 const RANGES_SHOWN_MAX: usize = 8;
 
+struct Relation<'a> {
+    name: &'a str,
+    schema: Oid,
+    alias: &'a str,
+}
+
 impl Names<'_> {
-    /// The name of an operator, and the rest of its first line.
-    pub(super) fn title(&self, kind: &Kind) -> (String, String) {
+    /// All that EXPLAIN says about an operator itself, except for figures.
+    pub(super) fn entry(&self, node: &Node, options: ExplainOptions) -> Entry {
+        let mut entry = Entry {
+            name: name(node),
+            properties: self.properties(&node.kind),
+            details: self.details(node),
+            ..Entry::default()
+        };
+        if let Some(Relation { name, schema, alias }) = self.relation(&node.kind) {
+            entry.subject = format!("{}on {}", using(&node.kind), aliased(name, alias));
+            entry.properties.push(Field::text("Relation Name", name));
+            entry
+                .properties
+                .extend(options.verbose.then(|| Field::text("Schema", self.schema(schema))));
+            entry.properties.push(Field::text("Alias", alias));
+            return entry;
+        }
+        let argument = self.argument(&node.kind);
+        // For tools, the first parenthesis of an operator's line begins its figures.
+        if argument.contains('(') {
+            entry.details.insert(0, Field::text("Detail", argument));
+        } else {
+            entry.properties.push(Field::text("Detail", &argument));
+            entry.subject = argument;
+        }
+        entry
+    }
+
+    fn relation<'k>(&'k self, kind: &'k Kind) -> Option<Relation<'k>> {
+        let (name, schema, alias) = match kind {
+            Kind::Scan(scan) => (&scan.table.name, scan.table.schema, self.alias(scan.vars)),
+            Kind::Virtual(scan) => (&scan.table.name, scan.table.schema, self.alias(scan.vars)),
+            Kind::Change(change) => (&change.table.name, change.table.schema, &*change.table.name),
+            _ => return None,
+        };
+        Some(Relation { name, schema, alias })
+    }
+
+    fn argument(&self, kind: &Kind) -> String {
         let common = |table: usize| &self.plan.common_tables[table].name;
-        let rest = match kind {
-            Kind::Scan(scan) => {
-                let index =
-                    scan.index.filter(|_| !matches!(scan.access, Access::Get | Access::LockOne(_)));
-                let using = index.map(|place| format!("using {} ", scan.table.indexes[place].name));
-                format!(
-                    "{}on {}",
-                    using.unwrap_or_default(),
-                    aliased(&scan.table.name, &scan.alias)
-                )
-            }
-            Kind::Virtual(scan) => format!("on {}", aliased(&scan.table.name, &scan.alias)),
+        match kind {
             Kind::Sequence(_, sequence) => format!("on {}", sequence.name),
-            Kind::Common(scan) => format!("on {}", common(scan.table)),
-            Kind::Change(change) => format!("on {}", change.table.name),
-            Kind::Filter(conditions) | Kind::Gate(conditions) => self.all(conditions),
+            Kind::Common(scan) => {
+                format!("on {}", aliased(common(scan.table), self.alias(scan.vars)))
+            }
+            Kind::Gate(conditions) => self.all(conditions),
             Kind::Expand(expand) => self.list(expand.sets.iter().map(|set| &set.expr)),
             Kind::Limit(limit) if limit.offset.as_constant().is_some_and(Value::is_null) => {
                 self.expr(&limit.count)
@@ -40,45 +75,69 @@ impl Names<'_> {
             }
             Kind::With(with) => common(with.table).clone(),
             _ => String::new(),
-        };
-        (name(kind), rest)
+        }
     }
 
-    /// Labels with their texts. An empty text is not shown.
-    pub(super) fn details(&self, kind: &Kind) -> Vec<(&'static str, String)> {
+    /// PostgreSQL's keys for what the text format says in an operator's first line.
+    fn properties(&self, kind: &Kind) -> Vec<Field> {
+        let one = |key, text: &str| vec![Field::text(key, text)];
         match kind {
-            Kind::Scan(scan) => {
-                let partial = scan
-                    .aggregate
-                    .iter()
-                    .flat_map(|aggregate| aggregate.vars())
-                    .map(|var| self.var(var));
+            Kind::Scan(scan) => scan.index.map_or_else(Vec::new, |place| {
                 vec![
-                    ("Keys", self.ranges(scan)),
-                    ("Filter at Range", self.all(&scan.filter)),
-                    ("Aggregate at Range", Vec::from_iter(partial).join(", ")),
+                    Field::text("Scan Direction", format!("{:?}", scan.direction)),
+                    Field::text("Index Name", &scan.table.indexes[place].name),
+                ]
+            }),
+            Kind::Common(scan) => vec![
+                Field::text("CTE Name", &self.plan.common_tables[scan.table].name),
+                Field::text("Alias", self.alias(scan.vars)),
+            ],
+            Kind::Join(join) => one("Join Type", &format!("{:?}", join.kind)),
+            Kind::Aggregate(aggregate) if aggregate.keys.is_empty() => one("Strategy", "Plain"),
+            Kind::Aggregate(_) => one("Strategy", "Hashed"),
+            Kind::SortedAggregate(_) => one("Strategy", "Sorted"),
+            Kind::Change(change) => one("Operation", change.action.name()),
+            _ => Vec::new(),
+        }
+    }
+
+    /// An empty text or list is not shown.
+    fn details(&self, node: &Node) -> Vec<Field> {
+        let order = |label, keys: &[SortKey]| {
+            Field::list(label, keys.iter().map(|key| self.sort_key(key)).collect())
+        };
+        match &node.kind {
+            Kind::Scan(scan) => self.scan_details(scan, node),
+            Kind::Join(join) => vec![
+                Field::text("Match", self.keys(&join.keys)),
+                Field::text("Join Filter", self.all(&join.conditions)),
+            ],
+            Kind::Virtual(scan) => vec![Field::text("Keys", self.system_keys(scan))],
+            Kind::Window(window) => vec![
+                Field::text(
+                    "Functions",
+                    self.vars(window.calls.iter().map(|call| call.var)).join(", "),
+                ),
+                Field::text("Partition Key", self.list(&window.partition)),
+            ],
+            Kind::Cache(cache) => vec![Field::text("Match", self.keys(&cache.keys))],
+            Kind::Aggregate(aggregate) | Kind::SortedAggregate(aggregate) => {
+                vec![Field::list(
+                    "Group Key",
+                    self.each(aggregate.keys.iter().map(|key| &key.expr)),
+                )]
+            }
+            Kind::Distinct(keys) | Kind::Unique(keys) => {
+                vec![Field::list("Group Key", self.each(keys))]
+            }
+            Kind::Sort(keys) | Kind::MergeAppend(keys) => vec![order("Sort Key", keys)],
+            Kind::IncrementalSort(sort) => {
+                let presorted = sort.keys[..sort.presorted].iter().map(|key| key.var);
+                vec![
+                    order("Sort Key", &sort.keys),
+                    Field::list("Presorted Key", self.vars(presorted)),
                 ]
             }
-            Kind::Join(join) => {
-                vec![("Match", self.keys(&join.keys)), ("Join Filter", self.all(&join.conditions))]
-            }
-            Kind::Virtual(scan) => vec![("Keys", self.system_keys(scan))],
-            Kind::Window(window) => {
-                let calls = Vec::from_iter(window.calls.iter().map(|call| self.var(call.var)));
-                vec![
-                    ("Functions", calls.join(", ")),
-                    ("Partition Key", self.list(&window.partition)),
-                ]
-            }
-            Kind::Cache(cache) => vec![("Match", self.keys(&cache.keys))],
-            Kind::Aggregate(aggregate) => {
-                vec![("Group Key", self.list(aggregate.keys.iter().map(|key| &key.expr)))]
-            }
-            Kind::Distinct(keys) | Kind::Unique(keys) => vec![("Group Key", self.list(keys))],
-            Kind::Sort(keys) => vec![(
-                "Sort Key",
-                Vec::from_iter(keys.iter().map(|key| self.sort_key(key))).join(", "),
-            )],
             Kind::Change(change) => {
                 let Action::Insert(_, Some(on_conflict)) = &change.action else {
                     return Vec::new();
@@ -86,15 +145,29 @@ impl Names<'_> {
                 let indexes = on_conflict
                     .arbiters
                     .iter()
-                    .map(|&place| change.table.indexes[place].name.as_str());
+                    .map(|&place| change.table.indexes[place].name.clone());
                 let resolution = if on_conflict.update.is_some() { "UPDATE" } else { "NOTHING" };
                 vec![
-                    ("Conflict Resolution", resolution.into()),
-                    ("Conflict Arbiter Indexes", Vec::from_iter(indexes).join(", ")),
+                    Field::text("Conflict Resolution", resolution),
+                    Field::list("Conflict Arbiter Indexes", indexes.collect()),
                 ]
             }
             _ => Vec::new(),
         }
+    }
+
+    fn scan_details(&self, scan: &Scan, node: &Node) -> Vec<Field> {
+        let mut details = vec![Field::text("Keys", self.ranges(scan))];
+        details.extend((scan.offset > 0).then(|| Field::count("Offset", scan.offset as u64)));
+        let partial =
+            self.vars(scan.aggregate.iter().flat_map(|partial| partial.vars())).join(", ");
+        if works_at_range(scan, node) {
+            details.push(Field::text("Filter at Range", self.all(&scan.filter)));
+            details.push(Field::text("Aggregate at Range", partial));
+        } else {
+            details.push(Field::text("Partial Aggregate", partial));
+        }
+        details
     }
 
     fn keys(&self, keys: &HashKeys) -> String {
@@ -174,9 +247,45 @@ fn aliased(name: &str, alias: &str) -> String {
     if name == alias { name.into() } else { format!("{name} {alias}") }
 }
 
-fn name(kind: &Kind) -> String {
-    String::from(match kind {
-        Kind::Scan(scan) => return scan_name(scan),
+fn using(kind: &Kind) -> String {
+    let Kind::Scan(scan) = kind else { return String::new() };
+    let index = scan.index.filter(|_| !matches!(scan.access, Access::Get | Access::LockOne(_)));
+    index.map(|place| format!("using {} ", scan.table.indexes[place].name)).unwrap_or_default()
+}
+
+/// Whether the scan reads the entries of an index, and then their rows.
+fn fetches_rows(scan: &Scan, node: &Node) -> bool {
+    let needs_handles = node.output.contains(&scan.vars.last());
+    scan.index.map(|place| &scan.table.indexes[place]).is_some_and(|index| {
+        !index.is_primary()
+            && (index.method == IndexMethod::Gin || needs_handles || !scan.is_covered_by(index))
+    })
+}
+
+/// Whether the storage sends the scan's filter and aggregate to the ranges. See its `open_scan`.
+fn works_at_range(scan: &Scan, node: &Node) -> bool {
+    let names_one_key = match (scan.index.map(|place| &scan.table.indexes[place]), &scan.ranges[..])
+    {
+        (Some(index), [range]) if index.is_unique() && scan.access != Access::Lookup => {
+            range.prefix.len() == index.columns.len()
+                && range.prefix.iter().all(|part| matches!(part, KeyMatch::Equal(_)))
+        }
+        _ => false,
+    };
+    !names_one_key && !fetches_rows(scan, node)
+}
+
+/// The conditions of a scan that the client's node tests.
+pub(super) fn local_filter(node: &Node) -> &[Expr] {
+    match &node.kind {
+        Kind::Scan(scan) if !works_at_range(scan, node) => &scan.filter,
+        _ => &[],
+    }
+}
+
+fn name(node: &Node) -> String {
+    String::from(match &node.kind {
+        Kind::Scan(scan) => return scan_name(scan, node),
         Kind::Join(join) => return join_name(join),
         Kind::Unit => "Result",
         Kind::Values(..) => "Values Scan",
@@ -184,9 +293,8 @@ fn name(kind: &Kind) -> String {
         Kind::Virtual(_) => "System Scan",
         Kind::Sequence(..) => "Sequence Scan",
         Kind::Common(_) => "CTE Scan",
-        Kind::Filter(_) => "Filter",
         Kind::Gate(_) => "One-Time Filter",
-        Kind::Compute(_) => "Compute",
+        Kind::Filter(_) | Kind::Compute(_) => unreachable!("it is shown as a part of its input"),
         Kind::Expand(_) => "Expand",
         Kind::Cache(_) => "Materialize",
         Kind::Aggregate(aggregate) if aggregate.merges => "Finalize Aggregate",
@@ -208,7 +316,7 @@ fn name(kind: &Kind) -> String {
     })
 }
 
-fn scan_name(scan: &Scan) -> String {
+fn scan_name(scan: &Scan, node: &Node) -> String {
     let index = match (scan.access, scan.index.map(|place| &scan.table.indexes[place])) {
         (_, None) => return "Seq Scan".into(),
         (Access::Get, _) => return "Get Row".into(),
@@ -218,7 +326,7 @@ fn scan_name(scan: &Scan) -> String {
         }
         (_, Some(index)) => index,
     };
-    let only = if !index.is_primary() && scan.is_covered_by(index) { " Only" } else { "" };
+    let only = if index.is_primary() || fetches_rows(scan, node) { "" } else { " Only" };
     let backward = if scan.direction == Direction::Backward { " Backward" } else { "" };
     format!("Index{only} Scan{backward}")
 }

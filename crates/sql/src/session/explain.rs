@@ -1,58 +1,134 @@
-//! EXPLAIN and its options. The executor prints the plan itself.
+//! EXPLAIN and its options. The crate `sql-plan` describes the plan itself.
 
-use quorate_sql_exec::{Execution, ExplainOptions, Host as _};
+use std::sync::Arc;
+
+use quorate_sql_exec::{Execution, Host as _};
 use quorate_sql_parser::Statement;
-use quorate_sql_parser::utility::{CommandOption, Utility};
-use quorate_sql_plan::ResultColumn;
+use quorate_sql_parser::utility::{Argument, CommandOption, Utility};
+use quorate_sql_plan::{ExplainFormat, ExplainOptions, Plan, ResultColumn, Serialization};
+use quorate_sql_schema::Storage as _;
 use quorate_sql_store::Extent;
-use quorate_sql_types::{Result, Type, Value};
+use quorate_sql_types::{Result, SqlError, SqlState, Type, Value};
 
 use super::Session;
 use super::rows::{Rows, text_columns};
 use super::statement::{Invocation, Outcome};
-use crate::options::{flag, mistake, text, unsupported};
+use crate::environment::Environment;
+use crate::options::{flag, text};
+use crate::settings::DEFINITIONS;
+use crate::{Format, Formats};
 
+/// SETTINGS shows these, and those that begin with `enable_`.
+const PLAN_SETTINGS: [&str; 4] =
+    ["plan_cache_mode", "quorate.disabled_rules", "search_path", "work_mem"];
+
+#[derive(Default)]
 struct Options {
     analyze: bool,
-    is_json: bool,
-    /// The default is that of `analyze`.
-    summary: Option<bool>,
+    generic_plan: bool,
+    settings: bool,
+    memory: bool,
+    summary: bool,
+    serialize: Option<Format>,
+    format: ExplainFormat,
     shown: ExplainOptions,
 }
 
 impl Options {
     fn new(given: &[CommandOption]) -> Result<Self> {
-        let shown = ExplainOptions { costs: true, timing: true, verbose: false };
-        let mut options = Self { analyze: false, is_json: false, summary: None, shown };
+        let (mut options, mut summary, mut timing, mut wal) = (Self::default(), None, None, false);
+        options.shown.costs = true;
         for option in given {
             match option.name.as_str() {
                 "analyze" | "analyse" => options.analyze = flag(option)?,
-                "summary" => options.summary = Some(flag(option)?),
                 "costs" => options.shown.costs = flag(option)?,
-                "timing" => options.shown.timing = flag(option)?,
+                "format" => options.format = format(option)?,
+                "generic_plan" => options.generic_plan = flag(option)?,
+                "memory" => options.memory = flag(option)?,
+                "serialize" => options.serialize = serialized_format(option)?,
+                "settings" => options.settings = flag(option)?,
+                "summary" => summary = Some(flag(option)?),
+                "timing" => timing = Some(flag(option)?),
                 "verbose" => options.shown.verbose = flag(option)?,
-                "format" if matches!(text(option)?, "text" | "json") => {
-                    options.is_json = text(option)? == "json";
+                // These two count PostgreSQL's pages and log records, so they add no figure.
+                "buffers" => _ = flag(option)?,
+                "wal" => wal = flag(option)?,
+                name => {
+                    let message = format!("unrecognized EXPLAIN option \"{name}\"");
+                    let error = SqlError::new(SqlState::SYNTAX_ERROR, message);
+                    return Err(error.with_position(option.position));
                 }
-                "format" | "buffers" | "wal" | "settings" | "memory" | "serialize"
-                | "generic_plan" => {
-                    if flag(option) != Ok(false) {
-                        return Err(unsupported(option));
-                    }
-                }
-                _ => return Err(mistake(option, "not recognized")),
             }
+        }
+        options.summary = summary.unwrap_or(options.analyze);
+        options.shown.timing = timing.unwrap_or(options.analyze);
+        let serializes = options.serialize.is_some();
+        for (name, is_on) in
+            [("WAL", wal), ("TIMING", options.shown.timing), ("SERIALIZE", serializes)]
+        {
+            if is_on && !options.analyze {
+                return Err(invalid(format!("EXPLAIN option {name} requires ANALYZE")));
+            }
+        }
+        if options.analyze && options.generic_plan {
+            let message = "EXPLAIN options ANALYZE and GENERIC_PLAN cannot be used together";
+            return Err(invalid(message.into()));
         }
         Ok(options)
     }
 }
 
+fn format(option: &CommandOption) -> Result<ExplainFormat> {
+    match text(option)? {
+        "text" => Ok(ExplainFormat::Text),
+        "json" => Ok(ExplainFormat::Json),
+        "yaml" => Ok(ExplainFormat::Yaml),
+        "xml" => Ok(ExplainFormat::Xml),
+        value => Err(unrecognized(option, value)),
+    }
+}
+
+fn serialized_format(option: &CommandOption) -> Result<Option<Format>> {
+    if option.argument == Argument::Absent {
+        return Ok(Some(Format::Text));
+    }
+    match text(option)? {
+        "text" => Ok(Some(Format::Text)),
+        "binary" => Ok(Some(Format::Binary)),
+        value if value == "none" || flag(option) == Ok(false) => Ok(None),
+        value => Err(unrecognized(option, value)),
+    }
+}
+
+fn unrecognized(option: &CommandOption, value: &str) -> SqlError {
+    invalid(format!("unrecognized value for EXPLAIN option \"{}\": \"{value}\"", option.name))
+        .with_position(option.position)
+}
+
+fn invalid(message: String) -> SqlError {
+    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+}
+
 pub(super) fn columns(given: &[CommandOption]) -> Vec<ResultColumn> {
     let mut columns = text_columns(&["QUERY PLAN"]);
-    if Options::new(given).is_ok_and(|options| options.is_json) {
+    if Options::new(given).is_ok_and(|options| options.format == ExplainFormat::Json) {
         columns[0].ty = Type::JSON;
     }
     columns
+}
+
+impl Environment {
+    /// The settings that bear on plans, and differ from their defaults.
+    fn changed_plan_settings(&self) -> Result<Vec<(&'static str, String)>> {
+        let mut changed = Vec::new();
+        for setting in DEFINITIONS {
+            if setting.name.starts_with("enable_") || PLAN_SETTINGS.contains(&setting.name) {
+                let value = self.show(setting.name)?;
+                changed.extend((value != setting.default).then_some((setting.name, value)));
+            }
+        }
+        Ok(changed)
+    }
 }
 
 impl Session {
@@ -71,40 +147,70 @@ impl Session {
         };
         let invocation = call.as_ref().map_or(invocation, |call| call.within(invocation));
         let began = self.environment.clock();
-        let plan = self.begin_query(invocation, Extent::Part).await?;
-        let planned = self.environment.clock();
-        let execution = if options.analyze {
-            self.admit_plan(&plan)?;
-            let mut execution = Execution::analyzed(plan, invocation.parameters.to_vec());
-            while execution.next(&mut self.context()).await?.is_some() {}
-            execution
+        let plan = if options.generic_plan {
+            let planner = |environment: &Environment| environment.plan(invocation.source);
+            self.begin_after_migrations(invocation, &planner, Extent::Part).await?
         } else {
-            Execution::new(plan, invocation.parameters.to_vec())
+            self.begin_query(invocation, Extent::Part).await?
         };
+        let planned = self.environment.clock();
+        let (rows_read, round_trips) = (self.storage().rows_read(), self.storage().round_trips());
+        let (mut measured, mut serialization) = (Vec::new(), Serialization::default());
+        if options.analyze {
+            self.admit_plan(&plan)?;
+            let mut execution =
+                Execution::analyzed(Arc::clone(&plan), invocation.parameters.to_vec());
+            serialization = self.discard_rows(&mut execution, &plan, options.serialize).await?;
+            measured = execution.into_measured();
+        }
         self.end_statement().await?;
         let executed = self.environment.clock();
 
-        let mut times = Vec::new();
-        if options.summary.unwrap_or(options.analyze) {
-            times.push(("Planning Time", planned - began));
-            times.extend(options.analyze.then(|| ("Execution Time", executed - planned)));
+        let mut explanation = plan.explain(options.shown, &self.environment, &measured);
+        if options.settings {
+            explanation.add_settings(&self.environment.changed_plan_settings()?);
         }
+        if options.memory {
+            explanation.add_memory(plan.size);
+        }
+        if options.summary {
+            explanation.add_time("Planning Time", planned - began);
+        }
+        if let Some(format) = options.serialize {
+            let name = if format == Format::Text { "text" } else { "binary" };
+            explanation.add_serialization(serialization, name);
+        }
+        if options.summary && options.analyze {
+            explanation.add_time("Execution Time", executed - planned);
+            explanation.add_total("Total Rows Read", self.storage().rows_read() - rows_read);
+            explanation.add_total("Total Round Trips", self.storage().round_trips() - round_trips);
+        }
+        let rows = explanation.print(options.format).into_iter().map(|text| match options.format {
+            ExplainFormat::Json => vec![Value::Json(text.into())],
+            _ => vec![Value::text(text)],
+        });
+        Ok(Outcome::Rows(Rows::listed(columns, rows.collect(), "EXPLAIN".into())))
+    }
 
-        let rows = if options.is_json {
-            vec![vec![Value::Json(
-                execution.explain_json(options.shown, &self.environment, &times).into(),
-            )]]
-        } else {
-            let times = times
-                .iter()
-                .map(|(step, time)| format!("{step}: {:.3} ms", time.as_secs_f64() * 1e3));
-            execution
-                .explain(options.shown, &self.environment)
-                .into_iter()
-                .chain(times)
-                .map(|line| vec![Value::text(line)])
-                .collect()
-        };
-        Ok(Outcome::Rows(Rows::listed(columns, rows, "EXPLAIN".into())))
+    /// Runs a statement to its end. With a format, converts the rows as if to send them.
+    async fn discard_rows(
+        &mut self,
+        execution: &mut Execution,
+        plan: &Plan,
+        format: Option<Format>,
+    ) -> Result<Serialization> {
+        let (mut serialization, mut message) = (Serialization::default(), Vec::new());
+        let formats = format.map(|format| Formats(vec![format]));
+        while let Some(rows) = execution.next(&mut self.context()).await? {
+            let Some(formats) = &formats else { continue };
+            let began = self.environment.clock();
+            for row in &rows {
+                message.clear();
+                self.environment.write_row(row, &plan.columns, formats, &mut message)?;
+                serialization.bytes += message.len();
+            }
+            serialization.time += self.environment.clock() - began;
+        }
+        Ok(serialization)
     }
 }
