@@ -4,8 +4,8 @@ use quorate_sql_functions::Role;
 use quorate_sql_types::key::Order;
 use quorate_sql_types::{Collating, Result};
 
+use super::access::pushed::{PUSHED_SIZE_MAX, can_push};
 use super::choose::{Chosen, Goal, passing};
-use super::pushed::{PUSHED_SIZE_MAX, can_push};
 use super::{Planner, cost};
 use crate::expr::{Expr, Op};
 use crate::tree::{Aggregate, AggregateCall, Kind, Limit, Node, Scan, SortKey};

@@ -4,7 +4,7 @@ use std::mem::take;
 
 use quorate_sql_functions::{Comparison, Volatility};
 
-use super::key_test::list_length;
+use super::access::key_test::list_length;
 use crate::expr::{Expr, Op};
 use crate::{Plan, Tree};
 

@@ -11,17 +11,11 @@ mod access;
 mod aggregate;
 mod choose;
 mod cost;
-mod join_graph;
-mod join_order;
-mod key_test;
+mod join;
 mod lists;
-mod normalize;
 mod prune;
-mod pushed;
-mod recheck;
-mod semi_join;
+mod rewrite;
 mod source;
-mod system_scan;
 
 use std::mem::take;
 

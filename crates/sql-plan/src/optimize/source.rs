@@ -2,8 +2,8 @@
 
 use quorate_sql_types::Result;
 
+use super::access::system_scan::system_scan;
 use super::choose::{Chosen, Goal, passing};
-use super::system_scan::system_scan;
 use super::{Planner, cost};
 use crate::expr::{Expr, Vars};
 use crate::tree::{Cache, CommonScan, HashKeys, Kind};

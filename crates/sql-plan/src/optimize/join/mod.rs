@@ -3,13 +3,15 @@
 //! The search is greedy: from each of a few first members, it keeps adding the member that is
 //! cheapest to add. So its time is polynomial in the number of tables.
 
+mod graph;
+
 use std::mem::take;
 
 use quorate_sql_types::Result;
 use quorate_sql_types::work;
 
+use self::graph::{Edge, Graph, Origin, Tables};
 use super::choose::{Chosen, Goal, passing};
-use super::join_graph::{Edge, Graph, Origin, Tables};
 use super::{Planner, cost};
 use crate::expr::Expr;
 use crate::tree::{Access, HashKeys, Join, JoinKind, JoinMethod, Kind, Limit, Node};

@@ -1,10 +1,13 @@
 //! The rewrites that are always good.
 
+mod recheck;
+mod semi_join;
+
 use std::mem::take;
 
 use quorate_sql_types::Result;
 
-use super::{Planner, recheck};
+use super::Planner;
 use crate::expr::{Expr, Op, Var};
 use crate::tree::{Definition, JoinKind, Kind, Node};
 

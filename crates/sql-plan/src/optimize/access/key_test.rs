@@ -9,20 +9,20 @@ use crate::expr::{Expr, Op, Var, mirrored};
 use crate::tree::{KeyBound, KeyMatch, Scan};
 
 /// Bounds the work of multiplying AND over OR, in operations and list elements.
-pub(super) const EXPANDED_SIZE_MAX: usize = 200_000;
+pub(crate) const EXPANDED_SIZE_MAX: usize = 200_000;
 
 /// A test of an indexed column or expression against values that do not depend on the row.
 #[derive(Clone)]
-pub(super) struct KeyTest {
-    pub(super) key: Var,
-    pub(super) part: KeyPart,
+pub(crate) struct KeyTest {
+    pub(crate) key: Var,
+    pub(crate) part: KeyPart,
     /// How the test compares strings.
-    pub(super) collation: Collation,
+    pub(crate) collation: Collation,
 }
 
 impl KeyTest {
     /// Whether the keys of an index's column answer the test exactly.
-    pub(super) fn suits(&self, column: &IndexColumn) -> bool {
+    pub(crate) fn suits(&self, column: &IndexColumn) -> bool {
         match self.part {
             KeyPart::Match(KeyMatch::Null) | KeyPart::Bound(KeyBound::NotNull) => true,
             KeyPart::Match(_) | KeyPart::Search(..) => {
@@ -34,7 +34,7 @@ impl KeyTest {
 }
 
 #[derive(Clone)]
-pub(super) enum KeyPart {
+pub(crate) enum KeyPart {
     Match(KeyMatch),
     Bound(KeyBound),
     /// An operator and its right side, for an inverted index.
@@ -43,15 +43,15 @@ pub(super) enum KeyPart {
 
 /// One way in which a condition can hold: all these tests pass.
 #[derive(Clone, Default)]
-pub(super) struct Branch {
-    pub(super) tests: Vec<KeyTest>,
+pub(crate) struct Branch {
+    pub(crate) tests: Vec<KeyTest>,
     /// Whether the tests also suffice.
-    pub(super) is_exact: bool,
-    pub(super) size: usize,
+    pub(crate) is_exact: bool,
+    pub(crate) size: usize,
 }
 
 /// The number of elements, if the planner can know it.
-pub(super) fn list_length(array: &Expr) -> Option<usize> {
+pub(crate) fn list_length(array: &Expr) -> Option<usize> {
     match &array.op {
         Op::Constant(value) => Some(value.as_array()?.elements().len()),
         Op::Array => Some(array.args.len()),
@@ -61,7 +61,7 @@ pub(super) fn list_length(array: &Expr) -> Option<usize> {
 }
 
 /// A row that meets the condition passes the tests of at least one of the branches.
-pub(super) fn branches(condition: &Expr, scan: &Scan) -> Vec<Branch> {
+pub(crate) fn branches(condition: &Expr, scan: &Scan) -> Vec<Branch> {
     match condition.op {
         Op::Or => {
             let (mut all, mut size) = (Vec::new(), 0);

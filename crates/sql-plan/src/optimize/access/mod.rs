@@ -1,11 +1,15 @@
 //! Chooses the index and the key ranges for a scan.
 
+pub(super) mod key_test;
+pub(super) mod pushed;
+pub(super) mod system_scan;
+
 use quorate_sql_schema::{Direction, Index, IndexMethod, Table};
 use quorate_sql_types::Collating;
 
+use self::key_test::{Branch, EXPANDED_SIZE_MAX, KeyPart, KeyTest, branches, list_length};
 use super::choose::{Chosen, Goal};
-use super::key_test::{Branch, EXPANDED_SIZE_MAX, KeyPart, KeyTest, branches, list_length};
-use super::{Planner, cost, pushed};
+use super::{Planner, cost};
 use crate::expr::{Expr, Var};
 use crate::tree::{Access, KeyBound, KeyMatch, KeyRange, Kind, Scan, SortKey, TermSearch};
 

@@ -6,16 +6,20 @@
 use quorate_sql_functions::{Comparison, Role};
 use quorate_sql_types::{Type, Value};
 
-use super::choose::{Chosen, Goal, passing};
-use super::cost;
 use super::key_test::list_length;
 use crate::expr::{Expr, Op, Var};
+use crate::optimize::choose::{Chosen, Goal, passing};
+use crate::optimize::cost;
 use crate::tree::{Cache, Definition, HashKeys, Kind, VirtualScan};
 
 /// The rows for one value of a selective column.
 const ROWS_PER_KEY: f64 = 2.0;
 
-pub(super) fn system_scan(scan: VirtualScan, mut filters: Vec<Expr>, goal: Goal<'_>) -> Chosen {
+pub(in crate::optimize) fn system_scan(
+    scan: VirtualScan,
+    mut filters: Vec<Expr>,
+    goal: Goal<'_>,
+) -> Chosen {
     let vars = scan.vars;
     let follows_outer_row =
         |key: &Definition| is_selective(&scan, key.var) && key.expr.reads(&|_| true);

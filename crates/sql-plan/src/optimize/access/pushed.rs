@@ -10,9 +10,9 @@ use crate::expr::{Expr, Op, Vars};
 use crate::tree::PUSHED_DEPTH_MAX;
 
 /// The most operations in the conditions of a scan, and in its aggregates.
-pub(super) const PUSHED_SIZE_MAX: usize = 500;
+pub(crate) const PUSHED_SIZE_MAX: usize = 500;
 
-pub(super) fn can_push(expr: &Expr, row: Vars) -> bool {
+pub(crate) fn can_push(expr: &Expr, row: Vars) -> bool {
     expr.is_repeatable() && fits(expr, row, PUSHED_DEPTH_MAX)
 }
 
@@ -36,7 +36,7 @@ fn fits(expr: &Expr, row: Vars, depth_left: usize) -> bool {
 
 /// Takes out the conditions to push. A condition that can fail never overtakes another, which may
 /// be its guard, as in `code ~ '^[0-9]+$' AND code::int > 5`.
-pub(super) fn take_filters(filters: &mut Vec<Expr>, row: Vars) -> Vec<Expr> {
+pub(crate) fn take_filters(filters: &mut Vec<Expr>, row: Vars) -> Vec<Expr> {
     let can_fail = |test: &Expr| test.any(&|part| part.op.can_fail());
     filters.sort_by_cached_key(|test| (test.has_subquery(), can_fail(test)));
     let (mut size, mut overtakes) = (0, false);
