@@ -14,6 +14,7 @@ use quorate_sql_types::{Oid, Result, Value};
 
 use crate::Host;
 use crate::operator::common::CommonRows;
+use crate::operator::read_ahead::BatchCache;
 use crate::spill::{RowTable, Sorter};
 use crate::subquery::Remembered;
 
@@ -47,7 +48,9 @@ pub(crate) struct State {
     pub(crate) common_tables: BTreeMap<usize, Box<CommonRows>>,
     /// By node ID.
     pub(crate) caches: BTreeMap<usize, Box<RowTable>>,
-    /// The keys that a join has prepared for a scan, by the scan's last variable.
+    /// By node ID.
+    pub(crate) batch_caches: BTreeMap<usize, Box<BatchCache>>,
+    /// The keys that a lookup has prepared for a scan, by the scan's last variable.
     pub(crate) lookups: BTreeMap<Var, Vec<KeySpan>>,
     /// Values that an INSERT has drawn ahead, by sequence.
     pub(crate) drawn: BTreeMap<Oid, vec::IntoIter<i64>>,

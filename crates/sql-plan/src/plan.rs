@@ -7,7 +7,7 @@ use crate::expr::{Expr, Op, Var, Vars};
 use crate::tree::Node;
 
 /// A statement that is ready to run. It is valid for one version of the catalog and one search
-/// path, and for any values of its parameters.
+/// path. Unless the planner was given the values of the parameters, it is valid for any.
 #[derive(Debug, Default)]
 pub struct Plan {
     /// What the command tag says.
@@ -74,6 +74,11 @@ impl Plan {
     pub fn new_vars(&mut self, count: usize) -> Vars {
         self.var_count += count;
         Vars { first: self.var_count - count, count }
+    }
+
+    pub(crate) fn new_node_id(&mut self) -> usize {
+        self.node_count += 1;
+        self.node_count - 1
     }
 
     /// Reserves a variable.

@@ -33,7 +33,9 @@ rules! {
     RemoveJoin = "remove_join",
     /// Lets the tables of a view or subquery take part in the join around it.
     MergeSubquery = "merge_subquery",
-    /// Turns `a = x OR a = y` into `a IN (x, y)`.
+    /// Turns a timestamp into a date, if a date is compared with it.
+    DateBound = "date_bound",
+    /// Joins on `a = x OR a = y`, and on `a = ANY (list)`, with each value as a key.
     OrToList = "or_to_list",
     /// Derives a condition on one table from an OR over several.
     ExtractFromOr = "extract_from_or",

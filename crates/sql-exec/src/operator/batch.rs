@@ -9,7 +9,10 @@ use quorate_sql_schema::Row;
 use quorate_sql_types::Result;
 
 use super::{Cursor, Demand};
+use crate::BATCH_ROWS_MAX;
 use crate::run::Run;
+
+const GROWTH: usize = 4;
 
 #[derive(Default)]
 pub(super) struct Batch {
@@ -20,12 +23,38 @@ pub(super) struct Batch {
     is_last: bool,
     /// The variables as the input has left them.
     suspended: Row,
+    /// The size of the last growing batch.
+    rows_max: usize,
 }
 
 impl Batch {
     /// Reads the next batch, and returns whether it has a row. `overwritten` lists all variables
     /// of the input that the caller sets between two calls, including its output.
     pub(super) async fn fill(
+        &mut self,
+        input: &Node,
+        overwritten: &[Var],
+        demand: Demand,
+        run: &mut Run<'_>,
+    ) -> Result<bool> {
+        self.read(input, overwritten, demand.loose(), run).await
+    }
+
+    /// Under a LIMIT, the first batch is small, and each that does not suffice is followed by a
+    /// larger one. The caller sets only the input's output.
+    pub(super) async fn fill_growing(
+        &mut self,
+        input: &Node,
+        demand: Demand,
+        run: &mut Run<'_>,
+    ) -> Result<bool> {
+        self.rows_max = demand.batch_rows().max(GROWTH * self.rows_max).min(BATCH_ROWS_MAX);
+        let demand =
+            if let Demand::Likely(_) = demand { Demand::Likely(self.rows_max) } else { demand };
+        self.read(input, &input.output, demand, run).await
+    }
+
+    async fn read(
         &mut self,
         input: &Node,
         overwritten: &[Var],
@@ -42,7 +71,11 @@ impl Batch {
                 self.suspended = run.state.row.save(overwritten);
                 break;
             }
-            self.is_last = !run.pull(input, &mut self.input, demand.less(self.rows.len())).await?;
+            let rest = match demand {
+                Demand::AtMost(rows) => Demand::AtMost(rows - self.rows.len()),
+                _ => demand.less(self.rows.len()),
+            };
+            self.is_last = !run.pull(input, &mut self.input, rest).await?;
             if !self.is_last {
                 let row = run.state.row.save(&input.output);
                 self.memory.grow(row_size(&row), run.host.share())?;

@@ -1,6 +1,6 @@
 //! Replays rows that an earlier run has stored.
 
-use quorate_sql_plan::tree::Cache;
+use quorate_sql_plan::tree::{Cache, CacheFill};
 use quorate_sql_types::{Result, Value};
 
 use super::Pull;
@@ -42,7 +42,7 @@ async fn prepare(cache: &Cache, pull: Pull<'_>, run: &mut Run<'_>) -> Result<Vec
         return Ok(Vec::new());
     }
     let key = run.values(&cache.keys.probe).await?;
-    Ok(match (cache.yields_unknown, key.iter().any(Value::is_null)) {
+    Ok(match (cache.fill == CacheFill::WholeWithUnknown, key.iter().any(Value::is_null)) {
         (false, _) => vec![Wanted::Equal(key)],
         (true, false) => vec![Wanted::Unknown, Wanted::Equal(key)],
         (true, true) => vec![Wanted::All],

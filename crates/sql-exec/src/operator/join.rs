@@ -5,8 +5,8 @@ use quorate_sql_resources::Reservation;
 use quorate_sql_types::Result;
 
 use super::batch::Batch;
-use super::{Cursor, Demand, Pull, scan};
-use crate::BATCH_ROWS_MAX;
+use super::lookup::{Keyed, Lookup, Upcoming};
+use super::{Cursor, Demand, Pull};
 use crate::run::Run;
 use crate::spill::{RowTable, Sorter, Wanted, hash_of};
 
@@ -18,7 +18,8 @@ pub(super) struct Joining {
     sorted_left: Option<Box<Sorter>>,
     /// The left rows of a lookup.
     batch: Batch,
-    batch_rows: usize,
+    /// The right side of a lookup.
+    lookup: Lookup,
     /// The right side of a lateral join.
     right: Cursor,
     /// The right side of any other.
@@ -32,6 +33,8 @@ pub(super) struct Joining {
 enum Phase {
     #[default]
     NeedsLeft,
+    /// The first candidate will make the current left row face the preconditions.
+    Untested,
     /// The current left row has no match yet.
     Searching,
     Matched,
@@ -52,10 +55,19 @@ impl Joining {
             if self.phase == Phase::NeedsLeft && !self.start_search(join, pull, run).await? {
                 return Ok(false);
             }
-            let candidate = match &mut self.table {
+            let mut candidate = match &mut self.table {
                 Some(table) => table.advance(&right.output, &mut run.state.row)?,
+                None if join.method == JoinMethod::Lookup => {
+                    self.lookup.advance(keyed(join, pull), run).await?.then_some(0)
+                }
                 None => run.pull(right, &mut self.right, pull.demand.loose()).await?.then_some(0),
             };
+            if self.phase == Phase::Untested {
+                self.phase = Phase::Searching;
+                if candidate.is_some() && !run.holds(&join.preconditions).await? {
+                    candidate = None;
+                }
+            }
             match (self.phase, candidate) {
                 (Phase::Remainder, Some(number)) if self.matched[number] => {}
                 (Phase::Remainder, _) => return Ok(candidate.is_some()),
@@ -77,8 +89,7 @@ impl Joining {
 
     /// Records a match, and returns whether the join yields it.
     fn accept(&mut self, kind: JoinKind, number: usize) -> bool {
-        let needs_one = matches!(kind, JoinKind::Semi | JoinKind::Anti);
-        self.phase = if needs_one { Phase::NeedsLeft } else { Phase::Matched };
+        self.phase = if needs_one(kind) { Phase::NeedsLeft } else { Phase::Matched };
         if kind == JoinKind::Full {
             self.matched[number] = true;
         }
@@ -94,21 +105,19 @@ impl Joining {
     ) -> Result<bool> {
         let left = pull.input();
         let has_left = match (join.method, &mut self.sorted_left) {
-            (JoinMethod::Lookup, _) => {
-                self.batch.advance(left, run) || Box::pin(self.look_up(join, pull, run)).await?
-            }
+            (JoinMethod::Lookup, _) => return self.look_up(join, pull, run).await,
             (JoinMethod::Hash | JoinMethod::OrderedHash, _) if self.table.is_none() => {
                 Box::pin(self.build(join, pull, run)).await?
             }
             (_, Some(sorter)) => restore_next(sorter, left, run)?,
             (_, None) => run.pull(left, &mut self.left, pull.demand.loose()).await?,
         };
-        self.phase = if has_left { Phase::Searching } else { Phase::Remainder };
+        self.phase = if has_left { Phase::Untested } else { Phase::Remainder };
         match &mut self.table {
             _ if !has_left && join.kind != JoinKind::Full => return Ok(false),
             None => self.right = Cursor::default(),
             Some(table) if has_left => {
-                table.search(Wanted::Equal(run.values(&join.keys.probe).await?));
+                table.search(Wanted::of(run.values(&join.keys.probe).await?, &join.keys));
             }
             Some(table) => {
                 run.state.row.clear(&left.output);
@@ -146,27 +155,32 @@ impl Joining {
         restore_next(sorter, left, run)
     }
 
-    /// Reads a batch of left rows and the right rows with their keys, and moves to the first.
+    /// Moves to the next left row of a lookup, and reads right rows if its key is new.
     async fn look_up(&mut self, join: &Join, pull: Pull<'_>, run: &mut Run<'_>) -> Result<bool> {
-        let (left, right) = (pull.input(), &pull.node.inputs[1]);
-        // Under a LIMIT, the first batch is small, and each that does not suffice is followed by a
-        // larger one.
-        self.batch_rows = pull.demand.batch_rows().max(4 * self.batch_rows).min(BATCH_ROWS_MAX);
-        let demand = pull.demand.likely().map_or(Demand::All, |_| Demand::Likely(self.batch_rows));
-        self.table = None;
-        if !self.batch.fill(left, &left.output, demand, run).await? {
+        let left = pull.input();
+        if self.batch.rows.is_empty() {
+            Box::pin(self.batch.fill_growing(left, pull.demand.loose(), run)).await?;
+        }
+        if !self.batch.advance(left, run) {
             return Ok(false);
         }
-        let scan = right.base_scan().expect("a lookup ends in a scan");
-        let mut spans = Vec::with_capacity(self.batch.rows.len());
-        for row in &self.batch.rows {
-            run.state.row.restore(&left.output, row.iter().cloned());
-            scan::add_spans(scan, &mut spans, run).await?;
+        let probe = run.values(&join.keys.probe).await?;
+        if !self.lookup.search(&probe, &join.keys) {
+            let upcoming = Upcoming { vars: &left.output, rows: &self.batch.rows };
+            Box::pin(self.lookup.read(probe, keyed(join, pull), upcoming, run)).await?;
         }
-        run.state.lookups.insert(scan.vars.last(), spans);
-        self.table = Some(RowTable::build(right, &join.keys.stored, run).await?);
-        Ok(self.batch.advance(left, run))
+        self.phase = Phase::Untested;
+        Ok(true)
     }
+}
+
+fn keyed<'a>(join: &'a Join, pull: Pull<'a>) -> Keyed<'a> {
+    let demand = if needs_one(join.kind) { Demand::Likely(1) } else { pull.demand.loose() };
+    Keyed { input: &pull.node.inputs[1], keys: &join.keys, demand }
+}
+
+fn needs_one(kind: JoinKind) -> bool {
+    matches!(kind, JoinKind::Semi | JoinKind::Anti)
 }
 
 fn keeps_unmatched(kind: JoinKind) -> bool {

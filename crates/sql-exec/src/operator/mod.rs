@@ -11,9 +11,11 @@ mod expand;
 mod join;
 mod lock;
 mod lookahead;
+mod lookup;
 mod merge;
 mod merge_append;
 mod order;
+pub(crate) mod read_ahead;
 mod scan;
 mod simple;
 mod system_scan;
@@ -21,7 +23,7 @@ mod window;
 
 use std::any::Any;
 
-use quorate_sql_plan::tree::{Access, Kind, Node};
+use quorate_sql_plan::tree::{Access, CacheFill, Kind, Node};
 use quorate_sql_schema::Pending;
 use quorate_sql_types::Result;
 
@@ -166,6 +168,10 @@ impl Run<'_> {
             Kind::Compute(values) => Box::pin(simple::compute(cursor, values, pull, self)),
             Kind::Expand(it) => Box::pin(expand::Expanding::next(cursor.state(), it, pull, self)),
             Kind::Join(it) => Box::pin(join::Joining::next(cursor.state(), it, pull, self)),
+            Kind::Cache(cache) if cache.fill == CacheFill::Batches => {
+                Box::pin(read_ahead::replay(cursor, cache, pull, self))
+            }
+            Kind::ReadAhead(keys) => Box::pin(read_ahead::next(cursor.state(), keys, pull, self)),
             Kind::Cache(it) => Box::pin(cache::Replay::next(cursor.state(), it, pull, self)),
             Kind::Aggregate(it) => {
                 Box::pin(aggregate::Groups::next(cursor.state(), it, pull, self))

@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::hash::BuildHasher;
 
 use quorate_sql_plan::expr::{Expr, Var};
-use quorate_sql_plan::tree::Node;
+use quorate_sql_plan::tree::{HashKeys, Node};
 use quorate_sql_resources::{Reservation, SpillReader, row_size};
 use quorate_sql_schema::Row;
 use quorate_sql_types::{Result, Value, codec};
@@ -44,6 +44,21 @@ pub(crate) enum Wanted {
     Equal(Row),
     /// The rows whose key has a NULL.
     Unknown,
+    /// The rows whose only key is one of these different values, from the last to the first.
+    AnyOf(Vec<Value>),
+}
+
+impl Wanted {
+    /// The matches of a probe.
+    pub(crate) fn of(probe: Row, keys: &HashKeys) -> Self {
+        if !keys.is_list {
+            return Self::Equal(probe);
+        }
+        let mut values = probe[0].as_array().map_or(Vec::new(), |list| list.elements().to_vec());
+        values.sort_by(|a, b| b.cmp(a));
+        values.dedup();
+        Self::AnyOf(values)
+    }
 }
 
 /// Each row is its hash, its key, and the saved variables. There is one search at a time.
@@ -58,6 +73,8 @@ pub(crate) struct RowTable {
     file: RowFile,
     landmarks: Vec<Landmark>,
     wanted: Wanted,
+    /// The values of a list that the search has yet to begin.
+    listed: Vec<Value>,
     wanted_hash: Option<i64>,
     /// The number of the next row that the search looks at. It has ended at `count` or above.
     position: usize,
@@ -81,13 +98,30 @@ fn stored_hash(value: &Value) -> i64 {
 impl RowTable {
     /// Stores all rows of `input`.
     pub(crate) async fn build(input: &Node, keys: &[Expr], run: &mut Run<'_>) -> Result<Box<Self>> {
+        Ok(Self::build_up_to(None, input, keys, run).await?.expect("there is no limit"))
+    }
+
+    /// The same, but it gives up if there are more rows than `rows_max`, or than fit in memory then.
+    pub(crate) async fn build_up_to(
+        rows_max: Option<usize>,
+        input: &Node,
+        keys: &[Expr],
+        run: &mut Run<'_>,
+    ) -> Result<Option<Box<Self>>> {
         let (mut table, mut cursor) = (Box::<Self>::default(), Cursor::default());
+        let demand = rows_max.map_or(Demand::All, |rows| Demand::Likely(rows + 1));
         while !run.host.should_spill(&table.memory) {
-            let Some(row) = next_row(input, keys, &mut cursor, run).await? else {
-                return Ok(table);
+            let Some(row) = next_row(input, keys, &mut cursor, demand, run).await? else {
+                return Ok(Some(table));
             };
+            if Some(table.count) == rows_max {
+                return Ok(None);
+            }
             table.memory.grow(row_size(&row) + LINK_BYTES, run.host.share())?;
             table.link(row);
+        }
+        if rows_max.is_some() {
+            return Ok(None);
         }
         let mut sorter = Sorter::by_first(1);
         let rows = std::mem::take(&mut *table).rows;
@@ -95,7 +129,7 @@ impl RowTable {
             sorter.push(row, run).await?;
             run.pace().await;
         }
-        while let Some(row) = next_row(input, keys, &mut cursor, run).await? {
+        while let Some(row) = next_row(input, keys, &mut cursor, demand, run).await? {
             sorter.push(row, run).await?;
         }
         sorter.finish(run).await?;
@@ -111,7 +145,7 @@ impl RowTable {
             run.pace().await;
         }
         run.state.spilled_bytes += table.file.end();
-        Ok(table)
+        Ok(Some(table))
     }
 
     fn link(&mut self, row: Row) {
@@ -135,7 +169,16 @@ impl RowTable {
     }
 
     pub(crate) fn search(&mut self, wanted: Wanted) {
-        self.wanted_hash = match &wanted {
+        self.listed.clear();
+        self.seek(wanted);
+    }
+
+    fn seek(&mut self, mut wanted: Wanted) {
+        self.wanted_hash = match &mut wanted {
+            Wanted::AnyOf(values) => {
+                (self.listed, self.position) = (std::mem::take(values), self.count);
+                return;
+            }
             Wanted::All => None,
             Wanted::Equal(key) => Some(hash_of(key)),
             Wanted::Unknown => Some(NULL_HASH),
@@ -161,6 +204,16 @@ impl RowTable {
         vars: &[Var],
         current: &mut Variables,
     ) -> Result<Option<usize>> {
+        loop {
+            if let found @ Some(_) = self.advance_in_key(vars, current)? {
+                return Ok(found);
+            }
+            let Some(value) = self.listed.pop() else { return Ok(None) };
+            self.seek(Wanted::Equal(vec![value]));
+        }
+    }
+
+    fn advance_in_key(&mut self, vars: &[Var], current: &mut Variables) -> Result<Option<usize>> {
         while self.position < self.count {
             let number = self.position;
             self.position += 1;
@@ -191,9 +244,10 @@ async fn next_row(
     input: &Node,
     keys: &[Expr],
     cursor: &mut Cursor,
+    demand: Demand,
     run: &mut Run<'_>,
 ) -> Result<Option<Row>> {
-    if !run.pull(input, cursor, Demand::All).await? {
+    if !run.pull(input, cursor, demand).await? {
         return Ok(None);
     }
     let mut row = Vec::with_capacity(1 + keys.len() + input.output.len());

@@ -8,7 +8,7 @@ use super::document::{Entry, Field};
 use super::expression::Names;
 use crate::expr::Expr;
 use crate::tree::{Access, Action, HashKeys, Join, JoinKind, JoinMethod, KeyBound, KeyMatch};
-use crate::tree::{KeyRange, Kind, Node, Scan, SortKey, VirtualScan};
+use crate::tree::{CacheFill, KeyRange, Kind, Node, Scan, SortKey, VirtualScan};
 
 /// Further ranges of a scan are only counted.
 const RANGES_SHOWN_MAX: usize = 8;
@@ -110,6 +110,7 @@ impl Names<'_> {
             Kind::Scan(scan) => self.scan_details(scan, node),
             Kind::Join(join) => vec![
                 Field::text("Match", self.keys(&join.keys)),
+                Field::text("Outer Row Filter", self.all(&join.preconditions)),
                 Field::text("Join Filter", self.all(&join.conditions)),
             ],
             Kind::Virtual(scan) => vec![Field::text("Keys", self.system_keys(scan))],
@@ -171,6 +172,9 @@ impl Names<'_> {
     }
 
     fn keys(&self, keys: &HashKeys) -> String {
+        if keys.is_list {
+            return format!("{} = ANY {}", self.expr(&keys.stored[0]), self.expr(&keys.probe[0]));
+        }
         let pairs = keys.probe.iter().zip(&keys.stored);
         Vec::from_iter(pairs.map(|(a, b)| format!("{} = {}", self.expr(a), self.expr(b))))
             .join(" AND ")
@@ -296,6 +300,8 @@ fn name(node: &Node) -> String {
         Kind::Gate(_) => "One-Time Filter",
         Kind::Filter(_) | Kind::Compute(_) => unreachable!("it is shown as a part of its input"),
         Kind::Expand(_) => "Expand",
+        Kind::ReadAhead(_) => "Read Ahead",
+        Kind::Cache(cache) if cache.fill == CacheFill::Batches => "Batch Lookup",
         Kind::Cache(_) => "Materialize",
         Kind::Aggregate(aggregate) if aggregate.merges => "Finalize Aggregate",
         Kind::Aggregate(_) => "Aggregate",

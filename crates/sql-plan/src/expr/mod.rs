@@ -433,6 +433,10 @@ impl Expr {
         self.any(&|part| part.op.volatility() == Volatility::Volatile)
     }
 
+    pub(crate) fn can_fail(&self) -> bool {
+        self.any(&|part| part.op.can_fail())
+    }
+
     pub(crate) fn has_subquery(&self) -> bool {
         self.any(&|part| matches!(part.op, Op::Subquery(_)))
     }

@@ -5,47 +5,20 @@ use quorate_sql_types::key::Order;
 use quorate_sql_types::{Collating, Result};
 
 use super::access::pushed::{PUSHED_SIZE_MAX, can_push};
-use super::choose::{Chosen, Goal, passing};
+use super::goal::{Chosen, Goal};
 use super::{Planner, cost};
+use crate::Rule;
 use crate::expr::{Expr, Op};
-use crate::tree::{Aggregate, AggregateCall, Kind, Limit, Node, Scan, SortKey};
+use crate::tree::{Aggregate, AggregateCall, Cost, Kind, Limit, Node, SortKey};
 
 /// The most calls of `min` and `max` that get a scan each.
 const EXTREMES_MAX: usize = 8;
+/// The most groups that ranges compute.
+const PARTIAL_GROUPS_MAX: f64 = 2_000.0;
 
 impl Planner<'_> {
-    pub(super) fn aggregate(
-        &mut self,
-        mut aggregate: Aggregate,
-        input: Node,
-        filters: &mut Vec<Expr>,
-        goal: Goal<'_>,
-    ) -> Result<Chosen> {
-        let mut below = Vec::new();
-        if !aggregate.keys.is_empty() && aggregate.totals.is_empty() {
-            let mut on_keys =
-                passing(filters, &|var| aggregate.calls.iter().any(|call| call.var == var));
-            // A test of the string that stands for a group could tell its equal members apart.
-            let tells_apart =
-                |test: &mut Expr| test.any(&|part| matches!(part.op, Op::Uncollate(_)));
-            filters.extend(on_keys.extract_if(.., tells_apart));
-            below = self.substitute(&mut on_keys, &aggregate.keys);
-            filters.splice(..0, on_keys);
-        }
-        let mut input = match self.extremes(&aggregate, &input, goal)? {
-            Some(candidates) => candidates,
-            None => self.choose(input, below, goal)?,
-        };
-        if let Kind::Scan(scan) = &mut input.node.kind {
-            self.split(&mut aggregate, scan);
-        }
-        let rows =
-            if aggregate.keys.is_empty() { 1.0 } else { cost::part(input.node.rows, cost::EQUAL) };
-        Ok(Chosen::new(Kind::Aggregate(aggregate), vec![input], rows))
-    }
-
     /// If all calls are `min` or `max`, and indexes have their orders: the first row of each order.
-    fn extremes(
+    pub(super) fn extremes(
         &mut self,
         aggregate: &Aggregate,
         input: &Node,
@@ -55,7 +28,11 @@ impl Planner<'_> {
         let Some(order) = order.filter(|order| (1..=EXTREMES_MAX).contains(&order.len())) else {
             return Ok(None);
         };
-        if !aggregate.keys.is_empty() || input.base_scan().is_none() || input.is_volatile() {
+        if !self.rules.allow(Rule::MinMax)
+            || !aggregate.keys.is_empty()
+            || input.base_scan().is_none()
+            || input.is_volatile()
+        {
             return Ok(None);
         }
         let mut candidates = Vec::new();
@@ -66,13 +43,12 @@ impl Planner<'_> {
                 not_null,
                 Goal { order: &[key], rows: Some(1.0), ..goal },
             )?;
-            if !rows.is_ordered {
+            if rows.sorted == 0 {
                 return Ok(None);
             }
-            candidates.push(Chosen {
-                cost: cost::SEEK,
-                ..Chosen::new(Kind::Limit(Limit::first_row()), vec![rows], 1.0)
-            });
+            let total = rows.node.cost.of_first(1.0 / rows.node.rows);
+            let first = Chosen::new(Kind::Limit(Limit::first_row()), vec![rows], 1.0);
+            candidates.push(first.costing(|cost| Cost { total, ..cost }));
         }
         let rows = candidates.len() as f64;
         Ok(if candidates.len() == 1 {
@@ -83,7 +59,12 @@ impl Planner<'_> {
     }
 
     /// Lets each range aggregate its own rows, if it can. `aggregate` then merges their results.
-    fn split(&mut self, aggregate: &mut Aggregate, scan: &mut Scan) {
+    pub(super) fn split(&mut self, aggregate: &mut Aggregate, input: &mut Node, groups: f64) {
+        let Kind::Scan(scan) = &mut input.kind else { return };
+        // With very many groups, each page would return about as many results as it has rows.
+        if !self.rules.allow(Rule::AggregateAtRange) || groups > PARTIAL_GROUPS_MAX {
+            return;
+        }
         let (mut size, mut fits) = (aggregate.calls.len(), !scan.is_point());
         aggregate.each_expr(&mut |expr| {
             size += expr.size();
@@ -105,6 +86,8 @@ impl Planner<'_> {
         }
         aggregate.merges = true;
         scan.aggregate = Some(partial);
+        input.cost = input.cost.plus(-(input.rows - groups) * (cost::RETURNED_ROW - cost::ROW));
+        input.rows = groups;
     }
 }
 

@@ -1,76 +1,19 @@
 //! Walks down a tree with the conditions on its rows, and builds the final operators on the way up.
 
-use quorate_sql_types::{Result, Value};
+use quorate_sql_types::Result;
 
+use super::estimate::FEW_ROWS;
+use super::goal::{Chosen, Goal, OrderScope};
 use super::{Planner, cost};
+use crate::Command;
 use crate::expr::{Expr, Var};
-use crate::tree::SortKey;
-use crate::tree::{Definition, HashKeys, Join, JoinKind, JoinMethod, Kind, Limit, Node, Recheck};
+use crate::tree::{
+    Cost, Definition, Expand, HashKeys, Join, JoinKind, JoinMethod, Kind, Node, Recheck, SortKey,
+    Window,
+};
 
 /// A condition with computed columns in it stays above them if it would become larger than this.
 const SUBSTITUTED_SIZE_MAX: usize = 1_000;
-
-/// What the consumer of some rows would like.
-#[derive(Clone, Copy)]
-pub(super) struct Goal<'a> {
-    /// This order would save a sort.
-    pub(super) order: &'a [SortKey],
-    /// Given that order, it stops after about this many rows.
-    pub(super) rows: Option<f64>,
-    /// About how often it runs the operator.
-    pub(super) repeats: f64,
-    /// Equalities that a join tests itself, and offers as keys for a lookup.
-    pub(super) lookup: &'a [Expr],
-}
-
-impl Goal<'_> {
-    pub(super) const ONCE: Self = Self { order: &[], rows: None, repeats: 1.0, lookup: &[] };
-
-    /// The goal of a consumer that reads all rows in any order.
-    pub(super) fn all(self) -> Goal<'static> {
-        Goal { repeats: self.repeats, ..Goal::ONCE }
-    }
-}
-
-/// A finished subtree.
-#[derive(Default)]
-pub(super) struct Chosen {
-    pub(super) node: Node,
-    /// Of reading all its rows once.
-    pub(super) cost: f64,
-    /// Whether its rows have the goal's order.
-    pub(super) is_ordered: bool,
-}
-
-impl Chosen {
-    pub(super) fn new(kind: Kind, inputs: Vec<Self>, rows: f64) -> Self {
-        let cost = rows + inputs.iter().map(|input| input.cost).sum::<f64>();
-        let node = Node::new(kind, inputs.into_iter().map(|input| input.node).collect());
-        Self { node: Node { rows: rows.min(cost::ROWS_MAX), ..node }, cost, is_ordered: false }
-    }
-
-    /// Adds an operator that keeps the order.
-    pub(super) fn then(self, kind: Kind) -> Self {
-        Self { node: self.node.then(kind), ..self }
-    }
-
-    pub(super) fn reduced(mut self, fraction: f64) -> Self {
-        self.node.rows = cost::part(self.node.rows, fraction).min(cost::ROWS_MAX);
-        self
-    }
-
-    pub(super) fn unordered(self) -> Self {
-        Self { is_ordered: false, ..self }
-    }
-
-    /// Conditions that cannot fail come first, and subqueries last.
-    pub(super) fn filtered(self, mut conditions: Vec<Expr>) -> Self {
-        conditions
-            .sort_by_cached_key(|test| (test.has_subquery(), test.any(&|part| part.op.can_fail())));
-        let fraction = cost::selectivity(&conditions);
-        self.then(Kind::Filter(conditions)).reduced(fraction)
-    }
-}
 
 impl HashKeys {
     /// Adds the condition if it equates a stored row with the probing row.
@@ -104,28 +47,60 @@ impl Planner<'_> {
     /// Plans the rows of `node` for which all `filters` hold.
     pub(super) fn choose(
         &mut self,
+        node: Node,
+        mut filters: Vec<Expr>,
+        mut goal: Goal<'_>,
+    ) -> Result<Chosen> {
+        let gate = passing(&mut filters, &|_| true);
+        // Other operators would take the order within each key for that of all rows.
+        if goal.order_scope == OrderScope::EachKey
+            && !matches!(
+                node.kind,
+                Kind::Scan(_) | Kind::Filter(_) | Kind::Compute(_) | Kind::Join(_)
+            )
+        {
+            goal = goal.unordered();
+        }
+        let cached = if goal.repeats > 1.0 { self.cached(&node, &filters, goal)? } else { None };
+        let direct = self.operator(node, filters, goal)?;
+        Ok(self.cheaper(direct, cached, goal).then(Kind::Gate(gate)))
+    }
+
+    fn operator(
+        &mut self,
         mut node: Node,
         mut filters: Vec<Expr>,
         goal: Goal<'_>,
     ) -> Result<Chosen> {
-        let gate = passing(&mut filters, &|_| true);
         let chosen = match node.kind {
-            _ if node.inputs.is_empty() => self.source(node.kind, filters, goal)?,
+            Kind::Scan(scan) => return Ok(self.scan(scan, filters, goal)),
+            Kind::Virtual(scan) => return Ok(self.system_scan(scan, filters, goal)),
             Kind::Join(join) if join.kind == JoinKind::Full => {
-                self.full_join(join, node.inputs, goal)?.filtered(filters)
+                self.full_join(join, node.inputs, goal)?
             }
-            Kind::Join(_) => self.joins(node, filters, goal)?,
-            Kind::Append => self.append(node.inputs, filters, goal)?,
+            Kind::Join(_) => return self.joins(node, filters, goal),
+            Kind::Append => return self.append(node, filters, goal),
             Kind::Recursive(_) => {
-                let rounds = Goal { repeats: goal.repeats * cost::FEW_ROWS, ..Goal::ONCE };
+                let rounds = Goal { repeats: goal.repeats * FEW_ROWS, ..Goal::ONCE };
                 let first = self.choose(node.inputs.remove(0), Vec::new(), goal.all())?;
                 let step = self.choose(node.inputs.remove(0), Vec::new(), rounds)?;
-                let rows = first.node.rows + step.node.rows * cost::FEW_ROWS;
-                Chosen::new(node.kind, vec![first, step], rows).filtered(filters)
+                let rows = first.node.rows + step.node.rows * FEW_ROWS;
+                Chosen::new(node.kind, vec![first, step], rows)
             }
-            kind => self.unary(kind, node.inputs.remove(0), &mut filters, goal)?.filtered(filters),
+            kind if node.inputs.is_empty() => {
+                let rows = match &kind {
+                    Kind::Values(_, rows) => rows.len() as f64,
+                    Kind::Common(scan) if scan.generation.is_some() => {
+                        self.common_table(scan.table, goal.repeats)?
+                    }
+                    Kind::Common(scan) => self.common_table(scan.table, 1.0)?,
+                    _ => 1.0,
+                };
+                Chosen::new(kind, Vec::new(), rows)
+            }
+            kind => self.unary(kind, node.inputs.remove(0), &mut filters, goal)?,
         };
-        Ok(chosen.then(Kind::Gate(gate)))
+        Ok(self.filtered(chosen, filters))
     }
 
     /// Leaves the filters that cannot move below the operator.
@@ -142,45 +117,33 @@ impl Planner<'_> {
                 self.choose(input, own, goal)?
             }
             Kind::Compute(definitions) => self.compute(definitions, input, filters, goal)?,
-            Kind::Aggregate(aggregate) => self.aggregate(aggregate, input, filters, goal.all())?,
+            Kind::Aggregate(aggregate) => self.aggregate(aggregate, input, filters, goal)?,
             Kind::Limit(limit) => self.limit(limit, input, goal)?,
-            Kind::Sort(keys) => {
-                let goal = Goal {
-                    order: &keys,
-                    rows: goal.rows.filter(|_| goal.order.is_empty()),
-                    ..goal
-                };
-                let mut input = self.choose(input, passing(filters, &|_| false), goal)?;
-                if !input.is_ordered {
-                    input.cost += input.node.rows * cost::SORT_ROW;
-                    input = input.then(Kind::Sort(keys));
-                }
-                input.unordered()
+            Kind::Sort(keys) => self.sort(&keys, input, passing(filters, &|_| false), goal)?,
+            Kind::Distinct(keys) => {
+                let below = on_keys(filters, &keys, &input);
+                let lookup = on_keys(&mut goal.lookup.to_vec(), &keys, &input);
+                self.distinct(
+                    keys,
+                    input,
+                    below,
+                    Goal { lookup: &lookup, ..self.before(filters, goal) },
+                )?
             }
-            Kind::Distinct(ref keys) | Kind::Unique(ref keys) => {
+            Kind::Unique(ref keys) => {
                 let below = on_keys(filters, keys, &input);
-                self.choose(input, below, goal.all())?
-                    .then(kind)
-                    .reduced(cost::OPEN_RANGE)
-                    .unordered()
+                let lookup = on_keys(&mut goal.lookup.to_vec(), keys, &input);
+                let goal = Goal { lookup: &lookup, ..self.before(filters, goal).times(FEW_ROWS) };
+                let input = self.choose(input, below, goal)?;
+                let groups = self.group_count(keys, input.node.rows);
+                input.then(kind).with_rows(groups)
             }
-            Kind::Window(ref window) => {
-                let mut movable =
-                    passing(filters, &|var| window.calls.iter().any(|call| call.var == var));
-                let below = on_keys(&mut movable, &window.partition, &input);
-                filters.splice(..0, movable);
-                self.choose(input, below, goal.all())?.then(kind).unordered()
-            }
+            Kind::Window(window) => self.window(window, input, filters, goal)?,
             Kind::Barrier => {
-                let harmless = filters.extract_if(.., |test| !test.any(&|part| part.op.can_fail()));
-                self.choose(input, harmless.collect(), goal)?.then(kind)
+                let harmless = filters.extract_if(.., |test| !test.can_fail()).collect();
+                self.choose(input, harmless, self.before(filters, goal))?.then(kind)
             }
-            Kind::Expand(ref expand) => {
-                let is_new =
-                    |var| var == expand.ordinality || expand.sets.iter().any(|set| set.var == var);
-                let below = passing(filters, &is_new);
-                self.choose(input, below, goal)?.then(kind).reduced(cost::FEW_ROWS)
-            }
+            Kind::Expand(expand) => self.expand(expand, input, filters, goal)?,
             Kind::Lock(mut lock) => {
                 let below = passing(filters, &|_| false);
                 lock.recheck.extend(below.iter().cloned().map(Recheck::Require));
@@ -199,8 +162,6 @@ impl Planner<'_> {
         filters: &mut Vec<Expr>,
         goal: Goal<'_>,
     ) -> Result<Chosen> {
-        // A lookup may read a row twice, and a volatile value would then differ.
-        let is_volatile = definitions.iter().any(|definition| definition.expr.is_volatile());
         let below = self.substitute(filters, &definitions);
         let lookup = self.substitute(&mut goal.lookup.to_vec(), &definitions);
         let source = |var| {
@@ -212,7 +173,7 @@ impl Planner<'_> {
                 .iter()
                 .map(|key| SortKey { var: source(key.var).unwrap_or(key.var), ..key.clone() }),
         );
-        let goal = Goal { order: &order, lookup: if is_volatile { &[] } else { &lookup }, ..goal };
+        let goal = Goal { order: &order, lookup: &lookup, ..self.before(filters, goal) };
         Ok(self.choose(input, below, goal)?.then(Kind::Compute(definitions)))
     }
 
@@ -240,38 +201,48 @@ impl Planner<'_> {
         self.folder.conditions(moved)
     }
 
-    pub(super) fn limit(
+    fn window(
         &mut self,
-        limit: Box<Limit>,
+        window: Box<Window>,
         input: Node,
+        filters: &mut Vec<Expr>,
         goal: Goal<'_>,
     ) -> Result<Chosen> {
-        let guess = |count: &Expr| match count.as_constant() {
-            Some(Value::Int(count)) => Some((*count as f64).max(1.0)),
-            Some(_) => None,
-            None => Some(cost::FEW_ROWS),
+        let is_result = |var| window.calls.iter().any(|call| call.var == var);
+        let mut movable = passing(filters, &is_result);
+        let below = on_keys(&mut movable, &window.partition, &input);
+        filters.splice(..0, movable);
+        let lookup = on_keys(&mut goal.lookup.to_vec(), &window.partition, &input);
+        let goal = Goal { lookup: &lookup, ..self.before(filters, goal) };
+        let needs_all_rows =
+            window.partition.is_empty() && (window.order.is_empty() || window.frame.end.is_none());
+        let input = if needs_all_rows {
+            self.choose(input, below, goal.unordered())?.costing(Cost::blocking)
+        } else {
+            self.choose(input, below, goal)?
         };
-        let count = guess(&limit.count);
-        let rows = count.map(|count| count + guess(&limit.offset).unwrap_or(0.0));
-        let mut chosen =
-            self.choose(input, Vec::new(), Goal { rows, ..goal.all() })?.then(Kind::Limit(limit));
-        chosen.node.rows = chosen.node.rows.min(count.unwrap_or(f64::MAX));
-        Ok(chosen.unordered())
+        let storing = input.node.rows * cost::STORED_ROW;
+        Ok(input.then(Kind::Window(window)).costing(|cost| cost.plus(storing)))
     }
 
-    fn append(
+    fn expand(
         &mut self,
-        inputs: Vec<Node>,
-        mut filters: Vec<Expr>,
+        expand: Expand,
+        input: Node,
+        filters: &mut Vec<Expr>,
         goal: Goal<'_>,
     ) -> Result<Chosen> {
-        let below = Vec::from_iter(
-            filters.extract_if(.., |test| test.is_repeatable() && self.may_grow(test.size())),
-        );
-        let inputs = inputs.into_iter().map(|input| self.choose(input, below.clone(), goal.all()));
-        let inputs = inputs.collect::<Result<Vec<_>>>()?;
-        let rows = inputs.iter().map(|input| input.node.rows).sum();
-        Ok(Chosen::new(Kind::Append, inputs, rows).filtered(filters))
+        let is_new = |var| var == expand.ordinality || expand.sets.iter().any(|set| set.var == var);
+        let below = passing(filters, &is_new);
+        let calls = expand.sets.iter().map(|set| &set.expr);
+        if self.plan.relations.len() > usize::from(self.plan.command == Command::Insert) {
+            // The size of the set decides how tables are joined to it.
+            self.note_parameters(calls.clone());
+        }
+        let factor = calls.map(|call| self.estimator.set_rows(call)).fold(1.0, f64::max);
+        let input = self.choose(input, below, self.before(filters, goal))?;
+        let yielding = input.node.rows * factor * cost::ROW;
+        Ok(input.then(Kind::Expand(expand)).reduced(factor).costing(|cost| cost.plus(yielding)))
     }
 
     fn full_join(&mut self, mut join: Join, inputs: Vec<Node>, goal: Goal<'_>) -> Result<Chosen> {
@@ -281,6 +252,7 @@ impl Planner<'_> {
         let inputs = inputs.into_iter().map(|input| self.choose(input, Vec::new(), goal.all()));
         let inputs = inputs.collect::<Result<Vec<_>>>()?;
         let rows = inputs.iter().map(|input| input.node.rows).sum();
-        Ok(Chosen::new(Kind::Join(join), inputs, rows))
+        let storing = cost::store(inputs[1].node.rows);
+        Ok(Chosen::new(Kind::Join(join), inputs, rows).costing(|cost| cost.after(storing)))
     }
 }

@@ -1,57 +1,141 @@
-//! Estimates. The unit of cost is one row of a scan.
+//! What operators cost, in microseconds.
 //!
-//! The catalog knows only how many rows a table has, so the rest are fixed guesses. They lean
-//! towards indexes: a needless lookup costs a small factor, and a needless scan can cost anything.
-
-use quorate_sql_functions::Comparison;
+//! The constants are measured processor times: docs/internals/sql-planner.md has the method. Only
+//! a request also counts a wait, because its range is usually on another node.
 
 use crate::expr::{Expr, Op};
-use crate::tree::Scan;
+use crate::tree::Cost;
 
-/// The size of a table without statistics.
-pub(super) const UNKNOWN_ROWS: f64 = 1_000.0;
-/// The size of an array parameter, of a function's set, or of a round of a recursion.
-pub(super) const FEW_ROWS: f64 = 10.0;
-/// Keeps products of estimates finite.
-pub(super) const ROWS_MAX: f64 = 1e15;
+/// One round trip to a range, within a data center.
+pub(super) const REQUEST: f64 = 100.0;
+/// Finding the start of one span of keys.
+const SEEK: f64 = 1.5;
+/// Reading an index entry, or a row of up to [`NARROW_ROW_BYTES`].
+const SCANNED_ROW: f64 = 0.25;
+const NARROW_ROW_BYTES: f64 = 200.0;
+const SCANNED_BYTE: f64 = 0.000_3;
+/// Fetching the row of an index entry, if the rows are adjacent.
+const ADJACENT_FETCH: f64 = 1.5;
+/// The same if they are spread over the table.
+const SCATTERED_FETCH: f64 = 3.0;
+/// Bringing a row from its range into the executor.
+pub(super) const RETURNED_ROW: f64 = 0.3;
+/// Passing a row from one operator to the next.
+pub(super) const ROW: f64 = 0.1;
+/// Computing a row of a built-in table.
+pub(super) const SYSTEM_ROW: f64 = 1.0;
+/// Adding a row to a hash table.
+pub(super) const STORED_ROW: f64 = 0.4;
+/// One search in a hash table.
+pub(super) const PROBE: f64 = 0.2;
+/// Holding an outer row back in a batch, and computing its key.
+pub(super) const BATCHED_ROW: f64 = 0.5;
+const COMPARISON: f64 = 0.04;
+const OPERATION: f64 = 0.03;
+/// One run of a correlated subquery. Its own plan is made later.
+const SUBQUERY: f64 = 10.0;
+/// Writing a row to a temporary file, and reading it back.
+const SPILLED_ROW: f64 = 1.0;
+/// About so many rows fit the default `work_mem`.
+const ROWS_IN_MEMORY: f64 = 25_000.0;
+/// A small table can grow faster than its statistics. So a scan without keys pays for this size,
+/// and loses against an index, whose worst case is mild.
+const UNKEYED_ROWS_MIN: f64 = 2_000.0;
+/// Makes a method that is switched off the last resort.
+pub(super) const DISABLED: f64 = 1e10;
+/// The outer rows whose keys the executor sends together.
+pub(super) const BATCH_ROWS: f64 = 1_024.0;
 
-pub(super) const ROUND_TRIP: f64 = 50.0;
-/// Finding one key.
-pub(super) const SEEK: f64 = 2.0;
-pub(super) const SORT_ROW: f64 = 0.5;
+impl Cost {
+    /// Adds work that is spread over the rows.
+    pub(super) fn plus(self, work: f64) -> Self {
+        Self { total: self.total + work, ..self }
+    }
 
-/// The fraction of rows with one value in a column.
-pub(super) const EQUAL: f64 = 0.1;
-/// The fraction of rows beyond a bound.
-pub(super) const OPEN_RANGE: f64 = 0.25;
-/// The fraction of rows between two bounds.
-pub(super) const CLOSED_RANGE: f64 = 0.01;
+    /// Adds work that precedes the first row.
+    pub(super) fn after(self, work: f64) -> Self {
+        Self { startup: self.startup + work, total: self.total + work }
+    }
 
-/// Scales the fractions for an index's first column. A larger table has more distinct values there.
-pub(super) fn first_column(table_rows: f64) -> f64 {
-    (UNKNOWN_ROWS / table_rows).sqrt().min(1.0)
-}
+    /// For a consumer that reads all rows before it yields one.
+    pub(super) fn blocking(self) -> Self {
+        Self { startup: self.total, ..self }
+    }
 
-/// Reading one row through the index at this place.
-pub(super) fn index_row(scan: &Scan, index: Option<usize>) -> f64 {
-    if index.is_none_or(|place| scan.is_covered_by(&scan.table.indexes[place])) {
-        1.0
-    } else {
-        1.0 + SEEK
+    /// The cost of a fraction of the rows.
+    pub(super) fn of_first(self, fraction: f64) -> f64 {
+        self.startup + (self.total - self.startup) * fraction.min(1.0)
     }
 }
 
-/// A part of some rows. It stays above one row, since only a unique key can promise that few.
-pub(super) fn part(rows: f64, fraction: f64) -> f64 {
-    (rows * fraction).max(rows.min(2.0))
+/// The work of one scan, before its filters.
+pub(super) struct Reading {
+    /// The rows or index entries in its spans.
+    pub(super) rows: f64,
+    /// `None` if it reads a whole table or index.
+    pub(super) spans: Option<f64>,
+    pub(super) source: Source,
+    pub(super) row_bytes: f64,
 }
 
-/// The fraction of rows that pass. Conditions are seldom independent, so only the first count.
-pub(super) fn selectivity<'e>(conditions: impl IntoIterator<Item = &'e Expr>) -> f64 {
-    let fractions = conditions.into_iter().map(|condition| match condition.op {
-        Op::Compare(Comparison::Eq) | Op::IsNull => EQUAL,
-        Op::Compare(Comparison::Ne) | Op::IsNotNull | Op::Not => 1.0 - EQUAL,
-        _ => OPEN_RANGE,
-    });
-    fractions.take(3).product()
+/// Where a scan finds its columns.
+pub(super) enum Source {
+    Table,
+    Index,
+    /// The index leads to the rows. From -1 to 1: how closely its order follows theirs.
+    Fetch {
+        correlation: f64,
+    },
+}
+
+impl Reading {
+    pub(super) fn cost(&self) -> Cost {
+        let bytes = (self.row_bytes - NARROW_ROW_BYTES).max(0.0) * SCANNED_BYTE;
+        let (requests, each_row) = match self.source {
+            Source::Table => (1.0, bytes),
+            Source::Index => (1.0, 0.0),
+            Source::Fetch { correlation } => {
+                let saving = correlation.powi(2) * (SCATTERED_FETCH - ADJACENT_FETCH);
+                (2.0, bytes + SCATTERED_FETCH - saving)
+            }
+        };
+        let cost =
+            Cost::default().after(requests * REQUEST).plus(self.rows * (SCANNED_ROW + each_row));
+        match self.spans {
+            Some(spans) => cost.plus(spans * SEEK),
+            None => cost.after((UNKEYED_ROWS_MIN - self.rows).max(0.0) * SCANNED_ROW),
+        }
+    }
+}
+
+/// Evaluating the expressions for one row.
+pub(super) fn evaluation<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> f64 {
+    let mut cost = 0.0;
+    for expr in exprs {
+        expr.walk(&mut |part| match part.op {
+            _ if part.args.is_empty() => {}
+            Op::Subquery(_) => cost += SUBQUERY,
+            _ => cost += OPERATION,
+        });
+    }
+    cost
+}
+
+/// Sorting `rows`, of which `held` are in the sorter at a time.
+pub(super) fn sort(rows: f64, held: f64) -> f64 {
+    rows * (2.0 * ROW + COMPARISON * held.max(2.0).log2() + spilling(held))
+}
+
+/// Building a hash table.
+pub(super) fn store(rows: f64) -> f64 {
+    rows * (STORED_ROW + spilling(rows))
+}
+
+/// One search for each of `rows` in a hash table of `stored` rows.
+pub(super) fn probe(rows: f64, stored: f64) -> f64 {
+    rows * (PROBE + spilling(stored))
+}
+
+fn spilling(held: f64) -> f64 {
+    if held > ROWS_IN_MEMORY { SPILLED_ROW } else { 0.0 }
 }

@@ -2,33 +2,42 @@
 //!
 //! Each tree passes through four steps:
 //!
-//! 1. `normalize` folds constants, inlines common tables, and turns subqueries into joins.
+//! 1. `rewrite` applies the rules that are always good, such as turning subqueries into joins.
 //! 2. `prune` drops what nothing reads, so that the next step can find covering indexes.
-//! 3. `choose` moves conditions down, and picks indexes and the order of joins.
-//! 4. `prune` runs again, and records what each operator must pass on.
+//! 3. `choose` moves conditions down, and picks indexes, methods and the order of joins. It gets
+//!    numbers of rows from `estimate`, and their prices from `cost`.
+//! 4. `complete` records what each operator must pass on, and plans the remaining subqueries.
 
 mod access;
 mod aggregate;
 mod choose;
+mod complete;
 mod cost;
+mod estimate;
+mod goal;
+mod groups;
 mod join;
 mod lists;
+mod order;
 mod prune;
+mod read_ahead;
+mod repeated;
 mod rewrite;
-mod source;
 
 use std::mem::take;
 
 use quorate_sql_types::{Result, SqlError, SqlState};
 
-use self::choose::Goal;
+use self::estimate::Estimator;
+use self::goal::Goal;
 use crate::expr::{Expr, Folder, Op};
-use crate::tree::{Access, Cache, HashKeys, Kind, Node};
-use crate::{Plan, PlanContext, SubqueryKind, Timing, Tree};
+use crate::tree::{Access, Kind, Node};
+use crate::{Plan, PlanContext, Rule, Rules, Timing, Tree};
 
 struct Planner<'a> {
     plan: &'a mut Plan,
-    context: &'a dyn PlanContext,
+    rules: Rules,
+    estimator: Estimator<'a>,
     folder: Folder,
     pruner: prune::Pruner,
     /// The trees that no planned expression has needed so far. The plan has only finished ones.
@@ -36,10 +45,19 @@ struct Planner<'a> {
     common_tables: Vec<Option<Tree>>,
     /// The operations that moving conditions may still add to the statement.
     growth_left: usize,
+    /// What remains of [`EFFORT_MAX`].
+    effort_left: usize,
+    /// Whether a finished cache fills in batches.
+    has_batches: bool,
 }
 
 /// Conditions are copied into each branch of a UNION, and grow with each computed column in them.
 const GROWTH_MAX: usize = 100_000;
+/// Alternatives of nested subtrees multiply. This bounds them for a statement, in copied operations
+/// and steps of join searches. Afterwards, each subtree gets only its first plan.
+const EFFORT_MAX: usize = 200_000;
+/// Planning an operator counts as so many operations.
+const OPERATOR_EFFORT: usize = 20;
 
 /// The error for a statement that has more than `limit` of something.
 pub fn too_complex(limit: usize, what: &str) -> SqlError {
@@ -60,10 +78,13 @@ pub fn optimize(plan: &mut Plan, context: &dyn PlanContext) -> Result<()> {
         subqueries: plan.subqueries.iter_mut().map(|subquery| subquery.tree.take()).collect(),
         common_tables: plan.common_tables.iter_mut().map(|table| table.tree.take()).collect(),
         plan,
-        context,
+        rules: context.rules(),
+        estimator: Estimator::new(context),
         folder: Folder::default(),
         pruner: prune::Pruner::default(),
         growth_left: GROWTH_MAX,
+        effort_left: EFFORT_MAX,
+        has_batches: false,
     };
     let mut main = planner.rewrite(main, Goal::ONCE)?;
     if planner.subqueries.is_empty() && planner.common_tables.is_empty() {
@@ -84,82 +105,41 @@ impl Planner<'_> {
     fn rewrite(&mut self, mut tree: Tree, goal: Goal<'_>) -> Result<Tree> {
         tree.outputs.iter_mut().for_each(|output| self.folder.fold(output));
         self.normalize(&mut tree.root, &mut Vec::new())?;
-        self.pruner.prune(&mut tree, self.plan.var_count);
+        self.pruner.simplify(&mut tree, self.plan.var_count, self.rules);
+        if self.rules.allow(Rule::MergeSubquery) {
+            self.merge_subqueries(&mut tree.root);
+        }
+        self.estimator.learn(&tree.root);
         tree.root = self.choose(tree.root, Vec::new(), goal)?.node;
         Ok(tree)
     }
 
-    /// The last step. Then plans the subqueries that the tree still has.
-    fn complete(&mut self, mut tree: Tree, repeats: f64) -> Result<Tree> {
-        self.pruner.prune(&mut tree, self.plan.var_count);
-        lists::extract(&mut tree, self.plan);
-        self.complete_node(&mut tree.root, repeats)?;
-        tree.outputs
-            .iter()
-            .try_for_each(|output| self.complete_expr(output, repeats * tree.root.rows))?;
-        Ok(tree)
-    }
-
-    fn complete_node(&mut self, node: &mut Node, repeats: f64) -> Result<()> {
-        node.id = self.plan.node_count;
-        self.plan.node_count += 1;
-        if self.folder.has_failed || !self.subqueries.is_empty() {
-            let rows = node.inputs.iter().fold(node.rows, |most, input| most.max(input.rows));
-            let mut result = Ok(());
-            node.kind.each_expr(&mut |expr| {
-                if result.is_ok() {
-                    result = self.complete_expr(expr, repeats * rows);
-                }
-            });
-            result?;
-        }
-        node.inputs.iter_mut().try_for_each(|input| self.complete_node(input, repeats))
-    }
-
-    fn complete_expr(&mut self, expr: &Expr, repeats: f64) -> Result<()> {
-        match &expr.op {
-            // As in PostgreSQL, a constant that fails does so even if no row reaches it.
-            Op::Fail(error) => return Err(error.clone()),
-            Op::Subquery(subquery) => self.subquery(subquery.id, repeats)?,
-            _ => {}
-        }
-        expr.args.iter().try_for_each(|arg| self.complete_expr(arg, repeats))
-    }
-
-    fn subquery(&mut self, id: usize, repeats: f64) -> Result<()> {
-        let Some(tree) = self.subqueries[id].take() else { return Ok(()) };
-        let kind = self.plan.subqueries[id].kind;
-        let operands = if let SubqueryKind::Any { operands } = kind { operands } else { 0 };
-        let is_correlated = self.plan.subqueries[id].parameters.len() > operands;
-        let repeats = if is_correlated { repeats } else { 1.0 };
-        let rows = (kind == SubqueryKind::Exists).then_some(1.0);
-        let mut tree = self.rewrite(tree, Goal { rows, repeats, ..Goal::ONCE })?;
-        if operands > 0 && !is_correlated {
-            let subquery = &mut self.plan.subqueries[id];
-            let (mut keys, is_operand) =
-                (HashKeys::default(), |var| subquery.parameters.contains(&var));
-            if tree.outputs[0]
-                .conjuncts()
-                .iter()
-                .all(|test| keys.add(test, &|var| !is_operand(var)))
-            {
-                subquery.kind = SubqueryKind::HashedAny;
-            } else {
-                keys = HashKeys::default();
+    /// A copy of a subtree, to plan it in a further way. `None` once the effort is used up. A single
+    /// table contains no choices that multiply, so it is always copied.
+    fn copy(&mut self, node: &Node) -> Option<Node> {
+        if !matches!(node.base(), Kind::Scan(_) | Kind::Virtual(_) | Kind::Common(_)) {
+            if self.effort_left == 0 {
+                return None;
             }
-            tree.root = tree.root.then(Kind::Cache(Cache { keys, yields_unknown: true }));
+            let mut size = 0;
+            node.walk(&mut |part| {
+                size += OPERATOR_EFFORT;
+                part.kind.each_expr(&mut |expr| size += expr.size());
+            });
+            self.effort_left = self.effort_left.saturating_sub(size);
         }
-        self.plan.subqueries[id].tree = Some(self.complete(tree, repeats)?);
-        Ok(())
+        Some(node.clone())
     }
 
-    /// Plans a common table at its first use, and returns its estimated rows.
-    fn common_table(&mut self, id: usize, repeats: f64) -> Result<f64> {
-        if let Some(tree) = self.common_tables[id].take() {
-            let tree = self.rewrite(tree, Goal { repeats, ..Goal::ONCE })?;
-            self.plan.common_tables[id].tree = Some(self.complete(tree, repeats)?);
-        }
-        Ok(self.plan.common_tables[id].tree.as_ref().map_or(cost::FEW_ROWS, |tree| tree.root.rows))
+    /// The extra cost of a method that is switched off, but may be the only one.
+    fn penalty(&self, rule: Rule) -> f64 {
+        if self.rules.allow(rule) { 0.0 } else { cost::DISABLED }
+    }
+
+    /// Call this with the expressions on which a choice rests.
+    fn note_parameters<'e>(&mut self, exprs: impl IntoIterator<Item = &'e Expr>) {
+        let has_parameter = |expr: &Expr| expr.any(&|part| matches!(part.op, Op::Parameter(_)));
+        self.plan.depends_on_values |= exprs.into_iter().any(has_parameter);
     }
 
     fn may_grow(&mut self, size: usize) -> bool {
@@ -169,7 +149,9 @@ impl Planner<'_> {
 
 /// If the tree reads only once, chooses the call of the storage that needs the fewest messages.
 fn avoid_snapshot(node: &mut Node) {
-    if let Kind::Scan(scan) = &mut node.kind {
+    if let Kind::Scan(scan) = &mut node.kind
+        && !scan.skips()
+    {
         scan.access = if scan.is_point() { Access::Get } else { Access::Only };
     }
     let [input] = &mut node.inputs[..] else { return };

@@ -3,9 +3,10 @@
 //! The walk numbers the operators from the top, so every reader of a variable comes before the
 //! operator that sets it. An operator must pass a variable on if a lower number reads it.
 
-use crate::Tree;
+use super::rewrite::unused_join;
 use crate::expr::{Expr, Var};
 use crate::tree::{AggregateCall, IncrementalSort, Kind, Lock, Node, Recheck};
+use crate::{Rule, Rules, Tree};
 
 #[derive(Default)]
 pub(super) struct Pruner {
@@ -15,9 +16,17 @@ pub(super) struct Pruner {
     start: usize,
     /// The number of the current operator.
     number: usize,
+    removes_joins: bool,
 }
 
 impl Pruner {
+    /// For a tree whose methods are not chosen yet. It also drops unused joins.
+    pub(super) fn simplify(&mut self, tree: &mut Tree, var_count: usize, rules: Rules) {
+        self.removes_joins = rules.allow(Rule::RemoveJoin);
+        self.prune(tree, var_count);
+        self.removes_joins = false;
+    }
+
     pub(super) fn prune(&mut self, tree: &mut Tree, var_count: usize) {
         self.first_reader.resize(var_count, 0);
         self.number += 1;
@@ -45,6 +54,9 @@ impl Pruner {
     }
 
     fn visit(&mut self, node: &mut Node) {
+        while self.removes_joins && unused_join::is_unused(node, &|var| self.is_read(var)) {
+            *node = node.inputs.remove(0);
+        }
         self.number += 1;
         let number = self.number;
         self.trim(&mut node.kind);
@@ -86,7 +98,9 @@ impl Pruner {
                     self.is_read(definition.var) || definition.expr.is_volatile()
                 });
             }
-            Kind::Aggregate(aggregate) => aggregate.calls.retain(|call| self.is_needed(call)),
+            Kind::Aggregate(aggregate) | Kind::SortedAggregate(aggregate) => {
+                aggregate.calls.retain(|call| self.is_needed(call));
+            }
             Kind::Window(window) => window.calls.retain(|call| self.is_needed(call)),
             Kind::Sort(keys)
             | Kind::MergeAppend(keys)
@@ -94,6 +108,7 @@ impl Pruner {
                 keys.iter().for_each(|key| self.read_var(key.var));
             }
             Kind::Recursive(recursive) => recursive.vars.iter().for_each(|var| self.read_var(var)),
+            Kind::Scan(scan) => scan.needs_handle = self.is_read(scan.vars.last()),
             Kind::Lock(lock) => self.trim_recheck(lock),
             _ => {}
         }

@@ -76,8 +76,10 @@ pub enum Kind {
     Expand(Expand),
     /// Combines the rows of two inputs.
     Join(Join),
-    /// Runs its input once in a statement, and answers all later runs from a hash table.
+    /// Stores the rows of its input in a hash table, and answers many runs from that.
     Cache(Cache),
+    /// Its input. It reads a batch of rows ahead, and announces their keys to caches.
+    ReadAhead(Vec<Announcement>),
     /// One row for each group.
     Aggregate(Aggregate),
     /// The same for an input in which equal keys are adjacent. It has keys, and no totals.
@@ -166,6 +168,8 @@ pub struct Join {
     pub method: JoinMethod,
     /// Matching rows are equal in these.
     pub keys: HashKeys,
+    /// Conditions for a match that read only the left row, so that one test serves all its pairs.
+    pub preconditions: Vec<Expr>,
     /// The other conditions for a match.
     pub conditions: Vec<Expr>,
 }
@@ -205,6 +209,8 @@ pub struct HashKeys {
     pub probe: Vec<Expr>,
     /// Of the stored rows.
     pub stored: Vec<Expr>,
+    /// Whether the only probe is an array, of which any element may match.
+    pub is_list: bool,
 }
 
 /// See [`Kind::Cache`].
@@ -212,8 +218,28 @@ pub struct HashKeys {
 pub struct Cache {
     /// Each run yields only the rows with equal keys.
     pub keys: HashKeys,
-    /// Whether the rows follow for which the comparison may be NULL, as IN needs them.
-    pub yields_unknown: bool,
+    /// Which rows it stores.
+    pub fill: CacheFill,
+}
+
+/// The rows of a [`Cache`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CacheFill {
+    /// All, once in a statement.
+    Whole,
+    /// The same. Each run also yields the rows for which the comparison may be NULL, as IN needs.
+    WholeWithUnknown,
+    /// Those of the wanted key, and of the keys that are announced next.
+    Batches,
+}
+
+/// See [`Kind::ReadAhead`].
+#[derive(Clone, Debug)]
+pub struct Announcement {
+    /// The ID of the cache's node.
+    pub cache: usize,
+    /// The variables that the cache's keys read, with the values that they will have.
+    pub values: Vec<Definition>,
 }
 
 /// See [`Kind::Aggregate`].
@@ -331,8 +357,13 @@ impl Node {
 
     /// A join whose method the planner has yet to choose.
     pub fn join(self, kind: JoinKind, right: Self, conditions: Vec<Expr>) -> Self {
-        let join =
-            Join { kind, method: JoinMethod::Lateral, keys: HashKeys::default(), conditions };
+        let join = Join {
+            kind,
+            method: JoinMethod::Lateral,
+            keys: HashKeys::default(),
+            preconditions: Vec::new(),
+            conditions,
+        };
         Self::new(Kind::Join(join), vec![self, right])
     }
 
@@ -341,6 +372,27 @@ impl Node {
         match &self.kind {
             Kind::Filter(_) | Kind::Gate(_) | Kind::Compute(_) => self.inputs[0].base(),
             kind => kind,
+        }
+    }
+
+    /// For the input of a lookup: the scans whose ranges depend on its batch of keys.
+    pub fn keyed_scans(&self) -> Vec<&Scan> {
+        match &self.kind {
+            Kind::Scan(scan) if scan.access == Access::Lookup => vec![scan],
+            // These have batches of their own.
+            Kind::Join(join) if join.method == JoinMethod::Lookup => self.inputs[0].keyed_scans(),
+            Kind::Cache(_) => Vec::new(),
+            _ => self.inputs.iter().flat_map(Self::keyed_scans).collect(),
+        }
+    }
+
+    /// For the input of a lookup: whether it reads nothing but the rows of its keys, so that a
+    /// smaller batch costs less.
+    pub fn is_fully_keyed(&self) -> bool {
+        match &self.kind {
+            Kind::Scan(scan) => scan.access == Access::Lookup,
+            Kind::Cache(_) | Kind::Unit => true,
+            _ => !self.inputs.is_empty() && self.inputs.iter().all(Self::is_fully_keyed),
         }
     }
 

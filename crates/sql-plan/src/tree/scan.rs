@@ -22,6 +22,8 @@ pub struct Scan {
     pub vars: Vars,
     /// The positions of the columns that the statement reads.
     pub columns: Vec<usize>,
+    /// Whether it also reads the handle, which only the row itself supplies.
+    pub needs_handle: bool,
     /// A place among the table's indexes. `None` reads the whole table.
     pub index: Option<usize>,
     /// A row qualifies if it lies in any of these.
@@ -54,7 +56,7 @@ pub struct ComputedIndex {
 pub enum Access {
     /// At the statement's snapshot.
     Snapshot,
-    /// The same, but a join computes the ranges for many outer rows at once.
+    /// The same, but a join or a cache computes the ranges for many outer rows at once.
     Lookup,
     /// It is the statement's only read, so it may do without a snapshot.
     Only,
@@ -125,6 +127,7 @@ impl Scan {
             alias: alias.into(),
             vars,
             columns: Vec::new(),
+            needs_handle: false,
             index: None,
             ranges: Vec::new(),
             direction: Direction::Forward,
@@ -169,7 +172,13 @@ impl Scan {
 
     /// Whether the index has all needed columns.
     pub(crate) fn is_covered_by(&self, index: &Index) -> bool {
-        self.columns.iter().all(|&position| self.table.covers(index, position))
+        !self.needs_handle
+            && self.columns.iter().all(|&position| self.table.covers(index, position))
+    }
+
+    /// Whether it has a [`KeyMatch::Skip`].
+    pub fn skips(&self) -> bool {
+        self.ranges.first().is_some_and(|range| matches!(range.prefix[..], [KeyMatch::Skip, ..]))
     }
 
     /// Whether it names exactly one primary key.

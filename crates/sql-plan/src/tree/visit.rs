@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::{Action, Aggregate, AggregateCall, Cache, Change, CommonScan, ConflictUpdate};
+use super::{Announcement, ViewCheck, VirtualScan, Window, With};
 use super::{Definition, Expand, Frame, FrameEdge, HashKeys, Join, KeyBound, KeyMatch, KeyRange};
 use super::{Kind, Limit, Lock, Merge, MergeArm, Node, OnConflict, Recheck, Scan, TermSearch};
-use super::{ViewCheck, VirtualScan, Window, With};
 use crate::expr::{Expr, Var};
 
 /// A part of a plan that holds expressions.
@@ -73,7 +73,8 @@ holders! {
         Self::Filter(list) | Self::Gate(list) | Self::Distinct(list) | Self::Unique(list) => [list],
         Self::Compute(definitions) => [definitions],
         Self::Expand(Expand { sets, .. }) => [sets],
-        Self::Join(Join { keys, conditions, .. }) => [keys, conditions],
+        Self::Join(Join { keys, preconditions, conditions, .. }) => [keys, preconditions, conditions],
+        Self::ReadAhead(announcements) => [announcements],
         Self::Cache(Cache { keys, .. }) => [keys],
         Self::Aggregate(aggregate) | Self::SortedAggregate(aggregate) => [aggregate],
         Self::Limit(limit) => [limit],
@@ -82,7 +83,8 @@ holders! {
         Self::Change(change) => [change],
     }
     Definition { Self { expr, .. } => [expr] }
-    HashKeys { Self { probe, stored } => [probe, stored] }
+    Announcement { Self { values, .. } => [values] }
+    HashKeys { Self { probe, stored, .. } => [probe, stored] }
     Aggregate { Self { keys, calls, .. } => [keys, calls] }
     AggregateCall { Self { args, filter, .. } => [args, filter] }
     Limit { Self { offset, count, ties } => [offset, count, ties] }
@@ -133,6 +135,15 @@ impl Aggregate {
     }
 }
 
+impl Scan {
+    /// Whether its keys depend on an outer row.
+    pub(crate) fn has_variable_ranges(&self) -> bool {
+        let mut found = false;
+        self.ranges.each(&mut |key| found |= key.reads(&|_| true));
+        found
+    }
+}
+
 impl Kind {
     pub(crate) fn each_expr(&self, visit: &mut dyn FnMut(&Expr)) {
         self.each(visit);
@@ -171,6 +182,7 @@ impl Kind {
             }
             Self::Change(change) => change.returning.iter().flatten().map(var).for_each(visit),
             Self::Unit | Self::Filter(_) | Self::Gate(_) | Self::Join(_) | Self::Cache(_) => {}
+            Self::ReadAhead(_) => {}
             Self::Distinct(_) | Self::Unique(_) | Self::Sort(_) | Self::Limit(_) => {}
             Self::Append | Self::MergeAppend(_) | Self::IncrementalSort(_) | Self::Barrier => {}
         }
@@ -181,6 +193,13 @@ impl Node {
     pub(crate) fn walk(&self, visit: &mut dyn FnMut(&Self)) {
         visit(self);
         self.inputs.iter().for_each(|input| input.walk(visit));
+    }
+
+    /// The number of the tree's operators for which the test holds.
+    pub fn count(&self, test: fn(&Kind) -> bool) -> usize {
+        let mut count = 0;
+        self.walk(&mut |node| count += usize::from(test(&node.kind)));
+        count
     }
 
     /// Visits the expressions of the whole tree.

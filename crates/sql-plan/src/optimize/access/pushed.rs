@@ -37,13 +37,12 @@ fn fits(expr: &Expr, row: Vars, depth_left: usize) -> bool {
 /// Takes out the conditions to push. A condition that can fail never overtakes another, which may
 /// be its guard, as in `code ~ '^[0-9]+$' AND code::int > 5`.
 pub(crate) fn take_filters(filters: &mut Vec<Expr>, row: Vars) -> Vec<Expr> {
-    let can_fail = |test: &Expr| test.any(&|part| part.op.can_fail());
-    filters.sort_by_cached_key(|test| (test.has_subquery(), can_fail(test)));
+    filters.sort_by_cached_key(|test| (test.has_subquery(), test.can_fail()));
     let (mut size, mut overtakes) = (0, false);
     let pushed = filters.extract_if(.., |test| {
         let is_pushed = size + test.size() <= PUSHED_SIZE_MAX
             && can_push(test, row)
-            && !(overtakes && can_fail(test));
+            && !(overtakes && test.can_fail());
         size += if is_pushed { test.size() } else { 0 };
         overtakes |= !is_pushed;
         is_pushed

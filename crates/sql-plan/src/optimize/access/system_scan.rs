@@ -8,47 +8,56 @@ use quorate_sql_types::{Type, Value};
 
 use super::key_test::list_length;
 use crate::expr::{Expr, Op, Var};
-use crate::optimize::choose::{Chosen, Goal, passing};
-use crate::optimize::cost;
-use crate::tree::{Cache, Definition, HashKeys, Kind, VirtualScan};
+use crate::optimize::choose::passing;
+use crate::optimize::estimate::{FEW_ROWS, UNKNOWN_ROWS};
+use crate::optimize::goal::{Chosen, Goal};
+use crate::optimize::{Planner, cost};
+use crate::tree::{Cache, CacheFill, Cost, Definition, HashKeys, Kind, VirtualScan};
 
 /// The rows for one value of a selective column.
 const ROWS_PER_KEY: f64 = 2.0;
 
-pub(in crate::optimize) fn system_scan(
-    scan: VirtualScan,
-    mut filters: Vec<Expr>,
-    goal: Goal<'_>,
-) -> Chosen {
-    let vars = scan.vars;
-    let follows_outer_row =
-        |key: &Definition| is_selective(&scan, key.var) && key.expr.reads(&|_| true);
-    let mut keys =
-        filters.iter().flat_map(|test| equality(test, &scan).or_else(|| list(test, &scan)));
-    if goal.repeats <= 1.0 || keys.any(|key| follows_outer_row(&key)) {
-        return direct(scan, filters);
+impl Planner<'_> {
+    pub(in crate::optimize) fn system_scan(
+        &self,
+        scan: VirtualScan,
+        mut filters: Vec<Expr>,
+        goal: Goal<'_>,
+    ) -> Chosen {
+        let vars = scan.vars;
+        let follows_outer_row =
+            |key: &Definition| is_selective(&scan, key.var) && key.expr.reads(&|_| true);
+        let mut keys =
+            filters.iter().flat_map(|test| equality(test, &scan).or_else(|| list(test, &scan)));
+        if goal.repeats <= 1.0 || keys.any(|key| follows_outer_row(&key)) {
+            return self.direct_system_scan(scan, filters);
+        }
+        let whole =
+            self.direct_system_scan(scan, passing(&mut filters, &|var| !vars.contains(var)));
+        let mut keys = HashKeys::default();
+        filters.retain(|test| !keys.add(test, &|var| vars.contains(var)));
+        let rows = if keys.probe.is_empty() { whole.node.rows } else { ROWS_PER_KEY };
+        let cost = Cost::default()
+            .after(whole.node.cost.total / goal.repeats)
+            .plus(rows * cost::SYSTEM_ROW);
+        let cache = Kind::Cache(Cache { keys, fill: CacheFill::Whole });
+        self.filtered(Chosen::new(cache, vec![whole], rows).costing(|_| cost), filters)
     }
-    let whole = direct(scan, passing(&mut filters, &|var| !vars.contains(var)));
-    let mut keys = HashKeys::default();
-    filters.retain(|test| !keys.add(test, &|var| vars.contains(var)));
-    let rows = if keys.probe.is_empty() { whole.node.rows } else { ROWS_PER_KEY };
-    let cost = whole.cost / goal.repeats + rows;
-    let cache = Kind::Cache(Cache { keys, yields_unknown: false });
-    Chosen { cost, ..Chosen::new(cache, vec![whole], rows) }.filtered(filters)
-}
 
-fn direct(mut scan: VirtualScan, filters: Vec<Expr>) -> Chosen {
-    scan.equal = filters.iter().filter_map(|test| equality(test, &scan)).collect();
-    let mut lists = filters.iter().filter_map(|test| list(test, &scan));
-    let mut rows = cost::UNKNOWN_ROWS;
-    if scan.equal.iter().any(|key| is_selective(&scan, key.var)) {
-        rows = ROWS_PER_KEY;
-    } else if let Some(list) = lists.find(|list| is_selective(&scan, list.var)) {
-        rows = ROWS_PER_KEY
-            * list_length(&list.expr).map_or(cost::FEW_ROWS, |count| count.max(1) as f64);
-        scan.listed = Some(list.into());
+    fn direct_system_scan(&self, mut scan: VirtualScan, filters: Vec<Expr>) -> Chosen {
+        scan.equal = filters.iter().filter_map(|test| equality(test, &scan)).collect();
+        let mut lists = filters.iter().filter_map(|test| list(test, &scan));
+        let mut rows = UNKNOWN_ROWS;
+        if scan.equal.iter().any(|key| is_selective(&scan, key.var)) {
+            rows = ROWS_PER_KEY;
+        } else if let Some(list) = lists.find(|list| is_selective(&scan, list.var)) {
+            rows = ROWS_PER_KEY
+                * list_length(&list.expr).map_or(FEW_ROWS, |count| count.max(1) as f64);
+            scan.listed = Some(list.into());
+        }
+        let computed = Chosen::new(Kind::Virtual(scan), Vec::new(), rows);
+        self.filtered(computed.costing(|cost| cost.after(rows * cost::SYSTEM_ROW)), filters)
     }
-    Chosen::new(Kind::Virtual(scan), Vec::new(), rows).filtered(filters)
 }
 
 /// Whether a value of the column finds a few rows quickly.

@@ -9,9 +9,10 @@ use std::collections::BTreeMap;
 use quorate_sql_functions::Comparison;
 use quorate_sql_types::Result;
 
+use super::disjunction;
 use crate::expr::{Expr, Var};
-use crate::too_complex;
-use crate::tree::{JoinKind, Kind, Node};
+use crate::tree::{HashKeys, JoinKind, Kind, Node};
+use crate::{Rule, Rules, too_complex};
 
 /// A set of a graph's tables, with one bit for each.
 pub(super) type Tables = u128;
@@ -28,6 +29,7 @@ pub(super) struct Graph {
     /// The conditions that read none of the tables.
     pub(super) unattached: Vec<Expr>,
     owners: BTreeMap<Var, usize>,
+    rules: Rules,
 }
 
 /// A table of the graph, or any other subtree that stays whole.
@@ -49,11 +51,25 @@ pub(super) struct Edge {
     pub(super) tables: Tables,
     /// For an equality, the tables of each side.
     sides: Option<[Tables; 2]>,
-    pub(super) origin: Origin,
+    origin: Origin,
+    /// Weaker conditions that single members test already.
+    pub(super) extracted: Vec<Expr>,
+}
+
+/// The edges that apply when a member is added.
+#[derive(Default)]
+pub(super) struct Pairing<'g> {
+    pub(super) keys: HashKeys,
+    /// The edges that the keys stand for.
+    pub(super) key_edges: Vec<&'g Edge>,
+    /// The other edges that decide a match.
+    pub(super) others: Vec<&'g Edge>,
+    /// These filter the join's result, including the rows without a match.
+    pub(super) filters: Vec<&'g Edge>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Origin {
+enum Origin {
     /// WHERE, or an inner join.
     Filter,
     /// Decides the matches of the member at this place, which is not an inner one.
@@ -62,9 +78,15 @@ pub(super) enum Origin {
     Derived,
 }
 
+impl Member {
+    pub(super) fn needs_one_match(&self) -> bool {
+        matches!(self.kind, JoinKind::Semi | JoinKind::Anti)
+    }
+}
+
 impl Edge {
     /// If it equates this member with others: the others' side, and the member's.
-    pub(super) fn key(&self, member: usize) -> Option<(&Expr, &Expr)> {
+    fn key(&self, member: usize) -> Option<(&Expr, &Expr)> {
         let (sides, args) = (self.sides?, &self.condition.args);
         let own = sides.iter().position(|side| *side == 1 << member)?;
         (sides[1 - own] & 1 << member == 0).then(|| (&args[1 - own], &args[own]))
@@ -72,11 +94,15 @@ impl Edge {
 }
 
 impl Graph {
-    pub(super) fn new(node: Node, filters: Vec<Expr>) -> Result<Self> {
-        let (mut graph, mut conditions) = (Self::default(), Vec::new());
+    pub(super) fn new(node: Node, filters: Vec<Expr>, rules: Rules) -> Result<Self> {
+        let (mut graph, mut conditions) = (Self { rules, ..Self::default() }, Vec::new());
         graph.gather(node, &mut conditions)?;
         conditions.extend(filters);
-        let derived = graph.carry_equalities(&mut conditions);
+        let derived = if rules.allow(Rule::CarryEqualities) {
+            graph.carry_equalities(&mut conditions)
+        } else {
+            Vec::new()
+        };
         for place in 0..graph.members.len() {
             for condition in std::mem::take(&mut graph.members[place].filters) {
                 graph.attach(condition, Origin::On(place));
@@ -123,7 +149,7 @@ impl Graph {
         self.owners.get(&var).map_or(0, |place| 1 << place)
     }
 
-    fn tables(&self, expr: &Expr) -> Tables {
+    pub(super) fn tables(&self, expr: &Expr) -> Tables {
         let mut tables = 0;
         expr.each_var(&mut |var| tables |= self.owner(var));
         tables
@@ -144,7 +170,88 @@ impl Graph {
             return first.filters.push(condition);
         }
         let sides = condition.equated().next().map(|(a, b)| [self.tables(a), self.tables(b)]);
-        self.edges.push(Edge { condition, tables, sides, origin });
+        let extracted = self.extract(&condition, tables, origin);
+        self.edges.push(Edge { condition, tables, sides, origin, extracted });
+    }
+
+    /// Gives each member its part of an OR, if the condition may remove the member's rows.
+    fn extract(&mut self, condition: &Expr, tables: Tables, origin: Origin) -> Vec<Expr> {
+        let mut extracted = Vec::new();
+        for place in (0..self.members.len()).filter(|place| tables & 1 << place != 0) {
+            let removes_rows = match origin {
+                Origin::On(matched) => matched == place,
+                Origin::Filter | Origin::Derived => self.members[place].kind == JoinKind::Inner,
+            };
+            if removes_rows
+                && self.rules.allow(Rule::ExtractFromOr)
+                && let Some(own) =
+                    disjunction::restriction(condition, &|var| self.owner(var) & !(1 << place) != 0)
+            {
+                self.members[place].filters.extend_from_slice(own.conjuncts());
+                extracted.push(own);
+            }
+        }
+        extracted
+    }
+
+    pub(super) fn pairing(&self, joined: Tables, member: usize) -> Pairing<'_> {
+        let mut pairing = Pairing::default();
+        let is_inner = self.members[member].kind == JoinKind::Inner;
+        for edge in self.edges.iter().filter(|edge| edge.tables & !joined == 1 << member) {
+            match edge.key(member) {
+                _ if !is_inner && edge.origin != Origin::On(member) => pairing.filters.push(edge),
+                Some((_, stored))
+                    if edge.origin == Origin::Derived && pairing.keys.stored.contains(stored) => {}
+                Some((probe, stored)) => {
+                    pairing.keys.probe.push(probe.clone());
+                    pairing.keys.stored.push(stored.clone());
+                    pairing.key_edges.push(edge);
+                }
+                None => pairing.others.push(edge),
+            }
+        }
+        let as_list = |(place, edge): (usize, &&Edge)| {
+            Some((
+                place,
+                disjunction::list_keys(&edge.condition, &|var| self.owner(var) == 1 << member)?,
+            ))
+        };
+        if pairing.key_edges.is_empty()
+            && self.rules.allow(Rule::OrToList)
+            && let Some((place, keys)) = pairing.others.iter().enumerate().find_map(as_list)
+        {
+            pairing.keys = keys;
+            pairing.key_edges.push(pairing.others.remove(place));
+        }
+        pairing
+    }
+
+    /// The members that a condition or a lateral reference ties to the joined ones.
+    pub(super) fn related(&self, joined: Tables) -> Tables {
+        let by_edge = self
+            .edges
+            .iter()
+            .map(|edge| edge.tables & !joined)
+            .filter(|rest| rest.is_power_of_two());
+        let members = self.members.iter().enumerate();
+        let lateral = members.map(|(place, member)| Tables::from(member.lateral != 0) << place);
+        by_edge.chain(lateral).fold(0, |all, member| all | member)
+    }
+
+    /// A semi join on equalities is an inner join with the distinct values of these keys.
+    pub(super) fn semi_keys(&self, member: usize) -> Option<Vec<Expr>> {
+        if self.members[member].kind != JoinKind::Semi {
+            return None;
+        }
+        let edges = self.edges.iter().filter(|edge| edge.origin == Origin::On(member));
+        let keys: Vec<_> =
+            edges.map(|edge| Some(edge.key(member)?.1.clone())).collect::<Option<_>>()?;
+        (!keys.is_empty()).then_some(keys)
+    }
+
+    /// The conditions that read no other member.
+    pub(super) fn on_member(&self, conditions: &[Expr], member: usize) -> Vec<Expr> {
+        conditions.iter().filter(|test| self.tables(test) == 1 << member).cloned().collect()
     }
 
     /// From `a = b AND b = 1` follows `a = 1`, which replaces `a = b`. From `a = b AND b = c`

@@ -1,26 +1,33 @@
 //! The rewrites that are always good.
 
+mod merge_subquery;
 mod recheck;
 mod semi_join;
+pub(super) mod unused_join;
 
 use std::mem::take;
 
 use quorate_sql_types::Result;
 
 use super::Planner;
+use crate::Rule;
 use crate::expr::{Expr, Op, Var};
-use crate::tree::{Definition, JoinKind, Kind, Node};
+use crate::tree::{Definition, Join, JoinKind, Kind, Node};
 
 impl Planner<'_> {
     /// `required` lists variables in which a later condition rejects NULL. An outer join need not
     /// produce such rows, and as an inner join it can be reordered.
     pub(super) fn normalize(&mut self, node: &mut Node, required: &mut Vec<Var>) -> Result<()> {
-        self.inline_common_table(node);
+        if self.rules.allow(Rule::InlineWith) {
+            self.inline_common_table(node);
+        }
         let inherited = required.len();
         match (&mut node.kind, &mut node.inputs[..]) {
             (Kind::Filter(conditions), [input]) => {
                 *conditions = self.folder.conditions(take(conditions));
-                self.make_semi_joins(conditions, input);
+                if self.rules.allow(Rule::SemiJoin) {
+                    self.make_semi_joins(conditions, input);
+                }
                 if !matches!(input.kind, Kind::Scan(_)) {
                     conditions.iter().for_each(|condition| rejected_nulls(condition, required));
                 }
@@ -28,14 +35,8 @@ impl Planner<'_> {
             }
             (Kind::Join(join), [left, right]) => {
                 join.conditions = self.folder.conditions(take(&mut join.conditions));
-                if join.kind == JoinKind::Full && sets_any(right, required) {
-                    std::mem::swap(left, right);
-                }
-                if join.kind == JoinKind::Full && sets_any(left, required) {
-                    join.kind = JoinKind::Left;
-                }
-                if join.kind == JoinKind::Left && sets_any(right, required) {
-                    join.kind = JoinKind::Inner;
+                if self.rules.allow(Rule::ReduceOuterJoin) {
+                    reduce_outer_join(join, [left, right], required);
                 }
                 // The conditions of a join remove no row of a side that the join preserves.
                 if join.kind != JoinKind::Full {
@@ -71,6 +72,18 @@ impl Planner<'_> {
         let definitions =
             scan.vars.iter().zip(tree.outputs).map(|(var, expr)| Definition { var, expr });
         *node = tree.root.then(Kind::Compute(definitions.collect()));
+    }
+}
+
+fn reduce_outer_join(join: &mut Join, [left, right]: [&mut Node; 2], required: &[Var]) {
+    if join.kind == JoinKind::Full && sets_any(right, required) {
+        std::mem::swap(left, right);
+    }
+    if join.kind == JoinKind::Full && sets_any(left, required) {
+        join.kind = JoinKind::Left;
+    }
+    if join.kind == JoinKind::Left && sets_any(right, required) {
+        join.kind = JoinKind::Inner;
     }
 }
 

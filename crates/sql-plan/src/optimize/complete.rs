@@ -1,0 +1,140 @@
+//! Finishes a tree whose operators are chosen: numbers them, and plans their subqueries.
+
+use quorate_sql_types::Result;
+
+use super::estimate::{self, FEW_ROWS, ROWS_MAX};
+use super::goal::Goal;
+use super::{Planner, cost, lists, read_ahead};
+use crate::expr::{Expr, Op};
+use crate::tree::{Cache, CacheFill, HashKeys, JoinMethod, Kind, Node};
+use crate::{SubqueryKind, Tree};
+
+/// How much of an operator the statement uses.
+#[derive(Clone, Copy)]
+struct Usage {
+    runs: f64,
+    /// The part of its rows that each run reads.
+    fraction: f64,
+}
+
+impl Usage {
+    /// The usage of the input at this place.
+    fn of_input(self, node: &Node, place: usize) -> Self {
+        let first_rows = node.inputs[0].rows;
+        let runs = match &node.kind {
+            Kind::Limit(_) => {
+                return Self { fraction: self.fraction * node.rows / first_rows, ..self };
+            }
+            Kind::Join(join) if place == 1 => match join.method {
+                JoinMethod::Lateral => self.rows(first_rows),
+                JoinMethod::Lookup => self.runs.max(self.rows(first_rows) / cost::BATCH_ROWS),
+                JoinMethod::Hash | JoinMethod::OrderedHash => self.runs,
+            },
+            Kind::Recursive(_) if place == 1 => self.runs * FEW_ROWS,
+            Kind::Cache(cache) if cache.fill == CacheFill::Batches => {
+                (self.runs / cost::BATCH_ROWS).ceil()
+            }
+            Kind::Cache(_) => 1.0,
+            Kind::Sort(_) | Kind::Aggregate(_) => self.runs,
+            _ => return self,
+        };
+        Self { runs, fraction: 1.0 }
+    }
+
+    /// The rows of all runs together.
+    fn rows(self, each_run: f64) -> f64 {
+        (self.runs * estimate::part(each_run, self.fraction).max(1.0)).min(ROWS_MAX)
+    }
+}
+
+impl Planner<'_> {
+    pub(super) fn complete(&mut self, mut tree: Tree, runs: f64) -> Result<Tree> {
+        self.pruner.prune(&mut tree, self.plan.var_count);
+        lists::extract(&mut tree, self.plan);
+        let usage = Usage { runs, fraction: 1.0 };
+        self.complete_node(&mut tree.root, usage)?;
+        for output in &tree.outputs {
+            self.complete_expr(output, usage.rows(tree.root.rows))?;
+        }
+        if self.has_batches {
+            read_ahead::for_outputs(&mut tree.root, &tree.outputs, self.plan);
+            self.pruner.prune(&mut tree, self.plan.var_count);
+        }
+        self.plan.cost += runs * tree.root.cost.total;
+        Ok(tree)
+    }
+
+    fn complete_node(&mut self, node: &mut Node, usage: Usage) -> Result<()> {
+        node.id = self.plan.new_node_id();
+        node.width = self.estimator.width(&node.output);
+        if self.folder.has_failed || !self.subqueries.is_empty() {
+            let inputs = node.inputs.iter().enumerate();
+            let rows = inputs.map(|(place, input)| usage.of_input(node, place).rows(input.rows));
+            let repeats = rows.fold(usage.rows(node.rows), f64::max);
+            let mut result = Ok(());
+            node.kind.each_expr(&mut |expr| {
+                if result.is_ok() {
+                    result = self.complete_expr(expr, repeats);
+                }
+            });
+            result?;
+        }
+        for place in 0..node.inputs.len() {
+            let usage = usage.of_input(node, place);
+            self.complete_node(&mut node.inputs[place], usage)?;
+        }
+        self.has_batches |=
+            matches!(node.kind, Kind::Cache(Cache { fill: CacheFill::Batches, .. }));
+        if self.has_batches {
+            read_ahead::below(node, self.plan);
+        }
+        Ok(())
+    }
+
+    fn complete_expr(&mut self, expr: &Expr, repeats: f64) -> Result<()> {
+        match &expr.op {
+            // As in PostgreSQL, a constant that fails does so even if no row reaches it.
+            Op::Fail(error) => return Err(error.clone()),
+            Op::Subquery(subquery) => self.subquery(subquery.id, repeats)?,
+            _ => {}
+        }
+        expr.args.iter().try_for_each(|arg| self.complete_expr(arg, repeats))
+    }
+
+    fn subquery(&mut self, id: usize, repeats: f64) -> Result<()> {
+        let Some(tree) = self.subqueries[id].take() else { return Ok(()) };
+        let kind = self.plan.subqueries[id].kind;
+        let operands = if let SubqueryKind::Any { operands } = kind { operands } else { 0 };
+        let is_correlated = self.plan.subqueries[id].parameters.len() > operands;
+        let repeats = if is_correlated { repeats } else { 1.0 };
+        let rows = (kind == SubqueryKind::Exists).then_some(1.0);
+        let mut tree = self.rewrite(tree, Goal { rows, repeats, ..Goal::ONCE })?;
+        if operands > 0 && !is_correlated {
+            let subquery = &mut self.plan.subqueries[id];
+            let (mut keys, is_operand) =
+                (HashKeys::default(), |var| subquery.parameters.contains(&var));
+            if tree.outputs[0]
+                .conjuncts()
+                .iter()
+                .all(|test| keys.add(test, &|var| !is_operand(var)))
+            {
+                subquery.kind = SubqueryKind::HashedAny;
+            } else {
+                keys = HashKeys::default();
+            }
+            tree.root =
+                tree.root.then(Kind::Cache(Cache { keys, fill: CacheFill::WholeWithUnknown }));
+        }
+        self.plan.subqueries[id].tree = Some(self.complete(tree, repeats)?);
+        Ok(())
+    }
+
+    /// Plans a common table at its first use, and returns its estimated rows.
+    pub(super) fn common_table(&mut self, id: usize, repeats: f64) -> Result<f64> {
+        if let Some(tree) = self.common_tables[id].take() {
+            let tree = self.rewrite(tree, Goal { repeats, ..Goal::ONCE })?;
+            self.plan.common_tables[id].tree = Some(self.complete(tree, repeats)?);
+        }
+        Ok(self.plan.common_tables[id].tree.as_ref().map_or(FEW_ROWS, |tree| tree.root.rows))
+    }
+}

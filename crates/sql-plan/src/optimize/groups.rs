@@ -1,0 +1,182 @@
+//! GROUP BY and DISTINCT: with a hash table, or on sorted rows, which lets LIMIT end them early.
+
+use quorate_sql_types::key::Order;
+use quorate_sql_types::{Collating, Collation, Result};
+
+use super::choose::passing;
+use super::goal::{Chosen, Goal};
+use super::{Planner, cost};
+use crate::Rule;
+use crate::expr::{Expr, Op, Var};
+use crate::tree::{Aggregate, Definition, Kind, Node, SortKey};
+
+/// An order of the input in which the rows of each group are adjacent.
+struct GroupOrder {
+    keys: Vec<SortKey>,
+    /// The groups then have the order of so many of the goal's keys.
+    serves: usize,
+}
+
+/// The input of the method that needs sorted rows.
+struct SortedInput {
+    order: GroupOrder,
+    node: Node,
+    filters: Vec<Expr>,
+}
+
+impl Planner<'_> {
+    pub(super) fn aggregate(
+        &mut self,
+        mut aggregate: Aggregate,
+        input: Node,
+        filters: &mut Vec<Expr>,
+        goal: Goal<'_>,
+    ) -> Result<Chosen> {
+        let (mut below, mut lookup, mut sorted) = (Vec::new(), Vec::new(), None);
+        if !aggregate.keys.is_empty() && aggregate.totals.is_empty() {
+            below = self.on_group_keys(filters, &aggregate);
+            lookup = self.on_group_keys(&mut goal.lookup.to_vec(), &aggregate);
+            sorted = self.sorted_input(&aggregate.keys, &input, &below, goal);
+        }
+        let goal = Goal { lookup: &lookup, ..self.before(filters, goal) };
+        let mut input = match self.extremes(&aggregate, &input, goal.all())? {
+            Some(candidates) => candidates,
+            None => self.choose(input, below, goal.unordered())?,
+        };
+        let rows = input.node.rows;
+        let groups = self.group_count(aggregate.keys.iter().map(|key| &key.expr), rows);
+        let sorted = self.plan_sorted(sorted, goal.times(rows / groups))?;
+        let sorted = sorted
+            .map(|input| input.then(Kind::SortedAggregate(aggregate.clone())).with_rows(groups));
+
+        self.split(&mut aggregate, &mut input.node, groups);
+        let hashing =
+            if aggregate.keys.is_empty() { 0.0 } else { self.hashing(input.node.rows, groups) };
+        let hashed = input.then(Kind::Aggregate(aggregate)).with_rows(groups).unordered();
+        Ok(self.cheaper(hashed.costing(|cost| cost.blocking().after(hashing)), sorted, goal))
+    }
+
+    pub(super) fn distinct(
+        &mut self,
+        keys: Vec<Expr>,
+        input: Node,
+        filters: Vec<Expr>,
+        goal: Goal<'_>,
+    ) -> Result<Chosen> {
+        let plain =
+            keys.iter().map(|key| Some(Definition { var: key.as_var()?, expr: key.clone() }));
+        let plain = plain.collect::<Option<Vec<_>>>();
+        let sorted = plain.and_then(|plain| self.sorted_input(&plain, &input, &filters, goal));
+        let input = self.choose(input, filters, goal.unordered())?;
+        let rows = input.node.rows;
+        let groups = self.group_count(&keys, rows);
+        let sorted = self.plan_sorted(sorted, goal.times(rows / groups))?;
+        let sorted = sorted.map(|input| input.then(Kind::Unique(keys.clone())).with_rows(groups));
+        let hashed = input.then(Kind::Distinct(keys)).with_rows(groups).unordered();
+        Ok(self.cheaper(hashed.costing(|cost| cost.plus(self.hashing(rows, groups))), sorted, goal))
+    }
+
+    pub(super) fn group_count<'e>(
+        &self,
+        keys: impl IntoIterator<Item = &'e Expr>,
+        rows: f64,
+    ) -> f64 {
+        let mut keys = keys.into_iter().peekable();
+        if keys.peek().is_none() {
+            1.0
+        } else {
+            self.estimator.groups(keys, rows).max(rows.min(2.0))
+        }
+    }
+
+    fn hashing(&self, rows: f64, groups: f64) -> f64 {
+        cost::probe(rows, groups) + cost::store(groups) + self.penalty(Rule::HashGroups)
+    }
+
+    /// Takes out the conditions that keep or drop whole groups, as conditions on the input.
+    fn on_group_keys(&mut self, conditions: &mut Vec<Expr>, aggregate: &Aggregate) -> Vec<Expr> {
+        let mut on_keys =
+            passing(conditions, &|var| aggregate.calls.iter().any(|call| call.var == var));
+        // A test of the string that stands for a group could tell its equal members apart.
+        let tells_apart = |test: &mut Expr| test.any(&|part| matches!(part.op, Op::Uncollate(_)));
+        conditions.extend(on_keys.extract_if(.., tells_apart));
+        let below = self.substitute(&mut on_keys, &aggregate.keys);
+        conditions.splice(..0, on_keys);
+        below
+    }
+
+    fn sorted_input(
+        &mut self,
+        keys: &[Definition],
+        input: &Node,
+        filters: &[Expr],
+        goal: Goal<'_>,
+    ) -> Option<SortedInput> {
+        let has_table = input.count(|kind| matches!(kind, Kind::Scan(_))) > 0;
+        // Without an index, sorting never beats hashing.
+        if !self.rules.allow(Rule::SortedGroups) || !has_table && self.rules.allow(Rule::HashGroups)
+        {
+            return None;
+        }
+        let order = group_order(keys, input, goal.order)?;
+        Some(SortedInput { order, node: self.copy(input)?, filters: filters.to_vec() })
+    }
+
+    fn plan_sorted(
+        &mut self,
+        input: Option<SortedInput>,
+        goal: Goal<'_>,
+    ) -> Result<Option<Chosen>> {
+        let Some(SortedInput { order, node, filters }) = input else { return Ok(None) };
+        let rows = goal.rows.filter(|_| order.serves > 0 || goal.order.is_empty());
+        let goal = Goal { order: &order.keys, rows, ..goal };
+        let input = self.choose(node, filters, goal)?;
+        // The limit counts groups, so it cannot bound the sort.
+        Ok(Some(Chosen {
+            sorted: order.serves,
+            ..self.in_order(input, Goal { rows: None, ..goal })
+        }))
+    }
+}
+
+/// Begins with the wanted order as far as that is by keys, and goes on with the other keys.
+fn group_order(keys: &[Definition], input: &Node, wanted: &[SortKey]) -> Option<GroupOrder> {
+    let defined = input.defined();
+    let sources = keys.iter().map(|key| key.expr.as_var().filter(|var| defined.contains(var)));
+    let sources = sources.collect::<Option<Vec<_>>>()?;
+    let mut order = Vec::from_iter(wanted.iter().map_while(|sort_key| {
+        let var = sources[keys.iter().position(|key| key.var == sort_key.var)?];
+        let separates_keys =
+            matches!(sort_key.collating, Collating::Whole(collation) if collation.is_deterministic());
+        separates_keys.then(|| SortKey { var, ..sort_key.clone() })
+    }));
+    let serves = order.len();
+    // An index can be read backwards only as a whole.
+    let is_descending = order.last().is_some_and(|key| key.order.descending);
+    for var in independent(sources, input) {
+        if order.iter().all(|key| key.var != var) {
+            let direction = if is_descending { Order::DESC } else { Order::ASC };
+            order.push(SortKey {
+                var,
+                order: direction,
+                collating: Collating::Whole(Collation::C),
+            });
+        }
+    }
+    (!order.is_empty()).then_some(GroupOrder { keys: order, serves })
+}
+
+/// Drops the keys that follow from a primary key among them.
+fn independent(mut keys: Vec<Var>, input: &Node) -> Vec<Var> {
+    input.walk(&mut |node| {
+        if let Kind::Scan(scan) = &node.kind
+            && let Some(primary) = scan.table.primary_key()
+            && primary.positions().all(|position| keys.contains(&scan.vars.at(position)))
+        {
+            keys.retain(|key| {
+                scan.vars.position(*key).is_none_or(|position| primary.has_key_column(position))
+            });
+        }
+    });
+    keys
+}

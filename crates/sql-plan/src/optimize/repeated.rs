@@ -1,0 +1,180 @@
+//! Subtrees that run for each outer row: in a correlated subquery, under LATERAL, or in a recursion.
+//!
+//! Take `(SELECT count(*) FROM reviews WHERE product = p.id)`. Only the condition depends on the
+//! outer row, and the table below it does not. So there are three ways to get the reviews:
+//!
+//! - directly, with one request for each product;
+//! - from a hash table of all reviews, which is built once;
+//! - from a hash table of the reviews of the next batch of products.
+//!
+//! In each case, the operators above still run for one outer row at a time. So counts of no rows,
+//! limits and errors keep their meaning, which a rewrite into a join would have to restore.
+
+use std::collections::BTreeSet;
+
+use quorate_sql_types::Result;
+
+use super::choose::passing;
+use super::estimate::{self, FEW_ROWS};
+use super::goal::{Chosen, Goal, OrderScope};
+use super::{Planner, cost};
+use crate::Rule;
+use crate::expr::{Expr, Var};
+use crate::tree::{Cache, CacheFill, Cost, HashKeys, Kind, Node};
+
+/// The conditions on a subtree, by how they depend on the outer row.
+struct Correlation {
+    /// They do not.
+    own: Vec<Expr>,
+    /// Equalities with the outer row.
+    equalities: Vec<Expr>,
+    /// The sides of those.
+    keys: HashKeys,
+    others: Vec<Expr>,
+}
+
+impl Correlation {
+    fn new(mut conditions: Vec<Expr>, defined: &BTreeSet<Var>) -> Self {
+        let own = passing(&mut conditions, &|var| !defined.contains(&var));
+        let mut keys = HashKeys::default();
+        let (equalities, others) =
+            conditions.into_iter().partition(|test| keys.add(test, &|var| defined.contains(&var)));
+        Self { own, equalities, keys, others }
+    }
+}
+
+impl Planner<'_> {
+    /// The best way to keep the rows of `node` between runs, if they can be kept. Its cost is the
+    /// share of one run.
+    pub(super) fn cached(
+        &mut self,
+        node: &Node,
+        filters: &[Expr],
+        goal: Goal<'_>,
+    ) -> Result<Option<Chosen>> {
+        // These pass their conditions on, so the question comes up again below them.
+        if matches!(node.kind, Kind::Filter(_) | Kind::Compute(_) | Kind::Sort(_)) {
+            return Ok(None);
+        }
+        let Some(node) = self.copy(node) else { return Ok(None) };
+        let defined = node.defined();
+        if node.reads(&|var| !defined.contains(&var)) || node.is_volatile() {
+            return Ok(None);
+        }
+        let correlation = Correlation::new(filters.to_vec(), &defined);
+        let is_worthwhile = match node.kind {
+            // A recursion can be endless, and rely on its reader to stop.
+            Kind::Common(_) => !correlation.equalities.is_empty() && goal.rows.is_none(),
+            _ => {
+                node.count(|kind| matches!(kind, Kind::Scan(_))) > 0
+                    && node.count(|kind| {
+                        matches!(kind, Kind::Common(_) | Kind::Virtual(_) | Kind::Expand(_))
+                    }) == 0
+            }
+        };
+        if !is_worthwhile {
+            return Ok(None);
+        }
+        let batched = self.batched(&node, &correlation, goal)?;
+        if !self.rules.allow(Rule::Materialize) {
+            return Ok(batched);
+        }
+        let whole =
+            self.choose(node, correlation.own.clone(), Goal { order: goal.order, ..Goal::ONCE })?;
+        let distinct = self.estimator.distinct(&correlation.keys.stored);
+        let rows = estimate::part(
+            whole.node.rows,
+            distinct.map_or(1.0 / (FEW_ROWS * FEW_ROWS), f64::recip),
+        );
+        let whole = self.replayed(
+            whole,
+            CacheFill::Whole,
+            &correlation,
+            Runs { count: goal.repeats, rows },
+        );
+        Ok(Some(self.cheaper(whole, batched, goal)))
+    }
+
+    fn batched(
+        &mut self,
+        node: &Node,
+        correlation: &Correlation,
+        goal: Goal<'_>,
+    ) -> Result<Option<Chosen>> {
+        let Correlation { own, equalities, keys, .. } = correlation;
+        // The keys of a batch are computed early, also for outer rows that never run the subquery.
+        if !self.rules.allow(Rule::BatchSubquery)
+            || equalities.is_empty()
+            || keys.probe.iter().any(Expr::can_fail)
+        {
+            return Ok(None);
+        }
+        let batch_keys = goal.repeats.min(cost::BATCH_ROWS);
+        let goal = Goal {
+            order_scope: OrderScope::EachKey,
+            repeats: 1.0,
+            lookup: equalities,
+            batch_keys,
+            ..goal.times(batch_keys)
+        };
+        let Some(batch) = self.keyed(node.clone(), own.clone(), goal)? else { return Ok(None) };
+        let distinct = self.estimator.distinct(&keys.stored).unwrap_or(batch_keys);
+        let runs = Runs {
+            count: batch_keys,
+            rows: estimate::part(batch.node.rows, 1.0 / batch_keys.min(distinct)),
+        };
+        let replayed = self.replayed(batch, CacheFill::Batches, correlation, runs);
+        Ok(Some(replayed.costing(|cost| cost.after(cost::BATCHED_ROW))))
+    }
+
+    fn replayed(
+        &self,
+        input: Chosen,
+        fill: CacheFill,
+        correlation: &Correlation,
+        runs: Runs,
+    ) -> Chosen {
+        let filling = input.node.cost.total + cost::store(input.node.rows);
+        let each_run = filling / runs.count + cost::probe(1.0, input.node.rows);
+        let cache = Cache { keys: correlation.keys.clone(), fill };
+        let cached = input.then(Kind::Cache(cache)).with_rows(runs.rows);
+        let cost = Cost::default().after(each_run).plus(runs.rows * cost::ROW);
+        self.filtered(cached.costing(|_| cost), correlation.others.clone())
+    }
+
+    /// Plans a subtree for the goal's lookup. `None` if no scan can use the keys.
+    pub(super) fn keyed(
+        &mut self,
+        node: Node,
+        filters: Vec<Expr>,
+        goal: Goal<'_>,
+    ) -> Result<Option<Chosen>> {
+        let chosen = self.choose(node, filters, goal)?;
+        let is_keyed = |node: &Node| !node.keyed_scans().is_empty();
+        // If the branches of a union keep different keys, the groups of unwanted keys are incomplete.
+        // No outer row matches those, but their results could raise an error, as in `a / sum(b)`.
+        let mut is_uneven = false;
+        chosen.node.walk(&mut |node| {
+            is_uneven |= matches!(node.kind, Kind::Append | Kind::MergeAppend(_))
+                && is_keyed(node)
+                && (goal.lookup.len() > 1 || !node.inputs.iter().all(is_keyed));
+        });
+        let forms_groups = |kind: &Kind| {
+            matches!(
+                kind,
+                Kind::Aggregate(_) | Kind::SortedAggregate(_) | Kind::Window(_) | Kind::Unique(_)
+            )
+        };
+        let is_usable =
+            is_keyed(&chosen.node) && !(is_uneven && chosen.node.count(forms_groups) > 0);
+        Ok(is_usable.then_some(chosen))
+    }
+}
+
+/// The runs that one filling of a cache serves.
+#[derive(Clone, Copy)]
+struct Runs {
+    count: f64,
+    /// The rows that each yields.
+    rows: f64,
+}
