@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_sql_parser::ast::{self, Action, Body};
 use quorate_sql_plan::expr::{Expr, Op, Var};
 use quorate_sql_plan::tree::{Kind, Limit, Node};
-use quorate_sql_plan::{Command, Plan, ResultColumn, optimize};
+use quorate_sql_plan::{Command, Plan, PlanContext, ResultColumn, optimize};
 use quorate_sql_schema::{
     self as schema, Privileges, RelationUse, StoredSql, Table, TableLock, View,
 };
@@ -20,7 +20,12 @@ use crate::{Binder, Column, Parameters, Purpose, Rows, Scope, error};
 ///
 /// # Errors
 /// Those of PostgreSQL, with their position; 0A000 for a missing feature; 54001 beyond a limit.
-pub fn plan(query: &ast::Query, scope: &Scope<'_>, parameters: Parameters<'_>) -> Result<Plan> {
+pub fn plan(
+    query: &ast::Query,
+    scope: &Scope<'_>,
+    parameters: Parameters<'_>,
+    context: &dyn PlanContext,
+) -> Result<Plan> {
     let mut binder = Binder::new(scope, parameters);
     if let Body::Change(change) = &query.body {
         binder.plan.returns_rows = change.returning.is_some();
@@ -32,7 +37,7 @@ pub fn plan(query: &ast::Query, scope: &Scope<'_>, parameters: Parameters<'_>) -
         };
     }
     let rows = binder.query(query)?;
-    binder.finish(rows)
+    binder.finish(rows, context)
 }
 
 /// The relations that [`plan`] opens before it ends, also if it fails.
@@ -64,7 +69,11 @@ pub fn plan_copy_from(
 ) -> Result<Plan> {
     let mut binder = Binder::new(scope, Parameters::None);
     let rows = binder.copy_from(table, columns)?;
-    Ok(Plan { command: Command::Insert, returns_rows: false, ..binder.finish(rows)? })
+    Ok(Plan {
+        command: Command::Insert,
+        returns_rows: false,
+        ..binder.finish(rows, scope.catalog)?
+    })
 }
 
 /// Plans one row with the arguments of EXECUTE, cast to these types. Fails like [`plan`].
@@ -83,14 +92,14 @@ pub fn plan_arguments(arguments: &[ast::Expr], types: &[Type], scope: &Scope<'_>
         })?;
         columns.push(Column::new("", value));
     }
-    binder.finish(Rows { node: Node::default(), columns, first_var: Var(0) })
+    binder.finish(Rows { node: Node::default(), columns, first_var: Var(0) }, scope.catalog)
 }
 
 /// Plans one row with the default of a column. Fails like [`plan`].
 pub fn plan_default(column: &schema::Column, scope: &Scope<'_>) -> Result<Plan> {
     let mut binder = Binder::new(scope, Parameters::None);
     let columns = vec![Column::new(&column.name, binder.default_of(column)?)];
-    binder.finish(Rows { node: Node::default(), columns, first_var: Var(0) })
+    binder.finish(Rows { node: Node::default(), columns, first_var: Var(0) }, scope.catalog)
 }
 
 /// Plans a query that has a row if a stored row violates this CHECK. Fails like [`plan`].
@@ -103,14 +112,14 @@ pub fn plan_validation(table: &Arc<Table>, check: &StoredSql, scope: &Scope<'_>)
         .scan(table, &table.name, vars)?
         .then(Kind::Filter(vec![violated]))
         .then(Kind::Limit(Limit::first_row()));
-    binder.finish(Rows { node, columns: Vec::new(), first_var: Var(0) })
+    binder.finish(Rows { node, columns: Vec::new(), first_var: Var(0) }, scope.catalog)
 }
 
 /// Plans the query of a view. Fails like [`plan`].
-pub fn plan_view(view: &View, scope: &Scope<'_>) -> Result<Plan> {
+pub fn plan_view(view: &View, scope: &Scope<'_>, context: &dyn PlanContext) -> Result<Plan> {
     let mut binder = Binder::new(scope, Parameters::None);
     let rows = binder.view(view)?;
-    binder.finish(rows)
+    binder.finish(rows, context)
 }
 
 impl<'a> Binder<'a> {
@@ -130,7 +139,7 @@ impl<'a> Binder<'a> {
         rows.columns.iter_mut().map(describe).collect()
     }
 
-    fn finish(mut self, mut rows: Rows<'a>) -> Result<Plan> {
+    fn finish(mut self, mut rows: Rows<'a>, context: &dyn PlanContext) -> Result<Plan> {
         self.plan.columns = self.result_columns(&mut rows)?;
         for number in 1..=self.plan.parameters.len() {
             let ty = self.plan.parameters[number - 1];
@@ -151,7 +160,7 @@ impl<'a> Binder<'a> {
             .with_hint("Use the REFRESH MATERIALIZED VIEW command."));
         }
         plan.main = rows.into_tree();
-        optimize(&mut plan, self.scope.catalog)?;
+        optimize(&mut plan, context)?;
         plan.size +=
             size_of::<Plan>() + self.size * size_of::<Expr>() + plan.node_count * size_of::<Node>();
         Ok(plan)

@@ -45,7 +45,7 @@ const EMPTY: &str = "pg_amop pg_amproc pg_conversion pg_event_trigger \
     pg_partitioned_table pg_policies pg_policy pg_prepared_xacts pg_range \
     pg_replication_origin pg_replication_origin_status pg_rules pg_seclabel \
     pg_seclabels pg_shseclabel pg_stat_subscription pg_stat_user_functions \
-    pg_stat_wal_receiver pg_statistic pg_statistic_ext pg_statistic_ext_data pg_stats pg_stats_ext \
+    pg_stat_wal_receiver pg_statistic pg_statistic_ext pg_statistic_ext_data pg_stats_ext \
     pg_subscription pg_subscription_rel pg_transform pg_trigger pg_ts_config pg_ts_config_map \
     pg_ts_dict pg_ts_parser pg_ts_template pg_user_mapping pg_user_mappings \
     column_options \
@@ -139,7 +139,7 @@ pub(crate) fn indexes(table: &str) -> &'static [(&'static str, Key)] {
         "pg_namespace" | "pg_opclass" | "pg_type" => &[("oid", Oid)],
         "pg_collation" => &[("oid", Oid), ("collname", Name)],
         "collations" => &[("collation_name", Name)],
-        "pg_tables" => &[("tablename", Name)],
+        "pg_tables" | "pg_stats" => &[("tablename", Name)],
         "pg_indexes" => &[("indexname", Name), ("tablename", Name)],
         "pg_views" => &[("viewname", Name)],
         "pg_sequences" => &[("sequencename", Name)],
@@ -188,7 +188,8 @@ impl<'a> Viewer<'a> {
         Ok(out.finish())
     }
 
-    fn tables(self, out: &Sink<'_>) -> impl Iterator<Item = &'a Table> + use<'a> {
+    /// The stored tables that can have rows for a scan.
+    pub fn tables(self, out: &Sink<'_>) -> impl Iterator<Item = &'a Table> + use<'a> {
         self.candidates(out).into_iter().filter_map(|relation| match relation {
             Relation::Table(table) => Some(&**table),
             _ => None,

@@ -52,7 +52,10 @@ fn lock_mode(relation: &Relation, action: &Action) -> TableLock {
         (Relation::Index(..), _)
         | (
             Relation::Table(_),
-            Action::Validate(_) | Action::SetParameters(_) | Action::ResetParameters(_),
+            Action::Validate(_)
+            | Action::SetStatistics(..)
+            | Action::SetParameters(_)
+            | Action::ResetParameters(_),
         ) => TableLock::ShareUpdateExclusive,
         (_, Action::SetOptions(_)) => TableLock::ShareRowExclusive,
         _ if pass(action) == Pass::ForeignKeys => TableLock::ShareRowExclusive,
@@ -129,6 +132,12 @@ impl Context<'_> {
             }
             (Relation::Sequence(it), Action::SetOptions(options)) => {
                 self.alter_sequence(&it, options).await
+            }
+            (Relation::Table(table), Action::SetStatistics(column, target)) => {
+                self.set_statistics_target(table, column, *target).await
+            }
+            (Relation::Index(..), Action::SetStatistics(..)) => {
+                Err(SqlError::unsupported("SET STATISTICS for an index"))
             }
             (Relation::Table(table), _) if table.materialized.is_none() => {
                 let mut editor = self.edit(table.oid)?;

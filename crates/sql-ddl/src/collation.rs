@@ -127,12 +127,7 @@ impl Context<'_> {
 
     /// How values compare that have this type and this declared collation.
     pub(crate) fn order_of(&self, ty: Type, declared: Option<CollationId>) -> Result<Collation> {
-        if !ty.is_collatable() {
-            return Ok(Collation::C);
-        }
-        let default = self.catalog().default_collation(self.database);
-        let id = declared.unwrap_or(CollationId::of_type(ty));
-        Ok(ty.compares_by(self.catalog().collation_rules(id, default)?, default).for_order())
+        self.catalog().order_of(self.database, ty, declared)
     }
 
     /// An index holds the fields of a row as bytes, so it cannot find fields that are equal otherwise.

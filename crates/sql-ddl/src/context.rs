@@ -9,6 +9,7 @@ use quorate_sql_bind::Scope;
 use quorate_sql_constraints::Enforcer;
 use quorate_sql_exec::{Execution, Host};
 use quorate_sql_parser::QualifiedName;
+use quorate_sql_plan::Rules;
 use quorate_sql_schema::{
     Catalog, ObjectId, Pending, Privileges, Relation, Rights, Row, Schema, SearchPath, StoredSql,
     Table, TableLock, Wait,
@@ -32,6 +33,10 @@ pub struct Context<'a> {
     pub temporary_schema: &'a str,
     /// For the query of CREATE TABLE AS.
     pub parameters: &'a [(Type, Value)],
+    /// What the planner may use.
+    pub rules: Rules,
+    /// The setting `default_statistics_target`.
+    pub statistics_target: usize,
     /// Whether the transaction can have other statements.
     pub is_in_block: bool,
     /// Random bytes, for a password.

@@ -21,6 +21,7 @@ mod maintenance;
 mod names;
 mod parameters;
 mod placement;
+mod planning;
 mod publication;
 mod removal;
 mod rename;

@@ -1,18 +1,23 @@
 //! TRUNCATE, LOCK TABLE, REINDEX, ANALYZE and VACUUM.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use quorate_sql_bind::is_security_invoker;
 use quorate_sql_parser::ddl::{
     Behavior, Lock, LockMode, MaintainedTable, Maintenance, ObjectKind, Reindex, SequenceOptions,
     Truncate,
 };
-use quorate_sql_schema::{Privileges, Relation, TableLock, Wait};
+use quorate_sql_schema::{Privileges, Relation, Table, TableLock, Wait};
+use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Notice, Oid, Result, SqlState};
 
 use crate::Context;
 use crate::context::wrong_kind;
 use crate::table::position_of;
+
+/// As in PostgreSQL.
+const STATISTICS_TARGET_MAX: i64 = 10_000;
 
 impl Context<'_> {
     pub(crate) async fn truncate(&mut self, truncate: &Truncate) -> Result<()> {
@@ -209,22 +214,47 @@ impl Context<'_> {
     ) -> Result<()> {
         let mut tables = Vec::new();
         for table in named {
-            tables.extend(self.maintained(work, table)?);
+            tables.extend(self.maintained(work, table)?.map(|oid| (oid, &table.columns[..])));
         }
         if named.is_empty() {
             let is_own = |it: &&Relation| self.may_maintain(it);
-            tables
-                .extend(self.catalog().relations(self.database).filter(is_own).map(Relation::oid));
+            let own = self.catalog().relations(self.database).filter(is_own);
+            tables.extend(own.map(|table| (table.oid(), &[][..])));
         }
         if work == Maintenance::Vacuum {
             return Ok(());
         }
-        for oid in tables {
+        for (oid, names) in tables {
             self.transaction.lock_object(oid, TableLock::AccessShare, Wait::Block).await?;
             if let Some(table) = self.catalog().table(oid).cloned() {
-                self.transaction.analyze(&table).await?;
+                let is_named = |&position: &usize| {
+                    names.is_empty() || names.contains(&table.columns[position].name)
+                };
+                let columns = (0..table.columns.len()).filter(is_named).collect();
+                self.transaction.analyze(&table, columns, self.statistics_target).await?;
             }
         }
+        Ok(())
+    }
+
+    pub(crate) async fn set_statistics_target(
+        &mut self,
+        mut table: Arc<Table>,
+        column: &str,
+        target: i64,
+    ) -> Result<()> {
+        if target < -1 {
+            return Err(error!(INVALID_PARAMETER_VALUE, "statistics target {target} is too low"));
+        }
+        if target > STATISTICS_TARGET_MAX {
+            let warning = format!("lowering statistics target to {STATISTICS_TARGET_MAX}");
+            self.notices.push(Notice::warning(SqlState::INVALID_PARAMETER_VALUE, warning));
+        }
+        let position = position_of(&table, column)?;
+        self.transaction.require_level(FormatLevel::TWO, "SET STATISTICS").await?;
+        Arc::make_mut(&mut table).columns[position].statistics_target =
+            target.min(STATISTICS_TARGET_MAX).try_into().ok();
+        self.put_relation(Relation::Table(table));
         Ok(())
     }
 

@@ -32,6 +32,8 @@ pub struct CatalogVersion {
 #[derive(Clone, Debug, Default)]
 pub struct Catalog {
     version: CatalogVersion,
+    /// `None` from the change of a definition until the next version.
+    definitions_version: Option<CatalogVersion>,
     databases: BTreeMap<Oid, Arc<Database>>,
     roles: BTreeMap<Oid, Arc<Role>>,
     schemas: BTreeMap<Oid, Arc<Schema>>,
@@ -406,6 +408,11 @@ impl Catalog {
         self.statistics.get(&storage).copied()
     }
 
+    /// Those of all tables.
+    pub fn all_statistics(&self) -> impl Iterator<Item = Statistics> {
+        self.statistics.into_iter().map(|(_, statistics)| *statistics)
+    }
+
     /// The cluster's settings.
     pub fn settings(&self) -> &Settings {
         &self.settings
@@ -436,6 +443,12 @@ impl Catalog {
     /// Names the result of changes.
     pub fn set_version(&mut self, version: CatalogVersion) {
         self.version = version;
+        self.definitions_version.get_or_insert(version);
+    }
+
+    /// A version since which only statistics have changed.
+    pub fn definitions_version(&self) -> CatalogVersion {
+        self.definitions_version.unwrap_or(self.version)
     }
 
     /// Adds or replaces an object. The changes of one commit can come in any order.
@@ -471,6 +484,9 @@ impl Catalog {
 
     /// Removes an object, if it exists.
     pub fn remove(&mut self, id: ObjectId) {
+        if !matches!(id, ObjectId::Statistics(_)) {
+            self.definitions_version = None;
+        }
         match id {
             ObjectId::Oid(oid) => {
                 self.directory.take();

@@ -39,7 +39,9 @@ pub use lock::{
     AdvisoryCall, AdvisoryKey, AdvisoryLock, ColumnUse, RelationUse, RowLock, TableLock, Tenure,
     Wait,
 };
-pub use object::{Database, Extension, Object, ObjectId, Schema, Settings, Statistics, oids};
+pub use object::{
+    Database, Extension, Object, ObjectId, Sampling, Schema, Settings, Statistics, oids,
+};
 pub use properties::{DefaultAcl, Properties, SessionDefault};
 pub use publication::{Listing, Message, Operation, Publication, PublishedSchema, ReplicaIdentity};
 pub use references::{names_objects, renumbered_value};

@@ -187,8 +187,31 @@ pub struct Statistics {
     pub storage: StorageId,
     /// About how many rows it has.
     pub rows: u64,
-    /// How often ANALYZE has counted them. For a sequence with CACHE, how often it was set.
+    /// How often they were counted exactly. For a sequence with CACHE, how often it was set.
     pub analyses: u64,
+    /// Present if it has a sample.
+    pub sampling: Option<Sampling>,
+}
+
+/// Describes the latest [`Sample`](crate::Sample) of a table, which is stored apart.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Sampling {
+    /// A timestamp from just before the sample was read. It names the sample.
+    pub stamp: u64,
+    /// A checksum of the columns and indexes that it covers.
+    pub shape: u32,
+    /// The rows that the table had then.
+    pub table_rows: u64,
+    /// At least so many rows have been inserted, updated or deleted since.
+    pub changes: u64,
+    /// The samples that ANALYZE has taken.
+    pub manual_count: u64,
+    /// The time of the last of those.
+    pub manual_unix_ms: u64,
+    /// The samples that were taken in the background.
+    pub automatic_count: u64,
+    /// The time of the last of those.
+    pub automatic_unix_ms: u64,
 }
 
 /// What ALTER SYSTEM has set: checked values by their names.

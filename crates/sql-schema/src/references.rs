@@ -275,6 +275,7 @@ impl<'a> Walk<'a> {
         #[rustfmt::skip]
         let Column {
             id, ty, not_null, default, identity, generation, collation, missing,
+            statistics_target: _,
             name: _, typmod: _,
         } = column;
         self.at.part = Part::Column(*id);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_sql_types::{Collation, Oid, Value};
+use serde::{Deserialize, Serialize};
 
 use crate::{Column, ColumnId, Index};
 
@@ -12,12 +13,12 @@ use crate::{Column, ColumnId, Index};
 pub struct TableStatistics {
     /// The present number of rows, as far as it is known.
     pub rows: Option<f64>,
-    /// The latest sample.
+    /// The latest sample. It has at least one row.
     pub sample: Option<Arc<Sample>>,
 }
 
 /// The summary of a random sample of a table's rows.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Sample {
     /// The rows that the table had then.
     pub table_rows: f64,
@@ -32,7 +33,7 @@ pub struct Sample {
 }
 
 /// The values of a column or of an indexed expression. They carry no sort keys.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Distribution {
     /// The fraction of rows with NULL.
     pub null_fraction: f64,
@@ -51,7 +52,7 @@ pub struct Distribution {
 }
 
 /// An entry of [`Distribution::common`].
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CommonValue {
     /// Never NULL.
     pub value: Value,
@@ -60,11 +61,12 @@ pub struct CommonValue {
 }
 
 /// The part of a [`Sample`] that concerns one index.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct IndexSample {
     /// The fraction of rows that meet its predicate, or 1.
     pub fraction: f64,
-    /// The number of distinct values of the first key part, of the first two, and so on.
+    /// The number of distinct values of the first key part, of the first two, and so on. Here,
+    /// NULL counts as a value. Like the expressions, this covers only the rows in the index.
     pub prefix_distinct: Vec<f64>,
     /// One for each key part. `None` for a plain column.
     pub expressions: Vec<Option<Distribution>>,
@@ -79,5 +81,26 @@ impl Sample {
     /// `None` if the sample is older than the index.
     pub fn index(&self, index: &Index) -> Option<&IndexSample> {
         self.indexes.get(&index.oid)
+    }
+
+    /// Those of all columns and expressions.
+    pub fn distributions(&self) -> impl Iterator<Item = &Distribution> {
+        let expressions = self.indexes.values().flat_map(|index| &index.expressions);
+        self.columns.values().chain(expressions.flatten())
+    }
+
+    /// About the bytes of memory that it takes.
+    pub fn memory_size(&self) -> usize {
+        let indexes = self.indexes.values().map(|index| size_of_val(&index.expressions[..]));
+        self.distributions().map(Distribution::memory_size).chain(indexes).sum()
+    }
+}
+
+impl Distribution {
+    /// About the bytes of memory that it takes.
+    pub fn memory_size(&self) -> usize {
+        let common = self.common.iter().map(|common| size_of::<f64>() + common.value.memory_size());
+        size_of::<Self>()
+            + common.chain(self.histogram.iter().map(Value::memory_size)).sum::<usize>()
     }
 }

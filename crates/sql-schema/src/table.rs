@@ -165,6 +165,8 @@ pub struct Column {
     pub collation: Option<CollationId>,
     /// Its value in rows that were written before it was added.
     pub missing: Value,
+    /// The value of SET STATISTICS.
+    pub statistics_target: Option<u32>,
 }
 
 impl Column {
@@ -181,6 +183,7 @@ impl Column {
             generation: None,
             collation: None,
             missing: Value::Null,
+            statistics_target: None,
         }
     }
 

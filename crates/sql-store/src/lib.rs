@@ -22,6 +22,7 @@ mod sequences;
 mod services;
 mod sessions;
 mod slots;
+mod statistics;
 mod store;
 mod transaction;
 pub mod transfer;
@@ -50,6 +51,7 @@ pub use slots::{
     Lsn, SLOTS_MAX, Slot, SlotFigures, SlotLoss, SlotOptions, SlotProgress, SlotUse, Slots,
     StreamReply, StreamReport,
 };
+pub use statistics::{DEFAULT_STATISTICS_TARGET, Edition, OwnRows, StatisticsView};
 pub use store::Store;
 pub use transaction::{Begun, Extent, Savepoint, SqlTransaction, Suspended};
 

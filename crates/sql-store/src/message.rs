@@ -16,6 +16,7 @@ use crate::schema::Member;
 use crate::sequences::{Draw, Position};
 use crate::sessions::{self, SessionAnswer, SessionQuestion};
 use crate::slots::Owner;
+use crate::statistics;
 use crate::store::Shared;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -113,6 +114,9 @@ impl Extension for Shared {
     }
 
     fn reducer(&self, program: &[u8], effort: Effort) -> Option<Box<dyn Reducer>> {
+        if let Some(draw) = statistics::Draw::load(program) {
+            return Some(Box::new(draw));
+        }
         Some(Box::new(PushedReader::load(self.services.evaluator, program, effort).ok()?))
     }
 

@@ -7,6 +7,7 @@ use crate::message::{Answer, Question};
 use crate::rows::Recipe;
 use crate::schema::Head;
 use crate::sequences::counter::Counter;
+use crate::statistics::StoredSample;
 use crate::{Claim, LoggedChange, Notification, Slot};
 
 #[test]
@@ -27,6 +28,14 @@ fn stored_and_sent_types_match_their_samples() {
     samples.add::<Question>();
     samples.add::<Answer>();
     samples.add::<Recipe>();
+    samples.check();
+}
+
+#[test]
+fn statistics_match_their_samples() {
+    let mut samples = format_samples::Samples::default();
+    samples.give_text(String::from(quorate_sql_types::Collation::C).leak());
+    samples.add::<StoredSample>();
     samples.check();
 }
 

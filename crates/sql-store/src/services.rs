@@ -16,6 +16,8 @@ pub struct Services {
     pub compiler: Compiler,
     /// The memory and files of transactions that belong to no session.
     pub share: Share,
+    /// Further memory, for the samples of tables.
+    pub sample_bytes: usize,
 }
 
 type Compiler = fn(&Catalog, &Table, &Index) -> Result<Arc<dyn IndexProgram>>;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use quorate_range_cluster::Node;
 use quorate_range_txn::{Epoch, Isolation, Task, Transaction};
-use quorate_sql_schema::{Catalog, StorageId, VirtualTable, oids};
+use quorate_sql_schema::{Catalog, VirtualTable, oids};
 use quorate_sql_types::work::{self, Locked};
 use quorate_sql_types::{Oid, Result, SqlError};
 
@@ -19,7 +19,7 @@ use crate::schema::Member;
 use crate::sequences::Counters;
 use crate::sessions::{History, Sessions, Statements};
 use crate::slots::SlotState;
-use crate::upkeep::Growth;
+use crate::statistics::{Growth, SampleCache};
 use crate::{Services, SqlTransaction};
 
 /// The SQL data of a cluster, as one node sees it. Cheap to clone.
@@ -59,6 +59,7 @@ impl Store {
             Box::pin(shared.clone().watch_locks()),
             Box::pin(shared.clone().remove_abandoned_indexes()),
             Box::pin(shared.clone().keep_current()),
+            Box::pin(shared.clone().renew_samples()),
             Box::pin(shared.clone().keep_slots()),
             Box::pin(shared.clone().erase_dropped_data()),
             Box::pin(shared.clone().publish_policy()),
@@ -137,8 +138,8 @@ pub(crate) struct State {
     pub(crate) counters: Counters,
     pub(crate) programs: Programs,
     pub(crate) slots: SlotState,
-    /// Commits of this node that the statistics do not reflect yet.
-    pub(crate) growth: BTreeMap<StorageId, Growth>,
+    pub(crate) growth: Growth,
+    pub(crate) samples: SampleCache,
 }
 
 impl Shared {

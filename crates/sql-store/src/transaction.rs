@@ -20,6 +20,7 @@ use crate::locks::{CATALOG, HeldLocks};
 use crate::rows::{Contest, LockedRows};
 use crate::schema::Draft;
 use crate::sessions::Session;
+use crate::statistics::{OwnSamples, Written};
 use crate::store::{Shared, State};
 use crate::verify::Verified;
 use crate::{PastRights, Position, ReadMode};
@@ -46,8 +47,8 @@ pub struct SqlTransaction {
     pub(crate) verified: Verified,
     pub(crate) change_log: ChangeLog,
     pub(crate) events: EventQueue,
-    /// Inserted minus deleted rows.
-    pub(crate) growth: BTreeMap<StorageId, i64>,
+    pub(crate) samples: OwnSamples,
+    pub(crate) written: BTreeMap<StorageId, Written>,
     /// Counters that no other transaction can see yet. A rollback does not turn them back.
     pub(crate) new_counters: BTreeMap<StorageId, Position>,
     /// Descending.
@@ -123,7 +124,7 @@ pub struct Savepoint {
     hold_count: usize,
     change_count: usize,
     agenda: Agenda,
-    growth: BTreeMap<StorageId, i64>,
+    written: BTreeMap<StorageId, Written>,
 }
 
 /// Charges what a transaction keeps for its commit.
@@ -159,7 +160,8 @@ impl SqlTransaction {
             change_log: ChangeLog::default(),
             events: EventQueue::default(),
             shared_locks: None,
-            growth: BTreeMap::new(),
+            samples: OwnSamples::default(),
+            written: BTreeMap::new(),
             new_counters: BTreeMap::new(),
             spare_oids: Vec::new(),
             side_trips: 0,
@@ -197,7 +199,7 @@ impl SqlTransaction {
 
     /// Whether it has left the table with more rows than it found.
     pub fn has_added_rows(&self, table: &Table) -> bool {
-        self.growth.get(&table.storage).is_some_and(|rows| *rows > 0)
+        self.written.get(&table.storage).is_some_and(|written| written.rows > 0)
     }
 
     /// Makes `nextval` and `setval` fail with 25006. The caller refuses all other writes.
@@ -414,7 +416,7 @@ impl SqlTransaction {
             hold_count: self.holds.len(),
             change_count: self.draft.seal(),
             agenda: self.events.agenda.clone(),
-            growth: self.growth.clone(),
+            written: self.written.clone(),
         })
     }
 
@@ -427,7 +429,7 @@ impl SqlTransaction {
         self.is_planning_again = false;
         self.locked_rows.clear();
         self.events.restore(&savepoint.agenda);
-        self.growth.clone_from(&savepoint.growth);
+        self.written.clone_from(&savepoint.written);
         self.draft.truncate(savepoint.change_count, &self.shared);
         self.note_unlocked_reads(savepoint.lock_count);
         self.locks.truncate(savepoint.lock_count);
@@ -455,16 +457,17 @@ impl SqlTransaction {
             return Ok(());
         }
         let (epoch, holds) = (self.epoch(), self.holds_for_commit());
-        let Self { shared, mut inner, locks, shared_locks, draft, growth, .. } = self;
+        let Self { shared, mut inner, locks, shared_locks, draft, written, .. } = self;
         // If the locks ended while the commit was in doubt, DDL could overlook its rows.
         let locks = Arc::new(locks);
         inner.keep_until_decided(Box::new((locks.clone(), shared_locks, holds)));
         let committed = Box::pin(inner.commit()).await;
-        committed.map_err(|error| explain(&shared, epoch, &draft.catalog, error.into()))?;
+        let at =
+            committed.map_err(|error| explain(&shared, epoch, &draft.catalog, error.into()))?;
         if let Some(locks) = Arc::into_inner(locks) {
             locks.release().await;
         }
-        shared.note_growth(&draft.catalog, &growth);
+        shared.note_commit(&draft.catalog, &written, at.unwrap_or_default());
         Ok(())
     }
 

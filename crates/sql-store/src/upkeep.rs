@@ -1,64 +1,25 @@
-//! Work in the background: row counts for the planner, and the erasure of dropped data.
+//! Work in the background: a regular look at the catalog, and the erasure of dropped data.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_range_placement::{Span, Timestamp};
-use quorate_range_txn::{Error, LockMode, ScanOptions, Snapshot};
-use quorate_sql_schema::{Catalog, Object, ObjectId, Relation, Statistics, StorageId};
+use quorate_range_txn::{Error, ScanOptions, Snapshot};
+use quorate_sql_schema::Relation;
 
 use crate::MESSAGES;
 use crate::errors::{Attempt, Fault};
 use crate::format::{keys, record};
-use crate::schema::{Changes, Head};
 use crate::store::Shared;
 
 /// Milliseconds between two rounds of each task.
 const INTERVAL_MS: u64 = 1000;
-/// A node publishes a count once it has changed it by more than this many rows, plus one part in
-/// `GROWTH_PARTS`. Each publication makes all nodes plan their statements again.
-const GROWTH_ROWS: u64 = 50;
-const GROWTH_PARTS: u64 = 5;
 /// After each slice, erasure pauses for this many times as long as the slice took.
 const ERASURE_PAUSE_FACTOR: u64 = 9;
 /// The dropped storages that one read lists.
 const DROPPED_PAGE: usize = 256;
 
-/// Inserted minus deleted rows of one table.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Growth {
-    rows: i64,
-    /// The ANALYZE that these rows followed. A later one has counted them.
-    analyses: u64,
-}
-
-impl Growth {
-    /// The new statistics, if they are worth a commit.
-    fn apply(self, storage: StorageId, catalog: &Catalog) -> Option<Statistics> {
-        let known = catalog.statistics(storage);
-        let threshold = known.map_or(0, |known| GROWTH_ROWS + known.rows / GROWTH_PARTS);
-        let Statistics { rows, analyses, .. } = known.unwrap_or_default();
-        (self.analyses == analyses && self.rows.unsigned_abs() > threshold).then_some(Statistics {
-            storage,
-            rows: rows.saturating_add_signed(self.rows),
-            analyses,
-        })
-    }
-}
-
 impl Shared {
-    pub(crate) fn note_growth(&self, catalog: &Catalog, committed: &BTreeMap<StorageId, i64>) {
-        for (storage, rows) in committed {
-            let analyses = catalog.statistics(*storage).map_or(0, |known| known.analyses);
-            let mut state = self.state();
-            let growth = state.growth.entry(*storage).or_default();
-            if growth.analyses < analyses {
-                *growth = Growth { rows: 0, analyses };
-            }
-            growth.rows += rows;
-        }
-    }
-
     /// Nothing here affects results, and the next round repeats what fails. The look at the head
     /// brings other nodes' counts, and shows an idle node that it was expelled.
     pub(crate) async fn keep_current(self: Arc<Self>) {
@@ -72,43 +33,19 @@ impl Shared {
             if std::mem::replace(&mut tidied, head.version) != head.version {
                 self.forget_dropped();
             }
-            if !self.new_statistics().is_empty() {
-                let _ = self.publish_statistics().await;
-            }
+            self.publish_growth().await;
         }
     }
 
-    fn forget_dropped(&self) {
+    pub(crate) fn forget_dropped(&self) {
         let mut state = self.state();
         let used = BTreeSet::from_iter(state.catalog.all_relations().filter_map(|it| match it {
             Relation::Table(table) => Some(table.storage),
             Relation::Sequence(sequence) => Some(sequence.storage),
             _ => None,
         }));
-        state.growth.retain(|storage, _| used.contains(storage));
+        state.growth.retain(|storage| used.contains(&storage));
         state.counters.retain(|storage| used.contains(&storage));
-    }
-
-    fn new_statistics(&self) -> Vec<Statistics> {
-        let state = self.state();
-        state.growth.iter().filter_map(|(id, growth)| growth.apply(*id, &state.catalog)).collect()
-    }
-
-    async fn publish_statistics(&self) -> Attempt {
-        let mut transaction = self.side_transaction();
-        let mut head = Head::lock(&mut transaction, LockMode::Update).await?;
-        self.reach(head.version).await?;
-        self.forget_dropped();
-        let mut changes = Changes::new();
-        for new in self.new_statistics() {
-            self.state().growth.remove(&new.storage);
-            changes.insert(ObjectId::Statistics(new.storage), Some(Object::Statistics(new)));
-        }
-        if !changes.is_empty() {
-            head.add_version(&mut transaction, &changes, self.node.format_level()).await?;
-            head.commit(transaction).await?;
-        }
-        self.reach(head.version).await
     }
 
     /// Runs on the node that collects old versions. Collection has resolved every intent from before

@@ -8,9 +8,10 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use quorate_sql_bind::Parameters;
 use quorate_sql_parser::utility::{CopyFlow, Utility};
 use quorate_sql_parser::{Query, Statement};
-use quorate_sql_plan::Plan;
-use quorate_sql_schema::{CatalogVersion, SearchPath};
+use quorate_sql_schema::SearchPath;
 use quorate_sql_types::Type;
+
+use crate::planning::Generic;
 
 /// Longer texts hold data, and seldom return.
 const TEXT_BYTES_MAX: usize = 16 << 10;
@@ -22,25 +23,19 @@ const ENTRIES_MIN: usize = 4;
 /// The types that a client gave to parameters. `None` for a simple query, which can have none.
 pub(crate) type Declared = Option<Vec<Option<Type>>>;
 
-/// A statement, and its latest plan.
+/// A statement, and its latest generic plan.
 pub(crate) struct Source {
     /// Prepared statements share it.
     pub(crate) text: Arc<String>,
     pub(crate) statement: Statement,
     pub(crate) declared: Declared,
     tree_bytes: usize,
-    planned: Mutex<Option<Planned>>,
+    planned: Mutex<Option<Arc<Generic>>>,
     /// Outside the lock, because each execution reads it.
     plan_bytes: AtomicUsize,
     fingerprint: OnceLock<i64>,
     /// What it counts for in the cache. Zero if it has never been there.
     cached_bytes: AtomicUsize,
-}
-
-struct Planned {
-    version: CatalogVersion,
-    path: SearchPath,
-    plan: Arc<Plan>,
 }
 
 impl Source {
@@ -98,23 +93,15 @@ impl Source {
         }
     }
 
-    pub(crate) fn plan(&self, version: CatalogVersion, path: &SearchPath) -> Option<Arc<Plan>> {
-        let planned = lock(&self.planned);
-        let valid = planned.as_ref().filter(|it| it.version == version && it.path == *path)?;
-        Some(Arc::clone(&valid.plan))
+    /// It may be outdated.
+    pub(crate) fn plan(&self) -> Option<Arc<Generic>> {
+        lock(&self.planned).clone()
     }
 
-    pub(crate) fn keep_plan(
-        &self,
-        version: CatalogVersion,
-        path: &SearchPath,
-        plan: &Arc<Plan>,
-        bytes: usize,
-    ) {
-        if plan.is_cacheable {
-            self.plan_bytes.store(bytes.max(plan.size), Relaxed);
-            *lock(&self.planned) =
-                Some(Planned { version, path: path.clone(), plan: plan.clone() });
+    pub(crate) fn keep_plan(&self, generic: &Arc<Generic>, bytes: usize) {
+        if generic.plan.is_cacheable {
+            self.plan_bytes.store(bytes.max(generic.plan.size), Relaxed);
+            *lock(&self.planned) = Some(Arc::clone(generic));
         }
     }
 

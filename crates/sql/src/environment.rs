@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use quorate_sql_bind::{Reach, Scope, compile_guards};
@@ -14,7 +15,7 @@ use quorate_sql_resources::{Reservation, Share};
 use quorate_sql_schema::{
     Catalog, Pending, Rights, Role, Row, SearchPath, Storage, StorageId, VirtualScan,
 };
-use quorate_sql_store::{Connection, SLOTS_MAX, SessionReport, Slots};
+use quorate_sql_store::{Connection, OwnRows, SLOTS_MAX, SessionReport, Slots};
 use quorate_sql_types::{
     FormatContext, FormatSettings, Notice, Oid, Result, SqlError, Timestamp, Type, UserTypes,
     Value, binary, check_size, text,
@@ -22,6 +23,7 @@ use quorate_sql_types::{
 
 use crate::channels::Channels;
 use crate::service::Service;
+use crate::session::PreparedStatements;
 use crate::settings::{Definition, SERVER_VERSION, Settings, Values};
 use crate::{Client, Format, Formats, Interrupt, Login, Response};
 
@@ -49,6 +51,8 @@ pub(crate) struct Environment {
     /// The snapshot of the running statement, if that is the snapshot of its whole transaction.
     pub(crate) snapshot: Option<quorate_range_placement::Timestamp>,
     pub(crate) catalog: Arc<Catalog>,
+    pub(crate) own_rows: OwnRows,
+    pub(crate) statements: PreparedStatements,
     /// The settings from which `path` and `format` were derived.
     pub(crate) followed: Arc<Values>,
     pub(crate) path: SearchPath,
@@ -62,6 +66,10 @@ pub(crate) struct StepState {
     pub(crate) parsing_time: Duration,
     /// The plans that it has made.
     pub(crate) plan_memory: Reservation,
+    /// The last plan was made without a sample that exists.
+    pub(crate) lacks_samples: AtomicBool,
+    /// The last plan to run was made for its values.
+    pub(crate) has_custom_plan: AtomicBool,
     pub(crate) warnings: Vec<Notice>,
     /// A rollback would not undo everything, so the session must not repeat the statement.
     pub(crate) has_lasting_effect: bool,
@@ -98,6 +106,8 @@ impl Environment {
             snapshot: None,
             statement_time: service.now(),
             catalog: Arc::default(),
+            own_rows: OwnRows::default(),
+            statements: PreparedStatements::default(),
             followed: Arc::clone(&settings.current),
             path: SearchPath { database: connection.database(), ..SearchPath::default() },
             format: FormatSettings::default(),
@@ -210,6 +220,26 @@ impl Environment {
         Ok(())
     }
 
+    pub(crate) fn read_fact(&self, fact: Fact) -> Value {
+        match fact {
+            Fact::CurrentUser => self.view().role_name(self.user()).into(),
+            Fact::SessionUser => {
+                self.view().role_name(self.settings.current.identity.session_user).into()
+            }
+            Fact::ClientAddress => self.login.client.map(|it| Value::Inet(it.ip().into())).into(),
+            Fact::ClientPort => self.login.client.map(|it| i64::from(it.port())).into(),
+            Fact::ServerAddress => self.login.server.map(|it| Value::Inet(it.ip().into())).into(),
+            Fact::ServerPort => self.login.server.map(|it| i64::from(it.port())).into(),
+            Fact::Query => self.query.as_ref().map(|text| text.as_str()).into(),
+            Fact::Database => Value::text(&self.login.database),
+            Fact::Version => Value::text(format!("PostgreSQL {SERVER_VERSION}")),
+            Fact::BackendPid => Value::Int(self.connection.process_id().into()),
+            Fact::StatementTime => Value::TimestampTz(self.statement_time),
+            Fact::ClockTime => Value::TimestampTz(self.service.now()),
+            Fact::StartTime => Value::TimestampTz(self.service.started),
+        }
+    }
+
     pub(crate) fn view(&self) -> Viewer<'_> {
         Viewer { catalog: &self.catalog, path: &self.path, user: self.user(), format: self }
     }
@@ -235,23 +265,7 @@ impl FormatContext for Environment {
 
 impl FunctionContext for Environment {
     fn fact(&mut self, fact: Fact) -> Result<Value> {
-        Ok(match fact {
-            Fact::CurrentUser => self.view().role_name(self.user()).into(),
-            Fact::SessionUser => {
-                self.view().role_name(self.settings.current.identity.session_user).into()
-            }
-            Fact::ClientAddress => self.login.client.map(|it| Value::Inet(it.ip().into())).into(),
-            Fact::ClientPort => self.login.client.map(|it| i64::from(it.port())).into(),
-            Fact::ServerAddress => self.login.server.map(|it| Value::Inet(it.ip().into())).into(),
-            Fact::ServerPort => self.login.server.map(|it| i64::from(it.port())).into(),
-            Fact::Query => self.query.as_ref().map(|text| text.as_str()).into(),
-            Fact::Database => Value::text(&self.login.database),
-            Fact::Version => Value::text(format!("PostgreSQL {SERVER_VERSION}")),
-            Fact::BackendPid => Value::Int(self.connection.process_id().into()),
-            Fact::StatementTime => Value::TimestampTz(self.statement_time),
-            Fact::ClockTime => Value::TimestampTz(self.service.now()),
-            Fact::StartTime => Value::TimestampTz(self.service.started),
-        })
+        Ok(self.read_fact(fact))
     }
 
     fn random(&mut self) -> Result<u64> {

@@ -13,6 +13,7 @@ mod identity;
 mod interrupt;
 mod locale;
 mod options;
+mod planning;
 mod protocol;
 mod reads;
 mod service;

@@ -62,7 +62,7 @@ pub trait Platform: Send + Sync {
 pub struct Limits {
     /// Memory and temporary files. The server enforces the number of sessions.
     pub budget: Budget,
-    /// Further memory, for the statements that sessions share.
+    /// Further memory, for the statements that sessions share. The samples of tables get as much.
     pub cache_bytes: usize,
 }
 
@@ -118,7 +118,7 @@ impl Service {
         tables.extend(crate::backups::descriptors());
         let account = Account::new(limits.budget, platform.temporary_storage());
         let (evaluator, compiler, share) = (load_program, compile_index, account.open_share());
-        let services = Services { evaluator, compiler, share };
+        let services = Services { evaluator, compiler, share, sample_bytes: limits.cache_bytes };
         let store = Store::start(node, tables, services);
         let service = Arc::new(Self {
             feeds: Feeds::new(store.clone(), account.open_share()),

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use quorate_sql::RestoreRequest;
 use quorate_sql_schema::{
-    Catalog, Header, Index, Object, ObjectId, Properties, Role, StorageId, Table, ValidFrom,
+    Catalog, Header, Index, Object, ObjectId, Properties, Role, Statistics, StorageId, Table,
+    ValidFrom,
 };
 use quorate_sql_types::{NAME_BYTES_MAX, Oid, SqlState};
 
@@ -33,9 +34,10 @@ impl Contents {
         objects.retain(|object| belongs(&source, object, database));
         objects.iter_mut().for_each(|object| adapt(object, request));
         let storages = BTreeSet::from_iter(objects.iter().flat_map(Object::storages));
-        objects.extend(
-            storages.iter().filter_map(|it| source.statistics(*it)).map(Object::Statistics),
-        );
+        // A backup has no samples. The cluster takes new ones.
+        let counts = storages.iter().filter_map(|storage| source.statistics(*storage));
+        objects
+            .extend(counts.map(|count| Object::Statistics(Statistics { sampling: None, ..count })));
 
         let oids = RefCell::new(BTreeSet::new());
         let note = |oid| {

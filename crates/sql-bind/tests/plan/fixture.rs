@@ -78,7 +78,9 @@ impl Fixture {
     }
 
     pub(crate) fn plan(&self, sql: &str) -> Result<Plan> {
-        self.in_scope(|scope| plan(&parse_query(sql)?, scope, Parameters::Inferred(&[])))
+        self.in_scope(|scope| {
+            plan(&parse_query(sql)?, scope, Parameters::Inferred(&[]), scope.catalog)
+        })
     }
 
     /// The query as a view prints it, and the types of its columns.

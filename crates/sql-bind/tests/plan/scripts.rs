@@ -41,7 +41,12 @@ impl Runner for Planning {
         }
         self.uncounted.add_table(name, columns, &indexes);
         let storage = self.counted.add_table(name, columns, &indexes);
-        self.counted.catalog.put(Object::Statistics(Statistics { storage, rows, analyses: 1 }));
+        self.counted.catalog.put(Object::Statistics(Statistics {
+            storage,
+            rows,
+            analyses: 1,
+            sampling: None,
+        }));
         Ok(String::new())
     }
 }

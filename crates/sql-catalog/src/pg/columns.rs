@@ -104,6 +104,7 @@ pub(crate) fn attributes(
             attgenerated =
                 column.generation.as_ref().map_or(0, |it| if it.is_virtual { b'v' } else { b's' }),
             attcollation = collation(ty, column.collation),
+            attstattarget = column.statistics_target.map(i64::from),
             attacl = viewer
                 .catalog
                 .properties(relation.oid())

@@ -2,7 +2,7 @@
 
 use quorate_sql_bind::Style;
 use quorate_sql_schema::{Relation, Table, part_oid};
-use quorate_sql_types::{Result, Type};
+use quorate_sql_types::{Result, Timestamp, Type, Value};
 
 use super::columns;
 use crate::fixed::access_method;
@@ -160,18 +160,28 @@ pub(crate) fn rule(_: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) -> Re
     Ok(())
 }
 
-/// Quorate keeps no counters for tables, so those columns are NULL.
+/// Quorate counts no scans or writes of tables, so those columns are NULL.
 pub(crate) fn table_statistics(
     viewer: Viewer<'_>,
     table: &Table,
     out: &mut Sink<'_>,
 ) -> Result<()> {
+    let statistics = viewer.catalog.statistics(table.storage).unwrap_or_default();
+    let sampling = statistics.sampling.unwrap_or_default();
+    let time = |unix_ms: u64| {
+        (unix_ms > 0)
+            .then(|| Value::TimestampTz(Timestamp::from_unix_micros(unix_ms.cast_signed() * 1000)))
+    };
     emit!(
         out,
         relid = table.oid,
         schemaname = viewer.schema_name(table.schema),
         relname = &table.name,
-        n_live_tup = viewer.catalog.row_count(table).unwrap_or(0),
+        n_live_tup = statistics.rows,
+        last_analyze = time(sampling.manual_unix_ms),
+        last_autoanalyze = time(sampling.automatic_unix_ms),
+        analyze_count = sampling.manual_count,
+        autoanalyze_count = sampling.automatic_count,
     );
     Ok(())
 }

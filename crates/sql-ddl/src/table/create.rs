@@ -100,7 +100,9 @@ impl<'b> Context<'b> {
         let types = Vec::from_iter(self.parameters.iter().map(|(ty, _)| Some(*ty)));
         loop {
             let version = self.catalog().version();
-            let plan = self.bind(|scope| plan(query, scope, Parameters::Inferred(&types)))?;
+            let plan = self
+                .plan(|scope, facts| plan(query, scope, Parameters::Inferred(&types), facts))
+                .await?;
             if plan.parameters.len() > types.len() {
                 return Err(error!(
                     UNDEFINED_PARAMETER,

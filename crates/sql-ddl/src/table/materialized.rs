@@ -109,8 +109,8 @@ impl Context<'_> {
         let deputy = Deputy::new(self, table.owner);
         let context = &mut *deputy.context;
         let plan = loop {
-            let (version, plan) =
-                (context.catalog().version(), context.bind(|scope| plan_view(&view, scope))?);
+            let version = context.catalog().version();
+            let plan = context.plan(|scope, facts| plan_view(&view, scope, facts)).await?;
             if context.transaction.begin_statement(&plan.relations, version, Extent::Part).await?
                 == Begun::Ready
             {

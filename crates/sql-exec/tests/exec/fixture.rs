@@ -83,7 +83,8 @@ impl Fixture {
         };
         let format = &FormatSettings::default();
         let scope = Scope { catalog: &self.catalog, path: &path, format };
-        let mut plan = plan(&quorate_sql_parser::parse_query(sql)?, &scope, Parameters::None)?;
+        let mut plan =
+            plan(&quorate_sql_parser::parse_query(sql)?, &scope, Parameters::None, scope.catalog)?;
         rewrite_all(&mut plan.main.root, self.rewrite);
         let plan = Arc::new(plan);
         let types = Vec::from_iter(plan.columns.iter().map(|column| column.ty));

@@ -16,8 +16,7 @@ const UNSUPPORTED_ACTIONS: &str = "attach partition,cluster on,depends on,detach
     no depends on,no force row level security,no inherit,not of,of,options,\
     set access method,set tablespace,\
     set without cluster,set without oids";
-const UNSUPPORTED_COLUMN_ACTIONS: &str =
-    "options,reset,set (,set compression,set statistics,set storage";
+const UNSUPPORTED_COLUMN_ACTIONS: &str = "options,reset,set (,set compression,set storage";
 
 pub(super) fn relation(tokens: &mut Tokens<'_>, kind: ObjectKind) -> Result<Ddl> {
     let context = format!("{} ... ", kind.alter_command());
@@ -136,6 +135,8 @@ fn alter_column(tokens: &mut Tokens<'_>) -> Result<Action> {
         Action::AddConstraint(Constraint::new(None, Rule::NotNull(column), position))
     } else if tokens.eat_all(&["drop", "not", "null"]) {
         Action::DropNotNull(column)
+    } else if tokens.eat_all(&["set", "statistics"]) {
+        Action::SetStatistics(column, if tokens.eat("default") { -1 } else { tokens.integer()? })
     } else if tokens.eat("type") || tokens.eat_all(&["set", "data", "type"]) {
         let (ty, collation) = (tokens.type_name()?, collation(tokens)?);
         let using = tokens.after("using", |it| it.sourced(Tokens::expression))?;

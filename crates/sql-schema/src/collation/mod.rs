@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use quorate_sql_types::collation::icu_language_tag;
 use quorate_sql_types::{
-    Collation, CollationId, Oid, Result, SqlError, SqlState, quote_identifier,
+    Collation, CollationId, Oid, Result, SqlError, SqlState, Type, quote_identifier,
 };
 
 use crate::{Catalog, Object, SearchPath, oids};
@@ -193,6 +193,21 @@ impl Catalog {
                 SqlError::new(SqlState::UNDEFINED_OBJECT, message)
             }),
         }
+    }
+
+    /// How the values of a column sort. Fails like [`collation_rules`](Self::collation_rules).
+    pub fn order_of(
+        &self,
+        database: Oid,
+        ty: Type,
+        declared: Option<CollationId>,
+    ) -> Result<Collation> {
+        if !ty.is_collatable() {
+            return Ok(Collation::C);
+        }
+        let default = self.default_collation(database);
+        let id = declared.unwrap_or(CollationId::of_type(ty));
+        Ok(ty.compares_by(self.collation_rules(id, default)?, default).for_order())
     }
 
     /// The collation with this name in a schema.

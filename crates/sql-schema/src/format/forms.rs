@@ -151,6 +151,18 @@ structs! {
         1 storage: u32 [uint32],
         2 rows: u64 [uint64],
         3 analyses: u64 [uint64],
+        #[serde(skip)]
+        4 sampling: Option<Sampling> [message, optional],
+    }
+    Sampling {
+        1 stamp: u64 [uint64],
+        2 shape: u32 [uint32],
+        3 table_rows: u64 [uint64],
+        4 changes: u64 [uint64],
+        5 manual_count: u64 [uint64],
+        6 manual_unix_ms: u64 [uint64],
+        7 automatic_count: u64 [uint64],
+        8 automatic_unix_ms: u64 [uint64],
     }
     Properties {
         1 object: u32 [uint32],
@@ -298,6 +310,8 @@ structs! {
         8 generation: Option<Generation> [message, optional],
         9 collation: Option<String> [string, optional],
         10 missing: Bytes [bytes = "bytes"],
+        #[serde(skip)]
+        11 statistics_target: Option<u32> [uint32, optional],
     }
     Identity {
         1 generated: Generated [message, required],

@@ -31,12 +31,12 @@ const WIDE: &str =
     "CREATE TABLE wide AS SELECT n, repeat('x', 500) AS filler FROM generate_series(1, 200) n";
 
 impl Scene<'_> {
-    fn first_node(&self) -> Node {
+    pub(super) fn first_node(&self) -> Node {
         self.services.on(NodeNumber(1)).store().node().clone()
     }
 
     /// The key before all rows of a table.
-    fn start_of(&self, table: &str) -> Vec<u8> {
+    pub(super) fn start_of(&self, table: &str) -> Vec<u8> {
         let catalog = self.services.on(NodeNumber(1)).store().catalog();
         let oid = catalog.all_relations().find(|it| it.name() == table).unwrap().oid();
         [&[0x10][..], &catalog.table(oid).unwrap().storage.0.to_be_bytes()].concat()

@@ -26,7 +26,7 @@ fn use_level(scene: &mut Scene<'_>, level: FormatLevel) -> Result<()> {
     })
 }
 
-fn old_program(config: &mut Config) {
+pub(super) fn old_program(config: &mut Config) {
     config.release.known = FormatLevel::ONE;
     config.release.offered = FormatLevel::ONE;
     config.release.required = FormatLevel::ONE;

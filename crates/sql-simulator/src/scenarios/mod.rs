@@ -8,3 +8,4 @@ mod scans;
 mod scene;
 mod scripts;
 mod seeds;
+mod statistics;

@@ -11,6 +11,7 @@
 //! 0x08 name                    a replication slot
 //! 0x09                         the ledger of backups and restores
 //! 0x0a object ID               the owner or the grants with which an object was dropped
+//! 0x0b storage                 the sample of a table
 //! 0x10 storage                 the counter of a sequence
 //! 0x10 storage columns         a row, or an entry of a unique index
 //! 0x10 storage columns row     any other entry, which ends with the columns of its row's key
@@ -48,6 +49,7 @@ const NOTIFICATIONS: u8 = 0x07;
 const SLOT: u8 = 0x08;
 const LEDGER: u8 = 0x09;
 const LAST_RIGHTS: u8 = 0x0a;
+const SAMPLE: u8 = 0x0b;
 const DATA: u8 = quorate_range_txn::FIRST_DATA_BYTE;
 const AFTER_COLUMNS: u8 = 0xff;
 /// These follow `AFTER_COLUMNS`. No row ID begins with them.
@@ -86,6 +88,10 @@ pub(crate) fn last_rights(id: ObjectId) -> Bytes {
 
 pub(crate) fn all_last_rights() -> Span {
     Span::new(vec![LAST_RIGHTS], vec![LAST_RIGHTS + 1])
+}
+
+pub(crate) fn sample(storage: StorageId) -> Bytes {
+    [&[SAMPLE][..], &storage.0.to_be_bytes()].concat().into()
 }
 
 pub(crate) fn claim(claim: &Claim<'_>) -> Bytes {

@@ -164,7 +164,7 @@ fn objects() -> Vec<Object> {
         Object::Table(table().into()),
         Object::View(view.into()),
         Object::Sequence(sequence.into()),
-        Object::Statistics(Statistics { storage, rows: 100, analyses: 2 }),
+        Object::Statistics(Statistics { storage, rows: 100, analyses: 2, sampling: None }),
         Object::Settings(Settings([("n".into(), "v".into())].into()).into()),
     ];
     Catalog::first_objects().into_iter().chain(others).chain(objects_without_data()).collect()

@@ -83,7 +83,7 @@ impl Indexer<'_> {
     }
 
     /// `None` if the predicate excludes the row.
-    fn values(&self, row: &[Value]) -> Result<Option<Row>> {
+    pub(crate) fn values(&self, row: &[Value]) -> Result<Option<Row>> {
         match &self.program {
             Some(program) => program.key(row),
             None => Ok(Some(keys::values(self.index, row).cloned().collect())),

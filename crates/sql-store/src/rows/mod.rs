@@ -1,6 +1,7 @@
 //! Rows and indexes on a transaction.
 
 mod build;
+mod count;
 mod edits;
 mod indexer;
 mod inverted;
@@ -14,7 +15,7 @@ mod write;
 
 use std::sync::Arc;
 
-pub(crate) use indexer::Programs;
+pub(crate) use indexer::{Indexer, Programs};
 pub(crate) use lock::LockedRows;
 use quorate_sql_schema::{
     AdvisoryCall, Conflict, Cursor, Locked, Locking, Message, Pending, Privileges, Row, RowChange,

@@ -7,9 +7,7 @@ use bytes::Bytes;
 use quorate_range_placement::Span;
 use quorate_range_txn::{self as txn, Batch, KEY_BYTES_MAX, PageLimit, ScanOptions, Snapshot};
 use quorate_sql_resources::{BATCH_BYTES_MAX, Need, Reservation, Share, row_size};
-use quorate_sql_schema::{
-    Cursor, Direction, Index, IndexMethod, Object, Reads, Row, Scan, Statistics, Table,
-};
+use quorate_sql_schema::{Cursor, Direction, Index, IndexMethod, Reads, Row, Scan, Table};
 use quorate_sql_types::{Result, SqlError, SqlState, Value};
 
 use super::inverted::TermSearch;
@@ -129,24 +127,6 @@ pub(super) fn primary_key(table: &Table, values: &[Value]) -> Result<Option<Byte
 }
 
 impl SqlTransaction {
-    /// Counts the rows of a table that the transaction has locked, for the planner.
-    pub async fn analyze(&mut self, table: &Arc<Table>) -> Result<()> {
-        let rows = self.count(table).await.map_err(|fault| self.explain(fault))?;
-        let analyses = self.catalog().statistics(table.storage).map_or(0, |it| it.analyses) + 1;
-        self.growth.remove(&table.storage);
-        self.put(Object::Statistics(Statistics { storage: table.storage, rows, analyses }));
-        Ok(())
-    }
-
-    async fn count(&mut self, table: &Arc<Table>) -> Attempt<u64> {
-        let mut scan = self.open_scan(&Scan::all(table, &[]), Work::Count)?;
-        let mut count = 0;
-        while let Some(pages) = self.next_rows(&mut scan).await? {
-            count += pages.iter().flatten().filter_map(Value::as_int).sum::<i64>();
-        }
-        Ok(count.unsigned_abs())
-    }
-
     pub(super) async fn get_row(
         &mut self,
         table: &Table,

@@ -19,7 +19,7 @@ const BULK_ROWS_MIN: usize = 200;
 
 impl SqlTransaction {
     pub(super) async fn insert_rows(&mut self, table: &Arc<Table>, mut rows: &[Row]) -> Attempt {
-        *self.growth.entry(table.storage).or_default() += rows.len() as i64;
+        self.written.entry(table.storage).or_default().note_inserts(rows.len());
         self.statement.inserted_rows += rows.len();
         self.log_inserts(table);
         let indexers = self.shared.indexers(self.catalog(), table)?;
@@ -59,6 +59,7 @@ impl SqlTransaction {
     ) -> Attempt {
         self.catalog().check_replicable(table, Operation::Update)?;
         self.log_changes(table, changes.iter().map(|change| &change.old)).await?;
+        self.written.entry(table.storage).or_default().note_updates(changes.len());
         let indexers = self.shared.indexers(self.catalog(), table)?;
         let mut recorder = Recorder::of_updates(self.catalog(), table, changes);
         while !changes.is_empty() {
@@ -74,7 +75,7 @@ impl SqlTransaction {
     pub(super) async fn delete_rows(&mut self, table: &Arc<Table>, mut rows: &[Row]) -> Attempt {
         self.catalog().check_replicable(table, Operation::Delete)?;
         self.log_changes(table, rows.iter()).await?;
-        *self.growth.entry(table.storage).or_default() -= rows.len() as i64;
+        self.written.entry(table.storage).or_default().note_deletes(rows.len());
         let indexers = self.shared.indexers(self.catalog(), table)?;
         let mut recorder = Recorder::of_deletes(self.catalog(), table);
         while !rows.is_empty() {

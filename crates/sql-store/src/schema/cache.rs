@@ -32,7 +32,10 @@ impl Shared {
                 let catalog = Box::pin(self.load(&self.catalog())).await?;
                 self.node
                     .set_range_bytes_max(ClusterSetting::RangeMaxBytes.stored_number(&catalog));
-                self.state().catalog = Arc::new(catalog);
+                Box::pin(self.preload_samples(&catalog)).await;
+                let state = &mut *self.state();
+                state.samples.follow(&state.catalog, &catalog);
+                state.catalog = Arc::new(catalog);
             }
         }
         Ok(())

@@ -121,6 +121,7 @@ impl SqlTransaction {
             self.catch_up()?;
             check_rule_count(self.catalog())?;
         }
+        self.write_own_samples(&changes, head.version).await?;
         head.add_version(&mut self.inner, &changes, self.shared.node.format_level()).await?;
         head.write(&mut self.inner).await
     }

@@ -121,7 +121,8 @@ impl Shared {
         let mut head = Head::lock(&mut transaction, LockMode::Update).await?;
         self.reach(head.version).await?;
         let analyses = resets_of(&self.catalog(), storage) + 1;
-        let statistics = Object::Statistics(Statistics { storage, rows: 1, analyses });
+        let statistics =
+            Object::Statistics(Statistics { storage, rows: 1, analyses, sampling: None });
         let changes = Changes::from([(ObjectId::Statistics(storage), Some(statistics))]);
         head.add_version(&mut transaction, &changes, self.node.format_level()).await?;
         head.commit(transaction).await

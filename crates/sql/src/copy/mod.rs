@@ -51,7 +51,7 @@ impl Session {
         let planner = |environment: &Environment| match &copy.flow {
             CopyFlow::Out(_) => environment.plan_for(invocation),
             CopyFlow::OutOfTable { table, columns } => {
-                table::plan(table, columns, &environment.scope()).map(Arc::new)
+                table::plan(table, columns, environment).map(Arc::new)
             }
             CopyFlow::In { table, columns } => {
                 let columns = Vec::from_iter(columns.iter().map(|column| column.name.clone()));

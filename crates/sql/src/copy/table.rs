@@ -1,11 +1,19 @@
 //! Turns `COPY table TO` into a query. It leaves out generated columns, which COPY FROM would refuse.
 
-use quorate_sql_bind::{Parameters, Scope};
+use quorate_sql_bind::Parameters;
 use quorate_sql_parser::{Identifier, QualifiedName, parse_query};
 use quorate_sql_plan::Plan;
 use quorate_sql_types::{Result, SqlError, SqlState, quote_identifier};
 
-pub(super) fn plan(table: &QualifiedName, named: &[Identifier], scope: &Scope<'_>) -> Result<Plan> {
+use crate::environment::Environment;
+use crate::planning::Facts;
+
+pub(super) fn plan(
+    table: &QualifiedName,
+    named: &[Identifier],
+    environment: &Environment,
+) -> Result<Plan> {
+    let (scope, facts) = (&environment.scope(), Facts::generic(environment));
     let parts =
         Vec::from_iter(table.database.iter().chain(&table.schema).chain([&table.name]).cloned());
     let mut columns = Vec::from_iter(named.iter().map(|it| it.name.clone()));
@@ -20,7 +28,7 @@ pub(super) fn plan(table: &QualifiedName, named: &[Identifier], scope: &Scope<'_
     let [columns, parts] =
         [&columns, &parts].map(|names| Vec::from_iter(names.iter().map(|it| quote_identifier(it))));
     let query = parse_query(&format!("SELECT {} FROM {}", columns.join(", "), parts.join(".")))?;
-    quorate_sql_bind::plan(&query, scope, Parameters::None).map_err(|mut error| {
+    quorate_sql_bind::plan(&query, scope, Parameters::None, &facts).map_err(|mut error| {
         // It would point into a text that the client has not sent.
         error.position = None;
         error

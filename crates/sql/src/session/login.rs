@@ -8,7 +8,6 @@ use quorate_sql_schema::{Privileges, Role};
 use quorate_sql_store::{Activity, Visitor};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
-use super::statements::PreparedStatements;
 use super::{Phase, Session};
 use crate::environment::Environment;
 use crate::supervision::Supervision;
@@ -93,7 +92,6 @@ impl Session {
             block: None,
             transaction: None,
             lock_holder: None,
-            statements: PreparedStatements::default(),
             portals: BTreeMap::new(),
             portals_opened: 0,
             reported: None,

@@ -37,8 +37,9 @@ use quorate_sql_types::{Notice, Severity};
 pub use self::login::Login;
 use self::portal::Portal;
 pub use self::query::CHANGED_RESULT_TYPE;
+pub(crate) use self::query::check_columns;
 pub(crate) use self::statement::Invocation;
-use self::statements::PreparedStatements;
+pub(crate) use self::statements::{Prepared, PreparedStatements};
 pub(crate) use self::temporary::remove_abandoned_schemas;
 use self::transaction::Block;
 use crate::environment::Environment;
@@ -69,7 +70,6 @@ pub struct Session {
     /// Has the table locks of Parse and Bind until a statement begins. It then becomes the transaction,
     /// unless the session has turned to the past.
     lock_holder: Option<SqlTransaction>,
-    statements: PreparedStatements,
     portals: BTreeMap<String, Portal>,
     /// Numbers the portals, so that a rollback finds the newer ones.
     portals_opened: u64,
@@ -150,7 +150,7 @@ impl Session {
             }
         }
         self.phase = Phase::Ready;
-        self.statements.review_latest(&self.environment.share);
+        self.environment.statements.review_latest(&self.environment.share);
         self.report_ready();
         self.send_notifications(client);
         client.send(Response::Ready(self.status));
@@ -171,6 +171,7 @@ impl Session {
     /// Lets the next step see the latest catalog and settings.
     fn refresh(&mut self) {
         let own = self.transaction.as_ref().or(self.lock_holder.as_ref());
+        self.environment.own_rows = own.map(SqlTransaction::own_rows).unwrap_or_default();
         let own = own.map(|transaction| Arc::clone(transaction.catalog()));
         self.environment.follow(own.unwrap_or_else(|| self.environment.service.store.catalog()));
     }

@@ -55,7 +55,7 @@ fn declared_type(oid: Oid, environment: &Environment) -> Result<Option<Type>> {
 impl Session {
     pub(super) async fn parse(&mut self, name: String, text: String, types: &[Oid]) -> Result<()> {
         if name.is_empty() {
-            self.statements.remove("");
+            self.environment.statements.remove("");
         }
         let declared = Some(
             types
@@ -66,19 +66,23 @@ impl Session {
         let service = Arc::clone(&self.environment.service);
         let key = Key::of(&text, &declared, &self.environment.path);
         if let Some(source) = key.and_then(|key| service.cache.get(key, &text, &declared)) {
-            return self.prepare(name, &source).await;
+            return self.prepare(name, &source, None).await;
         }
         let (parsed, tree_bytes) = service.measure(|| service.parse(&text));
         let mut parsed = parsed?;
         let Some(only) = parsed.pop() else {
-            return self.statements.insert(name, Prepared::default(), &self.environment.share);
+            return self.environment.statements.insert(
+                name,
+                Prepared::default(),
+                &self.environment.share,
+            );
         };
         if !parsed.is_empty() {
             let message = "cannot insert multiple commands into a prepared statement";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
         let source = Source::new(text, only.statement, declared, tree_bytes);
-        self.prepare(name, &source).await?;
+        self.prepare(name, &source, None).await?;
         if let Some(key) = key {
             service.cache.offer(key, &source);
         }
@@ -97,13 +101,19 @@ impl Session {
         let declared = Some(types.iter().map(resolve).collect::<Result<_>>()?);
         let (tree, tree_bytes) = self.environment.service.measure(|| query.tree.clone());
         let source = Source::new(query.text.clone(), Statement::Query(tree), declared, tree_bytes);
-        self.prepare(name.into(), &source).await
+        self.prepare(name.into(), &source, self.environment.query.clone()).await
     }
 
-    async fn prepare(&mut self, name: String, source: &Arc<Source>) -> Result<()> {
+    async fn prepare(
+        &mut self,
+        name: String,
+        source: &Arc<Source>,
+        command: Option<Arc<String>>,
+    ) -> Result<()> {
         self.admit(Some(&source.statement))?;
         let (text, declared) = (Some(Arc::clone(&source.text)), source.declared.clone());
-        let mut prepared = Prepared { text, declared, ..Prepared::default() };
+        let time = Some(self.environment.statement_time);
+        let mut prepared = Prepared { text, declared, command, time, ..Prepared::default() };
         if source.query().is_some() {
             let plan = self.lock_plan(source, &|environment| environment.plan(source)).await?;
             prepared.parameters.clone_from(&plan.parameters);
@@ -119,8 +129,8 @@ impl Session {
         }
         // From here on, the statement has the charge for its plan.
         self.environment.step.plan_memory = Reservation::default();
-        self.statements.insert(name, prepared, &self.environment.share)?;
-        self.statements.keep_latest(source, &self.environment.share);
+        self.environment.statements.insert(name, prepared, &self.environment.share)?;
+        self.environment.statements.keep_latest(source, &self.environment.share);
         Ok(())
     }
 
@@ -128,7 +138,9 @@ impl Session {
         match utility {
             Utility::Show(name) => Some(show_columns(name.as_deref())),
             Utility::Explain { options, .. } => Some(explain::columns(options)),
-            Utility::Execute { name, .. } => self.statements.get(name).ok()?.columns.clone(),
+            Utility::Execute { name, .. } => {
+                self.environment.statements.get(name).ok()?.columns.clone()
+            }
             Utility::Fetch(fetch) if fetch.returns_rows => {
                 self.portals.get(&fetch.name)?.columns().map(Into::into)
             }
@@ -138,8 +150,8 @@ impl Session {
 
     /// A prepared FETCH or EXECUTE follows the object that has its name now.
     pub(super) fn current_statement(&self, name: &str) -> Result<Loaded> {
-        let mut prepared = Arc::clone(self.statements.get(name)?);
-        let source = self.statements.source(name, &self.environment)?;
+        let mut prepared = Arc::clone(self.environment.statements.get(name)?);
+        let source = self.environment.statements.source(name, &self.environment)?;
         let statement = source.as_ref().map(|source| &source.statement);
         self.admit(statement)?;
         if let Some(Statement::Utility(utility @ (Utility::Fetch(_) | Utility::Execute { .. }))) =
@@ -171,8 +183,8 @@ impl Session {
 
     /// Evaluates the arguments of EXECUTE.
     pub(super) async fn call(&mut self, name: &str, arguments: &[Expr]) -> Result<Call> {
-        let prepared = Arc::clone(self.statements.get(name)?);
-        let source = self.statements.source(name, &self.environment)?;
+        let prepared = Arc::clone(self.environment.statements.get(name)?);
+        let source = self.environment.statements.source(name, &self.environment)?;
         let source = source.filter(|it| matches!(it.statement, Statement::Query(_)));
         let source =
             source.ok_or_else(|| SqlError::unsupported("EXECUTE of this kind of statement"))?;

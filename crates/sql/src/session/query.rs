@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_sql_bind::Parameters;
 use quorate_sql_exec::Execution;
-use quorate_sql_parser::Statement;
 use quorate_sql_plan::{Command, Plan, ResultColumn};
 use quorate_sql_schema::{Relation, RelationUse, TableLock};
 use quorate_sql_store::{Begun, Extent, Isolation};
@@ -14,8 +12,6 @@ use super::Session;
 use super::plan_locks::is_about_schema;
 use super::rows::Rows;
 use super::statement::{Invocation, Outcome, Place};
-use super::statements::Prepared;
-use crate::cache::Source;
 use crate::environment::Environment;
 use crate::service::count;
 
@@ -29,58 +25,14 @@ pub(super) const PLANS_MAX: u32 = 100;
 pub(super) type Planner<'a> = &'a (dyn Fn(&Environment) -> Result<Arc<Plan>> + Sync);
 
 impl Environment {
-    /// Uses the cached plan if catalog and search path are the same.
-    pub(super) fn plan(&self, source: &Source) -> Result<Arc<Plan>> {
-        if let Some(plan) = source.plan(self.catalog.version(), &self.path) {
-            return Ok(plan);
-        }
-        let (plan, bytes) = self.service.measure(|| self.plan_anew(source, source.parameters()));
-        let plan = plan?;
-        source.keep_plan(self.catalog.version(), &self.path, &plan, bytes);
-        self.service.cache.recount(source);
-        Ok(plan)
-    }
-
     /// Charges a new plan to the running step. A cached one has no charge.
     fn run_planner(&mut self, planner: Planner<'_>) -> Result<Arc<Plan>> {
         let (plan, bytes) = self.service.measure(|| planner(self));
         self.step.plan_memory.resize(bytes, &self.share).and(plan)
     }
-
-    fn plan_anew(&self, source: &Source, parameters: Parameters<'_>) -> Result<Arc<Plan>> {
-        count(&self.service.counters.plans);
-        let query = source.query().expect("only a statement with a query is planned");
-        let mut plan = quorate_sql_bind::plan(query, &self.scope(), parameters)?;
-        // As in PostgreSQL, a client sees a column of a domain as its base.
-        for column in &mut plan.columns {
-            (column.ty, column.typmod) = self.catalog.base_type(column.ty, column.typmod);
-        }
-        Ok(Arc::new(plan))
-    }
-
-    pub(crate) fn plan_for(&self, invocation: Invocation<'_>) -> Result<Arc<Plan>> {
-        match invocation.prepared {
-            Some(prepared) => self.plan_as(invocation.source, prepared),
-            None => self.plan(invocation.source),
-        }
-    }
-
-    /// The client encodes and decodes by the types that it learned when it prepared the statement,
-    /// so a new plan must keep them.
-    pub(super) fn plan_as(&self, source: &Source, prepared: &Prepared) -> Result<Arc<Plan>> {
-        let mut plan = self.plan(source)?;
-        if plan.parameters != prepared.parameters {
-            let types = Vec::from_iter(prepared.parameters.iter().copied().map(Some));
-            plan = self.plan_anew(source, Parameters::Inferred(&types))?;
-        }
-        if let (Statement::Query(_), Some(columns)) = (&source.statement, &prepared.columns) {
-            check_columns(columns, &plan.columns)?;
-        }
-        Ok(plan)
-    }
 }
 
-pub(super) fn check_columns(described: &[ResultColumn], actual: &[ResultColumn]) -> Result<()> {
+pub(crate) fn check_columns(described: &[ResultColumn], actual: &[ResultColumn]) -> Result<()> {
     let agree = |(left, right): (&ResultColumn, &ResultColumn)| {
         left.ty == right.ty && left.typmod == right.typmod && left.name == right.name
     };
@@ -100,8 +52,28 @@ pub(super) fn changes_rows(plan: &Plan) -> bool {
 }
 
 impl Session {
-    /// Plans on the cached catalog. Only the current one can prove an error, or serve as data.
+    /// Plans a second time if the first plan had to do without samples.
     pub(super) async fn plan_with(&mut self, planner: Planner<'_>) -> Result<Arc<Plan>> {
+        let plan = self.plan_on_catalog(planner).await?;
+        if std::mem::take(self.environment.step.lacks_samples.get_mut())
+            && Box::pin(self.load_samples(&plan)).await
+        {
+            drop(plan);
+            return self.environment.run_planner(planner);
+        }
+        Ok(plan)
+    }
+
+    async fn load_samples(&mut self, plan: &Plan) -> bool {
+        let relations = Vec::from_iter(plan.relations.iter().map(|relation| relation.oid));
+        match &self.transaction {
+            Some(transaction) => transaction.load_samples(&relations).await,
+            None => self.environment.service.store.load_samples(&relations).await,
+        }
+    }
+
+    /// Plans on the cached catalog. Only the current one can prove an error, or serve as data.
+    async fn plan_on_catalog(&mut self, planner: Planner<'_>) -> Result<Arc<Plan>> {
         self.enter_read_mode().await?;
         self.refresh();
         let (first, version) =
@@ -174,7 +146,12 @@ impl Session {
         extent: Extent,
     ) -> Result<Arc<Plan>> {
         let planner = |environment: &Environment| environment.plan_for(invocation);
-        self.begin_after_migrations(invocation, &planner, extent).await
+        let plan = self.begin_after_migrations(invocation, &planner, extent).await?;
+        if let Some(prepared) = invocation.prepared {
+            let is_custom = *self.environment.step.has_custom_plan.get_mut();
+            count(if is_custom { &prepared.custom_plans } else { &prepared.generic_plans });
+        }
+        Ok(plan)
     }
 
     /// Like `begin_statement`, but an error waits for the migrations of the statement's tables.

@@ -78,7 +78,7 @@ impl Session {
     }
 
     async fn simple_query(&mut self, text: String, client: &mut dyn Client) -> Result<()> {
-        self.statements.remove("");
+        self.environment.statements.remove("");
         self.portals.remove("");
         if self.is_for_replication()
             && let Some(command) = Command::parse(&text)?
@@ -183,7 +183,7 @@ impl Session {
             }
             Request::Close(named) => {
                 match named {
-                    Named::Statement(name) => self.statements.remove(&name),
+                    Named::Statement(name) => self.environment.statements.remove(&name),
                     Named::Portal(name) => drop(self.portals.remove(&name)),
                 }
                 client.send(Response::Closed);

@@ -23,10 +23,10 @@ use crate::{Client, Status};
 /// A statement with all that it needs to run once.
 #[derive(Clone, Copy)]
 pub(crate) struct Invocation<'a> {
-    pub(super) source: &'a Source,
+    pub(crate) source: &'a Source,
     /// What the client knows about its types.
-    pub(super) prepared: Option<&'a Prepared>,
-    pub(super) parameters: &'a [Value],
+    pub(crate) prepared: Option<&'a Prepared>,
+    pub(crate) parameters: &'a [Value],
     pub(super) place: Place,
     /// The rows that the client wants for now.
     pub(super) rows_max: u64,
@@ -131,6 +131,8 @@ impl Session {
             search_path: &values.search_path,
             temporary_schema: &self.environment.connection.temporary_schema().clone(),
             parameters: &parameters,
+            rules: values.planning.rules,
+            statistics_target: values.planning.statistics_target,
             salt,
             notices,
             transaction: self.transaction.as_mut().expect("it was just prepared"),
@@ -180,12 +182,12 @@ impl Session {
                 return self.run_query(call.within(invocation)).await;
             }
             Utility::Deallocate(Some(name)) => {
-                self.statements.get(name)?;
-                self.statements.remove(name);
+                self.environment.statements.get(name)?;
+                self.environment.statements.remove(name);
                 "DEALLOCATE"
             }
             Utility::Deallocate(None) => {
-                self.statements = PreparedStatements::default();
+                self.environment.statements = PreparedStatements::default();
                 "DEALLOCATE ALL"
             }
             Utility::Declare(declare) => {
@@ -247,7 +249,7 @@ impl Session {
                 let message = "DISCARD ALL cannot run inside a transaction block";
                 return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
             }
-            self.statements = PreparedStatements::default();
+            self.environment.statements = PreparedStatements::default();
             self.portals.clear();
             self.environment.set(AUTHORIZATION, None, SettingScope::Session)?;
             self.environment.settings.reset_all();

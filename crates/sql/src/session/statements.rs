@@ -6,10 +6,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use quorate_sql_catalog::{Sink, emit};
 use quorate_sql_plan::ResultColumn;
 use quorate_sql_resources::{Need, Reservation, Share};
-use quorate_sql_types::{Result, SqlError, SqlState, Type};
+use quorate_sql_schema::Row;
+use quorate_sql_types::{Result, SqlError, SqlState, Timestamp, Type, Value};
 
 use crate::cache::{Declared, Key, Source};
 use crate::environment::Environment;
@@ -19,17 +22,22 @@ const ENTRY_BYTES: usize = 256;
 
 /// A statement with the types that its client relies on.
 #[derive(Default)]
-pub(super) struct Prepared {
+pub(crate) struct Prepared {
     /// `None` if it has no statement.
     pub(super) text: Option<Arc<String>>,
     pub(super) declared: Declared,
-    pub(super) parameters: Vec<Type>,
-    pub(super) columns: Option<Vec<ResultColumn>>,
+    pub(crate) parameters: Vec<Type>,
+    pub(crate) columns: Option<Vec<ResultColumn>>,
     pub(super) memory: Reservation,
+    /// The whole PREPARE, unless the protocol has made it.
+    pub(super) command: Option<Arc<String>>,
+    pub(super) time: Option<Timestamp>,
+    pub(super) generic_plans: AtomicU64,
+    pub(super) custom_plans: AtomicU64,
 }
 
 #[derive(Default)]
-pub(super) struct PreparedStatements {
+pub(crate) struct PreparedStatements {
     by_name: BTreeMap<String, Arc<Prepared>>,
     /// Its first use usually follows at once, and the cache does not take a text at first sight.
     latest: Option<Latest>,
@@ -44,7 +52,7 @@ impl Prepared {
     fn bytes(&self) -> usize {
         let column = |column: &ResultColumn| size_of::<ResultColumn>() + column.name.len();
         ENTRY_BYTES
-            + self.text.as_ref().map_or(0, |text| text.len())
+            + self.text.iter().chain(&self.command).map(|text| text.len()).sum::<usize>()
             + 2 * size_of_val(&self.parameters[..])
             + self.columns.iter().flatten().map(column).sum::<usize>()
     }
@@ -66,6 +74,30 @@ impl PreparedStatements {
             let message = format!("prepared statement \"{name}\" does not exist");
             SqlError::new(SqlState::INVALID_SQL_STATEMENT_NAME, message)
         })
+    }
+
+    /// The rows of `pg_prepared_statements`.
+    pub(crate) fn rows(&self, mut out: Sink<'_>) -> Vec<Row> {
+        let oid = |ty: Type| Value::Oid(ty.oid());
+        let types = |columns: &[ResultColumn]| {
+            Value::array(columns.iter().map(|column| oid(column.ty)).collect())
+        };
+        for (name, prepared) in self.by_name.iter().filter(|(name, _)| !name.is_empty()) {
+            let text = prepared.command.as_ref().or(prepared.text.as_ref());
+            emit!(
+                out,
+                name = name,
+                statement = text.map_or("", |text| text.as_str()),
+                prepare_time = prepared.time.map(Value::TimestampTz),
+                parameter_types =
+                    Value::array(prepared.parameters.iter().copied().map(oid).collect()),
+                result_types = prepared.columns.as_deref().map(types),
+                from_sql = prepared.command.is_some(),
+                generic_plans = prepared.generic_plans.load(Relaxed),
+                custom_plans = prepared.custom_plans.load(Relaxed),
+            );
+        }
+        out.finish()
     }
 
     pub(super) fn remove(&mut self, name: &str) {

@@ -4,6 +4,8 @@ use quorate_sql_store::{ClusterSetting, Quantity, Unit};
 use quorate_sql_types::text::parse_bool;
 use quorate_sql_types::{Result, SqlError, SqlState};
 
+use super::planning::DISABLED_RULES;
+
 pub(crate) const SERVER_VERSION: &str = concat!("18.0 (Quorate ", env!("CARGO_PKG_VERSION"), ")");
 
 pub(crate) const MAX_STALENESS: &str = "quorate.max_staleness";
@@ -44,6 +46,7 @@ const MEMORY: Units =
     &[("TB", KIB * KIB * KIB), ("GB", KIB * KIB), ("MB", KIB), ("kB", 1.0), ("B", 1.0 / KIB)];
 const BYTES: Units = &[("GB", KIB * KIB * KIB), ("MB", KIB * KIB), ("kB", KIB), ("B", 1.0)];
 const TIMEOUT: Kind = Kind::Integer { min: 0, max: i32::MAX as i64, units: TIME };
+const POSITIVE: Kind = Kind::Integer { min: 1, max: i32::MAX as i64, units: &[] };
 const LEVELS: Kind =
     Kind::Choice(&["serializable", "repeatable read", "read committed", "read uncommitted"]);
 const SEVERITIES: Kind = Kind::Choice(&[
@@ -94,7 +97,7 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         setting("client_min_messages", "notice", SEVERITIES, "The least notice that is sent."),
         setting("data_directory_mode", "0700", ReadOnly, "The mode from which pg_recvlogical derives that of its files."),
         setting("DateStyle", "ISO, MDY", Text, "The text form of dates."),
-        setting("default_statistics_target", "100", Integer { min: 1, max: 10_000, units: &[] }, NO_EFFECT),
+        setting("default_statistics_target", "100", Integer { min: 1, max: 10_000, units: &[] }, "The detail of the statistics that ANALYZE collects."),
         setting("default_table_access_method", "heap", OnlyDefault, NO_EFFECT),
         setting("default_tablespace", "", OnlyDefault, NO_EFFECT),
         setting("default_toast_compression", "pglz", Choice(&["pglz", "lz4"]), NO_EFFECT),
@@ -102,8 +105,34 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         setting("default_transaction_isolation", "read committed", LEVELS, "The level of new transactions."),
         setting("default_transaction_read_only", "off", Bool, "The mode of new transactions."),
         setting("default_with_oids", "off", OnlyDefault, NO_EFFECT),
+        setting("enable_async_append", "on", Bool, NO_EFFECT),
+        setting("enable_bitmapscan", "on", Bool, "Lets the planner read several indexes for an OR."),
+        setting("enable_distinct_reordering", "on", Bool, NO_EFFECT),
+        setting("enable_gathermerge", "on", Bool, NO_EFFECT),
+        setting("enable_group_by_reordering", "on", Bool, NO_EFFECT),
+        setting("enable_hashagg", "on", Bool, "Lets the planner find groups with a hash table."),
+        setting("enable_hashjoin", "on", Bool, "Lets the planner join with a hash table."),
+        setting("enable_incremental_sort", "on", Bool, "Lets the planner sort within a sorted prefix."),
+        setting("enable_indexonlyscan", "on", Bool, NO_EFFECT),
+        setting("enable_indexscan", "on", Bool, "Lets the planner read through an index."),
+        setting("enable_material", "on", Bool, "Lets the planner read the rows of a subquery once."),
+        setting("enable_memoize", "on", Bool, "Lets the planner run a subquery for a batch of rows."),
+        setting("enable_mergejoin", "on", Bool, NO_EFFECT),
+        setting("enable_nestloop", "on", Bool, "Lets the planner join by lookups or loops."),
+        setting("enable_parallel_append", "on", Bool, NO_EFFECT),
+        setting("enable_parallel_hash", "on", Bool, NO_EFFECT),
+        setting("enable_partition_pruning", "on", Bool, NO_EFFECT),
+        setting("enable_partitionwise_aggregate", "off", Bool, NO_EFFECT),
+        setting("enable_partitionwise_join", "off", Bool, NO_EFFECT),
+        setting("enable_presorted_aggregate", "on", Bool, NO_EFFECT),
+        setting("enable_self_join_elimination", "on", Bool, NO_EFFECT),
+        setting("enable_seqscan", "on", Bool, "Lets the planner read a whole table."),
+        setting("enable_sort", "on", Bool, "Lets the planner sort."),
+        setting("enable_tidscan", "on", Bool, NO_EFFECT),
         setting("escape_string_warning", "on", Bool, NO_EFFECT),
         setting("extra_float_digits", "1", Integer { min: -15, max: 3, units: &[] }, "The digits of floats."),
+        setting("from_collapse_limit", "8", POSITIVE, NO_EFFECT),
+        setting("geqo", "on", Bool, NO_EFFECT),
         setting("idle_in_transaction_session_timeout", "0", TIMEOUT, "Ends a session that idles in a transaction."),
         setting("idle_session_timeout", "0", TIMEOUT, "Ends a session that idles outside a transaction."),
         setting("in_hot_standby", "off", ReadOnly, "Every node accepts writes."),
@@ -111,6 +140,7 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         setting("IntervalStyle", "postgres", Text, "The text form of intervals."),
         setting("is_superuser", "off", ReadOnly, "Whether the role was a superuser when the session took it."),
         setting("jit", "off", Bool, NO_EFFECT),
+        setting("join_collapse_limit", "8", POSITIVE, "At 1, tables are joined in the order of the statement."),
         setting("lc_messages", "C", OnlyDefault, "The language of messages."),
         setting("lc_monetary", "C", OnlyDefault, "The locale of amounts."),
         setting("lc_numeric", "C", OnlyDefault, "The locale of numbers."),
@@ -125,7 +155,7 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         setting("max_replication_slots", "", ReadOnly, "The slots of the cluster."),
         setting("max_wal_senders", "", ReadOnly, "Each slot can have one stream."),
         setting("password_encryption", "scram-sha-256", OnlyDefault, "How passwords are stored."),
-        setting("plan_cache_mode", "auto", Choice(&["auto", "force_generic_plan", "force_custom_plan"]), NO_EFFECT),
+        setting("plan_cache_mode", "auto", Choice(&["auto", "force_generic_plan", "force_custom_plan"]), "Whether plans see the values of parameters."),
         cluster(ClusterSetting::BackupFullInterval, "The time between two scheduled full backups."),
         cluster(ClusterSetting::BackupHold, "The time after a backup for which old versions stay for the next one."),
         cluster(ClusterSetting::BackupInterval, "The time between two scheduled backups."),
@@ -135,6 +165,7 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         cluster(ClusterSetting::CheckInterval, "The time within which the replicas of each range are compared."),
         cluster(ClusterSetting::DeadNodeTimeout, "The silence after which the replicas of a node are replaced."),
         cluster(ClusterSetting::DefaultLocale, "The locale of new databases."),
+        setting(DISABLED_RULES, "", Text, "The rules that the planner must not use, separated by commas."),
         cluster(ClusterSetting::HotRangeRequests, "The requests per second at which a range splits."),
         cluster(ClusterSetting::LeaderZone, "The zone of leaders; any, if it is empty."),
         setting(MAX_STALENESS, "0", Integer { min: 0, max: 86_400_000, units: TIME }, "Above 0, transactions only read, from the nearest replicas, at most this far behind."),

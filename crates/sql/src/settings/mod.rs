@@ -2,6 +2,7 @@
 
 mod definitions;
 mod identity;
+mod planning;
 mod values;
 
 use std::sync::Arc;
@@ -10,6 +11,7 @@ pub(crate) use definitions::{
     DEFINITIONS, Definition, Kind, MAX_STALENESS, READ_AT, REPORTED, SERVER_VERSION, on_off,
 };
 use identity::Identity;
+pub(crate) use planning::PlanCacheMode;
 use quorate_sql_functions::SettingScope;
 use quorate_sql_types::{Result, SqlError, SqlState};
 use values::unrecognized;

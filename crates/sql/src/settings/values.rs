@@ -12,6 +12,7 @@ use quorate_sql_types::{
 
 use super::Identity;
 use super::definitions::{Definition, MAX_STALENESS, READ_AT, on_off};
+use super::planning::{PlanCacheMode, Planning, decides_rules, rules_with};
 
 /// The names and values of all settings of a session, which include those of its application.
 const TEXT_BYTES_MAX: usize = 64 << 10;
@@ -25,6 +26,7 @@ pub(crate) struct Values {
     pub(crate) search_path: Vec<String>,
     pub(crate) timeouts: Timeouts,
     pub(crate) work_bytes: usize,
+    pub(crate) planning: Planning,
     pub(crate) default_modes: Modes,
     staleness_ms: Option<u64>,
     read_at: Option<Timestamp>,
@@ -103,6 +105,7 @@ impl Values {
             search_path: vec!["$user".into(), "public".into()],
             timeouts: Timeouts { silent_consumer: Some(60_000), ..Timeouts::default() },
             work_bytes: 4 << 20,
+            planning: Planning::default(),
             default_modes: Modes::default(),
             staleness_ms: None,
             read_at: None,
@@ -169,6 +172,17 @@ impl Values {
                 self.search_path =
                     split_identifiers(&text, ',').ok_or_else(|| definition.invalid(&text))?;
             }
+            "default_statistics_target" => {
+                self.planning.statistics_target = definition.number(&text)? as usize;
+            }
+            "plan_cache_mode" => {
+                self.planning.mode = match text.as_str() {
+                    "force_generic_plan" => PlanCacheMode::Generic,
+                    "force_custom_plan" => PlanCacheMode::Custom,
+                    _ => PlanCacheMode::Auto,
+                };
+            }
+            name if decides_rules(name) => self.planning.rules = rules_with(self, name, &text)?,
             name => {
                 self.default_modes.set(name.strip_prefix("default_").unwrap_or_default(), &text);
             }

@@ -2,6 +2,7 @@
 
 mod activity;
 mod cluster;
+mod statistics;
 
 use quorate_sql_catalog::Sink;
 use quorate_sql_schema::{Catalog, Column, Row, Storage, VirtualScan, VirtualTable, oids};
@@ -63,6 +64,8 @@ impl Environment {
             "pg_stat_activity" => Ok(self.activity_rows(Sink::new(scan)).await),
             "pg_replication_slots" => self.slot_rows(Sink::new(scan)).await,
             "pg_stat_replication" => self.stream_rows(Sink::new(scan)).await,
+            "pg_stats" => self.distribution_rows(Sink::new(scan)).await,
+            "pg_prepared_statements" => Ok(self.statements.rows(Sink::new(scan))),
             "pg_locks" => Ok(self.lock_rows(Sink::new(scan)).await),
             "pg_stat_statements" => Ok(self.statement_rows(Sink::new(scan)).await),
             _ => self.view().rows(scan),

@@ -33,6 +33,8 @@ pub enum Action {
     DropConstraint(DropPart),
     /// `ALTER column DROP NOT NULL`.
     DropNotNull(String),
+    /// `ALTER column SET STATISTICS`. DEFAULT is -1.
+    SetStatistics(String, i64),
     /// `ALTER column` with SET DEFAULT, DROP DEFAULT, or ADD GENERATED.
     SetSource(String, Option<ValueSource>),
     /// `OWNER TO`.

@@ -1,0 +1,294 @@
+//! Reads a table, and summarizes its columns and indexes.
+
+use std::sync::Arc;
+
+use quorate_range_placement::Span;
+use quorate_range_txn::{Direction, ScanOptions, Snapshot, Transaction};
+use quorate_sql_resources::Share;
+use quorate_sql_schema::{Catalog, Column, Distribution, IndexSample, Row, Sample, Table};
+use quorate_sql_types::key::{self, Order};
+use quorate_sql_types::work::{self, yield_now};
+use quorate_sql_types::{Collation, CollationId, Result, Type, Value};
+
+use super::lottery::{self, ALL_LOTS, Drawn};
+use super::reservoir::{Cell, Cells, Reservoir};
+use super::stored::{SampledPart, StoredSample};
+use super::summary::{Coverage, Detail, summarize};
+use crate::errors::Attempt;
+use crate::format::keys;
+use crate::format::row::Projection;
+use crate::rows::Indexer;
+use crate::store::Shared;
+
+/// The sampled rows for each unit of the statistics target, as in PostgreSQL.
+const ROWS_PER_TARGET: usize = 300;
+/// The memory of the distributions of one table.
+const SAMPLE_BYTES_MAX: usize = 1 << 20;
+/// The memory of one distribution, for each unit of its target.
+const BYTES_PER_TARGET: usize = 640;
+/// All blocks together have this many rows for each sampled one, and at most this size.
+const BLOCK_ROWS_PER_SAMPLED: usize = 64;
+const BLOCK_BYTES_MAX: u64 = 512 << 20;
+/// The steps of an index's expressions on one row, since nobody can cancel a renewal.
+const INDEX_STEPS_MAX: usize = 200_000;
+/// Other tasks get their turn after this many steps: about a millisecond.
+const STEPS_PER_TURN: usize = 20_000;
+
+/// Which rows take part in the lottery.
+pub(super) enum Reach {
+    WholeTable,
+    /// The first rows of each of these spans, and the last rows of the last one.
+    Blocks(Vec<Span>),
+}
+
+pub(super) struct Sampler<'a> {
+    pub(super) shared: &'a Shared,
+    pub(super) share: &'a Share,
+    pub(super) catalog: &'a Catalog,
+    pub(super) table: &'a Arc<Table>,
+    /// The positions of the columns to summarize.
+    pub(super) columns: Vec<usize>,
+    /// For columns without their own.
+    pub(super) target: usize,
+    /// A guess, which saves work if it is right.
+    pub(super) expected_rows: u64,
+}
+
+pub(super) struct Sampled {
+    pub(super) stored: StoredSample,
+    pub(super) table_rows: u64,
+    /// Whether every row was counted.
+    pub(super) is_exact: bool,
+}
+
+/// One reading of the table. Each sampled row has a cell for each column. Then, for each part of each
+/// index, it has a checksum of the key so far, and the value if that is computed.
+struct Pass<'a> {
+    reservoir: Reservoir,
+    indexes: Vec<SampledIndex<'a>>,
+    rows: u64,
+    bytes: u64,
+    is_complete: bool,
+}
+
+struct SampledIndex<'a> {
+    indexer: Indexer<'a>,
+    /// An expression can fail on a row while the index is being built.
+    has_failed: bool,
+}
+
+struct Block {
+    span: Span,
+    direction: Direction,
+    rows_left: usize,
+    bytes_left: u64,
+}
+
+impl<'a> Sampler<'a> {
+    pub(super) async fn run(
+        &self,
+        transaction: &mut Transaction,
+        reach: &Reach,
+    ) -> Attempt<Sampled> {
+        let expected = match reach {
+            Reach::WholeTable => self.expected_rows,
+            Reach::Blocks(_) => 0,
+        };
+        let limit = ALL_LOTS.min(ALL_LOTS * self.rows_max() as u64 / expected.max(1) * 5 / 4);
+        let mut pass = self.read(transaction, reach, limit).await?;
+        if limit < ALL_LOTS && pass.rows < expected / 2 {
+            drop(pass);
+            pass = self.read(transaction, reach, ALL_LOTS).await?;
+        }
+        let is_exact = pass.is_complete;
+        let table_rows = if is_exact { pass.rows } else { pass.rows.max(self.expected_rows) };
+        let coverage = Coverage {
+            read_per_sampled: pass.rows as f64 / pass.reservoir.row_count().max(1) as f64,
+            all_per_read: table_rows as f64 / pass.rows.max(1) as f64,
+            blocks: self.blocks(reach).len(),
+        };
+        let sample =
+            Sample { table_rows: table_rows as f64, ..self.summary(pass, coverage).await? };
+        let indexes =
+            self.table.indexes.iter().map(|index| SampledPart::of_index(self.table, index));
+        let parts = self.columns().map(SampledPart::of_column).chain(indexes).collect();
+        Ok(Sampled { stored: StoredSample { parts, sample: sample.into() }, table_rows, is_exact })
+    }
+
+    fn columns(&self) -> impl Iterator<Item = &Column> {
+        self.columns.iter().map(|&position| &self.table.columns[position])
+    }
+
+    fn target_of(&self, column: &Column) -> usize {
+        column.statistics_target.map_or(self.target, |target| target as usize)
+    }
+
+    fn rows_max(&self) -> usize {
+        ROWS_PER_TARGET * self.columns().map(|column| self.target_of(column)).fold(1, usize::max)
+    }
+
+    fn blocks(&self, reach: &Reach) -> Vec<Block> {
+        let direction = Direction::Forward;
+        let Reach::Blocks(spans) = reach else {
+            // Any bound on the rows keeps the scan from reading ahead with an outdated limit.
+            let (rows_left, bytes_left) = (usize::MAX - 1, u64::MAX);
+            return vec![Block {
+                span: keys::all_rows(self.table),
+                direction,
+                rows_left,
+                bytes_left,
+            }];
+        };
+        let block = |(place, span): (usize, &Span)| Block {
+            span: span.clone(),
+            // Queries often ask for the newest rows, so the histograms should reach them.
+            direction: if place + 1 == spans.len() { Direction::Backward } else { direction },
+            rows_left: BLOCK_ROWS_PER_SAMPLED * self.rows_max() / spans.len(),
+            bytes_left: BLOCK_BYTES_MAX / spans.len() as u64,
+        };
+        spans.iter().enumerate().map(block).collect()
+    }
+
+    async fn read(
+        &self,
+        transaction: &mut Transaction,
+        reach: &Reach,
+        limit: u64,
+    ) -> Attempt<Pass<'a>> {
+        let mut indexes = Vec::new();
+        for index in &self.table.indexes {
+            let indexer = self.shared.indexer(self.catalog, self.table, index)?;
+            indexes.push(SampledIndex { indexer, has_failed: false });
+        }
+        let reservoir = Reservoir::new(limit, self.rows_max());
+        let mut pass = Pass { reservoir, indexes, rows: 0, bytes: 0, is_complete: true };
+        for Block { span, direction, mut rows_left, mut bytes_left } in self.blocks(reach) {
+            let options = ScanOptions { direction, ..ScanOptions::default() };
+            let mut cursor = transaction.open(vec![span], options, Snapshot::Newest)?;
+            loop {
+                let limit = pass.reservoir.limit();
+                let program = lottery::program(limit);
+                let batch = transaction.next_batch(&mut cursor, rows_left, Some(&program)).await?;
+                let Some(batch) = batch else { break };
+                let drawn = Drawn::of(batch, limit)?;
+                rows_left = rows_left.saturating_sub(drawn.rows as usize);
+                bytes_left = bytes_left.saturating_sub(drawn.bytes);
+                self.add_page(&mut pass, drawn).await?;
+                if rows_left == 0 || bytes_left == 0 {
+                    pass.is_complete = false;
+                    break;
+                }
+            }
+        }
+        Ok(pass)
+    }
+
+    async fn add_page(&self, pass: &mut Pass<'_>, drawn: Drawn) -> Result<()> {
+        pass.rows += drawn.rows;
+        pass.bytes += drawn.bytes;
+        let projection = Projection::whole(self.table);
+        let (mut row, mut cells, mut steps) = (Row::new(), Cells::default(), 0);
+        for picked in drawn.picked {
+            if picked.lot >= pass.reservoir.limit() {
+                continue;
+            }
+            projection.read(&picked.stored, &mut row)?;
+            self.columns.iter().for_each(|&position| cells.push(Some(&row[position])));
+            steps += row.len() + picked.stored.len() / work::BYTES_PER_STEP;
+            for index in &mut pass.indexes {
+                steps += index.add_cells(&row, &mut cells);
+            }
+            pass.reservoir.add(picked.lot, &mut cells, self.share);
+            if steps > STEPS_PER_TURN {
+                steps = 0;
+                yield_now().await;
+            }
+        }
+        yield_now().await;
+        Ok(())
+    }
+
+    async fn summary(&self, mut pass: Pass<'_>, coverage: Coverage) -> Result<Sample> {
+        let sampled_rows = pass.reservoir.row_count() as f64;
+        let row_bytes = pass.bytes as f64 / pass.rows.max(1) as f64;
+        let mut sample = Sample { sampled_rows, row_bytes, ..Sample::default() };
+        if sampled_rows == 0.0 {
+            return Ok(sample);
+        }
+        for &position in &self.columns {
+            let (column, cells) = (&self.table.columns[position], pass.reservoir.take_cells()?);
+            if let target @ 1.. = self.target_of(column) {
+                let values =
+                    self.distribution(cells, column.ty, column.collation, target, coverage)?;
+                sample.columns.insert(column.id, values);
+            }
+            yield_now().await;
+        }
+        for SampledIndex { indexer: Indexer { index, .. }, has_failed } in pass.indexes {
+            let mut summary = IndexSample::default();
+            for part in &index.columns {
+                let checksums = pass.reservoir.take_cells()?;
+                summary.fraction = checksums.len() as f64 / sampled_rows;
+                let prefixes = summarize(checksums, Collation::C, coverage, Detail::default());
+                summary.prefix_distinct.push(prefixes.distinct.max(1.0));
+                let values = part.expression().map(|expression| {
+                    let cells = pass.reservoir.take_cells()?;
+                    let collation = part.declared_collation(self.table);
+                    self.distribution(cells, expression.ty, collation, self.target, coverage)
+                });
+                summary.expressions.push(values.transpose()?);
+                yield_now().await;
+            }
+            if !has_failed {
+                sample.indexes.insert(index.oid, summary);
+            }
+        }
+        Ok(sample)
+    }
+
+    fn distribution(
+        &self,
+        cells: Vec<Cell>,
+        ty: Type,
+        collation: Option<CollationId>,
+        target: usize,
+        coverage: Coverage,
+    ) -> Result<Distribution> {
+        let database = self.catalog.schema(self.table.schema).and_then(|schema| schema.database);
+        let collation = self.catalog.order_of(database.unwrap_or_default(), ty, collation)?;
+        let parts = self.table.indexes.iter().flat_map(|index| &index.columns);
+        let count = self.table.columns.len() + parts.filter_map(|part| part.expression()).count();
+        let detail = Detail {
+            target: if ty.is_ordered() { target } else { 0 },
+            bytes_max: (SAMPLE_BYTES_MAX / count).min(BYTES_PER_TARGET * target),
+        };
+        Ok(summarize(cells, collation, coverage, detail))
+    }
+}
+
+impl SampledIndex<'_> {
+    /// Returns the steps that this took.
+    fn add_cells(&mut self, row: &[Value], cells: &mut Cells) -> usize {
+        let (mut steps_left, mut values) = (INDEX_STEPS_MAX, None);
+        if !self.has_failed {
+            match work::within_steps(&mut steps_left, || self.indexer.values(row)) {
+                Some(Ok(key)) => values = key,
+                _ => self.has_failed = true,
+            }
+        }
+        let (parts, mut prefix) = (&self.indexer.index.columns, Vec::new());
+        for (place, part) in parts.iter().enumerate() {
+            let value = values.as_ref().map(|values| &values[place]);
+            let checksum = value.map(|value| {
+                let equality = part.key_collation.for_equality();
+                key::encode(&equality.collate(value), Order::ASC, &mut prefix);
+                Value::Int(crc32c::crc32c(&prefix).into())
+            });
+            cells.push(checksum.as_ref());
+            if part.expression().is_some() {
+                cells.push(value);
+            }
+        }
+        parts.len() + INDEX_STEPS_MAX - steps_left
+    }
+}

@@ -1,0 +1,145 @@
+//! Decides between a statement's generic plan and a custom one.
+//!
+//! A needless custom plan costs microseconds, and a wrong generic plan can cost seconds. So the generic
+//! plan must earn its place, and loses it at the first values that need another.
+
+use std::mem::discriminant;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
+use quorate_sql_plan::Plan;
+use quorate_sql_plan::tree::{KeyRange, Kind, Node};
+use quorate_sql_schema::Sample;
+use quorate_sql_types::Value;
+
+/// The custom plans in a row that must be no better: at first, and after one was better.
+const FIRST_TRIALS: u32 = 5;
+const LATER_TRIALS: u32 = 1000;
+/// Afterwards, one in this many runs is a trial. It is prime, so that it follows no client's cycle.
+const RECHECK_RUNS: u32 = 31;
+/// The cost of planning, for each operator.
+const PLANNING_COST: f64 = 15.0;
+/// A statement that costs this many times its planning is always planned.
+const EXPENSIVE: f64 = 100.0;
+/// A value is an outlier if it has this many times more, or fewer, rows than the average one.
+const SKEW: f64 = 8.0;
+const OUTLIERS_MAX: usize = 128;
+
+/// Sessions share it. A lost update only shifts a trial.
+pub(super) struct Choice {
+    trials_left: AtomicU32,
+    runs: AtomicU32,
+    /// Ascending, and from any column of the statement's tables. They always get a custom plan.
+    outliers: Vec<Value>,
+}
+
+impl Choice {
+    pub(super) fn new<'a>(samples: impl Iterator<Item = &'a Sample>) -> Self {
+        let mut skewed = Vec::new();
+        for distribution in samples.flat_map(Sample::distributions) {
+            let average = (1.0 - distribution.null_fraction) / distribution.distinct;
+            for common in &distribution.common {
+                let skew = (common.fraction / average).max(average / common.fraction);
+                skewed.extend((skew >= SKEW).then_some((skew, &common.value)));
+            }
+        }
+        skewed.sort_by(|left, right| right.0.total_cmp(&left.0));
+        skewed.truncate(OUTLIERS_MAX);
+        let mut outliers = Vec::from_iter(skewed.into_iter().map(|(_, value)| value.clone()));
+        outliers.sort();
+        Self { trials_left: AtomicU32::new(FIRST_TRIALS), runs: AtomicU32::new(1), outliers }
+    }
+
+    pub(super) fn wants_custom(&self, values: &[Value]) -> bool {
+        self.trials_left.load(Relaxed) > 0
+            || self.has_outlier(values)
+            || self.runs.fetch_add(1, Relaxed).is_multiple_of(RECHECK_RUNS)
+    }
+
+    /// Learns from a custom plan.
+    pub(super) fn compare(&self, generic: &Plan, custom: &Plan, values: &[Value]) {
+        if self.has_outlier(values) {
+            return;
+        }
+        let planning = PLANNING_COST * generic.node_count as f64;
+        let is_as_good = generic.cost.max(custom.cost) <= planning
+            || custom.cost <= EXPENSIVE * planning && have_same_methods(generic, custom);
+        let trials_left = self.trials_left.load(Relaxed).saturating_sub(1);
+        self.trials_left.store(if is_as_good { trials_left } else { LATER_TRIALS }, Relaxed);
+    }
+
+    fn has_outlier(&self, values: &[Value]) -> bool {
+        values.iter().any(|value| self.outliers.binary_search(value).is_ok())
+    }
+}
+
+/// Their costs cannot tell, because the generic one rests on guesses.
+fn have_same_methods(left: &Plan, right: &Plan) -> bool {
+    fn roots(plan: &Plan) -> Vec<&Node> {
+        let subqueries = plan.subqueries.iter().map(|subquery| &subquery.tree);
+        let trees = subqueries.chain(plan.common_tables.iter().map(|table| &table.tree));
+        trees.flatten().chain([&plan.main]).map(|tree| &tree.root).collect()
+    }
+    let (mut left, mut right) = (roots(left), roots(right));
+    while left.len() == right.len() {
+        let Some((one, other)) = left.pop().zip(right.pop()) else { return true };
+        if !is_same_method(&one.kind, &other.kind) {
+            return false;
+        }
+        left.extend(&one.inputs);
+        right.extend(&other.inputs);
+    }
+    false
+}
+
+fn is_same_method(left: &Kind, right: &Kind) -> bool {
+    let (Kind::Scan(left), Kind::Scan(right)) = (left, right) else {
+        return discriminant(left) == discriminant(right);
+    };
+    let parts = |range: &KeyRange| [range.prefix.len(), range.bounds.len(), range.searches.len()];
+    (left.table.oid, &left.alias, left.index) == (right.table.oid, &right.alias, right.index)
+        && left.ranges.iter().map(parts).eq(right.ranges.iter().map(parts))
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_sql_plan::Tree;
+    use quorate_sql_schema::{CommonValue, Distribution};
+
+    use super::*;
+
+    fn plan(kind: Kind, cost: f64) -> Plan {
+        let main = Tree { root: Node::new(kind, Vec::new()), outputs: Vec::new() };
+        Plan { main, cost, node_count: 1, ..Plan::default() }
+    }
+
+    /// How many of 100 runs with this value get this custom plan.
+    fn custom_runs(choice: &Choice, value: i64, custom: &Plan) -> usize {
+        let (values, generic) = ([Value::Int(value)], plan(Kind::Unit, 500.0));
+        let runs = (0..100).filter(|_| choice.wants_custom(&values));
+        runs.inspect(|_| choice.compare(&generic, custom, &values)).count()
+    }
+
+    #[test]
+    fn a_recheck_ends_a_generic_plan_that_other_values_have_earned() {
+        let choice = Choice::new([].into_iter());
+        assert_eq!(custom_runs(&choice, 1, &plan(Kind::Unit, 50.0)), 8);
+        assert!(custom_runs(&choice, 2, &plan(Kind::Append, 900.0)) >= 70);
+        assert_eq!(custom_runs(&choice, 1, &plan(Kind::Unit, 50.0)), 100);
+    }
+
+    #[test]
+    fn an_outlier_gets_its_own_plan_and_leaves_the_others_theirs() {
+        let common = vec![CommonValue { value: Value::Int(7), fraction: 0.5 }];
+        let column = Distribution { distinct: 100.0, common, ..Distribution::default() };
+        let sample = Sample { columns: [(1, column)].into(), ..Sample::default() };
+        let choice = Choice::new([&sample].into_iter());
+        assert_eq!(custom_runs(&choice, 1, &plan(Kind::Unit, 50.0)), 8);
+        assert_eq!(custom_runs(&choice, 7, &plan(Kind::Append, 900.0)), 100);
+        assert_eq!(custom_runs(&choice, 1, &plan(Kind::Unit, 50.0)), 3);
+    }
+
+    #[test]
+    fn an_expensive_statement_is_always_planned() {
+        assert_eq!(custom_runs(&Choice::new([].into_iter()), 1, &plan(Kind::Unit, 1e6)), 100);
+    }
+}

@@ -1,0 +1,133 @@
+//! What a session tells the planner.
+
+use std::cell::{Cell, RefCell};
+
+use quorate_sql_functions::{CatalogFunction, Fact, FunctionContext, SettingScope};
+use quorate_sql_plan::expr::Expr;
+use quorate_sql_plan::{PlanContext, Rules};
+use quorate_sql_schema::{Table, TableStatistics};
+use quorate_sql_store::Edition;
+use quorate_sql_types::{
+    FormatContext, FormatSettings, Oid, Result, SqlError, Type, UserTypes, Value,
+};
+
+use crate::environment::Environment;
+
+/// Serves one plan.
+pub(crate) struct Facts<'a> {
+    environment: &'a Environment,
+    /// Present for a custom plan.
+    values: Option<&'a [Value]>,
+    /// Each table keeps its first answer.
+    pub(super) tables: RefCell<Vec<Consulted>>,
+    /// The planner has asked for a setting or a user, which only a custom plan may see.
+    pub(super) has_withheld: Cell<bool>,
+}
+
+pub(super) struct Consulted {
+    pub(super) edition: Edition,
+    pub(super) statistics: TableStatistics,
+}
+
+impl<'a> Facts<'a> {
+    pub(crate) fn generic(environment: &'a Environment) -> Self {
+        Self {
+            environment,
+            values: None,
+            tables: RefCell::default(),
+            has_withheld: Cell::new(false),
+        }
+    }
+
+    pub(super) fn custom(environment: &'a Environment, values: &'a [Value]) -> Self {
+        Self { values: Some(values), ..Self::generic(environment) }
+    }
+}
+
+impl PlanContext for Facts<'_> {
+    fn statistics(&self, table: &Table) -> TableStatistics {
+        let mut tables = self.tables.borrow_mut();
+        if let Some(known) = tables.iter().find(|known| known.edition.storage == table.storage) {
+            return known.statistics.clone();
+        }
+        let view = self.environment.statistics();
+        let (edition, statistics) = (view.edition(table.storage), view.of(table));
+        self.environment.note_edition(&edition);
+        tables.push(Consulted { edition, statistics: statistics.clone() });
+        statistics
+    }
+
+    fn rules(&self) -> Rules {
+        self.environment.settings.current.planning.rules
+    }
+
+    fn parameters(&self) -> Option<&[Value]> {
+        self.values
+    }
+
+    fn preview(&self, expr: &Expr) -> Option<Value> {
+        expr.preview(&mut Previewer(self))
+    }
+}
+
+/// Lets functions read the session, but not change it.
+struct Previewer<'a>(&'a Facts<'a>);
+
+fn unknown() -> SqlError {
+    SqlError::internal("the planner cannot know this value")
+}
+
+impl Previewer<'_> {
+    /// Sessions share a generic plan, so it must not suit only the tenant in one session's setting.
+    fn session(&self) -> Result<&Environment> {
+        if self.0.values.is_none() {
+            self.0.has_withheld.set(true);
+            return Err(unknown());
+        }
+        Ok(self.0.environment)
+    }
+}
+
+impl FormatContext for Previewer<'_> {
+    fn settings(&self) -> &FormatSettings {
+        &self.0.environment.format
+    }
+
+    fn object_name(&self, ty: Type, oid: Oid) -> Option<String> {
+        self.0.environment.object_name(ty, oid)
+    }
+
+    fn object_oid(&self, ty: Type, name: &str) -> Result<Oid> {
+        self.0.environment.object_oid(ty, name)
+    }
+
+    fn user_types(&self) -> Option<&dyn UserTypes> {
+        self.0.environment.user_types()
+    }
+}
+
+impl FunctionContext for Previewer<'_> {
+    fn fact(&mut self, fact: Fact) -> Result<Value> {
+        match fact {
+            Fact::StatementTime | Fact::Database => Ok(self.0.environment.read_fact(fact)),
+            Fact::CurrentUser | Fact::SessionUser => Ok(self.session()?.read_fact(fact)),
+            _ => Err(unknown()),
+        }
+    }
+
+    fn random(&mut self) -> Result<u64> {
+        Err(unknown())
+    }
+
+    fn setting(&mut self, name: &str) -> Result<String> {
+        self.session()?.show(name)
+    }
+
+    fn set_setting(&mut self, _: &str, _: Option<&str>, _: SettingScope) -> Result<()> {
+        Err(unknown())
+    }
+
+    fn catalog_function(&mut self, _: CatalogFunction, _: &[Value]) -> Result<Value> {
+        Err(unknown())
+    }
+}

@@ -1,0 +1,160 @@
+//! Finds the plan for a statement: a cached one, a new one, or one for the values of its parameters.
+
+mod choice;
+mod facts;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use quorate_sql_bind::Parameters;
+use quorate_sql_parser::Statement;
+use quorate_sql_plan::{Plan, Rules};
+use quorate_sql_schema::{CatalogVersion, SearchPath};
+use quorate_sql_store::{Edition, StatisticsView};
+use quorate_sql_types::{Result, Value};
+
+use self::choice::Choice;
+pub(crate) use self::facts::Facts;
+use crate::cache::Source;
+use crate::environment::Environment;
+use crate::service::count;
+use crate::session::{Invocation, Prepared, check_columns};
+use crate::settings::PlanCacheMode;
+
+/// A plan for any values, and what it rests on.
+pub(crate) struct Generic {
+    pub(crate) plan: Arc<Plan>,
+    definitions: CatalogVersion,
+    path: SearchPath,
+    rules: Rules,
+    editions: Vec<Edition>,
+    /// Present if a custom plan could be better.
+    choice: Option<Choice>,
+}
+
+impl Environment {
+    pub(crate) fn statistics(&self) -> StatisticsView<'_> {
+        self.service.store.statistics(&self.catalog, &self.own_rows)
+    }
+
+    /// The generic plan.
+    pub(crate) fn plan(&self, source: &Source) -> Result<Arc<Plan>> {
+        Ok(Arc::clone(&self.generic(source)?.plan))
+    }
+
+    /// The generic plan, with the types that the client has learned.
+    pub(crate) fn plan_as(&self, source: &Source, prepared: &Prepared) -> Result<Arc<Plan>> {
+        Ok(Arc::clone(&self.generic_as(source, prepared)?.plan))
+    }
+
+    /// The plan to run.
+    pub(crate) fn plan_for(&self, invocation: Invocation<'_>) -> Result<Arc<Plan>> {
+        let Invocation { source, prepared, parameters, .. } = invocation;
+        let generic = match prepared {
+            Some(prepared) => self.generic_as(source, prepared)?,
+            None => self.generic(source)?,
+        };
+        let custom = self.custom(source, &generic, parameters);
+        self.step.has_custom_plan.store(custom.is_some(), Relaxed);
+        Ok(custom.map_or_else(|| Arc::clone(&generic.plan), Arc::new))
+    }
+
+    fn generic(&self, source: &Source) -> Result<Arc<Generic>> {
+        if let Some(cached) = source.plan().filter(|cached| self.is_current(cached)) {
+            return Ok(cached);
+        }
+        let (generic, bytes) =
+            self.service.measure(|| self.new_generic(source, source.parameters()));
+        let generic = generic?;
+        source.keep_plan(&generic, bytes);
+        self.service.cache.recount(source);
+        Ok(generic)
+    }
+
+    fn is_current(&self, generic: &Generic) -> bool {
+        let still_holds = |then: &Edition| {
+            self.note_edition(then);
+            !self.statistics().edition(then.storage).outdates(then)
+        };
+        generic.definitions == self.catalog.definitions_version()
+            && generic.path == self.path
+            && generic.rules == self.settings.current.planning.rules
+            && generic.editions.iter().all(still_holds)
+    }
+
+    /// Planning cannot wait, so the session loads missing samples afterwards, and plans again.
+    fn note_edition(&self, edition: &Edition) {
+        if edition.lacks_sample {
+            self.step.lacks_samples.store(true, Relaxed);
+        }
+    }
+
+    /// The client encodes and decodes by the types that it learned when it prepared the statement,
+    /// so a new plan must keep them.
+    fn generic_as(&self, source: &Source, prepared: &Prepared) -> Result<Arc<Generic>> {
+        let mut generic = self.generic(source)?;
+        if generic.plan.parameters != prepared.parameters {
+            let types = Vec::from_iter(prepared.parameters.iter().copied().map(Some));
+            generic = self.new_generic(source, Parameters::Inferred(&types))?;
+        }
+        if let (Statement::Query(_), Some(columns)) = (&source.statement, &prepared.columns) {
+            check_columns(columns, &generic.plan.columns)?;
+        }
+        Ok(generic)
+    }
+
+    fn new_generic(&self, source: &Source, parameters: Parameters<'_>) -> Result<Arc<Generic>> {
+        let facts = Facts::generic(self);
+        let plan = self.plan_anew(source, parameters, &facts)?;
+        let has_choice = plan.depends_on_values || facts.has_withheld.get();
+        let tables = facts.tables.into_inner();
+        let samples = tables.iter().filter_map(|table| table.statistics.sample.as_deref());
+        Ok(Arc::new(Generic {
+            plan: Arc::new(plan),
+            definitions: self.catalog.definitions_version(),
+            path: self.path.clone(),
+            rules: self.settings.current.planning.rules,
+            choice: has_choice.then(|| Choice::new(samples)),
+            editions: tables.iter().map(|table| table.edition).collect(),
+        }))
+    }
+
+    /// `None` if the generic plan should run. That includes any error, because a constant can fail
+    /// where a parameter would never be evaluated.
+    fn custom(&self, source: &Source, generic: &Generic, values: &[Value]) -> Option<Plan> {
+        let is_wanted = match self.settings.current.planning.mode {
+            PlanCacheMode::Auto => generic.choice.as_ref()?.wants_custom(values),
+            PlanCacheMode::Custom => generic.choice.is_some() || !values.is_empty(),
+            PlanCacheMode::Generic => false,
+        };
+        if !is_wanted || values.len() != generic.plan.parameters.len() {
+            return None;
+        }
+        let facts = Facts::custom(self, values);
+        let mut plan = self.plan_anew(source, source.parameters(), &facts).ok()?;
+        if plan.parameters != generic.plan.parameters {
+            let types = Vec::from_iter(generic.plan.parameters.iter().copied().map(Some));
+            plan = self.plan_anew(source, Parameters::Inferred(&types), &facts).ok()?;
+        }
+        if let Some(choice) = &generic.choice {
+            choice.compare(&generic.plan, &plan, values);
+        }
+        Some(plan)
+    }
+
+    fn plan_anew(
+        &self,
+        source: &Source,
+        parameters: Parameters<'_>,
+        facts: &Facts<'_>,
+    ) -> Result<Plan> {
+        count(&self.service.counters.plans);
+        let query = source.query().expect("only a statement with a query is planned");
+        let mut plan = quorate_sql_bind::plan(query, &self.scope(), parameters, facts)?;
+        // As in PostgreSQL, a client sees a column of a domain as its base.
+        for column in &mut plan.columns {
+            (column.ty, column.typmod) = self.catalog.base_type(column.ty, column.typmod);
+        }
+        Ok(plan)
+    }
+}
