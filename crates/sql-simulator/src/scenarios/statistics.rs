@@ -229,3 +229,39 @@ fn renewal_reads_only_blocks_of_a_huge_table() {
         },
     );
 }
+
+#[test]
+fn only_values_that_matter_keep_their_custom_plans() {
+    play(
+        |_| {},
+        |scene| {
+            scene.query('b', "CREATE TABLE t (id int PRIMARY KEY, shop int, name text, note text);
+            INSERT INTO t SELECT id, greatest(id, 1000), md5(id::text) FROM generate_series(1, 1500) id;
+            CREATE INDEX ON t (shop); CREATE INDEX ON t (name); ANALYZE t;
+            PREPARE by_key AS UPDATE t SET note = $2 WHERE id = $1;
+            PREPARE by_shop AS SELECT max(note) FROM t WHERE shop = $1;
+            PREPARE by_prefix AS SELECT note FROM t WHERE name LIKE $1");
+            for (call, plans) in [
+                ("by_key(1, '')", 0),
+                ("by_shop(1200)", 5),
+                ("by_shop(1000)", 8),
+                ("by_prefix('abc%')", 8),
+            ] {
+                let counted = "SELECT sum(custom_plans) FROM pg_prepared_statements";
+                let before: u64 = scene.only_value('b', counted).parse().unwrap();
+                scene.query('b', &format!("EXECUTE {call};").repeat(8));
+                assert_eq!(scene.only_value('b', counted), (before + plans).to_string(), "{call}");
+            }
+            for (shop, uses_index) in [(1200, true), (1000, false), (1300, true), (1000, false)] {
+                scene.query('b', &format!("SET app.shop = {shop}"));
+                for query in [
+                    &format!("EXECUTE by_shop({shop})"),
+                    "SELECT max(note) FROM t WHERE shop = current_setting('app.shop')::int",
+                ] {
+                    let plan = format!("{:?}", scene.query('b', &format!("EXPLAIN {query}")).rows);
+                    assert_eq!(plan.contains("t_shop_idx"), uses_index, "{shop}: {plan}");
+                }
+            }
+        },
+    );
+}
