@@ -6,6 +6,7 @@ mod pairs;
 mod patroni;
 mod program;
 mod queue;
+mod shapes;
 mod side;
 mod throughput;
 mod workload;
@@ -57,6 +58,12 @@ struct Options {
     /// Ranges of the larger table in range-cost.
     #[arg(long, default_value_t = 1000, value_parser = value_parser!(u32).range(10..))]
     ranges: u32,
+    /// The size of the shop in shapes. Each unit is 215,000 rows.
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..=100))]
+    shop_scale: u32,
+    /// Measure only the shapes with this text in their names.
+    #[arg(long, default_value = "")]
+    shapes: String,
     /// Measure job queues instead, after this many jobs.
     #[arg(long, conflicts_with = "rows")]
     queue_jobs: Option<u32>,
@@ -71,6 +78,7 @@ struct Options {
 #[derive(Clone, Copy)]
 enum Row {
     Workload(Workload),
+    Shapes,
     Failover,
     Growth(Item),
 }
@@ -80,7 +88,7 @@ impl ValueEnum for Row {
         static ALL: LazyLock<Vec<Row>> = LazyLock::new(|| {
             let workloads = Workload::value_variants().iter().copied().map(Row::Workload);
             let growths = [Item::Row, Item::Connection, Item::Range].map(Row::Growth);
-            workloads.chain([Row::Failover]).chain(growths).collect()
+            workloads.chain([Row::Shapes, Row::Failover]).chain(growths).collect()
         });
         &ALL
     }
@@ -88,6 +96,7 @@ impl ValueEnum for Row {
     fn to_possible_value(&self) -> Option<PossibleValue> {
         let (name, help) = match self {
             Self::Workload(workload) => return workload.to_possible_value(),
+            Self::Shapes => ("shapes", "everyday queries, on one node beside one PostgreSQL"),
             Self::Failover => ("failover", "kill -9 of a node; needs patroni and etcd in PATH"),
             Self::Growth(Item::Row) => ("row-cost", "--table-rows, beside a tenth"),
             Self::Growth(Item::Connection) => ("connection-cost", "--connections, beside a tenth"),
@@ -108,6 +117,7 @@ async fn main() -> ExitCode {
     for &row in &options.rows {
         match row {
             Row::Workload(workload) => workloads.push(workload),
+            Row::Shapes => shapes::compare(&program, &options, &mut bars).await,
             Row::Failover => failover::compare(&program, options.pairs, &mut bars).await,
             Row::Growth(item) => growth::compare(&program, item, &options, &mut bars).await,
         }

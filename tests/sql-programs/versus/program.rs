@@ -39,7 +39,12 @@ impl Program {
 
     /// Starts three new nodes, with more flags that are separated by spaces.
     pub(crate) async fn cluster(&self, flags: &str) -> Cluster {
+        self.nodes(3, flags).await
+    }
+
+    /// The same for any number of nodes.
+    pub(crate) async fn nodes(&self, count: usize, flags: &str) -> Cluster {
         let flags = Vec::from_iter(self.flags.split_whitespace().chain(flags.split_whitespace()));
-        Cluster::waiting(&self.path, 3, &flags).init().await
+        Cluster::waiting(&self.path, count, &flags).init().await
     }
 }

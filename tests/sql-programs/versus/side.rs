@@ -1,4 +1,4 @@
-//! The three servers of one side, and what work costs them.
+//! The servers of one side, and what work costs them.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -23,7 +23,7 @@ pub(crate) struct Side {
 impl Side {
     pub(crate) fn of_nodes(cluster: &mut Cluster) -> Self {
         Self {
-            ports: [0, 1, 2].map(|index| cluster.nodes[index].port),
+            ports: [0, 1, 2].map(|index| cluster.nodes[index % cluster.nodes.len()].port),
             processes: cluster.nodes.iter_mut().map(|node| node.running().id()).collect(),
         }
     }
