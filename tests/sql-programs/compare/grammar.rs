@@ -20,6 +20,7 @@ static RULES: LazyLock<BTreeMap<&str, Vec<&str>>> = LazyLock::new(|| {
         include_str!("calls.grammar"),
         include_str!("documents.grammar"),
         include_str!("migrations.grammar"),
+        include_str!("plans.grammar"),
         include_str!("queries.grammar"),
         include_str!("transactions.grammar"),
     ];

@@ -11,6 +11,7 @@ mod changes;
 mod checks;
 mod grammar;
 mod judge;
+mod plans;
 mod queries;
 mod schema;
 mod select;
@@ -62,6 +63,9 @@ struct Options {
     /// Number of statements
     #[arg(long, default_value_t = 10_000)]
     count: u64,
+    /// Number of further statements, which run with many plans each. A round has 20
+    #[arg(long, default_value_t = 0)]
+    plans: u64,
     /// Distance between seeds. With 8, all rounds are of one kind
     #[arg(long, default_value = "1")]
     step: NonZeroUsize,
@@ -83,12 +87,13 @@ async fn main() -> ExitCode {
 async fn run(
     postgres: &str,
     quorate: &str,
-    &Options { seed, count, step, .. }: &Options,
+    &Options { seed, count, plans, step, .. }: &Options,
 ) -> ExitCode {
     let (mut postgres, mut quorate) = (Server::open(postgres).await, Server::open(quorate).await);
     let calls = Calls::discover(&mut postgres, &mut quorate).await;
     let mut judge = Judge::new(postgres, quorate);
-    for seed in (seed..).step_by(step.get()).take(count.div_ceil(STATEMENTS_PER_ROUND) as usize) {
+    let seeds = (seed..).step_by(step.get());
+    for seed in seeds.clone().take(count.div_ceil(STATEMENTS_PER_ROUND) as usize) {
         judge.seed = seed;
         let generator = &mut Generator::new(seed);
         match ROUNDS[seed as usize % ROUNDS.len()] {
@@ -102,6 +107,7 @@ async fn run(
             Round::Migrations => migration_round(&mut judge, generator).await,
         }
     }
+    plans::check(&mut judge, seeds, plans).await;
     judge.report()
 }
 
