@@ -8,7 +8,7 @@ use quorate_sql_plan::tree::{JoinKind, Kind, Node, VirtualScan};
 use quorate_sql_schema::{Privileges, Relation, TableLock};
 use quorate_sql_types::{Result, Type};
 
-use crate::names::{Entry, EntryKind, open_columns, relation_columns, rename_columns};
+use crate::names::{Entry, EntryKind, Whole, open_columns, relation_columns, rename_columns};
 use crate::stored::Found;
 use crate::{Binder, Column, Rows, error};
 
@@ -55,7 +55,7 @@ impl<'a> Binder<'a> {
             Source::Functions { calls, ordinality, lateral: _ } => {
                 let (node, mut entry) = self.functions(calls, alias_name)?;
                 if *ordinality {
-                    (entry.kind, entry.whole) = (EntryKind::Other, None);
+                    (entry.kind, entry.whole) = (EntryKind::Other, Whole::Columns);
                 } else {
                     entry.columns.pop();
                 }

@@ -55,7 +55,7 @@ pub use collation::resolve_collation;
 pub use domain::{Reach, compile_domain_check, compile_guards};
 pub use print::{print_expression, print_index_key, print_view};
 pub use quorate_sql_print::Style;
-pub use row_expression::{Described, Purpose, compile_expression, describe_expression};
+pub use row_expression::{Described, Purpose, WholeRow, compile_expression, describe_expression};
 pub use statement::{
     plan, plan_arguments, plan_copy_from, plan_default, plan_validation, plan_view,
     relations_reached,

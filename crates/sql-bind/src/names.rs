@@ -10,7 +10,7 @@ use quorate_sql_types::work;
 use quorate_sql_types::{Oid, Result, SqlError, Type, Value};
 
 use crate::record::Field;
-use crate::stored::as_stored;
+use crate::stored::{add_once, as_stored};
 use crate::subquery::KnownSubquery;
 use crate::window::BoundWindow;
 use crate::{Binder, Column, error, unsupported};
@@ -107,8 +107,7 @@ pub(crate) struct Entry<'a> {
     pub(crate) kind: EntryKind<'a>,
     /// The type of its whole row, unless that is `record`.
     pub(crate) row_type: Option<Type>,
-    /// The result of a function, if its columns are the fields of that.
-    pub(crate) whole: Option<Expr>,
+    pub(crate) whole: Whole,
     /// All variables that its source sets.
     pub(crate) vars: Vars,
     /// Whether its columns need the table's name, because a join has taken them over.
@@ -117,6 +116,18 @@ pub(crate) struct Entry<'a> {
     pub(crate) is_forbidden: bool,
     /// NULL if the whole row is missing, as after an outer join.
     pub(crate) presence: Option<Var>,
+}
+
+/// Where the whole row of an entry comes from.
+#[derive(Default)]
+pub(crate) enum Whole {
+    /// Its columns, each of which the text then uses.
+    #[default]
+    Columns,
+    /// The row of a check or an index. The text uses the row type, so it outlives any column.
+    OwnRow,
+    /// A function's result, whose fields are the columns.
+    Result(Expr),
 }
 
 #[derive(Clone, Copy, Default)]
@@ -158,6 +169,22 @@ impl<'a> Entry<'a> {
             .map_or(Expr::truth(true), |var| Expr::var(var, Type::BOOL).test(Op::IsNotNull));
         let ty = value.ty;
         Expr::new(Op::Case, vec![present, value, Expr::null(ty)], ty)
+    }
+
+    /// With today's columns, even if a stored text knows others.
+    fn row_value(&self, position: u32) -> Expr {
+        let value = if let Whole::Result(result) = &self.whole {
+            result.clone()
+        } else {
+            let present = self.present.as_ref().unwrap_or(&self.columns);
+            let names = present.iter().map(|column| column.name.to_string()).collect();
+            let values =
+                present.iter().map(|column| Expr { position, ..column.expr.clone() }).collect();
+            Expr::new(Op::Row(names), values, self.row_type.unwrap_or(Type::RECORD))
+        };
+        // Even without a variable for presence, CASE tells this from a row constructor, which
+        // compares by other rules.
+        self.if_present(value)
     }
 
     fn check_allowed(&self, position: u32) -> Result<&Self> {
@@ -404,31 +431,37 @@ impl<'a> Binder<'a> {
     }
 
     pub(crate) fn whole_row(&mut self, table: &QualifiedName) -> Result<Expr> {
-        let mut columns = self.star(Some(table), table.position)?;
         let entry = self.entry(table)?;
         if matches!(entry.kind, EntryKind::Scalar) {
-            return Ok(columns.remove(0).expr);
+            return Ok(self.star(Some(table), table.position)?.remove(0).expr);
         }
-        // A stored text selects fields by the names that it knows, but the value has today's columns.
-        let present = entry.present.as_ref().unwrap_or(&columns);
-        let names = present.iter().map(|column| column.name.to_string()).collect();
-        let values = present.iter().map(|column| column.expr.clone()).collect();
-        // Only USING knows columns that the value lacks. Their fields would shift the others.
-        let known = if present.len() < columns.len() { present } else { &columns };
-        let fields = known.iter().map(|it| Field::of(&it.name, &it.expr)).collect();
-        // Even without a variable for presence, CASE tells this from a row constructor, which
-        // compares by other rules.
-        let (range, ty) = (entry.range, entry.row_type.unwrap_or(Type::RECORD));
-        let built = || entry.if_present(Expr::new(Op::Row(names), values, ty));
-        let mut row = entry.whole.clone().unwrap_or_else(built);
-        for column in entry.present.clone().iter().flatten() {
-            self.need_on(column, Privileges::SELECT);
+        let (mut row, range) = (entry.row_value(table.position), entry.range);
+        if matches!(entry.whole, Whole::OwnRow) {
+            self.spend(row.size())?;
+            if let Some(sql) = self.recorded() {
+                add_once(&mut sql.user_types, row.ty.oid());
+            }
+        } else {
+            let fields = self.use_all_columns(table)?;
+            row = self.with_fields(row, fields);
         }
         self.print(|out| {
             let term = range.map_or_else(|| out.term(&row.args[1]), Term::Row);
             out.attach(&mut row, term);
         });
-        Ok(self.with_fields(row, fields))
+        Ok(row)
+    }
+
+    /// Returns the fields of the whole row, under the names that the text knows.
+    fn use_all_columns(&mut self, table: &QualifiedName) -> Result<Vec<Field>> {
+        let columns = self.star(Some(table), table.position)?;
+        let present = self.entry(table)?.present.clone();
+        for column in present.iter().flatten() {
+            self.need_on(column, Privileges::SELECT);
+        }
+        // Only USING knows columns that the value lacks. Their fields would shift the others.
+        let known = present.filter(|present| present.len() < columns.len()).unwrap_or(columns);
+        Ok(known.iter().map(|column| Field::of(&column.name, &column.expr)).collect())
     }
 
     pub(crate) fn entry(&self, table: &QualifiedName) -> Result<&Entry<'a>> {

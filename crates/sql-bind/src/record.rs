@@ -242,7 +242,9 @@ impl<'a> Binder<'a> {
     pub(crate) fn check_same_fields(&self, left: &Expr, right: &Expr) -> Result<()> {
         match (self.field_types(left), self.field_types(right)) {
             (Some(a), Some(b)) if a != b => {
-                Err(error!(DATATYPE_MISMATCH, 0, "cannot compare records with dissimilar columns"))
+                // A row type can change after a text was stored. Then the comparison itself fails.
+                let message = "cannot compare records with dissimilar columns";
+                self.refuse_unless_stored(error!(DATATYPE_MISMATCH, 0, "{message}"))
             }
             _ => Ok(()),
         }

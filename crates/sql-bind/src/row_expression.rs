@@ -7,7 +7,7 @@ use quorate_sql_plan::expr::{Expr, Op, Vars};
 use quorate_sql_schema::{Column, ColumnId, StoredSql, Table};
 use quorate_sql_types::{CastContext, Result, Type, Typmod};
 
-use crate::names::Clause;
+use crate::names::{Clause, Whole};
 use crate::stored::{as_stored, names_of, record};
 use crate::{Binder, Parameters, Reach, Scope, error, unsupported};
 
@@ -32,6 +32,16 @@ pub enum Purpose<'a> {
     FeedFilter,
     /// The WHERE of a published table.
     RowFilter,
+}
+
+/// What the whole row means in a check or an index. For other purposes, it is always frozen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WholeRow {
+    /// A value of the table's row type, which gains and loses columns with the table.
+    Typed,
+    /// A `record` of the columns that the table had at first. Format level 1 has only this, and its
+    /// stored keys depend on it.
+    Frozen,
 }
 
 impl Purpose<'_> {
@@ -123,11 +133,12 @@ pub fn describe_expression(
     source: &Sourced<ast::Expr>,
     table: &Table,
     purpose: Purpose<'_>,
+    whole_row: WholeRow,
     scope: &Scope<'_>,
 ) -> Result<Described> {
     let (mut recording, (expr, name, collation)) = record(scope, |binder| {
         let row = binder.row_vars(table);
-        let expr = binder.row_expression(&source.tree, table, row, purpose)?;
+        let expr = binder.row_expression(&source.tree, table, row, purpose, whole_row)?;
         let collation = binder.declared_collation(&expr);
         Ok((expr, binder.column_name(&source.tree), collation))
     })?;
@@ -187,8 +198,10 @@ impl<'a> Binder<'a> {
         row: Vars,
         purpose: Purpose<'_>,
     ) -> Result<Expr> {
+        let whole_row =
+            if sql.uses_row_type(table.oid) { WholeRow::Typed } else { WholeRow::Frozen };
         self.within(sql, |binder| {
-            binder.row_expression(&parse_expression(&sql.text)?, table, row, purpose)
+            binder.row_expression(&parse_expression(&sql.text)?, table, row, purpose, whole_row)
         })
     }
 
@@ -198,6 +211,7 @@ impl<'a> Binder<'a> {
         table: &'a Table,
         row: Vars,
         purpose: Purpose<'_>,
+        whole_row: WholeRow,
     ) -> Result<Expr> {
         let mut entry = self.table_entry(table, row, None);
         if let Some(sql) = self.text.stored {
@@ -205,8 +219,12 @@ impl<'a> Binder<'a> {
             entry.present = Some(std::mem::replace(&mut entry.columns, known));
         }
         self.print(|out| _ = out.add_range(&table.name, 0, None, &mut entry));
-        // A whole row keeps its columns, since stored keys and values depend on it.
-        (entry.present, entry.row_type) = (None, None);
+        match (whole_row, purpose) {
+            (WholeRow::Typed, Purpose::Check | Purpose::IndexKey | Purpose::IndexPredicate) => {
+                entry.whole = Whole::OwnRow;
+            }
+            _ => (entry.present, entry.row_type) = (None, None),
+        }
         if let Purpose::DomainCheck = purpose {
             entry.table_oid = None;
             for column in &mut entry.columns {

@@ -6,7 +6,7 @@ use quorate_sql_plan::tree::{Expand, Kind, Node};
 use quorate_sql_types::{Result, Type};
 
 use crate::domain::{unguarded, with_guards};
-use crate::names::{Clause, Entry, EntryKind};
+use crate::names::{Clause, Entry, EntryKind, Whole};
 use crate::record::Field;
 use crate::select::check_column_count;
 use crate::{Binder, Column, Rows, at, error, unsupported};
@@ -38,7 +38,7 @@ impl<'a> Binder<'a> {
             only.name = alias.unwrap_or(&only.name).to_owned().into();
         }
         let (mut sets, mut columns) = (Vec::new(), Vec::new());
-        let (mut guarded, mut whole, is_alone) = (Vec::new(), None, results.len() == 1);
+        let (mut guarded, mut whole, is_alone) = (Vec::new(), Whole::Columns, results.len() == 1);
         for mut result in results {
             let guards = unguarded(&mut result.expr);
             if result.expr.args.iter().any(|arg| arg.any(&Expr::returns_set)) {
@@ -56,7 +56,9 @@ impl<'a> Binder<'a> {
                 guarded.push(self.extract(&mut result.expr));
             }
             if is_alone && result.expr.ty.base().is_composite() {
-                whole = Some(result.expr.clone());
+                // In FROM, a NULL result is a row of NULLs.
+                let choices = vec![result.expr.clone(), self.empty_row(result.expr.ty)];
+                whole = Whole::Result(Expr::new(Op::Coalesce, choices, result.expr.ty));
             }
             match result.expr.ty {
                 ty if ty.is_row() => columns.extend(self.field_columns(&result.expr)?),

@@ -89,6 +89,7 @@ impl Enforcer<'_> {
         };
         index.predicate.is_none()
             || index.reads.iter().copied().all(is_known)
+                && !index.follows_whole_row(&link.child)
                 && compile_index(self.transaction.catalog(), &link.child, index).is_ok_and(
                     |program| models.iter().all(|row| matches!(program.key(row), Ok(Some(_)))),
                 )

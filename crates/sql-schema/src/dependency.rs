@@ -114,7 +114,14 @@ impl Catalog {
                 },
             })
         });
-        resolved.filter(|dependency| seen.insert(*dependency)).collect()
+        // A part goes with its table anyway, and pg_dump would take this for a cycle.
+        let own_row = Address { object, part: Part::RowType };
+        resolved
+            .filter(|dependency| {
+                dependency.needed != own_row || dependency.kind != DependencyKind::Normal
+            })
+            .filter(|dependency| seen.insert(*dependency))
+            .collect()
     }
 
     /// `None` for a built-in object, which nothing can drop, and for a constant that names nothing

@@ -109,6 +109,16 @@ impl Index {
 
     /// Whether it needs the column at this position in any way.
     pub fn uses(&self, table: &Table, position: usize) -> bool {
+        self.names(table, position) || self.follows_whole_row(table)
+    }
+
+    /// Whether it may read all columns, also those that were added later.
+    pub fn follows_whole_row(&self, table: &Table) -> bool {
+        self.stored_sql().any(|sql| sql.uses_row_type(table.oid))
+    }
+
+    /// Whether it cannot exist without the column at this position.
+    pub fn names(&self, table: &Table, position: usize) -> bool {
         self.has_column(position) || self.reads.contains(&table.columns[position].id)
     }
 }

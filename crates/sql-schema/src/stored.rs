@@ -41,6 +41,12 @@ impl StoredSql {
         self.user_types.iter().filter_map(|oid| Type::try_from(*oid).ok())
     }
 
+    /// Whether it uses the row type of this table. In the table's own checks and indexes, the whole
+    /// row then has today's columns, and not only those in [`row`](Self::row).
+    pub fn uses_row_type(&self, table: Oid) -> bool {
+        self.user_types.contains(&Type::of_row(table).oid())
+    }
+
     /// The columns that a relation had, if the text relies on them.
     pub fn known_columns(&self, relation: Oid) -> Option<&[ColumnName]> {
         let mut all = self.bindings.iter().chain(&self.row_types);

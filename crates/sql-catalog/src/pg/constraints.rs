@@ -70,9 +70,14 @@ pub(crate) fn constraints(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> R
             continue;
         }
         fill!(out, confupdtype = b' ', confdeltype = b' ', confmatchtype = b' ');
+        let mut columns = it.rule.columns(table);
         match it.rule {
             Rule::NotNull(_) => {}
             Rule::Check(check) => {
+                if columns.is_empty() && check.condition.uses_row_type(table.oid) {
+                    // PostgreSQL's number for the whole row.
+                    columns.push(0);
+                }
                 fill!(out, connoinherit = check.no_inherit, conbin = Tree::Check.of(table, it.oid));
             }
             Rule::Key(index) => fill!(out, connoinherit = true, conindid = index.oid),
@@ -100,7 +105,7 @@ pub(crate) fn constraints(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> R
             convalidated = it.rule.is_valid(),
             conrelid = table.oid,
             conislocal = true,
-            conkey = it.rule.columns(table),
+            conkey = columns,
         );
     }
     Ok(())

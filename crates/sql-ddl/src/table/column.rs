@@ -197,7 +197,10 @@ pub(crate) fn append_column(columns: &mut Vec<Column>, column: Column) -> Result
 /// Stored rows keep its values.
 pub(crate) fn remove_column(table: &mut Table, id: ColumnId) {
     let Some(position) = table.columns.iter().position(|column| column.id == id) else { return };
-    assert!(table.indexes.iter().all(|index| !index.uses(table, position)), "its indexes go first");
+    assert!(
+        table.indexes.iter().all(|index| !index.names(table, position)),
+        "its indexes go first"
+    );
     table.columns.remove(position);
     for index in &mut table.indexes {
         let keys = index.columns.iter_mut().filter_map(|column| match &mut column.source {

@@ -154,7 +154,7 @@ impl Editor<'_, '_> {
         // PostgreSQL could not restore a dump with such an index.
         let is_virtual =
             |it: usize| self.table.columns[it].generation.as_ref().is_some_and(|it| it.is_virtual);
-        if (0..self.table.columns.len()).any(|it| is_virtual(it) && index.uses(&self.table, it)) {
+        if (0..self.table.columns.len()).any(|it| is_virtual(it) && index.names(&self.table, it)) {
             return Err(SqlError::unsupported("an index on a virtual generated column"));
         }
         Ok(index)

@@ -21,10 +21,13 @@ pub(crate) use column::{
     append_column, check_column_name, check_column_type, columns_of_query, remove_column,
 };
 pub(crate) use constraint::check_unused;
-use quorate_sql_bind::{Described, Purpose, Style, describe_expression, print_expression};
+use quorate_sql_bind::{
+    Described, Purpose, Style, WholeRow, describe_expression, print_expression,
+};
 use quorate_sql_parser::ddl::Behavior;
 use quorate_sql_parser::{Expr, Sourced, parse_expression};
 use quorate_sql_schema::{Address, Index, Object, Part, StoredSql, Table};
+use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Oid, Result};
 
 use crate::Context;
@@ -57,8 +60,11 @@ impl<'b> Context<'b> {
         source: &Sourced<Expr>,
         purpose: Purpose<'_>,
     ) -> Result<Described> {
+        let has_row_types = self.transaction.format_level() >= FormatLevel::TWO;
+        let whole_row = if has_row_types { WholeRow::Typed } else { WholeRow::Frozen };
         let bound = self.bind_stored(|scope| {
-            describe_expression(source, table, purpose, scope).map(|it| (it.sql.clone(), it))
+            describe_expression(source, table, purpose, whole_row, scope)
+                .map(|it| (it.sql.clone(), it))
         });
         let (_, described) = bound.await?;
         // A change of any definition inside these types must find the index, and rebuild it.

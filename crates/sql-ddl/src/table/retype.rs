@@ -48,6 +48,8 @@ impl Editor<'_, '_> {
                 formulas.push(formula);
             }
         }
+        // The fields of the whole row take their types from the catalog.
+        self.save();
         let computed = self.redefine_users(&old, &retyped).await.map_err(without_position)?;
         let moves_rows = computed.iter().any(|place| self.table.indexes[*place].is_primary());
         if formulas.is_empty() && !moves_rows {
@@ -158,7 +160,9 @@ impl Editor<'_, '_> {
                     Box::pin(self.define_index(index.clone(), &definition)).await?;
                 let mut keys = index.columns.iter().zip(&self.table.indexes[place].columns);
                 let has_other_order = keys.any(|(old, new)| old.key_collation != new.key_collation);
-                computed.extend((has_changed(&index.reads) || has_other_order).then_some(place));
+                let reads_changed =
+                    has_changed(&index.reads) || self.table.indexes[place].follows_whole_row(old);
+                computed.extend((reads_changed || has_other_order).then_some(place));
             }
         }
         Ok(computed)

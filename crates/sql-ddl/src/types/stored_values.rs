@@ -47,6 +47,8 @@ impl Affected {
         let stores_one = |table: &&Arc<Table>| {
             let keys =
                 table.indexes.iter().flat_map(|index| &index.columns).map(|key| key.ty(table));
+            // A key of the table's own row type is computed, so rebuilding its index is enough.
+            let keys = keys.filter(|ty| ty.definition() != Some(table.oid));
             table.columns.iter().map(|column| column.ty).chain(keys).any(|ty| self.has(ty))
         };
         let users = self.0.iter().flat_map(|oid| catalog.user_oids(*oid));
@@ -142,6 +144,9 @@ impl Context<'_> {
             self.transaction.remove_unfinished_indexes(oid).await?;
             let mut editor = self.edit(oid)?;
             for place in affected.computed_indexes(&editor.table) {
+                for key in &editor.table.indexes[place].columns {
+                    editor.context.check_indexable_fields(key.ty(&editor.table))?;
+                }
                 Box::pin(editor.build_index(place)).await?;
             }
         }

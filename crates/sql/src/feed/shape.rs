@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_sql_bind::{Purpose, Scope, compile_expression, describe_expression};
+use quorate_sql_bind::{Purpose, Scope, WholeRow, compile_expression, describe_expression};
 use quorate_sql_catalog::Viewer;
 use quorate_sql_functions::{
     CatalogFunction, Fact, Function, FunctionContext, SettingScope, resolve_function,
@@ -41,7 +41,8 @@ impl Shape {
     pub(super) fn new(table: &Table, style: &Style) -> Result<Self> {
         let scope = style.scope();
         let compile = |source| {
-            let described = describe_expression(source, table, Purpose::FeedFilter, &scope)?;
+            let described =
+                describe_expression(source, table, Purpose::FeedFilter, WholeRow::Frozen, &scope)?;
             compile_expression(&described.sql, table, Purpose::FeedFilter, &scope)
         };
         Ok(Self {
@@ -129,7 +130,8 @@ impl Style {
             return Ok(());
         };
         // A table that the filter does not fit has sent no row.
-        let described = describe_expression(filter, old, Purpose::FeedFilter, &self.scope());
+        let described =
+            describe_expression(filter, old, Purpose::FeedFilter, WholeRow::Frozen, &self.scope());
         let used = described.map(|it| it.columns).unwrap_or_default();
         let keeps_labels = |oid| match (self.catalog.enum_type(oid), next.enum_type(oid)) {
             (Some(old), Some(new)) => old.labels.iter().all(|label| new.labels.contains(label)),

@@ -23,3 +23,18 @@ async fn a_backup_of_each_level_is_restored_at_the_other() {
         source = target;
     }
 }
+
+#[tokio::test]
+async fn a_whole_row_from_level_1_keeps_its_columns() {
+    let (source, target) = tokio::join!(start(1, HELD), start(1, &[]));
+    let schema = "CREATE TABLE t (a int, CHECK (t IS NOT NULL)); \
+                  CREATE UNIQUE INDEX ON t (a) WHERE t IS NOT NULL; INSERT INTO t VALUES (1)";
+    rows(&mut source.connect(0).await, schema).await;
+    let location = source.nodes[0].directory().join("backups").display().to_string();
+    rows(&mut source.connect(0).await, &format!("SELECT quorate.backup('{location}')")).await;
+    rows(&mut target.connect(0).await, &format!("SELECT quorate.restore('{location}')")).await;
+
+    let mut session = target.connect(0).await;
+    rows(&mut session, "ALTER TABLE t ADD b int; INSERT INTO t VALUES (2, NULL)").await;
+    assert_eq!(crate::code(session.query("INSERT INTO t VALUES (1, NULL)").await), "23505");
+}
