@@ -239,6 +239,13 @@ impl Binder<'_> {
                 return Ok(Collating::Whole(Collation::C));
             }
         };
+        // The registry checks the elements of an array, but cannot see into a row type.
+        let holds_rows = |ty: Type| ty.base().is_array() && ty.leaf().is_composite();
+        match args.first().filter(|first| holds_rows(first.ty)) {
+            Some(array) if compared == Compared::Equality => self.check_groupable(array)?,
+            Some(array) => self.check_ordered(array)?,
+            None => {}
+        }
         self.collate_arguments(args, compared)
     }
 

@@ -131,21 +131,26 @@ impl Context<'_> {
     }
 
     /// An index holds the fields of a row as bytes, so it cannot find fields that are equal otherwise.
+    /// PostgreSQL accepts a field without an order, but fails the first write that has to compare it.
     pub(crate) fn check_indexable_fields(&self, ty: Type) -> Result<()> {
         let catalog = self.catalog();
         let within = catalog.definitions_within(ty);
         let mut rows = within.into_iter().filter_map(|oid| catalog.relation(oid));
         rows.try_for_each(|row| {
             for field in row.columns() {
-                if !self.order_of(field.ty, field.collation)?.is_deterministic() {
-                    let message = format!("type {ty} cannot be the key of an index");
-                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-                        .with_detail(format!(
-                            "Its field \"{}\" does not compare by bytes.",
-                            field.name
-                        ))
-                        .with_hint("Index the fields instead."));
-                }
+                let problem = if !field.ty.is_ordered() {
+                    "has no order"
+                } else if !self.order_of(field.ty, field.collation)?.is_deterministic() {
+                    "does not compare by bytes"
+                } else {
+                    continue;
+                };
+                return Err(error!(
+                    FEATURE_NOT_SUPPORTED,
+                    "type {ty} cannot be the key of an index"
+                )
+                .with_detail(format!("Its field \"{}\" {problem}.", field.name))
+                .with_hint("Index the fields instead."));
             }
             Ok(())
         })
