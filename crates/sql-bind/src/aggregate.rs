@@ -112,8 +112,7 @@ impl Binder<'_> {
                 0, "GROUPING must have fewer than 32 arguments"
             ));
         }
-        let mut args = self.exprs(keys)?;
-        args.iter_mut().zip(keys).for_each(|(arg, written)| self.mark_collation(arg, written));
+        let args = self.exprs(keys)?;
         Ok(Expr::new(Op::Grouping(self.grouped_query(&args)?), args, Type::INT4))
     }
 

@@ -14,6 +14,7 @@ use quorate_sql_types::key::Order;
 use quorate_sql_types::{Collating, Collation, CollationId, Result, SqlError, Type};
 
 use crate::coerce::check_database;
+use crate::grouping_sets::has_binding_collate;
 use crate::record::Field;
 use crate::stored::{add_once, parts_of};
 use crate::{Binder, Scope, at, error};
@@ -58,7 +59,7 @@ pub(crate) fn finish_call(result: Expr, arguments: &Collating) -> Expr {
 impl Binder<'_> {
     /// `operand COLLATE name`.
     pub(crate) fn collate(&mut self, operand: &ast::Expr, name: &QualifiedName) -> Result<Expr> {
-        let operand = self.expr(operand)?;
+        let mut operand = self.expr(operand)?;
         check_collatable(operand.ty)?;
         let id = match self.text.stored {
             // A text records every collation but those of format level 1.
@@ -74,6 +75,14 @@ impl Binder<'_> {
             && NamedCollation::name_at_level_1(id).is_none()
         {
             add_once(&mut sql.collations, CollationBinding { name: parts_of(name), id });
+        }
+        // GROUP BY must still find an operand with its own COLLATE. Folding removes this wrapper.
+        if operand.ty != Type::UNKNOWN && has_binding_collate(&operand) {
+            self.print(|out| {
+                let term = out.term(&operand);
+                out.attach(&mut operand, term);
+            });
+            operand = operand.within(Op::Coalesce);
         }
         Ok(Expr { collation: Derivation::Explicit(id), ..operand })
     }

@@ -1,12 +1,12 @@
 //! GROUP BY, HAVING, and the rule that other columns appear only inside aggregates.
 
 use quorate_sql_parser::ast::{self, ExprKind};
-use quorate_sql_plan::expr::{Expr, Mark, Op, Var};
+use quorate_sql_plan::expr::{Expr, Op, Var};
 use quorate_sql_plan::tree::{Aggregate, AggregateCall, Definition, Kind};
 use quorate_sql_types::Result;
 
 use crate::aggregate::misplaced_aggregate;
-use crate::grouping_sets::Grouping;
+use crate::grouping_sets::{Grouping, has_binding_collate};
 use crate::marks::{is_constant, mark_column, unmarked};
 use crate::names::{Clause, Entry, EntryKind};
 use crate::order::{Written, referenced_column};
@@ -56,7 +56,6 @@ impl<'a> Binder<'a> {
             None => {
                 let mut bound = self.expr(key)?;
                 self.settle(&mut bound)?;
-                self.mark_collation(&mut bound, key);
                 bound
             }
         };
@@ -138,7 +137,7 @@ impl<'a> Binder<'a> {
     }
 
     fn regroup(&mut self, expr: &mut Expr, grouping: &mut Grouping) -> Result<()> {
-        let is_named = matches!(expr.op, Op::Mark(Mark::Column(_)));
+        let is_named = matches!(expr.op, Op::Mark(_));
         if grouping.place_of(expr).is_some() && (is_named || !is_constant(expr)) {
             grouping.replace_key(expr);
             return Ok(());
@@ -175,7 +174,7 @@ impl<'a> Binder<'a> {
             }
             Op::Var(var) if var >= self.level().first_var => {
                 self.check_determined(var, expr.position, grouping)?;
-                *expr = self.define_once(&mut grouping.keys, expr);
+                grouping.keys.push(self.extract(expr));
             }
             _ => expr.args.iter_mut().try_for_each(|arg| self.regroup(arg, grouping))?,
         }
@@ -186,7 +185,9 @@ impl<'a> Binder<'a> {
     fn check_determined(&mut self, var: Var, position: u32, grouping: &Grouping) -> Result<()> {
         let is_key = |var| {
             grouping.keys.iter().enumerate().any(|(place, key)| {
-                unmarked(&key.expr).as_var() == Some(var) && grouping.is_in_all_sets(place)
+                unmarked(&key.expr).as_var() == Some(var)
+                    && !has_binding_collate(&key.expr)
+                    && grouping.is_in_all_sets(place)
             })
         };
         let grouped_key = |entry: &Entry<'a>| match entry.kind {

@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 use std::slice;
 
 use quorate_sql_parser::ast::{self, GroupItem};
-use quorate_sql_plan::expr::{Expr, Op, Var};
+use quorate_sql_plan::expr::{Derivation, Expr, Op, Var};
 use quorate_sql_plan::too_complex;
 use quorate_sql_plan::tree::{Definition, Kind};
-use quorate_sql_schema::Row;
+use quorate_sql_schema::{NamedCollation, Row};
 use quorate_sql_types::{Result, Type, Value};
 
 use crate::marks::unmarked;
@@ -43,22 +43,28 @@ pub(crate) struct Grouping {
     pub(crate) aggregates: Vec<Definition>,
 }
 
-/// Equal expressions can form other groups under another collation.
-fn is_same_key(left: &Expr, right: &Expr) -> bool {
-    left.collation.implicit() == right.collation.implicit() && left == right
+/// COLLATE makes another key of an equal expression, since it can form other groups.
+pub(crate) fn is_same_key(left: &Expr, right: &Expr) -> bool {
+    left.collation == right.collation && left == right
+}
+
+/// Whether the query must repeat the COLLATE of this key. Release 0.3.0 did not require that for its
+/// collations, under which only identical strings are equal.
+pub(crate) fn has_binding_collate(key: &Expr) -> bool {
+    matches!(key.collation, Derivation::Explicit(id) if NamedCollation::name_at_level_1(id).is_none())
 }
 
 impl Grouping {
-    /// The key that an expression stands for.
+    /// The key that an expression stands for. The expression may add a COLLATE to it.
     pub(crate) fn place_of(&self, expr: &Expr) -> Option<usize> {
-        let keys = || self.keys.iter().map(|key| &key.expr);
-        let position = |expr| keys().position(|key| key == expr);
         let value = unmarked(expr);
-        keys()
-            .position(|key| is_same_key(key, expr))
-            .or_else(|| position(expr))
-            .or_else(|| position(value))
-            .or_else(|| keys().position(|key| unmarked(key) == value))
+        let can_serve = |key: &Expr| {
+            unmarked(key) == value && (key.collation == expr.collation || !has_binding_collate(key))
+        };
+        // The same collation counts most, then the same mark, then the lack of a mark.
+        let distance = |key: &Expr| [key.collation != expr.collation, key != expr, key != value];
+        let places = (0..self.keys.len()).filter(|place| can_serve(&self.keys[*place].expr));
+        places.min_by_key(|place| distance(&self.keys[*place].expr))
     }
 
     pub(crate) fn is_in_all_sets(&self, key: usize) -> bool {
@@ -78,6 +84,9 @@ impl Grouping {
             let rule = "must be grouping expressions of the associated query level";
             let place = self.place_of(arg).filter(|place| *place < self.written_keys);
             place
+                .filter(|place| {
+                    !has_binding_collate(arg) || self.keys[*place].expr.collation == arg.collation
+                })
                 .ok_or_else(|| error!(GROUPING_ERROR, arg.position, "arguments to GROUPING {rule}"))
         };
         let places: Vec<_> = args.iter().map(place).collect::<Result<_>>()?;

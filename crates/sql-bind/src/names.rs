@@ -32,7 +32,6 @@ pub(crate) struct Level<'a> {
     pub(crate) windows: Vec<BoundWindow>,
     /// In the RETURNING of MERGE, the name of the row's action.
     pub(crate) merge_action: Option<Var>,
-    pub(crate) has_group_by: bool,
     pub(crate) has_grouping_sets: bool,
     /// A key of GROUP BY, ORDER BY or DISTINCT can repeat these.
     pub(crate) subqueries: Vec<KnownSubquery>,
@@ -297,7 +296,6 @@ impl<'a> Binder<'a> {
             set_calls: 0,
             windows: Vec::new(),
             merge_action: None,
-            has_group_by: false,
             has_grouping_sets: false,
             subqueries: Vec::new(),
         });

@@ -81,7 +81,6 @@ impl<'a> Binder<'a> {
                 into.name.position, "SELECT ... INTO is not allowed here"
             ));
         }
-        self.level().has_group_by = !group_by.is_empty();
         self.level().has_grouping_sets = group_by.iter().any(|it| !matches!(it, GroupItem::Key(_)));
         // The clauses are bound in PostgreSQL's order, which decides the types of parameters.
         let node = self.tables(None, from)?;
@@ -92,7 +91,6 @@ impl<'a> Binder<'a> {
         let filter = self.filter(filter.as_ref(), Clause::Where)?;
         let group_filter = self.filter(having.as_ref(), Clause::Having)?;
         let mut order = self.order_by(&mut rows, &written, &query.order_by)?;
-        self.mark_collations(&mut rows.columns, &written);
         let groups = self.group_items(group_by, &mut rows.columns[..order.width], &written)?;
         let distinct_on =
             self.distinct_on(&mut rows, &mut order, distinct.as_deref().unwrap_or(&[]))?;
@@ -136,14 +134,6 @@ impl<'a> Binder<'a> {
         self.expand_columns(&mut rows);
         self.lock(&mut rows, &query.locking)?;
         self.limit(rows, &order, query)
-    }
-
-    fn mark_collations(&mut self, columns: &mut [Column<'a>], written: &[Option<&ast::Expr>]) {
-        for (column, item) in columns.iter_mut().zip(written) {
-            if let Some(item) = item {
-                self.mark_collation(&mut column.expr, item);
-            }
-        }
     }
 
     /// Gives each row of a set-returning call in the columns a row of the query.

@@ -16,7 +16,7 @@ use quorate_sql_functions::{
 };
 use quorate_sql_types::key::Order;
 use quorate_sql_types::work;
-use quorate_sql_types::{Collating, Collation, CollationId, Oid, SqlError, Type, Typmod, Value};
+use quorate_sql_types::{Collating, Collation, Oid, SqlError, Type, Typmod, Value};
 
 pub use derivation::Derivation;
 pub use evaluate::{Evaluator, Request, Stop, Wanted, check_row_size};
@@ -184,8 +184,9 @@ pub enum Op {
     },
     /// `[key, …]`: GROUPING, with the depth of its query. The binder replaces it.
     Grouping(usize),
-    /// `[value]`: sets a key of GROUP BY apart from equal expressions. The binder removes it.
-    Mark(Mark),
+    /// `[value]`: sets the result column at this place apart from equal keys of GROUP BY. The binder
+    /// removes it.
+    Mark(usize),
     /// `[argument, …, filter]`, over the query's window at this place. The binder replaces it.
     Window(Function, usize),
     /// The next value of an identity column. Unlike `nextval`, it needs no right on the sequence.
@@ -194,15 +195,6 @@ pub enum Op {
     Collate(Collating),
     /// `[value]`: undoes an [`Op::Collate`] with the same collation.
     Uncollate(Collating),
-}
-
-/// What sets a key apart. Under grouping sets, keys with one value can be NULL in different rows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mark {
-    /// The key is only the result column at this place.
-    Column(usize),
-    /// The key has COLLATE, with this collation.
-    Collation(CollationId),
 }
 
 /// Names a subquery.
