@@ -1,7 +1,8 @@
 //! Proves that one condition follows from another, for partial indexes.
 
 use quorate_sql_functions::Comparison::{self, Eq, Ge, Gt, Le, Lt, Ne};
-use quorate_sql_types::Value;
+use quorate_sql_types::collation::uncollate;
+use quorate_sql_types::{Collating, Collation, Value};
 
 use super::{Expr, Op};
 
@@ -100,16 +101,39 @@ impl Accepted<'_> {
 }
 
 fn narrows(fact: &Expr, goal: &Expr) -> Option<bool> {
-    use Accepted::{Compared, NoneOf, OneOf};
+    use Accepted::{NoneOf, OneOf};
     let ((left, known), (right, wanted)) = (accepted(fact)?, accepted(goal)?);
-    left.has_value_of(right).then(|| match (known, wanted) {
+    let ((left, known_by), (right, wanted_by)) =
+        (left.without_collation(), right.without_collation());
+    left.has_value_of(right).then_some(())?;
+    // A test of equality has only the part of its collation that decides equality.
+    Some(match (known, wanted) {
+        _ if known_by == wanted_by => is_subset(known, wanted),
+        _ if known_by.for_equality() != wanted_by.for_equality() => false,
+        (OneOf(list), _) => is_subset(OneOf(&collated(list, wanted_by)?), wanted),
+        (_, NoneOf(list)) => is_subset(known, NoneOf(&collated(list, known_by)?)),
+        _ => false,
+    })
+}
+
+/// The same values, with the sort keys and in the order of this collation.
+fn collated(list: &[Value], collation: Collation) -> Option<Vec<Value>> {
+    let convert = |value| Collating::Whole(collation).apply(&uncollate(value)).ok();
+    let mut converted = list.iter().map(convert).collect::<Option<Vec<_>>>()?;
+    converted.sort();
+    Some(converted)
+}
+
+fn is_subset(known: Accepted<'_>, wanted: Accepted<'_>) -> bool {
+    use Accepted::{Compared, NoneOf, OneOf};
+    match (known, wanted) {
         (OneOf(list), _) => list.iter().all(|value| value.is_null() || wanted.has(value)),
         (_, NoneOf(list)) => !list.iter().any(|value| known.has(value)),
         (Compared(Le, a), Compared(Lt, b)) | (Compared(Ge, b), Compared(Gt, a)) => a < b,
         (Compared(Lt | Le, a), Compared(Lt | Le, b))
         | (Compared(Gt | Ge, b), Compared(Gt | Ge, a)) => a <= b,
         _ => false,
-    })
+    }
 }
 
 /// The comparison with its sides swapped.
