@@ -234,7 +234,7 @@ impl Binder<'_> {
                 call.args.push(self.empty_row(call.ty.base()));
                 return Ok(call);
             }
-            (true, true) => match self.fields_of(&call.args[0]) {
+            (true, true) => match self.named_fields(&call.args[0]) {
                 Some(fields) => fields,
                 None if call.args.len() > 1 && self.level().clause != Clause::FromFunction => {
                     return Err(error!(

@@ -115,8 +115,10 @@ impl Binder<'_> {
         match (&mut expr.op, from) {
             _ if from == ty => return Ok(expr),
             // A row keeps its type where any record will do.
-            _ if ty == Type::RECORD && from.is_row() => return Ok(expr),
-            _ if ty == Type::RECORD_ARRAY && from.base().element().is_some_and(Type::is_row) => {
+            _ if ty == Type::RECORD && from.is_row()
+                || ty == Type::RECORD_ARRAY && from.base().element().is_some_and(Type::is_row) =>
+            {
+                self.note_field(from, Derivation::Default);
                 return Ok(expr);
             }
             (_, Type::RECORD) if ty.is_composite() => {

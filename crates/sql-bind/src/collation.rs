@@ -15,9 +15,9 @@ use quorate_sql_types::{Collating, Collation, CollationId, Result, SqlError, Typ
 
 use crate::coerce::check_database;
 use crate::grouping_sets::has_binding_collate;
-use crate::record::Field;
+use crate::record::{Field, lacks_records};
 use crate::stored::{add_once, parts_of};
-use crate::{Binder, Scope, at, error};
+use crate::{Binder, Scope, at, error, unsupported};
 
 /// What a query asks of strings.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -45,6 +45,10 @@ fn check_collatable(ty: Type) -> Result<()> {
         return Ok(());
     }
     Err(error!(DATATYPE_MISMATCH, 0, "collations are not supported by type {ty}"))
+}
+
+fn any_value(ty: Type, collation: Derivation) -> Expr {
+    Expr { collation, ..Expr::new(Op::Operand, Vec::new(), ty) }
 }
 
 fn has_strings(ty: Type) -> bool {
@@ -160,6 +164,14 @@ impl Binder<'_> {
         }
         match self.compared_fields(value) {
             Some(fields) => self.collating_of_each(&fields, compared),
+            None if self.has_collated_record
+                && value.ty.leaf() == Type::RECORD
+                && !lacks_records(value) =>
+            {
+                let feature = "comparing records of varying fields with their own collations";
+                Err(unsupported(feature, value.position)
+                    .with_hint("Cast the records to a composite type."))
+            }
             None => Ok(self.narrowed(self.default_collation(), Type::TEXT, compared)),
         }
     }
@@ -167,10 +179,26 @@ impl Binder<'_> {
     fn collating_of_each(&self, fields: &[Field], compared: Compared) -> Result<Collating> {
         let each = fields.iter().map(|field| match &field.inner {
             Some(inner) => self.collating_of_each(inner, compared),
-            None => self
-                .collating(&Expr { collation: field.collation, ..Expr::null(field.ty) }, compared),
+            None => self.collating(&any_value(field.ty, field.collation), compared),
         });
         Ok(Collating::Fields(each.collect::<Result<_>>()?))
+    }
+
+    /// Notes a field of a record. If the binder later loses track of some record's fields, it may
+    /// compare them by the database's locale only if that is right for all noted ones.
+    pub(crate) fn note_field(&mut self, ty: Type, collation: Derivation) {
+        let usual = self.narrowed(self.default_collation(), Type::TEXT, Compared::Order);
+        let is_special = |ty: Type, collation| {
+            ty.is_collatable()
+                && !self
+                    .collating(&any_value(ty, collation), Compared::Order)
+                    .is_ok_and(|own| own == usual)
+        };
+        let mut inner =
+            self.row_types_within(ty).into_iter().flat_map(|row| self.present_fields(row));
+        let has_own_rules =
+            is_special(ty, collation) || inner.any(|field| is_special(field.ty, field.collation));
+        self.has_collated_record |= has_own_rules;
     }
 
     fn compared_fields(&self, value: &Expr) -> Option<Vec<Field>> {
@@ -224,7 +252,10 @@ impl Binder<'_> {
                 first.ty,
                 compared,
             ),
-            Some(first) => self.collating_of_fields(first, compared)?,
+            Some(first) => {
+                let traced = args.iter().find(|arg| self.compared_fields(arg).is_some());
+                self.collating_of_fields(traced.unwrap_or(first), compared)?
+            }
         };
         for arg in args.iter_mut().filter(|arg| has_strings(arg.ty)) {
             *arg = std::mem::take(arg).collated(&collating);

@@ -124,6 +124,8 @@ struct Binder<'a> {
     printer: Option<Box<print::Printer<'a>>>,
     /// The lists of fields to which the notes of expressions refer.
     record_fields: Vec<Vec<record::Field>>,
+    /// Whether any value of the type `record` may have a field that compares by its own rules.
+    has_collated_record: bool,
     /// The guards that have been compiled so far.
     known_guards: BTreeMap<(Type, CastContext, Reach), Guards>,
     /// The variables that count the generations of common tables.
@@ -212,6 +214,7 @@ impl<'a> Binder<'a> {
             mentions: Vec::new(),
             printer: None,
             record_fields: Vec::new(),
+            has_collated_record: false,
             known_guards: BTreeMap::new(),
             generations: Vec::new(),
             view_twins: BTreeMap::new(),

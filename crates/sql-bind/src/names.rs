@@ -459,7 +459,7 @@ impl<'a> Binder<'a> {
         }
         // Only USING knows columns that the value lacks. Their fields would shift the others.
         let known = present.filter(|present| present.len() < columns.len()).unwrap_or(columns);
-        Ok(known.iter().map(|column| Field::of(&column.name, &column.expr)).collect())
+        Ok(known.iter().map(|column| self.field_for(&column.name, &column.expr)).collect())
     }
 
     pub(crate) fn entry(&self, table: &QualifiedName) -> Result<&Entry<'a>> {

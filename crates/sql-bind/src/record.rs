@@ -15,6 +15,7 @@ use crate::{Binder, COLUMNS_MAX, Column, error, unsupported};
 
 #[derive(Clone, PartialEq)]
 pub(crate) struct Field {
+    /// Empty if it can be compared, but not selected.
     pub(crate) name: String,
     pub(crate) ty: Type,
     pub(crate) typmod: Typmod,
@@ -39,6 +40,34 @@ impl Field {
     fn count(fields: &[Self]) -> usize {
         fields.iter().map(|field| 1 + field.inner.as_deref().map_or(0, Self::count)).sum()
     }
+}
+
+/// Whether it is NULL or an empty array, which suits records of any fields.
+pub(crate) fn lacks_records(expr: &Expr) -> bool {
+    match &expr.op {
+        Op::Constant(Value::Array(array)) => array.elements().iter().all(Value::is_null),
+        Op::Constant(value) => value.is_null(),
+        Op::Array | Op::Collate(_) => expr.args.iter().all(lacks_records),
+        _ => false,
+    }
+}
+
+/// The fields of a value that can be either record, under the names of the left one.
+fn merged(left: &[Field], right: &[Field]) -> Option<Vec<Field>> {
+    let merge = |(left, right): (&Field, &Field)| {
+        let inner = left.inner.as_deref().zip(right.inner.as_deref());
+        let inner = inner.and_then(|(left, right)| merged(left, right)).map(Arc::from);
+        let collation = left.collation.with(right.collation);
+        (left.ty == right.ty).then(|| Field { collation, inner, ..left.clone() })
+    };
+    (left.len() == right.len()).then(|| left.iter().zip(right).map(merge).collect())?
+}
+
+fn unnamed(fields: Vec<Field>) -> Vec<Field> {
+    fields
+        .into_iter()
+        .map(|field| Field { name: String::new(), typmod: Typmod::NONE, ..field })
+        .collect()
 }
 
 impl<'a> Binder<'a> {
@@ -144,6 +173,7 @@ impl<'a> Binder<'a> {
     }
 
     pub(crate) fn with_fields(&mut self, mut record: Expr, fields: Vec<Field>) -> Expr {
+        fields.iter().for_each(|field| self.note_field(field.ty, field.collation));
         self.record_fields.push(fields);
         record.notes.fields = NonZeroU32::new(self.record_fields.len() as u32);
         record
@@ -155,33 +185,55 @@ impl<'a> Binder<'a> {
             && expr.ty.leaf() == Type::RECORD
             && let Some(fields) = self.fields_of(expr)
         {
+            // A short text can copy a long list many times. The arguments have counted already.
+            self.size += fields.len().saturating_sub(expr.args.len());
             *expr = self.with_fields(std::mem::take(expr), fields);
         }
     }
 
-    /// The same for a variable that can also take the value of `other`. Its fields stay known if
+    /// The same for a variable that can also take the value of `other`. Its fields can be selected if
     /// both records have the same names and types.
     pub(crate) fn keep_common_fields(&mut self, expr: &mut Expr, other: &Expr) {
-        self.keep_fields(expr);
-        let (own, mut others) = (self.fields_of(expr), self.fields_of(other));
-        if own == others {
-            return;
-        }
+        let declared = |record: &Expr| {
+            let fields = self.fields_of(record)?.into_iter();
+            Some(Vec::from_iter(fields.map(|field| (field.name, field.typmod))))
+        };
+        let is_alike = declared(expr) == declared(other);
+        let common = self.common_fields([&*expr, other]);
         expr.notes.fields = None;
-        let Some(mut fields) = own else { return };
-        for (field, other) in fields.iter_mut().zip(others.iter_mut().flatten()) {
-            field.collation = field.collation.with(other.collation);
-            (other.collation, other.inner) = (field.collation, field.inner.clone());
-        }
-        if others.as_ref() == Some(&fields) {
+        if let Some(fields) = common.filter(|_| is_alike || expr.ty.leaf() == Type::RECORD) {
+            let fields = if is_alike { fields } else { unnamed(fields) };
             *expr = self.with_fields(std::mem::take(expr), fields);
         }
+    }
+
+    /// Lets a variable compare like the records that it can hold.
+    pub(crate) fn with_fields_of<'e>(
+        &mut self,
+        variable: Expr,
+        values: impl IntoIterator<Item = &'e Expr>,
+    ) -> Expr {
+        match (variable.ty.leaf() == Type::RECORD).then(|| self.common_fields(values)).flatten() {
+            Some(fields) => self.with_fields(variable, unnamed(fields)),
+            None => variable,
+        }
+    }
+
+    pub(crate) fn field_for(&self, name: &str, value: &Expr) -> Field {
+        let inner = (value.ty.leaf() == Type::RECORD).then(|| self.fields_of(value));
+        // Subqueries can double a record at each level, so only a small one is kept.
+        let inner = inner.flatten().filter(|inner| Field::count(inner) <= COLUMNS_MAX);
+        Field { inner: inner.map(Arc::from), ..Field::of(name, value) }
+    }
+
+    pub(crate) fn named_fields(&self, record: &Expr) -> Option<Vec<Field>> {
+        self.fields_of(record).filter(|fields| fields.iter().all(|field| !field.name.is_empty()))
     }
 
     fn known_fields(&self, record: &Expr) -> Result<Vec<Field>> {
         match record.ty {
             ty if ty.is_row() => self
-                .fields_of(record)
+                .named_fields(record)
                 .ok_or_else(|| unsupported("selecting a field of this record", record.position)),
             ty => Err(error!(WRONG_OBJECT_TYPE, record.position, "type {ty} is not composite")),
         }
@@ -196,24 +248,20 @@ impl<'a> Binder<'a> {
             (
                 Op::Element | Op::Slice | Op::Aggregate { .. } | Op::Collate(_) | Op::Uncollate(_),
                 _,
-            ) => self.fields_of(&record.args[0]),
+            ) => self.fields_of(record.args.iter().find(|arg| arg.ty.leaf().is_row())?),
             (Op::Call(function), _) if function.role() == Some(Role::Unnest) => {
                 self.fields_of(&record.args[0])
             }
-            (Op::Call(function), _) => {
+            (Op::Call(function), _) if !function.columns().is_empty() => {
                 let fields = function
                     .columns()
                     .into_iter()
                     .map(|(name, ty)| Field::of(name, &Expr::null(ty)));
-                Some(Vec::from_iter(fields)).filter(|fields| !fields.is_empty())
+                Some(fields.collect())
             }
             (Op::Row(_), _) => {
-                let field = |(number, value): (usize, &Expr)| {
-                    let inner = (value.ty.leaf() == Type::RECORD).then(|| self.fields_of(value));
-                    // Subqueries can double a record at each level, so only a small one is kept.
-                    let inner = inner.flatten().filter(|inner| Field::count(inner) <= COLUMNS_MAX);
-                    Field { inner: inner.map(Arc::from), ..Field::of(&format!("f{number}"), value) }
-                };
+                let field =
+                    |(number, value): (usize, &Expr)| self.field_for(&format!("f{number}"), value);
                 Some((1..).zip(&record.args).map(field).collect())
             }
             (Op::Field(place), _) => {
@@ -221,17 +269,20 @@ impl<'a> Binder<'a> {
             }
             (Op::Let, _) => self.fields_of(&record.args[1]),
             (Op::Case | Op::Coalesce | Op::Array, _) => self.common_fields(&record.args),
+            // These return one of their arguments, or arrays of their elements.
+            (Op::Call(_) | Op::Window(..) | Op::Greatest | Op::Least | Op::NestedArray, _) => {
+                self.common_fields(&record.args).map(unnamed)
+            }
             _ => None,
         }
     }
 
     /// The fields of the records among these expressions, if they all have the same types.
-    fn common_fields(&self, exprs: &[Expr]) -> Option<Vec<Field>> {
-        let is_null = |expr: &Expr| expr.as_constant().is_some_and(Value::is_null);
-        let mut records = exprs.iter().filter(|expr| expr.ty.leaf().is_row() && !is_null(expr));
+    fn common_fields<'e>(&self, exprs: impl IntoIterator<Item = &'e Expr>) -> Option<Vec<Field>> {
+        let mut records =
+            exprs.into_iter().filter(|expr| expr.ty.leaf().is_row() && !lacks_records(expr));
         let first = self.fields_of(records.next()?)?;
-        let types = Some(Vec::from_iter(first.iter().map(|field| field.ty)));
-        records.all(|other| self.field_types(other) == types).then_some(first)
+        records.try_fold(first, |common, other| merged(&common, &self.fields_of(other)?))
     }
 
     fn field_types(&self, record: &Expr) -> Option<Vec<Type>> {

@@ -192,6 +192,7 @@ impl<'a> Binder<'a> {
             let collation = Derivation::of_all(rows.iter().map(|row| &row[place]));
             self.check_explicit(collation)?;
             let value = Expr { typmod, collation: collation.implicit(), ..Expr::var(var, ty) };
+            let value = self.with_fields_of(value, rows.iter().map(|row| &row[place]));
             columns.push(Column::new(format!("column{}", place + 1), value));
         }
         self.print(|out| out.values(&rows, &mut columns));

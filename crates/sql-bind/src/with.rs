@@ -178,13 +178,14 @@ impl<'a> Binder<'a> {
     /// Lets the second term of a UNION read rows like those of the first.
     pub(crate) fn open_working_table(&mut self, place: usize, first_term: &Rows<'a>) -> Result<()> {
         let (table, generation) = (self.plan.common_tables.len(), Some(self.new_generation()));
-        let common = &mut self.text.common_names[place];
         let mut columns =
             Vec::from_iter(first_term.columns.iter().map(|Column { name, expr, .. }| {
                 let ty = if expr.ty == Type::UNKNOWN { Type::TEXT } else { expr.ty };
                 let (typmod, collation) = (expr.typmod, expr.collation.implicit());
-                Column::new(name.clone(), Expr { typmod, collation, ..Expr::null(ty) })
+                let value = Expr { typmod, collation, ..Expr::null(ty) };
+                Column::new(name.clone(), self.with_fields_of(value, [expr]))
             }));
+        let common = &mut self.text.common_names[place];
         rename_columns(&mut columns, &common.alias)?;
         common.meaning = Meaning::Working(Source { table, columns, generation });
         let (name, timing) = (common.alias.table.name.clone(), Timing::OnDemand);

@@ -280,7 +280,8 @@ impl Expr {
 
     /// What stands for this expression in the body of an [`Op::Let`].
     pub fn as_operand(&self) -> Self {
-        Self { collation: self.collation, ..Self::new(Op::Operand, Vec::new(), self.ty) }
+        let notes = Notes { term: None, ..self.notes };
+        Self { collation: self.collation, notes, ..Self::new(Op::Operand, Vec::new(), self.ty) }
     }
 
     /// Declares a length or precision, without enforcing it.
