@@ -53,6 +53,8 @@ pub(crate) enum NodeError {
          again, or use a new --data-dir for a cluster of one"
     )]
     JoinMissing,
+    #[error("{0} needs a higher format level than --hold-format-level permits: remove one of them")]
+    HeldBack(&'static str),
     #[error("this node already runs at {0}, on a copy of this directory: never start a copy")]
     Copy(Address),
     #[error(

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use quorate_net::tls::ProtocolServer;
 use quorate_range_cluster::Node;
-use quorate_range_placement::Span;
+use quorate_range_placement::{FormatLevel, Span};
 use quorate_range_txn::Task;
 use serde::{Deserialize, Serialize};
 
@@ -135,6 +135,14 @@ impl Premises {
     /// Whether `--insecure` is set.
     pub fn is_insecure(&self) -> bool {
         self.0.security.insecure
+    }
+
+    /// Fails if `--hold-format-level` keeps the cluster below the level that this flag needs.
+    pub fn require_level(&self, level: FormatLevel, flag: &'static str) -> Result<(), GuestError> {
+        match self.0.hold_format_level {
+            Some(held) if held < level => Err(GuestError(NodeError::HeldBack(flag))),
+            _ => Ok(()),
+        }
     }
 
     /// The TLS of a port for clients of this protocol. Fails if the address needs a certificate, and

@@ -14,7 +14,7 @@ use quorate_range_cluster::Node;
 use quorate_range_node::{
     Guest, GuestError, HttpRequest, HttpResponse, MetricsPage, Premises, SpanName, Warning,
 };
-use quorate_range_placement::Span;
+use quorate_range_placement::{FormatLevel, Span};
 use quorate_range_txn::Task;
 use quorate_sql::{AsciiCase, Limits, Password, Service, databases_with_ascii_case};
 use quorate_sql_backup::{Agent, Health};
@@ -84,6 +84,9 @@ impl SqlPort {
     }
 
     fn configure(&self, premises: Premises) -> Result<Open, GuestError> {
+        if self.flags.locale.as_deref().is_some_and(quorate_sql::is_stored_locale) {
+            premises.require_level(FormatLevel::TWO, "--locale")?;
+        }
         let (address, memory) = (&self.flags.sql_address, premises.memory_bytes());
         let is_guarded = !address.is_loopback() && !premises.is_insecure();
         if !address.is_loopback() && !is_guarded {

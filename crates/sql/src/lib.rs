@@ -26,7 +26,7 @@ mod views;
 pub use answer::Answer;
 pub use backups::{BackupKind, BackupProgress, Backups, Completion, ListedBackup, RestoreRequest};
 pub use interrupt::{Cause, Interrupt, StreamGuard};
-pub use locale::{AsciiCase, check_locale, databases_with_ascii_case};
+pub use locale::{AsciiCase, check_locale, databases_with_ascii_case, is_stored_locale};
 pub use protocol::{Bind, Client, Format, Formats, Named, Request, Response, Status};
 pub use quorate_sql_plan::ResultColumn;
 pub use quorate_sql_schema::Pending;

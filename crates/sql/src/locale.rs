@@ -18,6 +18,11 @@ pub fn check_locale(name: &str) -> Result<()> {
     Locale::named(name).map(drop)
 }
 
+/// Whether a new cluster has to store this locale, which takes format level 2.
+pub fn is_stored_locale(name: &str) -> bool {
+    Locale::named(name).is_ok_and(|locale| locale != Locale::c())
+}
+
 /// The founding writes the first version.
 fn is_untouched(catalog: &Catalog) -> bool {
     catalog.version().committed == 1
@@ -33,7 +38,7 @@ impl Service {
     /// The locale that this catalog still waits for.
     pub(crate) fn pending_locale(&self, catalog: &Catalog) -> Option<&str> {
         let name = self.founding_locale.get().filter(|_| is_untouched(catalog))?;
-        Locale::named(name).is_ok_and(|locale| locale != Locale::c()).then_some(name)
+        is_stored_locale(name).then_some(name)
     }
 
     pub(crate) async fn apply_founding_locale(&self, name: &str) -> Result<()> {

@@ -91,8 +91,18 @@ async fn the_flag_gives_a_new_cluster_its_locale_and_its_default() {
 }
 
 #[tokio::test]
+async fn a_node_refuses_a_locale_that_its_held_level_cannot_store() {
+    let mut cluster = crate::waiting(1, &[]);
+    cluster.nodes[0].kill();
+    cluster.nodes[0].flags.extend(["--locale=C.UTF-8", "--hold-format-level=1"].map(String::from));
+    let ended = run(cluster.nodes[0].command()).await;
+    assert_eq!(ended.status, Some(1), "{}", ended.stderr);
+    assert!(ended.stderr.contains("--locale needs a higher format level"), "{}", ended.stderr);
+}
+
+#[tokio::test]
 async fn level_1_stores_no_locale_and_no_new_collation() {
-    let cluster = start(1, &["--hold-format-level=1"]).await;
+    let cluster = start(1, &["--hold-format-level=1", "--locale=C"]).await;
     let session = &mut cluster.connect(0).await;
     for (statement, expected) in [
         ("SELECT 'a' < 'B' COLLATE \"en-x-icu\"", "ok"),
