@@ -86,11 +86,15 @@ pub(crate) struct PortFlags {
     pub(crate) no_console: bool,
     /// Locale of a new cluster's databases, such as C.UTF-8 or en_US.UTF-8 [default: C]. Give all
     /// founders the same. An existing cluster keeps its own.
-    #[arg(long, value_name = "NAME", value_parser = locale)]
+    #[arg(long, value_name = "NAME", value_parser = parse_locale)]
     pub(crate) locale: Option<String>,
 }
 
-fn locale(name: &str) -> Result<String, String> {
+/// Reads the value of `--locale`.
+///
+/// # Errors
+/// The accepted forms, for an unknown name.
+pub fn parse_locale(name: &str) -> Result<String, String> {
     quorate_sql::check_locale(name)
         .map(|()| name.into())
         .map_err(|error| error.hint.clone().unwrap_or_default())

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 pub use crate::backups::flags::{BackupFlags, BackupsFlags, RestoreFlags};
 pub use crate::feed::FeedFlags;
-pub use crate::flags::{ListFlags, NodeFlags, ShellFlags, SqlCommand};
+pub use crate::flags::{ListFlags, NodeFlags, ShellFlags, SqlCommand, parse_locale};
 use crate::port::SqlPort;
 
 const RANGES: &str = "SELECT id, table_name, start_key, end_key, replicas, leader, bytes, health, \

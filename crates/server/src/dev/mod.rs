@@ -83,6 +83,10 @@ pub(crate) struct DevOptions {
     /// Also run a SQL database of three nodes, with PostgreSQL's protocol on the ports from 5432.
     #[arg(long)]
     sql: bool,
+    /// Locale of a new SQL database, such as C.UTF-8 [default: C].
+    #[arg(long, value_name = "NAME", requires = "sql")]
+    #[cfg_attr(feature = "sql", arg(value_parser = quorate_sql_node::parse_locale))]
+    locale: Option<String>,
     #[command(subcommand)]
     pub(crate) command: Option<DevCommand>,
 }
@@ -157,7 +161,10 @@ pub(crate) fn run(options: &DevOptions) -> Result<(), DevError> {
         layout.add_consul()?;
     }
     let program = std::env::current_exe()?;
-    let sql = options.sql.then(|| SqlNodes::prepare(&program, &directory)).transpose()?;
+    let sql = options
+        .sql
+        .then(|| SqlNodes::prepare(&program, &directory, options.locale.clone()))
+        .transpose()?;
     // The system stops the members when the thread that started them ends, so this must be the main
     // thread.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

@@ -43,6 +43,7 @@ struct Peers {
 pub(super) struct SqlNodes {
     program: PathBuf,
     directory: PathBuf,
+    locale: Option<String>,
     peer_ports: [u16; 3],
     sql_ports: [u16; 3],
     http_ports: [u16; 3],
@@ -63,7 +64,11 @@ impl Running {
 
 impl SqlNodes {
     /// Takes the usual ports where they are free.
-    pub(super) fn prepare(program: &Path, parent: &Path) -> Result<Self, DevError> {
+    pub(super) fn prepare(
+        program: &Path,
+        parent: &Path,
+        locale: Option<String>,
+    ) -> Result<Self, DevError> {
         let directory = parent.join(DIRECTORY);
         fs::create_dir_all(&directory).map_err(|error| io_error(&directory, error))?;
         // Keeps the ports bound until all are chosen, so that no port is chosen twice.
@@ -83,7 +88,7 @@ impl SqlNodes {
         let peers = Peers { format: FORMAT, ports: peer_ports };
         replace(&path, &serde_json::to_vec(&peers).expect("it has only numbers"))?;
         let (sql_ports, http_ports) = (choose(SQL_PORTS)?, choose(HTTP_PORTS)?);
-        Ok(Self { program: program.into(), directory, peer_ports, sql_ports, http_ports })
+        Ok(Self { program: program.into(), directory, locale, peer_ports, sql_ports, http_ports })
     }
 
     pub(super) fn start(self) -> Running {
@@ -153,6 +158,7 @@ impl SqlNodes {
         {
             command.arg(format!("--{kind}-address={}", address(ports[node])));
         }
+        command.args(self.locale.iter().map(|name| format!("--locale={name}")));
         command.arg("--data-dir").arg(log.with_extension(""));
         let mut process =
             command.stderr(File::options().create(true).append(true).open(log)?).spawn()?;
