@@ -7,6 +7,7 @@ use quorate_sql_types::key::Order;
 use quorate_sql_types::{Result, Type};
 
 use crate::collation::Compared;
+use crate::grouping_sets::has_binding_collate;
 use crate::marks::unmarked;
 use crate::names::Clause;
 use crate::select::check_column_count;
@@ -42,7 +43,12 @@ pub(crate) fn referenced_column(
         ExprKind::Column(None, name) => {
             let mut named = (0..columns.len()).filter(|&place| columns[place].name == *name);
             let Some(first) = named.next() else { return Ok(None) };
-            if named.any(|other| unmarked(&columns[other].expr) != unmarked(&columns[first].expr)) {
+            let differs = |other: usize| {
+                let [left, right] = [first, other].map(|place| unmarked(&columns[place].expr));
+                let has_collate = has_binding_collate(left) || has_binding_collate(right);
+                left != right || has_collate && left.collation != right.collation
+            };
+            if named.any(differs) {
                 return Err(error!(AMBIGUOUS_COLUMN, position, "{clause} \"{name}\" is ambiguous"));
             }
             Ok(Some(first))
