@@ -29,6 +29,7 @@ use quorate_sql_parser::{Expr, Sourced, parse_expression};
 use quorate_sql_schema::{Address, Index, Object, Part, StoredSql, Table};
 use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Oid, Result};
+pub(crate) use retype::source_purpose;
 
 use crate::Context;
 use crate::removal::Removal;

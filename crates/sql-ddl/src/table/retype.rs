@@ -59,6 +59,8 @@ impl Editor<'_, '_> {
         } else {
             self.rewrite(original, &formulas).await?;
         }
+        self.save();
+        Box::pin(self.context.follow_retyped_field(old.oid)).await?;
         self.revalidate_checks(&retyped).await?;
         // Strings that were equal may no longer be.
         let was_lenient = |column: &&Column| {
@@ -117,8 +119,8 @@ impl Editor<'_, '_> {
         )?;
 
         if let Some(sql) = before.stored_sql() {
-            let source = self.context.source_of(old, sql, purpose(before))?;
-            let described = self.context.describe_for(old, &source, purpose(&after)).await;
+            let source = self.context.source_of(old, sql, source_purpose(before))?;
+            let described = self.context.describe_for(old, &source, source_purpose(&after)).await;
             let sql = described.map_err(|error| uncastable(error, "default for ", &after))?.sql;
             match &mut after.generation {
                 Some(generation) => generation.expression = sql,
@@ -200,7 +202,7 @@ impl Context<'_> {
     }
 }
 
-fn purpose(column: &Column) -> Purpose<'_> {
+pub(crate) fn source_purpose(column: &Column) -> Purpose<'_> {
     if column.generation.is_some() { Purpose::Generated(column) } else { Purpose::Default(column) }
 }
 

@@ -56,7 +56,10 @@ impl Context<'_> {
             let mut editor = CompositeEditor { context: self, composite };
             match change {
                 AttributeChange::Drop(part) => editor.drop(part).await?,
-                AttributeChange::SetType(new) => editor.set_type(new).await?,
+                AttributeChange::SetType(new) => {
+                    editor.set_type(new).await?;
+                    Box::pin(self.follow_retyped_field(oid)).await?;
+                }
                 AttributeChange::Add(new) => {
                     editor.add(new).await?;
                     editor.save();

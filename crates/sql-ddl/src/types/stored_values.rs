@@ -6,15 +6,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use quorate_sql_bind::{
+    Purpose, Scope, Style, compile_domain_check, compile_expression, print_view,
+};
 use quorate_sql_constraints::Formula;
 use quorate_sql_plan::expr::{Evaluator, Expr};
+use quorate_sql_schema::{Address, Relation, TableLock, View, Wait};
 use quorate_sql_schema::{Catalog, Column, ColumnId, Scan, Storage, StoredSql, Table};
-use quorate_sql_schema::{TableLock, Wait};
 use quorate_sql_store::Claim;
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Oid, Result, SqlError, Type, Value};
 
 use crate::Context;
+use crate::table::source_purpose;
 
 /// The IDs of the columns that each relation had before a change.
 pub(crate) type FormerColumns = BTreeMap<Oid, Vec<ColumnId>>;
@@ -66,6 +70,45 @@ impl Affected {
             texts.flat_map(StoredSql::needed_types).any(|ty| self.has(ty))
         };
         (0..table.indexes.len()).filter(builds_one).collect()
+    }
+
+    /// Binds those texts of an object again that use one of the types, except those of indexes.
+    fn bind_texts(&self, object: Oid, scope: &Scope<'_>) -> Result<()> {
+        let uses_one = |sql: &&StoredSql| {
+            sql.needed_types().any(|ty| self.has(ty))
+                || sql.row_types.iter().any(|row| self.0.contains(&row.oid))
+        };
+        let bind_table = |table: &Table| {
+            let sources = table
+                .columns
+                .iter()
+                .filter_map(|column| Some((column.stored_sql()?, source_purpose(column))));
+            let checks = table.checks.iter().map(|check| (&check.condition, Purpose::Check));
+            let mut texts = sources.chain(checks).filter(|(sql, _)| uses_one(sql));
+            texts.try_for_each(|(sql, purpose)| {
+                compile_expression(sql, table, purpose, scope).map(drop)
+            })
+        };
+        // Unlike planning, printing stays within this one view.
+        let bind_view = |view: &View| match uses_one(&&view.query) {
+            true => print_view(view, Style::Plain, scope).map(drop),
+            false => Ok(()),
+        };
+        match (scope.catalog.relation(object), scope.catalog.domain(object)) {
+            (Some(Relation::View(view)), _) => bind_view(view),
+            (Some(Relation::Table(table)), _) => {
+                table.as_view().map_or_else(|| bind_table(table), |view| bind_view(&view))
+            }
+            (_, Some(domain)) => {
+                for sql in domain.checks.iter().map(|check| &check.condition).filter(uses_one) {
+                    compile_domain_check(domain, sql, scope)?;
+                }
+                let mut table = domain.as_table(scope.catalog);
+                table.columns[0].default.clone_from(&domain.default);
+                bind_table(&table)
+            }
+            _ => Ok(()),
+        }
     }
 
     fn indexed_tables(&self, catalog: &Catalog) -> BTreeSet<Oid> {
@@ -121,6 +164,24 @@ impl Context<'_> {
         }
         let others = &affected.indexed_tables(self.catalog()) - &rewritten;
         self.rebuild_computed_indexes(&affected, others).await
+    }
+
+    /// Follows a new type of a relation's column. A text that builds or reads such rows may no longer
+    /// bind, or may give other keys.
+    pub(crate) async fn follow_retyped_field(&mut self, relation: Oid) -> Result<()> {
+        let affected = Affected::by(self.catalog(), [relation]);
+        for user in
+            BTreeSet::from_iter(affected.0.iter().flat_map(|oid| self.catalog().user_oids(*oid)))
+        {
+            self.bind(|scope| affected.bind_texts(user, scope)).map_err(|error| {
+                let user = self.describe(Address::of(user));
+                error.with_detail(format!("The definition of {user} uses the changed row type."))
+            })?;
+        }
+        let mut tables = affected.indexed_tables(self.catalog());
+        // A table rebuilds its own indexes with its rows.
+        tables.remove(&relation);
+        self.rebuild_computed_indexes(&affected, tables).await
     }
 
     /// Follows a change of a domain's constraints, which are part of each index that converts to it.
