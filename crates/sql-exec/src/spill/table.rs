@@ -109,7 +109,8 @@ impl RowTable {
         run: &mut Run<'_>,
     ) -> Result<Option<Box<Self>>> {
         let (mut table, mut cursor) = (Box::<Self>::default(), Cursor::default());
-        let demand = rows_max.map_or(Demand::All, |rows| Demand::Likely(rows + 1));
+        // A filter drops rows of the first page, and a second page would be much larger.
+        let demand = rows_max.map_or(Demand::All, |rows| Demand::Likely(2 * rows));
         while !run.host.should_spill(&table.memory) {
             let Some(row) = next_row(input, keys, &mut cursor, demand, run).await? else {
                 return Ok(Some(table));

@@ -9,9 +9,9 @@ use crate::tree::Cost;
 /// One round trip to a range, within a data center.
 pub(super) const REQUEST: f64 = 100.0;
 /// Finding the start of one span of keys.
-const SEEK: f64 = 1.5;
+const SEEK: f64 = 2.0;
 /// Reading an index entry, or a row of up to [`NARROW_ROW_BYTES`].
-const SCANNED_ROW: f64 = 0.25;
+const SCANNED_ROW: f64 = 0.2;
 const NARROW_ROW_BYTES: f64 = 200.0;
 const SCANNED_BYTE: f64 = 0.000_3;
 /// Fetching the row of an index entry, if the rows are adjacent.
@@ -19,23 +19,25 @@ const ADJACENT_FETCH: f64 = 1.5;
 /// The same if they are spread over the table.
 const SCATTERED_FETCH: f64 = 3.0;
 /// Bringing a row from its range into the executor.
-pub(super) const RETURNED_ROW: f64 = 0.3;
+pub(super) const RETURNED_ROW: f64 = 0.4;
 /// Passing a row from one operator to the next.
 pub(super) const ROW: f64 = 0.1;
 /// Computing a row of a built-in table.
 pub(super) const SYSTEM_ROW: f64 = 1.0;
 /// Adding a row to a hash table.
-pub(super) const STORED_ROW: f64 = 0.4;
+pub(super) const STORED_ROW: f64 = 0.3;
 /// One search in a hash table.
 pub(super) const PROBE: f64 = 0.2;
 /// Holding an outer row back in a batch, and computing its key.
 pub(super) const BATCHED_ROW: f64 = 0.5;
 const COMPARISON: f64 = 0.04;
-const OPERATION: f64 = 0.03;
+const OPERATION: f64 = 0.06;
 /// One run of a correlated subquery. Its own plan is made later.
 const SUBQUERY: f64 = 10.0;
 /// Writing a row to a temporary file, and reading it back.
 const SPILLED_ROW: f64 = 1.0;
+/// One search in such a file costs as much as this many rows.
+const SEARCHED_FILE_ROWS: f64 = 4.0;
 /// About so many rows fit the default `work_mem`.
 const ROWS_IN_MEMORY: f64 = 25_000.0;
 /// A small table can grow faster than its statistics. So a scan without keys pays for this size,
@@ -121,6 +123,11 @@ pub(super) fn evaluation<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> f64 {
     cost
 }
 
+/// Testing one row. About half of the rows reach each further condition.
+pub(super) fn testing<'e>(conditions: impl DoubleEndedIterator<Item = &'e Expr>) -> f64 {
+    conditions.rfold(0.0, |later, condition| evaluation([condition]) + later / 2.0)
+}
+
 /// Sorting `rows`, of which `held` are in the sorter at a time.
 pub(super) fn sort(rows: f64, held: f64) -> f64 {
     rows * (2.0 * ROW + COMPARISON * held.max(2.0).log2() + spilling(held))
@@ -134,6 +141,11 @@ pub(super) fn store(rows: f64) -> f64 {
 /// One search for each of `rows` in a hash table of `stored` rows.
 pub(super) fn probe(rows: f64, stored: f64) -> f64 {
     rows * (PROBE + spilling(stored))
+}
+
+/// What searches cost in addition if they must keep their order, and so jump about in the file.
+pub(super) fn unsorted_probes(rows: f64, stored: f64) -> f64 {
+    rows * spilling(stored) * SEARCHED_FILE_ROWS
 }
 
 fn spilling(held: f64) -> f64 {

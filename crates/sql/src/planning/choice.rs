@@ -92,8 +92,10 @@ fn have_same_methods(left: &Plan, right: &Plan) -> bool {
 }
 
 fn is_same_method(left: &Kind, right: &Kind) -> bool {
-    let (Kind::Scan(left), Kind::Scan(right)) = (left, right) else {
-        return discriminant(left) == discriminant(right);
+    let (left, right) = match (left, right) {
+        (Kind::Scan(left), Kind::Scan(right)) => (left, right),
+        (Kind::Join(left), Kind::Join(right)) => return left.method == right.method,
+        _ => return discriminant(left) == discriminant(right),
     };
     let parts = |range: &KeyRange| [range.prefix.len(), range.bounds.len(), range.searches.len()];
     (left.table.oid, &left.alias, left.index) == (right.table.oid, &right.alias, right.index)

@@ -125,7 +125,7 @@ impl Planner<'_> {
         };
         let cost = path
             .cost
-            .plus(path.rows * cost::evaluation(&scan.filter) + returned * cost::RETURNED_ROW);
+            .plus(path.rows * cost::testing(scan.filter.iter()) + returned * cost::RETURNED_ROW);
         let node = Node { rows: returned, cost, ..Node::leaf(Kind::Scan(scan)) };
         Chosen { node, sorted: path.order.sorted }.tested(filters).with_rows(path.found)
     }

@@ -89,6 +89,10 @@ impl<'p, 't> Paths<'p, 't> {
         let mut paths = vec![self.whole_table()];
         indexes.for_each(|place| self.add_paths(place, &mut paths));
         self.estimate_found(&mut paths);
+        // The caller of a lookup compares it with the other paths itself.
+        if paths.iter().any(|path| path.access == Access::Lookup) {
+            paths.retain(|path| path.access == Access::Lookup);
+        }
         if !self.table.has_sample() {
             // Guesses must not outweigh the certainty that a path reads a part of another's rows.
             let is_beaten = |path| paths.iter().any(|other| other.narrows(path));
@@ -99,7 +103,7 @@ impl<'p, 't> Paths<'p, 't> {
             let remaining = self.filters.iter().enumerate().filter(|(place, test)| {
                 !test.has_subquery() && !path.enforces(*place, &self.conditions[*place])
             });
-            let testing = cost::evaluation(remaining.map(|(_, test)| test));
+            let testing = cost::testing(remaining.map(|(_, test)| test));
             let cost = path.cost.plus(path.rows * testing + path.found * cost::RETURNED_ROW);
             let offer = Offer { rows: path.found, cost, sorted: path.order.sorted };
             let goal = self.goal.times((path.rows / path.found).clamp(1.0, CAUTION));

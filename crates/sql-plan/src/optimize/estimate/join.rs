@@ -48,6 +48,10 @@ impl Estimator<'_> {
         let inner = self.distinct(&keys.stored);
         // Assume a foreign key: the side with more values has all values of the other.
         let values = match (outer, inner) {
+            // Keys from several outer tables are seldom independent.
+            (Some(outer), Some(inner)) if keys.probe.len() > 1 => {
+                outer.min(sides.outer_base_rows).max(inner)
+            }
             (Some(outer), Some(inner)) => outer.max(inner),
             (Some(known), None) | (None, Some(known)) => known,
             (None, None) => sides.outer_base_rows.min(sides.base_rows),

@@ -10,7 +10,7 @@ use crate::expr::Expr;
 use crate::optimize::estimate::{self, JoinSides, UNKNOWN_ROWS};
 use crate::optimize::goal::{Chosen, Goal};
 use crate::optimize::{Planner, cost};
-use crate::tree::{Kind, Limit, Node};
+use crate::tree::{JoinKind, Kind, Limit, Node};
 
 pub(super) struct Members {
     pub(super) graph: Graph,
@@ -43,7 +43,7 @@ pub(super) struct Link {
     partners: Tables,
     pub(super) has_keys: bool,
     pub(super) is_list: bool,
-    /// Whether further conditions decide a match.
+    /// Whether it has further conditions that a loop could use.
     pub(super) has_others: bool,
     /// The different keys among all outer rows.
     pub(super) outer_distinct: f64,
@@ -141,6 +141,17 @@ impl Members {
         self.facts[member].is_kept.then(|| planner.copy(&self.graph.members[member].node))?
     }
 
+    /// Whether the other members probably keep all rows of this one.
+    pub(super) fn keep_rows_of(&self, first: usize) -> bool {
+        self.graph.members.iter().enumerate().all(|(place, member)| {
+            let is_whole = self.inputs[place].node.rows >= self.facts[place].base_rows
+                && member.filters.is_empty();
+            place == first
+                || member.kind == JoinKind::Left
+                || member.kind == JoinKind::Inner && is_whole
+        })
+    }
+
     pub(super) fn is_built_in(&self, member: usize) -> bool {
         matches!(self.graph.members[member].node.base(), Kind::Virtual(_))
     }
@@ -174,7 +185,7 @@ impl Members {
             partners,
             has_keys: !key_edges.is_empty(),
             is_list: keys.is_list,
-            has_others: !others.is_empty(),
+            has_others: others.iter().any(|edge| edge.condition.is_repeatable()),
             outer_distinct: estimate.outer_distinct,
             candidates: estimate.candidates,
             matches: estimate.matches,

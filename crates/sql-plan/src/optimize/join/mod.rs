@@ -120,7 +120,8 @@ impl Planner<'_> {
         };
         let mut input = self.choose(node, members.graph.members[place].filters.clone(), goal)?;
         // Even without an index, a sort before the join spares most lookups of a page.
-        if fraction < 1.0 && goal.order_scope == OrderScope::AllRows {
+        if fraction < 1.0 && goal.order_scope == OrderScope::AllRows && members.keep_rows_of(place)
+        {
             input = self.in_order(input, Goal { rows: None, ..goal });
         }
         Ok((input.sorted > 0).then(|| {

@@ -108,11 +108,16 @@ impl Addition {
         };
         let alone = members.inputs[input].offer();
         let plain = priced(self.outer, alone, Method::StoreMember);
-        let is_inner = members.graph.members[input].kind == JoinKind::Inner;
-        if is_inner && self.outer.sorted == 0 && !self.link.is_list {
-            return self.cheaper(plain, priced(alone, self.outer, Method::StoreOuter));
+        if self.outer.sorted > 0 || self.link.is_list {
+            Priced {
+                cost: plain.cost.plus(cost::unsorted_probes(self.outer.rows, alone.rows)),
+                ..plain
+            }
+        } else if members.graph.members[input].kind == JoinKind::Inner {
+            self.cheaper(plain, priced(alone, self.outer, Method::StoreOuter))
+        } else {
+            plain
         }
-        plain
     }
 
     fn looked_up(
