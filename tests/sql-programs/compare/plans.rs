@@ -79,7 +79,9 @@ impl Round<'_> {
 
     /// Leaves each table with false statistics, or with none.
     async fn create_tables(&mut self) {
-        let mut script = vec!["RESET ALL; DROP TABLE IF EXISTS small, medium, big CASCADE".into()];
+        let mut script = vec![
+            "RESET ALL; DROP TABLE IF EXISTS small, medium, big, days CASCADE; <p_days>".into(),
+        ];
         for (name, rows) in TABLE_ROWS {
             let insert = |row, count| {
                 format!("INSERT INTO {name} SELECT <{row}> FROM generate_series(1, {count}) i")
