@@ -5,6 +5,7 @@
 //! key has one slot however often it is written, unlike in a skip list of versions. A deletion
 //! writes a tombstone, so nodes only ever split.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -241,16 +242,24 @@ impl Node {
         }
     }
 
-    /// The first slot whose key is not `passed`.
-    fn first_after(self: &Arc<Self>, passed: &impl Fn(&[u8]) -> bool) -> Option<Position> {
+    /// The first slot whose key compares with `key` at least as `least`.
+    fn first_from(
+        self: &Arc<Self>,
+        prefix: Prefix,
+        key: &[u8],
+        least: Ordering,
+    ) -> Option<Position> {
         match &**self {
             Self::Leaf(slots) => {
-                let at = slots.partition_point(|slot| passed(slot.key()));
+                let at = match slot_for(slots, prefix, key) {
+                    Ok(at) => at + usize::from(least.is_gt()),
+                    Err(at) => at,
+                };
                 (at < slots.len()).then(|| Position { leaf: Arc::clone(self), at })
             }
             Self::Branch(children) => {
-                let at = children[1..].partition_point(|child| passed(&child.start));
-                children[at..].iter().find_map(|child| child.node.first_after(passed))
+                let later = &children[child_for(children, prefix, key)..];
+                later.iter().find_map(|child| child.node.first_from(prefix, key, least))
             }
         }
     }
@@ -290,7 +299,7 @@ struct BufferCursor {
 impl Cursor for BufferCursor {
     fn seek(&mut self, bound: &[u8]) -> Result<(), EngineError> {
         self.position = match self.direction {
-            Direction::Ascending => self.root.first_after(&|key| key < bound),
+            Direction::Ascending => self.root.first_from(Prefix::of(bound), bound, Ordering::Equal),
             Direction::Descending => self.root.last_below(bound),
         };
         Ok(())
@@ -304,7 +313,9 @@ impl Cursor for BufferCursor {
         }
         let last = position.slot().key();
         self.position = match self.direction {
-            Direction::Ascending => self.root.first_after(&|key| key <= last),
+            Direction::Ascending => {
+                self.root.first_from(position.slot().prefix, last, Ordering::Greater)
+            }
             Direction::Descending => self.root.last_below(last),
         };
         Ok(())

@@ -52,6 +52,12 @@ pub(crate) trait Cursor: Send + Sync {
     /// Moves to the first key at or above `bound`; if descending, to the last key below it.
     fn seek(&mut self, bound: &[u8]) -> Result<(), EngineError>;
 
+    /// False only if the layer lacks this key, which lies above the current one. It reads less
+    /// than a seek.
+    fn may_hold(&self, _key: &[u8]) -> Result<bool, EngineError> {
+        Ok(true)
+    }
+
     /// Leaves the current key, which must exist.
     fn advance(&mut self) -> Result<(), EngineError>;
 
@@ -115,6 +121,41 @@ impl Merge {
     pub(crate) fn next(&mut self, limit: Option<&[u8]>) -> Result<Option<Entry>, EngineError> {
         // An error ends the merge: without the failed layer, hidden values would show.
         self.find_next(limit).inspect_err(|_| self.layers.clear())
+    }
+
+    /// The entry of a key that an ascending merge has not passed. The merge continues after it.
+    pub(crate) fn get(&mut self, key: &[u8]) -> Result<Option<Entry>, EngineError> {
+        // The next step makes up for the layers that stay behind, and sorts all again.
+        let bound = self.skip_to.get_or_insert_default();
+        key.clone_into(bound);
+        bound.push(0);
+        self.yielded = 0;
+        self.find(key).inspect_err(|_| self.layers.clear())
+    }
+
+    fn find(&mut self, key: &[u8]) -> Result<Option<Entry>, EngineError> {
+        if !self.layers.is_sorted_by_key(|layer| layer.age) {
+            self.layers.sort_unstable_by_key(|layer| layer.age);
+        }
+        let mut at = 0;
+        while let [Layer { cursor, .. }, older @ ..] = &mut self.layers[at..] {
+            let is_possible = match cursor.key().map(|current| current.cmp(key)) {
+                Some(Ordering::Equal) => return cursor.entry().map(Some),
+                Some(Ordering::Greater) => false,
+                // Most wanted keys exist, so the oldest layer's filter would save nothing.
+                Some(Ordering::Less) => older.is_empty() || cursor.may_hold(key)?,
+                None => true,
+            };
+            if !is_possible {
+                at += 1;
+                continue;
+            }
+            cursor.seek(key)?;
+            if cursor.key().is_none() {
+                self.layers.remove(at);
+            }
+        }
+        Ok(None)
     }
 
     /// Continues in the layer of the last entry, up to the next key of any other layer.

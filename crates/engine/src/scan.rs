@@ -56,6 +56,36 @@ impl Scan<'_> {
         self.merge.seek(key);
     }
 
+    /// Whether [`restrict`](Self::restrict) and [`get`](Self::get) are available: the scan
+    /// ascends, and its span has no lost keys.
+    pub fn can_leap(&self) -> bool {
+        self.direction == Direction::Ascending && self.lost_table.is_none()
+    }
+
+    /// Continues with `[start, end)`, a later part of the original span. That costs less than a new
+    /// scan.
+    ///
+    /// # Panics
+    /// Unless the scan [can leap](Self::can_leap).
+    pub fn restrict(&mut self, start: &[u8], end: &[u8]) {
+        assert!(self.can_leap());
+        self.merge.seek(start);
+        end.clone_into(&mut self.limit);
+    }
+
+    /// The value of a later key of the original span. The scan continues after it. Near the last
+    /// key, that costs less than [`Read::get`](crate::Read::get).
+    ///
+    /// # Errors
+    /// If the disk fails or holds damaged data.
+    ///
+    /// # Panics
+    /// Unless the scan [can leap](Self::can_leap).
+    pub fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        assert!(self.can_leap());
+        Ok(self.merge.get(key)?.and_then(|entry| entry.value))
+    }
+
     /// Also yields the deletions that no compaction has removed yet, so that each step is short.
     /// Engines with the same content differ in these.
     pub fn with_tombstones(mut self) -> impl Iterator<Item = Result<Entry, EngineError>> {

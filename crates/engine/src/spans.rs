@@ -127,6 +127,10 @@ impl Cursor for Masked {
         self.leave_hidden_keys()
     }
 
+    fn may_hold(&self, key: &[u8]) -> Result<bool, EngineError> {
+        self.cursor.may_hold(key)
+    }
+
     fn advance(&mut self) -> Result<(), EngineError> {
         self.cursor.advance()?;
         self.leave_hidden_keys()

@@ -25,6 +25,7 @@ use crate::store::{Batch, StoredRecord};
 use crate::{Intent, TransactionMeta, Version};
 
 const FORMAT: u8 = 1;
+const POSTCARD_SOME: u8 = 1;
 
 /// One value of each kind, for the test of their formats.
 #[derive(Serialize, Deserialize)]
@@ -176,9 +177,25 @@ pub(crate) fn decode<T: DeserializeOwned>(key: &[u8], value: &[u8]) -> Result<T,
 /// and for a head whose start [`decode`] refuses.
 #[inline]
 pub(crate) fn locate_newest(head: &[u8]) -> Option<(Timestamp, Range<usize>)> {
-    let body = head.strip_prefix(&[FORMAT])?;
-    let ((at, value), stamps) =
-        postcard::take_from_bytes::<(Timestamp, Option<&[u8]>)>(body).ok()?;
-    let end = head.len() - stamps.len();
-    Some((at, end - value?.len()..end))
+    // Every scanned row passes here, and postcard takes several times as long.
+    let mut input = head.strip_prefix(&[FORMAT])?;
+    let at = Timestamp(take_varint(&mut input)?);
+    input = input.strip_prefix(&[POSTCARD_SOME])?;
+    let length = usize::try_from(take_varint(&mut input)?).ok()?;
+    let start = head.len() - input.len();
+    (length <= input.len()).then(|| (at, start..start + length))
+}
+
+#[inline]
+fn take_varint(input: &mut &[u8]) -> Option<u64> {
+    let (mut number, mut shift) = (0, 0);
+    while let [byte, rest @ ..] = *input
+        && (shift < u64::BITS - 1 || *byte <= 1)
+    {
+        (number, shift, *input) = (number | u64::from(byte & 0x7f) << shift, shift + 7, rest);
+        if *byte < 0x80 {
+            return Some(number);
+        }
+    }
+    None
 }

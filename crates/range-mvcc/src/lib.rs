@@ -16,6 +16,7 @@ mod split;
 mod state;
 mod store;
 mod survey;
+mod sweep;
 mod transaction;
 mod writers;
 

@@ -8,6 +8,8 @@ use quorate_engine::Read;
 use quorate_range_placement::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use crate::scan::Walk;
+use crate::sweep::Sweep;
 use crate::{
     Change, Decision, Direction, KeyState, Pass, Sequence, Step, StorageError, Store, Survey,
     TransactionId, TransactionMeta, Version, Void, is_single_key,
@@ -214,18 +216,33 @@ impl<'a> PageReader<'a> {
     }
 
     fn read<D: Deref<Target: Read>>(
-        mut self,
+        self,
         store: &mut Store<'_, D>,
+    ) -> Result<Result<Page, Vec<TransactionMeta>>, StorageError> {
+        let Query { spans, direction, selection, .. } = self.query;
+        let wants_all = *selection == Selection::Rows(Filter::All);
+        if wants_all
+            && *direction == Direction::Forward
+            && let Some(mut sweep) = store.sweep(spans)?
+        {
+            return self.read_spans(|reader, span| reader.read_swept(store, span, &mut sweep));
+        }
+        self.read_spans(|reader, span| {
+            if wants_all && !is_single_key(span) {
+                return reader.scan(store, span, &mut store.walk(span, *direction)?);
+            }
+            store.visit(span, *direction, |store, key, state| reader.pass(store, span, key, state))
+        })
+    }
+
+    /// `read_span` returns the key that ends the page.
+    fn read_spans(
+        mut self,
+        mut read_span: impl FnMut(&mut Self, &Span) -> Result<Option<Bytes>, StorageError>,
     ) -> Result<Result<Page, Vec<TransactionMeta>>, StorageError> {
         let (query, mut stopped_at) = (self.query, None);
         for span in &query.spans {
-            stopped_at = if is_single_key(span) || query.selection != Selection::Rows(Filter::All) {
-                store.visit(span, query.direction, |store, key, state| {
-                    self.pass(store, span, key, state)
-                })?
-            } else {
-                self.scan(store, span)?
-            };
+            stopped_at = read_span(&mut self, span)?;
             if stopped_at.is_some() {
                 self.survey.end_run(span, query.direction);
                 break;
@@ -236,15 +253,36 @@ impl<'a> PageReader<'a> {
         Ok(if unknown.is_empty() { Ok(Page { rows, stopped_at }) } else { Err(unknown) })
     }
 
+    fn read_swept<D: Deref<Target: Read>>(
+        &mut self,
+        store: &Store<'_, D>,
+        span: &Span,
+        sweep: &mut Sweep<'_>,
+    ) -> Result<Option<Bytes>, StorageError> {
+        if sweep.may_have_intents(span)? {
+            return self.scan(store, span, &mut store.walk(span, Direction::Forward)?);
+        }
+        if !is_single_key(span) {
+            return self.scan(store, span, sweep.walk(span));
+        }
+        let mut stored = sweep.get(&span.start)?;
+        let Some(row) = stored.take_settled_row(self.query.at.unwrap_or(Timestamp::MAX)) else {
+            let (key, state) = stored.decode()?;
+            return self.pass(store, span, key, Some(state.unwrap_or_default()));
+        };
+        self.pass_settled(span, row);
+        Ok(self.tally.fills(self.query).then(|| span.start.clone()))
+    }
+
     /// Reads all rows of a span. Most are *settled*: they need no examination. Returns the key that
     /// ends the page.
     fn scan<D: Deref<Target: Read>>(
         &mut self,
         store: &Store<'_, D>,
         span: &Span,
+        walk: &mut Walk<'_>,
     ) -> Result<Option<Bytes>, StorageError> {
         let (query, snapshot) = (self.query, self.query.at.unwrap_or(Timestamp::MAX));
-        let mut walk = store.walk(span, query.direction)?;
         while let Some(mut stored) = walk.step()? {
             let Some(row) = stored.take_settled_row(snapshot) else {
                 let (key, state) = stored.decode()?;
@@ -253,9 +291,7 @@ impl<'a> PageReader<'a> {
                     last => return Ok(last),
                 }
             };
-            self.survey.pass_live(span, query.direction, &row.key);
-            self.tally.add(row.to_ref());
-            self.deliver(row);
+            self.pass_settled(span, row);
             if let Some(sink) = &mut self.sink {
                 walk.lend(snapshot, |row| {
                     let has_room = !self.tally.fills(query);
@@ -272,6 +308,13 @@ impl<'a> PageReader<'a> {
             }
         }
         Ok(None)
+    }
+
+    #[inline]
+    fn pass_settled(&mut self, span: &Span, row: Row) {
+        self.survey.pass_live(span, self.query.direction, &row.key);
+        self.tally.add(row.to_ref());
+        self.deliver(row);
     }
 
     #[inline]

@@ -49,9 +49,9 @@ pub fn is_single_key(span: &Span) -> bool {
 
 /// What the engine has under one user key. Its bytes may share a block of the engine.
 pub(crate) struct StoredKey {
-    key: Bytes,
-    head: Option<Bytes>,
-    intents: Vec<Intent>,
+    pub(crate) key: Bytes,
+    pub(crate) head: Option<Bytes>,
+    pub(crate) intents: Vec<Intent>,
 }
 
 impl StoredKey {
@@ -89,14 +89,19 @@ pub(crate) type Keys<'a, T> = Box<dyn Iterator<Item = Keyed<T>> + 'a>;
 /// The heads of a span, joined with its intents.
 pub(crate) struct Walk<'a> {
     direction: Direction,
-    heads: Scan<'a>,
+    pub(crate) heads: Scan<'a>,
     /// Present while earlier keys have intents, but no head.
     next_head: Option<StoredKey>,
     locked: Keys<'a, Vec<Intent>>,
     next_locked: Option<(Bytes, Vec<Intent>)>,
 }
 
-impl Walk<'_> {
+impl<'a> Walk<'a> {
+    pub(crate) fn without_intents(heads: Scan<'a>) -> Self {
+        let locked = Box::new(std::iter::empty());
+        Self { direction: Direction::Forward, heads, next_head: None, locked, next_locked: None }
+    }
+
     #[inline]
     pub(crate) fn step(&mut self) -> Result<Option<StoredKey>, StorageError> {
         let head = match self.next_head.take() {

@@ -26,6 +26,8 @@ pub struct Survey {
     keys_min: usize,
     gaps: Vec<Span>,
     run: Run,
+    /// Saves an allocation for the `last_live` of each span.
+    spare_key: Vec<u8>,
 }
 
 /// The dead keys since the last live one.
@@ -69,7 +71,10 @@ impl Survey {
         if self.run.keys > 0 {
             self.end_run(span, direction);
         }
-        key.clone_into(self.run.last_live.get_or_insert_default());
+        let last_live =
+            self.run.last_live.get_or_insert_with(|| std::mem::take(&mut self.spare_key));
+        last_live.clear();
+        last_live.extend_from_slice(key);
     }
 
     pub(crate) fn last_live(&self) -> Option<&[u8]> {
@@ -88,7 +93,10 @@ impl Survey {
     /// A run ends at its last dead key, and so leaves out the place where a queue grows.
     pub(crate) fn end_run(&mut self, span: &Span, direction: Direction) {
         let Run { last_live, last_dead, since, keys } = std::mem::take(&mut self.run);
-        let Some(last_dead) = last_dead.filter(|_| keys >= self.keys_min) else { return };
+        let Some(last_dead) = last_dead.filter(|_| keys >= self.keys_min) else {
+            self.spare_key = last_live.unwrap_or_default();
+            return;
+        };
         // A slice would keep the engine's whole block in memory.
         let border = |key: Bytes| Bytes::copy_from_slice(&direction.border_after(&key));
         let (entry, exit) = (last_live.map(Bytes::from).map(border), border(last_dead));

@@ -14,6 +14,7 @@ use quorate_codec::{Decoder, put_bytes};
 use crate::error::Damage;
 
 const END_BYTES: usize = size_of::<u32>();
+const CACHE_LINE_BYTES: usize = 64;
 
 #[derive(Clone)]
 pub(crate) struct Block {
@@ -58,6 +59,13 @@ impl Block {
 
     pub(crate) fn payload(&self, at: usize) -> &[u8] {
         self.pair(at).1
+    }
+
+    /// Loads the block into the processor's cache. These loads overlap, whereas a walk would wait for
+    /// each pair in turn.
+    pub(crate) fn prefetch(&self) {
+        let lines = self.bytes.as_chunks::<CACHE_LINE_BYTES>().0;
+        std::hint::black_box(lines.iter().fold(0, |sum, line| sum ^ line[0]));
     }
 
     /// The first pair whose key is at least `bound`, or else the last pair.

@@ -66,9 +66,21 @@ impl Cursor for RunCursor {
         Ok(())
     }
 
+    fn may_hold(&self, key: &[u8]) -> Result<bool, EngineError> {
+        // A seek into this data block or the next will probably serve further keys too.
+        let Position { block: index, at } = &self.path[TIERS - 2];
+        if key <= index.key((at + 1).min(index.count() - 1)) {
+            return Ok(true);
+        }
+        self.run.table_for(key).map_or(Ok(false), |table| table.may_contain(key))
+    }
+
     fn advance(&mut self) -> Result<(), EngineError> {
         let direction = self.direction;
-        let first = |block: &Block| direction.first(block.count());
+        let first = |block: &Block| {
+            block.prefetch();
+            direction.first(block.count())
+        };
         while let Some(position) = self.path.last_mut() {
             if let Some(next) = direction.step(position.at, position.block.count()) {
                 position.at = next;

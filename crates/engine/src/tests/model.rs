@@ -33,6 +33,24 @@ fn compare(read: &impl Read, model: &Model, random: &mut Random, keys: usize) {
         assert_eq!(up.next().transpose().unwrap(), rising.pop_front());
         assert_eq!(down.next().transpose().unwrap(), falling.pop_back());
     }
+    compare_leaps(read, model, random, first);
+}
+
+/// Reads ascending keys and spans through one scan.
+fn compare_leaps(read: &impl Read, model: &Model, random: &mut Random, mut number: usize) {
+    let mut scan = read.scan(&key(number), END);
+    for _ in 0..12 {
+        let (start, length) = (key(number), *random.choose(&[1, 1, 1, 2, 9]));
+        if length == 1 {
+            assert_eq!(scan.get(&start).unwrap().as_ref(), model.get(&start), "{start:?}");
+        } else {
+            let (end, taken) = (key(number + length), random.below(10));
+            scan.restrict(&start, &end);
+            let expected = model.range(start..end).map(|(key, value)| (key.clone(), value.clone()));
+            assert!(scan.by_ref().take(taken).map(Result::unwrap).eq(expected.take(taken)));
+        }
+        number += length + *random.choose(&[0, 0, 1, 5, 50]);
+    }
 }
 
 /// Like `write`, but in format 2 it sometimes deletes a span instead.

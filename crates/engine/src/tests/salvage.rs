@@ -55,6 +55,7 @@ fn check_reads(read: &impl Read, model: &Model, lost: &[Range<Bytes>]) {
             }
         }
     }
+    assert_eq!(read.scan(b"", END).can_leap(), lost.is_empty());
     let rows = || model.iter().map(|(key, value)| Some((key.clone(), value.clone())));
     let failure = lost.first().map(|_| None);
     let before = model.keys().filter(|key| lost.iter().all(|span| **key < span.start)).count();

@@ -1,4 +1,4 @@
-//! A stream shows exactly what a read returns.
+//! A stream shows exactly what a read returns, and a read of many spans what each span has.
 
 use std::collections::BTreeMap;
 
@@ -28,22 +28,26 @@ fn mixed_rows() -> Runner {
     runner
 }
 
+fn query(spans: &[Span], at: u64) -> Query {
+    Query {
+        spans: spans.to_vec(),
+        direction: Direction::Forward,
+        at: Some(Timestamp(at)),
+        own: None,
+        pass: None,
+        selection: Selection::Rows(Filter::All),
+        rows_max: usize::MAX,
+        keys_max: usize::MAX,
+        bytes_max: usize::MAX,
+    }
+}
+
 #[test]
 fn streams_and_reads_agree_on_rows_borders_intents_and_dead_spans() {
     let (runner, all) = (mixed_rows(), Span::all());
     let mut store = Store::new(&runner.engine.writer, &all, &runner.state);
     for (at, keys_max) in [11, 20, 30].into_iter().flat_map(|at| (1..55).map(move |it| (at, it))) {
-        let query = Query {
-            spans: vec![Span::new("11", "58")],
-            direction: Direction::Forward,
-            at: Some(Timestamp(at)),
-            own: None,
-            pass: None,
-            selection: Selection::Rows(Filter::All),
-            rows_max: usize::MAX,
-            keys_max,
-            bytes_max: usize::MAX,
-        };
+        let query = Query { keys_max, ..query(&[Span::new("11", "58")], at) };
         let mut fates = BTreeMap::new();
         loop {
             let [mut of_read, mut of_stream] = [(); 2].map(|()| Survey::new(1, Vec::new()));
@@ -61,5 +65,34 @@ fn streams_and_reads_agree_on_rows_borders_intents_and_dead_spans() {
             fates.extend(unknown.iter().map(|meta| (meta.id, Fate::Later)));
         }
         assert!(keys_max < 50 || fates.len() == 3);
+    }
+}
+
+#[test]
+fn a_read_of_many_spans_agrees_with_a_read_of_each() {
+    let (runner, all) = (mixed_rows(), Span::all());
+    assert!(!runner.state.has_batches(), "the spans would be read one by one");
+    let mut store = Store::new(&runner.engine.writer, &all, &runner.state);
+    let mut read = |query: Query| {
+        let unknown = store.read(&query, &BTreeMap::new(), &mut Survey::default()).unwrap();
+        let unknown = unknown.err().unwrap_or_default();
+        let fates = unknown.iter().map(|meta| (meta.id, Fate::Later)).collect();
+        (store.read(&query, &fates, &mut Survey::default()).unwrap().unwrap(), unknown)
+    };
+    for (at, stride) in [11, 20, 30].into_iter().flat_map(|at| (1..8).map(move |by| (at, by))) {
+        let spans = Vec::from_iter((10..66).step_by(stride).map(|key| match key % 3 {
+            0 => Span::new(key.to_string(), (key + stride.min(4)).to_string()),
+            _ => Span::of_key(key.to_string().as_bytes()),
+        }));
+        let (pages, unknown): (Vec<_>, Vec<_>) =
+            spans.chunks(1).map(|span| read(query(span, at))).unzip();
+        let rows = Vec::from_iter(pages.into_iter().flat_map(|page| page.rows));
+        let (page, met) = read(query(&spans, at));
+        assert_eq!((&page.rows, met), (&rows, unknown.concat()), "{spans:?}");
+        for rows_max in 1..rows.len() {
+            let (page, _) = read(Query { rows_max, ..query(&spans, at) });
+            assert_eq!(page.rows, rows[..rows_max]);
+            assert_eq!(page.stopped_at.as_ref(), Some(&rows[rows_max - 1].key));
+        }
     }
 }

@@ -414,7 +414,7 @@ impl Transaction {
 
     /// Moves the cursor past a batch, to a border.
     pub(super) fn advance(&mut self, cursor: &mut Cursor, batch: &Batch, border: &Bytes) {
-        if cursor.snapshot != Snapshot::Newest {
+        if self.isolation == Isolation::Serializable && cursor.snapshot != Snapshot::Newest {
             cursor.until(border).for_each(|passed| self.note_read(passed));
         }
         let (_, after) = cursor.divide(border);
