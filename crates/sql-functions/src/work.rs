@@ -16,6 +16,7 @@ impl Work {
     /// Copying or comparing so many bytes counts as a step.
     pub(crate) const BYTES_PER_STEP: usize = 64;
 
+    #[inline]
     pub(crate) fn spend(&mut self, steps: usize) -> Result<()> {
         let checked_before = self.0 / STEPS_PER_CHECKED_STEP;
         self.0 += steps;

@@ -27,7 +27,8 @@
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::{Result, SqlError, Value};
+use crate::numeric::{Form, SCALE_MAX};
+use crate::{Date, Numeric, Result, SqlError, Timestamp, Value};
 
 /// The version of this form and of keys. A container stores it once for all its values.
 pub const VERSION: u8 = 1;
@@ -95,10 +96,37 @@ pub fn decode(input: &mut &[u8]) -> Result<Value> {
     take_value(input, 0).ok_or_else(damaged)
 }
 
+/// Like [`decode`]. Scans use it, because it writes the most common types straight to their place.
+#[inline]
+pub fn decode_into(input: &mut &[u8], place: &mut Value) -> Result<()> {
+    let (&tag, mut rest) = input.split_first().ok_or_else(damaged)?;
+    match tag {
+        NULL => *place = Value::Null,
+        SMALL_INT.. => *place = Value::Int((tag - SMALL_INT).into()),
+        INT | DATE | TIMESTAMPTZ | NUMERIC => {
+            let first = take_signed(&mut rest)?;
+            match (tag, i32::try_from(first)) {
+                (INT, _) => *place = Value::Int(first),
+                (TIMESTAMPTZ, _) => *place = Value::TimestampTz(Timestamp(first)),
+                (DATE, Ok(days)) => *place = Value::Date(Date(days)),
+                (NUMERIC, Ok(scale @ 0..=SCALE_MAX)) => {
+                    let units = take_signed(&mut rest)?.into();
+                    *place = Value::Numeric(Numeric(Form::Small { units, scale }));
+                }
+                _ => return Err(damaged()),
+            }
+        }
+        _ => return decode(input).map(|value| *place = value),
+    }
+    *input = rest;
+    Ok(())
+}
+
 /// Advances the input by one value, without allocating.
 ///
 /// # Errors
 /// XX001 if the end of the value cannot be found.
+#[inline(always)]
 pub fn skip(input: &mut &[u8]) -> Result<()> {
     let (varints, bytes) = match *input.split_off_first().ok_or_else(damaged)? {
         NULL..=NEG_INFINITY | SMALL_INT.. => return Ok(()),
@@ -115,6 +143,17 @@ pub fn skip(input: &mut &[u8]) -> Result<()> {
     input.split_off(..bytes).map(drop).ok_or_else(damaged)
 }
 
+/// Skips this many values, or all if there are fewer.
+pub fn skip_up_to(count: usize, mut input: &[u8]) -> Result<&[u8]> {
+    for _ in 0..count {
+        if input.is_empty() {
+            break;
+        }
+        skip(&mut input)?;
+    }
+    Ok(input)
+}
+
 /// Appends a number in LEB128.
 #[inline]
 pub fn put_varint(mut number: u64, out: &mut Vec<u8>) {
@@ -129,7 +168,7 @@ pub fn put_varint(mut number: u64, out: &mut Vec<u8>) {
 ///
 /// # Errors
 /// XX001 if it does not end.
-#[inline]
+#[inline(always)]
 pub fn take_varint(input: &mut &[u8]) -> Result<u64> {
     let mut number = 0;
     for place in 0..10 {
@@ -142,6 +181,7 @@ pub fn take_varint(input: &mut &[u8]) -> Result<u64> {
     Err(damaged())
 }
 
+#[cold]
 fn damaged() -> SqlError {
     SqlError::corrupt("value")
 }
@@ -151,8 +191,13 @@ pub(crate) fn put_signed(number: i64, out: &mut Vec<u8>) {
 }
 
 pub(crate) fn signed<T: TryFrom<i64>>(input: &mut &[u8]) -> Option<T> {
-    let zigzag = take_varint(input).ok()?;
-    T::try_from((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64)).ok()
+    T::try_from(take_signed(input).ok()?).ok()
+}
+
+#[inline]
+fn take_signed(input: &mut &[u8]) -> Result<i64> {
+    let zigzag = take_varint(input)?;
+    Ok((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64))
 }
 
 pub(crate) fn put_numbers(tag: u8, numbers: &[i64], out: &mut Vec<u8>) {

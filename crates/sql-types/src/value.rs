@@ -57,8 +57,15 @@ macro_rules! variants {
 
         impl Value {
             /// The bytes of memory that the value takes, itself included, as if it shared nothing.
+            #[inline]
             pub fn memory_size(&self) -> usize {
-                size_of::<Self>() + match self {
+                let is_plain =
+                    matches!(self, Self::Null | Self::Bool(_) | Self::Int(_) | Self::Date(_));
+                size_of::<Self>() + if is_plain { 0 } else { self.heap_size() }
+            }
+
+            fn heap_size(&self) -> usize {
+                match self {
                     Self::Null => 0,
                     $(Self::$variant(datum) => <$operations>::heap_size(datum),)*
                 }
@@ -132,7 +139,19 @@ macro_rules! variants {
         }
 
         impl Ord for Value {
+            #[inline]
             fn cmp(&self, other: &Self) -> Ordering {
+                // Most keys have one of these types, which need no call.
+                match (self, other) {
+                    (Self::Int(left), Self::Int(right)) => left.cmp(right),
+                    (Self::Date(left), Self::Date(right)) => left.cmp(right),
+                    _ => self.compare_any(other),
+                }
+            }
+        }
+
+        impl Value {
+            fn compare_any(&self, other: &Self) -> Ordering {
                 match (self, other) {
                     $((Self::$variant(left), Self::$variant(right)) => {
                         <$operations>::compare(left, right)

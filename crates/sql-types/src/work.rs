@@ -138,7 +138,7 @@ pub fn within_steps<T>(steps_left: &mut usize, work: impl FnOnce() -> T) -> Opti
 fn under_rule<T>(rule: Rule, steps_left: &mut usize, work: impl FnOnce() -> T) -> Result<T> {
     let (outer_rule, outer_steps) = (RULE.replace(rule), STEPS_LEFT.replace(*steps_left));
     let ended = catch_unwind(AssertUnwindSafe(work));
-    RULE.set(outer_rule);
+    RULE.with(|rule| rule.set(outer_rule));
     *steps_left = STEPS_LEFT.replace(outer_steps);
     ended.map_err(|payload| match payload.downcast::<Stopped>() {
         Ok(stopped) => stopped.0,

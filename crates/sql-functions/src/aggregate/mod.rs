@@ -321,6 +321,11 @@ impl AggregateState {
 }
 
 fn fold(kind: Kind, result: Type, folded: &mut Value, next: &Value) -> Result<()> {
+    if let (Kind::Sum | Kind::Average, Value::Numeric(sum), Value::Numeric(next)) =
+        (kind, &mut *folded, next)
+    {
+        return sum.increase(next);
+    }
     *folded = match (kind, &*folded, next) {
         (Kind::Count, ..) | (.., Value::Null) => return Ok(()),
         (_, Value::Null, _) => next.clone(),

@@ -98,6 +98,13 @@ fn like(text: &str, pattern: &str) -> Result<bool> {
         if !matched {
             let Some(retry) = &mut retry else { return Ok(false) };
             retry.0.next();
+            // A match can begin only where the text has the character that follows the `%`.
+            if let Some(first) = retry.1.clone().next().filter(|c| !matches!(c, '%' | '_' | '\\')) {
+                let rest = retry.0.as_str();
+                let skipped = rest.find(first).unwrap_or(rest.len());
+                work.spend(skipped / Work::BYTES_PER_STEP)?;
+                retry.0 = rest[skipped..].chars();
+            }
             (text, pattern) = retry.clone();
         }
     }

@@ -19,12 +19,15 @@ const ROW_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX;
 ///
 /// # Errors
 /// 53200 above four times the size of the largest value.
+#[inline]
 pub fn check_row_size(bytes: usize) -> Result<()> {
-    if bytes <= ROW_BYTES_MAX {
-        return Ok(());
-    }
-    Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
-        .with_detail(format!("The values of one row can take at most {ROW_BYTES_MAX} bytes.")))
+    if bytes <= ROW_BYTES_MAX { Ok(()) } else { Err(row_too_large()) }
+}
+
+#[cold]
+fn row_too_large() -> SqlError {
+    SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
+        .with_detail(format!("The values of one row can take at most {ROW_BYTES_MAX} bytes."))
 }
 
 /// Evaluates expressions on one row, without ever waiting.
@@ -73,6 +76,12 @@ pub enum Wanted {
     Identity(Oid),
 }
 
+impl Stop {
+    fn into_error(self) -> SqlError {
+        if let Self::Error(error) = self { error } else { malformed() }
+    }
+}
+
 impl From<SqlError> for Stop {
     fn from(error: SqlError) -> Self {
         Self::Error(error)
@@ -112,34 +121,108 @@ impl<'a> Evaluator<'a> {
     }
 
     /// Evaluates an expression that makes no request.
+    #[inline]
     pub fn immediate(&mut self, expr: &Expr) -> Result<Value> {
-        self.value(expr).map_err(|stop| match stop {
-            Stop::Error(error) => error,
-            Stop::Request(_) => malformed(),
-        })
+        self.value(expr).map_err(Stop::into_error)
+    }
+
+    /// Whether all conditions are true. They must make no request.
+    pub fn holds(&mut self, conditions: &[Expr]) -> Result<bool> {
+        for condition in conditions {
+            if self.truth(condition).map_err(Stop::into_error)? != Some(true) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Evaluates a condition. The most frequent ones need no copy of a value.
+    fn truth(&mut self, expr: &Expr) -> Result<Option<bool>, Stop> {
+        match (&expr.op, &expr.args[..]) {
+            (Op::Compare(_) | Op::InSorted | Op::Any(_) | Op::All(_), [left, right]) => {
+                self.count_operation(expr);
+                if let (Some(left), Some(right)) = (self.borrowed(left), self.borrowed(right)) {
+                    return self.test(&expr.op, left, right);
+                }
+                let left = self.value(left)?;
+                match self.borrowed(right) {
+                    Some(right) => self.test(&expr.op, &left, right),
+                    None => self.value(right).and_then(|right| self.test(&expr.op, &left, &right)),
+                }
+            }
+            (Op::And | Op::Or, args) => {
+                self.count_operation(expr);
+                connect(matches!(expr.op, Op::Or), args.iter().map(|arg| self.truth(arg)))
+            }
+            _ => Ok(self.value(expr)?.as_bool()),
+        }
+    }
+
+    #[inline]
+    fn test(&mut self, op: &Op, left: &Value, right: &Value) -> Result<Option<bool>, Stop> {
+        match op {
+            Op::Compare(test) => Ok(compare(left, right).map(|order| test.holds(order))),
+            _ => self.test_elements(op, left, right),
+        }
+    }
+
+    fn test_elements(&mut self, op: &Op, left: &Value, list: &Value) -> Result<Option<bool>, Stop> {
+        match (op, list) {
+            (_, Value::Null) => Ok(None),
+            (Op::InSorted, Value::Array(array)) => Ok(in_sorted(left, array.elements())),
+            (Op::Any(function) | Op::All(function), Value::Array(array)) => {
+                self.steps += array.elements().len();
+                work::spend(array.elements().len() / 4);
+                let comparison = function.comparison();
+                let results = array.elements().iter().map(|element| match comparison {
+                    Some(test) => Ok(compare(left, element).map(|order| test.holds(order))),
+                    None => {
+                        Ok(function.call(&[left.clone(), element.clone()], self.context)?.as_bool())
+                    }
+                });
+                connect(matches!(op, Op::Any(_)), results)
+            }
+            _ => Err(malformed().into()),
+        }
+    }
+
+    #[inline]
+    fn count_operation(&mut self, expr: &Expr) {
+        self.steps += 1 + expr.args.len() / 2;
+        work::spend(1 + expr.args.len() / 4);
     }
 
     /// Evaluates any expression.
     pub fn value(&mut self, expr: &Expr) -> Result<Value, Stop> {
-        self.steps += 1;
         if let Some(value) = self.borrowed(expr) {
+            self.steps += 1;
             return Ok(value.clone());
         }
-        work::spend(1 + expr.args.len() / 4);
-        Ok(match (&expr.op, &expr.args[..]) {
-            (Op::Compare(comparison), [left, right]) => {
-                let order = match (self.borrowed(left), self.borrowed(right)) {
-                    (Some(left), Some(right)) => compare(left, right),
-                    _ => compare(&self.value(left)?, &self.value(right)?),
-                };
-                order.map(|order| comparison.holds(order)).into()
+        match (&expr.op, &expr.args[..]) {
+            (Op::Compare(_) | Op::InSorted | Op::Any(_) | Op::All(_), [_, _])
+            | (Op::And | Op::Or, _) => Ok(self.truth(expr)?.map_or(Value::Null, Value::Bool)),
+            (Op::Call(function), [a, b]) => {
+                self.count_operation(expr);
+                let arguments = [self.argument(a)?, self.argument(b)?];
+                self.call(function, &arguments)
             }
+            _ => self.compute(expr),
+        }
+    }
+
+    /// Like `value`, without a call for a column or a constant.
+    #[inline]
+    fn argument(&mut self, expr: &Expr) -> Result<Value, Stop> {
+        self.borrowed(expr).map_or_else(|| self.value(expr), |value| Ok(value.clone()))
+    }
+
+    /// It has a large frame, which the frequent operations in `value` should not pay for.
+    #[inline(never)]
+    fn compute(&mut self, expr: &Expr) -> Result<Value, Stop> {
+        self.count_operation(expr);
+        Ok(match (&expr.op, &expr.args[..]) {
             (Op::Call(function), [a]) => {
                 let arguments = [self.value(a)?];
-                self.call(function, &arguments)?
-            }
-            (Op::Call(function), [a, b]) => {
-                let arguments = [self.value(a)?, self.value(b)?];
                 self.call(function, &arguments)?
             }
             (Op::Cast(cast), [value]) => {
@@ -150,8 +233,6 @@ impl<'a> Evaluator<'a> {
                 let value = typmod.apply(self.value(value)?, *context)?;
                 self.produced(value)?
             }
-            (Op::And, args) => connect(false, args.iter().map(|arg| self.value(arg)))?,
-            (Op::Or, args) => connect(true, args.iter().map(|arg| self.value(arg)))?,
             (Op::Not, [value]) => self.value(value)?.as_bool().map(|truth| !truth).into(),
             (Op::IsTrue, [value]) => (self.value(value)?.as_bool() == Some(true)).into(),
             (Op::IsNull, [value]) => fields(&self.value(value)?).iter().all(Value::is_null).into(),
@@ -176,7 +257,6 @@ impl<'a> Evaluator<'a> {
                 self.produced(value)?
             }
             (Op::Operand, []) => self.operand.clone(),
-            (Op::InSorted, [left, array]) => in_sorted(&self.value(left)?, &self.value(array)?),
             (_, args) => {
                 let arguments = self.values(args)?;
                 self.apply(expr, arguments)?
@@ -199,7 +279,7 @@ impl<'a> Evaluator<'a> {
 
     fn case(&mut self, branches: &[Expr], otherwise: &Expr) -> Result<Value, Stop> {
         for [when, then] in branches.as_chunks().0 {
-            if self.value(when)?.as_bool() == Some(true) {
+            if self.truth(when)? == Some(true) {
                 return self.value(then);
             }
         }
@@ -225,16 +305,6 @@ impl<'a> Evaluator<'a> {
             // Among equal values, such as 1.0 and 1.00, the first wins.
             (Op::Greatest, _) => known().rev().max().cloned().into(),
             (Op::Least, _) => known().min().cloned().into(),
-            (Op::Any(function) | Op::All(function), [left, Value::Array(array)]) => {
-                self.steps += array.elements().len();
-                work::spend(array.elements().len() / 4);
-                let comparison = function.comparison();
-                let results = array.elements().iter().map(|element| match comparison {
-                    Some(test) => Ok(compare(left, element).map(|order| test.holds(order)).into()),
-                    None => Ok(function.call(&[left.clone(), element.clone()], self.context)?),
-                });
-                connect(matches!(expr.op, Op::Any(_)), results)?
-            }
             (Op::Collate(collating), [value]) => collating.apply(value)?,
             (Op::Uncollate(_), [value]) => uncollate(value),
             (Op::Array, _) => Value::array(arguments),
@@ -267,8 +337,7 @@ impl<'a> Evaluator<'a> {
             (Op::Field(place), [Value::Record(record)]) => {
                 record.values.get(*place).cloned().into()
             }
-            (Op::Any(_) | Op::All(_), [_, Value::Null])
-            | (Op::Element | Op::Slice | Op::Field(_), [Value::Null, ..]) => Value::Null,
+            (Op::Element | Op::Slice | Op::Field(_), [Value::Null, ..]) => Value::Null,
             _ => return Err(malformed().into()),
         };
         if matches!(expr.op, Op::Row(_)) {
@@ -294,6 +363,7 @@ impl<'a> Evaluator<'a> {
         self.produced(value)
     }
 
+    #[inline]
     fn produced(&mut self, value: Value) -> Result<Value, Stop> {
         let bytes = value.memory_size();
         work::read(bytes);
@@ -336,31 +406,28 @@ fn compare(left: &Value, right: &Value) -> Option<Ordering> {
 /// Three-valued AND or OR. It stops at the first `decisive` value: false for AND, true for OR.
 fn connect(
     decisive: bool,
-    values: impl Iterator<Item = Result<Value, Stop>>,
-) -> Result<Value, Stop> {
+    truths: impl Iterator<Item = Result<Option<bool>, Stop>>,
+) -> Result<Option<bool>, Stop> {
     let mut result = Some(!decisive);
-    for value in values {
-        match value?.as_bool() {
-            Some(truth) if truth == decisive => return Ok(decisive.into()),
+    for truth in truths {
+        match truth? {
+            Some(truth) if truth == decisive => return Ok(Some(decisive)),
             Some(_) => {}
             None => result = None,
         }
     }
-    Ok(result.into())
+    Ok(result)
 }
 
 fn fields(value: &Value) -> &[Value] {
     if let Value::Record(record) = value { &record.values } else { std::slice::from_ref(value) }
 }
 
-fn in_sorted(left: &Value, array: &Value) -> Value {
-    let Some(array) = array.as_array().filter(|it| !left.is_null() || it.elements().is_empty())
-    else {
-        return Value::Null;
-    };
-    match array.elements().binary_search(left) {
-        Err(_) if array.elements().last().is_some_and(Value::is_null) => Value::Null,
-        found => found.is_ok().into(),
+fn in_sorted(left: &Value, elements: &[Value]) -> Option<bool> {
+    match elements.binary_search(left) {
+        _ if left.is_null() && !elements.is_empty() => None,
+        Err(_) if elements.last().is_some_and(Value::is_null) => None,
+        found => Some(found.is_ok()),
     }
 }
 

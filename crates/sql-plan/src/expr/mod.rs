@@ -385,7 +385,8 @@ impl Expr {
         }
     }
 
-    pub(crate) fn each_var(&self, visit: &mut dyn FnMut(Var)) {
+    /// Visits the variables that it reads.
+    pub fn each_var(&self, visit: &mut dyn FnMut(Var)) {
         self.walk(&mut |part| {
             if let Op::Var(var) = part.op {
                 visit(var);

@@ -99,11 +99,11 @@ impl Operations for BpcharOps {
 
     fn compare(left: &Arc<str>, right: &Arc<str>) -> Ordering {
         work::read(left.len() + right.len());
-        left.trim_end_matches(' ').cmp(right.trim_end_matches(' '))
+        unpadded(left).cmp(unpadded(right))
     }
 
     fn hash(string: &Arc<str>, state: &mut impl Hasher) {
-        string.trim_end_matches(' ').hash(state);
+        unpadded(string).hash(state);
     }
 
     fn is_identical(left: &Arc<str>, right: &Arc<str>) -> bool {
@@ -138,9 +138,13 @@ impl Operations for BpcharOps {
     fn read_stored(_: u8, input: &mut &[u8], _: usize) -> Option<Value> {
         let spaces: usize = signed(input)?;
         announce_size(spaces).ok()?;
-        let mut padded = vec![b' '; input.len() + spaces];
+        let (length, mut short, mut long) = (input.len() + spaces, [b' '; 128], Vec::new());
+        let padded = short.get_mut(..length).unwrap_or_else(|| {
+            long = vec![b' '; length];
+            &mut long
+        });
         padded[..input.len()].copy_from_slice(input);
-        Some(Value::Bpchar(str::from_utf8(&padded).ok()?.into()))
+        Some(Value::Bpchar(str::from_utf8(padded).ok()?.into()))
     }
 
     fn write_stored(string: &Arc<str>, out: &mut Vec<u8>) {
@@ -210,6 +214,15 @@ impl Operations for CharOps {
     fn write_key(byte: &u8, out: &mut Vec<u8>) {
         put_integer((*byte).into(), out);
     }
+}
+
+#[inline]
+fn unpadded(string: &str) -> &[u8] {
+    let mut bytes = string.as_bytes();
+    while let [rest @ .., b' '] = bytes {
+        bytes = rest;
+    }
+    bytes
 }
 
 fn parse_char(text: &str) -> u8 {

@@ -50,6 +50,25 @@ pub(crate) fn overflow() -> SqlError {
     SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format")
 }
 
+/// The powers of ten that fit 128 bits.
+static SMALL_POWERS: [i128; 39] = {
+    let (mut powers, mut exponent) = ([1; 39], 1);
+    while exponent < powers.len() {
+        powers[exponent] = 10 * powers[exponent - 1];
+        exponent += 1;
+    }
+    powers
+};
+
+/// Factors of 64 bits need one instruction, and cannot overflow.
+#[inline]
+fn checked_product(a: i128, b: i128) -> Option<i128> {
+    match (i64::try_from(a), i64::try_from(b)) {
+        (Ok(a), Ok(b)) => Some(i128::from(a) * i128::from(b)),
+        _ => a.checked_mul(b),
+    }
+}
+
 fn power_of_ten(exponent: i32) -> BigInt {
     Numeric::spend_on_bits(exponent as u64 * 10 / 3);
     BigInt::from(10).pow(exponent as u32)
@@ -68,6 +87,7 @@ impl Numeric {
     pub const ONE: Self = Self(Form::Small { units: 1, scale: 0 });
 
     /// `units` × 10^-`scale`. A negative scale becomes 0.
+    #[inline]
     pub fn new(units: i128, scale: i32) -> Result<Self> {
         if units != i128::MIN && (0..=SCALE_MAX).contains(&scale) {
             return Ok(Self(Form::Small { units, scale }));
@@ -117,6 +137,7 @@ impl Numeric {
     }
 
     /// The number of digits after the point.
+    #[inline]
     pub fn scale(&self) -> i32 {
         if let Form::Small { scale, .. } | Form::Big { scale, .. } = self.0 { scale } else { 0 }
     }
@@ -181,6 +202,7 @@ impl Numeric {
 
     /// The negation.
     #[must_use]
+    #[inline]
     pub fn negate(&self) -> Self {
         Self(match &self.0 {
             Form::Small { units, scale } => Form::Small { units: -units, scale: *scale },
@@ -212,6 +234,20 @@ impl Numeric {
         }
     }
 
+    /// Like [`add`](Self::add), in place. The terms of a long sum usually have one scale.
+    #[inline]
+    pub fn increase(&mut self, other: &Self) -> Result<()> {
+        if let (Form::Small { units, scale }, Form::Small { units: more, .. }) =
+            (&mut self.0, &other.0)
+            && *scale == other.scale()
+            && let Some(sum) = units.checked_add(*more).filter(|sum| *sum != i128::MIN)
+        {
+            *units = sum;
+            return Ok(());
+        }
+        self.add(other).map(|sum| *self = sum)
+    }
+
     /// The difference, with the larger scale.
     pub fn subtract(&self, other: &Self) -> Result<Self> {
         self.add(&other.negate())
@@ -221,7 +257,7 @@ impl Numeric {
     pub fn multiply(&self, other: &Self) -> Result<Self> {
         let scale = self.scale() + other.scale();
         if let (Form::Small { units: a, .. }, Form::Small { units: b, .. }) = (&self.0, &other.0)
-            && let Some(product) = a.checked_mul(*b).filter(|_| scale <= SCALE_MAX)
+            && let Some(product) = checked_product(*a, *b).filter(|_| scale <= SCALE_MAX)
         {
             return Self::new(product, scale);
         }
@@ -303,12 +339,13 @@ impl Numeric {
     }
 
     /// The units at a scale that is not below our own.
+    #[inline]
     fn small_at(&self, target: i32) -> Option<i128> {
         let Form::Small { units, scale } = self.0 else { return None };
         if target == scale {
             return Some(units);
         }
-        units.checked_mul(10_i128.checked_pow((target - scale) as u32)?)
+        checked_product(units, *SMALL_POWERS.get((target - scale) as usize)?)
     }
 
     fn big_at(&self, target: i32) -> BigInt {
@@ -325,6 +362,7 @@ impl Numeric {
         }
     }
 
+    #[inline]
     pub(crate) fn heap_size(&self) -> usize {
         if let Form::Big { units, .. } = &self.0 { 64 + units.bits() as usize / 8 } else { 0 }
     }
@@ -362,6 +400,21 @@ impl Eq for Numeric {}
 
 impl Hash for Numeric {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.digits().hash(state);
+        // Equal numbers have the same digits without their last zeros. If those fit 64 bits, both
+        // paths hash them as an integer.
+        if let Form::Small { units, mut scale } = self.0
+            && let Ok(mut significant @ 1..) = u64::try_from(units.unsigned_abs())
+        {
+            while significant.is_multiple_of(10) {
+                (significant, scale) = (significant / 10, scale - 1);
+            }
+            return (units < 0, significant, scale).hash(state);
+        }
+        let digits = self.digits();
+        let scale = digits.significant.len() as i32 - digits.point;
+        match digits.significant.parse::<u64>() {
+            Ok(significant) => (digits.negative, significant, scale).hash(state),
+            Err(_) => digits.hash(state),
+        }
     }
 }

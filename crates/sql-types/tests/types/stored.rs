@@ -158,3 +158,32 @@ fn fuzz_damaged_rows_and_keys() {
         });
     }
 }
+
+#[test]
+fn decoding_in_place_agrees_with_decoding() {
+    let mut place = Value::Null;
+    for value in
+        SAMPLES.iter().flat_map(|(ty, all)| all.split('<').flat_map(|equal| values(equal, *ty)))
+    {
+        let mut bytes = Vec::new();
+        codec::encode(&value, &mut bytes);
+        let mut input = &bytes[..];
+        codec::decode_into(&mut input, &mut place).unwrap();
+        assert!(place.is_identical(&value) && input.is_empty(), "{value:?}");
+        assert!(
+            codec::decode_into(&mut &bytes[..bytes.len() - 1], &mut place).is_err(),
+            "{value:?}"
+        );
+    }
+}
+
+#[test]
+fn the_hash_of_a_number_ignores_zeros_beyond_64_and_128_bits() {
+    let hasher = RandomState::new();
+    for number in ["0.", "-1200.", "0.05", "18446744073709551615.", "18446744073709551616."] {
+        let hashes = [0, 1, 18, 25, 50].map(|zeros| {
+            hasher.hash_one(values(&format!("{number}{}", "0".repeat(zeros)), Type::NUMERIC))
+        });
+        assert_eq!(hashes, [hashes[0]; 5], "{number}");
+    }
+}
