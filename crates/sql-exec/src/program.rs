@@ -144,15 +144,6 @@ struct Loaded {
     scratch: Row,
 }
 
-fn holds(conditions: &[Expr], evaluator: &mut Evaluator<'_>) -> Result<bool> {
-    for condition in conditions {
-        if evaluator.immediate(condition)?.as_bool() != Some(true) {
-            return Ok(false);
-        }
-    }
-    Ok(true)
-}
-
 /// Most lists are empty, or one column. They need no copy.
 #[inline]
 fn values_of<'a>(
@@ -185,9 +176,15 @@ fn evaluate_all<'a>(
 }
 
 impl Program for Loaded {
+    fn tested_columns(&self) -> Vec<usize> {
+        let mut positions = Vec::new();
+        self.code.filter.iter().for_each(|test| test.each_var(&mut |var| positions.push(var.0)));
+        positions
+    }
+
     fn matches(&mut self, row: &[Value]) -> Result<bool> {
         let filter = &self.code.filter;
-        Ok(filter.is_empty() || holds(filter, &mut Evaluator::new(row, &[], &mut self.context))?)
+        Ok(filter.is_empty() || Evaluator::new(row, &[], &mut self.context).holds(filter)?)
     }
 
     fn accumulate(&mut self, row: &[Value]) -> Result<()> {
@@ -204,7 +201,7 @@ impl Program for Loaded {
             }
         };
         for (call, state) in code.calls.iter().zip(&mut groups[group]) {
-            if call.filter.is_empty() || holds(&call.filter, evaluator)? {
+            if call.filter.is_empty() || evaluator.holds(&call.filter)? {
                 state.update(values_of(&call.args, row, scratch, evaluator)?, format)?;
             }
         }

@@ -87,6 +87,7 @@ impl Variables {
         &self.0[var.0]
     }
 
+    #[inline]
     pub(crate) fn set(&mut self, var: Var, value: Value) {
         self.0[var.0] = value;
     }
@@ -221,7 +222,10 @@ impl Run<'_> {
     pub(crate) async fn append_values(&mut self, exprs: &[Expr], row: &mut Row) -> Result<()> {
         let mut bytes = 0;
         for expr in exprs {
-            let value = self.value(expr).await?;
+            let value = match expr.as_var() {
+                Some(var) => self.state.row.get(var).clone(),
+                None => self.value(expr).await?,
+            };
             bytes += value.memory_size();
             check_row_size(bytes)?;
             row.push(value);

@@ -13,6 +13,7 @@ mod header;
 mod index;
 mod lock;
 mod object;
+mod page;
 mod properties;
 mod publication;
 mod references;
@@ -42,6 +43,7 @@ pub use lock::{
 pub use object::{
     Database, Extension, Object, ObjectId, Sampling, Schema, Settings, Statistics, oids,
 };
+pub use page::RowPage;
 pub use properties::{DefaultAcl, Properties, SessionDefault};
 pub use publication::{Listing, Message, Operation, Publication, PublishedSchema, ReplicaIdentity};
 pub use references::{names_objects, renumbered_value};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use quorate_sql_types::{Oid, Result, Value};
 
-use crate::{AdvisoryCall, Message, RowLock, Table, Wait};
+use crate::{AdvisoryCall, Message, RowLock, RowPage, Table, Wait};
 
 /// One value for each column of a table. A column that was not requested may be NULL.
 ///
@@ -28,6 +28,11 @@ pub trait Storage: Send {
 
     /// The next rows, at least one, or `None` at the end.
     fn next<'a>(&'a mut self, cursor: &'a mut Cursor) -> Pending<'a, Option<Vec<Row>>>;
+
+    /// Like `next`, in a form that costs less.
+    fn next_page<'a>(&'a mut self, cursor: &'a mut Cursor) -> Pending<'a, Option<RowPage>> {
+        Box::pin(async move { Ok(self.next(cursor).await?.map(RowPage::of_rows)) })
+    }
 
     /// The columns at these positions of the row with this primary key, without a handle. It needs
     /// no snapshot, so it must be the statement's only read, and come before its writes.
@@ -216,6 +221,9 @@ pub type Evaluator = fn(&[u8]) -> Result<Box<dyn Program>>;
 
 /// Filters or aggregates rows where they are.
 pub trait Program: Send + Sync {
+    /// The positions of the columns that `matches` reads, in any order.
+    fn tested_columns(&self) -> Vec<usize>;
+
     /// Whether the row passes the filter.
     fn matches(&mut self, row: &[Value]) -> Result<bool>;
 

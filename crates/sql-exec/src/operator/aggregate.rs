@@ -3,6 +3,8 @@
 //! Groups live in a hash table while memory lasts. The rows of further groups are sorted, and
 //! aggregated one group at a time. If a function collects its input, all groups take that path.
 
+use std::mem::take;
+
 use indexmap::IndexMap;
 use quorate_sql_functions::AggregateState;
 use quorate_sql_plan::expr::Var;
@@ -91,14 +93,18 @@ impl Groups {
         }
         // Once a row is sorted, its group must never enter the table.
         let mut is_closed = aggregate.calls.iter().any(collects);
-        let mut cursor = Cursor::default();
+        let (mut cursor, mut key) = (Cursor::default(), Row::new());
         while run.pull(input, &mut cursor, Demand::All).await? {
             run.define(&aggregate.keys).await?;
-            let key = run.state.row.save(&self.key_vars);
-            let group = match groups.get_index_of(&key) {
+            key.clear();
+            key = run.state.row.save_after(key, &self.key_vars);
+            let found = if key.is_empty() { Some(0) } else { groups.get_index_of(&key) };
+            let group = match found {
                 Some(group) => group,
                 None if is_closed => {
-                    self.sorted.push(run.state.row.save_after(key, &input.output), run).await?;
+                    self.sorted
+                        .push(run.state.row.save_after(take(&mut key), &input.output), run)
+                        .await?;
                     continue;
                 }
                 None => {
@@ -107,7 +113,7 @@ impl Groups {
                         + aggregate.calls.len() * size_of::<Accumulator>();
                     self.shared.memory.grow(bytes, run.host.share())?;
                     is_closed = run.host.should_spill(&self.shared.memory);
-                    groups.insert_full(key, Group::new(aggregate)?).0
+                    groups.insert_full(take(&mut key), Group::new(aggregate)?).0
                 }
             };
             groups[group].add(aggregate, &mut self.shared, run).await?;
@@ -194,7 +200,7 @@ impl Group {
     ) -> Result<()> {
         let Shared { memory, arguments } = shared;
         for (call, Accumulator { state, sorter }) in aggregate.calls.iter().zip(&mut self.0) {
-            if !run.holds(&call.filter).await? {
+            if !call.filter.is_empty() && !run.holds(&call.filter).await? {
                 continue;
             }
             arguments.clear();

@@ -7,7 +7,7 @@ use std::ops::Bound;
 use quorate_sql_plan::expr::Vars;
 use quorate_sql_plan::tree::{Access, KeyBound, KeyMatch, KeyRange, Scan, TermSearch};
 use quorate_sql_resources::{Reservation, row_size};
-use quorate_sql_schema::{self as schema, KeySpan, Pending, Reads, Row, Sequence};
+use quorate_sql_schema::{self as schema, KeySpan, Pending, Reads, RowPage, Sequence};
 use quorate_sql_types::inverted::Search;
 use quorate_sql_types::{Result, Value};
 
@@ -19,7 +19,7 @@ use crate::run::Run;
 pub(super) struct Scanning {
     cursor: Option<schema::Cursor>,
     /// The cursor holds the reservation for these rows.
-    page: std::vec::IntoIter<Row>,
+    page: RowPage,
 }
 
 impl Scanning {
@@ -33,11 +33,14 @@ impl Scanning {
     }
 
     fn advance(&mut self, scan: &Scan, run: &mut Run<'_>) -> bool {
-        let Some(row) = self.page.next() else { return false };
+        let Some(row) = self.page.take_row() else { return false };
         match &scan.aggregate {
-            None => run.state.row.load(scan.vars, row),
+            None => {
+                let places = run.state.row.slice(scan.vars);
+                row.for_each(|(position, value)| places[position] = value);
+            }
             Some(partial) => {
-                partial.vars().zip(row).for_each(|(var, value)| run.state.row.set(var, value));
+                partial.vars().zip(row).for_each(|(var, (_, value))| run.state.row.set(var, value));
             }
         }
         true
@@ -48,8 +51,8 @@ impl Scanning {
             Some(cursor) => cursor,
             none => none.insert(open(scan, pull, run).await?),
         };
-        self.page = std::vec::IntoIter::default();
-        self.page = run.storage.next(cursor).await?.unwrap_or_default().into_iter();
+        self.page = RowPage::default();
+        self.page = run.storage.next_page(cursor).await?.unwrap_or_default();
         Ok(self.advance(scan, run))
     }
 }

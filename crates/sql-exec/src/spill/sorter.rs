@@ -31,6 +31,8 @@ pub(crate) struct Sorter {
     /// Only this many of the first rows will be read.
     limit: Option<usize>,
     unsorted: Vec<Row>,
+    /// The place in `unsorted` of a row that new rows must precede to fall within the limit.
+    cutoff: Option<usize>,
     chunks: Vec<Stretch>,
     spilled: Vec<Stretch>,
     file: RowFile,
@@ -60,8 +62,13 @@ pub(crate) fn compare_values(order: Order, a: &Value, b: &Value) -> Ordering {
 }
 
 fn compare(columns: &[SortColumn], a: &[Value], b: &[Value]) -> Ordering {
-    let mut each = columns.iter().map(|it| compare_values(it.order, &a[it.place], &b[it.place]));
-    each.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
+    for SortColumn { place, order } in columns {
+        match compare_values(*order, &a[*place], &b[*place]) {
+            Ordering::Equal => {}
+            unequal => return unequal,
+        }
+    }
+    Ordering::Equal
 }
 
 impl Sorter {
@@ -75,6 +82,12 @@ impl Sorter {
     }
 
     pub(crate) async fn push(&mut self, row: Row, run: &mut Run<'_>) -> Result<()> {
+        if self
+            .cutoff
+            .is_some_and(|last| compare(&self.columns, &row, &self.unsorted[last]).is_ge())
+        {
+            return Ok(());
+        }
         let bytes = row_size(&row);
         self.memory.grow(bytes, run.host.share())?;
         self.row_bytes_max = self.row_bytes_max.max(bytes);
@@ -82,6 +95,7 @@ impl Sorter {
         run.state.steps += ROW_STEPS + bytes / size_of::<Value>();
         if let Some(limit) = self.limit.filter(|limit| self.unsorted.len() / 2 > *limit) {
             self.unsorted.sort_by(|a, b| compare(&self.columns, a, b));
+            self.cutoff = limit.checked_sub(1);
             let freed: usize = self.unsorted.drain(limit..).map(|row| row_size(&row)).sum();
             self.memory.resize(self.memory.bytes() - freed, run.host.share())?;
         }
@@ -94,6 +108,7 @@ impl Sorter {
     }
 
     fn close_chunk(&mut self) {
+        self.cutoff = None;
         self.unsorted.sort_by(|a, b| compare(&self.columns, a, b));
         self.chunks.push(Stretch::Memory(take(&mut self.unsorted).into_iter()));
     }

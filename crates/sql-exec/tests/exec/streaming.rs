@@ -20,7 +20,7 @@ fn group_in_order(node: &mut Node) {
 }
 
 fn omit_sort(node: &mut Node) {
-    if let Kind::Sort(_) = node.kind {
+    if let Kind::Sort(_) | Kind::IncrementalSort(_) = node.kind {
         *node = node.inputs.remove(0);
     }
 }

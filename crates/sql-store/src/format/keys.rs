@@ -136,9 +136,20 @@ fn tagged(tag: u8, name: &impl Serialize) -> Bytes {
 
 fn prefix(storage: StorageId) -> Vec<u8> {
     let mut key = Vec::with_capacity(32);
-    key.push(DATA);
-    key.extend(storage.0.to_be_bytes());
+    put_prefix(storage, &mut key);
     key
+}
+
+fn put_prefix(storage: StorageId, out: &mut Vec<u8>) {
+    out.push(DATA);
+    out.extend(storage.0.to_be_bytes());
+}
+
+fn put_values<'a>(index: &Index, values: impl IntoIterator<Item = &'a Value>, out: &mut Vec<u8>) {
+    put_prefix(index.storage, out);
+    for (column, value) in index.columns.iter().zip(values) {
+        key::encode(&column.key(value), column.order, out);
+    }
 }
 
 fn followed_by(key: &[u8], byte: u8) -> Vec<u8> {
@@ -175,10 +186,8 @@ pub(crate) fn moved(key: &[u8], to: StorageId) -> Option<Bytes> {
 
 /// The key that begins with these values of the first columns of an index.
 pub(crate) fn of_values<'a>(index: &Index, values: impl IntoIterator<Item = &'a Value>) -> Vec<u8> {
-    let mut bytes = prefix(index.storage);
-    for (column, value) in index.columns.iter().zip(values) {
-        key::encode(&column.key(value), column.order, &mut bytes);
-    }
+    let mut bytes = Vec::with_capacity(32);
+    put_values(index, values, &mut bytes);
     if index.method == IndexMethod::Hash && bytes.len() > PREFIX_BYTES {
         let hash = crc32c::crc32c(&bytes.split_off(PREFIX_BYTES));
         key::encode(&Value::Int(hash.into()), Order::ASC, &mut bytes);
@@ -201,9 +210,18 @@ pub(crate) fn is_unique(index: &Index, values: &[Value]) -> bool {
 }
 
 pub(crate) fn row(table: &Table, id: RowId, row: &[Value]) -> Bytes {
+    let mut bytes = Vec::with_capacity(32);
+    put_row(table, id, row, &mut bytes);
+    bytes.into()
+}
+
+pub(crate) fn put_row(table: &Table, id: RowId, row: &[Value], out: &mut Vec<u8>) {
     match table.primary_key() {
-        Some(index) => of_values(index, values(index, row)).into(),
-        None => with_id(prefix(table.storage), id),
+        Some(index) => put_values(index, values(index, row), out),
+        None => {
+            put_prefix(table.storage, out);
+            put_id(id, out);
+        }
     }
 }
 
@@ -244,7 +262,9 @@ pub(crate) fn rows_in(storage: StorageId) -> Span {
 }
 
 pub(crate) fn forward(table: &Table, id: RowId) -> Bytes {
-    with_id(followed_by(&prefix(table.storage), AFTER_COLUMNS), id)
+    let mut bytes = followed_by(&prefix(table.storage), AFTER_COLUMNS);
+    put_id(id, &mut bytes);
+    bytes.into()
 }
 
 pub(crate) fn change_log(storage: StorageId) -> Span {
@@ -272,11 +292,10 @@ pub(crate) fn place_in_change_log(key: &[u8]) -> Option<&[u8]> {
     }
 }
 
-fn with_id(mut bytes: Vec<u8>, id: RowId) -> Bytes {
+fn put_id(id: RowId, out: &mut Vec<u8>) {
     for part in [id.epoch, id.number] {
-        key::encode(&Value::Int(part.cast_signed()), Order::ASC, &mut bytes);
+        key::encode(&Value::Int(part.cast_signed()), Order::ASC, out);
     }
-    bytes.into()
 }
 
 /// Reads the columns of an index back, for messages. Some types return only an equal value.

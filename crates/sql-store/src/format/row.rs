@@ -36,6 +36,7 @@ impl Header {
         Self::take(&mut body(stored)?)
     }
 
+    #[inline]
     fn take(input: &mut &[u8]) -> Result<Self> {
         let (first, number) = (codec::take_varint(input)?, codec::take_varint(input)?);
         Ok(Self { id: RowId { epoch: first >> 1, number }, has_moved: first & 1 == 1 })
@@ -123,6 +124,20 @@ impl Projection {
         Self { width: table.columns.len() as u16, fields }
     }
 
+    /// The same for only the positions that pass the test.
+    pub(crate) fn only(&self, is_wanted: impl Fn(usize) -> bool) -> Self {
+        let fields = self.fields.iter().filter(|field| is_wanted(field.position.into()));
+        Self { width: self.width, fields: fields.cloned().collect() }
+    }
+
+    pub(crate) fn width(&self) -> usize {
+        self.width.into()
+    }
+
+    pub(crate) fn positions(&self) -> impl ExactSizeIterator<Item = usize> {
+        self.fields.iter().map(|field| field.position.into())
+    }
+
     /// Whether it leaves out at least half of the columns.
     pub(crate) fn is_narrow(&self) -> bool {
         2 * self.fields.len() <= usize::from(self.width)
@@ -138,14 +153,17 @@ impl Projection {
         }
         let mut next = 0;
         for field in &self.fields {
-            while next < usize::from(field.stored) && !input.is_empty() {
-                codec::skip(&mut input)?;
-                next += 1;
+            if next < field.stored {
+                input = codec::skip_up_to((field.stored - next).into(), input)?;
             }
             let place = row.get_mut(usize::from(field.position));
-            *place.ok_or_else(|| SqlError::internal("a projection exceeds its row"))? =
-                if input.is_empty() { field.missing.clone() } else { codec::decode(&mut input)? };
-            next += 1;
+            let place = place.ok_or_else(|| SqlError::internal("a projection exceeds its row"))?;
+            if input.is_empty() {
+                place.clone_from(&field.missing);
+            } else {
+                codec::decode_into(&mut input, place)?;
+            }
+            next = field.stored.saturating_add(1);
         }
         Ok(header)
     }

@@ -19,7 +19,7 @@ pub(crate) use indexer::{Indexer, Programs};
 pub(crate) use lock::LockedRows;
 use quorate_sql_schema::{
     AdvisoryCall, Conflict, Cursor, Locked, Locking, Message, Pending, Privileges, Row, RowChange,
-    RowLock, Scan, Storage, Table, TableLock,
+    RowLock, RowPage, Scan, Storage, Table, TableLock,
 };
 use quorate_sql_types::{Oid, Result, SqlError, Value};
 pub(crate) use reader::PushedReader;
@@ -46,6 +46,11 @@ impl Storage for SqlTransaction {
     fn next<'a>(&'a mut self, cursor: &'a mut Cursor) -> Pending<'a, Option<Vec<Row>>> {
         let scan = cursor.0.downcast_mut().ok_or_else(|| SqlError::internal("a foreign cursor"));
         pending!(self.next_rows(scan?))
+    }
+
+    fn next_page<'a>(&'a mut self, cursor: &'a mut Cursor) -> Pending<'a, Option<RowPage>> {
+        let scan = cursor.0.downcast_mut().ok_or_else(|| SqlError::internal("a foreign cursor"));
+        pending!(self.next_results(scan?))
     }
 
     fn get<'a>(

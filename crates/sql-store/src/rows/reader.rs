@@ -4,8 +4,8 @@ use std::mem;
 
 use bytes::Bytes;
 use quorate_range_txn as txn;
-use quorate_sql_schema::{Evaluator, Program, Pushed, Row};
-use quorate_sql_types::{Result, Value, codec, work};
+use quorate_sql_schema::{Evaluator, Program, Pushed, Row, RowPage};
+use quorate_sql_types::{Result, SqlError, Value, codec, work};
 use serde::{Deserialize, Serialize};
 
 use crate::format::record;
@@ -48,17 +48,33 @@ pub(super) struct Reader {
     recipe: Recipe,
     evaluator: Evaluator,
     /// Loaded for the first row, since the ranges may do all the work.
-    program: Option<Box<dyn Program>>,
-    /// Reused until a row becomes a result.
+    loaded: Option<Loaded>,
     row: Row,
     /// The stored rows of the current page.
     count: usize,
-    results: Vec<Row>,
+}
+
+struct Loaded {
+    program: Box<dyn Program>,
+    /// The columns for the filter.
+    tested: Projection,
+    /// The other columns, which only a row that passes needs.
+    deferred: Option<Projection>,
+}
+
+impl Loaded {
+    fn new(program: Box<dyn Program>, all: &Projection) -> Self {
+        let columns = program.tested_columns();
+        let is_tested = |position| columns.is_empty() || columns.contains(&position);
+        let deferred = Some(all.only(|position| !is_tested(position)))
+            .filter(|rest| rest.positions().len() > 0);
+        Self { program, tested: all.only(is_tested), deferred }
+    }
 }
 
 impl Reader {
     pub(super) fn new(recipe: Recipe, evaluator: Evaluator) -> Self {
-        Self { recipe, evaluator, program: None, row: Row::new(), count: 0, results: Vec::new() }
+        Self { recipe, evaluator, loaded: None, row: Row::new(), count: 0 }
     }
 
     /// Whether each stored row can become a result.
@@ -67,51 +83,93 @@ impl Reader {
     }
 
     /// Stops after `limit` results, so that a later row cannot fail the statement.
-    pub(super) fn read(&mut self, page: &[txn::Row], limit: usize) -> Result<Vec<Row>> {
+    pub(super) fn read(&mut self, page: &[txn::Row], limit: usize) -> Result<RowPage> {
+        let mut results = self.new_page(page.len().min(limit));
         for stored in page {
             work::read(stored.value.len());
-            self.add(stored.to_ref())?;
-            if self.results.len() >= limit {
+            if self.add(stored.to_ref())? {
+                results.push(&mut self.row);
+            }
+            if results.count() >= limit {
                 break;
             }
         }
-        self.end_page()
+        Ok(self.end_page()?.map_or(results, RowPage::of_rows))
     }
 
+    /// Reads the output of a [`PushedReader`] with the same recipe.
+    pub(super) fn decode(&self, mut output: &[u8]) -> Result<RowPage> {
+        let stored_rows = codec::take_varint(&mut output)? as usize;
+        if output.is_empty() {
+            return Ok(RowPage::default());
+        }
+        let (mut results, width) = if self.returns_rows() {
+            let width = self.recipe.projection.width() + usize::from(self.recipe.with_handles);
+            (self.new_page(stored_rows.min(output.len() / (1 + width))), width)
+        } else {
+            let width = output.len().min(codec::take_varint(&mut { output })? as usize);
+            (RowPage::new(width, Vec::from_iter(0..width), 0), width)
+        };
+        let mut row = vec![Value::Null; width];
+        while !output.is_empty() {
+            if codec::take_varint(&mut output)? != width as u64 {
+                return Err(SqlError::corrupt("result of a range"));
+            }
+            row.iter_mut().try_for_each(|place| codec::decode_into(&mut output, place))?;
+            results.push(&mut row);
+        }
+        Ok(results)
+    }
+
+    fn new_page(&self, stored_rows: usize) -> RowPage {
+        let Recipe { projection, work, with_handles } = &self.recipe;
+        let positions = projection.positions().chain(with_handles.then(|| projection.width()));
+        let capacity = if matches!(work, Work::Project) { stored_rows } else { 0 };
+        RowPage::new(projection.width() + usize::from(*with_handles), positions.collect(), capacity)
+    }
+
+    /// Returns whether `self.row` is now a result.
     #[inline]
-    fn add(&mut self, stored: txn::RowRef<'_>) -> Result<()> {
+    fn add(&mut self, stored: txn::RowRef<'_>) -> Result<bool> {
+        let Recipe { projection, work, with_handles } = &self.recipe;
         self.count += 1;
-        match &self.recipe.work {
-            Work::Count => return Ok(()),
-            Work::Filter(code) | Work::Aggregate(code) if self.program.is_none() => {
-                self.program = Some((self.evaluator)(code)?);
+        let header = match work {
+            Work::Count => return Ok(false),
+            Work::Project => projection.read(stored.value, &mut self.row)?,
+            Work::Filter(code) | Work::Aggregate(code) => {
+                let Loaded { program, tested, deferred } = match &mut self.loaded {
+                    Some(loaded) => loaded,
+                    none => none.insert(Loaded::new((self.evaluator)(code)?, projection)),
+                };
+                let header = tested.read(stored.value, &mut self.row)?;
+                if !program.matches(&self.row)? {
+                    return Ok(false);
+                }
+                if let Some(deferred) = deferred {
+                    deferred.read(stored.value, &mut self.row)?;
+                }
+                if let Work::Aggregate(_) = work {
+                    return program.accumulate(&self.row).map(|()| false);
+                }
+                header
             }
-            _ => {}
-        }
-        let header = self.recipe.projection.read(stored.value, &mut self.row)?;
-        if let Some(program) = &mut self.program {
-            if !program.matches(&self.row)? {
-                return Ok(());
-            }
-            if let Work::Aggregate(_) = self.recipe.work {
-                return program.accumulate(&self.row);
-            }
-        }
-        if self.recipe.with_handles {
+        };
+        if *with_handles {
             let (key, read_at) =
                 (Bytes::copy_from_slice(stored.key), stored.version.unwrap_or_default());
+            self.row.truncate(projection.width());
             self.row.push(Handle { header, key, read_at }.to_value());
         }
-        self.results.push(mem::take(&mut self.row));
-        Ok(())
+        Ok(true)
     }
 
-    fn end_page(&mut self) -> Result<Vec<Row>> {
+    /// The results of a count or an aggregate.
+    fn end_page(&mut self) -> Result<Option<Vec<Row>>> {
         let count = mem::take(&mut self.count);
-        match (&self.recipe.work, &mut self.program) {
-            (Work::Count, _) if count > 0 => Ok(vec![vec![Value::Int(count as i64)]]),
-            (Work::Aggregate(_), Some(program)) => program.finish(),
-            _ => Ok(mem::take(&mut self.results)),
+        match (&self.recipe.work, &mut self.loaded) {
+            (Work::Count, _) if count > 0 => Ok(Some(vec![vec![Value::Int(count as i64)]])),
+            (Work::Aggregate(_), Some(loaded)) => loaded.program.finish().map(Some),
+            _ => Ok(None),
         }
     }
 }
@@ -120,6 +178,8 @@ impl Reader {
 /// becomes the number of its values, and the values.
 pub(crate) struct PushedReader {
     reader: Reader,
+    /// The encoded rows so far.
+    results: Vec<u8>,
     steps_left: usize,
     /// The client's node then runs the program itself, where it can fail or be cancelled.
     has_failed: bool,
@@ -132,15 +192,18 @@ impl PushedReader {
             txn::Effort::Long => LONG_STEPS_MAX,
         };
         let reader = Reader::new(record::decode(recipe)?, evaluator);
-        Ok(Self { reader, steps_left, has_failed: false })
+        Ok(Self { reader, results: Vec::new(), steps_left, has_failed: false })
     }
 }
 
 impl txn::Reducer for PushedReader {
     fn add(&mut self, row: txn::RowRef<'_>) {
         if !self.has_failed {
-            let added = work::within_steps(&mut self.steps_left, || self.reader.add(row));
-            self.has_failed = !matches!(added, Some(Ok(())));
+            match work::within_steps(&mut self.steps_left, || self.reader.add(row)) {
+                Some(Ok(true)) => encode_result(&self.reader.row, &mut self.results),
+                Some(Ok(false)) => {}
+                Some(Err(_)) | None => self.has_failed = true,
+            }
         }
     }
 
@@ -150,9 +213,9 @@ impl txn::Reducer for PushedReader {
         }
         let mut output = Vec::new();
         codec::put_varint(self.reader.count as u64, &mut output);
-        for row in self.reader.end_page().ok()? {
-            codec::put_varint(row.len() as u64, &mut output);
-            row.iter().for_each(|value| codec::encode(value, &mut output));
+        output.append(&mut self.results);
+        for row in self.reader.end_page().ok()?.unwrap_or_default() {
+            encode_result(&row, &mut output);
         }
         Some(output.into())
     }
@@ -166,16 +229,7 @@ pub(super) fn page_length(batch: &txn::Batch) -> Result<usize> {
     }
 }
 
-pub(super) fn decode_results(mut output: &[u8]) -> Result<Vec<Row>> {
-    codec::take_varint(&mut output)?;
-    let mut rows = Vec::new();
-    while !output.is_empty() {
-        let width = codec::take_varint(&mut output)?;
-        let mut row = Row::with_capacity(output.len().min(width as usize));
-        for _ in 0..width {
-            row.push(codec::decode(&mut output)?);
-        }
-        rows.push(row);
-    }
-    Ok(rows)
+fn encode_result(row: &[Value], output: &mut Vec<u8>) {
+    codec::put_varint(row.len() as u64, output);
+    row.iter().for_each(|value| codec::encode(value, output));
 }

@@ -7,12 +7,11 @@ use bytes::Bytes;
 use quorate_range_placement::Span;
 use quorate_range_txn::{self as txn, Batch, KEY_BYTES_MAX, PageLimit, ScanOptions, Snapshot};
 use quorate_sql_resources::{BATCH_BYTES_MAX, Need, Reservation, Share, row_size};
-use quorate_sql_schema::{Cursor, Direction, Index, IndexMethod, Reads, Row, Scan, Table};
+use quorate_sql_schema::{Cursor, Direction, Index, IndexMethod, Reads, Row, RowPage, Scan, Table};
 use quorate_sql_types::{Result, SqlError, SqlState, Value};
 
 use super::inverted::TermSearch;
-use super::lock::ascending;
-use super::reader::{Reader, Recipe, Work, decode_results, page_length};
+use super::reader::{Reader, Recipe, Work, page_length};
 use super::skip_scan::SkipScan;
 use crate::SqlTransaction;
 use crate::errors::Attempt;
@@ -84,7 +83,7 @@ enum Source {
 struct Fetch {
     source: Source,
     /// The rows of the current page of entries that are still to come.
-    keys: VecDeque<Bytes>,
+    keys: VecDeque<Span>,
     /// It adapts to the size of the rows.
     batch_rows: usize,
 }
@@ -109,8 +108,36 @@ impl Access {
         if !scan.with_handles && scan.columns.iter().all(|column| table.covers(index, *column)) {
             return (Self::Direct, Some(index));
         }
-        (fetch(Source::Entries(Projection::of_entries(table, index))), Some(index))
+        let is_in_key =
+            |position| table.primary_key().is_some_and(|key| key.has_key_column(position));
+        (fetch(Source::Entries(Projection::of_entries(table, index).only(is_in_key))), Some(index))
     }
+}
+
+/// The span of each entry's row. They share one allocation.
+fn rows_of_entries(
+    table: &Table,
+    projection: &Projection,
+    entries: &[txn::Row],
+) -> Result<impl Iterator<Item = Span>> {
+    let (mut row, mut bytes, mut places) =
+        (Row::new(), Vec::new(), Vec::with_capacity(entries.len()));
+    for entry in entries {
+        let (start, header) = (bytes.len(), projection.read(&entry.value, &mut row)?);
+        keys::put_row(table, header.id, &row, &mut bytes);
+        places.push(start..bytes.len());
+        // The key with this byte is the next possible one.
+        bytes.push(0);
+    }
+    let bytes = Bytes::from(bytes);
+    Ok(places
+        .into_iter()
+        .map(move |key| Span { end: bytes.slice(key.start..=key.end), start: bytes.slice(key) }))
+}
+
+fn missing_row(table: &Table) -> SqlError {
+    let message = format!("an index of table \"{}\" has an entry without a row", table.name);
+    SqlError::new(SqlState::INDEX_CORRUPTED, message)
 }
 
 fn after_offset<T>(mut page: Vec<T>, offset_left: &mut usize) -> Vec<T> {
@@ -170,6 +197,7 @@ impl SqlTransaction {
         let projection = match (&access, index) {
             (Access::Direct, Some(index)) if !index.is_primary() => {
                 Projection::of_entries(table, index)
+                    .only(|position| scan.columns.contains(&position))
             }
             _ => Projection::of_rows(table, scan.columns.iter().copied()),
         };
@@ -219,13 +247,21 @@ impl SqlTransaction {
     }
 
     pub(super) async fn next_rows(&mut self, scan: &mut OpenScan) -> Attempt<Option<Vec<Row>>> {
+        let Some(rows) = self.next_results(scan).await?.map(RowPage::into_rows) else {
+            return Ok(None);
+        };
+        scan.memory.resize(rows.iter().map(|row| row_size(row)).sum(), &self.share)?;
+        Ok(Some(rows))
+    }
+
+    pub(super) async fn next_results(&mut self, scan: &mut OpenScan) -> Attempt<Option<RowPage>> {
         while scan.rows_left > 0
             && let Some(mut rows) = self.read_page(scan).await?
         {
             rows.truncate(scan.rows_left);
-            scan.rows_left -= rows.len();
-            if !rows.is_empty() {
-                scan.memory.resize(rows.iter().map(|row| row_size(row)).sum(), &self.share)?;
+            scan.rows_left -= rows.count();
+            if rows.count() > 0 {
+                scan.memory.resize(rows.memory_size(), &self.share)?;
                 self.verify_read().await?;
                 self.contest.note_page(&scan.table, &rows);
                 return Ok(Some(rows));
@@ -240,7 +276,7 @@ impl SqlTransaction {
     }
 
     /// Reads one page or batch, which may bring no result.
-    async fn read_page(&mut self, scan: &mut OpenScan) -> Attempt<Option<Vec<Row>>> {
+    async fn read_page(&mut self, scan: &mut OpenScan) -> Attempt<Option<RowPage>> {
         scan.size_next_page(&self.share);
         if let Access::Fetch(fetch) = &mut scan.access
             && !fetch.keys.is_empty()
@@ -252,34 +288,32 @@ impl SqlTransaction {
             let Some(found) = Box::pin(self.search_terms(&scan.table, search)).await? else {
                 return Ok(None);
             };
-            keys.extend(after_offset(found, &mut scan.offset_left));
-            return Ok(Some(Vec::new()));
+            keys.extend(
+                after_offset(found, &mut scan.offset_left).iter().map(|key| Span::of_key(key)),
+            );
+            return Ok(Some(RowPage::default()));
         }
         let rows_max = scan.page_rows.saturating_add(scan.offset_left);
         let program = scan.program.as_ref().filter(|_| scan.offset_left == 0);
         let Some(batch) = self.inner.next_batch(&mut scan.cursor, rows_max, program).await? else {
             let Some(skip) = &mut scan.skip else { return Ok(None) };
             let has_more = Box::pin(self.skip_ahead(&scan.table, skip, &mut scan.cursor)).await?;
-            return Ok(has_more.then(Vec::new));
+            return Ok(has_more.then(RowPage::default));
         };
         let length = page_length(&batch)?;
         self.rows_read += length as u64;
         // An old queue begins with empty ranges, which say nothing about how many rows it needs.
         scan.page_rows = scan.page_rows.max(length.saturating_sub(scan.offset_left) * PAGE_GROWTH);
         let page = match batch {
-            Batch::Reduced(output) => return Ok(Some(decode_results(&output)?)),
+            Batch::Reduced(output) => return Ok(Some(scan.reader.decode(&output)?)),
             Batch::Rows(page) => after_offset(page, &mut scan.offset_left),
         };
         let Access::Fetch(Fetch { source: Source::Entries(entries), keys, .. }) = &mut scan.access
         else {
             return Ok(Some(scan.reader.read(&page, scan.rows_left)?));
         };
-        let mut row = Row::new();
-        for entry in &page {
-            let header = entries.read(&entry.value, &mut row)?;
-            keys.push_back(keys::row(&scan.table, header.id, &row));
-        }
-        Ok(Some(Vec::new()))
+        keys.extend(rows_of_entries(&scan.table, entries, &page)?);
+        Ok(Some(RowPage::default()))
     }
 
     /// The rows of the next entries, in their order. After an empty result, the next batch is smaller.
@@ -290,17 +324,21 @@ impl SqlTransaction {
         entries: &txn::Cursor,
     ) -> Attempt<Vec<txn::Row>> {
         let limit = entries.page_limit;
-        let wanted = ascending(fetch.keys.iter().take(fetch.batch_rows.min(limit.rows)).cloned());
-        let spans = wanted.iter().map(|key| Span::of_key(key)).collect();
+        let count = fetch.keys.len().min(fetch.batch_rows).min(limit.rows);
+        let keys = &fetch.keys.make_contiguous()[..count];
+        // The places of the entries, in the order of their rows.
+        let mut places = Vec::from_iter(0..count);
+        places.sort_by_key(|place| &keys[*place].start[..]);
+        let wanted =
+            Vec::from_iter(places.chunk_by(|one, next| keys[*one].start == keys[*next].start));
+        let spans = wanted.iter().map(|places| keys[places[0]].clone()).collect();
         let mut cursor = self.inner.open(spans, ScanOptions::default(), Snapshot::Statement)?;
         cursor.align_with(entries);
         cursor.page_limit = limit;
         let (mut rows, mut bytes) = (Vec::new(), 0);
         while rows.len() < wanted.len() && bytes < FETCHED_BYTES.min(limit.bytes) {
             let Some(page) = self.inner.next_page(&mut cursor).await? else {
-                let message =
-                    format!("an index of table \"{}\" has an entry without a row", table.name);
-                return Err(SqlError::new(SqlState::INDEX_CORRUPTED, message).into());
+                return Err(missing_row(table).into());
             };
             bytes += page.iter().map(|row| row.value.len()).sum::<usize>();
             rows.extend(page);
@@ -309,9 +347,14 @@ impl SqlTransaction {
         fetch.batch_rows = (rows.len() * FETCHED_BYTES / bytes.max(1)).clamp(1, FETCHED_ROWS_MAX);
 
         // Rows arrive in the order of their keys. If the batch was cut short, some are read again.
-        let find = |key: &Bytes| rows.binary_search_by(|row| row.key.cmp(key)).ok();
-        let next =
-            Vec::from_iter(fetch.keys.iter().map_while(find).map(|place| rows[place].clone()));
+        let mut ordered = vec![None; count];
+        for (places, row) in wanted.into_iter().zip(rows) {
+            if row.key != keys[places[0]].start {
+                return Err(missing_row(table).into());
+            }
+            places.iter().for_each(|place| ordered[*place] = Some(row.clone()));
+        }
+        let next = Vec::from_iter(ordered.into_iter().map_while(|row| row));
         fetch.keys.drain(..next.len());
         Ok(next)
     }

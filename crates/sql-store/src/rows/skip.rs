@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use quorate_range_txn::{self as txn, BusyKeys, Granted, Isolation, LockMode};
-use quorate_sql_schema::{Row, Table, Wait};
+use quorate_sql_schema::{RowPage, Table, Wait};
 use quorate_sql_types::Value;
 
 use crate::SqlTransaction;
@@ -31,8 +31,8 @@ pub(crate) struct Contest {
 }
 
 impl Contest {
-    pub(super) fn note_page(&mut self, table: &Table, rows: &[Row]) {
-        self.page = rows.iter().map_while(|row| row.get(table.columns.len())).cloned().collect();
+    pub(super) fn note_page(&mut self, table: &Table, rows: &RowPage) {
+        self.page = rows.column(table.columns.len()).cloned().collect();
     }
 
     /// The statement now relies on the locks of these ascending keys.
