@@ -56,6 +56,8 @@ fn rewrites_do_not_take_exponential_time() {
         nested(60, ["SELECT a + a AS a FROM (", "TABLE t", ") s WHERE a = 1"]),
         nested(60, ["SELECT t.a FROM t LEFT JOIN (", "TABLE t", ") s USING (a)"]),
         nested(60, ["SELECT min(a) FROM t WHERE a > (", "SELECT 1", ")"]),
+        nested(40, ["SELECT DISTINCT a, b FROM (", "TABLE t", ") s"])
+            + &format!(" WHERE {alternatives} ORDER BY a LIMIT 1"),
         format!("SELECT FROM t WHERE a = 0 OR {alternatives}"),
     ] {
         explain(sql).unwrap();

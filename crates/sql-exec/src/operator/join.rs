@@ -89,7 +89,7 @@ impl Joining {
 
     /// Records a match, and returns whether the join yields it.
     fn accept(&mut self, kind: JoinKind, number: usize) -> bool {
-        self.phase = if needs_one(kind) { Phase::NeedsLeft } else { Phase::Matched };
+        self.phase = if kind.needs_one_match() { Phase::NeedsLeft } else { Phase::Matched };
         if kind == JoinKind::Full {
             self.matched[number] = true;
         }
@@ -175,12 +175,8 @@ impl Joining {
 }
 
 fn keyed<'a>(join: &'a Join, pull: Pull<'a>) -> Keyed<'a> {
-    let demand = if needs_one(join.kind) { Demand::Likely(1) } else { pull.demand.loose() };
+    let demand = if join.kind.needs_one_match() { Demand::Likely(1) } else { pull.demand.loose() };
     Keyed { input: &pull.node.inputs[1], keys: &join.keys, demand }
-}
-
-fn needs_one(kind: JoinKind) -> bool {
-    matches!(kind, JoinKind::Semi | JoinKind::Anti)
 }
 
 fn keeps_unmatched(kind: JoinKind) -> bool {

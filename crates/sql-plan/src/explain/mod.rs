@@ -78,7 +78,7 @@ struct Stack<'a> {
 impl<'a> Stack<'a> {
     fn below(top: &'a Node) -> Self {
         let mut stack = Self { nodes: vec![top], base: top };
-        while matches!(stack.base.kind, Kind::Compute(_) | Kind::Filter(_)) {
+        while matches!(stack.base.kind, Kind::Compute(_) | Kind::Filter(_) | Kind::ReadAhead(_)) {
             stack.base = &stack.base.inputs[0];
             stack.nodes.push(stack.base);
         }

@@ -298,9 +298,10 @@ fn name(node: &Node) -> String {
         Kind::Sequence(..) => "Sequence Scan",
         Kind::Common(_) => "CTE Scan",
         Kind::Gate(_) => "One-Time Filter",
-        Kind::Filter(_) | Kind::Compute(_) => unreachable!("it is shown as a part of its input"),
+        Kind::Filter(_) | Kind::Compute(_) | Kind::ReadAhead(_) => {
+            unreachable!("it is shown as a part of its input")
+        }
         Kind::Expand(_) => "Expand",
-        Kind::ReadAhead(_) => "Read Ahead",
         Kind::Cache(cache) if cache.fill == CacheFill::Batches => "Batch Lookup",
         Kind::Cache(_) => "Materialize",
         Kind::Aggregate(aggregate) if aggregate.merges => "Finalize Aggregate",

@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use quorate_sql_functions::{
-    Cast, CastContext, Comparison, Function, FunctionKind, SqlJson, Volatility,
+    Cast, CastContext, Comparison, Function, FunctionKind, Role, SqlJson, Volatility,
 };
 use quorate_sql_types::key::Order;
 use quorate_sql_types::work;
@@ -429,6 +429,18 @@ impl Expr {
 
     pub(crate) fn can_fail(&self) -> bool {
         self.any(&|part| part.op.can_fail())
+    }
+
+    /// Whether some values of these variables can make it fail, although others do not.
+    pub(crate) fn can_fail_on(&self, is_row: &dyn Fn(Var) -> bool) -> bool {
+        self.any(&|part| match &part.op {
+            Op::Call(call)
+                if matches!(call.role(), Some(Role::Like | Role::RegexMatch | Role::Search(_))) =>
+            {
+                part.args[1..].iter().any(|pattern| pattern.reads(is_row))
+            }
+            op => op.can_fail() && part.reads(is_row),
+        })
     }
 
     pub(crate) fn has_subquery(&self) -> bool {

@@ -8,8 +8,8 @@ use super::{Planner, cost};
 use crate::Command;
 use crate::expr::{Expr, Var};
 use crate::tree::{
-    Cost, Definition, Expand, HashKeys, Join, JoinKind, JoinMethod, Kind, Node, Recheck, SortKey,
-    Window,
+    Cost, Definition, Expand, HashKeys, Join, JoinKind, JoinMethod, Kind, Node, Recheck,
+    ScanCorrelation, SortKey, Window,
 };
 
 /// A condition with computed columns in it stays above them if it would become larger than this.
@@ -31,14 +31,14 @@ impl HashKeys {
 }
 
 /// Takes out the conditions that are not volatile and read none of the `blocked` variables.
-pub(super) fn passing(conditions: &mut Vec<Expr>, blocked: &dyn Fn(Var) -> bool) -> Vec<Expr> {
+pub(super) fn take_movable(conditions: &mut Vec<Expr>, blocked: &dyn Fn(Var) -> bool) -> Vec<Expr> {
     conditions.extract_if(.., |test| !test.reads(blocked) && !test.is_volatile()).collect()
 }
 
 /// Takes out the conditions that read nothing of the input but these keys.
 fn on_keys(conditions: &mut Vec<Expr>, keys: &[Expr], input: &Node) -> Vec<Expr> {
     let inner = if conditions.is_empty() { Default::default() } else { input.defined() };
-    passing(conditions, &|var| {
+    take_movable(conditions, &|var| {
         inner.contains(&var) && keys.iter().all(|key| key.as_var() != Some(var))
     })
 }
@@ -51,7 +51,8 @@ impl Planner<'_> {
         mut filters: Vec<Expr>,
         mut goal: Goal<'_>,
     ) -> Result<Chosen> {
-        let gate = passing(&mut filters, &|_| true);
+        // A condition without variables is tested once.
+        let gate = take_movable(&mut filters, &|_| true);
         // Other operators would take the order within each key for that of all rows.
         if goal.order_scope == OrderScope::EachKey
             && !matches!(
@@ -62,8 +63,22 @@ impl Planner<'_> {
             goal = goal.unordered();
         }
         let cached = if goal.repeats > 1.0 { self.cached(&node, &filters, goal)? } else { None };
+        let is_table = matches!(node.kind, Kind::Scan(_));
+        let has_keys =
+            |kind: &Kind| matches!(kind, Kind::Cache(cache) if !cache.keys.probe.is_empty());
         let direct = self.operator(node, filters, goal)?;
-        Ok(self.cheaper(direct, cached, goal).then(Kind::Gate(gate)))
+        // Too low an estimate of the runs must not make them quadratic.
+        let chosen = match cached {
+            Some(cached)
+                if is_table
+                    && direct.node.correlation() == ScanCorrelation::None
+                    && cached.node.count(has_keys) > 0 =>
+            {
+                cached
+            }
+            _ => self.cheaper(direct, cached, goal),
+        };
+        Ok(chosen.then(Kind::Gate(gate)))
     }
 
     fn operator(
@@ -119,7 +134,7 @@ impl Planner<'_> {
             Kind::Compute(definitions) => self.compute(definitions, input, filters, goal)?,
             Kind::Aggregate(aggregate) => self.aggregate(aggregate, input, filters, goal)?,
             Kind::Limit(limit) => self.limit(limit, input, goal)?,
-            Kind::Sort(keys) => self.sort(&keys, input, passing(filters, &|_| false), goal)?,
+            Kind::Sort(keys) => self.sort(&keys, input, take_movable(filters, &|_| false), goal)?,
             Kind::Distinct(keys) => {
                 let below = on_keys(filters, &keys, &input);
                 let lookup = on_keys(&mut goal.lookup.to_vec(), &keys, &input);
@@ -127,13 +142,14 @@ impl Planner<'_> {
                     keys,
                     input,
                     below,
-                    Goal { lookup: &lookup, ..self.before(filters, goal) },
+                    Goal { lookup: &lookup, ..self.goal_below(filters, goal) },
                 )?
             }
             Kind::Unique(ref keys) => {
                 let below = on_keys(filters, keys, &input);
                 let lookup = on_keys(&mut goal.lookup.to_vec(), keys, &input);
-                let goal = Goal { lookup: &lookup, ..self.before(filters, goal).times(FEW_ROWS) };
+                let goal =
+                    Goal { lookup: &lookup, ..self.goal_below(filters, goal).times(FEW_ROWS) };
                 let input = self.choose(input, below, goal)?;
                 let groups = self.group_count(keys, input.node.rows);
                 input.then(kind).with_rows(groups)
@@ -141,11 +157,11 @@ impl Planner<'_> {
             Kind::Window(window) => self.window(window, input, filters, goal)?,
             Kind::Barrier => {
                 let harmless = filters.extract_if(.., |test| !test.can_fail()).collect();
-                self.choose(input, harmless, self.before(filters, goal))?.then(kind)
+                self.choose(input, harmless, self.goal_below(filters, goal))?.then(kind)
             }
             Kind::Expand(expand) => self.expand(expand, input, filters, goal)?,
             Kind::Lock(mut lock) => {
-                let below = passing(filters, &|_| false);
+                let below = take_movable(filters, &|_| false);
                 lock.recheck.extend(below.iter().cloned().map(Recheck::Require));
                 // A row may have new values after a wait, so an outer ORDER BY must sort.
                 let goal = if goal.order.is_empty() { goal } else { goal.all() };
@@ -173,7 +189,7 @@ impl Planner<'_> {
                 .iter()
                 .map(|key| SortKey { var: source(key.var).unwrap_or(key.var), ..key.clone() }),
         );
-        let goal = Goal { order: &order, lookup: &lookup, ..self.before(filters, goal) };
+        let goal = Goal { order: &order, lookup: &lookup, ..self.goal_below(filters, goal) };
         Ok(self.choose(input, below, goal)?.then(Kind::Compute(definitions)))
     }
 
@@ -209,11 +225,11 @@ impl Planner<'_> {
         goal: Goal<'_>,
     ) -> Result<Chosen> {
         let is_result = |var| window.calls.iter().any(|call| call.var == var);
-        let mut movable = passing(filters, &is_result);
+        let mut movable = take_movable(filters, &is_result);
         let below = on_keys(&mut movable, &window.partition, &input);
         filters.splice(..0, movable);
         let lookup = on_keys(&mut goal.lookup.to_vec(), &window.partition, &input);
-        let goal = Goal { lookup: &lookup, ..self.before(filters, goal) };
+        let goal = Goal { lookup: &lookup, ..self.goal_below(filters, goal) };
         let needs_all_rows =
             window.partition.is_empty() && (window.order.is_empty() || window.frame.end.is_none());
         let input = if needs_all_rows {
@@ -233,14 +249,14 @@ impl Planner<'_> {
         goal: Goal<'_>,
     ) -> Result<Chosen> {
         let is_new = |var| var == expand.ordinality || expand.sets.iter().any(|set| set.var == var);
-        let below = passing(filters, &is_new);
+        let below = take_movable(filters, &is_new);
         let calls = expand.sets.iter().map(|set| &set.expr);
         if self.plan.relations.len() > usize::from(self.plan.command == Command::Insert) {
             // The size of the set decides how tables are joined to it.
             self.note_parameters(calls.clone());
         }
         let factor = calls.map(|call| self.estimator.set_rows(call)).fold(1.0, f64::max);
-        let input = self.choose(input, below, self.before(filters, goal))?;
+        let input = self.choose(input, below, self.goal_below(filters, goal))?;
         let yielding = input.node.rows * factor * cost::ROW;
         Ok(input.then(Kind::Expand(expand)).reduced(factor).costing(|cost| cost.plus(yielding)))
     }

@@ -108,7 +108,7 @@ impl Planner<'_> {
         let is_correlated = self.plan.subqueries[id].parameters.len() > operands;
         let repeats = if is_correlated { repeats } else { 1.0 };
         let rows = (kind == SubqueryKind::Exists).then_some(1.0);
-        let mut tree = self.rewrite(tree, Goal { rows, repeats, ..Goal::ONCE })?;
+        let mut tree = self.plan_tree(tree, Goal { rows, repeats, ..Goal::ONCE })?;
         if operands > 0 && !is_correlated {
             let subquery = &mut self.plan.subqueries[id];
             let (mut keys, is_operand) =
@@ -132,7 +132,7 @@ impl Planner<'_> {
     /// Plans a common table at its first use, and returns its estimated rows.
     pub(super) fn common_table(&mut self, id: usize, repeats: f64) -> Result<f64> {
         if let Some(tree) = self.common_tables[id].take() {
-            let tree = self.rewrite(tree, Goal { repeats, ..Goal::ONCE })?;
+            let tree = self.plan_tree(tree, Goal { repeats, ..Goal::ONCE })?;
             self.plan.common_tables[id].tree = Some(self.complete(tree, repeats)?);
         }
         Ok(self.plan.common_tables[id].tree.as_ref().map_or(FEW_ROWS, |tree| tree.root.rows))

@@ -155,7 +155,7 @@ impl Planner<'_> {
     }
 
     /// The goal for rows that must still pass these conditions.
-    pub(super) fn before<'g>(&self, conditions: &[Expr], goal: Goal<'g>) -> Goal<'g> {
+    pub(super) fn goal_below<'g>(&self, conditions: &[Expr], goal: Goal<'g>) -> Goal<'g> {
         if goal.rows.is_none() || conditions.is_empty() {
             return goal;
         }

@@ -3,7 +3,7 @@
 use quorate_sql_types::key::Order;
 use quorate_sql_types::{Collating, Collation, Result};
 
-use super::choose::passing;
+use super::choose::take_movable;
 use super::goal::{Chosen, Goal};
 use super::{Planner, cost};
 use crate::Rule;
@@ -38,7 +38,7 @@ impl Planner<'_> {
             lookup = self.on_group_keys(&mut goal.lookup.to_vec(), &aggregate);
             sorted = self.sorted_input(&aggregate.keys, &input, &below, goal);
         }
-        let goal = Goal { lookup: &lookup, ..self.before(filters, goal) };
+        let goal = Goal { lookup: &lookup, ..self.goal_below(filters, goal) };
         let mut input = match self.extremes(&aggregate, &input, goal.all())? {
             Some(candidates) => candidates,
             None => self.choose(input, below, goal.unordered())?,
@@ -96,7 +96,7 @@ impl Planner<'_> {
     /// Takes out the conditions that keep or drop whole groups, as conditions on the input.
     fn on_group_keys(&mut self, conditions: &mut Vec<Expr>, aggregate: &Aggregate) -> Vec<Expr> {
         let mut on_keys =
-            passing(conditions, &|var| aggregate.calls.iter().any(|call| call.var == var));
+            take_movable(conditions, &|var| aggregate.calls.iter().any(|call| call.var == var));
         // A test of the string that stands for a group could tell its equal members apart.
         let tells_apart = |test: &mut Expr| test.any(&|part| matches!(part.op, Op::Uncollate(_)));
         conditions.extend(on_keys.extract_if(.., tells_apart));
@@ -112,9 +112,13 @@ impl Planner<'_> {
         filters: &[Expr],
         goal: Goal<'_>,
     ) -> Option<SortedInput> {
-        let has_table = input.count(|kind| matches!(kind, Kind::Scan(_))) > 0;
-        // Without an index, sorting never beats hashing.
-        if !self.rules.allow(Rule::SortedGroups) || !has_table && self.rules.allow(Rule::HashGroups)
+        // Sorting pays if the consumer wants an order or stops early, or if one index has the order.
+        let is_promising = match input.count(|kind| matches!(kind, Kind::Scan(_))) {
+            0 => false,
+            _ => input.base_scan().is_some() || !goal.order.is_empty() || goal.rows.is_some(),
+        };
+        if !self.rules.allow(Rule::SortedGroups)
+            || !is_promising && self.rules.allow(Rule::HashGroups)
         {
             return None;
         }

@@ -86,7 +86,7 @@ pub fn optimize(plan: &mut Plan, context: &dyn PlanContext) -> Result<()> {
         effort_left: EFFORT_MAX,
         has_batches: false,
     };
-    let mut main = planner.rewrite(main, Goal::ONCE)?;
+    let mut main = planner.plan_tree(main, Goal::ONCE)?;
     if planner.subqueries.is_empty() && planner.common_tables.is_empty() {
         avoid_snapshot(&mut main.root);
     }
@@ -102,7 +102,7 @@ pub fn optimize(plan: &mut Plan, context: &dyn PlanContext) -> Result<()> {
 
 impl Planner<'_> {
     /// The first three steps.
-    fn rewrite(&mut self, mut tree: Tree, goal: Goal<'_>) -> Result<Tree> {
+    fn plan_tree(&mut self, mut tree: Tree, goal: Goal<'_>) -> Result<Tree> {
         tree.outputs.iter_mut().for_each(|output| self.folder.fold(output));
         self.normalize(&mut tree.root, &mut Vec::new())?;
         self.pruner.simplify(&mut tree, self.plan.var_count, self.rules);

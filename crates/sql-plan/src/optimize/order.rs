@@ -103,7 +103,7 @@ impl Planner<'_> {
         let below = Vec::from_iter(
             filters.extract_if(.., |test| test.is_repeatable() && self.may_grow(test.size())),
         );
-        let goal = self.branch_goal(&node, self.before(&filters, goal));
+        let goal = self.branch_goal(&node, self.goal_below(&filters, goal));
         let inputs = node.inputs.into_iter().map(|input| self.choose(input, below.clone(), goal));
         let inputs = inputs.collect::<Result<Vec<_>>>()?;
         Ok(self.filtered(self.combine(inputs, goal), filters))

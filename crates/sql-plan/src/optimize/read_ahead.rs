@@ -16,7 +16,7 @@ pub(super) fn below(node: &mut Node, plan: &mut Plan) {
             add_caches(&node.inputs[1], &|value| Some(value.clone()), &mut wanted);
         }
         Kind::Filter(_) | Kind::Compute(_) | Kind::Join(_) | Kind::Change(_) => {}
-        Kind::Aggregate(_) | Kind::SortedAggregate(_) | Kind::Expand(_) => {}
+        Kind::Aggregate(_) | Kind::SortedAggregate(_) | Kind::Expand(_) | Kind::Window(_) => {}
         _ => return,
     }
     if !plan.subqueries.is_empty() {
@@ -70,7 +70,7 @@ fn add_caches(
 
 fn announce(input: &mut Node, mut wanted: Vec<Announcement>, plan: &mut Plan) {
     // Reading ahead must lock no further row, draw no further number, and hold no event back.
-    if wanted.is_empty() || plan.has_feed || input.is_volatile() {
+    if wanted.is_empty() || plan.has_feed || input.is_volatile() || may_never_yield(input, plan) {
         return;
     }
     let defined = input.defined();
@@ -87,6 +87,15 @@ fn announce(input: &mut Node, mut wanted: Vec<Announcement>, plan: &mut Plan) {
         Some(source) => insert(source, Kind::ReadAhead(wanted), plan),
         None => insert(input, Kind::ReadAhead(wanted), plan),
     }
+}
+
+/// A recursion can be endless. If its rows are filtered, a batch might then never fill.
+fn may_never_yield(input: &Node, plan: &Plan) -> bool {
+    let mut tables = plan.common_tables.iter().flat_map(|table| &table.tree);
+    input.count(|kind| matches!(kind, Kind::Common(_))) > 0
+        && input.count(|kind| matches!(kind, Kind::Filter(_) | Kind::Join(_) | Kind::Distinct(_)))
+            > 0
+        && tables.any(|tree| tree.root.count(|kind| matches!(kind, Kind::Recursive(_))) > 0)
 }
 
 /// In a nested subquery, the outer rows come from a cache, a few in each run. The input of that

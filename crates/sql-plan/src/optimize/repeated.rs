@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 
 use quorate_sql_types::Result;
 
-use super::choose::passing;
+use super::choose::take_movable;
 use super::estimate::{self, FEW_ROWS};
 use super::goal::{Chosen, Goal, OrderScope};
 use super::{Planner, cost};
@@ -35,10 +35,18 @@ struct Correlation {
 
 impl Correlation {
     fn new(mut conditions: Vec<Expr>, defined: &BTreeSet<Var>) -> Self {
-        let own = passing(&mut conditions, &|var| !defined.contains(&var));
+        let is_outer = |var| !defined.contains(&var);
+        let is_correlated = conditions.iter().any(|test| test.reads(&is_outer));
+        // A cache also holds rows for which no run asks, and those must raise no error.
+        let stays_above = |test: &mut Expr| {
+            is_correlated && !test.reads(&is_outer) && test.can_fail_on(&|_| true)
+        };
+        let fallible = Vec::from_iter(conditions.extract_if(.., stays_above));
+        let own = take_movable(&mut conditions, &is_outer);
         let mut keys = HashKeys::default();
-        let (equalities, others) =
+        let (equalities, mut others): (_, Vec<_>) =
             conditions.into_iter().partition(|test| keys.add(test, &|var| defined.contains(&var)));
+        others.extend(fallible);
         Self { own, equalities, keys, others }
     }
 }
@@ -72,7 +80,11 @@ impl Planner<'_> {
                     }) == 0
             }
         };
-        if !is_worthwhile {
+        let mut can_fail = false;
+        node.walk(&mut |part| {
+            part.kind.each_expr(&mut |expr| can_fail |= expr.can_fail_on(&|_| true))
+        });
+        if !is_worthwhile || can_fail && correlation.own.len() < filters.len() {
             return Ok(None);
         }
         let batched = self.batched(&node, &correlation, goal)?;
@@ -117,7 +129,14 @@ impl Planner<'_> {
             batch_keys,
             ..goal.times(batch_keys)
         };
-        let Some(batch) = self.keyed(node.clone(), own.clone(), goal)? else { return Ok(None) };
+        // Without announcements, each batch has one key. So no part of it may read a whole table.
+        let rules = self.rules;
+        self.rules = rules.without(Rule::HashJoin);
+        let batch = self.keyed(node.clone(), own.clone(), goal);
+        self.rules = rules;
+        let Some(batch) = batch?.filter(|batch| batch.node.is_fully_keyed()) else {
+            return Ok(None);
+        };
         let distinct = self.estimator.distinct(&keys.stored).unwrap_or(batch_keys);
         let runs = Runs {
             count: batch_keys,

@@ -13,6 +13,7 @@ use quorate_sql_types::key::Order;
 
 pub use change::{Action, Change, ConflictUpdate, Lock, LockTarget, OnConflict, Recheck};
 pub use change::{Merge, MergeArm, ViewCheck};
+pub(crate) use scan::ScanCorrelation;
 pub use scan::{Access, KeyBound, KeyMatch, KeyRange, PUSHED_DEPTH_MAX, Scan};
 pub use scan::{ComputedIndex, TermSearch};
 pub use window::{Frame, FrameEdge, Measure, Window};
@@ -328,6 +329,13 @@ pub struct Recursive {
     pub vars: Vars,
     /// If it drops rows that it has yielded before: the collation by which each column compares.
     pub distinct: Option<Vec<Collating>>,
+}
+
+impl JoinKind {
+    /// Whether the first match decides about a left row.
+    pub fn needs_one_match(self) -> bool {
+        matches!(self, Self::Semi | Self::Anti)
+    }
 }
 
 impl Limit {

@@ -66,6 +66,16 @@ pub enum Access {
     LockOne(Locking),
 }
 
+/// How far an outer row narrows the keys of a scan.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ScanCorrelation {
+    None,
+    /// Half of the table may remain.
+    OneBound,
+    /// By an equality, a search or two bounds.
+    Narrow,
+}
+
 /// Keys of an index. The default is all of them.
 #[derive(Clone, Debug, Default)]
 pub struct KeyRange {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Action, Aggregate, AggregateCall, Cache, Change, CommonScan, ConflictUpdate};
-use super::{Announcement, ViewCheck, VirtualScan, Window, With};
+use super::{Announcement, ScanCorrelation, ViewCheck, VirtualScan, Window, With};
 use super::{Definition, Expand, Frame, FrameEdge, HashKeys, Join, KeyBound, KeyMatch, KeyRange};
 use super::{Kind, Limit, Lock, Merge, MergeArm, Node, OnConflict, Recheck, Scan, TermSearch};
 use crate::expr::{Expr, Var};
@@ -135,12 +135,21 @@ impl Aggregate {
     }
 }
 
-impl Scan {
-    /// Whether its keys depend on an outer row.
-    pub(crate) fn has_variable_ranges(&self) -> bool {
-        let mut found = false;
-        self.ranges.each(&mut |key| found |= key.reads(&|_| true));
-        found
+impl KeyRange {
+    fn correlation(&self) -> ScanCorrelation {
+        let variable_values = |keys: &dyn Holder| {
+            let mut count = 0;
+            keys.each(&mut |key| count += usize::from(key.reads(&|_| true)));
+            count
+        };
+        match (
+            variable_values(&self.prefix) + variable_values(&self.searches),
+            variable_values(&self.bounds),
+        ) {
+            (0, 0) => ScanCorrelation::None,
+            (0, 1) => ScanCorrelation::OneBound,
+            _ => ScanCorrelation::Narrow,
+        }
     }
 }
 
@@ -193,6 +202,19 @@ impl Node {
     pub(crate) fn walk(&self, visit: &mut dyn FnMut(&Self)) {
         visit(self);
         self.inputs.iter().for_each(|input| input.walk(visit));
+    }
+
+    /// The weakest among the tree's scans.
+    pub(crate) fn correlation(&self) -> ScanCorrelation {
+        let mut weakest = ScanCorrelation::Narrow;
+        self.walk(&mut |node| {
+            if let Kind::Scan(scan) = &node.kind {
+                let ranges = scan.ranges.iter().map(KeyRange::correlation);
+                let variable = ranges.filter(|range| *range != ScanCorrelation::None).min();
+                weakest = weakest.min(variable.unwrap_or(ScanCorrelation::None));
+            }
+        });
+        weakest
     }
 
     /// The number of the tree's operators for which the test holds.

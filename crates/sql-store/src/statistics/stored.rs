@@ -13,7 +13,7 @@ use crate::format::record;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum SampledPart {
     Column { id: ColumnId, ty: u64, collation: Option<Oid> },
-    Index { oid: Oid, types: Vec<u64> },
+    Index { oid: Oid, storage: u32, types: Vec<u64> },
 }
 
 pub(super) type Parts = BTreeSet<SampledPart>;
@@ -26,7 +26,7 @@ impl SampledPart {
 
     pub(super) fn of_index(table: &Table, index: &Index) -> Self {
         let types = index.columns.iter().map(|part| part.ty(table).to_bits()).collect();
-        Self::Index { oid: index.oid, types }
+        Self::Index { oid: index.oid, storage: index.storage.0, types }
     }
 
     pub(super) fn all(table: &Table) -> impl Iterator<Item = Self> {

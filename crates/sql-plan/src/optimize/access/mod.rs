@@ -63,8 +63,10 @@ impl Planner<'_> {
         if !self.may_grow(alternatives.len() * filters.iter().map(Expr::size).sum::<usize>()) {
             return None;
         }
-        let goal = self
-            .branch_goal(&Node::leaf(Kind::Scan(scan.clone().into())), self.before(&above, goal));
+        let goal = self.branch_goal(
+            &Node::leaf(Kind::Scan(scan.clone().into())),
+            self.goal_below(&above, goal),
+        );
         let mut inputs = Vec::new();
         for alternative in alternatives {
             let conditions = [&shared, alternative.conjuncts()].concat();
@@ -93,6 +95,9 @@ impl Planner<'_> {
         let path = Paths::new(self, &scan, &filters, &conditions, goal).best();
         if path.shape != Shape::OneKey {
             self.note_parameters(&filters);
+            let effort =
+                filters.iter().map(Expr::size).sum::<usize>() * scan.table.indexes.len().max(1);
+            self.effort_left = self.effort_left.saturating_sub(effort);
         }
 
         // Only a B-tree returns exactly the rows of its ranges and its predicate.

@@ -8,7 +8,7 @@ use quorate_sql_types::{Type, Value};
 
 use super::key_test::list_length;
 use crate::expr::{Expr, Op, Var};
-use crate::optimize::choose::passing;
+use crate::optimize::choose::take_movable;
 use crate::optimize::estimate::{FEW_ROWS, UNKNOWN_ROWS};
 use crate::optimize::goal::{Chosen, Goal};
 use crate::optimize::{Planner, cost};
@@ -33,7 +33,7 @@ impl Planner<'_> {
             return self.direct_system_scan(scan, filters);
         }
         let whole =
-            self.direct_system_scan(scan, passing(&mut filters, &|var| !vars.contains(var)));
+            self.direct_system_scan(scan, take_movable(&mut filters, &|var| !vars.contains(var)));
         let mut keys = HashKeys::default();
         filters.retain(|test| !keys.add(test, &|var| vars.contains(var)));
         let rows = if keys.probe.is_empty() { whole.node.rows } else { ROWS_PER_KEY };

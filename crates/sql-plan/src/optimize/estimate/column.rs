@@ -16,9 +16,9 @@ use crate::expr::Var;
 pub(super) const EQUAL: f64 = 0.1;
 /// The guess for NULL. It is high, because most rows have no `deleted_at`.
 pub(super) const NULL: f64 = 0.5;
-/// A value that the sample lacks may have become common since, such as a job's state. So it counts
-/// as at least this part of an average value.
-const ABSENT_VALUE: f64 = 0.01;
+/// A value that the sample lacks counts as so many sampled rows. With none, its index would beat any
+/// other. With many, LIMIT would expect to meet it early, and poll an empty queue by reading all of it.
+const ABSENT_VALUE_ROWS: f64 = 3.0;
 /// Above this correlation, new rows probably have higher values than all sampled ones.
 const ASCENDING: f64 = 0.9;
 
@@ -67,11 +67,16 @@ impl Column<'_> {
         }
     }
 
+    fn absent(&self) -> f64 {
+        let sampled = self.table.sample.as_ref().map_or(1.0, |sample| sample.sampled_rows);
+        (ABSENT_VALUE_ROWS / sampled).min(0.5 / self.distinct())
+    }
+
     pub(super) fn nulls(&self) -> f64 {
         match self.distribution {
             _ if self.definition().is_some_and(|column| column.not_null.is_some()) => 0.0,
             Some(distribution) => {
-                let floor = NULL * self.table.unsampled().max(ABSENT_VALUE);
+                let floor = self.absent();
                 distribution.null_fraction.clamp(floor, 1.0 - floor)
             }
             None => NULL,
@@ -84,7 +89,7 @@ impl Column<'_> {
         let Some(distribution) = self.distribution else {
             return (1.0 / distinct).max(if self.is_indexed() { 0.0 } else { EQUAL });
         };
-        let floor = self.table.unsampled().max(ABSENT_VALUE) / distinct;
+        let floor = self.absent();
         let Some(value) = value.map(uncollate) else {
             return ((1.0 - distribution.null_fraction) / distinct).max(floor);
         };
@@ -141,7 +146,7 @@ impl Column<'_> {
         }
         // Values between two bounds can pass even if no bound does.
         fraction += uncommon(distribution) * bounds.max(0.2) / histogram.len().max(1) as f64;
-        Some(fraction.max(ABSENT_VALUE / self.distinct()))
+        Some(fraction.max(self.absent()))
     }
 }
 

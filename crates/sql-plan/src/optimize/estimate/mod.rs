@@ -134,12 +134,7 @@ impl<'a> Estimator<'a> {
 
     /// The value of an expression, if it is known before the statement runs.
     pub(super) fn value(&self, expr: &Expr) -> Option<Value> {
-        let is_unknown = |part: &Expr| matches!(part.op, Op::Var(_) | Op::Parameter(_));
-        match &expr.op {
-            Op::Constant(value) => Some(value.clone()),
-            _ if expr.any(&is_unknown) || !expr.is_repeatable() => None,
-            _ => self.context.preview(expr),
-        }
+        expr.as_constant().cloned().or_else(|| self.context.preview(expr))
     }
 
     /// The combinations of these values in their whole tables, if all come from tables.

@@ -63,7 +63,7 @@ fn join(
         |test: &mut Expr| graph.tables(test) & 1 << step.member == 0 && !test.is_volatile();
     let preconditions = conditions.extract_if(.., ignores_member).collect();
     compute_subquery_keys(&mut keys, &mut inputs, plan);
-    if member.needs_one_match()
+    if member.kind.needs_one_match()
         && keys.probe.is_empty()
         && conditions.is_empty()
         && !matches!(inputs[1].node.kind, Kind::Limit(_))

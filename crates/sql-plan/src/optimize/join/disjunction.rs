@@ -1,6 +1,6 @@
 //! What a join can draw from a condition with alternatives.
 
-use quorate_sql_functions::{Comparison, Role};
+use quorate_sql_functions::Comparison;
 use quorate_sql_types::Type;
 
 use crate::expr::{Expr, Op, Var};
@@ -15,14 +15,11 @@ pub(super) fn restriction(condition: &Expr, is_foreign: &dyn Fn(Var) -> bool) ->
     if !matches!(condition.op, Op::Or) || condition.size() > SIZE_MAX {
         return None;
     }
-    // The rest of its branch may guard a test that can fail. A pattern fails for all rows or none.
-    let can_fail = |part: &Expr| match &part.op {
-        Op::Call(like) if like.role() == Some(Role::Like) => part.args[1].as_constant().is_none(),
-        op => op.can_fail(),
-    };
+    // The rest of its branch may guard a test that can fail.
     let own_part = |branch: &Expr| {
-        let is_own =
-            |test: &&Expr| !test.reads(is_foreign) && test.is_repeatable() && !test.any(&can_fail);
+        let is_own = |test: &&Expr| {
+            !test.reads(is_foreign) && test.is_repeatable() && !test.can_fail_on(&|_| true)
+        };
         let own = Vec::from_iter(branch.conjuncts().iter().filter(is_own).cloned());
         (!own.is_empty()).then(|| Expr::connect(Op::And, own))
     };

@@ -78,12 +78,6 @@ enum Origin {
     Derived,
 }
 
-impl Member {
-    pub(super) fn needs_one_match(&self) -> bool {
-        matches!(self.kind, JoinKind::Semi | JoinKind::Anti)
-    }
-}
-
 impl Edge {
     /// If it equates this member with others: the others' side, and the member's.
     fn key(&self, member: usize) -> Option<(&Expr, &Expr)> {

@@ -10,7 +10,7 @@ use crate::expr::Expr;
 use crate::optimize::estimate::{self, JoinSides, UNKNOWN_ROWS};
 use crate::optimize::goal::{Chosen, Goal};
 use crate::optimize::{Planner, cost};
-use crate::tree::{JoinKind, Kind, Limit, Node};
+use crate::tree::{JoinKind, Kind, Limit, Node, ScanCorrelation};
 
 pub(super) struct Members {
     pub(super) graph: Graph,
@@ -20,13 +20,13 @@ pub(super) struct Members {
     pub(super) fixed_costs: Vec<f64>,
     /// About how often the join runs.
     pub(super) repeats: f64,
-    facts: Vec<Facts>,
+    facts: Vec<MemberFacts>,
     /// By member, and by its joined neighbours.
     links: BTreeMap<(usize, Tables), Link>,
     planned: BTreeMap<Request, Option<usize>>,
 }
 
-struct Facts {
+struct MemberFacts {
     /// The member's rows before any condition.
     base_rows: f64,
     /// The members with which it shares a condition.
@@ -101,7 +101,7 @@ impl Members {
         let edges = self.graph.edges.iter().filter(|edge| edge.tables & 1 << place != 0);
         let neighbours = edges.fold(0, |all, edge| all | edge.tables);
         let goal = Goal { repeats: repeats.min(estimate::ROWS_MAX), ..Goal::ONCE };
-        let alone = if member.needs_one_match() && neighbours == 0 {
+        let alone = if member.kind.needs_one_match() && neighbours == 0 {
             // Any row matches all outer rows.
             planner.limit(
                 Limit::first_row(),
@@ -111,7 +111,7 @@ impl Members {
         } else {
             planner.choose(node, member.filters.clone(), goal)?
         };
-        self.facts.push(Facts {
+        self.facts.push(MemberFacts {
             base_rows: table_rows.unwrap_or(alone.node.rows),
             neighbours,
             is_kept,
@@ -233,16 +233,15 @@ impl Members {
         }
         let tests = key_edges.iter().chain(&others).map(|edge| &edge.condition);
         let filters = member.filters.iter().chain(tests.filter(|test| test.is_repeatable()));
-        let goal =
-            Goal { rows: member.needs_one_match().then_some(1.0), repeats: size, ..Goal::ONCE };
+        let goal = Goal {
+            rows: member.kind.needs_one_match().then_some(1.0),
+            repeats: size,
+            ..Goal::ONCE
+        };
         let input = planner.choose(node, filters.cloned().collect(), goal)?;
-        // If a scan ignores the outer row, too low an estimate would make the loop quadratic.
-        let mut follows_outer_row = true;
-        input.node.walk(&mut |node| {
-            if let Kind::Scan(scan) = &node.kind {
-                follows_outer_row &= scan.has_variable_ranges();
-            }
-        });
-        Ok((loops_cheaply || follows_outer_row).then_some(input))
+        // Too low an estimate must not make the loop quadratic, least of all if a hash join has keys.
+        let needed =
+            if key_edges.is_empty() { ScanCorrelation::OneBound } else { ScanCorrelation::Narrow };
+        Ok((loops_cheaply || input.node.correlation() >= needed).then_some(input))
     }
 }

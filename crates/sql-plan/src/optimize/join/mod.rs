@@ -19,7 +19,7 @@ use quorate_sql_types::Result;
 use self::graph::Graph;
 use self::members::Members;
 use self::search::Sequence;
-use super::choose::passing;
+use super::choose::take_movable;
 use super::goal::{CAUTION, Chosen, Goal, OrderScope};
 use super::{Planner, cost};
 use crate::Rule;
@@ -35,7 +35,7 @@ impl Planner<'_> {
     ) -> Result<Chosen> {
         let mut graph = Graph::new(node, filters, self.rules)?;
         let mut volatile = take(&mut graph.unattached);
-        let gate = passing(&mut volatile, &|_| false);
+        let gate = take_movable(&mut volatile, &|_| false);
         let mut members = Members::new(graph, goal.repeats, self)?;
 
         // First find the best way to all rows. Their number shows which part a LIMIT reads.

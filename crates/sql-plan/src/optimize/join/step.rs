@@ -59,7 +59,7 @@ pub(super) fn cheapest(
 ) -> Result<Step> {
     let link = members.link(outer.joined, member, planner);
     let added = &members.graph.members[member];
-    let examined = if added.needs_one_match() { link.matches.recip().min(1.0) } else { 1.0 };
+    let examined = if added.kind.needs_one_match() { link.matches.recip().min(1.0) } else { 1.0 };
     let is_lateral = added.lateral != 0;
     let addition = Addition { outer: outer.offer, link, fraction, examined };
     let looped = addition.looped(members, planner)?;
