@@ -20,4 +20,4 @@ pub use spill::{BufferPosition, RowBuffer};
 type Hasher = foldhash::quality::FixedState;
 
 /// The most rows in a batch, for the client or for the storage.
-const BATCH_ROWS_MAX: usize = 1_024;
+const BATCH_ROWS_MAX: usize = quorate_sql_plan::tree::BATCH_ROWS_MAX;

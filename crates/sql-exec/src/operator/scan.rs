@@ -1,6 +1,5 @@
 //! Reads tables and sequences.
 
-use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::ops::Bound;
 
@@ -61,16 +60,16 @@ async fn open(scan: &Scan, pull: Pull<'_>, run: &mut Run<'_>) -> Result<schema::
     let mut spans = Vec::new();
     if scan.access == Access::Lookup {
         spans =
-            run.state.lookups.remove(&scan.vars.last()).expect("the join has prepared its keys");
+            run.state.lookups.remove(&scan.vars.last()).expect("the lookup has prepared its keys");
     } else {
-        add_spans(&without_skipped(scan), &mut spans, run).await?;
+        add_spans(scan, &mut spans, run).await?;
     }
     let pushed = program::compile(scan, run)?;
     run.storage.scan(schema::Scan {
         table: &scan.table,
         index: scan.index,
         spans: &spans,
-        skips_first_column: skips_first_column(scan),
+        skips_first_column: scan.skips(),
         direction: scan.direction,
         columns: &scan.columns,
         with_handles: pull.node.output.contains(&scan.vars.last()),
@@ -102,7 +101,8 @@ pub(super) async fn add_spans(
             let value = match part {
                 KeyMatch::Equal(expr) | KeyMatch::AnyOf(expr) => run.value(expr).await?,
                 KeyMatch::Null => Value::Null,
-                KeyMatch::Skip => unreachable!("no rule plans a skip scan"),
+                // The storage supplies the values of that column.
+                KeyMatch::Skip => continue,
             };
             match (part, &value) {
                 (KeyMatch::Equal(_) | KeyMatch::AnyOf(_), Value::Null) => spans.truncate(first),
@@ -126,19 +126,6 @@ pub(super) async fn add_spans(
         }
     }
     Ok(())
-}
-
-fn skips_first_column(scan: &Scan) -> bool {
-    matches!(&scan.ranges[..], [range] if matches!(range.prefix.first(), Some(KeyMatch::Skip)))
-}
-
-/// The storage supplies the values of a skipped column.
-fn without_skipped(scan: &Scan) -> Cow<'_, Scan> {
-    let mut scan = Cow::Borrowed(scan);
-    if skips_first_column(&scan) {
-        scan.to_mut().ranges[0].prefix.remove(0);
-    }
-    scan
 }
 
 /// Spans of an inverted index that have at least the rows that pass all searches.
@@ -202,7 +189,7 @@ pub(super) async fn point(scan: &Scan, run: &mut Run<'_>) -> Result<bool> {
         Access::LockOne(locking) => run.storage.lock_one(&scan.table, &key, locking).await?,
         _ => run.storage.get(&scan.table, &key, &scan.columns).await?,
     };
-    Ok(row.filter(|_| scan.offset == 0).map(|row| run.state.row.load(scan.vars, row)).is_some())
+    Ok(row.map(|row| run.state.row.load(scan.vars, row)).is_some())
 }
 
 pub(super) async fn sequence(vars: Vars, sequence: &Sequence, run: &mut Run<'_>) -> Result<bool> {

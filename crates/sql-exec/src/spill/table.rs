@@ -101,7 +101,7 @@ impl RowTable {
         Ok(Self::build_up_to(None, input, keys, run).await?.expect("there is no limit"))
     }
 
-    /// The same, but it gives up if there are more rows than `rows_max`, or than fit in memory then.
+    /// The same, but it gives up if there seem to be more rows than `rows_max`, or than fit in memory then.
     pub(crate) async fn build_up_to(
         rows_max: Option<usize>,
         input: &Node,
@@ -109,13 +109,20 @@ impl RowTable {
         run: &mut Run<'_>,
     ) -> Result<Option<Box<Self>>> {
         let (mut table, mut cursor) = (Box::<Self>::default(), Cursor::default());
-        // A filter drops rows of the first page, and a second page would be much larger.
-        let demand = rows_max.map_or(Demand::All, |rows| Demand::Likely(2 * rows));
+        let demand = rows_max.map_or(Demand::All, |rows| Demand::Likely(rows + 1));
+        let read_before = run.storage.rows_read();
         while !run.host.should_spill(&table.memory) {
             let Some(row) = next_row(input, keys, &mut cursor, demand, run).await? else {
                 return Ok(Some(table));
             };
-            if Some(table.count) == rows_max {
+            // A filter can drop many rows of a full first page, and the next page would be much
+            // larger. A page that is fetched through an index counts each row twice.
+            let is_excess = |limit: usize| {
+                table.count == limit
+                    || 4 * table.count > limit
+                        && run.storage.rows_read() - read_before > 2 * limit as u64
+            };
+            if rows_max.is_some_and(is_excess) {
                 return Ok(None);
             }
             table.memory.grow(row_size(&row) + LINK_BYTES, run.host.share())?;

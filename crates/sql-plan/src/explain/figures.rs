@@ -54,9 +54,10 @@ impl Stack<'_> {
             rows: top.rows,
             width: top.width,
             measured,
-            removed: measured
-                .filter(|_| counts_removed)
-                .map(|passed| all[self.base.id].rows.saturating_sub(passed.rows)),
+            removed: measured.filter(|_| counts_removed).map(|_| {
+                let filters = self.nodes.iter().filter(|node| matches!(node.kind, Kind::Filter(_)));
+                filters.map(|filter| all[filter.inputs[0].id].rows - all[filter.id].rows).sum()
+            }),
             is_scan: matches!(self.base.kind, Kind::Scan(_)),
         })
     }

@@ -8,8 +8,8 @@ use super::{Planner, cost};
 use crate::Command;
 use crate::expr::{Expr, Var};
 use crate::tree::{
-    Cost, Definition, Expand, HashKeys, Join, JoinKind, JoinMethod, Kind, Node, Recheck,
-    ScanCorrelation, SortKey, Window,
+    Cost, Definition, Expand, HashKeys, Join, JoinKind, JoinMethod, Kind, Node, Recheck, SortKey,
+    Window,
 };
 
 /// A condition with computed columns in it stays above them if it would become larger than this.
@@ -64,18 +64,9 @@ impl Planner<'_> {
         }
         let cached = if goal.repeats > 1.0 { self.cached(&node, &filters, goal)? } else { None };
         let is_table = matches!(node.kind, Kind::Scan(_));
-        let has_keys =
-            |kind: &Kind| matches!(kind, Kind::Cache(cache) if !cache.keys.probe.is_empty());
         let direct = self.operator(node, filters, goal)?;
-        // Too low an estimate of the runs must not make them quadratic.
         let chosen = match cached {
-            Some(cached)
-                if is_table
-                    && direct.node.correlation() == ScanCorrelation::None
-                    && cached.node.count(has_keys) > 0 =>
-            {
-                cached
-            }
+            Some(cached) if is_table => self.scan_or_cache(direct, cached, goal),
             _ => self.cheaper(direct, cached, goal),
         };
         Ok(chosen.then(Kind::Gate(gate)))

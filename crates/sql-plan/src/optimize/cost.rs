@@ -4,7 +4,7 @@
 //! a request also counts a wait, because its range is usually on another node.
 
 use crate::expr::{Expr, Op};
-use crate::tree::Cost;
+use crate::tree::{BATCH_ROWS_MAX, Cost};
 
 /// One round trip to a range, within a data center.
 pub(super) const REQUEST: f64 = 100.0;
@@ -17,7 +17,7 @@ const SCANNED_BYTE: f64 = 0.000_3;
 /// Fetching the row of an index entry, if the rows are adjacent.
 const ADJACENT_FETCH: f64 = 1.5;
 /// The same if they are spread over the table.
-const SCATTERED_FETCH: f64 = 3.0;
+const SCATTERED_FETCH: f64 = 3.2;
 /// Bringing a row from its range into the executor.
 pub(super) const RETURNED_ROW: f64 = 0.4;
 /// Passing a row from one operator to the next.
@@ -46,7 +46,7 @@ const UNKEYED_ROWS_MIN: f64 = 2_000.0;
 /// Makes a method that is switched off the last resort.
 pub(super) const DISABLED: f64 = 1e10;
 /// The outer rows whose keys the executor sends together.
-pub(super) const BATCH_ROWS: f64 = 1_024.0;
+pub(super) const BATCH_ROWS: f64 = BATCH_ROWS_MAX as f64;
 
 impl Cost {
     /// Adds work that is spread over the rows.

@@ -20,7 +20,7 @@ use super::goal::{Chosen, Goal, OrderScope};
 use super::{Planner, cost};
 use crate::Rule;
 use crate::expr::{Expr, Var};
-use crate::tree::{Cache, CacheFill, Cost, HashKeys, Kind, Node};
+use crate::tree::{Cache, CacheFill, Cost, HashKeys, Kind, Node, ScanCorrelation};
 
 /// The conditions on a subtree, by how they depend on the outer row.
 struct Correlation {
@@ -105,6 +105,21 @@ impl Planner<'_> {
             Runs { count: goal.repeats, rows },
         );
         Ok(Some(self.cheaper(whole, batched, goal)))
+    }
+
+    /// Decides for one table, so that no wrong estimate makes the runs quadratic.
+    pub(super) fn scan_or_cache(&self, direct: Chosen, cached: Chosen, goal: Goal<'_>) -> Chosen {
+        let has_keys =
+            matches!(cached.node.base(), Kind::Cache(cache) if !cache.keys.probe.is_empty());
+        match direct.node.correlation() {
+            ScanCorrelation::None if has_keys => cached,
+            ScanCorrelation::None => self.cheaper(direct, Some(cached), goal),
+            // The index seeks the first wanted row. A filter on the cache may have to pass all others.
+            _ if matches!(cached.node.kind, Kind::Filter(_)) => {
+                self.cheaper(direct, Some(cached.costing(Cost::blocking)), goal)
+            }
+            _ => self.cheaper(direct, Some(cached), goal),
+        }
     }
 
     fn batched(

@@ -20,6 +20,9 @@ pub use window::{Frame, FrameEdge, Measure, Window};
 
 use crate::expr::{AggregateSpec, Expr, Var, Vars};
 
+/// The most outer rows whose keys a lookup sends together.
+pub const BATCH_ROWS_MAX: usize = 1_024;
+
 /// An operator with its inputs. The default yields one row without columns.
 #[derive(Clone, Debug, Default)]
 pub struct Node {
