@@ -65,7 +65,7 @@ impl<'a> Names<'a> {
             Kind::Compute(definitions) => self.learn_definitions(definitions),
             Kind::With(with) => self.learn_definitions(&with.parameters),
             Kind::Aggregate(aggregate) | Kind::SortedAggregate(aggregate) => {
-                self.learn_aggregate(aggregate)
+                self.learn_aggregate(aggregate);
             }
             Kind::Window(window) => {
                 for call in &window.calls {

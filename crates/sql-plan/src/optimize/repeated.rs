@@ -82,7 +82,7 @@ impl Planner<'_> {
         };
         let mut can_fail = false;
         node.walk(&mut |part| {
-            part.kind.each_expr(&mut |expr| can_fail |= expr.can_fail_on(&|_| true))
+            part.kind.each_expr(&mut |expr| can_fail |= expr.can_fail_on(&|_| true));
         });
         if !is_worthwhile || can_fail && correlation.own.len() < filters.len() {
             return Ok(None);

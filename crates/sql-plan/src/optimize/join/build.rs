@@ -88,7 +88,7 @@ fn compute_subquery_keys(keys: &mut HashKeys, inputs: &mut [Chosen; 2], plan: &m
             let var = plan.new_var();
             let expr = std::mem::replace(key, key.stand_in(var));
             inputs[1 - side].node.rewrite(&mut |range| {
-                range.replace(&mut |part| (*part == expr).then(|| key.clone()))
+                range.replace(&mut |part| (*part == expr).then(|| key.clone()));
             });
             inputs[side] =
                 take(&mut inputs[side]).then(Kind::Compute(vec![Definition { var, expr }]));
