@@ -4,7 +4,8 @@ use quorate_sql_types::{CollationId, Oid, Type, Typmod, Value};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Check, Constraint, ForeignKey, Index, IndexMethod, Listing, ReplicaIdentity, StoredSql, View,
+    Check, Constraint, ForeignKey, Index, IndexColumn, IndexKind, IndexMethod, Listing,
+    ReplicaIdentity, StoredSql, View,
 };
 
 /// PostgreSQL's `attnum`. It counts from 1, and a table never uses one twice.
@@ -114,6 +115,12 @@ impl Table {
     /// The primary key, unless it is deferrable. It has no entries apart from the rows.
     pub fn primary_key(&self) -> Option<&Index> {
         self.indexes.first().filter(|index| index.is_primary())
+    }
+
+    /// The parts of the primary key that follow an index's own in all its entries. A span can name them.
+    pub fn key_suffix(&self, index: &Index) -> &[IndexColumn] {
+        let has_suffix = index.kind == IndexKind::Plain && index.method == IndexMethod::Btree;
+        self.primary_key().filter(|_| has_suffix).map_or(&[], |key| &key.columns)
     }
 
     /// The indexes that have entries of their own.

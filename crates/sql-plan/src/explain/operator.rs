@@ -210,7 +210,7 @@ impl Names<'_> {
 
     fn ranges(&self, scan: &Scan) -> String {
         let Some(index) = scan.index else { return String::new() };
-        let columns = Vec::from_iter(scan.keys(index).map(|(var, key)| {
+        let columns = Vec::from_iter(scan.range_keys(index).map(|(var, key)| {
             if key.position().is_some() { key.name(&scan.table) } else { self.var(var) }
         }));
         let mut shown = Vec::from_iter(

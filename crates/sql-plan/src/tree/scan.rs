@@ -161,6 +161,16 @@ impl Scan {
         })
     }
 
+    /// The same, and then the further columns of the primary key that a range can use.
+    pub(crate) fn range_keys(&self, index: usize) -> impl Iterator<Item = (Var, &IndexColumn)> {
+        let own = &self.table.indexes[index];
+        let suffix = self.table.key_suffix(own).iter().map_while(|key| {
+            let position = key.position().filter(|position| !own.has_key_column(*position))?;
+            Some((self.vars.at(position), key))
+        });
+        self.keys(index).chain(suffix)
+    }
+
     /// The name of an expression that is a part of some index's key.
     pub(crate) fn key_for(&self, expr: &Expr) -> Option<Var> {
         if let Some(var) = expr.as_var() {

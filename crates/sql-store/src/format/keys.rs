@@ -328,7 +328,9 @@ pub(crate) fn spans(table: &Table, index: Option<&Index>, wanted: &[KeySpan]) ->
             Some(index) if index.method == IndexMethod::Hash && keys.prefix.is_empty() => {
                 return Err(SqlError::internal("a scan of a hash index has no value"));
             }
-            Some(index) if used <= index.columns.len() => span(index, keys),
+            Some(index) if used <= index.columns.len() + table.key_suffix(index).len() => {
+                span(table, index, keys)
+            }
             None if used == 0 => all_rows(table),
             _ => return Err(SqlError::internal("a span has more columns than its index")),
         });
@@ -350,12 +352,16 @@ pub(crate) fn is_point(index: &Index, keys: &KeySpan) -> bool {
     keys.prefix.len() == index.columns.len() && index.is_unique() && is_unique(index, &keys.prefix)
 }
 
-fn span(index: &Index, keys: &KeySpan) -> Span {
-    let prefix = of_values(index, &keys.prefix);
+fn span(table: &Table, index: &Index, keys: &KeySpan) -> Span {
+    let mut columns = index.columns.iter().chain(table.key_suffix(index));
+    let mut prefix = of_values(index, &keys.prefix);
+    for (column, value) in columns.clone().zip(&keys.prefix).skip(index.columns.len()) {
+        key::encode(&column.key(value), column.order, &mut prefix);
+    }
     let Some((lower, upper)) = &keys.range else {
         return if is_point(index, keys) { Span::of_key(&prefix) } else { beginning_with(prefix) };
     };
-    let column = &index.columns[keys.prefix.len()];
+    let column = columns.nth(keys.prefix.len()).expect("the caller has counted the columns");
     let equal = |value| {
         let mut bytes = prefix.clone();
         key::encode(&column.key(value), column.order, &mut bytes);

@@ -24,7 +24,7 @@ pub(super) fn usable_tests<'t>(
     tests: &[&'t KeyTest],
 ) -> Vec<&'t KeyTest> {
     match scan.table.indexes[place].method {
-        IndexMethod::Btree => leading_tests(scan.keys(place), tests),
+        IndexMethod::Btree => leading_tests(scan.range_keys(place), tests),
         IndexMethod::Hash => {
             let mut usable = leading_tests(scan.keys(place), tests);
             usable.retain(|test| {
