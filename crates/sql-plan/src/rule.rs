@@ -45,6 +45,8 @@ rules! {
     ReorderJoins = "reorder_joins",
     /// Reads `min` and `max` from the ends of an index.
     MinMax = "min_max",
+    /// Ends a window once `row_number` or `rank` has passed the bound of a later condition.
+    WindowLimit = "window_limit",
     /// Tests conditions where the rows are.
     FilterAtRange = "filter_at_range",
     /// Aggregates where the rows are.

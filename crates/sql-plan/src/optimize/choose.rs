@@ -8,8 +8,7 @@ use super::{Planner, cost};
 use crate::Command;
 use crate::expr::{Expr, Var};
 use crate::tree::{
-    Cost, Definition, Expand, HashKeys, Join, JoinKind, JoinMethod, Kind, Node, Recheck, SortKey,
-    Window,
+    Definition, Expand, HashKeys, Join, JoinKind, JoinMethod, Kind, Node, Recheck, SortKey,
 };
 
 /// A condition with computed columns in it stays above them if it would become larger than this.
@@ -36,7 +35,7 @@ pub(super) fn take_movable(conditions: &mut Vec<Expr>, blocked: &dyn Fn(Var) -> 
 }
 
 /// Takes out the conditions that read nothing of the input but these keys.
-fn on_keys(conditions: &mut Vec<Expr>, keys: &[Expr], input: &Node) -> Vec<Expr> {
+pub(super) fn on_keys(conditions: &mut Vec<Expr>, keys: &[Expr], input: &Node) -> Vec<Expr> {
     let inner = if conditions.is_empty() { Default::default() } else { input.defined() };
     take_movable(conditions, &|var| {
         inner.contains(&var) && keys.iter().all(|key| key.as_var() != Some(var))
@@ -206,30 +205,6 @@ impl Planner<'_> {
             condition.replace(&mut |part| value(part.as_var()?).cloned());
         }
         self.folder.conditions(moved)
-    }
-
-    fn window(
-        &mut self,
-        window: Box<Window>,
-        input: Node,
-        filters: &mut Vec<Expr>,
-        goal: Goal<'_>,
-    ) -> Result<Chosen> {
-        let is_result = |var| window.calls.iter().any(|call| call.var == var);
-        let mut movable = take_movable(filters, &is_result);
-        let below = on_keys(&mut movable, &window.partition, &input);
-        filters.splice(..0, movable);
-        let lookup = on_keys(&mut goal.lookup.to_vec(), &window.partition, &input);
-        let goal = Goal { lookup: &lookup, ..self.goal_below(filters, goal) };
-        let needs_all_rows =
-            window.partition.is_empty() && (window.order.is_empty() || window.frame.end.is_none());
-        let input = if needs_all_rows {
-            self.choose(input, below, goal.unordered())?.costing(Cost::blocking)
-        } else {
-            self.choose(input, below, goal)?
-        };
-        let storing = input.node.rows * cost::STORED_ROW;
-        Ok(input.then(Kind::Window(window)).costing(|cost| cost.plus(storing)))
     }
 
     fn expand(

@@ -4,6 +4,7 @@ use quorate_sql_types::key::Order;
 use quorate_sql_types::{Collating, Collation, Result};
 
 use super::choose::take_movable;
+use super::estimate::FEW_ROWS;
 use super::goal::{Chosen, Goal};
 use super::{Planner, cost};
 use crate::Rule;
@@ -67,7 +68,13 @@ impl Planner<'_> {
             keys.iter().map(|key| Some(Definition { var: key.as_var()?, expr: key.clone() }));
         let plain = plain.collect::<Option<Vec<_>>>();
         let sorted = plain.and_then(|plain| self.sorted_input(&plain, &input, &filters, goal));
-        let input = self.choose(input, filters, goal.unordered())?;
+        // A new key is yielded at once. Only the first row is sure to have one.
+        let streamed = match (goal.order, goal.rows) {
+            ([], Some(1.0)) => goal,
+            ([], _) => goal.times(FEW_ROWS),
+            _ => goal.unordered(),
+        };
+        let input = self.choose(input, filters, streamed)?;
         let rows = input.node.rows;
         let groups = self.group_count(&keys, rows);
         let sorted = self.plan_sorted(sorted, goal.times(rows / groups))?;

@@ -23,6 +23,7 @@ mod prune;
 mod read_ahead;
 mod repeated;
 mod rewrite;
+mod window;
 
 use std::mem::take;
 

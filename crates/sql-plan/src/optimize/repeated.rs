@@ -111,13 +111,15 @@ impl Planner<'_> {
     pub(super) fn scan_or_cache(&self, direct: Chosen, cached: Chosen, goal: Goal<'_>) -> Chosen {
         let has_keys =
             matches!(cached.node.base(), Kind::Cache(cache) if !cache.keys.probe.is_empty());
+        let is_filtered = matches!(cached.node.kind, Kind::Filter(_));
+        let has_bounds =
+            direct.node.base_scan().is_some_and(|scan| !scan.ranges[0].bounds.is_empty());
         match direct.node.correlation() {
             ScanCorrelation::None if has_keys => cached,
             ScanCorrelation::None => self.cheaper(direct, Some(cached), goal),
             // The index seeks the first wanted row. A filter on the cache may have to pass all others.
-            _ if matches!(cached.node.kind, Kind::Filter(_)) => {
-                self.cheaper(direct, Some(cached.costing(Cost::blocking)), goal)
-            }
+            _ if is_filtered && has_bounds && goal.rows.is_some() => direct,
+            _ if is_filtered => self.cheaper(direct, Some(cached.costing(Cost::blocking)), goal),
             _ => self.cheaper(direct, Some(cached), goal),
         }
     }
