@@ -29,7 +29,7 @@ const BYTES_PER_TARGET: usize = 640;
 /// All blocks together have this many rows for each sampled one, and at most this size.
 const BLOCK_ROWS_PER_SAMPLED: usize = 64;
 const BLOCK_BYTES_MAX: u64 = 512 << 20;
-/// The steps of an index's expressions on one row, since nobody can cancel a renewal.
+/// The steps of an index's expressions on one row, since no client can cancel a renewal.
 const INDEX_STEPS_MAX: usize = 200_000;
 /// Other tasks get their turn after this many steps: about a millisecond.
 const STEPS_PER_TURN: usize = 20_000;
