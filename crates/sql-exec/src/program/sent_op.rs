@@ -64,7 +64,7 @@ macro_rules! conversions {
                         Some(Self::CollatedCall(function, function.collation()))
                     }
                     Op::Collate(Collating::Whole(collation)) => Some(Self::Collate(collation)),
-                    Op::Collate(Collating::Fields(_)) | Op::Uncollate(_) => None,
+                    Op::Collate(Collating::Fields(_)) | Op::Uncollate(_) | Op::MayHold => None,
                     $(Op::$variant $(($($part),*))? => Some(Self::$variant $(($($part),*))?),)*
                     Op::Var(Var(position)) => Some(Self::Var(position)),
                     Op::Subquery(_) | Op::Aggregate { .. } | Op::Grouping(_) | Op::Window(..) => None,

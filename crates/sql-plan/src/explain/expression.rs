@@ -218,6 +218,7 @@ impl<'a> Names<'a> {
             Op::Not => format!("(NOT {})", args[0]),
             Op::IsNull => postfix("IS NULL"),
             Op::IsNotNull => postfix("IS NOT NULL"),
+            Op::MayHold => postfix("MAY HOLD"),
             Op::IsTrue => postfix("IS TRUE"),
             Op::IsDistinct => infix("IS DISTINCT FROM"),
             Op::Case => {

@@ -1,7 +1,7 @@
 //! The titles and details of operators.
 
 use quorate_sql_schema::{Direction, IndexMethod};
-use quorate_sql_types::{Oid, Value};
+use quorate_sql_types::{Oid, Value, quote_identifier};
 
 use super::ExplainOptions;
 use super::document::{Entry, Field};
@@ -248,13 +248,16 @@ impl Names<'_> {
 }
 
 fn aliased(name: &str, alias: &str) -> String {
-    if name == alias { name.into() } else { format!("{name} {alias}") }
+    let [name, alias] = [name, alias].map(|name| quote_identifier(name).to_string());
+    if name == alias { name } else { format!("{name} {alias}") }
 }
 
 fn using(kind: &Kind) -> String {
     let Kind::Scan(scan) = kind else { return String::new() };
     let index = scan.index.filter(|_| !matches!(scan.access, Access::Get | Access::LockOne(_)));
-    index.map(|place| format!("using {} ", scan.table.indexes[place].name)).unwrap_or_default()
+    index
+        .map(|place| format!("using {} ", quote_identifier(&scan.table.indexes[place].name)))
+        .unwrap_or_default()
 }
 
 /// Whether the scan reads the entries of an index, and then their rows.

@@ -235,6 +235,10 @@ impl<'a> Evaluator<'a> {
             }
             (Op::Not, [value]) => self.value(value)?.as_bool().map(|truth| !truth).into(),
             (Op::IsTrue, [value]) => (self.value(value)?.as_bool() == Some(true)).into(),
+            (Op::MayHold, [condition]) => match self.value(condition) {
+                Err(Stop::Error(_)) => true.into(),
+                result => result?,
+            },
             (Op::IsNull, [value]) => fields(&self.value(value)?).iter().all(Value::is_null).into(),
             (Op::IsNotNull, [value]) => {
                 (!fields(&self.value(value)?).iter().any(Value::is_null)).into()

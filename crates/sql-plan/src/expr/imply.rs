@@ -31,7 +31,7 @@ impl Proof {
             Op::Or | Op::IsTrue if goal.args.iter().any(|part| self.follows(part, facts)) => true,
             _ => facts.iter().any(|fact| match fact.op {
                 _ if fact == goal => true,
-                Op::Or | Op::IsTrue => {
+                Op::Or | Op::IsTrue | Op::MayHold => {
                     fact.args.iter().all(|branch| self.follows(goal, branch.conjuncts()))
                 }
                 _ if goal.op == Op::IsNotNull => {

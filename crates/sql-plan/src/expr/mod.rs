@@ -129,6 +129,8 @@ pub enum Op {
     IsNotNull,
     /// `[condition]`.
     IsTrue,
+    /// `[condition]`: it is true, or raises an error. A later test of the condition must follow.
+    MayHold,
     /// `[left, right]`.
     IsDistinct,
     /// `[when, then, …, else]`.

@@ -12,6 +12,7 @@ mod access;
 mod aggregate;
 mod choose;
 mod complete;
+mod correlation;
 mod cost;
 mod estimate;
 mod goal;

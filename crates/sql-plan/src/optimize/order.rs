@@ -77,7 +77,11 @@ impl Planner<'_> {
             None => Some(FEW_ROWS),
         };
         let (count, offset) = (guess(&limit.count), guess(&limit.offset).unwrap_or(0.0));
-        let sorted = match &input.kind {
+        let mut source = &input;
+        while let Kind::Window(_) = source.kind {
+            source = &source.inputs[0];
+        }
+        let sorted = match &source.kind {
             Kind::Sort(keys) => shared_prefix(keys, goal.order),
             _ => 0,
         };

@@ -10,46 +10,15 @@
 //! In each case, the operators above still run for one outer row at a time. So counts of no rows,
 //! limits and errors keep their meaning, which a rewrite into a join would have to restore.
 
-use std::collections::BTreeSet;
-
 use quorate_sql_types::Result;
 
-use super::choose::take_movable;
+use super::correlation::Correlation;
 use super::estimate::{self, FEW_ROWS};
 use super::goal::{Chosen, Goal, OrderScope};
 use super::{Planner, cost};
 use crate::Rule;
-use crate::expr::{Expr, Var};
-use crate::tree::{Cache, CacheFill, Cost, HashKeys, Kind, Node, ScanCorrelation};
-
-/// The conditions on a subtree, by how they depend on the outer row.
-struct Correlation {
-    /// They do not.
-    own: Vec<Expr>,
-    /// Equalities with the outer row.
-    equalities: Vec<Expr>,
-    /// The sides of those.
-    keys: HashKeys,
-    others: Vec<Expr>,
-}
-
-impl Correlation {
-    fn new(mut conditions: Vec<Expr>, defined: &BTreeSet<Var>) -> Self {
-        let is_outer = |var| !defined.contains(&var);
-        let is_correlated = conditions.iter().any(|test| test.reads(&is_outer));
-        // A cache also holds rows for which no run asks, and those must raise no error.
-        let stays_above = |test: &mut Expr| {
-            is_correlated && !test.reads(&is_outer) && test.can_fail_on(&|_| true)
-        };
-        let fallible = Vec::from_iter(conditions.extract_if(.., stays_above));
-        let own = take_movable(&mut conditions, &is_outer);
-        let mut keys = HashKeys::default();
-        let (equalities, mut others): (_, Vec<_>) =
-            conditions.into_iter().partition(|test| keys.add(test, &|var| defined.contains(&var)));
-        others.extend(fallible);
-        Self { own, equalities, keys, others }
-    }
-}
+use crate::expr::Expr;
+use crate::tree::{Cache, CacheFill, Cost, Kind, Node, ScanCorrelation};
 
 impl Planner<'_> {
     /// The best way to keep the rows of `node` between runs, if they can be kept. Its cost is the
@@ -69,7 +38,7 @@ impl Planner<'_> {
         if node.reads(&|var| !defined.contains(&var)) || node.is_volatile() {
             return Ok(None);
         }
-        let correlation = Correlation::new(filters.to_vec(), &defined);
+        let correlation = Correlation::new(filters.to_vec(), &|var| defined.contains(&var));
         let is_worthwhile = match node.kind {
             // A recursion can be endless, and rely on its reader to stop.
             Kind::Common(_) => !correlation.equalities.is_empty() && goal.rows.is_none(),
@@ -112,13 +81,17 @@ impl Planner<'_> {
         let has_keys =
             matches!(cached.node.base(), Kind::Cache(cache) if !cache.keys.probe.is_empty());
         let is_filtered = matches!(cached.node.kind, Kind::Filter(_));
-        let has_bounds =
-            direct.node.base_scan().is_some_and(|scan| !scan.ranges[0].bounds.is_empty());
+        let seeks = direct.node.base_scan().is_some_and(|scan| {
+            let reads_outer_row = |test: &Expr| test.reads(&|var| !scan.vars.contains(var));
+            let above = if let Kind::Filter(tests) = &direct.node.kind { &tests[..] } else { &[] };
+            !scan.ranges[0].bounds.is_empty()
+                && !scan.filter.iter().chain(above).any(reads_outer_row)
+        });
         match direct.node.correlation() {
             ScanCorrelation::None if has_keys => cached,
             ScanCorrelation::None => self.cheaper(direct, Some(cached), goal),
             // The index seeks the first wanted row. A filter on the cache may have to pass all others.
-            _ if is_filtered && has_bounds && goal.rows.is_some() => direct,
+            _ if is_filtered && seeks && goal.rows.is_some() => direct,
             _ if is_filtered => self.cheaper(direct, Some(cached.costing(Cost::blocking)), goal),
             _ => self.cheaper(direct, Some(cached), goal),
         }
@@ -176,6 +149,7 @@ impl Planner<'_> {
         let cached = input.then(Kind::Cache(cache)).with_rows(runs.rows);
         let cost = Cost::default().after(each_run).plus(runs.rows * cost::ROW);
         self.filtered(cached.costing(|_| cost), correlation.others.clone())
+            .tested(correlation.retested.clone())
     }
 
     /// Plans a subtree for the goal's lookup. `None` if no scan can use the keys.

@@ -74,6 +74,7 @@ pub(crate) fn branches(condition: &Expr, scan: &Scan) -> Vec<Branch> {
             }
             all
         }
+        Op::MayHold => branches(&condition.args[0], scan),
         Op::And => condition
             .args
             .iter()

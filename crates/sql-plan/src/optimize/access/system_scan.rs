@@ -8,11 +8,11 @@ use quorate_sql_types::{Type, Value};
 
 use super::key_test::list_length;
 use crate::expr::{Expr, Op, Var};
-use crate::optimize::choose::take_movable;
+use crate::optimize::correlation::Correlation;
 use crate::optimize::estimate::{FEW_ROWS, UNKNOWN_ROWS};
 use crate::optimize::goal::{Chosen, Goal};
 use crate::optimize::{Planner, cost};
-use crate::tree::{Cache, CacheFill, Cost, Definition, HashKeys, Kind, VirtualScan};
+use crate::tree::{Cache, CacheFill, Cost, Definition, Kind, VirtualScan};
 
 /// The rows for one value of a selective column.
 const ROWS_PER_KEY: f64 = 2.0;
@@ -21,7 +21,7 @@ impl Planner<'_> {
     pub(in crate::optimize) fn system_scan(
         &self,
         scan: VirtualScan,
-        mut filters: Vec<Expr>,
+        filters: Vec<Expr>,
         goal: Goal<'_>,
     ) -> Chosen {
         let vars = scan.vars;
@@ -32,16 +32,16 @@ impl Planner<'_> {
         if goal.repeats <= 1.0 || keys.any(|key| follows_outer_row(&key)) {
             return self.direct_system_scan(scan, filters);
         }
-        let whole =
-            self.direct_system_scan(scan, take_movable(&mut filters, &|var| !vars.contains(var)));
-        let mut keys = HashKeys::default();
-        filters.retain(|test| !keys.add(test, &|var| vars.contains(var)));
+        let Correlation { own, keys, others, retested, .. } =
+            Correlation::new(filters, &|var| vars.contains(var));
+        let whole = self.direct_system_scan(scan, own);
         let rows = if keys.probe.is_empty() { whole.node.rows } else { ROWS_PER_KEY };
         let cost = Cost::default()
             .after(whole.node.cost.total / goal.repeats)
             .plus(rows * cost::SYSTEM_ROW);
         let cache = Kind::Cache(Cache { keys, fill: CacheFill::Whole });
-        self.filtered(Chosen::new(cache, vec![whole], rows).costing(|_| cost), filters)
+        self.filtered(Chosen::new(cache, vec![whole], rows).costing(|_| cost), others)
+            .tested(retested)
     }
 
     fn direct_system_scan(&self, mut scan: VirtualScan, filters: Vec<Expr>) -> Chosen {

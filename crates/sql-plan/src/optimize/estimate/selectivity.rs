@@ -169,7 +169,7 @@ impl<'e> Conjunction<'e> {
             Op::Constant(value) => f64::from(value.as_bool() == Some(true)),
             Op::Var(_) => self.estimator.column(condition)?.equal(Some(&true.into())),
             Op::Not => (1.0 - nested(&condition.args[0])).max(NARROW),
-            Op::IsTrue => nested(&condition.args[0]),
+            Op::IsTrue | Op::MayHold => nested(&condition.args[0]),
             Op::And => nested(condition),
             Op::Or => {
                 let examined = &condition.args[..condition.args.len().min(EXAMINED_MAX)];

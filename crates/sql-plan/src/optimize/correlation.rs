@@ -1,0 +1,42 @@
+//! Divides the conditions on a cached subtree by how they depend on the outer row.
+
+use super::choose::take_movable;
+use crate::expr::{Expr, Op, Var};
+use crate::tree::HashKeys;
+
+#[derive(Default)]
+pub(super) struct Correlation {
+    /// They ignore the outer row, and run below the cache.
+    pub(super) own: Vec<Expr>,
+    /// Equalities with the outer row.
+    pub(super) equalities: Vec<Expr>,
+    /// The sides of those.
+    pub(super) keys: HashKeys,
+    /// The remaining conditions, which run above the cache.
+    pub(super) others: Vec<Expr>,
+    /// Own conditions that run again there, to raise their errors.
+    pub(super) retested: Vec<Expr>,
+}
+
+impl Correlation {
+    /// A cache also holds rows for which no run asks. Those should raise no error.
+    pub(super) fn new(mut conditions: Vec<Expr>, is_own: &dyn Fn(Var) -> bool) -> Self {
+        let mut parts = Self::default();
+        for test in take_movable(&mut conditions, &|var| !is_own(var)) {
+            if !conditions.is_empty() && test.can_fail_on(is_own) {
+                parts.own.push(test.clone().test(Op::MayHold));
+                parts.retested.push(test);
+            } else {
+                parts.own.push(test);
+            }
+        }
+        // A key is computed for every stored row, so a fallible one is the last resort.
+        let is_safe_key =
+            |test: &Expr| !test.can_fail_on(is_own) && HashKeys::default().add(test, is_own);
+        let has_safe_key = conditions.iter().any(is_safe_key);
+        (parts.equalities, parts.others) = conditions
+            .into_iter()
+            .partition(|test| (!has_safe_key || is_safe_key(test)) && parts.keys.add(test, is_own));
+        parts
+    }
+}
