@@ -51,7 +51,6 @@ pub(super) enum Shape {
 pub(super) struct Paths<'p, 't> {
     planner: &'p Planner<'p>,
     scan: &'p Scan,
-    table: &'p Scanned,
     filters: &'p [Expr],
     goal: Goal<'p>,
     /// The branches of each filter, and then of each condition of the lookup.
@@ -76,8 +75,11 @@ impl<'p, 't> Paths<'p, 't> {
         conditions: &'t [Vec<Branch>],
         goal: Goal<'p>,
     ) -> Self {
-        let (table, common) = (planner.estimator.table(scan), common_tests(conditions));
-        Self { planner, scan, table, filters, goal, conditions, common }
+        Self { planner, scan, filters, goal, conditions, common: common_tests(conditions) }
+    }
+
+    fn table(&self) -> &Scanned {
+        self.planner.estimator.table(self.scan)
     }
 
     pub(super) fn best(&self) -> Path<'t> {
@@ -93,7 +95,7 @@ impl<'p, 't> Paths<'p, 't> {
         if paths.iter().any(|path| path.access == Access::Lookup) {
             paths.retain(|path| path.access == Access::Lookup);
         }
-        if !self.table.has_sample() {
+        if !self.table().has_sample() {
             // Guesses must not outweigh the certainty that a path reads a part of another's rows.
             let is_beaten = |path| paths.iter().any(|other| other.narrows(path));
             let mut beaten = Vec::from_iter(paths.iter().map(is_beaten)).into_iter();
@@ -127,7 +129,7 @@ impl<'p, 't> Paths<'p, 't> {
             let is_search = |test: &&KeyTest| matches!(test.part, KeyPart::Search(..));
             path.access != Access::Lookup && !path.ranges[0].iter().any(is_search)
         };
-        let filtered = self.table.rows * estimator.selectivity_in(self.scan.vars, self.filters);
+        let filtered = self.table().rows * estimator.selectivity_in(self.scan.vars, self.filters);
         let filtered =
             paths.iter().filter(bounds_rows).fold(filtered, |least, path| least.min(path.rows));
         for path in paths {
@@ -152,9 +154,13 @@ impl<'p, 't> Paths<'p, 't> {
     }
 
     fn whole_table(&self) -> Path<'t> {
-        let rows = self.table.rows;
-        let reading =
-            Reading { rows, spans: None, source: Source::Table, row_bytes: self.table.row_bytes() };
+        let rows = self.table().rows;
+        let reading = Reading {
+            rows,
+            spans: None,
+            source: Source::Table,
+            row_bytes: self.table().row_bytes(),
+        };
         Path {
             index: None,
             is_partial: false,
@@ -226,7 +232,7 @@ impl<'p, 't> Paths<'p, 't> {
             return None;
         }
         let values =
-            self.table.sampled_distinct(first).filter(|values| *values <= SKIPPED_VALUES_MAX)?;
+            self.table().sampled_distinct(first).filter(|values| *values <= SKIPPED_VALUES_MAX)?;
         let path = self.path(place, Shape::Skip, vec![tests]);
         Some(Path { cost: path.cost.after((values + 1.0) * cost::REQUEST), ..path })
     }
@@ -250,7 +256,8 @@ impl<'p, 't> Paths<'p, 't> {
         let (access, keys) =
             if is_keyed { (Access::Lookup, self.goal.batch_keys) } else { (Access::Snapshot, 1.0) };
         let each_key = if shape == Shape::OneKey { 1.0 } else { self.range_rows(place, &ranges) };
-        let rows = (keys * each_key).min(self.table.rows);
+        let table = (shape != Shape::OneKey || is_keyed).then(|| self.table());
+        let rows = table.map_or(1.0, |table| (keys * each_key).min(table.rows));
         // A list with more keys than the table has rows shows that the count is old.
         let spans =
             (keys * ranges.iter().map(|tests| span_count(tests)).sum::<f64>()).min(rows.max(keys));
@@ -260,7 +267,9 @@ impl<'p, 't> Paths<'p, 't> {
                 Source::Index
             }
             first => Source::Fetch {
-                correlation: first.map_or(0.0, |(key, _)| self.table.correlation(key)),
+                correlation: first
+                    .zip(table)
+                    .map_or(0.0, |((key, _), table)| table.correlation(key)),
             },
         };
         let is_whole = ranges[0].is_empty() && index.predicate.is_none();
@@ -268,7 +277,7 @@ impl<'p, 't> Paths<'p, 't> {
             rows,
             spans: (!is_whole).then_some(spans),
             source,
-            row_bytes: self.table.row_bytes(),
+            row_bytes: table.map_or(0.0, Scanned::row_bytes),
         };
         let order = self.order(place);
         // Without keys or a wanted order, an index is only another way to read the whole table.
@@ -296,11 +305,11 @@ impl<'p, 't> Paths<'p, 't> {
             (fractions.sum::<f64>() * ranges.len() as f64 / estimated.len() as f64).min(1.0);
         let in_index = match index.predicate {
             Some(_) => {
-                self.table.index_sample(index).map_or(PARTIAL_FRACTION, |sample| sample.fraction)
+                self.table().index_sample(index).map_or(PARTIAL_FRACTION, |sample| sample.fraction)
             }
             None => 1.0,
         };
-        (self.table.rows * in_index).max(1.0) * in_ranges
+        (self.table().rows * in_index).max(1.0) * in_ranges
     }
 }
 

@@ -7,6 +7,7 @@ mod column;
 mod join;
 mod selectivity;
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -39,13 +40,22 @@ const TRIAL_STEPS_MAX: usize = 20_000;
 
 pub(super) struct Estimator<'a> {
     context: &'a dyn PlanContext,
-    /// By their first variable.
-    tables: BTreeMap<Var, Scanned>,
+    /// In the order of their variables.
+    tables: Vec<Mention>,
     /// Variables that show the value of another.
     aliases: BTreeMap<Var, Var>,
 }
 
-/// One mention of a stored table.
+/// One mention of a stored table. A read by a unique key never asks for its statistics, so its plan
+/// is quick to make, and outlives them.
+struct Mention {
+    table: Arc<Table>,
+    vars: Vars,
+    computed: Option<Arc<[ComputedIndex]>>,
+    scanned: OnceCell<Scanned>,
+}
+
+/// The same with its statistics.
 pub(super) struct Scanned {
     table: Arc<Table>,
     vars: Vars,
@@ -66,7 +76,7 @@ pub(super) fn drawn(rows: f64, distinct: f64) -> f64 {
 
 impl<'a> Estimator<'a> {
     pub(super) fn new(context: &'a dyn PlanContext) -> Self {
-        Self { context, tables: BTreeMap::new(), aliases: BTreeMap::new() }
+        Self { context, tables: Vec::new(), aliases: BTreeMap::new() }
     }
 
     /// Notes where the variables of a tree come from.
@@ -85,25 +95,31 @@ impl<'a> Estimator<'a> {
         }
     }
 
-    fn learn_table(&mut self, scan: &Scan) {
+    fn learn_table(&mut self, Scan { table, vars, computed, .. }: &Scan) {
+        let (table, computed) = (Arc::clone(table), computed.clone());
+        let place = self.tables.partition_point(|other| other.vars.first < vars.first);
+        self.tables
+            .insert(place, Mention { table, vars: *vars, computed, scanned: OnceCell::new() });
+    }
+
+    fn load(&self, scan: &Mention) -> Scanned {
         let statistics = self.context.statistics(&scan.table);
         let sample = statistics.sample.filter(|sample| {
             sample.sampled_rows > 0.0
                 && statistics.rows.is_none_or(|rows| rows <= sample.table_rows * SAMPLE_GROWTH_MAX)
         });
         let rows = statistics.rows.or(sample.as_ref().map(|sample| sample.table_rows));
-        let scanned = Scanned {
+        Scanned {
             table: Arc::clone(&scan.table),
             vars: scan.vars,
             computed: scan.computed.clone(),
             sample,
             rows: rows.map_or(UNKNOWN_ROWS, |rows| rows.max(FEW_ROWS)),
-        };
-        self.tables.insert(scan.vars.at(0), scanned);
+        }
     }
 
     pub(super) fn table(&self, scan: &Scan) -> &Scanned {
-        &self.tables[&scan.vars.at(0)]
+        self.owner(scan.vars.at(0)).expect("each tree is learned before it is planned")
     }
 
     fn source(&self, var: Var) -> Var {
@@ -111,8 +127,12 @@ impl<'a> Estimator<'a> {
     }
 
     fn owner(&self, var: Var) -> Option<&Scanned> {
-        let (_, scanned) = self.tables.range(..=var).next_back()?;
-        scanned.vars.contains(var).then_some(scanned)
+        self.mention(var).map(|mention| mention.scanned.get_or_init(|| self.load(mention)))
+    }
+
+    fn mention(&self, var: Var) -> Option<&Mention> {
+        let next = self.tables.partition_point(|mention| mention.vars.first <= var.0);
+        self.tables[..next].last().filter(|mention| mention.vars.contains(var))
     }
 
     fn column_of(&self, var: Var) -> Option<Column<'_>> {
@@ -164,9 +184,12 @@ impl<'a> Estimator<'a> {
         groups(keys.map(|var| self.column_of(var)).collect(), rows)
     }
 
-    /// The bytes of these values in one row.
+    /// The bytes of these values in one row. No choice rests on it, so it loads no statistics.
     pub(super) fn width(&self, vars: &[Var]) -> f64 {
-        let width = |var: &Var| Some(self.column_of(*var)?.distribution?.width);
+        let width = |var: &Var| {
+            let source = self.source(*var);
+            Some(self.mention(source)?.scanned.get()?.column(source)?.distribution?.width)
+        };
         vars.iter().fold(0.0, |sum, var| sum + width(var).unwrap_or(UNKNOWN_WIDTH))
     }
 
