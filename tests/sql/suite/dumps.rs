@@ -96,7 +96,7 @@ async fn a_database_returns_to_postgresql_unchanged() {
 async fn the_catalog_finds_the_same_rows_with_and_without_its_indexes() {
     let cluster = start(1, &[]).await;
     let session = &mut cluster.connect(0).await;
-    rows(session, &format!("{ROLES}{SHOP}SET search_path = information_schema")).await;
+    rows(session, &format!("{ROLES}{SHOP}ANALYZE; SET search_path = information_schema")).await;
     for table in quorate_sql_catalog::virtual_tables() {
         for position in &table.indexed {
             let (name, key) = (&table.name, &table.columns[*position].name);
