@@ -112,7 +112,7 @@ impl Index {
         self.names(table, position) || self.follows_whole_row(table)
     }
 
-    /// Whether it may read all columns, also those that were added later.
+    /// Whether it may read all columns, including later additions.
     pub fn follows_whole_row(&self, table: &Table) -> bool {
         self.stored_sql().any(|sql| sql.uses_row_type(table.oid))
     }

@@ -109,7 +109,7 @@ pub trait Storage: Send {
     fn round_trips(&self) -> u64;
 
     /// The stored rows and index entries that the transaction's scans and reads by key have read,
-    /// including those that a range has filtered or aggregated.
+    /// including the rows that a range has filtered or aggregated.
     fn rows_read(&self) -> u64;
 }
 

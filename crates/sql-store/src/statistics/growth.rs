@@ -21,7 +21,7 @@ const GROWTH_PARTS: u64 = 5;
 pub(crate) struct Written {
     /// Inserted minus deleted rows.
     pub(crate) rows: i64,
-    /// The part of those that its own ANALYZE has counted.
+    /// The part of those rows that its own ANALYZE has counted.
     counted_rows: i64,
     /// Inserted, updated and deleted rows since then.
     changes: u64,

@@ -107,7 +107,7 @@ impl Reservoir {
         self.bytes <= BYTES_MAX && self.memory.try_resize(self.bytes, Need::Speed, share)
     }
 
-    /// The next cell of each row, without those that an index leaves out.
+    /// The next cell of each row, without the rows that an index leaves out.
     pub(super) fn take_cells(&mut self) -> Result<Vec<Cell>> {
         let mut cells = Vec::with_capacity(self.rows.len());
         for row in &mut self.rows {

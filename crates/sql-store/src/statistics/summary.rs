@@ -19,7 +19,7 @@ const CLUSTERED: f64 = 0.9;
 pub(super) struct Coverage {
     /// The rows that were read, for each sampled one.
     pub(super) read_per_sampled: f64,
-    /// The rows of the table, for each one that was read.
+    /// The rows of the table, for each row that was read.
     pub(super) all_per_read: f64,
     /// The separate runs of rows that were read.
     pub(super) blocks: usize,

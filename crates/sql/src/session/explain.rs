@@ -18,7 +18,7 @@ use crate::options::{flag, text};
 use crate::settings::DEFINITIONS;
 use crate::{Format, Formats};
 
-/// SETTINGS shows these, and those that begin with `enable_`.
+/// SETTINGS shows these, and the settings that begin with `enable_`.
 const PLAN_SETTINGS: [&str; 4] =
     ["plan_cache_mode", "quorate.disabled_rules", "search_path", "work_mem"];
 

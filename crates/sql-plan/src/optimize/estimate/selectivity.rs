@@ -204,7 +204,7 @@ impl<'e> Conjunction<'e> {
     }
 
     /// Runs a condition on one column, such as LIKE, on the sampled values. Only a scan's conditions
-    /// qualify: one that stays above a security barrier must not see the hidden rows.
+    /// qualify: a condition above a security barrier must not see the hidden rows.
     fn tried(&self, condition: &Expr) -> Option<f64> {
         let mut tested = None;
         condition.each_var(&mut |var| tested = Some(var));
