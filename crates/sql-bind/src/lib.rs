@@ -37,6 +37,7 @@ mod subquery;
 mod table_function;
 mod target;
 mod twins;
+mod variables;
 mod view;
 mod window;
 mod with;
@@ -61,6 +62,7 @@ pub use statement::{
     relations_reached,
 };
 pub use target::updatable_columns;
+pub use variables::{TransitionTable, VariableConflict, Variables};
 pub use view::{describe_view, is_security_invoker};
 
 /// The most operations and columns in a statement, after views and shorthands are expanded.
@@ -84,12 +86,14 @@ pub struct Scope<'a> {
 }
 
 /// The parameters that a statement may use.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub enum Parameters<'a> {
     /// None.
     None,
     /// Any number. Their use decides the types that are not given here.
     Inferred(&'a [Option<Type>]),
+    /// The variables of a routine. Each one that the statement reads becomes a parameter.
+    Variables(&'a dyn Variables),
 }
 
 /// Builds an error from the name of its SQLSTATE, its position or 0, and its message.

@@ -1,13 +1,17 @@
 //! What an execution borrows from its session.
 
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quorate_sql_functions::{FunctionContext, SessionFunction};
+use quorate_sql_plan::RoutineCall;
 use quorate_sql_resources::{Reservation, Share};
-use quorate_sql_schema::{Pending, Row, Storage, VirtualScan};
-use quorate_sql_types::{Oid, Value};
+use quorate_sql_schema::{
+    Operation, Pending, Relation, Row, Storage, Transition, Trigger, VirtualScan,
+};
+use quorate_sql_types::{Oid, Result, SqlError, Value};
 
-use crate::SequenceValues;
+use crate::{RowBuffer, SequenceValues};
 
 /// The surroundings of one call to an [`Execution`](crate::Execution).
 pub struct Context<'a> {
@@ -15,6 +19,33 @@ pub struct Context<'a> {
     pub storage: &'a mut dyn Storage,
     /// Everything else.
     pub host: &'a mut dyn Host,
+}
+
+/// The rows of a transition table, without handles. Any number of scans share them.
+pub type TransitionRows = Arc<Mutex<RowBuffer>>;
+
+/// One call of a trigger's function.
+pub struct Firing<'a> {
+    /// It is enabled, and its condition holds.
+    pub trigger: &'a Trigger,
+    /// Its table or view.
+    pub relation: &'a Relation,
+    /// The kind of change.
+    pub operation: Operation,
+    /// OLD, without a handle.
+    pub old: Option<&'a [Value]>,
+    /// NEW, without a handle.
+    pub new: Option<&'a [Value]>,
+    /// Present if the trigger names it.
+    pub old_table: Option<TransitionRows>,
+    /// Present if the trigger names it.
+    pub new_table: Option<TransitionRows>,
+    /// For an event that has waited, the role that made the change.
+    pub role: Option<Oid>,
+}
+
+fn no_routines() -> SqlError {
+    SqlError::unsupported("running a routine outside a session")
 }
 
 /// The session and its node.
@@ -33,6 +64,40 @@ pub trait Host: FunctionContext + Send {
         arguments: &'a [Value],
         storage: &'a mut dyn Storage,
     ) -> Pending<'a, Value>;
+
+    /// Runs a user's function with one value for each input. The caller has handled STRICT.
+    fn call_routine<'a>(
+        &'a mut self,
+        _call: &'a Arc<RoutineCall>,
+        _arguments: Vec<Value>,
+        _storage: &'a mut dyn Storage,
+    ) -> Pending<'a, Value> {
+        Box::pin(async { Err(no_routines()) })
+    }
+
+    /// Like `call_routine`, for a set. Each row has one value, which may be a record.
+    fn routine_rows<'a>(
+        &'a mut self,
+        _call: &'a Arc<RoutineCall>,
+        _arguments: Vec<Value>,
+        _storage: &'a mut dyn Storage,
+    ) -> Pending<'a, RowBuffer> {
+        Box::pin(async { Err(no_routines()) })
+    }
+
+    /// Runs a trigger's function. Returns its row with the relation's types, or `None` for NULL.
+    fn fire_trigger<'a>(
+        &'a mut self,
+        _firing: Firing<'a>,
+        _storage: &'a mut dyn Storage,
+    ) -> Pending<'a, Option<Row>> {
+        Box::pin(async { Err(no_routines()) })
+    }
+
+    /// A transition table of the running trigger.
+    fn transition_rows(&self, _side: Transition) -> Result<TransitionRows> {
+        Err(no_routines())
+    }
 
     /// Starts `quorate.feed`. Arguments may be NULL, and the last ones missing.
     fn open_feed<'a>(&'a mut self, arguments: &'a [Value]) -> Pending<'a, Box<dyn RowStream>>;

@@ -12,7 +12,7 @@ mod subquery;
 
 pub use effect::SequenceValues;
 pub use execution::Execution;
-pub use host::{Context, Host, RowStream};
+pub use host::{Context, Firing, Host, RowStream, TransitionRows};
 pub use program::{SentProgram, load_program};
 pub use spill::{BufferPosition, RowBuffer};
 

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use quorate_sql_types::{
-    CastContext, Collation, Oid, Result, SqlError, Type, Value, check_size, work,
+    CastContext, Collation, Oid, Result, SqlError, Type, Value, Volatility, check_size, work,
 };
 use serde::{Deserialize, Serialize};
 
@@ -44,17 +44,6 @@ pub enum FunctionKind {
     Window(WindowFunction),
     /// By itself, because the function waits.
     Effect(Effect),
-}
-
-/// For how long equal arguments give equal results.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Volatility {
-    /// Always, and without a session.
-    Immutable,
-    /// Within a statement.
-    Stable,
-    /// Not even twice in a row.
-    Volatile,
 }
 
 impl Function {

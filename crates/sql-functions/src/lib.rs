@@ -28,7 +28,7 @@ pub use collation::CollationUse;
 pub use comparison::Comparison;
 pub use context::{ChannelFunction, Fact, FunctionContext, SettingScope};
 pub use extensions::{EXTENSIONS, Extension};
-pub use function::{Function, FunctionKind, Volatility};
+pub use function::{Function, FunctionKind};
 pub use hosted::catalog::{CatalogFunction, Searched, Subject, TypeSize};
 pub use hosted::effect::{
     AdvisoryAction, AdvisoryMode, Effect, Measure, SessionFunction, SlotAction,
@@ -38,7 +38,7 @@ pub use json::path::{check_patterns, has_datetime_template};
 pub use json::standard::{Fallback, JsonQuery, JsonTable, JsonVariable, NestedPath};
 pub use json::standard::{Occasion, Outcome, SqlJson, blames_value};
 pub use named::{Argument, arrange_arguments};
-pub use quorate_sql_types::CastContext;
+pub use quorate_sql_types::{CastContext, Volatility};
 pub use registry::{Class, Entry, Home, Role};
 pub use registry::{entries, entry_with_oid, extension_with, function_oids, functions, home_of};
 pub use resolve::{Resolved, resolve_function, resolve_operator, resolve_variadic};

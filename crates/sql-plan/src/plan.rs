@@ -1,10 +1,11 @@
 //! A planned statement.
 
 use quorate_sql_schema::{ColumnRef, RelationUse};
-use quorate_sql_types::{CollationId, SqlError, Type, Typmod, Value};
+use quorate_sql_types::{CollationId, Oid, SqlError, Type, Typmod, Value};
 
 use crate::expr::{Expr, Op, Var, Vars};
 use crate::tree::Node;
+use crate::{ProcedureCall, Variable};
 
 /// A statement that is ready to run. It is valid for one version of the catalog and one search
 /// path. Unless the planner was given the values of the parameters, it is valid for any.
@@ -18,10 +19,20 @@ pub struct Plan {
     pub returns_rows: bool,
     /// The types of `$1` and the following.
     pub parameters: Vec<Type>,
+    /// In a routine, the variable behind each parameter.
+    pub variables: Vec<Variable>,
     /// Arrays that depend only on those. Once sorted, they are the next parameters.
     pub lists: Vec<Expr>,
     /// The relations to check rights for, in the order in which to lock them.
     pub relations: Vec<RelationUse>,
+    /// The routines on which the user needs EXECUTE, including inlined ones.
+    pub routines: Vec<Oid>,
+    /// Whether an expression calls a routine, which can read what the plan does not show.
+    pub calls_routines: bool,
+    /// Whether such a routine is volatile, and so can also write.
+    pub calls_volatile_routines: bool,
+    /// Present for CALL.
+    pub procedure: Option<ProcedureCall>,
     /// An error that only running the statement raises, and not preparing it.
     pub refusal: Option<SqlError>,
     /// Whether it changes or locks rows. Functions on sequences do not count.

@@ -18,12 +18,14 @@ mod properties;
 mod publication;
 mod references;
 mod relation;
+mod routine;
 mod row_type;
 mod rules;
 mod sample;
 mod storage;
 mod stored;
 mod table;
+mod trigger;
 mod user_type;
 
 pub use access::{Acl, AclItem, Membership, Privileges, Rights, Role, Securable};
@@ -48,6 +50,10 @@ pub use properties::{DefaultAcl, Properties, SessionDefault};
 pub use publication::{Listing, Message, Operation, Publication, PublishedSchema, ReplicaIdentity};
 pub use references::{names_objects, renumbered_value};
 pub use relation::{ColumnRef, Relation, Sequence, View, VirtualScan, VirtualTable};
+pub use routine::{
+    Parallel, ParameterMode, Routine, RoutineBody, RoutineKind, RoutineParameter, RoutineSetting,
+    UserAggregate, UserCast,
+};
 pub use row_type::{Composite, FormerColumns};
 pub use rules::{NamedRule, Rule};
 pub use sample::{CommonValue, Distribution, IndexSample, Sample, TableStatistics};
@@ -60,4 +66,5 @@ pub use table::{
     Column, ColumnId, Generated, Generation, Identity, Materialized, OnCommit, StorageId, Table,
     ValidFrom,
 };
+pub use trigger::{Enabled, Transition, Trigger, TriggerConstraint, TriggerLevel, TriggerTiming};
 pub use user_type::Enum;

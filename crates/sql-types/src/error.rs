@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{SqlState, Type};
 
+/// Deep recursion adds no further lines to a context of this size.
+const CONTEXT_BYTES_MAX: usize = 64 << 10;
+
 /// The result of anything that a statement does.
 pub type Result<T, E = SqlError> = std::result::Result<T, E>;
 
@@ -37,6 +40,15 @@ pub struct Report {
     pub column: Option<String>,
     /// The constraint that was violated.
     pub constraint: Option<String>,
+    /// The type concerned. This field and the following never travel between nodes.
+    #[serde(skip)]
+    pub datatype: Option<String>,
+    /// The statement of a routine to which `position` refers, instead of the client's statement.
+    #[serde(skip)]
+    pub internal_query: Option<String>,
+    /// Whether it comes from RAISE. Its code then says nothing about the cluster.
+    #[serde(skip)]
+    pub is_raised: bool,
 }
 
 macro_rules! setters {
@@ -65,6 +77,9 @@ impl SqlError {
             table: None,
             column: None,
             constraint: None,
+            datatype: None,
+            internal_query: None,
+            is_raised: false,
         }))
     }
 
@@ -110,7 +125,19 @@ impl SqlError {
         self
     }
 
+    /// Adds a line to the context, for the next outer routine or statement.
+    #[must_use]
+    pub fn within(mut self, place: impl fmt::Display) -> Self {
+        let context = self.context.get_or_insert_default();
+        if context.len() < CONTEXT_BYTES_MAX {
+            context.extend((!context.is_empty()).then_some('\n'));
+            context.push_str(&place.to_string());
+        }
+        self
+    }
+
     setters! {
+        with_datatype => datatype,
         with_detail => detail,
         with_hint => hint,
         with_context => context,
@@ -155,6 +182,10 @@ pub struct Notice {
 /// The weight of a [`Notice`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
+    /// For the author of a routine.
+    Debug,
+    /// For the operator.
+    Log,
     /// Output that the statement requested.
     Info,
     /// Something that the user may want to know.
@@ -167,6 +198,8 @@ impl Severity {
     /// The word that the protocol uses.
     pub fn as_str(self) -> &'static str {
         match self {
+            Self::Debug => "DEBUG",
+            Self::Log => "LOG",
             Self::Info => "INFO",
             Self::Notice => "NOTICE",
             Self::Warning => "WARNING",

@@ -23,6 +23,7 @@ mod types;
 mod typmod;
 mod user_types;
 mod value;
+mod volatility;
 pub mod work;
 
 pub use array::{ARRAY_DIMENSIONS_MAX, ARRAY_ELEMENTS_MAX, Array, Dimension, SliceBounds};
@@ -46,3 +47,4 @@ pub use types::{Category, DRAWN_OIDS_END, Oid, Type, TypeKind};
 pub use typmod::{CastContext, Typmod};
 pub use user_types::{Attribute, UserTypes, attributes_of, changed_type};
 pub use value::{VALUE_BYTES_MAX, Value, announce_size, check_size};
+pub use volatility::Volatility;

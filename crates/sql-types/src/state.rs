@@ -14,6 +14,12 @@ impl SqlState {
         Self([code[0], code[1], code[2], code[3], code[4]])
     }
 
+    /// Any five digits or capital letters.
+    pub fn from_code(code: &str) -> Option<Self> {
+        let is_valid = |byte: u8| byte.is_ascii_digit() || byte.is_ascii_uppercase();
+        (code.len() == 5 && code.bytes().all(is_valid)).then(|| Self::new(code))
+    }
+
     /// The code as clients receive it.
     pub fn as_str(&self) -> &str {
         str::from_utf8(&self.0).unwrap_or("XX000")
@@ -59,6 +65,7 @@ states! {
     INVALID_GRANTOR = "0L000",
     INVALID_GRANT_OPERATION = "0LP01",
     INVALID_ROLE_SPECIFICATION = "0P000",
+    STACKED_DIAGNOSTICS_ACCESSED_WITHOUT_ACTIVE_HANDLER = "0Z002",
     CASE_NOT_FOUND = "20000",
     CARDINALITY_VIOLATION = "21000",
     DATA_EXCEPTION = "22000",
@@ -141,13 +148,16 @@ states! {
     IDLE_IN_TRANSACTION_SESSION_TIMEOUT = "25P03",
     TRANSACTION_TIMEOUT = "25P04",
     INVALID_SQL_STATEMENT_NAME = "26000",
+    TRIGGERED_DATA_CHANGE_VIOLATION = "27000",
     INVALID_AUTHORIZATION_SPECIFICATION = "28000",
     INVALID_PASSWORD = "28P01",
     DEPENDENT_PRIVILEGE_DESCRIPTORS_STILL_EXIST = "2B000",
     DEPENDENT_OBJECTS_STILL_EXIST = "2BP01",
     INVALID_TRANSACTION_TERMINATION = "2D000",
+    FUNCTION_EXECUTED_NO_RETURN_STATEMENT = "2F005",
     INVALID_CURSOR_NAME = "34000",
     EXTERNAL_ROUTINE_INVOCATION_EXCEPTION = "39000",
+    TRIGGER_PROTOCOL_VIOLATED = "39P01",
     SAVEPOINT_EXCEPTION = "3B000",
     INVALID_SAVEPOINT_SPECIFICATION = "3B001",
     INVALID_CATALOG_NAME = "3D000",
@@ -231,6 +241,10 @@ states! {
     FILE_NAME_TOO_LONG = "58P03",
     CONFIG_FILE_ERROR = "F0000",
     LOCK_FILE_EXISTS = "F0001",
+    RAISE_EXCEPTION = "P0001",
+    NO_DATA_FOUND = "P0002",
+    TOO_MANY_ROWS = "P0003",
+    ASSERT_FAILURE = "P0004",
     INTERNAL_ERROR = "XX000",
     DATA_CORRUPTED = "XX001",
     INDEX_CORRUPTED = "XX002",

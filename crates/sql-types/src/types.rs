@@ -202,6 +202,7 @@ types! {
     INTERVAL = 1186, "interval", "interval", 16, Timespan, temporal::IntervalOps, INTERVAL_ARRAY = 1187;
     TIMETZ = 1266, "timetz", "time with time zone", 12, DateTime, temporal::TimeTzOps, TIMETZ_ARRAY = 1270;
     NUMERIC = 1700, "numeric", "numeric", -1, Numeric, numeric::NumericOps, NUMERIC_ARRAY = 1231;
+    REFCURSOR = 1790, "refcursor", "refcursor", -1, User, string::TextOps, REFCURSOR_ARRAY = 2201;
     REGPROCEDURE = 2202, "regprocedure", "regprocedure", 4, Numeric, oid::OidOps, REGPROCEDURE_ARRAY = 2207;
     REGOPER = 2203, "regoper", "regoper", 4, Numeric, oid::OidOps, REGOPER_ARRAY = 2208;
     REGOPERATOR = 2204, "regoperator", "regoperator", 4, Numeric, oid::OidOps, REGOPERATOR_ARRAY = 2209;
@@ -210,8 +211,12 @@ types! {
     RECORD = 2249, "record", "record", -1, Pseudo, record::RecordOps, RECORD_ARRAY = 2287;
     ANYARRAY = 2277, "anyarray", "anyarray", -1, Pseudo, string::TextOps;
     VOID = 2278, "void", "void", 4, Pseudo, string::TextOps;
+    TRIGGER = 2279, "trigger", "trigger", 4, Pseudo, string::TextOps;
+    ANYELEMENT = 2283, "anyelement", "anyelement", 4, Pseudo, string::TextOps;
+    ANYNONARRAY = 2776, "anynonarray", "anynonarray", 4, Pseudo, string::TextOps;
     UUID = 2950, "uuid", "uuid", 16, User, uuid::UuidOps, UUID_ARRAY = 2951;
     PG_LSN = 3220, "pg_lsn", "pg_lsn", 8, User, lsn::LsnOps, PG_LSN_ARRAY = 3221;
+    ANYENUM = 3500, "anyenum", "anyenum", 4, Pseudo, string::TextOps;
     REGCONFIG = 3734, "regconfig", "regconfig", 4, Numeric, oid::OidOps, REGCONFIG_ARRAY = 3735;
     REGDICTIONARY = 3769, "regdictionary", "regdictionary", 4, Numeric, oid::OidOps, REGDICTIONARY_ARRAY = 3770;
     JSONB = 3802, "jsonb", "jsonb", -1, User, json::JsonbOps, JSONB_ARRAY = 3807;
@@ -220,21 +225,37 @@ types! {
     REGROLE = 4096, "regrole", "regrole", 4, Numeric, oid::OidOps, REGROLE_ARRAY = 4097;
     REGCOLLATION = 4191, "regcollation", "regcollation", 4, Numeric, oid::OidOps, REGCOLLATION_ARRAY = 4192;
     XID8 = 5069, "xid8", "xid8", 8, User, integer::IntegerOps, XID8_ARRAY = 271;
+    ANYCOMPATIBLE = 5077, "anycompatible", "anycompatible", 4, Pseudo, string::TextOps;
+    ANYCOMPATIBLEARRAY = 5078, "anycompatiblearray", "anycompatiblearray", -1, Pseudo, string::TextOps;
+    ANYCOMPATIBLENONARRAY = 5079, "anycompatiblenonarray", "anycompatiblenonarray", 4, Pseudo, string::TextOps;
     CITEXT = 15900, "citext", "citext", -1, String, string::TextOps, CITEXT_ARRAY = 15901 { extension: Some("citext"), ignores_case: true };
 }
 
 /// PostgreSQL's other types. Naming one is a missing feature, not a user's mistake.
 const UNSUPPORTED: &str = "\
-    any anycompatible anycompatiblearray anycompatiblemultirange anycompatiblenonarray \
-    anycompatiblerange anyelement anyenum anymultirange anynonarray anyrange bit box cid circle \
+    any anycompatiblemultirange anycompatiblerange anymultirange anyrange bit box cid circle \
     cstring datemultirange daterange event_trigger fdw_handler gtsvector index_am_handler \
     int4multirange int4range int8multirange int8range internal language_handler line lseg \
     macaddr macaddr8 money nummultirange numrange path pg_brin_bloom_summary \
     pg_brin_minmax_multi_summary pg_ddl_command pg_dependencies pg_mcv_list pg_ndistinct \
-    pg_snapshot point polygon refcursor table_am_handler tid trigger tsm_handler tsmultirange \
+    pg_snapshot point polygon table_am_handler tid tsm_handler tsmultirange \
     tsquery tsrange tstzmultirange tstzrange tsvector txid_snapshot varbit xml";
 
 impl Type {
+    /// Whether each call of a routine decides what it stands for.
+    pub fn is_polymorphic(self) -> bool {
+        matches!(
+            self,
+            Self::ANYELEMENT
+                | Self::ANYARRAY
+                | Self::ANYNONARRAY
+                | Self::ANYENUM
+                | Self::ANYCOMPATIBLE
+                | Self::ANYCOMPATIBLEARRAY
+                | Self::ANYCOMPATIBLENONARRAY
+        )
+    }
+
     /// The enum with this OID, which is even.
     pub fn of_enum(oid: Oid) -> Self {
         assert!(oid >= FIRST_USER_OID && oid.is_multiple_of(2), "{oid} is not the OID of an enum");

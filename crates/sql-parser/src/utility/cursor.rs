@@ -17,6 +17,17 @@ pub struct Declare {
     pub query: Query,
 }
 
+/// Whether a cursor can move backward.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scroll {
+    /// The declaration does not say.
+    Unspecified,
+    /// SCROLL.
+    Yes,
+    /// NO SCROLL.
+    No,
+}
+
 /// Advances a cursor.
 #[derive(Clone, Debug)]
 pub struct Fetch {
@@ -28,15 +39,15 @@ pub struct Fetch {
     pub returns_rows: bool,
 }
 
-/// How far a cursor advances. No number is zero.
+/// How far a cursor moves. A negative number counts backward, and ALL is `i64::MAX` or its negative.
 #[derive(Clone, Copy, Debug)]
 pub enum Distance {
     /// Through this many rows.
-    Forward(u64),
+    Forward(i64),
     /// To the row at this distance.
-    Relative(u64),
+    Relative(i64),
     /// To the row with this number.
-    Absolute(u64),
+    Absolute(i64),
 }
 
 pub(super) fn declare(tokens: &mut Tokens<'_>) -> Result<Declare> {
@@ -60,7 +71,7 @@ pub(super) fn declare(tokens: &mut Tokens<'_>) -> Result<Declare> {
 pub(super) fn fetch(command: &str, tokens: &mut Tokens<'_>) -> Result<Fetch> {
     let backward = |tokens: &Tokens<'_>| tokens.unsupported("moving a cursor other than forward");
     let count = |tokens: &mut Tokens<'_>| {
-        let count = u64::try_from(tokens.integer()?).ok();
+        let count = Some(tokens.integer()?);
         count.filter(|&count| count > 0).ok_or_else(|| backward(tokens))
     };
     let start = tokens.mark();
@@ -75,7 +86,7 @@ pub(super) fn fetch(command: &str, tokens: &mut Tokens<'_>) -> Result<Fetch> {
         Some("first") => Distance::Absolute(1),
         Some("absolute") => Distance::Absolute(count(tokens)?),
         Some("relative") => Distance::Relative(count(tokens)?),
-        Some("forward") | None if tokens.eat("all") => Distance::Forward(u64::MAX),
+        Some("forward") | None if tokens.eat("all") => Distance::Forward(i64::MAX),
         Some("forward") | None if tokens.peek_number() => Distance::Forward(count(tokens)?),
         _ => Distance::Forward(1),
     };

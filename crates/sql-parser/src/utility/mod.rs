@@ -6,7 +6,7 @@ mod setting;
 mod transaction;
 
 pub use copy::{Copy, CopyFlow};
-pub use cursor::{Declare, Distance, Fetch};
+pub use cursor::{Declare, Distance, Fetch, Scroll};
 use quorate_sql_types::Result;
 pub use setting::{Assignment, Set, SetConstraints};
 pub use transaction::{Chain, Control};

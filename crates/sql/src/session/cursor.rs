@@ -61,11 +61,12 @@ impl Session {
         let State::Started(rows) = &mut portal.state else {
             return Err(SqlError::unsupported("FETCH from a portal that has not been executed"));
         };
-        let ahead = |distance| portal.position.saturating_add(distance);
+        let ahead = |distance| portal.position.saturating_add_signed(distance);
         let wanted = match fetch.distance {
+            Distance::Forward(i64::MAX) => ahead(1)..=u64::MAX,
             Distance::Forward(count) => ahead(1)..=ahead(count),
             Distance::Relative(distance) => ahead(distance)..=ahead(distance),
-            Distance::Absolute(row) if row > portal.position => row..=row,
+            Distance::Absolute(row) if row as u64 > portal.position => row as u64..=row as u64,
             Distance::Absolute(_) => {
                 return Err(SqlError::unsupported("moving a cursor other than forward"));
             }

@@ -1,0 +1,67 @@
+//! What plans know about users' routines.
+
+use std::sync::Arc;
+
+use quorate_sql_schema::Routine;
+use quorate_sql_types::{CollationId, Type, Typmod};
+
+/// A routine with the types of one call.
+#[derive(Clone, Debug, PartialEq)]
+pub struct RoutineCall {
+    /// As the plan's catalog has it.
+    pub routine: Arc<Routine>,
+    /// The actual type of each declared parameter, outputs included. None is polymorphic.
+    pub parameters: Vec<Type>,
+    /// The actual type of the result, or of each row of a set.
+    pub result: Type,
+    /// The fields of a `record`, if outputs or a column definition list name them.
+    pub fields: Vec<RecordField>,
+    /// The collation of the arguments, unless it is the default.
+    pub collation: Option<CollationId>,
+}
+
+/// A field of a value of the type `record`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RecordField {
+    /// It need not be unique.
+    pub name: String,
+    /// The type of its values.
+    pub ty: Type,
+    /// Its length or precision.
+    pub typmod: Typmod,
+}
+
+/// The target of CALL. The plan's only row holds the inputs.
+#[derive(Clone, Debug)]
+pub struct ProcedureCall {
+    /// If the procedure has outputs, it returns a record with these fields.
+    pub call: Arc<RoutineCall>,
+    /// For each output, the plan's parameter that the statement names in its place, if any.
+    pub targets: Vec<Option<usize>>,
+}
+
+/// A variable of a routine, which a plan reads as a parameter.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Variable {
+    /// The routine's own number for it.
+    pub slot: usize,
+    /// Present if the plan reads only this field of the variable.
+    pub field: Option<VariableField>,
+    /// The type of what the plan reads.
+    pub ty: Type,
+    /// Its length or precision.
+    pub typmod: Typmod,
+    /// `None` for the collation of the type.
+    pub collation: Option<CollationId>,
+    /// The present fields of a `record`.
+    pub fields: Vec<RecordField>,
+}
+
+/// A field of a variable.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VariableField {
+    /// As the statement names it.
+    pub name: String,
+    /// Its place in the record when the plan was made.
+    pub position: usize,
+}

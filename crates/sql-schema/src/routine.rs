@@ -1,0 +1,175 @@
+//! Users' functions, procedures, aggregates and casts.
+
+use quorate_sql_types::{CastContext, Oid, Type, Volatility};
+
+use crate::StoredSql;
+
+/// A row of `pg_proc` that a user has created.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Routine {
+    /// CREATE OR REPLACE keeps it.
+    pub oid: Oid,
+    /// The schema that contains it.
+    pub schema: Oid,
+    /// Unique in the schema together with the types of its inputs.
+    pub name: String,
+    /// The role that owns it.
+    pub owner: Oid,
+    /// How it is called.
+    pub kind: RoutineKind,
+    /// In declared order. The columns of RETURNS TABLE come last.
+    pub parameters: Vec<RoutineParameter>,
+    /// `record` if it has several outputs, or is a procedure with any. It can be polymorphic.
+    pub result: Type,
+    /// SETOF or TABLE.
+    pub returns_set: bool,
+    /// What it runs.
+    pub body: RoutineBody,
+    /// As declared. Nothing verifies it.
+    pub volatility: Volatility,
+    /// Whether a NULL argument skips the call.
+    pub is_strict: bool,
+    /// Whether it runs with its owner's rights.
+    pub is_security_definer: bool,
+    /// Only the catalog shows it.
+    pub is_leakproof: bool,
+    /// Only the catalog shows it.
+    pub parallel: Parallel,
+    /// The cost of one call, in simple operations.
+    pub cost: f32,
+    /// The estimated size of its set, or zero.
+    pub rows: f32,
+    /// Its SET clauses.
+    pub settings: Vec<RoutineSetting>,
+}
+
+impl Routine {
+    /// The parameters for which a call passes a value.
+    pub fn inputs(&self) -> impl Iterator<Item = &RoutineParameter> {
+        self.parameters.iter().filter(|parameter| parameter.mode.is_input())
+    }
+
+    /// The parameters that form its result.
+    pub fn outputs(&self) -> impl Iterator<Item = &RoutineParameter> {
+        self.parameters.iter().filter(|parameter| parameter.mode.is_output())
+    }
+}
+
+/// The values of `pg_proc.prokind`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RoutineKind {
+    /// Expressions and triggers call it.
+    Function,
+    /// CALL runs it.
+    Procedure,
+    /// Its body is [`RoutineBody::Aggregate`].
+    Aggregate,
+}
+
+/// The clause PARALLEL.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Parallel {
+    /// UNSAFE.
+    #[default]
+    Unsafe,
+    /// RESTRICTED.
+    Restricted,
+    /// SAFE.
+    Safe,
+}
+
+/// A declared parameter.
+#[derive(Clone, Debug, PartialEq)]
+pub struct RoutineParameter {
+    /// Empty if it has none.
+    pub name: String,
+    /// Its direction.
+    pub mode: ParameterMode,
+    /// An array if it is variadic.
+    pub ty: Type,
+    /// An expression for a call that omits it.
+    pub default: Option<StoredSql>,
+}
+
+/// The direction of a parameter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ParameterMode {
+    /// IN.
+    In,
+    /// OUT.
+    Out,
+    /// INOUT.
+    InOut,
+    /// VARIADIC.
+    Variadic,
+    /// A column of RETURNS TABLE.
+    Table,
+}
+
+impl ParameterMode {
+    /// Whether a call passes its value.
+    pub fn is_input(self) -> bool {
+        matches!(self, Self::In | Self::InOut | Self::Variadic)
+    }
+
+    /// Whether it is part of the result.
+    pub fn is_output(self) -> bool {
+        matches!(self, Self::Out | Self::InOut | Self::Table)
+    }
+}
+
+/// The code of a routine. Names in a plain text are resolved when it runs.
+#[derive(Clone, Debug, PartialEq)]
+pub enum RoutineBody {
+    /// A block in PL/pgSQL.
+    PlPgSql(String),
+    /// Statements in SQL.
+    Sql(String),
+    /// The expression after RETURN.
+    Return(StoredSql),
+    /// The statements of BEGIN ATOMIC.
+    Atomic(Vec<StoredSql>),
+    /// CREATE AGGREGATE.
+    Aggregate(UserAggregate),
+}
+
+/// A setting that applies while a routine runs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RoutineSetting {
+    /// As SHOW spells it.
+    pub name: String,
+    /// As `set_config` takes it.
+    pub value: String,
+}
+
+/// The parts of an aggregate. Its functions can be built in.
+#[derive(Clone, Debug, PartialEq)]
+pub struct UserAggregate {
+    /// SFUNC.
+    pub transition: Oid,
+    /// STYPE.
+    pub state: Type,
+    /// INITCOND.
+    pub initial: Option<String>,
+    /// FINALFUNC.
+    pub finish: Option<Oid>,
+    /// FINALFUNC_EXTRA.
+    pub finish_takes_arguments: bool,
+}
+
+/// A row of `pg_cast` that a user has created.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UserCast {
+    /// Names it in `pg_depend`.
+    pub oid: Oid,
+    /// A cast belongs to no schema.
+    pub database: Oid,
+    /// The type that it reads.
+    pub source: Type,
+    /// The type that it returns.
+    pub target: Type,
+    /// Where it applies.
+    pub context: CastContext,
+    /// `None` for WITH INOUT. It can be built in.
+    pub function: Option<Oid>,
+}

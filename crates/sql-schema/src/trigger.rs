@@ -1,0 +1,90 @@
+//! The triggers of tables and views.
+
+use quorate_sql_types::Oid;
+
+use crate::{ColumnId, Deferral, Operation, StoredSql};
+
+/// A relation keeps its triggers in the order of their names, which is the order of firing.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Trigger {
+    /// CREATE OR REPLACE keeps it.
+    pub oid: Oid,
+    /// Unique within the relation.
+    pub name: String,
+    /// The routine that it calls.
+    pub function: Oid,
+    /// TG_ARGV.
+    pub arguments: Vec<String>,
+    /// When it fires, relative to the change.
+    pub timing: TriggerTiming,
+    /// How often it fires.
+    pub level: TriggerLevel,
+    /// The changes that fire it.
+    pub operations: Vec<Operation>,
+    /// UPDATE OF. Empty for any update.
+    pub columns: Vec<ColumnId>,
+    /// WHEN. Its `row` has the columns that it reads from OLD or NEW.
+    pub condition: Option<StoredSql>,
+    /// REFERENCING OLD TABLE.
+    pub old_table: Option<String>,
+    /// REFERENCING NEW TABLE.
+    pub new_table: Option<String>,
+    /// Present for CREATE CONSTRAINT TRIGGER.
+    pub constraint: Option<TriggerConstraint>,
+    /// What ENABLE TRIGGER or DISABLE TRIGGER has set.
+    pub enabled: Enabled,
+}
+
+/// The moment at which a trigger fires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TriggerTiming {
+    /// BEFORE.
+    Before,
+    /// AFTER.
+    After,
+    /// INSTEAD OF.
+    InsteadOf,
+}
+
+/// The clause FOR EACH.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TriggerLevel {
+    /// ROW.
+    Row,
+    /// STATEMENT.
+    Statement,
+}
+
+/// The row of a constraint trigger in `pg_constraint`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TriggerConstraint {
+    /// SET CONSTRAINTS refers to it.
+    pub oid: Oid,
+    /// When the trigger fires.
+    pub deferral: Deferral,
+    /// The table after FROM.
+    pub referenced: Option<Oid>,
+}
+
+/// The values of `session_replication_role` under which a trigger or a foreign key acts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Enabled {
+    /// `origin` and `local`.
+    #[default]
+    Origin,
+    /// `replica`.
+    Replica,
+    /// All.
+    Always,
+    /// None.
+    Never,
+}
+
+/// One of the two transition tables.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Transition {
+    /// The rows before the change.
+    Old,
+    /// The rows after it.
+    New,
+}
