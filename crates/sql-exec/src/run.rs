@@ -202,6 +202,11 @@ impl Run<'_> {
             Wanted::Subquery(subquery) => Box::pin(self.subquery(subquery, arguments)),
             Wanted::Identity(sequence) => Box::pin(self.identity(sequence)),
             Wanted::Effect(effect) => Box::pin(self.effect(effect, arguments)),
+            Wanted::Routine(call) => {
+                Box::pin(
+                    async move { self.host.call_routine(&call, arguments, self.storage).await },
+                )
+            }
         }
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_sql_schema::Routine;
-use quorate_sql_types::{CollationId, Type, Typmod};
+use quorate_sql_types::{CollationId, Type, Typmod, Value};
 
 /// A routine with the types of one call.
 #[derive(Clone, Debug, PartialEq)]
@@ -18,6 +18,13 @@ pub struct RoutineCall {
     pub fields: Vec<RecordField>,
     /// The collation of the arguments, unless it is the default.
     pub collation: Option<CollationId>,
+}
+
+impl RoutineCall {
+    /// Whether STRICT decides the result: NULL, or an empty set.
+    pub fn is_skipped_for(&self, arguments: &[Value]) -> bool {
+        self.routine.is_strict && arguments.iter().any(Value::is_null)
+    }
 }
 
 /// A field of a value of the type `record`.

@@ -207,6 +207,7 @@ impl<'a> Names<'a> {
                 infix(function.name())
             }
             Op::Call(function) => call(function.name()),
+            Op::Routine(own) => call(&own.routine.name),
             Op::Compare(comparison) => infix(symbol(*comparison)),
             Op::Cast(_) => {
                 format!("{}::{}", args[0], name_types(&expr.ty.to_string(), self.format))

@@ -11,6 +11,7 @@ use quorate_sql_types::{
 };
 
 use super::{Expr, Op, SubqueryRef};
+use crate::RoutineCall;
 
 /// The most memory that one row, or the intermediate values of one expression, may take.
 const ROW_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX;
@@ -74,6 +75,8 @@ pub enum Wanted {
     Effect(Effect),
     /// The next value of an identity column's sequence.
     Identity(Oid),
+    /// The result of a user's function. If that is STRICT, no argument is NULL.
+    Routine(Arc<RoutineCall>),
 }
 
 impl Stop {
@@ -300,6 +303,8 @@ impl<'a> Evaluator<'a> {
         let value = match (&expr.op, &arguments[..]) {
             (Op::Fail(error), _) => return Err(error.clone().into()),
             (Op::Call(function), _) => return self.call(function, &arguments),
+            (Op::Routine(call), _) if call.is_skipped_for(&arguments) => Value::Null,
+            (Op::Routine(call), _) => self.request(Wanted::Routine(Arc::clone(call)), arguments)?,
             (Op::Identity(sequence), _) => {
                 return self.request(Wanted::Identity(*sequence), arguments);
             }

@@ -18,6 +18,8 @@ use quorate_sql_types::key::Order;
 use quorate_sql_types::work;
 use quorate_sql_types::{Collating, Collation, Oid, SqlError, Type, Typmod, Value};
 
+use crate::RoutineCall;
+
 pub use derivation::Derivation;
 pub use evaluate::{Evaluator, Request, Stop, Wanted, check_row_size};
 pub(crate) use fold::Folder;
@@ -111,6 +113,8 @@ pub enum Op {
     Fail(SqlError),
     /// A function or an operator, with its arguments.
     Call(Function),
+    /// A user's function, with one argument for each input.
+    Routine(Arc<RoutineCall>),
     /// `[left, right]`, by the order of values.
     Compare(Comparison),
     /// `[value]`.
@@ -458,6 +462,7 @@ impl Expr {
     pub fn returns_set(&self) -> bool {
         match &self.op {
             Op::Call(function) => function.kind() == FunctionKind::SetReturning,
+            Op::Routine(call) => call.routine.returns_set,
             Op::Json(json, _) => matches!(**json, SqlJson::Table(_)),
             _ => false,
         }
@@ -474,12 +479,14 @@ impl Op {
         }
     }
 
-    /// That of the operation alone, without its arguments.
+    /// That of the operation alone, without its arguments. Even an IMMUTABLE routine needs its session,
+    /// so it counts as stable. That keeps it away from planning and from the ranges.
     pub fn volatility(&self) -> Volatility {
         match self {
             Self::Call(function) | Self::Any(function) | Self::All(function) => {
                 function.volatility()
             }
+            Self::Routine(call) => call.routine.volatility.max(Volatility::Stable),
             Self::Cast(cast) => cast.volatility(),
             Self::Json(json, guards) => json.volatility().max(guards.volatility()),
             Self::Guard(guards) => guards.volatility(),
@@ -496,6 +503,7 @@ impl Op {
             Self::Call(function) => {
                 function.is_strict() && function.kind() != FunctionKind::SetReturning
             }
+            Self::Routine(call) => call.routine.is_strict && !call.routine.returns_set,
             Self::Compare(_) | Self::Cast(_) | Self::Fit(..) | Self::Not | Self::InSorted => true,
             Self::Collate(_) | Self::Uncollate(_) => true,
             _ => false,
@@ -508,7 +516,7 @@ impl Op {
             Self::Cast(cast) => cast.can_fail(),
             Self::Json(..) => true,
             Self::Fail(_) | Self::Fit(..) | Self::NestedArray | Self::Subquery(_) => true,
-            Self::Guard(_) => true,
+            Self::Guard(_) | Self::Routine(_) => true,
             _ => false,
         }
     }
