@@ -102,8 +102,7 @@ impl Purpose<'_> {
 fn counts_as_immutable(expr: &Expr) -> bool {
     let names_zone =
         matches!(expr.op, Op::Call(function) if function.role() == Some(Role::NamesZone));
-    // PostgreSQL does not look into the constraints of a domain either.
-    names_zone || matches!(expr.op, Op::Guard(_)) || expr.op.volatility() == Volatility::Immutable
+    names_zone || expr.op.declared_volatility() == Volatility::Immutable
 }
 
 /// An expression that is ready for the catalog.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_sql_bind::{
     Purpose, Reach, Scope, Style, compile_expression, compile_guards, plan_default, print_index_key,
 };
-use quorate_sql_exec::{Context, Execution};
+use quorate_sql_exec::{Context, Execution, evaluate};
 use quorate_sql_functions::FunctionKind;
 use quorate_sql_plan::Plan;
 use quorate_sql_plan::expr::{Evaluator, Expr, Guards, Op, Var};
@@ -104,10 +104,15 @@ impl Formula {
 }
 
 impl Enforcer<'_> {
+    /// The value of an expression on a row. It may call routines.
+    pub async fn value(&mut self, expr: &Expr, row: &[Value]) -> Result<Value> {
+        evaluate(expr, row, &mut Context { storage: self.transaction, host: self.host }).await
+    }
+
     /// The value of a formula for a row.
     pub async fn evaluate(&mut self, formula: &Formula, row: &[Value]) -> Result<Value> {
         match &formula.source {
-            Source::Row(expr) => Evaluator::new(row, &[], self.host).immediate(expr),
+            Source::Row(expr) => self.value(expr, row).await,
             Source::Reshaped(former) => self.transaction.catalog().reshaped(
                 &row[formula.position],
                 &|relation| former.get(&relation).cloned(),

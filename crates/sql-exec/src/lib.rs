@@ -6,6 +6,7 @@ mod execution;
 mod host;
 mod operator;
 mod program;
+mod routine;
 mod run;
 mod spill;
 mod subquery;
@@ -14,6 +15,7 @@ pub use effect::SequenceValues;
 pub use execution::Execution;
 pub use host::{Context, Firing, Host, RowStream, TransitionRows};
 pub use program::{SentProgram, load_program};
+pub use routine::evaluate;
 pub use spill::{BufferPosition, RowBuffer};
 
 /// A fixed seed keeps executions deterministic.

@@ -44,6 +44,8 @@ pub(crate) struct State {
     pub(crate) claimed_reads: u64,
     /// By the subquery's place in the plan.
     pub(crate) subqueries: BTreeMap<usize, Remembered>,
+    /// By the place among the plan's fixed calls.
+    pub(crate) fixed_calls: BTreeMap<usize, Remembered>,
     /// By the table's place in the plan.
     pub(crate) common_tables: BTreeMap<usize, Box<CommonRows>>,
     /// By node ID.
@@ -202,11 +204,7 @@ impl Run<'_> {
             Wanted::Subquery(subquery) => Box::pin(self.subquery(subquery, arguments)),
             Wanted::Identity(sequence) => Box::pin(self.identity(sequence)),
             Wanted::Effect(effect) => Box::pin(self.effect(effect, arguments)),
-            Wanted::Routine(call) => {
-                Box::pin(
-                    async move { self.host.call_routine(&call, arguments, self.storage).await },
-                )
-            }
+            Wanted::Routine(call) => Box::pin(self.routine(call, arguments)),
         }
     }
 

@@ -5,14 +5,28 @@ use quorate_sql_plan::{SubqueryKind, Tree};
 use quorate_sql_resources::Reservation;
 use quorate_sql_types::{ARRAY_ELEMENTS_MAX, Array, Result, SqlError, SqlState, Value};
 
+use crate::Host;
 use crate::operator::{Cursor, Demand};
 use crate::run::Run;
 
-/// The last result of a subquery. One without arguments therefore runs only once.
+/// The last result of a subquery or a routine. One without arguments therefore runs only once.
 pub(crate) struct Remembered {
     arguments: Vec<Value>,
     result: Value,
     _memory: Reservation,
+}
+
+impl Remembered {
+    pub(crate) fn new(arguments: Vec<Value>, result: &Value, host: &dyn Host) -> Result<Self> {
+        let mut memory = Reservation::default();
+        memory.grow(result.memory_size(), host.share())?;
+        Ok(Self { arguments, result: result.clone(), _memory: memory })
+    }
+
+    pub(crate) fn result_for(&self, arguments: &[Value]) -> Option<Value> {
+        let are_same = self.arguments.iter().zip(arguments).all(|(a, b)| a.is_identical(b));
+        are_same.then(|| self.result.clone())
+    }
 }
 
 impl Run<'_> {
@@ -24,9 +38,9 @@ impl Run<'_> {
         self.pace().await;
         if let Some(last) = self.state.subqueries.get(&reference.id)
             && !reference.is_volatile
-            && last.arguments.iter().zip(&arguments).all(|(a, b)| a.is_identical(b))
+            && let Some(result) = last.result_for(&arguments)
         {
-            return Ok(last.result.clone());
+            return Ok(result);
         }
         let subquery = &self.plan.subqueries[reference.id];
         let tree = subquery.tree.as_ref().expect("a subquery in use is planned");
@@ -41,12 +55,7 @@ impl Run<'_> {
                 self.any(tree, subquery.kind).await?
             }
         };
-        let mut memory = Reservation::default();
-        memory.grow(result.memory_size(), self.host.share())?;
-        self.state.subqueries.insert(
-            reference.id,
-            Remembered { arguments, result: result.clone(), _memory: memory },
-        );
+        self.state.subqueries.insert(reference.id, Remembered::new(arguments, &result, self.host)?);
         Ok(result)
     }
 

@@ -45,7 +45,7 @@ impl Expr {
         let is_unknown = |part: &Self| {
             matches!(part.op, Op::Var(_) | Op::Parameter(_) | Op::Subquery(_)) || part.returns_set()
         };
-        if self.is_volatile() || self.any(&is_unknown) {
+        if self.is_volatile() || self.calls_routine() || self.any(&is_unknown) {
             return None;
         }
         let evaluate = || Evaluator::new(&[], &[], context).immediate(self);

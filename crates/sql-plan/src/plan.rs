@@ -1,11 +1,13 @@
 //! A planned statement.
 
+use std::sync::Arc;
+
 use quorate_sql_schema::{ColumnRef, RelationUse};
 use quorate_sql_types::{CollationId, Oid, SqlError, Type, Typmod, Value};
 
 use crate::expr::{Expr, Op, Var, Vars};
 use crate::tree::Node;
-use crate::{ProcedureCall, Variable};
+use crate::{ProcedureCall, RoutineCall, Variable};
 
 /// A statement that is ready to run. It is valid for one version of the catalog and one search
 /// path. Unless the planner was given the values of the parameters, it is valid for any.
@@ -31,6 +33,8 @@ pub struct Plan {
     pub calls_routines: bool,
     /// Whether such a routine is volatile, and so can also write.
     pub calls_volatile_routines: bool,
+    /// The calls that have the same result for all rows, so that the executor runs them once.
+    pub fixed_calls: Vec<Arc<RoutineCall>>,
     /// Present for CALL.
     pub procedure: Option<ProcedureCall>,
     /// An error that only running the statement raises, and not preparing it.

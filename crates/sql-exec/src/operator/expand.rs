@@ -67,6 +67,10 @@ impl Expanding {
                     self.sets.push(Set::Feed(run.host.open_feed(&arguments).await?));
                     continue;
                 }
+                Op::Routine(call) if expr.returns_set() => {
+                    let arguments = run.values(&expr.args).await?;
+                    (run.routine_rows(call, arguments).await?, 0)
+                }
                 op if expr.returns_set() => {
                     let arguments = run.values(&expr.args).await?;
                     // Some functions compute all their rows at once.

@@ -73,6 +73,8 @@ pub enum Role {
     TakesColumns,
     /// `jsonb_populate_record_valid`. The binder replaces it for a row type, whose domains only a plan can check.
     TestsRecord,
+    /// `current_setting`, whose result a routine can change within one expression.
+    Setting,
 }
 
 pub(crate) const fn define(selectors: &'static str, body: Body) -> Definition {

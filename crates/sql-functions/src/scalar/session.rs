@@ -3,7 +3,7 @@
 use quorate_sql_types::{Encoding, Interval, Result, SqlError, SqlState, Timestamp, Type, Value};
 
 use crate::call::Call;
-use crate::registry::{Definition, rows, scalar};
+use crate::registry::{Definition, Role, rows, scalar};
 use crate::sets::elements;
 use crate::template::format_time;
 use crate::{ChannelFunction, Fact, SettingScope};
@@ -53,7 +53,8 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("current_setting", |c| match c.context.setting(c.text(0)?) {
         Err(error) if MISSING_SETTING.contains(&error.code) && c.flag(1) => Ok(Value::Null),
         setting => Ok(setting?.into()),
-    }),
+    })
+    .role(Role::Setting),
     scalar("pg_notify", |c| c.context.channel_function(ChannelFunction::Notify, c.arguments)),
     scalar("pg_notification_queue_usage", |c| {
         c.context.channel_function(ChannelFunction::QueueUsage, &[])

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use quorate_sql_functions::{Effect, Function, FunctionContext, FunctionKind, Volatility};
+use quorate_sql_functions::{Effect, Function, FunctionContext, FunctionKind, Role, Volatility};
 use quorate_sql_types::collation::uncollate;
 use quorate_sql_types::work::{self, BYTES_PER_STEP};
 use quorate_sql_types::{
@@ -80,7 +80,7 @@ pub enum Wanted {
 }
 
 impl Stop {
-    fn into_error(self) -> SqlError {
+    pub(super) fn into_error(self) -> SqlError {
         if let Self::Error(error) = self { error } else { malformed() }
     }
 }
@@ -213,6 +213,15 @@ impl<'a> Evaluator<'a> {
         }
     }
 
+    /// Evaluates an expression whose only variable is this value. It shares our journal.
+    pub(super) fn value_for(&mut self, expr: &Expr, only: &Value) -> Result<Value, Stop> {
+        let mut inner = Evaluator::new(std::slice::from_ref(only), &[], self.context);
+        (inner.journal, inner.replayed) = (std::mem::take(&mut self.journal), self.replayed);
+        let result = inner.value(expr);
+        (self.journal, self.replayed) = (inner.journal, inner.replayed);
+        result
+    }
+
     /// Like `value`, without a call for a column or a constant.
     #[inline]
     fn argument(&mut self, expr: &Expr) -> Result<Value, Stop> {
@@ -342,7 +351,7 @@ impl<'a> Evaluator<'a> {
                 *record.values.get_mut(*place).ok_or_else(malformed)? = value.clone();
                 record.into()
             }
-            (Op::Guard(guards), [value]) => guards.apply(value.clone(), self.context)?,
+            (Op::Guard(guards), [value]) => self.guarded(guards, value.clone())?,
             (Op::Field(place), [Value::Record(record)]) => {
                 record.values.get(*place).cloned().into()
             }
@@ -359,13 +368,20 @@ impl<'a> Evaluator<'a> {
         if let FunctionKind::Effect(effect) = function.kind() {
             return self.request(Wanted::Effect(effect), arguments.to_vec());
         }
-        let is_volatile = function.volatility() == Volatility::Volatile;
-        if is_volatile && let Some(value) = self.replay() {
+        // A routine can change the catalog or a setting before the evaluation is repeated.
+        let may_change = match function.volatility() {
+            Volatility::Immutable => false,
+            Volatility::Stable => {
+                function.reads_catalog() || function.role() == Some(Role::Setting)
+            }
+            Volatility::Volatile => true,
+        };
+        if may_change && let Some(value) = self.replay() {
             return Ok(value);
         }
         self.steps += arguments.first().map_or(0, Value::steps);
         let value = function.call(arguments, self.context)?;
-        if is_volatile {
+        if may_change {
             self.journal.push(value.clone());
             self.replayed += 1;
         }

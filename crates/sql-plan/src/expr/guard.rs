@@ -8,7 +8,7 @@ use std::sync::Arc;
 use quorate_sql_functions::{CastContext, FunctionContext, Volatility};
 use quorate_sql_types::{Array, Record, Result, SqlError, Type, Typmod, Value, changed_type, work};
 
-use super::{Evaluator, Expr};
+use super::{Evaluator, Expr, Op, Stop};
 
 /// The steps that a value must pass, in order. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -26,6 +26,8 @@ pub enum Guard {
     NotNull(SqlError),
     /// Fails with the error if the condition is false. Its only variable is the value.
     Check(Expr, SqlError),
+    /// Replaces the value, which is the only variable. It serves a user's cast of an array.
+    Convert(Expr),
     /// Applies to each element of an array.
     Elements(Guards),
     /// The type and the steps for each field. A parameter may have been read under an earlier
@@ -46,8 +48,8 @@ impl From<Vec<Guard>> for Guards {
         for step in &steps {
             match step {
                 Guard::Fit(..) | Guard::NotNull(_) => {}
-                Guard::Check(condition, _) => {
-                    condition.walk(&mut |part| raise(part.op.volatility()));
+                Guard::Check(expr, _) | Guard::Convert(expr) => {
+                    expr.walk(&mut |part| raise(part.op.volatility()));
                 }
                 Guard::Elements(inner) => raise(inner.volatility),
                 Guard::Fields(fields) => fields.iter().for_each(|(_, own)| raise(own.volatility)),
@@ -68,41 +70,58 @@ impl Guards {
         self.volatility
     }
 
-    /// Returns the value, cut or rounded to its limits.
-    ///
-    /// # Errors
-    /// 23502 or 23514 for a violated constraint, and those of its condition.
-    pub fn apply(&self, value: Value, context: &mut dyn FunctionContext) -> Result<Value> {
+    /// Visits the expressions of all steps.
+    pub(super) fn each_expr<'g>(&'g self, visit: &mut dyn FnMut(&'g Expr)) {
         work::spend(1);
-        self.steps.iter().try_fold(value, |value, step| step.apply(value, context))
+        for step in self.steps.iter() {
+            match step {
+                Guard::Fit(..) | Guard::NotNull(_) => {}
+                Guard::Check(expr, _) | Guard::Convert(expr) => visit(expr),
+                Guard::Elements(inner) => inner.each_expr(visit),
+                Guard::Fields(fields) => fields.iter().for_each(|(_, own)| own.each_expr(visit)),
+            }
+        }
+    }
+
+    /// The expression that passes a value through these steps.
+    pub fn on(self, value: Expr) -> Expr {
+        if self.steps.is_empty() { value } else { value.within(Op::Guard(self)) }
+    }
+
+    /// For guards that call no routine.
+    pub fn apply(&self, value: Value, context: &mut dyn FunctionContext) -> Result<Value> {
+        Evaluator::new(&[], &[], context).guarded(self, value).map_err(Stop::into_error)
     }
 }
 
-impl Guard {
-    fn apply(&self, value: Value, context: &mut dyn FunctionContext) -> Result<Value> {
-        match (self, &value) {
-            (Self::Fit(typmod, cast), _) => typmod.apply(value, *cast),
-            (Self::NotNull(violation), Value::Null) => Err(violation.clone()),
-            (Self::Check(condition, violation), _) => {
-                let mut evaluator = Evaluator::new(std::slice::from_ref(&value), &[], context);
-                match evaluator.immediate(condition)? {
-                    Value::Bool(false) => Err(violation.clone()),
-                    _ => Ok(value),
-                }
-            }
-            (Self::Elements(guards), Value::Array(array)) if !array.elements().is_empty() => {
-                let elements =
-                    array.elements().iter().map(|own| guards.apply(own.clone(), context));
-                let elements = elements.collect::<Result<_>>()?;
+impl Evaluator<'_> {
+    /// Returns the value, cut or rounded to its limits.
+    pub(super) fn guarded(&mut self, guards: &Guards, value: Value) -> Result<Value, Stop> {
+        work::spend(1);
+        guards.steps.iter().try_fold(value, |value, step| self.pass(step, value))
+    }
+
+    fn pass(&mut self, step: &Guard, value: Value) -> Result<Value, Stop> {
+        match (step, &value) {
+            (Guard::Fit(typmod, cast), _) => Ok(typmod.apply(value, *cast)?),
+            (Guard::NotNull(violation), Value::Null) => Err(violation.clone().into()),
+            (Guard::Check(condition, violation), _) => match self.value_for(condition, &value)? {
+                Value::Bool(false) => Err(violation.clone().into()),
+                _ => Ok(value),
+            },
+            (Guard::Convert(conversion), _) => self.value_for(conversion, &value),
+            (Guard::Elements(guards), Value::Array(array)) if !array.elements().is_empty() => {
+                let elements = array.elements().iter().map(|own| self.guarded(guards, own.clone()));
+                let elements = elements.collect::<Result<_, Stop>>()?;
                 Ok(Array::new(array.dimensions().to_vec(), elements)?.into())
             }
-            (Self::Fields(fields), Value::Record(record)) => {
+            (Guard::Fields(fields), Value::Record(record)) => {
                 if !fields.iter().map(|(ty, _)| ty).eq(record.types.iter()) {
-                    return Err(changed_type(record.ty));
+                    return Err(changed_type(record.ty).into());
                 }
                 let mut record = Record::clone(record);
                 for ((_, guards), field) in fields.iter().zip(&mut record.values) {
-                    *field = guards.apply(std::mem::take(field), context)?;
+                    *field = self.guarded(guards, std::mem::take(field))?;
                 }
                 Ok(record.into())
             }

@@ -5,6 +5,7 @@ mod evaluate;
 mod fold;
 mod guard;
 mod imply;
+mod routines;
 mod sql_json;
 
 use std::num::NonZeroU32;

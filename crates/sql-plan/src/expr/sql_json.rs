@@ -1,7 +1,8 @@
-//! Evaluates the operations of SQL/JSON, which can recover from the errors of their guards.
+//! Evaluates the operations of SQL/JSON, which can recover from the errors of their guards. The
+//! error of a routine never gets here, so nothing recovers from it.
 
 use quorate_sql_functions::{JsonQuery, Occasion, Outcome, SqlJson, blames_value};
-use quorate_sql_types::Value;
+use quorate_sql_types::{Result, Value};
 
 use super::{Evaluator, Expr, Guards, Stop};
 
@@ -22,9 +23,17 @@ impl Evaluator<'_> {
         if matches!(value, Ok(Value::Null)) {
             return Ok(Value::Null);
         }
-        match value.and_then(|row| guards.apply(row, self.context)) {
+        match self.checked(guards, value)? {
             Err(error) if !blames_value(&error) => Err(error.into()),
             checked => Ok(checked.is_ok().into()),
+        }
+    }
+
+    /// Separates a request, which must reach the caller, from the outcome of the guards.
+    fn checked(&mut self, guards: &Guards, value: Result<Value>) -> Result<Result<Value>, Stop> {
+        match value.map_err(Stop::Error).and_then(|value| self.guarded(guards, value)) {
+            Err(Stop::Error(error)) => Ok(Err(error)),
+            other => other.map(Ok),
         }
     }
 
@@ -45,14 +54,14 @@ impl Evaluator<'_> {
         }
         let occasion = match query.run(&inputs, self.context)? {
             Outcome::Missing(occasion) => occasion,
-            Outcome::Found(value) => match guards.apply(value, self.context) {
+            Outcome::Found(value) => match self.checked(guards, Ok(value))? {
                 Ok(value) => return Ok(value),
                 Err(error) => query.recover(error)?,
             },
         };
         let value = self.value(if occasion == Occasion::Empty { on_empty } else { on_error })?;
         let value = query.fall_back(occasion, value, self.context);
-        let checked = value.and_then(|value| guards.apply(value, self.context));
+        let checked = self.checked(guards, value)?;
         Ok(checked.map_err(|error| query.misfit(occasion, error))?)
     }
 }

@@ -1,6 +1,8 @@
 //! Finishes a tree whose operators are chosen: numbers them, and plans their subqueries.
 
-use quorate_sql_types::Result;
+use std::sync::Arc;
+
+use quorate_sql_types::{Result, Volatility};
 
 use super::estimate::{self, FEW_ROWS, ROWS_MAX};
 use super::goal::Goal;
@@ -8,6 +10,9 @@ use super::{Planner, cost, lists, read_ahead};
 use crate::expr::{Expr, Op};
 use crate::tree::{Cache, CacheFill, HashKeys, JoinMethod, Kind, Node};
 use crate::{SubqueryKind, Tree};
+
+/// The executor searches them in turn. Further calls run for each row.
+const FIXED_CALLS_MAX: usize = 64;
 
 /// How much of an operator the statement uses.
 #[derive(Clone, Copy)]
@@ -67,7 +72,7 @@ impl Planner<'_> {
     fn complete_node(&mut self, node: &mut Node, usage: Usage) -> Result<()> {
         node.id = self.plan.new_node_id();
         node.width = self.estimator.width(&node.output);
-        if self.folder.has_failed || !self.subqueries.is_empty() {
+        if self.folder.has_failed || self.plan.calls_routines || !self.subqueries.is_empty() {
             let inputs = node.inputs.iter().enumerate();
             let rows = inputs.map(|(place, input)| usage.of_input(node, place).rows(input.rows));
             let repeats = rows.fold(usage.rows(node.rows), f64::max);
@@ -96,6 +101,14 @@ impl Planner<'_> {
             // As in PostgreSQL, a constant that fails does so even if no row reaches it.
             Op::Fail(error) => return Err(error.clone()),
             Op::Subquery(subquery) => self.subquery(subquery.id, repeats)?,
+            Op::Routine(call) if expr.is_fixed_call() => {
+                // A volatile routine can change a setting that a stable one reads.
+                let lasts = call.routine.volatility == Volatility::Immutable
+                    || !self.plan.calls_volatile_routines;
+                if lasts && self.plan.fixed_calls.len() < FIXED_CALLS_MAX {
+                    self.plan.fixed_calls.push(Arc::clone(call));
+                }
+            }
             _ => {}
         }
         expr.args.iter().try_for_each(|arg| self.complete_expr(arg, repeats))

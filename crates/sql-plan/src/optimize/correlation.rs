@@ -1,6 +1,7 @@
 //! Divides the conditions on a cached subtree by how they depend on the outer row.
 
 use super::choose::take_movable;
+use crate::Plan;
 use crate::expr::{Expr, Op, Var};
 use crate::tree::HashKeys;
 
@@ -14,16 +15,24 @@ pub(super) struct Correlation {
     pub(super) keys: HashKeys,
     /// The remaining conditions, which run above the cache.
     pub(super) others: Vec<Expr>,
-    /// Own conditions that run again there, to raise their errors.
+    /// Own conditions that raise their errors only there.
     pub(super) retested: Vec<Expr>,
 }
 
 impl Correlation {
     /// A cache also holds rows for which no run asks. Those should raise no error.
-    pub(super) fn new(mut conditions: Vec<Expr>, is_own: &dyn Fn(Var) -> bool) -> Self {
+    pub(super) fn new(
+        mut conditions: Vec<Expr>,
+        is_own: &dyn Fn(Var) -> bool,
+        plan: &Plan,
+    ) -> Self {
         let mut parts = Self::default();
         for test in take_movable(&mut conditions, &|var| !is_own(var)) {
-            if !conditions.is_empty() && test.can_fail_on(is_own) {
+            // After the error of a routine, the transaction cannot continue. A subquery can hide one.
+            let may_call = plan.calls_routines && (test.calls_routine() || test.has_subquery());
+            if !conditions.is_empty() && may_call {
+                parts.retested.push(test);
+            } else if !conditions.is_empty() && test.can_fail_on(is_own) {
                 parts.own.push(test.clone().test(Op::MayHold));
                 parts.retested.push(test);
             } else {

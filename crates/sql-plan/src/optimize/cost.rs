@@ -114,7 +114,9 @@ impl Reading {
 pub(super) fn evaluation<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> f64 {
     let mut cost = 0.0;
     for expr in exprs {
-        expr.walk(&mut |part| match part.op {
+        expr.walk(&mut |part| match &part.op {
+            Op::Routine(_) if part.is_fixed_call() => cost += OPERATION,
+            Op::Routine(call) => cost += OPERATION * f64::from(call.routine.cost),
             _ if part.args.is_empty() => {}
             Op::Subquery(_) => cost += SUBQUERY,
             _ => cost += OPERATION,

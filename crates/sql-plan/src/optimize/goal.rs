@@ -122,9 +122,9 @@ impl Chosen {
         Self { sorted: 0, ..self }
     }
 
-    /// Adds a filter, and keeps the estimate. Conditions that cannot fail come first, and subqueries last.
+    /// Adds a filter, and keeps the estimate.
     pub(super) fn tested(self, mut conditions: Vec<Expr>) -> Self {
-        conditions.sort_by_cached_key(|test| (test.has_subquery(), test.can_fail()));
+        conditions.sort_by_cached_key(Expr::test_rank);
         self.then(Kind::Filter(conditions))
     }
 

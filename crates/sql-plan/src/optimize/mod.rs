@@ -89,7 +89,8 @@ pub fn optimize(plan: &mut Plan, context: &dyn PlanContext) -> Result<()> {
         has_batches: false,
     };
     let mut main = planner.plan_tree(main, Goal::ONCE)?;
-    if planner.subqueries.is_empty() && planner.common_tables.is_empty() {
+    let has_one_tree = planner.subqueries.is_empty() && planner.common_tables.is_empty();
+    if has_one_tree && !planner.plan.calls_routines {
         avoid_snapshot(&mut main.root);
     }
     planner.plan.main = planner.complete(main, 1.0)?;

@@ -38,7 +38,8 @@ impl Planner<'_> {
         if node.reads(&|var| !defined.contains(&var)) || node.is_volatile() {
             return Ok(None);
         }
-        let correlation = Correlation::new(filters.to_vec(), &|var| defined.contains(&var));
+        let correlation =
+            Correlation::new(filters.to_vec(), &|var| defined.contains(&var), self.plan);
         let is_worthwhile = match node.kind {
             // A recursion can be endless, and rely on its reader to stop.
             Kind::Common(_) => !correlation.equalities.is_empty() && goal.rows.is_none(),

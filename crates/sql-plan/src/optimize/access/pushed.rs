@@ -13,7 +13,7 @@ use crate::tree::PUSHED_DEPTH_MAX;
 pub(crate) const PUSHED_SIZE_MAX: usize = 500;
 
 pub(crate) fn can_push(expr: &Expr, row: Vars) -> bool {
-    expr.is_repeatable() && fits(expr, row, PUSHED_DEPTH_MAX)
+    expr.is_repeatable() && !expr.calls_routine() && fits(expr, row, PUSHED_DEPTH_MAX)
 }
 
 fn fits(expr: &Expr, row: Vars, depth_left: usize) -> bool {
@@ -37,7 +37,7 @@ fn fits(expr: &Expr, row: Vars, depth_left: usize) -> bool {
 /// Takes out the conditions to push. A condition that can fail never overtakes another, which may
 /// be its guard, as in `code ~ '^[0-9]+$' AND code::int > 5`.
 pub(crate) fn take_filters(filters: &mut Vec<Expr>, row: Vars) -> Vec<Expr> {
-    filters.sort_by_cached_key(|test| (test.has_subquery(), test.can_fail()));
+    filters.sort_by_cached_key(Expr::test_rank);
     let (mut size, mut overtakes) = (0, false);
     let pushed = filters.extract_if(.., |test| {
         let is_pushed = size + test.size() <= PUSHED_SIZE_MAX

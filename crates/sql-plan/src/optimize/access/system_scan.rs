@@ -33,7 +33,7 @@ impl Planner<'_> {
             return self.direct_system_scan(scan, filters);
         }
         let Correlation { own, keys, others, retested, .. } =
-            Correlation::new(filters, &|var| vars.contains(var));
+            Correlation::new(filters, &|var| vars.contains(var), self.plan);
         let whole = self.direct_system_scan(scan, own);
         let rows = if keys.probe.is_empty() { whole.node.rows } else { ROWS_PER_KEY };
         let cost = Cost::default()

@@ -196,7 +196,11 @@ impl<'a> Estimator<'a> {
     /// The rows of a set-returning call. If its arguments are known, this runs its beginning.
     pub(super) fn set_rows(&self, call: &Expr) -> f64 {
         let count = || {
-            let Op::Call(function) = &call.op else { return None };
+            let function = match &call.op {
+                Op::Call(function) => function,
+                Op::Routine(own) => return Some(f64::from(own.routine.rows).min(ROWS_MAX)),
+                _ => return None,
+            };
             if function.role() == Some(Role::Unnest) {
                 return list_length(&call.args[0]).map(|length| length as f64);
             }
