@@ -202,6 +202,7 @@ impl<'a> Viewer<'a> {
                 self.condition(table, check, style)?,
                 when(check.no_inherit, " NO INHERIT")
             ),
+            Rule::Trigger(_) => "TRIGGER".into(),
             Rule::Foreign(key) => self.foreign_key(table, key),
             Rule::Key(index) => {
                 let kind = match index.kind {

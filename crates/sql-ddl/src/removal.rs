@@ -157,6 +157,9 @@ impl<'a, 'b> Removal<'a, 'b> {
             (Object::Composite(composite), Part::Column(id)) => {
                 Arc::make_mut(composite).columns.retain(|column| column.id != id);
             }
+            (Object::View(view), Part::Trigger(oid)) => {
+                Arc::make_mut(view).triggers.retain(|trigger| trigger.oid != oid);
+            }
             (Object::Table(table), _) => remove_from_table(Arc::make_mut(table), part),
             (Object::Database(database), _) => Arc::make_mut(database)
                 .extensions
@@ -176,6 +179,7 @@ fn remove_from_table(table: &mut Table, part: Part) {
                 column.default = None;
             }
         }
+        Part::Trigger(oid) => table.triggers.retain(|trigger| trigger.oid != oid),
         Part::Listing(oid) => table.listings.retain(|listing| listing.oid != oid),
         Part::Constraint(oid) => {
             table.checks.retain(|check| check.oid != oid);

@@ -55,8 +55,11 @@ impl Context<'_> {
         // A new definition can add columns.
         let mut former = self.columns_of([oid]);
         former.retain(|_, ids| ids.len() < columns.len());
-        self.transaction
-            .put(Object::View(View { oid, schema, name, owner, columns, query, options }.into()));
+        let triggers =
+            self.catalog().relation(oid).map(Relation::triggers).unwrap_or_default().to_vec();
+        self.transaction.put(Object::View(
+            View { oid, schema, name, owner, columns, query, options, triggers }.into(),
+        ));
         self.reshape_stored_values(former).await
     }
 

@@ -2,7 +2,9 @@
 
 use quorate_sql_types::{CollationId, Oid, Type, Typmod, UserTypes, quote_identifier};
 
-use crate::{Catalog, Column, ColumnId, ColumnRef, Extension, Listing, Relation, SearchPath};
+use crate::{
+    Catalog, Column, ColumnId, ColumnRef, Extension, Listing, Relation, SearchPath, Trigger,
+};
 
 /// Anything that can have a comment, need something, be needed, or be dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,6 +38,8 @@ pub enum Part {
     RowType,
     /// The type of arrays of a type, or of a relation's rows.
     ArrayType,
+    /// A trigger of a table or view.
+    Trigger(Oid),
 }
 
 /// The table of `pg_catalog` that lists a kind of object. Each has that table's OID.
@@ -44,6 +48,8 @@ pub enum Part {
 pub enum Class {
     /// `pg_type`.
     Type = 1247,
+    /// `pg_proc`.
+    Routine = 1255,
     /// `pg_class`.
     Relation = 1259,
     /// `pg_authid`.
@@ -52,12 +58,16 @@ pub enum Class {
     Database = 1262,
     /// `pg_attrdef`.
     Default = 2604,
+    /// `pg_cast`.
+    Cast = 2605,
     /// `pg_constraint`.
     Constraint = 2606,
     /// `pg_namespace`.
     Schema = 2615,
     /// `pg_rewrite`.
     Rule = 2618,
+    /// `pg_trigger`.
+    Trigger = 2620,
     /// `pg_extension`.
     Extension = 3079,
     /// `pg_collation`.
@@ -150,6 +160,7 @@ impl Catalog {
                 row(Class::Default, part_oid(object, id))
             }
             Part::Listing(oid) => row(Class::Listing, self.listing(object, oid)?.oid),
+            Part::Trigger(oid) => row(Class::Trigger, self.trigger(object, oid)?.oid),
             Part::Rule => {
                 self.relation(object)?.query().map(|_| row(Class::Rule, part_oid(object, 0)))?
             }
@@ -177,7 +188,8 @@ impl Catalog {
         let parts = self.all_relations().flat_map(|relation| {
             let (object, own) = (relation.oid(), part_oid(relation.oid(), 0));
             let default = ColumnId::try_from(oid.wrapping_sub(own)).ok().map(Part::Default);
-            let parts = [Part::Rule, Part::Listing(oid)].into_iter().chain(default);
+            let parts =
+                [Part::Rule, Part::Listing(oid), Part::Trigger(oid)].into_iter().chain(default);
             parts.map(move |part| Address { object, part })
         });
         let candidates =
@@ -199,6 +211,15 @@ impl Catalog {
                 Class::Type => of_type(self.type_defined_by(object)?),
                 Class::Collation => {
                     format!("collation {}", self.format_collation(path, CollationId(object))?)
+                }
+                Class::Routine => {
+                    format!("function {}", self.format_routine(path, self.routine(object)?))
+                }
+                Class::Cast => {
+                    let cast = self.cast(object)?;
+                    let [source, target] = [cast.source, cast.target]
+                        .map(|ty| self.format_type(path, ty, Typmod::NONE));
+                    format!("cast from {source} to {target}")
                 }
                 Class::Relation => {
                     let relation = self.relation(object)?;
@@ -225,6 +246,9 @@ impl Catalog {
             Part::Listing(oid) => {
                 let publication = &self.publication(self.listing(object, oid)?.publication)?.name;
                 format!("publication of {} in publication {publication}", within(Part::Whole)?)
+            }
+            Part::Trigger(oid) => {
+                format!("trigger {} on {}", self.trigger(object, oid)?.name, within(Part::Whole)?)
             }
             Part::Rule => format!("rule _RETURN on {}", within(Part::Whole)?),
             Part::RowType => of_type(self.type_defined_by(object)?),
@@ -256,6 +280,11 @@ impl Catalog {
                 .find_map(|(oid, name)| (oid == constraint).then_some(name));
         }
         Some(self.table(object)?.constraints().find(|rule| rule.oid == constraint)?.name)
+    }
+
+    /// A trigger of this relation.
+    pub fn trigger(&self, relation: Oid, oid: Oid) -> Option<&Trigger> {
+        self.relation(relation)?.triggers().iter().find(|trigger| trigger.oid == oid)
     }
 
     fn extension(&self, database: Oid, oid: Oid) -> Option<&Extension> {

@@ -8,6 +8,7 @@ use immutable_chunkmap::set::SetS;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use crate::DependencyKind;
+use crate::callables::Callables;
 use crate::references::Reference;
 use crate::rules::Directory;
 use crate::{
@@ -40,8 +41,9 @@ pub struct Catalog {
     relations: MapS<Oid, Relation>,
     /// The relations of each schema.
     names: BTreeMap<Oid, MapS<Arc<str>, Oid>>,
-    /// The objects in schemas that are no relations.
+    /// The objects in schemas that are neither relations nor routines.
     members: MapS<Oid, Object>,
+    pub(crate) callables: Callables,
     publications: BTreeMap<Oid, Arc<Publication>>,
     properties: MapS<Oid, Arc<Properties>>,
     /// Pairs of an object, and another that needs it.
@@ -224,7 +226,7 @@ impl Catalog {
         if let Relation::Sequence(sequence) = self.relation(oid)? { Some(sequence) } else { None }
     }
 
-    /// The objects in the schemas of all databases that are no relations.
+    /// The objects in the schemas of all databases that are neither relations nor routines.
     pub fn members(&self) -> impl Iterator<Item = &Object> {
         self.members.into_iter().map(|(_, member)| member)
     }
@@ -433,7 +435,7 @@ impl Catalog {
         match self.relation(oid) {
             Some(relation) => relation.is_stored().then(|| relation.clone().into_object())?,
             None => (self.schema(oid).cloned().map(Object::Schema))
-                .or_else(|| self.member(oid).cloned())
+                .or_else(|| self.member(oid).or_else(|| self.callables.get(oid)).cloned())
                 .or_else(|| self.publication(oid).cloned().map(Object::Publication))
                 .or_else(|| self.role(oid).cloned().map(Object::Role))
                 .or_else(|| self.database(oid).cloned().map(Object::Database)),
@@ -466,6 +468,8 @@ impl Catalog {
             Object::Domain(ref member) => drop(self.members.insert_cow(member.oid, object)),
             Object::Composite(composite) => self.add_relation(Relation::Composite(composite)),
             Object::NamedCollation(ref member) => drop(self.members.insert_cow(member.oid, object)),
+            Object::Routine(routine) => self.callables.add_routine(routine),
+            Object::Cast(cast) => self.callables.add_cast(cast),
             Object::Properties(it) => drop(self.properties.insert_cow(it.object, it)),
             Object::Table(table) => {
                 for place in 0..table.indexes.len() {
@@ -497,6 +501,7 @@ impl Catalog {
                 self.roles.remove(&oid);
                 self.schemas.remove(&oid);
                 self.members.remove_cow(&oid);
+                self.callables.remove(oid);
                 self.publications.remove(&oid);
                 self.remove_relation(oid);
             }

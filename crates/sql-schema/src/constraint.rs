@@ -2,7 +2,7 @@
 
 use quorate_sql_types::{Oid, Value};
 
-use crate::{ColumnId, StoredSql};
+use crate::{ColumnId, Enabled, StoredSql};
 
 /// Names a constraint.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -57,6 +57,10 @@ pub struct ForeignKey {
     pub deferral: Deferral,
     /// False if older rows may violate it: NOT VALID.
     pub is_valid: bool,
+    /// When changes of the child are checked. DISABLE TRIGGER ALL on the child sets it.
+    pub on_child: Enabled,
+    /// When changes of the parent are checked and cause actions.
+    pub on_parent: Enabled,
 }
 
 impl ForeignKey {

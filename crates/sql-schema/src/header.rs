@@ -5,14 +5,14 @@ use std::sync::Arc;
 use quorate_sql_types::Oid;
 
 use crate::{Catalog, Class, Object, Relation, Securable};
-use crate::{Database, Publication, Schema, Table};
+use crate::{Database, Publication, Routine, Schema, Table, UserCast, oids};
 
 /// The identity of an object.
 #[derive(Clone, Copy, Debug)]
 pub struct Header<'a> {
     /// Its OID.
     pub oid: Oid,
-    /// Its schema, or the database of a stored schema or a publication.
+    /// Its schema, or the database of a stored schema, a publication or a cast.
     pub parent: Option<Oid>,
     /// Its name within the parent.
     pub name: &'a str,
@@ -53,6 +53,8 @@ macro_rules! headers {
                         kind: $kind,
                     },)*
                     Self::Table(table) => table.header(),
+                    Self::Routine(routine) => routine.header(),
+                    Self::Cast(cast) => cast.header(),
                     Self::Database(database) => database.header(),
                     Self::Schema(schema) => schema.header(),
                     Self::Publication(publication) => publication.header(),
@@ -72,6 +74,10 @@ macro_rules! headers {
                         let Table { schema, name, owner, .. } = Arc::make_mut(table);
                         (Some(schema), name, owner)
                     }
+                    Self::Routine(routine) => {
+                        let Routine { schema, name, owner, .. } = Arc::make_mut(routine);
+                        (Some(schema), name, owner)
+                    }
                     Self::Database(database) => {
                         let Database { name, owner, .. } = Arc::make_mut(database);
                         (None, name, owner)
@@ -85,7 +91,7 @@ macro_rules! headers {
                         (None, name, owner)
                     }
                     Self::Role(_) | Self::Statistics(_) | Self::Settings(_) => return None,
-                    Self::Properties(_) => return None,
+                    Self::Properties(_) | Self::Cast(_) => return None,
                 };
                 Some(HeaderMut { schema, name, owner })
             }
@@ -113,6 +119,35 @@ impl Table {
             class: Class::Relation,
             noun: if self.materialized.is_some() { "materialized view" } else { "table" },
             kind: Some(Securable::Table),
+        }
+    }
+}
+
+impl Routine {
+    fn header(&self) -> Header<'_> {
+        Header {
+            oid: self.oid,
+            parent: Some(self.schema),
+            name: &self.name,
+            owner: self.owner,
+            class: Class::Routine,
+            noun: self.kind.noun(),
+            kind: Some(Securable::Function),
+        }
+    }
+}
+
+impl UserCast {
+    /// A cast has neither a name nor an owner. The owners of its types may drop it.
+    fn header(&self) -> Header<'_> {
+        Header {
+            oid: self.oid,
+            parent: Some(self.database),
+            name: "",
+            owner: oids::FIRST_ROLE,
+            class: Class::Cast,
+            noun: "cast",
+            kind: None,
         }
     }
 }
@@ -183,7 +218,7 @@ impl Catalog {
     pub fn header(&self, oid: Oid) -> Option<Header<'_>> {
         (self.relation(oid).map(Relation::header))
             .or_else(|| self.schema(oid).map(|schema| schema.header()))
-            .or_else(|| self.member(oid)?.header())
+            .or_else(|| self.member(oid).or_else(|| self.callables.get(oid))?.header())
             .or_else(|| self.publication(oid).map(|publication| publication.header()))
             .or_else(|| self.database(oid).map(|database| database.header()))
     }
@@ -192,7 +227,7 @@ impl Catalog {
     pub fn headers(&self) -> impl Iterator<Item = Header<'_>> {
         let relations = self.all_relations().filter(|relation| relation.is_stored());
         (relations.map(Relation::header))
-            .chain(self.members().filter_map(Object::header))
+            .chain(self.members().chain(self.callables.all()).filter_map(Object::header))
             .chain(self.all_publications().map(|publication| publication.header()))
             .chain(self.all_schemas().map(|schema| schema.header()))
             .chain(self.databases().map(|database| database.header()))

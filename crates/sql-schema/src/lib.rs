@@ -3,6 +3,7 @@
 
 mod access;
 mod address;
+mod callables;
 mod catalog;
 mod collation;
 mod constraint;
@@ -61,7 +62,9 @@ pub use storage::{
     Conflict, Cursor, Direction, Evaluator, KeySpan, Locked, Locking, Pending, Program, Pushed,
     Reads, Row, RowChange, Scan, Storage,
 };
-pub use stored::{Binding, CollationBinding, ColumnName, Literal, StoredSql, TypeBinding};
+pub use stored::{
+    Binding, CollationBinding, ColumnName, Literal, RoutineBinding, StoredSql, TypeBinding,
+};
 pub use table::{
     Column, ColumnId, Generated, Generation, Identity, Materialized, OnCommit, StorageId, Table,
     ValidFrom,

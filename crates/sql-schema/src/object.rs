@@ -7,8 +7,8 @@ use quorate_sql_types::Oid;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Composite, Domain, Enum, Locale, NamedCollation, Properties, Publication, Role, Sequence,
-    StorageId, Table, View,
+    Composite, Domain, Enum, Locale, NamedCollation, Properties, Publication, Role, Routine,
+    Sequence, StorageId, Table, UserCast, View,
 };
 
 /// The OIDs that every cluster has.
@@ -80,6 +80,10 @@ pub enum Object {
     Composite(Arc<Composite>),
     /// A collation.
     NamedCollation(Arc<NamedCollation>),
+    /// A function, a procedure or an aggregate.
+    Routine(Arc<Routine>),
+    /// A cast.
+    Cast(Arc<UserCast>),
 }
 
 /// Names an [`Object`].
@@ -110,6 +114,8 @@ impl Object {
             Self::Composite(composite) => composite.oid,
             Self::Publication(it) => it.oid,
             Self::NamedCollation(collation) => collation.oid,
+            Self::Routine(routine) => routine.oid,
+            Self::Cast(cast) => cast.oid,
             Self::Properties(it) => return ObjectId::Properties(it.object),
             Self::Statistics(statistics) => return ObjectId::Statistics(statistics.storage),
             Self::Settings(_) => return ObjectId::Settings,

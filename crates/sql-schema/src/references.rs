@@ -4,6 +4,8 @@
 //! restore. Each function destructures its struct without `..`, so a new field fails to compile
 //! until it has a line here.
 
+mod routine;
+
 use std::mem::take;
 use std::sync::Arc;
 
@@ -15,7 +17,7 @@ use crate::{Constraint, Database, Domain, NamedCollation, oids};
 use crate::{DefaultAcl, Enum, Extension, ForeignKey, Generation, Identity, Index, IndexColumn};
 use crate::{KeyExpression, KeySource, Listing, Literal, Materialized, Membership, Object, Part};
 use crate::{Properties, Publication, PublishedSchema, ReplicaIdentity, Role, Schema, Sequence};
-use crate::{SessionDefault, StoredSql, Table, TypeBinding, View};
+use crate::{RoutineBinding, SessionDefault, StoredSql, Table, TypeBinding, View};
 
 /// A need as the descriptor states it. Only the catalog can tell whether its target exists.
 pub(crate) struct Reference {
@@ -79,7 +81,13 @@ impl Reference {
 pub fn names_objects(ty: Type) -> bool {
     matches!(
         ty.leaf(),
-        Type::REGCLASS | Type::REGTYPE | Type::REGNAMESPACE | Type::REGROLE | Type::REGCOLLATION
+        Type::REGCLASS
+            | Type::REGTYPE
+            | Type::REGNAMESPACE
+            | Type::REGROLE
+            | Type::REGCOLLATION
+            | Type::REGPROC
+            | Type::REGPROCEDURE
     )
 }
 
@@ -212,6 +220,8 @@ impl<'a> Walk<'a> {
             Object::Domain(domain) => self.domain(Arc::make_mut(domain)),
             Object::Composite(composite) => self.composite(Arc::make_mut(composite)),
             Object::Publication(publication) => self.publication(Arc::make_mut(publication)),
+            Object::Routine(routine) => self.routine(Arc::make_mut(routine)),
+            Object::Cast(cast) => self.cast(Arc::make_mut(cast)),
             Object::NamedCollation(collation) => {
                 let NamedCollation { oid, schema, owner, name: _, locale: _ } =
                     Arc::make_mut(collation);
@@ -251,7 +261,7 @@ impl<'a> Walk<'a> {
         #[rustfmt::skip]
         let Table {
             oid, schema, owner, columns, indexes, checks, foreign_keys, replica_identity, listings,
-            materialized,
+            materialized, triggers,
             name: _, last_column: _, is_unlogged: _, on_commit: _, options: _, storage: _,
             valid_from: _,
         } = table;
@@ -266,6 +276,7 @@ impl<'a> Walk<'a> {
         checks.iter_mut().for_each(|check| self.check(check));
         foreign_keys.iter_mut().for_each(|key| self.foreign_key(key));
         indexes.iter_mut().for_each(|index| self.index(index, &ids));
+        triggers.iter_mut().for_each(|trigger| self.trigger(trigger));
         if let ReplicaIdentity::Index(index) = replica_identity {
             self.renumber([index]);
         }
@@ -319,7 +330,7 @@ impl<'a> Walk<'a> {
         let ForeignKey {
             oid, columns, parent, parent_columns, index,
             name: _, is_match_full: _, on_update: _, on_delete: _, cleared: _, deferral: _,
-            is_valid: _,
+            is_valid: _, on_child: _, on_parent: _,
         } = key;
         self.constraint(oid, columns);
         self.renumber([&mut *parent, &mut *index]);
@@ -372,12 +383,13 @@ impl<'a> Walk<'a> {
 
     fn view(
         &mut self,
-        View { oid, schema, owner, columns, query, name: _, options: _ }: &mut View,
+        View { oid, schema, owner, columns, query, triggers, name: _, options: _ }: &mut View,
     ) {
         self.header(oid, schema, owner);
         self.row_type();
         self.internal_part(Part::Rule, Part::Whole);
         self.sql(query);
+        triggers.iter_mut().for_each(|trigger| self.trigger(trigger));
         columns.iter_mut().for_each(|column| self.column(column));
     }
 
@@ -443,11 +455,16 @@ impl<'a> Walk<'a> {
         #[rustfmt::skip]
         let StoredSql {
             bindings, types, literals, user_types, extensions, keys, collations, row_types,
+            routines, casts,
             text: _, row: _, default_collation: _, function_level: _,
         } = sql;
         for CollationBinding { id, name: _ } in collations {
             self.needs_collation(id);
         }
+        for RoutineBinding { oid, position: _ } in routines {
+            self.needs_object(oid, Normal);
+        }
+        casts.iter_mut().for_each(|oid| self.needs_object(oid, Normal));
         self.renumber(keys.iter_mut());
         for Binding { oid, columns, name: _, schema: _, names: _ } in bindings {
             self.renumber([&mut *oid]);
@@ -484,8 +501,10 @@ impl<'a> Walk<'a> {
         // As in PostgreSQL, the elements of an array are no dependencies.
         match (ty.base(), value.as_oid()) {
             (Type::REGTYPE, Some(mut oid)) => self.type_oid(&mut oid),
-            (Type::REGNAMESPACE, Some(mut oid)) => self.needs_object(&mut oid, Normal),
-            (Type::REGCOLLATION, Some(mut oid)) => self.needs_object(&mut oid, Normal),
+            (
+                Type::REGNAMESPACE | Type::REGCOLLATION | Type::REGPROC | Type::REGPROCEDURE,
+                Some(mut oid),
+            ) => self.needs_object(&mut oid, Normal),
             _ => {}
         }
         let new_oid = self.new_oid;
@@ -515,6 +534,7 @@ impl<'a> Walk<'a> {
                 Part::Index(oid)
                 | Part::Constraint(oid)
                 | Part::Extension(oid)
+                | Part::Trigger(oid)
                 | Part::Listing(oid) => self.renumber([oid]),
                 Part::Whole | Part::Column(_) | Part::Default(_) => {}
                 Part::Rule | Part::RowType | Part::ArrayType => {}

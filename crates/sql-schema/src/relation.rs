@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_sql_types::{Oid, Type, Value};
 
-use crate::{Column, ColumnId, Composite, Object, StorageId, StoredSql, Table, oids};
+use crate::{Column, ColumnId, Composite, Object, StorageId, StoredSql, Table, Trigger, oids};
 
 /// A row of `pg_class`. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -81,6 +81,15 @@ impl Relation {
         }
     }
 
+    /// Its triggers, ordered by name.
+    pub fn triggers(&self) -> &[Trigger] {
+        match self {
+            Self::Table(table) => &table.triggers,
+            Self::View(view) => &view.triggers,
+            _ => &[],
+        }
+    }
+
     /// The definition of a view, plain or materialized.
     pub fn query(&self) -> Option<&StoredSql> {
         match self {
@@ -142,6 +151,8 @@ pub struct View {
     pub query: StoredSql,
     /// `check_option`, `security_barrier` and `security_invoker`, each as `name=value`.
     pub options: Vec<String>,
+    /// Ordered by name.
+    pub triggers: Vec<Trigger>,
 }
 
 /// A sequence.

@@ -49,6 +49,16 @@ impl Routine {
         self.parameters.iter().filter(|parameter| parameter.mode.is_input())
     }
 
+    /// The types that distinguish it from other routines of its name.
+    pub fn input_types(&self) -> Vec<Type> {
+        self.inputs().map(|input| input.ty).collect()
+    }
+
+    /// Whether its inputs have exactly these types.
+    pub fn has_inputs(&self, types: &[Type]) -> bool {
+        self.inputs().map(|input| input.ty.oid()).eq(types.iter().map(|ty| ty.oid()))
+    }
+
     /// The parameters that form its result.
     pub fn outputs(&self) -> impl Iterator<Item = &RoutineParameter> {
         self.parameters.iter().filter(|parameter| parameter.mode.is_output())
@@ -64,6 +74,17 @@ pub enum RoutineKind {
     Procedure,
     /// Its body is [`RoutineBody::Aggregate`].
     Aggregate,
+}
+
+impl RoutineKind {
+    /// The word for it in messages.
+    pub fn noun(self) -> &'static str {
+        match self {
+            Self::Function => "function",
+            Self::Procedure => "procedure",
+            Self::Aggregate => "aggregate",
+        }
+    }
 }
 
 /// The clause PARALLEL.

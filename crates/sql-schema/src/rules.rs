@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use quorate_sql_types::Oid;
 
-use crate::{Catalog, Check, Column, ColumnId, Deferral, ForeignKey, Index, Relation, Table};
+use crate::{
+    Catalog, Check, Column, ColumnId, Deferral, ForeignKey, Index, Relation, Table,
+    TriggerConstraint,
+};
 
 /// A constraint of any kind.
 #[derive(Clone, Copy)]
@@ -28,6 +31,8 @@ pub enum Rule<'a> {
     Key(&'a Index),
     /// FOREIGN KEY.
     Foreign(&'a ForeignKey),
+    /// CREATE CONSTRAINT TRIGGER.
+    Trigger(&'a TriggerConstraint),
 }
 
 impl Rule<'_> {
@@ -38,6 +43,7 @@ impl Rule<'_> {
             Self::Check(Check { columns, .. }) | Self::Foreign(ForeignKey { columns, .. }) => {
                 columns.clone()
             }
+            Self::Trigger(_) => Vec::new(),
             Self::Key(index) => index.positions().map(|it| table.columns[it].id).collect(),
         }
     }
@@ -48,6 +54,7 @@ impl Rule<'_> {
             Self::Key(Index { deferral, .. }) | Self::Foreign(ForeignKey { deferral, .. }) => {
                 *deferral
             }
+            Self::Trigger(constraint) => constraint.deferral,
             Self::NotNull(_) | Self::Check(_) => Deferral::NotDeferrable,
         }
     }
@@ -58,7 +65,7 @@ impl Rule<'_> {
             Self::Check(Check { is_valid, .. }) | Self::Foreign(ForeignKey { is_valid, .. }) => {
                 *is_valid
             }
-            Self::NotNull(_) | Self::Key(_) => true,
+            Self::NotNull(_) | Self::Key(_) | Self::Trigger(_) => true,
         }
     }
 }
@@ -83,20 +90,24 @@ impl Table {
             name: &it.name,
             rule: Rule::Foreign(it),
         });
-        checks.chain(not_nulls).chain(keys).chain(foreign)
+        let triggers = self.triggers.iter().filter_map(|trigger| {
+            let own = trigger.constraint.as_ref()?;
+            Some(NamedRule { oid: own.oid, name: &trigger.name, rule: Rule::Trigger(own) })
+        });
+        checks.chain(not_nulls).chain(keys).chain(foreign).chain(triggers)
     }
 }
 
 /// Look-ups that only queries on the catalog need. The first of them builds these.
 #[derive(Debug, Default)]
 pub(crate) struct Directory {
-    /// The table of each constraint.
+    /// The relation of each constraint and trigger.
     holders: BTreeMap<Oid, Oid>,
     named: BTreeMap<String, Vec<Oid>>,
 }
 
 impl Catalog {
-    /// The table that has the constraint with this OID.
+    /// The relation that has the constraint or trigger with this OID.
     pub fn constraint_holder(&self, constraint: Oid) -> Option<&Relation> {
         self.relation(*self.directory().holders.get(&constraint)?)
     }
@@ -111,6 +122,9 @@ impl Catalog {
             let mut directory = Directory::default();
             for relation in self.all_relations() {
                 directory.named.entry(relation.name().into()).or_default().push(relation.oid());
+                directory.holders.extend(
+                    relation.triggers().iter().map(|trigger| (trigger.oid, relation.oid())),
+                );
                 let Relation::Table(table) = relation else { continue };
                 for it in table.constraints() {
                     directory.holders.insert(it.oid, table.oid);

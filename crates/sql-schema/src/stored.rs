@@ -33,6 +33,10 @@ pub struct StoredSql {
     pub collations: Vec<CollationBinding>,
     /// The locale of its database.
     pub default_collation: Collation,
+    /// The users' routines that it calls.
+    pub routines: Vec<RoutineBinding>,
+    /// The users' casts that it applies.
+    pub casts: Vec<Oid>,
 }
 
 impl StoredSql {
@@ -99,6 +103,15 @@ pub struct CollationBinding {
     pub name: Vec<String>,
     /// The collation.
     pub id: CollationId,
+}
+
+/// What a call meant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RoutineBinding {
+    /// Where the call is in the text.
+    pub position: u32,
+    /// The routine.
+    pub oid: Oid,
 }
 
 /// What a literal meant, such as `'now'` or the label of an enum.

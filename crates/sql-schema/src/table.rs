@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Check, Constraint, ForeignKey, Index, IndexColumn, IndexKind, IndexMethod, Listing,
-    ReplicaIdentity, StoredSql, View,
+    ReplicaIdentity, StoredSql, Trigger, View,
 };
 
 /// PostgreSQL's `attnum`. It counts from 1, and a table never uses one twice.
@@ -65,6 +65,8 @@ pub struct Table {
     pub valid_from: ValidFrom,
     /// Present if it is a materialized view.
     pub materialized: Option<Materialized>,
+    /// Ordered by name.
+    pub triggers: Vec<Trigger>,
 }
 
 /// What a materialized view has beyond a table.
@@ -86,7 +88,16 @@ impl Table {
     pub fn as_view(&self) -> Option<View> {
         let query = self.materialized.as_ref()?.query.clone();
         let Self { oid, schema, name, owner, columns, .. } = self.clone();
-        Some(View { oid, schema, name, owner, columns, query, options: Vec::new() })
+        Some(View {
+            oid,
+            schema,
+            name,
+            owner,
+            columns,
+            query,
+            options: Vec::new(),
+            triggers: Vec::new(),
+        })
     }
 
     /// The position of a column.
@@ -133,7 +144,11 @@ impl Table {
         let keys = self.indexes.iter().filter(|it| it.constraint.is_some()).map(|it| &it.name);
         let not_null = self.columns.iter().flat_map(|it| &it.not_null).map(|it| &it.name);
         let foreign = self.foreign_keys.iter().map(|key| &key.name);
-        keys.chain(foreign).chain(self.checks.iter().map(|check| &check.name)).chain(not_null)
+        let triggers = self.triggers.iter().filter(|trigger| trigger.constraint.is_some());
+        keys.chain(foreign)
+            .chain(self.checks.iter().map(|check| &check.name))
+            .chain(not_null)
+            .chain(triggers.map(|trigger| &trigger.name))
     }
 
     /// Whether one of them has this name.

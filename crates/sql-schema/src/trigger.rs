@@ -35,6 +35,11 @@ pub struct Trigger {
     pub enabled: Enabled,
 }
 
+impl Trigger {
+    /// The OID of `suppress_redundant_updates_trigger`, the only built-in function for triggers.
+    pub const SUPPRESS_REDUNDANT_UPDATES: Oid = 1291;
+}
+
 /// The moment at which a trigger fires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TriggerTiming {

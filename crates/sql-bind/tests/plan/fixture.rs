@@ -90,6 +90,7 @@ impl Fixture {
         let columns =
             (1..).zip(&results).map(|(id, it)| Column::new(id, format!("c{id}"), it.ty)).collect();
         let view = View {
+            triggers: Vec::new(),
             oid: 0,
             schema: 0,
             name: "v".into(),
@@ -111,7 +112,16 @@ impl Fixture {
             (1..).zip(&results).map(|(id, it)| Column::new(id, format!("c{id}"), it.ty)).collect();
         let oid = oids::FIRST_FREE + self.catalog.all_relations().count() as u32;
         let (schema, owner, name) = (oids::FIRST_PUBLIC, oids::FIRST_ROLE, "v".into());
-        let view = View { oid, schema, name, owner, columns, query, options: Vec::new() };
+        let view = View {
+            oid,
+            schema,
+            name,
+            owner,
+            columns,
+            query,
+            options: Vec::new(),
+            triggers: Vec::new(),
+        };
         self.catalog.put(Object::View(view.into()));
     }
 

@@ -164,6 +164,10 @@ impl Viewer<'_> {
                 within(Part::Whole)?.part("table constraint", catalog.constraint_name(object, oid)?)
             }
             Part::Rule => Identity { schema: None, ..within(Part::Whole)?.part("rule", "_RETURN") },
+            Part::Trigger(oid) => {
+                let name = &catalog.trigger(object, oid)?.name;
+                Identity { schema: None, ..within(Part::Whole)?.part("trigger", name) }
+            }
             Part::Listing(oid) => {
                 let listing = catalog.table(object)?.listings.iter().find(|own| own.oid == oid)?;
                 let name = catalog.publication(listing.publication)?.name.clone();

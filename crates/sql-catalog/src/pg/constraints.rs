@@ -65,6 +65,7 @@ pub(crate) fn constraints(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> R
             Rule::Key(index) if index.kind == IndexKind::Primary => b'p',
             Rule::Key(_) => b'u',
             Rule::Foreign(_) => b'f',
+            Rule::Trigger(_) => b't',
         };
         if kind.is_some_and(|kind| *kind != Value::Char(letter)) {
             continue;
@@ -73,6 +74,9 @@ pub(crate) fn constraints(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> R
         let mut columns = it.rule.columns(table);
         match it.rule {
             Rule::NotNull(_) => {}
+            Rule::Trigger(constraint) => {
+                fill!(out, connoinherit = true, confrelid = constraint.referenced.unwrap_or(0))
+            }
             Rule::Check(check) => {
                 if columns.is_empty() && check.condition.uses_row_type(table.oid) {
                     // PostgreSQL's number for the whole row.

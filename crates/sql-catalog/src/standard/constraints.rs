@@ -45,6 +45,7 @@ pub(crate) fn table_constraints(
         let kind = match it.rule {
             Rule::NotNull(_) | Rule::Check(_) => "CHECK",
             Rule::Foreign(_) => "FOREIGN KEY",
+            Rule::Trigger(_) => continue,
             Rule::Key(index) if index.kind == IndexKind::Primary => "PRIMARY KEY",
             Rule::Key(index) => {
                 fill!(out, nulls_distinct = yes_no(index.kind == IndexKind::Unique));
@@ -73,7 +74,7 @@ pub(crate) fn checks(viewer: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> R
             Rule::Check(check) => {
                 fill!(out, check_clause = viewer.condition(table, check, Style::Plain)?);
             }
-            Rule::Key(_) | Rule::Foreign(_) => continue,
+            Rule::Key(_) | Rule::Foreign(_) | Rule::Trigger(_) => continue,
         }
         viewer.name_constraint(table, it.name, out);
         out.end_row();
@@ -148,7 +149,7 @@ pub(crate) fn used_tables(viewer: Viewer<'_>, table: &Table, out: &mut Sink<'_>)
         let used = match it.rule {
             Rule::Foreign(key) => key.parent,
             Rule::Key(_) => table.oid,
-            Rule::NotNull(_) | Rule::Check(_) => continue,
+            Rule::NotNull(_) | Rule::Check(_) | Rule::Trigger(_) => continue,
         };
         let Some(used) = viewer.own(used) else { continue };
         viewer.name_constraint(table, it.name, out);

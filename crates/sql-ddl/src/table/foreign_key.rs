@@ -7,8 +7,8 @@ use quorate_sql_constraints::can_reference;
 use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::ddl::{self, Reference};
 use quorate_sql_schema::{
-    Column, ColumnId, Constraint, ForeignKey, Index, IndexKind, KeyAction, OnCommit, Privileges,
-    Relation, Table, TableLock, Wait,
+    Column, ColumnId, Constraint, Enabled, ForeignKey, Index, IndexKind, KeyAction, OnCommit,
+    Privileges, Relation, Table, TableLock, Wait,
 };
 use quorate_sql_types::{Collation, Oid, Result, SqlError, Type};
 
@@ -55,6 +55,8 @@ impl Editor<'_, '_> {
             cleared,
             deferral: deferral(new.deferral),
             is_valid: new.is_valid || self.contents == Contents::Empty,
+            on_child: Enabled::Origin,
+            on_parent: Enabled::Origin,
         };
         check_actions(&child, &key)?;
         check_types(&child, &parent, &key)?;

@@ -122,7 +122,7 @@ pub enum Securable {
     Sequence,
     /// An enum.
     Type,
-    /// No statement creates a function, but scripts set default privileges for them.
+    /// A function, a procedure or an aggregate.
     Function,
 }
 

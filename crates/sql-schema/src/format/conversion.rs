@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_sql_types::{Collation, CollationId, Type, Typmod, Value, codec};
 
 use super::forms;
-use crate::{Acl, NamedCollation, Privileges, Settings, StorageId};
+use crate::{Acl, Enabled, NamedCollation, Privileges, Settings, StorageId};
 
 /// A working type that has a stored form.
 pub(super) trait Stored: Sized {
@@ -35,12 +35,16 @@ macro_rules! conversions {
     )*};
 }
 
+/// In the order of their stored numbers.
+const ENABLED: [Enabled; 4] = [Enabled::Origin, Enabled::Replica, Enabled::Always, Enabled::Never];
+
 conversions! {
     bool as bool: |flag| *flag, |form| Some(form);
     u8 as u8: |number| *number, |form| Some(form);
     u32 as u32: |number| *number, |form| Some(form);
     u64 as u64: |number| *number, |form| Some(form);
     i64 as i64: |number| *number, |form| Some(form);
+    f32 as f32: |number| *number, |form| Some(form);
     i16 as i32: |number| i32::from(*number), |form| form.try_into().ok();
     usize as u64: |number| *number as u64, |form| form.try_into().ok();
     String as String: |text| text.clone(), |form| Some(form);
@@ -55,6 +59,10 @@ conversions! {
     Typmod as i32: |typmod| typmod.0, |form| Some(Self(form));
     StorageId as u32: |storage| storage.0, |form| Some(Self(form));
     Privileges as u32: |set| set.0.into(), |form| form.try_into().ok().map(Self);
+    // A number, so that an older foreign key without the field is enabled.
+    Enabled as u32:
+        |state| ENABLED.iter().take_while(|other| *other != state).count() as u32,
+        |form| ENABLED.get(form as usize).copied();
     Value as Bytes: |value| value_bytes(value), |form| codec::decode(&mut &form[..]).ok();
     Acl as forms::Acl: |acl| forms::Acl(acl.0.store()), |form| Stored::load(form.0).map(Self);
     Settings as forms::Settings:

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::conversion::{Stored, narrow};
 use super::macros::{enums, pairs, structs};
+use super::routine_forms::{Routine, RoutineBinding, Trigger, UserCast};
 
 mod working {
     pub(super) use quorate_sql_types::EnumLabel;
@@ -71,6 +72,10 @@ structs! {
         10 cleared: Vec<i32> [sint32, repeated],
         11 deferral: Deferral [message, required],
         12 is_valid: bool [bool],
+        #[serde(skip)]
+        13 on_child: u32 [uint32],
+        #[serde(skip)]
+        14 on_parent: u32 [uint32],
     }
     Index {
         1 oid: u32 [uint32],
@@ -212,6 +217,8 @@ structs! {
         5 columns: Vec<Column> [message, repeated],
         6 query: StoredSql [message, required],
         7 options: Vec<String> [string, repeated],
+        #[serde(skip)]
+        8 triggers: Vec<Trigger> [message, repeated],
     }
     Sequence {
         1 oid: u32 [uint32],
@@ -251,6 +258,10 @@ structs! {
         10 collations: Vec<CollationBinding> [message, repeated],
         #[serde(skip)]
         11 default_collation: String [string],
+        #[serde(skip)]
+        13 routines: Vec<RoutineBinding> [message, repeated],
+        #[serde(skip)]
+        14 casts: Vec<u32> [uint32, repeated],
     }
     Binding {
         1 name: Vec<String> [string, repeated],
@@ -293,6 +304,8 @@ structs! {
         15 storage: u32 [uint32],
         16 valid_from: ValidFrom [message, required],
         17 materialized: Option<Materialized> [message, optional],
+        #[serde(skip)]
+        18 triggers: Vec<Trigger> [message, repeated],
     }
     Materialized {
         1 query: StoredSql [message, required],
@@ -421,6 +434,10 @@ enums! {
         15 Composite(content: Composite) [message],
         #[serde(skip)]
         12 NamedCollation(content: NamedCollation) [message],
+        #[serde(skip)]
+        16 Routine(content: Routine) [message],
+        #[serde(skip)]
+        17 Cast(content: UserCast) [message],
     }
     Part in part {
         1 Whole [message],
@@ -438,6 +455,8 @@ enums! {
         9 RowType [message],
         #[serde(skip)]
         10 ArrayType [message],
+        #[serde(skip)]
+        11 Trigger(content: u32) [uint32],
     }
     Operation in operation {
         1 Insert [message],

@@ -63,14 +63,14 @@ macro_rules! enums {
 
                     fn store(&self) -> Message {
                         let variant = match self {
-                            $(Self::$variant $(($content))? => $name::$variant(($($content.store())?)),)*
+                            $(Self::$variant $(($content))? => $name::$variant(($($content.store().into())?)),)*
                         };
                         Message { variant: Some(variant) }
                     }
 
                     fn load(form: Message) -> Option<Self> {
                         Some(match form.variant? {
-                            $($name::$variant(($($content)?)) => Self::$variant $((Stored::load($content)?))?,)*
+                            $($name::$variant(($($content)?)) => Self::$variant $((Stored::load($content.into())?))?,)*
                         })
                     }
                 }

@@ -6,6 +6,7 @@
 mod conversion;
 mod forms;
 mod macros;
+mod routine_forms;
 
 use prost::Message;
 use serde::{Deserialize, Serialize};
@@ -40,6 +41,12 @@ impl StoredObject {
 
     /// Describes the tag of each field and variant, for the test of the format.
     pub fn tags() -> Vec<&'static str> {
-        [forms::FIELD_TAGS, forms::VARIANT_TAGS].concat()
+        [
+            forms::FIELD_TAGS,
+            forms::VARIANT_TAGS,
+            routine_forms::FIELD_TAGS,
+            routine_forms::VARIANT_TAGS,
+        ]
+        .concat()
     }
 }

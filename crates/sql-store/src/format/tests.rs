@@ -108,6 +108,7 @@ fn table() -> Table {
 fn objects() -> Vec<Object> {
     let (schema, owner, storage) = (2200, 10, StorageId(9));
     let view = View {
+        triggers: Vec::new(),
         oid: 26,
         schema,
         name: "v".into(),

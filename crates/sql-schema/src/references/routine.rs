@@ -1,0 +1,69 @@
+//! The part of the walk that covers routines, casts and triggers.
+
+use super::Walk;
+use crate::DependencyKind::{Automatic, Normal};
+use crate::{Address, Part, Routine, RoutineBody, RoutineParameter, Trigger, TriggerConstraint};
+use crate::{UserAggregate, UserCast};
+
+impl Walk<'_> {
+    pub(super) fn routine(&mut self, routine: &mut Routine) {
+        #[rustfmt::skip]
+        let Routine {
+            oid, schema, owner, parameters, result, body,
+            name: _, kind: _, returns_set: _, volatility: _, is_strict: _, is_security_definer: _,
+            is_leakproof: _, parallel: _, cost: _, rows: _, settings: _,
+        } = routine;
+        self.header(oid, schema, owner);
+        self.needs_type(result);
+        for RoutineParameter { ty, default, name: _, mode: _ } in parameters {
+            self.needs_type(ty);
+            default.iter_mut().for_each(|sql| self.sql(sql));
+        }
+        match body {
+            RoutineBody::PlPgSql(_) | RoutineBody::Sql(_) => {}
+            RoutineBody::Return(sql) => self.sql(sql),
+            RoutineBody::Atomic(statements) => statements.iter_mut().for_each(|sql| self.sql(sql)),
+            RoutineBody::Aggregate(aggregate) => self.aggregate(aggregate),
+        }
+    }
+
+    fn aggregate(&mut self, aggregate: &mut UserAggregate) {
+        let UserAggregate { transition, state, finish, initial: _, finish_takes_arguments: _ } =
+            aggregate;
+        self.needs_object(transition, Normal);
+        finish.iter_mut().for_each(|oid| self.needs_object(oid, Normal));
+        self.needs_type(state);
+    }
+
+    pub(super) fn cast(&mut self, cast: &mut UserCast) {
+        let UserCast { oid, database, source, target, function, context: _ } = cast;
+        self.renumber([&mut *oid, database]);
+        self.at = Address::of(*oid);
+        self.needs_type(source);
+        self.needs_type(target);
+        function.iter_mut().for_each(|oid| self.needs_object(oid, Normal));
+    }
+
+    pub(super) fn trigger(&mut self, trigger: &mut Trigger) {
+        #[rustfmt::skip]
+        let Trigger {
+            oid, function, columns, condition, constraint,
+            name: _, arguments: _, timing: _, level: _, operations: _, old_table: _, new_table: _,
+            enabled: _,
+        } = trigger;
+        self.renumber([&mut *oid]);
+        self.at.part = Part::Trigger(*oid);
+        self.needs_object(function, Normal);
+        self.needs(self.at.with(Part::Whole), Automatic);
+        let read = condition.iter().flat_map(|sql| &sql.row).map(|column| &column.id);
+        for id in columns.iter().chain(read) {
+            self.needs(self.at.with(Part::Column(*id)), Normal);
+        }
+        condition.iter_mut().for_each(|sql| self.sql(sql));
+        if let Some(TriggerConstraint { oid: own, referenced, deferral: _ }) = constraint {
+            referenced.iter_mut().for_each(|table| self.needs_object(table, Automatic));
+            self.renumber([&mut *own]);
+            self.internal_part(Part::Constraint(*own), Part::Trigger(*oid));
+        }
+    }
+}
