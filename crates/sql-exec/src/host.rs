@@ -94,6 +94,11 @@ pub trait Host: FunctionContext + Send {
         Box::pin(async { Err(no_routines()) })
     }
 
+    /// Checks a routine's SET clause, and returns the setting's name as SHOW spells it.
+    fn check_setting(&self, _name: &str, _value: &str) -> Result<String> {
+        Err(no_routines())
+    }
+
     /// A transition table of the running trigger.
     fn transition_rows(&self, _side: Transition) -> Result<TransitionRows> {
         Err(no_routines())

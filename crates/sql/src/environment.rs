@@ -15,17 +15,17 @@ use quorate_sql_resources::{Reservation, Share};
 use quorate_sql_schema::{
     Catalog, Pending, Rights, Role, Row, SearchPath, Storage, StorageId, VirtualScan,
 };
-use quorate_sql_store::{Connection, OwnRows, SLOTS_MAX, SessionReport, Slots};
+use quorate_sql_store::{Connection, OwnRows, SLOTS_MAX, SessionReport, Slots, SqlTransaction};
 use quorate_sql_types::{
     FormatContext, FormatSettings, Notice, Oid, Result, SqlError, Timestamp, Type, UserTypes,
     Value, binary, check_size, text,
 };
 
 use crate::channels::Channels;
+use crate::runner::{Block, Portal, PreparedStatements};
 use crate::service::Service;
-use crate::session::PreparedStatements;
 use crate::settings::{Definition, SERVER_VERSION, Settings, Values};
-use crate::{Client, Format, Formats, Interrupt, Login, Response};
+use crate::{Client, Format, Formats, Interrupt, Login, Response, Status};
 
 pub(crate) struct Environment {
     pub(crate) service: Arc<Service>,
@@ -57,6 +57,15 @@ pub(crate) struct Environment {
     pub(crate) followed: Arc<Values>,
     pub(crate) path: SearchPath,
     pub(crate) format: FormatSettings,
+    pub(crate) status: Status,
+    /// Present from the first request of a transaction to its end.
+    pub(crate) block: Option<Block>,
+    /// Has the table locks of Parse and Bind until a statement begins. It then becomes the transaction,
+    /// unless the session has turned to the past.
+    pub(crate) lock_holder: Option<SqlTransaction>,
+    pub(crate) portals: BTreeMap<String, Portal>,
+    /// Numbers the portals, so that a rollback finds the newer ones.
+    pub(crate) portals_opened: u64,
 }
 
 /// What the functions of one statement or request leave behind.
@@ -111,6 +120,11 @@ impl Environment {
             followed: Arc::clone(&settings.current),
             path: SearchPath { database: connection.database(), ..SearchPath::default() },
             format: FormatSettings::default(),
+            status: Status::Idle,
+            block: None,
+            lock_holder: None,
+            portals: BTreeMap::new(),
+            portals_opened: 0,
             login,
             connection,
             interrupt,

@@ -16,6 +16,7 @@ mod options;
 mod planning;
 mod protocol;
 mod reads;
+mod runner;
 mod service;
 mod session;
 mod settings;
@@ -31,8 +32,9 @@ pub use protocol::{Bind, Client, Format, Formats, Named, Request, Response, Stat
 pub use quorate_sql_plan::ResultColumn;
 pub use quorate_sql_schema::Pending;
 pub use reads::{Moment, position_time};
+pub use runner::CHANGED_RESULT_TYPE;
 pub use service::{Counters, Limits, Password, Platform, Service};
-pub use session::{CHANGED_RESULT_TYPE, Deadline, Login, Session};
+pub use session::{Deadline, Login, Session};
 
 #[cfg(test)]
 #[global_allocator]

@@ -21,8 +21,8 @@ use self::dialect::{Dialect, Direction, Forced, Header, SIGNATURE, Syntax};
 use self::reader::{Reader, malformed};
 use crate::environment::Environment;
 use crate::protocol::await_feed;
-use crate::session::Invocation;
-use crate::{Client, Format, Formats, Response, Session};
+use crate::runner::{Invocation, Runner};
+use crate::{Client, Format, Formats, Response};
 
 /// The rows in a batch of COPY FROM. Other sessions run between two batches.
 const BATCH_ROWS_MAX: usize = 1000;
@@ -40,7 +40,7 @@ impl Place<'_> {
     }
 }
 
-impl Session {
+impl Runner<'_> {
     /// Returns the number of rows.
     pub(crate) async fn copy(
         &mut self,

@@ -17,8 +17,8 @@ use self::choice::Choice;
 pub(crate) use self::facts::Facts;
 use crate::cache::Source;
 use crate::environment::Environment;
+use crate::runner::{Invocation, Prepared, check_columns};
 use crate::service::count;
-use crate::session::{Invocation, Prepared, check_columns};
 use crate::settings::PlanCacheMode;
 
 /// A plan for any values, and what it rests on.

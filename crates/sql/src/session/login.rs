@@ -1,6 +1,5 @@
 //! Opens a session for an authenticated client.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -11,7 +10,7 @@ use quorate_sql_types::{Result, SqlError, SqlState};
 use super::{Phase, Session};
 use crate::environment::Environment;
 use crate::supervision::Supervision;
-use crate::{Interrupt, Service, Status};
+use crate::{Interrupt, Service};
 
 /// An authenticated client.
 #[derive(Default)]
@@ -81,19 +80,12 @@ impl Session {
             on_signal: Box::new(move |signal| signalled.raise(signal.into())),
         };
         let connection = service.store.connect(visitor).await?;
-        let environment =
-            Environment::new(service, connection, role, login, Arc::clone(&interrupt));
+        let environment = Environment::new(service, connection, role, login, interrupt);
         Ok(Self {
             supervision: Supervision::new(&environment),
             environment,
-            interrupt,
             phase: Phase::Ready,
-            status: Status::Idle,
-            block: None,
             transaction: None,
-            lock_holder: None,
-            portals: BTreeMap::new(),
-            portals_opened: 0,
             reported: None,
         })
     }

@@ -1,51 +1,25 @@
-//! A session turns requests into statements, and statements into transactions.
-//!
-//! ```text
-//!   request --> prepared --> portal --> statement --> query --> rows
-//!                                           |           |
-//!                                           +--> transaction
-//! ```
+//! A session answers the requests of one client. Its runner executes the statements in them.
 
-mod activity;
-mod constraints;
-mod cursor;
-mod explain;
+mod cleanup;
 mod login;
 mod notifications;
-mod plan_locks;
-mod portal;
-mod prepared;
-mod query;
 mod replication;
 mod request;
-mod rows;
 mod slot_stream;
-mod snapshot;
-mod statement;
-mod statements;
-mod temporary;
-mod transaction;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_sql_resources::Share;
 use quorate_sql_store::SqlTransaction;
-use quorate_sql_types::{Notice, Severity};
 
+pub(crate) use self::cleanup::remove_abandoned_schemas;
 pub use self::login::Login;
-use self::portal::Portal;
-pub use self::query::CHANGED_RESULT_TYPE;
-pub(crate) use self::query::check_columns;
-pub(crate) use self::statement::Invocation;
-pub(crate) use self::statements::{Prepared, PreparedStatements};
-pub(crate) use self::temporary::remove_abandoned_schemas;
-use self::transaction::Block;
 use crate::environment::Environment;
+use crate::runner::{Runner, Slot};
 use crate::settings::{REPORTED, Values};
 use crate::supervision::Supervision;
-use crate::{Cause, Client, Interrupt, Response, Status};
+use crate::{Cause, Client, Interrupt, Response};
 
 /// When a timeout expires.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,20 +33,10 @@ pub struct Deadline {
 /// The state of one client. Dropping it rolls its transaction back.
 pub struct Session {
     pub(crate) environment: Environment,
-    interrupt: Arc<Interrupt>,
     supervision: Arc<Supervision>,
     phase: Phase,
-    status: Status,
-    /// Present from the first request of a transaction to its end.
-    block: Option<Block>,
     /// Present once a statement has needed it.
     transaction: Option<SqlTransaction>,
-    /// Has the table locks of Parse and Bind until a statement begins. It then becomes the transaction,
-    /// unless the session has turned to the past.
-    lock_holder: Option<SqlTransaction>,
-    portals: BTreeMap<String, Portal>,
-    /// Numbers the portals, so that a rollback finds the newer ones.
-    portals_opened: u64,
     /// The settings as the client knows them.
     reported: Option<Arc<Values>>,
 }
@@ -89,7 +53,7 @@ enum Phase {
 impl Session {
     /// Ends its statements from another task.
     pub fn interrupt(&self) -> &Arc<Interrupt> {
-        &self.interrupt
+        &self.environment.interrupt
     }
 
     /// Its part of the node's memory, which also covers its client's messages.
@@ -109,13 +73,13 @@ impl Session {
 
     /// Whether it is ready, and has no transaction.
     pub fn is_idle(&self) -> bool {
-        self.block.is_none() && self.is_ready()
+        self.environment.block.is_none() && self.is_ready()
     }
 
     /// The session must end if no request arrives by then.
     pub fn idle_deadline(&self) -> Option<Deadline> {
         let timeouts = self.environment.settings.current.timeouts;
-        match self.block {
+        match self.environment.block {
             Some(_) => self.deadline(timeouts.idle_in_transaction, Cause::IdleInTransaction),
             None => self.deadline(timeouts.idle, Cause::Idle),
         }
@@ -125,7 +89,7 @@ impl Session {
     fn deadline(&self, timeout_ms: Option<u64>, cause: Cause) -> Option<Deadline> {
         let Environment { settings, service, .. } = &self.environment;
         let own = timeout_ms.map(|ms| Deadline { after: Duration::from_millis(ms), cause });
-        let whole = self.block.as_ref().zip(settings.current.timeouts.transaction);
+        let whole = self.environment.block.as_ref().zip(settings.current.timeouts.transaction);
         let whole = whole.map(|(block, ms)| Deadline {
             after: (block.began + Duration::from_millis(ms))
                 .saturating_sub(service.platform.clock()),
@@ -151,9 +115,9 @@ impl Session {
         }
         self.phase = Phase::Ready;
         self.environment.statements.review_latest(&self.environment.share);
-        self.report_ready();
+        self.runner().report_ready();
         self.send_notifications(client);
-        client.send(Response::Ready(self.status));
+        client.send(Response::Ready(self.environment.status));
     }
 
     /// A SET or a rollback can change the encoding, also within a pipeline.
@@ -161,18 +125,7 @@ impl Session {
         client.set_encoding(self.environment.settings.current.format.client_encoding);
     }
 
-    fn notify(&self, notice: &Notice, client: &mut dyn Client) {
-        match (self.environment.settings.current.get("client_min_messages"), notice.severity) {
-            (Some("error"), Severity::Warning) | (Some("error" | "warning"), Severity::Notice) => {}
-            _ => client.send(Response::Notice(notice)),
-        }
-    }
-
-    /// Lets the next step see the latest catalog and settings.
-    fn refresh(&mut self) {
-        let own = self.transaction.as_ref().or(self.lock_holder.as_ref());
-        self.environment.own_rows = own.map(SqlTransaction::own_rows).unwrap_or_default();
-        let own = own.map(|transaction| Arc::clone(transaction.catalog()));
-        self.environment.follow(own.unwrap_or_else(|| self.environment.service.store.catalog()));
+    fn runner(&mut self) -> Runner<'_> {
+        Runner { environment: &mut self.environment, transaction: Slot::Own(&mut self.transaction) }
     }
 }

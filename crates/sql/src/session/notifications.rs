@@ -30,15 +30,4 @@ impl Session {
             client.send(Response::Notification(&notification));
         }
     }
-
-    /// Comes just before the commit.
-    pub(super) async fn prepare_channels(&mut self) -> Result<()> {
-        self.environment.join_channels().await?;
-        if self.environment.channels.notifications().is_empty() {
-            return Ok(());
-        }
-        self.storage();
-        let transaction = self.transaction.as_mut().expect("it was just prepared");
-        transaction.write_notifications(&self.environment.channels.notifications()).await
-    }
 }

@@ -8,10 +8,9 @@ use quorate_sql_store::{Isolation, SessionState, SlotOptions};
 use quorate_sql_types::{Result, SqlError, SqlState, Type, Value};
 
 use super::Session;
-use super::rows::{Rows, text_columns};
-use super::statement::{Invocation, Place};
 use crate::cache::Source;
 use crate::reads::snapshot_name;
+use crate::runner::{Invocation, Place, Rows, text_columns};
 use crate::{Client, Formats, Response, Status};
 
 /// No failover starts another history.
@@ -30,14 +29,14 @@ impl Session {
         command: Command,
         client: &mut dyn Client,
     ) -> Result<()> {
-        self.admit(None)?;
-        self.enter_transaction();
+        self.runner().admit(None)?;
+        self.runner().enter_transaction();
         self.report_command(text);
         let (tag, supervision) = (command.tag(), Arc::clone(&self.supervision));
         let result = supervision.run(None, pin!(self.run_command(command, client))).await;
         self.environment.connection.activity().stream = None;
         result?;
-        self.commit_if_implicit().await?;
+        self.runner().commit_if_implicit().await?;
         client.send(Response::Complete(tag));
         Ok(())
     }
@@ -51,7 +50,7 @@ impl Session {
     }
 
     async fn run_command(&mut self, command: Command, client: &mut dyn Client) -> Result<()> {
-        self.confirm_catalog().await?;
+        self.runner().confirm_catalog().await?;
         self.environment.require_replication(&self.environment.catalog)?;
         let slots = &self.environment.slots;
         let mut rows = match command {
@@ -75,7 +74,7 @@ impl Session {
         };
         let formats = Formats::default();
         self.environment.send_columns(rows.columns(), &formats, client)?;
-        self.send_rows(&mut rows, &formats, u64::MAX, client).await.map(drop)
+        self.runner().send_rows(&mut rows, &formats, u64::MAX, client).await.map(drop)
     }
 
     async fn identify_system(&mut self) -> Result<Box<Rows>> {
@@ -102,9 +101,9 @@ impl Session {
         client: &mut dyn Client,
     ) -> Result<Box<Rows>> {
         let settings = &self.environment.settings;
-        let can_use = self.status == Status::InBlock
+        let can_use = self.environment.status == Status::InBlock
             && settings.modes.isolation == Isolation::RepeatableRead
-            && self.may_import_snapshot();
+            && self.runner().may_import_snapshot();
         if snapshot == SnapshotUse::Use && !can_use {
             let message =
                 "SNAPSHOT 'use' must come before any query of a REPEATABLE READ transaction";
@@ -124,7 +123,7 @@ impl Session {
                 place: Place::Alone,
                 rows_max: 0,
             };
-            self.run(invocation, client).await?;
+            self.runner().run(invocation, client).await?;
         }
         let exported = (snapshot == SnapshotUse::Export).then_some(snapshot_name);
         let columns =
@@ -139,7 +138,7 @@ impl Session {
     }
 
     fn refuse_block(&self, command: &str) -> Result<()> {
-        if self.status == Status::Idle {
+        if self.environment.status == Status::Idle {
             return Ok(());
         }
         let message = format!("{command} cannot run inside a transaction block");

@@ -10,10 +10,10 @@ use quorate_sql_resources::Reservation;
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, SqlError};
 
-use super::statement::{Invocation, Outcome, Place};
 use super::{Deadline, Phase, Session};
 use crate::cache::{Key, Source};
 use crate::environment::StepState;
+use crate::runner::Place;
 use crate::service::count;
 use crate::{Cause, Client, Named, Request, Response};
 
@@ -31,7 +31,7 @@ impl Session {
     /// The session must end with this error.
     pub async fn handle(&mut self, request: Request, client: &mut dyn Client) -> Result<()> {
         match self.phase {
-            Phase::Ready => self.interrupt.clear(),
+            Phase::Ready => self.environment.interrupt.clear(),
             Phase::Skipping if !matches!(request, Request::Sync) => return Ok(()),
             Phase::Skipping => {
                 self.send_ready(client);
@@ -46,7 +46,7 @@ impl Session {
         let result = match request {
             Request::Query(text) => self.simple_query(text, client).await,
             // An interrupt must not turn a commit that has succeeded into an error.
-            Request::Sync if !self.is_in_implicit_transaction() => Ok(()),
+            Request::Sync if !self.runner().is_in_implicit_transaction() => Ok(()),
             request => self.guarded(Step::Request(request), client).await,
         };
         if let Err(error) = result {
@@ -63,10 +63,11 @@ impl Session {
     fn fail(&mut self, error: &SqlError, client: &mut dyn Client) -> Result<()> {
         count(&self.environment.service.counters.errors);
         self.environment.service.store.count_error();
-        self.abort();
+        self.runner().abort();
         self.phase = Phase::Skipping;
         // Any other error, such as the unknown outcome of a commit, must reach the client first.
         if self
+            .environment
             .interrupt
             .fatal_cause()
             .is_some_and(|cause| SqlError::from(cause).code == error.code)
@@ -79,7 +80,7 @@ impl Session {
 
     async fn simple_query(&mut self, text: String, client: &mut dyn Client) -> Result<()> {
         self.environment.statements.remove("");
-        self.portals.remove("");
+        self.environment.portals.remove("");
         if self.is_for_replication()
             && let Some(command) = Command::parse(&text)?
         {
@@ -114,16 +115,16 @@ impl Session {
     }
 
     async fn guarded(&mut self, step: Step<'_>, client: &mut dyn Client) -> Result<()> {
-        self.enter_transaction();
+        self.runner().enter_transaction();
         let (supervision, deadline) = (Arc::clone(&self.supervision), self.step_deadline());
         let verified = async {
             match self.take_step(step, client).await {
                 Ok(()) => Ok(()),
-                Err(error) => Err(self.verify_error(error).await),
+                Err(error) => Err(self.runner().verify_error(error).await),
             }
         };
         let result = supervision.run(deadline, pin!(verified)).await;
-        self.send_warnings(client);
+        self.runner().send_warnings(client);
         self.environment.step = StepState::default();
         result
     }
@@ -148,79 +149,48 @@ impl Session {
         Ok((parsed, memory))
     }
 
-    pub(super) fn send_warnings(&mut self, client: &mut dyn Client) {
-        std::mem::take(&mut self.environment.step.warnings)
-            .iter()
-            .for_each(|it| self.notify(it, client));
-    }
-
     async fn take_step(&mut self, step: Step<'_>, client: &mut dyn Client) -> Result<()> {
         if client.is_full() {
             client.flush().await?;
         }
-        self.refresh();
+        self.runner().refresh();
         self.share_encoding(client);
         let request = match step {
-            Step::Statement(source, place) => return self.answer(source, place, client).await,
+            Step::Statement(source, place) => {
+                return self.runner().answer(source, place, client).await;
+            }
             Step::Request(request) => request,
         };
         match request {
             Request::Parse { name, text, types } => {
-                self.parse(name, text, &types).await?;
+                self.runner().parse(name, text, &types).await?;
                 client.send(Response::Parsed);
             }
             Request::Bind(bind) => {
-                self.bind(bind).await?;
+                self.runner().bind(bind).await?;
                 client.send(Response::Bound);
             }
             Request::Describe(Named::Statement(name)) => {
-                self.describe_statement(&name, client).await?;
+                self.runner().describe_statement(&name, client).await?;
             }
-            Request::Describe(Named::Portal(name)) => self.describe_portal(&name, client)?,
+            Request::Describe(Named::Portal(name)) => {
+                self.runner().describe_portal(&name, client)?
+            }
             Request::Execute { portal, rows_max, is_last } => {
                 let place = if is_last { Place::Alone } else { Place::InPipeline };
-                self.execute(portal, rows_max, place, client).await?;
+                self.runner().execute(portal, rows_max, place, client).await?;
             }
             Request::Close(named) => {
                 match named {
                     Named::Statement(name) => self.environment.statements.remove(&name),
-                    Named::Portal(name) => drop(self.portals.remove(&name)),
+                    Named::Portal(name) => drop(self.environment.portals.remove(&name)),
                 }
                 client.send(Response::Closed);
             }
-            Request::Sync => self.commit_if_implicit().await?,
+            Request::Sync => self.runner().commit_if_implicit().await?,
             Request::BadQuery(error) | Request::Bad(error) => return Err(error),
             Request::Query(_) => unreachable!("each of its statements is a step"),
         }
-        Ok(())
-    }
-
-    /// Runs a statement of a simple query.
-    async fn answer(
-        &mut self,
-        source: &Source,
-        place: Place,
-        client: &mut dyn Client,
-    ) -> Result<()> {
-        let invocation =
-            Invocation { source, prepared: None, parameters: &[], place, rows_max: u64::MAX };
-        let measurement = self.report_start(source);
-        let tag = match self.run(invocation, client).await? {
-            Outcome::Done(tag) => tag,
-            Outcome::Rows(mut rows) => {
-                let formats = self.cursor_formats(&source.statement).unwrap_or_default();
-                self.environment.send_columns(rows.columns(), &formats, client)?;
-                let sent = self.send_rows(&mut rows, &formats, u64::MAX, client).await?;
-                rows.tag(sent)
-            }
-        };
-        // Clients take the last tag as the report of the commit.
-        if place != Place::WithinText {
-            self.commit_if_implicit().await?;
-        }
-        self.report_success(source, measurement, &tag);
-        self.send_warnings(client);
-        client.send(Response::Complete(&tag));
         Ok(())
     }
 }

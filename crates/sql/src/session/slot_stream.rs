@@ -47,7 +47,7 @@ impl Session {
     ) -> Result<()> {
         let (environment, service) = (&self.environment, &self.environment.service);
         let mut stream = Stream::open(environment, slot, position, options).await?;
-        let _endless = self.interrupt.begin_stream();
+        let _endless = self.environment.interrupt.begin_stream();
         client.send(Response::CopyBoth);
         let mut tick = service.sleep(Duration::from_millis(TICK_MS));
         loop {
@@ -59,7 +59,7 @@ impl Session {
                 Wake::Tick => {
                     environment.require_replication(&service.store.catalog())?;
                     if let Err(silence) = stream.sender.tick(TICK_MS) {
-                        self.interrupt.raise(Cause::Disconnected);
+                        self.environment.interrupt.raise(Cause::Disconnected);
                         return Err(silence);
                     }
                     stream.slot.save().await?;

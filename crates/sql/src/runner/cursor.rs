@@ -9,7 +9,7 @@ use quorate_sql_resources::row_size;
 use quorate_sql_store::Extent;
 use quorate_sql_types::{Result, SqlError};
 
-use super::Session;
+use super::Runner;
 use super::portal::State;
 use super::query::changes_rows;
 use super::rows::Rows;
@@ -17,8 +17,8 @@ use super::statement::{Invocation, Outcome};
 use super::transaction::needs_block;
 use crate::{Client, Format, Formats};
 
-impl Session {
-    pub(super) async fn declare(
+impl Runner<'_> {
+    pub(crate) async fn declare(
         &mut self,
         declare: &Declare,
         invocation: Invocation<'_>,
@@ -52,7 +52,7 @@ impl Session {
         Ok(())
     }
 
-    pub(super) async fn fetch(
+    pub(crate) async fn fetch(
         &mut self,
         fetch: &Fetch,
         client: &mut dyn Client,
@@ -79,7 +79,7 @@ impl Session {
             portal.position += 1;
             count += u64::from(wanted.contains(&portal.position));
             if fetch.returns_rows && count > 0 {
-                buffer.push(row, &self.environment)?;
+                buffer.push(row, self.environment)?;
             }
             // Only FETCH ALL may end early: drivers take fewer rows than their count for the end.
             if *wanted.end() == u64::MAX && rows.is_feed_drained() {
@@ -88,7 +88,7 @@ impl Session {
         }
         self.pause(rows);
         let columns = rows.columns().to_vec();
-        self.portals.insert(fetch.name.clone(), portal);
+        self.environment.portals.insert(fetch.name.clone(), portal);
         if !fetch.returns_rows {
             return Ok(Outcome::Done(format!("MOVE {count}").into()));
         }
@@ -98,20 +98,20 @@ impl Session {
     }
 
     /// In a simple query, only FETCH from a BINARY cursor returns anything but text.
-    pub(super) fn cursor_formats(&self, statement: &Statement) -> Option<Formats> {
+    pub(crate) fn cursor_formats(&self, statement: &Statement) -> Option<Formats> {
         let Statement::Utility(Utility::Fetch(fetch)) = statement else { return None };
-        Some(self.portals.get(&fetch.name)?.formats.clone())
+        Some(self.environment.portals.get(&fetch.name)?.formats.clone())
     }
 
     /// Comes before a commit, when only the cursors WITH HOLD are left.
-    pub(super) async fn store_held_cursors(&mut self) -> Result<()> {
+    pub(crate) async fn store_held_cursors(&mut self) -> Result<()> {
         let _may_rest = self.environment.share.may_rest();
-        for name in Vec::from_iter(self.portals.keys().cloned()) {
+        for name in Vec::from_iter(self.environment.portals.keys().cloned()) {
             let mut portal = self.take_portal(&name)?;
             if let State::Started(rows) = &mut portal.state {
                 self.store_rest(rows).await?;
             }
-            self.portals.insert(name, portal);
+            self.environment.portals.insert(name, portal);
         }
         Ok(())
     }

@@ -3,13 +3,13 @@
 use quorate_sql_store::{Isolation, ReadMode, SqlTransaction};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
-use super::Session;
+use super::Runner;
 use crate::reads::snapshot_named;
 
-impl Session {
+impl Runner<'_> {
     /// Comes before each use of the catalog or the storage. A transaction keeps its first mode.
-    pub(super) async fn enter_read_mode(&mut self) -> Result<()> {
-        match (&self.transaction, self.environment.settings.current.read_mode()) {
+    pub(crate) async fn enter_read_mode(&mut self) -> Result<()> {
+        match (self.transaction.as_ref(), self.environment.settings.current.read_mode()) {
             (None, ReadMode::Current) => Ok(()),
             (None, mode) => Box::pin(self.enter_past(mode)).await,
             (Some(transaction), mode) if transaction.read_mode() == mode => Ok(()),
@@ -24,7 +24,7 @@ impl Session {
 
     async fn enter_past(&mut self, mode: ReadMode) -> Result<()> {
         self.enter_transaction();
-        self.lock_holder = None;
+        self.environment.lock_holder = None;
         let (connection, user) = (&self.environment.connection, self.environment.user());
         let past = connection
             .begin(&self.environment.share, Isolation::RepeatableRead, user)
@@ -35,11 +35,11 @@ impl Session {
             let message = format!("database \"{name}\" did not exist at the moment of this read");
             return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message));
         }
-        self.transaction = Some(past);
+        self.transaction.get_or_insert_with(|| past);
         Ok(())
     }
 
-    pub(super) fn may_import_snapshot(&self) -> bool {
+    pub(crate) fn may_import_snapshot(&self) -> bool {
         let settings = &self.environment.settings;
         let has_no_moment = |it: &SqlTransaction| it.read_mode() == ReadMode::Current;
         !settings.are_modes_fixed
@@ -48,7 +48,7 @@ impl Session {
     }
 
     /// SET TRANSACTION SNAPSHOT.
-    pub(super) async fn import_snapshot(&mut self, name: &str) -> Result<()> {
+    pub(crate) async fn import_snapshot(&mut self, name: &str) -> Result<()> {
         let settings = &self.environment.settings;
         if !self.may_import_snapshot() {
             let message = "SET TRANSACTION SNAPSHOT must be called before any query";

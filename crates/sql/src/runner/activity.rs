@@ -6,21 +6,21 @@ use quorate_sql_parser::ddl::Ddl;
 use quorate_sql_parser::{Statement, without_constants};
 use quorate_sql_store::{Effect, SessionState, StatementKey};
 
-use super::Session;
+use super::Runner;
 use crate::Status;
 use crate::cache::Source;
 
 /// A statement that has begun.
 #[derive(Clone, Copy)]
-pub(super) struct Measurement {
+pub(crate) struct Measurement {
     key: StatementKey,
     began: Duration,
 }
 
-impl Session {
-    pub(super) fn report_start(&mut self, source: &Source) -> Measurement {
+impl Runner<'_> {
+    pub(crate) fn report_start(&mut self, source: &Source) -> Measurement {
         self.environment.query = Some(std::sync::Arc::clone(&source.text));
-        let (environment, fingerprint) = (&self.environment, source.fingerprint());
+        let (environment, fingerprint) = (&*self.environment, source.fingerprint());
         // These statements can hold a password.
         let is_secret = matches!(source.statement, Statement::Ddl(Ddl::Access(_)));
         let masked = is_secret.then(|| without_constants(&source.text));
@@ -40,10 +40,10 @@ impl Session {
     }
 
     /// The tag ends with the number of rows, if the statement has any.
-    pub(super) fn report_success(&self, source: &Source, measurement: Measurement, tag: &str) {
-        if self.block.is_none() {
+    pub(crate) fn report_success(&self, source: &Source, measurement: Measurement, tag: &str) {
+        if self.environment.block.is_none() {
             // The statement has taken effect. A checkpoint below may pause it, but not end it.
-            self.interrupt.begin_commit();
+            self.environment.interrupt.begin_commit();
         }
         let service = &self.environment.service;
         let rows = tag.rsplit_once(' ').and_then(|(_, count)| count.parse().ok()).unwrap_or(0);
@@ -58,14 +58,14 @@ impl Session {
             .count_statement(measurement.key, time, effect, &|| without_constants(&source.text));
     }
 
-    pub(super) fn report_ready(&self) {
+    pub(crate) fn report_ready(&self) {
         let mut activity = self.environment.connection.activity();
-        activity.state = match self.status {
+        activity.state = match self.environment.status {
             Status::Idle => SessionState::Idle,
             Status::InBlock => SessionState::IdleInTransaction,
             Status::Failed => SessionState::Aborted,
         };
         activity.state_changed = self.environment.service.now().0;
-        activity.transaction_started.take_if(|_| self.status == Status::Idle);
+        activity.transaction_started.take_if(|_| self.environment.status == Status::Idle);
     }
 }

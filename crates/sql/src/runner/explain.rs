@@ -10,7 +10,7 @@ use quorate_sql_schema::Storage as _;
 use quorate_sql_store::Extent;
 use quorate_sql_types::{Result, SqlError, SqlState, Type, Value};
 
-use super::Session;
+use super::Runner;
 use super::rows::{Rows, text_columns};
 use super::statement::{Invocation, Outcome};
 use crate::environment::Environment;
@@ -109,7 +109,7 @@ fn invalid(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-pub(super) fn columns(given: &[CommandOption]) -> Vec<ResultColumn> {
+pub(crate) fn columns(given: &[CommandOption]) -> Vec<ResultColumn> {
     let mut columns = text_columns(&["QUERY PLAN"]);
     if Options::new(given).is_ok_and(|options| options.format == ExplainFormat::Json) {
         columns[0].ty = Type::JSON;
@@ -131,8 +131,8 @@ impl Environment {
     }
 }
 
-impl Session {
-    pub(super) async fn explain(
+impl Runner<'_> {
+    pub(crate) async fn explain(
         &mut self,
         options: &[CommandOption],
         statement: &Statement,
@@ -166,7 +166,7 @@ impl Session {
         self.end_statement().await?;
         let executed = self.environment.clock();
 
-        let mut explanation = plan.explain(options.shown, &self.environment, &measured);
+        let mut explanation = plan.explain(options.shown, self.environment, &measured);
         if options.settings {
             explanation.add_settings(&self.environment.changed_plan_settings()?);
         }

@@ -15,27 +15,27 @@ use super::plan_locks::Step;
 use super::rows::Rows;
 use super::statement::{Invocation, show_columns};
 use super::statements::Prepared;
-use super::{Session, explain};
+use super::{Runner, explain};
 use crate::cache::{Key, Source};
 use crate::environment::Environment;
 use crate::{Client, Formats, Response};
 
 /// A prepared statement with its tree.
-pub(super) struct Loaded {
-    pub(super) prepared: Arc<Prepared>,
+pub(crate) struct Loaded {
+    pub(crate) prepared: Arc<Prepared>,
     /// `None` if the text has no statement.
-    pub(super) source: Option<Arc<Source>>,
+    pub(crate) source: Option<Arc<Source>>,
 }
 
 /// The statement that EXECUTE names, and its arguments.
-pub(super) struct Call {
+pub(crate) struct Call {
     source: Arc<Source>,
     prepared: Arc<Prepared>,
     arguments: Vec<Value>,
 }
 
 impl Call {
-    pub(super) fn within<'a>(&'a self, outer: Invocation<'a>) -> Invocation<'a> {
+    pub(crate) fn within<'a>(&'a self, outer: Invocation<'a>) -> Invocation<'a> {
         Invocation {
             source: &self.source,
             prepared: Some(&self.prepared),
@@ -52,16 +52,13 @@ fn declared_type(oid: Oid, environment: &Environment) -> Result<Option<Type>> {
     }
 }
 
-impl Session {
-    pub(super) async fn parse(&mut self, name: String, text: String, types: &[Oid]) -> Result<()> {
+impl Runner<'_> {
+    pub(crate) async fn parse(&mut self, name: String, text: String, types: &[Oid]) -> Result<()> {
         if name.is_empty() {
             self.environment.statements.remove("");
         }
         let declared = Some(
-            types
-                .iter()
-                .map(|oid| declared_type(*oid, &self.environment))
-                .collect::<Result<_>>()?,
+            types.iter().map(|oid| declared_type(*oid, self.environment)).collect::<Result<_>>()?,
         );
         let service = Arc::clone(&self.environment.service);
         let key = Key::of(&text, &declared, &self.environment.path);
@@ -89,14 +86,14 @@ impl Session {
         Ok(())
     }
 
-    pub(super) async fn prepare_named(
+    pub(crate) async fn prepare_named(
         &mut self,
         name: &str,
         types: &[TypeName],
         query: &Sourced<Query>,
     ) -> Result<()> {
         let resolve = |name| {
-            declared_type(resolve_type(name, &self.environment.scope())?.0.oid(), &self.environment)
+            declared_type(resolve_type(name, &self.environment.scope())?.0.oid(), self.environment)
         };
         let declared = Some(types.iter().map(resolve).collect::<Result<_>>()?);
         let (tree, tree_bytes) = self.environment.service.measure(|| query.tree.clone());
@@ -142,16 +139,16 @@ impl Session {
                 self.environment.statements.get(name).ok()?.columns.clone()
             }
             Utility::Fetch(fetch) if fetch.returns_rows => {
-                self.portals.get(&fetch.name)?.columns().map(Into::into)
+                self.environment.portals.get(&fetch.name)?.columns().map(Into::into)
             }
             _ => None,
         }
     }
 
     /// A prepared FETCH or EXECUTE follows the object that has its name now.
-    pub(super) fn current_statement(&self, name: &str) -> Result<Loaded> {
+    pub(crate) fn current_statement(&self, name: &str) -> Result<Loaded> {
         let mut prepared = Arc::clone(self.environment.statements.get(name)?);
-        let source = self.environment.statements.source(name, &self.environment)?;
+        let source = self.environment.statements.source(name, self.environment)?;
         let statement = source.as_ref().map(|source| &source.statement);
         self.admit(statement)?;
         if let Some(Statement::Utility(utility @ (Utility::Fetch(_) | Utility::Execute { .. }))) =
@@ -163,7 +160,7 @@ impl Session {
         Ok(Loaded { prepared, source })
     }
 
-    pub(super) async fn describe_statement(
+    pub(crate) async fn describe_statement(
         &mut self,
         name: &str,
         client: &mut dyn Client,
@@ -182,9 +179,9 @@ impl Session {
     }
 
     /// Evaluates the arguments of EXECUTE.
-    pub(super) async fn call(&mut self, name: &str, arguments: &[Expr]) -> Result<Call> {
+    pub(crate) async fn call(&mut self, name: &str, arguments: &[Expr]) -> Result<Call> {
         let prepared = Arc::clone(self.environment.statements.get(name)?);
-        let source = self.environment.statements.source(name, &self.environment)?;
+        let source = self.environment.statements.source(name, self.environment)?;
         let source = source.filter(|it| matches!(it.statement, Statement::Query(_)));
         let source =
             source.ok_or_else(|| SqlError::unsupported("EXECUTE of this kind of statement"))?;

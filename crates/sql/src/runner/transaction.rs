@@ -14,16 +14,16 @@ use quorate_sql_schema::TableLock;
 use quorate_sql_store::{ReadMode, Savepoint, SqlTransaction};
 use quorate_sql_types::{Notice, Result, SqlError, SqlState};
 
-use super::Session;
+use super::Runner;
 use crate::environment::Environment;
 use crate::settings::Settings;
 use crate::{Client, Status};
 
-pub(super) struct Block {
+pub(crate) struct Block {
     /// On the monotonic clock.
-    pub(super) began: Duration,
+    pub(crate) began: Duration,
     /// The statements that have begun in it.
-    pub(super) statements: u64,
+    pub(crate) statements: u64,
     before: Mark,
     /// The storage limits their number.
     savepoints: Vec<Saved>,
@@ -44,40 +44,44 @@ struct Saved {
     _memory: Reservation,
 }
 
-pub(super) fn needs_block(command: &str) -> SqlError {
+pub(crate) fn needs_block(command: &str) -> SqlError {
     let message = format!("{command} can only be used in transaction blocks");
     SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message)
 }
 
 impl Environment {
-    pub(super) fn begin_transaction(&self) -> SqlTransaction {
-        self.connection.begin(&self.share, self.settings.modes.isolation, self.user())
+    /// The holder of the table locks so far, or else a new transaction.
+    pub(super) fn take_transaction(&mut self) -> SqlTransaction {
+        let holder = self.lock_holder.take();
+        holder.unwrap_or_else(|| {
+            self.connection.begin(&self.share, self.settings.modes.isolation, self.user())
+        })
     }
 }
 
-impl Session {
+impl Runner<'_> {
     /// Begins an implicit transaction, unless there is a transaction.
-    pub(super) fn enter_transaction(&mut self) -> &mut Block {
-        if self.block.is_none() {
+    pub(crate) fn enter_transaction(&mut self) -> &mut Block {
+        if self.environment.block.is_none() {
             self.environment.format.now = self.environment.statement_time;
             self.environment.drawn_id = None;
             let (began, before) = (self.environment.service.platform.clock(), self.mark());
-            self.block = Some(Block { began, statements: 0, before, savepoints: Vec::new() });
+            self.environment.block =
+                Some(Block { began, statements: 0, before, savepoints: Vec::new() });
         }
-        self.block.as_mut().expect("it was just entered")
+        self.environment.block.as_mut().expect("it was just entered")
     }
 
-    pub(super) fn is_in_implicit_transaction(&self) -> bool {
-        self.status == Status::Idle && self.block.is_some()
+    pub(crate) fn is_in_implicit_transaction(&self) -> bool {
+        self.environment.status == Status::Idle && self.environment.block.is_some()
     }
 
     /// Prepares the storage's transaction for a statement.
-    pub(super) fn storage(&mut self) -> &mut SqlTransaction {
-        let (environment, user) = (&self.environment, self.environment.user());
+    pub(crate) fn storage(&mut self) -> &mut SqlTransaction {
+        let environment = &mut *self.environment;
+        let transaction = self.transaction.get_or_insert_with(|| environment.take_transaction());
         let Settings { modes, current, .. } = &environment.settings;
-        let begin = || self.lock_holder.take().unwrap_or_else(|| environment.begin_transaction());
-        let transaction = self.transaction.get_or_insert_with(begin);
-        transaction.set_user(user);
+        transaction.set_user(environment.user());
         transaction.set_lock_timeout_ms(current.timeouts.lock);
         if !environment.settings.are_modes_fixed {
             transaction.set_isolation(modes.isolation);
@@ -88,7 +92,7 @@ impl Session {
     }
 
     /// Follows a statement that has used the storage, but is no query. So SET TRANSACTION may still come.
-    pub(super) fn keep_modes_open(&mut self, were_modes_fixed: bool) {
+    pub(crate) fn keep_modes_open(&mut self, were_modes_fixed: bool) {
         let has_snapshot = self.transaction.as_ref().is_some_and(|it| it.snapshot().is_some());
         self.environment.settings.are_modes_fixed = were_modes_fixed || has_snapshot;
     }
@@ -96,14 +100,14 @@ impl Session {
     /// What the executor needs for the running statement.
     pub(crate) fn context(&mut self) -> Context<'_> {
         let storage = self.transaction.as_mut().expect("a statement has begun");
-        Context { storage, host: &mut self.environment }
+        Context { storage, host: self.environment }
     }
 
     /// A failed block admits only the statements that leave it.
-    pub(super) fn admit(&self, statement: Option<&Statement>) -> Result<()> {
+    pub(crate) fn admit(&self, statement: Option<&Statement>) -> Result<()> {
         use Control::{Commit, Rollback, RollbackTo};
         match statement {
-            _ if self.status != Status::Failed => Ok(()),
+            _ if self.environment.status != Status::Failed => Ok(()),
             Some(Statement::Utility(Utility::Control(Commit(_) | Rollback(_) | RollbackTo(_)))) => {
                 Ok(())
             }
@@ -114,7 +118,7 @@ impl Session {
         }
     }
 
-    pub(super) fn admit_write(&self, command: &str) -> Result<()> {
+    pub(crate) fn admit_write(&self, command: &str) -> Result<()> {
         let mode = self.environment.settings.current.read_mode();
         if mode != ReadMode::Current {
             return Err(mode.refuse(&format!("execute {command}")));
@@ -127,8 +131,8 @@ impl Session {
     }
 
     /// Whether a plan writes and locks only what a read-only transaction may: temporary tables.
-    pub(super) fn writes_only_temporary(&self, plan: &Plan) -> bool {
-        let Environment { catalog, path, settings, .. } = &self.environment;
+    pub(crate) fn writes_only_temporary(&self, plan: &Plan) -> bool {
+        let Environment { catalog, path, settings, .. } = &*self.environment;
         let mut written = plan.relations.iter().filter(|it| it.mode != TableLock::AccessShare);
         settings.current.read_mode() == ReadMode::Current
             && written.all(|it| {
@@ -136,14 +140,14 @@ impl Session {
             })
     }
 
-    pub(super) async fn control(
+    pub(crate) async fn control(
         &mut self,
         control: &Control,
         client: &mut dyn Client,
     ) -> Result<&'static str> {
         match control {
             Control::Begin { tag, modes } => {
-                if self.status == Status::InBlock {
+                if self.environment.status == Status::InBlock {
                     let message = "there is already a transaction in progress";
                     self.notify(
                         &Notice::warning(SqlState::ACTIVE_SQL_TRANSACTION, message),
@@ -157,13 +161,13 @@ impl Session {
                         SettingScope::Transaction,
                     )?;
                 }
-                self.status = Status::InBlock;
+                self.environment.status = Status::InBlock;
                 Ok(tag)
             }
             Control::Commit(chain) | Control::Rollback(chain) => {
                 self.end_block(control, *chain, client).await
             }
-            _ if self.status == Status::Idle => Err(needs_block("a savepoint")),
+            _ if self.environment.status == Status::Idle => Err(needs_block("a savepoint")),
             Control::Savepoint(name) => {
                 self.enter_read_mode().await?;
                 self.add_savepoint(name).map(|()| "SAVEPOINT")
@@ -179,7 +183,7 @@ impl Session {
             Control::RollbackTo(name) => {
                 self.savepoints_through(name)?;
                 self.undo();
-                self.status = Status::InBlock;
+                self.environment.status = Status::InBlock;
                 Ok("ROLLBACK")
             }
         }
@@ -206,20 +210,21 @@ impl Session {
         chain: Chain,
         client: &mut dyn Client,
     ) -> Result<&'static str> {
-        if self.status == Status::Idle {
+        if self.environment.status == Status::Idle {
             if chain == Chain::BeginNext {
                 return Err(needs_block("AND CHAIN"));
             }
             let message = "there is no transaction in progress";
             self.notify(&Notice::warning(SqlState::NO_ACTIVE_SQL_TRANSACTION, message), client);
         }
-        let commits = matches!(control, Control::Commit(_)) && self.status != Status::Failed;
+        let commits =
+            matches!(control, Control::Commit(_)) && self.environment.status != Status::Failed;
         // A rollback also undoes a READ ONLY that came after a savepoint.
         let first = self.enter_transaction().savepoints.first();
         let undone = first.filter(|_| !commits).map(|saved| saved.mark.settings.modes);
         let modes = undone.unwrap_or(self.environment.settings.modes);
         // From here on, an error ends the whole transaction.
-        self.status = Status::Idle;
+        self.environment.status = Status::Idle;
         self.enter_transaction().savepoints.clear();
         if commits {
             self.commit_if_implicit().await?;
@@ -228,19 +233,19 @@ impl Session {
         }
         if chain == Chain::BeginNext {
             // The modes belong to the start of the block, so that an error does not undo them.
-            (self.status, self.environment.settings.modes) = (Status::InBlock, modes);
+            (self.environment.status, self.environment.settings.modes) = (Status::InBlock, modes);
             self.enter_transaction();
         }
         Ok(if commits { "COMMIT" } else { "ROLLBACK" })
     }
 
-    pub(super) async fn commit_if_implicit(&mut self) -> Result<()> {
+    pub(crate) async fn commit_if_implicit(&mut self) -> Result<()> {
         if !self.is_in_implicit_transaction() {
             return Ok(());
         }
         self.check_deferred_constraints().await?;
-        self.portals.retain(|_, portal| portal.is_held);
-        if !self.portals.is_empty() {
+        self.environment.portals.retain(|_, portal| portal.is_held);
+        if !self.environment.portals.is_empty() {
             Box::pin(self.store_held_cursors()).await?;
         }
         if self.environment.path.temporary.is_some() {
@@ -251,13 +256,15 @@ impl Session {
             Box::pin(self.prepare_channels()).await?;
         }
         if let Some(mut transaction) = self.transaction.take() {
-            transaction.set_interrupt(self.interrupt.begin_commit());
-            transaction.commit().await.map_err(|error| match self.interrupt.cause() {
-                Some(cause) if error.code == SqlState::LOCK_NOT_AVAILABLE => cause.into(),
-                _ => error,
+            transaction.set_interrupt(self.environment.interrupt.begin_commit());
+            transaction.commit().await.map_err(|error| {
+                match self.environment.interrupt.cause() {
+                    Some(cause) if error.code == SqlState::LOCK_NOT_AVAILABLE => cause.into(),
+                    _ => error,
+                }
             })?;
         }
-        (self.block, self.lock_holder) = (None, None);
+        (self.environment.block, self.environment.lock_holder) = (None, None);
         self.environment.settings.end_transaction();
         if uses_channels {
             Box::pin(self.environment.settle_channels()).await;
@@ -265,31 +272,42 @@ impl Session {
         Ok(())
     }
 
+    /// Comes just before the commit.
+    async fn prepare_channels(&mut self) -> Result<()> {
+        self.environment.join_channels().await?;
+        if self.environment.channels.notifications().is_empty() {
+            return Ok(());
+        }
+        self.storage();
+        let transaction = self.transaction.as_mut().expect("it was just prepared");
+        transaction.write_notifications(&self.environment.channels.notifications()).await
+    }
+
     /// Follows an error. It frees the locks at once, although a block lasts until its ROLLBACK.
-    pub(super) fn abort(&mut self) {
+    pub(crate) fn abort(&mut self) {
         self.undo();
-        if self.status == Status::Idle {
-            self.block = None;
+        if self.environment.status == Status::Idle {
+            self.environment.block = None;
             self.environment.settings.end_transaction();
         } else {
-            self.status = Status::Failed;
+            self.environment.status = Status::Failed;
         }
     }
 
     /// Returns to the last savepoint, or else to the start of the transaction.
-    pub(super) fn undo(&mut self) {
-        let Some(block) = &self.block else { return };
+    pub(crate) fn undo(&mut self) {
+        let Some(block) = &self.environment.block else { return };
         let mark = block.savepoints.last().map_or(&block.before, |saved| &saved.mark);
-        self.portals.retain(|_, portal| portal.number <= mark.portals_opened);
+        self.environment.portals.retain(|_, portal| portal.number <= mark.portals_opened);
         let were_modes_fixed = self.environment.settings.are_modes_fixed;
         self.environment.settings = mark.settings.clone();
         // The snapshot outlasts a rollback to a savepoint.
         self.environment.settings.are_modes_fixed |=
             were_modes_fixed && !block.savepoints.is_empty();
         self.environment.channels.truncate(mark.channel_commands, &self.environment.share);
-        match (block.savepoints.last(), &mut self.transaction) {
+        match (block.savepoints.last(), self.transaction.as_mut()) {
             (Some(saved), Some(transaction)) => transaction.rollback_to(&saved.data),
-            _ => (self.transaction, self.lock_holder) = (None, None),
+            _ => drop((self.transaction.take(), self.environment.lock_holder.take())),
         }
     }
 
@@ -307,7 +325,7 @@ impl Session {
     fn mark(&self) -> Mark {
         Mark {
             settings: self.environment.settings.clone(),
-            portals_opened: self.portals_opened,
+            portals_opened: self.environment.portals_opened,
             channel_commands: self.environment.channels.pending_count(),
         }
     }

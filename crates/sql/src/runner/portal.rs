@@ -6,7 +6,7 @@ use quorate_sql_plan::ResultColumn;
 use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_types::{Result, SqlError, SqlState, Type, Typmod, Value, binary, text};
 
-use super::Session;
+use super::Runner;
 use super::plan_locks::Step;
 use super::prepared::Loaded;
 use super::query::check_columns;
@@ -20,24 +20,24 @@ const PORTALS_MAX: usize = 1000;
 /// About what the operators of a paused statement hold in parts that are too small for a charge.
 const PORTAL_BYTES: usize = 8 << 10;
 
-pub(super) struct Portal {
-    pub(super) number: u64,
-    pub(super) formats: Formats,
-    pub(super) is_held: bool,
+pub(crate) struct Portal {
+    pub(crate) number: u64,
+    pub(crate) formats: Formats,
+    pub(crate) is_held: bool,
     /// The rows that it has passed.
-    pub(super) position: u64,
-    pub(super) state: State,
+    pub(crate) position: u64,
+    pub(crate) state: State,
     /// Its plan and parameters.
     memory: Reservation,
 }
 
-pub(super) enum State {
+pub(crate) enum State {
     Bound { statement: Loaded, parameters: Vec<Value> },
     Started(Box<Rows>),
 }
 
 impl Portal {
-    pub(super) fn columns(&self) -> Option<&[ResultColumn]> {
+    pub(crate) fn columns(&self) -> Option<&[ResultColumn]> {
         match &self.state {
             State::Bound { statement, .. } => statement.prepared.columns.as_deref(),
             State::Started(rows) => Some(rows.columns()),
@@ -49,36 +49,36 @@ fn missing(name: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_CURSOR_NAME, format!("cursor \"{name}\" does not exist"))
 }
 
-impl Session {
-    pub(super) fn open_portal(
+impl Runner<'_> {
+    pub(crate) fn open_portal(
         &mut self,
         name: String,
         formats: Formats,
         state: State,
         bytes: usize,
     ) -> Result<&mut Portal> {
-        if !name.is_empty() && self.portals.contains_key(&name) {
+        if !name.is_empty() && self.environment.portals.contains_key(&name) {
             let message = format!("cursor \"{name}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, message));
         }
-        if !name.is_empty() && self.portals.len() >= PORTALS_MAX {
+        if !name.is_empty() && self.environment.portals.len() >= PORTALS_MAX {
             let message = format!("a session can have at most {PORTALS_MAX} open cursors");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
         let own_bytes = if name.is_empty() { 0 } else { PORTAL_BYTES };
         let memory = reserve_for(&name, own_bytes + bytes, &self.environment.share)?;
-        self.portals_opened += 1;
-        let number = self.portals_opened;
+        self.environment.portals_opened += 1;
+        let number = self.environment.portals_opened;
         let portal = Portal { number, formats, is_held: false, position: 0, state, memory };
-        Ok(self.portals.entry(name).insert_entry(portal).into_mut())
+        Ok(self.environment.portals.entry(name).insert_entry(portal).into_mut())
     }
 
     /// A portal leaves the session while it runs, so an error or an interrupt closes it.
-    pub(super) fn take_portal(&mut self, name: &str) -> Result<Portal> {
-        self.portals.remove(name).ok_or_else(|| missing(name))
+    pub(crate) fn take_portal(&mut self, name: &str) -> Result<Portal> {
+        self.environment.portals.remove(name).ok_or_else(|| missing(name))
     }
 
-    pub(super) async fn bind(&mut self, bind: Bind) -> Result<()> {
+    pub(crate) async fn bind(&mut self, bind: Bind) -> Result<()> {
         let statement = self.current_statement(&bind.statement)?;
         let prepared = &statement.prepared;
         let (given, needed) = (bind.parameters.len(), prepared.parameters.len());
@@ -116,13 +116,13 @@ impl Session {
         for (index, (bytes, &ty)) in bind.parameters.iter().zip(types).enumerate() {
             let value = match (bytes, bind.parameter_formats.of(index)) {
                 (None, _) => Ok(Value::Null),
-                (Some(bytes), Format::Binary) => binary::input(bytes, ty, &self.environment),
+                (Some(bytes), Format::Binary) => binary::input(bytes, ty, self.environment),
                 (Some(bytes), Format::Text) => self
                     .environment
                     .format
                     .client_encoding
                     .decode(bytes)
-                    .and_then(|text| text::input(&text, ty, Typmod::NONE, &self.environment)),
+                    .and_then(|text| text::input(&text, ty, Typmod::NONE, self.environment)),
             };
             parameters.push(
                 value.map_err(|error| error.with_context(format!("parameter ${}", index + 1)))?,
@@ -131,8 +131,8 @@ impl Session {
         Ok(parameters)
     }
 
-    pub(super) fn describe_portal(&self, name: &str, client: &mut dyn Client) -> Result<()> {
-        let portal = self.portals.get(name).ok_or_else(|| missing(name))?;
+    pub(crate) fn describe_portal(&self, name: &str, client: &mut dyn Client) -> Result<()> {
+        let portal = self.environment.portals.get(name).ok_or_else(|| missing(name))?;
         match portal.columns() {
             Some(columns) => self.environment.send_columns(columns, &portal.formats, client)?,
             None => client.send(Response::NoColumns),
@@ -140,14 +140,19 @@ impl Session {
         Ok(())
     }
 
-    pub(super) async fn execute(
+    pub(crate) async fn execute(
         &mut self,
         name: String,
         rows_max: u64,
         place: Place,
         client: &mut dyn Client,
     ) -> Result<()> {
-        if !self.portals.get(&name).is_some_and(|it| matches!(it.state, State::Bound { .. })) {
+        if !self
+            .environment
+            .portals
+            .get(&name)
+            .is_some_and(|it| matches!(it.state, State::Bound { .. }))
+        {
             self.admit(None)?;
         }
         let (mut portal, mut measured) = (self.take_portal(&name)?, None);
@@ -175,7 +180,7 @@ impl Session {
                 let tag = (sent < rows_max && !rows.is_feed_drained()).then(|| rows.tag(sent));
                 portal.position += sent;
                 portal.state = State::Started(rows);
-                if self.block.is_some() {
+                if self.environment.block.is_some() {
                     // A plan that was made for this run lives as long as the portal.
                     let plan_bytes = std::mem::take(&mut self.environment.step.plan_memory).bytes();
                     let share = &self.environment.share;
@@ -183,7 +188,7 @@ impl Session {
                         let _may_rest = share.may_rest();
                         portal.memory.grow(plan_bytes, share)?;
                     }
-                    self.portals.insert(name, portal);
+                    self.environment.portals.insert(name, portal);
                 }
                 tag
             }

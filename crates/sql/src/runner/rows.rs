@@ -12,14 +12,14 @@ use quorate_sql_store::Suspended;
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, Type, Typmod};
 
-use super::Session;
+use super::Runner;
 use crate::protocol::await_feed;
 use crate::{Client, Formats, Response};
 
 /// As the size of a batch, this leaves the choice to the executor.
 const NO_LIMIT: u32 = 0;
 
-pub(super) struct Rows {
+pub(crate) struct Rows {
     origin: Origin,
     batch: vec::IntoIter<Row>,
     /// That of the batch, unless a running execution has the charge.
@@ -47,7 +47,7 @@ enum Supply {
     Exhausted,
 }
 
-pub(super) fn text_columns(names: &[&str]) -> Vec<ResultColumn> {
+pub(crate) fn text_columns(names: &[&str]) -> Vec<ResultColumn> {
     let column = |&name: &&str| ResultColumn {
         name: name.into(),
         ty: Type::TEXT,
@@ -59,7 +59,7 @@ pub(super) fn text_columns(names: &[&str]) -> Vec<ResultColumn> {
 }
 
 impl Rows {
-    pub(super) fn running(plan: Arc<Plan>, execution: Execution) -> Box<Self> {
+    pub(crate) fn running(plan: Arc<Plan>, execution: Execution) -> Box<Self> {
         let supply = Supply::Running { execution, paused: None };
         let origin = Origin::Query { plan, affected: 0 };
         Box::new(Self {
@@ -70,7 +70,7 @@ impl Rows {
         })
     }
 
-    pub(super) fn listed(
+    pub(crate) fn listed(
         columns: Vec<ResultColumn>,
         rows: Vec<Row>,
         tag: Cow<'static, str>,
@@ -85,11 +85,11 @@ impl Rows {
     }
 
     /// Replaces an exhausted supply.
-    pub(super) fn continue_with(&mut self, buffer: RowBuffer) {
+    pub(crate) fn continue_with(&mut self, buffer: RowBuffer) {
         self.supply = Supply::Stored { buffer, position: BufferPosition::default() };
     }
 
-    pub(super) fn columns(&self) -> &[ResultColumn] {
+    pub(crate) fn columns(&self) -> &[ResultColumn] {
         match &self.origin {
             Origin::Query { plan, .. } => &plan.columns,
             Origin::Command { columns, .. } => columns,
@@ -97,13 +97,13 @@ impl Rows {
     }
 
     /// Whether the next row would have to wait for a feed without an end.
-    pub(super) fn is_feed_drained(&self) -> bool {
+    pub(crate) fn is_feed_drained(&self) -> bool {
         self.batch.len() == 0
             && matches!(&self.supply, Supply::Running { execution, .. } if execution.is_feed_drained())
     }
 
     /// The tag after the last row. That of SELECT counts only the rows of the last request.
-    pub(super) fn tag(&self, sent: u64) -> Cow<'static, str> {
+    pub(crate) fn tag(&self, sent: u64) -> Cow<'static, str> {
         match &self.origin {
             Origin::Command { tag, .. } => tag.clone(),
             Origin::Query { plan, affected } => Cow::Owned(match plan.command {
@@ -117,10 +117,10 @@ impl Rows {
     }
 }
 
-impl Session {
+impl Runner<'_> {
     /// Gets the next batch, if the last is used up. The caller needs at most `wanted` rows, so a
     /// locking query should lock no more.
-    pub(super) async fn fill(&mut self, rows: &mut Rows, wanted: u64) -> Result<()> {
+    pub(crate) async fn fill(&mut self, rows: &mut Rows, wanted: u64) -> Result<()> {
         let wanted = u32::try_from(wanted).unwrap_or(NO_LIMIT);
         let _may_rest = (wanted != NO_LIMIT).then(|| self.environment.share.may_rest());
         while rows.batch.len() == 0 {
@@ -129,7 +129,7 @@ impl Session {
                 Supply::Exhausted => break,
                 Supply::Stored { buffer, position } => {
                     yield_now().await;
-                    let batch = buffer.read(position, &self.environment)?;
+                    let batch = buffer.read(position, self.environment)?;
                     let bytes = batch.iter().flatten().map(|row| row_size(row)).sum();
                     rows.memory.record(bytes, &self.environment.share);
                     batch
@@ -155,7 +155,7 @@ impl Session {
         Ok(())
     }
 
-    pub(super) async fn next_row(&mut self, rows: &mut Rows, wanted: u64) -> Result<Option<Row>> {
+    pub(crate) async fn next_row(&mut self, rows: &mut Rows, wanted: u64) -> Result<Option<Row>> {
         if rows.batch.len() == 0 {
             self.fill(rows, wanted).await?;
         }
@@ -163,7 +163,7 @@ impl Session {
     }
 
     /// Like `next_row`, for a client that waits.
-    pub(super) async fn next_row_for(
+    pub(crate) async fn next_row_for(
         &mut self,
         rows: &mut Rows,
         wanted: u64,
@@ -176,14 +176,14 @@ impl Session {
     }
 
     /// Lets the transaction run other statements.
-    pub(super) fn pause(&mut self, rows: &mut Rows) {
+    pub(crate) fn pause(&mut self, rows: &mut Rows) {
         if let Supply::Running { paused: paused @ None, .. } = &mut rows.supply {
             *paused = Some(self.storage().suspend_statement());
         }
     }
 
     /// Runs the statement to its end, so that its rows outlast the transaction.
-    pub(super) async fn store_rest(&mut self, rows: &mut Rows) -> Result<()> {
+    pub(crate) async fn store_rest(&mut self, rows: &mut Rows) -> Result<()> {
         if !matches!(rows.supply, Supply::Running { .. }) {
             return Ok(());
         }
@@ -196,7 +196,7 @@ impl Session {
         );
         while let Some(row) = self.next_row(rows, u64::MAX).await? {
             let buffer = rest.get_or_insert_with(RowBuffer::default);
-            buffer.push(row, &self.environment)?;
+            buffer.push(row, self.environment)?;
         }
         (rows.batch, rows.memory) = (first, memory);
         if let Some(buffer) = rest {
@@ -206,7 +206,7 @@ impl Session {
     }
 
     /// Sends rows at the client's pace, and returns their number.
-    pub(super) async fn send_rows(
+    pub(crate) async fn send_rows(
         &mut self,
         rows: &mut Rows,
         formats: &Formats,

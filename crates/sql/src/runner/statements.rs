@@ -24,16 +24,16 @@ const ENTRY_BYTES: usize = 256;
 #[derive(Default)]
 pub(crate) struct Prepared {
     /// `None` if it has no statement.
-    pub(super) text: Option<Arc<String>>,
-    pub(super) declared: Declared,
+    pub(crate) text: Option<Arc<String>>,
+    pub(crate) declared: Declared,
     pub(crate) parameters: Vec<Type>,
     pub(crate) columns: Option<Vec<ResultColumn>>,
-    pub(super) memory: Reservation,
+    pub(crate) memory: Reservation,
     /// The whole PREPARE, unless the protocol has made it.
-    pub(super) command: Option<Arc<String>>,
-    pub(super) time: Option<Timestamp>,
-    pub(super) generic_plans: AtomicU64,
-    pub(super) custom_plans: AtomicU64,
+    pub(crate) command: Option<Arc<String>>,
+    pub(crate) time: Option<Timestamp>,
+    pub(crate) generic_plans: AtomicU64,
+    pub(crate) custom_plans: AtomicU64,
 }
 
 #[derive(Default)]
@@ -60,7 +60,7 @@ impl Prepared {
 
 /// Charges a statement or a portal. A small unnamed one is free: a session has only one, and needs it
 /// to end its transaction however little memory there is.
-pub(super) fn reserve_for(name: &str, bytes: usize, share: &Share) -> Result<Reservation> {
+pub(crate) fn reserve_for(name: &str, bytes: usize, share: &Share) -> Result<Reservation> {
     let mut memory = Reservation::default();
     if name.is_empty() && memory.try_resize(bytes, Need::Keep, share) {
         return Ok(memory);
@@ -69,7 +69,7 @@ pub(super) fn reserve_for(name: &str, bytes: usize, share: &Share) -> Result<Res
 }
 
 impl PreparedStatements {
-    pub(super) fn get(&self, name: &str) -> Result<&Arc<Prepared>> {
+    pub(crate) fn get(&self, name: &str) -> Result<&Arc<Prepared>> {
         self.by_name.get(name).ok_or_else(|| {
             let message = format!("prepared statement \"{name}\" does not exist");
             SqlError::new(SqlState::INVALID_SQL_STATEMENT_NAME, message)
@@ -100,11 +100,11 @@ impl PreparedStatements {
         out.finish()
     }
 
-    pub(super) fn remove(&mut self, name: &str) {
+    pub(crate) fn remove(&mut self, name: &str) {
         self.by_name.remove(name);
     }
 
-    pub(super) fn insert(
+    pub(crate) fn insert(
         &mut self,
         name: String,
         mut prepared: Prepared,
@@ -120,7 +120,7 @@ impl PreparedStatements {
     }
 
     /// The memory of its tree and plan has passed a check while they were made.
-    pub(super) fn keep_latest(&mut self, source: &Arc<Source>, share: &Share) {
+    pub(crate) fn keep_latest(&mut self, source: &Arc<Source>, share: &Share) {
         let mut memory = Reservation::default();
         memory.record(source.derived_bytes(), share);
         self.latest = Some(Latest { source: Arc::clone(source), memory });
@@ -128,7 +128,7 @@ impl PreparedStatements {
 
     /// Drops the latest statement's tree and plan unless the node can spare their memory. Call it
     /// before the session rests.
-    pub(super) fn review_latest(&mut self, share: &Share) {
+    pub(crate) fn review_latest(&mut self, share: &Share) {
         self.latest.take_if(|Latest { source, memory }| {
             // A new plan can be larger than the charged plan.
             memory.record(source.derived_bytes(), share);
@@ -137,7 +137,7 @@ impl PreparedStatements {
     }
 
     /// The tree and plan of a statement, unless it is empty.
-    pub(super) fn source(
+    pub(crate) fn source(
         &self,
         name: &str,
         environment: &Environment,

@@ -8,7 +8,7 @@ use quorate_sql_schema::{Relation, RelationUse, TableLock};
 use quorate_sql_store::{Begun, Extent, Isolation};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
-use super::Session;
+use super::Runner;
 use super::plan_locks::is_about_schema;
 use super::rows::Rows;
 use super::statement::{Invocation, Outcome, Place};
@@ -20,9 +20,9 @@ pub const CHANGED_RESULT_TYPE: &str = "cached plan must not change result type";
 /// Runs of a statement that loses its locks in failovers.
 const ATTEMPTS_MAX: u32 = 5;
 /// Plans for one run, while the schema keeps changing.
-pub(super) const PLANS_MAX: u32 = 100;
+pub(crate) const PLANS_MAX: u32 = 100;
 
-pub(super) type Planner<'a> = &'a (dyn Fn(&Environment) -> Result<Arc<Plan>> + Sync);
+pub(crate) type Planner<'a> = &'a (dyn Fn(&Environment) -> Result<Arc<Plan>> + Sync);
 
 impl Environment {
     /// Charges a new plan to the running step. A cached one has no charge.
@@ -42,18 +42,18 @@ pub(crate) fn check_columns(described: &[ResultColumn], actual: &[ResultColumn])
     Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, CHANGED_RESULT_TYPE))
 }
 
-pub(super) fn schema_keeps_changing() -> SqlError {
+pub(crate) fn schema_keeps_changing() -> SqlError {
     SqlError::new(SqlState::SERIALIZATION_FAILURE, "the schema keeps changing")
 }
 
 /// Unlike `Plan::writes`, this does not count row locks.
-pub(super) fn changes_rows(plan: &Plan) -> bool {
+pub(crate) fn changes_rows(plan: &Plan) -> bool {
     plan.relations.iter().any(|relation| relation.mode == TableLock::RowExclusive)
 }
 
-impl Session {
+impl Runner<'_> {
     /// Plans a second time if the first plan had to do without samples.
-    pub(super) async fn plan_with(&mut self, planner: Planner<'_>) -> Result<Arc<Plan>> {
+    pub(crate) async fn plan_with(&mut self, planner: Planner<'_>) -> Result<Arc<Plan>> {
         let plan = self.plan_on_catalog(planner).await?;
         if std::mem::take(self.environment.step.lacks_samples.get_mut())
             && Box::pin(self.load_samples(&plan)).await
@@ -66,7 +66,7 @@ impl Session {
 
     async fn load_samples(&mut self, plan: &Plan) -> bool {
         let relations = Vec::from_iter(plan.relations.iter().map(|relation| relation.oid));
-        match &self.transaction {
+        match self.transaction.as_ref() {
             Some(transaction) => transaction.load_samples(&relations).await,
             None => self.environment.service.store.load_samples(&relations).await,
         }
@@ -97,9 +97,9 @@ impl Session {
         }
     }
 
-    pub(super) async fn confirm_catalog(&mut self) -> Result<()> {
+    pub(crate) async fn confirm_catalog(&mut self) -> Result<()> {
         self.enter_read_mode().await?;
-        match self.transaction.as_mut().or(self.lock_holder.as_mut()) {
+        match self.transaction.as_mut().or(self.environment.lock_holder.as_mut()) {
             Some(transaction) => drop(transaction.confirm_catalog().await?),
             None => drop(self.environment.service.store.confirmed_catalog().await?),
         }
@@ -133,14 +133,14 @@ impl Session {
     }
 
     /// Replaces an error that rests on a row whose lock is lost.
-    pub(super) async fn verify_error(&mut self, error: SqlError) -> SqlError {
-        match &mut self.transaction {
+    pub(crate) async fn verify_error(&mut self, error: SqlError) -> SqlError {
+        match self.transaction.as_mut() {
             Some(transaction) => Box::pin(transaction.verify_error(error)).await,
             None => error,
         }
     }
 
-    pub(super) async fn begin_query(
+    pub(crate) async fn begin_query(
         &mut self,
         invocation: Invocation<'_>,
         extent: Extent,
@@ -192,7 +192,7 @@ impl Session {
 
     /// A failover can cost a transaction its locks. If the statement is the whole transaction, and the
     /// client has seen none of it, the session repeats it.
-    pub(super) async fn run_query(&mut self, invocation: Invocation<'_>) -> Result<Outcome> {
+    pub(crate) async fn run_query(&mut self, invocation: Invocation<'_>) -> Result<Outcome> {
         let is_whole = invocation.place == Place::Alone && !self.is_in_block(invocation.place);
         let extent = if is_whole { Extent::WholeTransaction } else { Extent::Part };
         let isolation = self.environment.settings.modes.isolation;
@@ -211,7 +211,7 @@ impl Session {
                 return Err(error);
             }
             count(&self.environment.service.counters.retries);
-            self.interrupt.permit();
+            self.environment.interrupt.permit();
             self.undo();
         }
     }

@@ -10,7 +10,7 @@ use quorate_sql_parser::utility::{Assignment, Discard, Set, Utility};
 use quorate_sql_plan::ResultColumn;
 use quorate_sql_types::{Notice, Result, Severity, SqlError, SqlState, Value};
 
-use super::Session;
+use super::Runner;
 use super::rows::{Rows, text_columns};
 use super::statements::{Prepared, PreparedStatements};
 use super::transaction::needs_block;
@@ -18,7 +18,7 @@ use crate::cache::Source;
 use crate::identity::{AUTHORIZATION, names_a_role};
 use crate::service::count;
 use crate::settings::{DEFINITIONS, Definition};
-use crate::{Client, Status};
+use crate::{Client, Response, Status};
 
 /// A statement with all that it needs to run once.
 #[derive(Clone, Copy)]
@@ -27,14 +27,14 @@ pub(crate) struct Invocation<'a> {
     /// What the client knows about its types.
     pub(crate) prepared: Option<&'a Prepared>,
     pub(crate) parameters: &'a [Value],
-    pub(super) place: Place,
+    pub(crate) place: Place,
     /// The rows that the client wants for now.
-    pub(super) rows_max: u64,
+    pub(crate) rows_max: u64,
 }
 
 /// Where a statement stands among the client's requests.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Place {
+pub(crate) enum Place {
     /// It is the whole request, and `Ready` follows.
     Alone,
     /// It is the whole request, and others may follow.
@@ -45,14 +45,43 @@ pub(super) enum Place {
     EndOfText,
 }
 
-pub(super) enum Outcome {
+pub(crate) enum Outcome {
     /// The command's tag.
     Done(Cow<'static, str>),
     Rows(Box<Rows>),
 }
 
-impl Session {
-    pub(super) async fn run(
+impl Runner<'_> {
+    /// Runs a statement of a simple query.
+    pub(crate) async fn answer(
+        &mut self,
+        source: &Source,
+        place: Place,
+        client: &mut dyn Client,
+    ) -> Result<()> {
+        let invocation =
+            Invocation { source, prepared: None, parameters: &[], place, rows_max: u64::MAX };
+        let measurement = self.report_start(source);
+        let tag = match self.run(invocation, client).await? {
+            Outcome::Done(tag) => tag,
+            Outcome::Rows(mut rows) => {
+                let formats = self.cursor_formats(&source.statement).unwrap_or_default();
+                self.environment.send_columns(rows.columns(), &formats, client)?;
+                let sent = self.send_rows(&mut rows, &formats, u64::MAX, client).await?;
+                rows.tag(sent)
+            }
+        };
+        // Clients take the last tag as the report of the commit.
+        if place != Place::WithinText {
+            self.commit_if_implicit().await?;
+        }
+        self.report_success(source, measurement, &tag);
+        self.send_warnings(client);
+        client.send(Response::Complete(&tag));
+        Ok(())
+    }
+
+    pub(crate) async fn run(
         &mut self,
         invocation: Invocation<'_>,
         client: &mut dyn Client,
@@ -80,10 +109,10 @@ impl Session {
     }
 
     /// Whether the running statement is known to share its transaction.
-    pub(super) fn is_in_block(&self, place: Place) -> bool {
-        self.status != Status::Idle
+    pub(crate) fn is_in_block(&self, place: Place) -> bool {
+        self.environment.status != Status::Idle
             || matches!(place, Place::WithinText | Place::EndOfText)
-            || self.block.as_ref().is_some_and(|block| block.statements > 1)
+            || self.environment.block.as_ref().is_some_and(|block| block.statements > 1)
     }
 
     async fn run_ddl(
@@ -111,7 +140,7 @@ impl Session {
     }
 
     /// The caller has prepared the storage. The session's own statements have no invocation.
-    pub(super) async fn execute_ddl(
+    pub(crate) async fn execute_ddl(
         &mut self,
         ddl: &Ddl,
         invocation: Option<Invocation<'_>>,
@@ -136,7 +165,7 @@ impl Session {
             salt,
             notices,
             transaction: self.transaction.as_mut().expect("it was just prepared"),
-            host: &mut self.environment,
+            host: self.environment,
         };
         let tag = quorate_sql_ddl::execute(ddl, context).await;
         self.refresh();
@@ -196,7 +225,7 @@ impl Session {
             Utility::Fetch(fetch) => return self.fetch(fetch, client).await,
             Utility::Close(Some(name)) => self.take_portal(name).map(|_| "CLOSE CURSOR")?,
             Utility::Close(None) => {
-                self.portals.clear();
+                self.environment.portals.clear();
                 "CLOSE CURSOR ALL"
             }
             Utility::Explain { options, statement } => {
@@ -250,7 +279,7 @@ impl Session {
                 return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
             }
             self.environment.statements = PreparedStatements::default();
-            self.portals.clear();
+            self.environment.portals.clear();
             self.environment.set(AUTHORIZATION, None, SettingScope::Session)?;
             self.environment.settings.reset_all();
             self.environment.connection.unlock_all();
@@ -272,7 +301,7 @@ impl Session {
     }
 }
 
-pub(super) fn show_columns(name: Option<&str>) -> Vec<ResultColumn> {
+pub(crate) fn show_columns(name: Option<&str>) -> Vec<ResultColumn> {
     match name {
         Some(name) => text_columns(&[Definition::find(name).map_or(name, |known| known.name)]),
         None => text_columns(&["name", "setting", "description"]),

@@ -14,7 +14,7 @@ use quorate_sql_schema::{Privileges, RelationUse, TableLock};
 use quorate_sql_store::{Begun, ReadMode};
 use quorate_sql_types::{Result, SqlError};
 
-use super::Session;
+use super::Runner;
 use super::prepared::Loaded;
 use super::query::{PLANS_MAX, Planner, changes_rows, schema_keeps_changing};
 use crate::cache::Source;
@@ -22,13 +22,13 @@ use crate::environment::Environment;
 
 /// A message that uses a prepared statement without running it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Step {
+pub(crate) enum Step {
     Describe,
     Bind,
 }
 
 /// Whether a migration in progress could remove the cause, such as a missing column or a short type.
-pub(super) fn is_about_schema(error: &SqlError) -> bool {
+pub(crate) fn is_about_schema(error: &SqlError) -> bool {
     ["0A", "22", "42", "55000"].iter().any(|class| error.code.as_str().starts_with(class))
 }
 
@@ -48,10 +48,10 @@ impl Environment {
     }
 }
 
-impl Session {
+impl Runner<'_> {
     /// Returns a plan whose tables are locked. Reports an error only once the tables that the query has
     /// reached are locked too.
-    pub(super) async fn lock_plan(
+    pub(crate) async fn lock_plan(
         &mut self,
         source: &Source,
         planner: Planner<'_>,
@@ -74,7 +74,7 @@ impl Session {
     }
 
     /// Fails if the result of a prepared query is no longer what the client has learned.
-    pub(super) async fn check_prepared(&mut self, statement: &Loaded, step: Step) -> Result<()> {
+    pub(crate) async fn check_prepared(&mut self, statement: &Loaded, step: Step) -> Result<()> {
         let Some(source) = statement.source.as_ref().filter(|it| it.query().is_some()) else {
             return Ok(());
         };
@@ -95,13 +95,16 @@ impl Session {
 
     /// These steps do not count as a first query, so SET TRANSACTION may still follow.
     async fn lock_relations(&mut self, relations: &[RelationUse]) -> Result<Begun> {
-        let environment = &self.environment;
+        let environment = &mut *self.environment;
         if relations.is_empty() || environment.settings.current.read_mode() != ReadMode::Current {
             return Ok(Begun::Ready);
         }
-        let transaction = match &mut self.transaction {
+        let transaction = match self.transaction.as_mut() {
             Some(transaction) => transaction,
-            None => self.lock_holder.get_or_insert_with(|| environment.begin_transaction()),
+            None => {
+                let holder = environment.take_transaction();
+                environment.lock_holder.insert(holder)
+            }
         };
         transaction.set_lock_timeout_ms(environment.settings.current.timeouts.lock);
         transaction.lock_plan(relations, environment.catalog.version()).await

@@ -5,21 +5,21 @@ use quorate_sql_parser::utility::SetConstraints;
 use quorate_sql_store::{SqlTransaction, Timing};
 use quorate_sql_types::{Notice, Result, Severity};
 
-use super::Session;
+use super::Runner;
 use super::statement::Place;
 use super::transaction::needs_block;
 use crate::Client;
 
-impl Session {
-    pub(super) async fn enforce_constraints(&mut self) -> Result<()> {
+impl Runner<'_> {
+    pub(crate) async fn enforce_constraints(&mut self) -> Result<()> {
         let Some(transaction) = self.transaction.as_mut().filter(|it| it.has_due_events()) else {
             return Ok(());
         };
-        Box::pin(Enforcer { transaction, host: &mut self.environment }.handle_events()).await
+        Box::pin(Enforcer { transaction, host: self.environment }.handle_events()).await
     }
 
     /// Comes first in a commit, while a cancel can still end its waits.
-    pub(super) async fn check_deferred_constraints(&mut self) -> Result<()> {
+    pub(crate) async fn check_deferred_constraints(&mut self) -> Result<()> {
         if !self.transaction.as_ref().is_some_and(SqlTransaction::has_deferred_events) {
             return Ok(());
         }
@@ -27,7 +27,7 @@ impl Session {
         Box::pin(self.end_statement()).await
     }
 
-    pub(super) async fn set_constraints(
+    pub(crate) async fn set_constraints(
         &mut self,
         set: &SetConstraints,
         place: Place,

@@ -1,0 +1,107 @@
+//! Runs statements: those of a client, and those of the routines that they call.
+//!
+//! ```text
+//!   prepared --> portal --> statement --> query --> rows
+//!                               |           |
+//!                               +--> transaction
+//! ```
+
+mod activity;
+mod constraints;
+mod cursor;
+mod explain;
+mod plan_locks;
+mod portal;
+mod prepared;
+mod query;
+mod rows;
+mod snapshot;
+mod statement;
+mod statements;
+mod temporary;
+mod transaction;
+
+use std::sync::Arc;
+
+use quorate_sql_store::SqlTransaction;
+use quorate_sql_types::{Notice, Severity};
+
+pub(crate) use self::portal::Portal;
+pub use self::query::CHANGED_RESULT_TYPE;
+pub(crate) use self::query::check_columns;
+pub(crate) use self::rows::{Rows, text_columns};
+pub(crate) use self::statement::{Invocation, Place};
+pub(crate) use self::statements::{Prepared, PreparedStatements};
+pub(crate) use self::temporary::drop_schema;
+pub(crate) use self::transaction::Block;
+use crate::environment::Environment;
+use crate::{Client, Response};
+
+/// Borrows the two halves of a session. A running statement lends the same halves to its executor,
+/// so a routine can join them into a new runner.
+pub(crate) struct Runner<'a> {
+    pub(crate) environment: &'a mut Environment,
+    pub(crate) transaction: Slot<'a>,
+}
+
+/// A runner's access to the storage's transaction.
+pub(crate) enum Slot<'a> {
+    /// It may begin and end transactions.
+    Own(&'a mut Option<SqlTransaction>),
+    /// It runs inside another statement.
+    Borrowed(&'a mut SqlTransaction),
+}
+
+impl Slot<'_> {
+    pub(crate) fn as_ref(&self) -> Option<&SqlTransaction> {
+        match self {
+            Self::Own(transaction) => transaction.as_ref(),
+            Self::Borrowed(transaction) => Some(transaction),
+        }
+    }
+
+    pub(crate) fn as_mut(&mut self) -> Option<&mut SqlTransaction> {
+        match self {
+            Self::Own(transaction) => transaction.as_mut(),
+            Self::Borrowed(transaction) => Some(transaction),
+        }
+    }
+
+    fn get_or_insert_with(
+        &mut self,
+        begin: impl FnOnce() -> SqlTransaction,
+    ) -> &mut SqlTransaction {
+        match self {
+            Self::Own(transaction) => transaction.get_or_insert_with(begin),
+            Self::Borrowed(transaction) => transaction,
+        }
+    }
+
+    fn take(&mut self) -> Option<SqlTransaction> {
+        let Self::Own(transaction) = self else { panic!("a statement outlives its transaction") };
+        transaction.take()
+    }
+}
+
+impl Runner<'_> {
+    pub(crate) fn send_warnings(&mut self, client: &mut dyn Client) {
+        std::mem::take(&mut self.environment.step.warnings)
+            .iter()
+            .for_each(|it| self.notify(it, client));
+    }
+
+    fn notify(&self, notice: &Notice, client: &mut dyn Client) {
+        match (self.environment.settings.current.get("client_min_messages"), notice.severity) {
+            (Some("error"), Severity::Warning) | (Some("error" | "warning"), Severity::Notice) => {}
+            _ => client.send(Response::Notice(notice)),
+        }
+    }
+
+    /// Lets the next step see the latest catalog and settings.
+    pub(crate) fn refresh(&mut self) {
+        let own = self.transaction.as_ref().or(self.environment.lock_holder.as_ref());
+        self.environment.own_rows = own.map(SqlTransaction::own_rows).unwrap_or_default();
+        let own = own.map(|transaction| Arc::clone(transaction.catalog()));
+        self.environment.follow(own.unwrap_or_else(|| self.environment.service.store.catalog()));
+    }
+}

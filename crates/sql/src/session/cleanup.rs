@@ -1,0 +1,52 @@
+//! Removes the temporary schemas of sessions that have ended.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use quorate_sql_schema::{Schema, oids};
+
+use super::{Login, Session};
+use crate::Service;
+use crate::runner::drop_schema;
+
+/// How often a node looks for the schemas that a crash or a failed cleanup has left.
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(5);
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        let service = &self.environment.service;
+        if let Some(schema) =
+            self.environment.path.temporary.and_then(|it| self.environment.catalog.schema(it))
+        {
+            service
+                .store
+                .node()
+                .runtime()
+                .spawn(Box::pin(remove(Arc::clone(service), Arc::clone(schema))));
+        }
+    }
+}
+
+/// Ends with the service.
+pub(crate) async fn remove_abandoned_schemas(service: Weak<Service>) {
+    while let Some(service) = service.upgrade() {
+        for schema in service.store.abandoned_schemas() {
+            remove(Arc::clone(&service), schema).await;
+        }
+        let pause = service.sleep(CLEANUP_INTERVAL);
+        drop(service);
+        pause.await;
+    }
+}
+
+/// After a failure, the next cleanup tries again.
+async fn remove(service: Arc<Service>, schema: Arc<Schema>) {
+    let catalog = service.store.catalog();
+    if let Some(database) = schema.database.and_then(|oid| catalog.database(oid))
+        && let Some(role) = catalog.role(oids::FIRST_ROLE)
+        && let login = (Login { database: database.name.clone(), ..Login::new(&role.name) })
+        && let Ok(mut session) = Session::open_as(&service, role, login).await
+    {
+        let _ = session.query(&drop_schema(&schema.name)).await;
+    }
+}
