@@ -36,6 +36,7 @@ mod stored;
 mod subquery;
 mod table_function;
 mod target;
+mod trigger_condition;
 mod twins;
 mod variables;
 mod view;
@@ -54,7 +55,7 @@ use quorate_sql_types::{CastContext, FormatContext, Oid, Result, SqlError, Type,
 pub use coerce::resolve_type;
 pub use collation::resolve_collation;
 pub use domain::{Reach, compile_domain_check, compile_guards};
-pub use print::{print_expression, print_index_key, print_view};
+pub use print::{print_expression, print_index_key, print_trigger_condition, print_view};
 pub use quorate_sql_print::Style;
 pub use row_expression::{Described, Purpose, WholeRow, compile_expression, describe_expression};
 pub use statement::{
@@ -62,6 +63,7 @@ pub use statement::{
     relations_reached,
 };
 pub use target::updatable_columns;
+pub use trigger_condition::describe_trigger_condition;
 pub use variables::{TransitionTable, VariableConflict, Variables};
 pub use view::{describe_view, is_security_invoker};
 

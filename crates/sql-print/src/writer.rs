@@ -54,6 +54,11 @@ impl Writer {
         self.finish()
     }
 
+    /// An expression on several rows, such as OLD and NEW.
+    pub fn qualified_expression(self, term: &Term) -> Result<String> {
+        Self { qualifies: true, ..self }.expression(term)
+    }
+
     /// An expression in the key of an index, where only a call needs no parentheses.
     pub fn index_key(mut self, term: &Term) -> Result<String> {
         let is_call = matches!(term, Term::Form(Kind::Call | Kind::CallLike, _));

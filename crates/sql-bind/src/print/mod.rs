@@ -15,7 +15,7 @@ use std::num::NonZeroU32;
 
 use quorate_sql_plan::expr::{Derivation, Expr};
 use quorate_sql_print::{Piece, Query, Range, Style, Term, Writer};
-use quorate_sql_schema::{IndexColumn, StoredSql, Table, View};
+use quorate_sql_schema::{IndexColumn, Relation, StoredSql, Table, View};
 use quorate_sql_types::{Result, Type, Typmod, quote_identifier};
 
 use self::names::Merges;
@@ -53,6 +53,21 @@ pub fn print_index_key(
         term => term,
     };
     Writer::new(style, printer.ranges).index_key(&term)
+}
+
+/// The condition as it stands in `pg_get_triggerdef`. Fails like [`plan`](crate::plan()).
+pub fn print_trigger_condition(
+    sql: &StoredSql,
+    relation: &Relation,
+    style: Style,
+    scope: &Scope<'_>,
+) -> Result<String> {
+    let (printer, condition) = watch(scope, Merges::default(), |binder| {
+        let rows = binder.trigger_rows(relation);
+        binder.stored_trigger_condition(sql, relation, rows)
+    })?;
+    let term = printer.term(&condition);
+    Writer::new(style, printer.ranges).qualified_expression(&term)
 }
 
 /// What `pg_get_viewdef` returns. Fails like [`plan`](crate::plan()).

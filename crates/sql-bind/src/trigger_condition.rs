@@ -1,0 +1,108 @@
+//! The clause WHEN of a trigger.
+
+use quorate_sql_parser::{Sourced, ast, parse_expression};
+use quorate_sql_plan::expr::{Expr, Vars};
+use quorate_sql_schema::{Operation, Relation, StoredSql, Trigger, TriggerLevel, TriggerTiming};
+use quorate_sql_types::{Result, Type};
+
+use crate::names::{Clause, Entry, Whole, relation_columns};
+use crate::stored::{as_stored, names_of, record};
+use crate::{Binder, Scope, error};
+
+/// The variables of OLD and NEW.
+#[derive(Clone, Copy)]
+pub(crate) struct TriggerRows {
+    pub(crate) old: Vars,
+    pub(crate) new: Vars,
+}
+
+/// Checks the condition for a trigger, and returns its stored form.
+///
+/// # Errors
+/// Those of [`plan`](crate::plan()), and 42P17 if it reads a value that the trigger does not have.
+pub fn describe_trigger_condition(
+    source: &Sourced<ast::Expr>,
+    trigger: &Trigger,
+    relation: &Relation,
+    scope: &Scope<'_>,
+) -> Result<StoredSql> {
+    let (mut recording, ()) = record(scope, |binder| {
+        let rows = binder.trigger_rows(relation);
+        let condition = binder.trigger_condition(&source.tree, relation, rows)?;
+        check_reads(&condition, trigger, relation, rows)
+    })?;
+    let columns = names_of(relation.columns());
+    recording.sql.row = columns.filter(|column| recording.uses(relation.oid(), column)).collect();
+    Ok(recording.store(&source.text))
+}
+
+fn check_reads(
+    condition: &Expr,
+    trigger: &Trigger,
+    relation: &Relation,
+    TriggerRows { old, new }: TriggerRows,
+) -> Result<()> {
+    let reads = |row: Vars| condition.reads(&|var| row.position(var).is_some());
+    let is_generated = |position: usize| relation.columns()[position].generation.is_some();
+    let problem = if trigger.level == TriggerLevel::Statement && (reads(old) || reads(new)) {
+        "statement trigger's WHEN condition cannot reference column values"
+    } else if trigger.operations.contains(&Operation::Insert) && reads(old) {
+        "INSERT trigger's WHEN condition cannot reference OLD values"
+    } else if trigger.operations.contains(&Operation::Delete) && reads(new) {
+        "DELETE trigger's WHEN condition cannot reference NEW values"
+    } else if trigger.timing == TriggerTiming::Before
+        && condition.reads(&|var| new.position(var).is_some_and(is_generated))
+    {
+        "BEFORE trigger's WHEN condition cannot reference NEW generated columns"
+    } else {
+        return Ok(());
+    };
+    Err(error!(INVALID_OBJECT_DEFINITION, 0, "{problem}"))
+}
+
+impl<'a> Binder<'a> {
+    pub(crate) fn trigger_rows(&mut self, relation: &Relation) -> TriggerRows {
+        let width = relation.columns().len() + 1;
+        TriggerRows { old: self.plan.new_vars(width), new: self.plan.new_vars(width) }
+    }
+
+    pub(crate) fn stored_trigger_condition(
+        &mut self,
+        sql: &'a StoredSql,
+        relation: &'a Relation,
+        rows: TriggerRows,
+    ) -> Result<Expr> {
+        self.within(sql, |binder| {
+            binder.trigger_condition(&parse_expression(&sql.text)?, relation, rows)
+        })
+    }
+
+    fn trigger_condition(
+        &mut self,
+        condition: &ast::Expr,
+        relation: &'a Relation,
+        rows: TriggerRows,
+    ) -> Result<Expr> {
+        self.open_level(Clause::OfRow("trigger WHEN conditions"));
+        self.level().first_var = rows.old.at(0);
+        for (name, vars) in [("old", rows.old), ("new", rows.new)] {
+            let mut entry = Entry {
+                name: Some(name.into()),
+                table_oid: Some(relation.oid()),
+                row_type: relation.row_type(),
+                columns: relation_columns(relation.oid(), relation.columns(), vars.iter(), None),
+                whole: Whole::OwnRow,
+                vars,
+                ..Entry::default()
+            };
+            if let Some(sql) = self.text.stored {
+                let known = as_stored(&entry.columns, &sql.row);
+                entry.present = Some(std::mem::replace(&mut entry.columns, known));
+            }
+            self.print(|out| _ = out.add_range(name, 0, None, &mut entry));
+            self.level().entries.push(entry);
+        }
+        let value = self.expr(condition)?;
+        self.require(value, Type::BOOL, "WHEN")
+    }
+}
