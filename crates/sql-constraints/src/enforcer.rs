@@ -59,6 +59,15 @@ impl Enforcer<'_> {
         result
     }
 
+    /// Handles the deferred events before a commit. Fails like [`Self::handle_events`].
+    pub async fn handle_deferred(&mut self) -> Result<()> {
+        while self.transaction.begin_deferred_round() {
+            self.handle_round().await?;
+            self.handle_events().await?;
+        }
+        Ok(())
+    }
+
     pub(crate) fn as_role(&mut self, role: Oid) -> Acting<'_> {
         let user = self.transaction.user();
         self.transaction.set_user(role);
@@ -67,17 +76,22 @@ impl Enforcer<'_> {
     }
 
     async fn drain(&mut self) -> Result<()> {
+        while self.transaction.begin_round()? {
+            self.handle_round().await?;
+        }
+        Ok(())
+    }
+
+    async fn handle_round(&mut self) -> Result<()> {
         let mut batch = Batch::default();
         while let Some(event) = self.transaction.next_event()? {
             batch.rows += event.rows.len();
             batch.bytes += event.rows.iter().flatten().map(Value::memory_size).sum::<usize>();
             // An action must not join another event, which may have a later change of the same key.
             let acts = self.changes_children(event.cause);
-            if !self.transaction.defer_event(&event)? {
-                match batch.events.iter_mut().find(|other| other.cause == event.cause) {
-                    Some(other) => other.rows.extend(event.rows),
-                    None => batch.events.push(event),
-                }
+            match batch.events.iter_mut().find(|other| other.cause == event.cause) {
+                Some(other) => other.rows.extend(event.rows),
+                None => batch.events.push(event),
             }
             if acts || batch.rows >= BATCH_ROWS || batch.bytes >= BATCH_BYTES {
                 self.handle(std::mem::take(&mut batch)).await?;
@@ -96,7 +110,7 @@ impl Enforcer<'_> {
         match cause.kind {
             EventKind::Deleted => self.foreign_key(cause).map(|key| key.on_delete),
             EventKind::Updated => self.foreign_key(cause).map(|key| key.on_update),
-            EventKind::Referenced | EventKind::Taken => None,
+            EventKind::Referenced | EventKind::Taken | EventKind::Triggered => None,
         }
     }
 
@@ -108,7 +122,7 @@ impl Enforcer<'_> {
     }
 
     async fn handle(&mut self, batch: Batch) -> Result<()> {
-        for Event { cause, rows } in batch.events {
+        for Event { cause, rows, .. } in batch.events {
             let other = match self.foreign_key(cause) {
                 Some(key) if cause.kind == EventKind::Referenced => key.parent,
                 _ => cause.owner,

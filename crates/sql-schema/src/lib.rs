@@ -62,6 +62,7 @@ pub use storage::{
     Conflict, Cursor, Direction, Evaluator, KeySpan, Locked, Locking, Pending, Program, Pushed,
     Reads, Row, RowChange, Scan, Storage,
 };
+pub use storage::{RowWrite, TriggerEvent};
 pub use stored::{
     Binding, CollationBinding, ColumnName, Literal, RoutineBinding, StoredSql, TypeBinding,
 };

@@ -6,8 +6,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use quorate_sql_types::{Oid, Result, Value};
+use serde::{Deserialize, Serialize};
 
-use crate::{AdvisoryCall, Message, RowLock, RowPage, Table, Wait};
+use crate::{AdvisoryCall, Enabled, Message, Operation, RowLock, RowPage, Table, Trigger, Wait};
 
 /// One value for each column of a table. A column that was not requested may be NULL.
 ///
@@ -82,6 +83,29 @@ pub trait Storage: Send {
 
     /// Removes distinct rows, given as their lock returned them.
     fn delete<'a>(&'a mut self, table: &'a Arc<Table>, rows: &'a [Row]) -> Pending<'a, ()>;
+
+    /// Adds a change to the statement's batch, and returns whether that is full. A batch has one table
+    /// and one kind of change. The storage writes it early if a routine runs a statement.
+    ///
+    /// # Errors
+    /// Those of `check_is_current`.
+    fn hold(&mut self, table: &Arc<Table>, write: RowWrite) -> Result<bool>;
+
+    /// Writes the batch, in its order.
+    fn flush(&mut self) -> Pending<'_, ()>;
+
+    /// Fails with 27000 if a nested statement has changed a row that this statement has locked.
+    fn check_is_current(&self, table: &Table, row: &[Value], operation: Operation) -> Result<()>;
+
+    /// Whether such a trigger fires under the present `session_replication_role`.
+    fn is_enabled(&self, enabled: Enabled) -> bool;
+
+    /// Keeps a call of an AFTER trigger for the end of the statement, or for the commit. If the batch
+    /// has rows, the call belongs to the last.
+    fn queue_trigger(&mut self, trigger: &Trigger, event: TriggerEvent) -> Result<()>;
+
+    /// What the executor keeps for triggers until the statement has handled all its events.
+    fn trigger_state(&mut self) -> &mut Option<Box<dyn Any + Send + Sync>>;
 
     /// Draws `count` values. The calls for sequences lock the relation, and check its kind and the
     /// user's rights.
@@ -281,4 +305,45 @@ pub struct RowChange {
     pub old: Row,
     /// All new values. A handle at the end is ignored.
     pub new: Row,
+}
+
+/// A change of one row.
+#[derive(Clone, Debug)]
+pub enum RowWrite {
+    /// Adds the row. A duplicate may be reported later in the statement, or at its end.
+    Insert(Row),
+    /// Replaces a locked row.
+    Update(RowChange),
+    /// Removes a row, given as its lock returned it.
+    Delete(Row),
+}
+
+impl RowWrite {
+    /// The kind of change.
+    pub fn operation(&self) -> Operation {
+        match self {
+            Self::Insert(_) => Operation::Insert,
+            Self::Update(_) => Operation::Update,
+            Self::Delete(_) => Operation::Delete,
+        }
+    }
+}
+
+/// A change that an AFTER trigger has yet to see.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct TriggerEvent {
+    /// The trigger. It may have been dropped since.
+    pub trigger: Oid,
+    /// Its table or view.
+    pub relation: Oid,
+    /// The kind of change.
+    pub operation: Operation,
+    /// OLD, without a handle.
+    pub old: Option<Row>,
+    /// NEW, without a handle.
+    pub new: Option<Row>,
+    /// The executor's number for the changes that share transition tables and statement triggers.
+    pub change_set: usize,
+    /// Counts the parts of the statement that have added to that set.
+    pub part: u64,
 }

@@ -10,6 +10,7 @@ pub mod history;
 mod level;
 mod locks;
 mod message;
+mod nesting;
 mod notifications;
 mod past;
 mod past_rights;
@@ -30,7 +31,7 @@ mod upkeep;
 mod verify;
 
 pub use change_log::{LogEntry, LoggedChange, MESSAGES};
-pub use events::{Cause, Event, EventKind, Timing};
+pub use events::{Cause, Event, EventKind, QueuedTrigger, Timing};
 pub use notifications::Notification;
 pub use past::ReadMode;
 pub use past_rights::{PastRights, Reader};

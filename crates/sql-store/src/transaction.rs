@@ -17,7 +17,8 @@ use crate::change_log::ChangeLog;
 use crate::errors::{self, Attempt, Fault};
 use crate::events::{Agenda, EventQueue};
 use crate::locks::{CATALOG, HeldLocks};
-use crate::rows::{Contest, LockedRows};
+use crate::nesting::{Nesting, NestingMark};
+use crate::rows::{Contest, HeldRows, LockedRows};
 use crate::schema::Draft;
 use crate::sessions::Session;
 use crate::statistics::{OwnSamples, Written};
@@ -42,6 +43,8 @@ pub struct SqlTransaction {
     pub(crate) shared_locks: Option<Arc<HeldLocks>>,
     pub(crate) draft: Draft,
     pub(crate) statement: StatementState,
+    pub(crate) nesting: Nesting,
+    pub(crate) held: HeldRows,
     pub(crate) locked_rows: LockedRows,
     pub(crate) contest: Contest,
     pub(crate) verified: Verified,
@@ -102,8 +105,8 @@ pub(crate) struct StatementState {
     pub(crate) is_ddl: bool,
     /// The work for constraints reads the newest rows too.
     pub(crate) is_enforcing: bool,
-    /// ON CONFLICT needs each key checked at once.
-    pub(crate) handles_conflicts: bool,
+    /// ON CONFLICT needs that, and so do routines that read the new rows.
+    pub(crate) checks_keys_at_once: bool,
     pub(crate) has_unchecked_keys: bool,
     pub(crate) has_verified_locks: bool,
     pub(crate) inserted_rows: usize,
@@ -114,6 +117,8 @@ pub(crate) struct StatementState {
 pub struct Suspended {
     inner: txn::Statement,
     state: StatementState,
+    /// Where its due events wait, unless it only reads.
+    level: Option<usize>,
 }
 
 /// A state that its transaction can return to, more than once. Dropping it releases it.
@@ -124,6 +129,7 @@ pub struct Savepoint {
     hold_count: usize,
     change_count: usize,
     agenda: Agenda,
+    nesting: NestingMark,
     written: BTreeMap<StorageId, Written>,
 }
 
@@ -154,6 +160,8 @@ impl SqlTransaction {
             holds: Vec::new(),
             draft: Draft::new(shared.catalog()),
             statement: StatementState::default(),
+            nesting: Nesting::default(),
+            held: HeldRows::default(),
             locked_rows: LockedRows::default(),
             contest: Contest::default(),
             verified: Verified::default(),
@@ -262,6 +270,7 @@ impl SqlTransaction {
             Box::pin(self.inner.flush()).await.map_err(|error| self.explain(error))?;
         }
         self.open_statement(StatementState { extent, ..StatementState::default() })?;
+        self.nesting.open.set_targets(relations);
         Ok(Begun::Ready)
     }
 
@@ -377,6 +386,7 @@ impl SqlTransaction {
         }
         self.inner.end_statement();
         self.statement = StatementState::default();
+        self.nesting.open.end();
         Ok(())
     }
 
@@ -394,6 +404,7 @@ impl SqlTransaction {
         Suspended {
             inner: self.inner.suspend_statement(),
             state: std::mem::take(&mut self.statement),
+            level: self.nesting.suspend(self.events.spool_end()),
         }
     }
 
@@ -401,6 +412,7 @@ impl SqlTransaction {
     pub fn resume_statement(&mut self, statement: Suspended) {
         self.inner.resume_statement(statement.inner);
         self.statement = statement.state;
+        self.nesting.resume(statement.level);
         self.end_contest();
         self.contest.is_resumed = true;
     }
@@ -416,6 +428,7 @@ impl SqlTransaction {
             hold_count: self.holds.len(),
             change_count: self.draft.seal(),
             agenda: self.events.agenda.clone(),
+            nesting: self.nesting.mark(),
             written: self.written.clone(),
         })
     }
@@ -428,7 +441,9 @@ impl SqlTransaction {
         self.statement = StatementState::default();
         self.is_planning_again = false;
         self.locked_rows.clear();
-        self.events.restore(&savepoint.agenda);
+        self.held = HeldRows::default();
+        self.nesting.restore(savepoint.nesting);
+        self.restore_agenda(&savepoint.agenda);
         self.written.clone_from(&savepoint.written);
         self.draft.truncate(savepoint.change_count, &self.shared);
         self.note_unlocked_reads(savepoint.lock_count);

@@ -11,6 +11,7 @@ use quorate_sql_functions::{
 use quorate_sql_plan::tree::Node;
 use quorate_sql_resources::{Account, Budget, FilesInMemory, Share};
 use quorate_sql_schema::*;
+use quorate_sql_schema::{Enabled, Operation, RowWrite, Trigger, TriggerEvent};
 use quorate_sql_types::{FormatContext, FormatSettings, Oid, Result, SqlError, Type, Value, text};
 
 /// A database with the table `t (id, n)`, which has the rows (1, 10), (2, 20) and (3, 30).
@@ -175,6 +176,30 @@ impl Storage for OneTable {
 
     fn update(&mut self, _: &Arc<Table>, _: &[RowChange]) -> Pending<'_, ()> {
         answer(())
+    }
+
+    fn hold(&mut self, _: &Arc<Table>, _: RowWrite) -> Result<bool> {
+        Ok(false)
+    }
+
+    fn flush(&mut self) -> Pending<'_, ()> {
+        answer(())
+    }
+
+    fn check_is_current(&self, _: &Table, _: &[Value], _: Operation) -> Result<()> {
+        Ok(())
+    }
+
+    fn is_enabled(&self, _: Enabled) -> bool {
+        unreachable!("the table has no triggers")
+    }
+
+    fn queue_trigger(&mut self, _: &Trigger, _: TriggerEvent) -> Result<()> {
+        unreachable!("the table has no triggers")
+    }
+
+    fn trigger_state(&mut self) -> &mut Option<Box<dyn std::any::Any + Send + Sync>> {
+        unreachable!("the table has no triggers")
     }
 
     fn delete(&mut self, _: &Arc<Table>, _: &[Row]) -> Pending<'_, ()> {

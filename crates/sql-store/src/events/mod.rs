@@ -1,23 +1,44 @@
-//! The work that changed rows leave to constraints: for the end of the statement, or for the commit.
+//! The work that changed rows leave to constraints and AFTER triggers: for the end of the statement,
+//! or for the commit.
 
 mod queue;
 mod recorder;
 mod spool;
 
 pub use queue::Timing;
-pub(crate) use queue::{Agenda, EventQueue};
-use quorate_sql_schema::Row;
-use quorate_sql_types::Oid;
-pub(crate) use recorder::Recorder;
+pub(crate) use queue::{Agenda, DueEvents, EventQueue};
+use quorate_sql_schema::{Row, TriggerEvent};
+use quorate_sql_types::{Oid, Value};
+pub(crate) use recorder::{Recorder, RowTrigger};
 use serde::{Deserialize, Serialize};
 
-/// The rows of one write that matter to one constraint.
+/// The rows of one write that matter to one constraint, or one call of a trigger.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Event {
     /// What has happened to them.
     pub cause: Cause,
     /// Values in the order of the constraint's columns, as the kind describes.
     pub rows: Vec<Row>,
+    /// Present instead of the rows for [`EventKind::Triggered`].
+    pub trigger: Option<QueuedTrigger>,
+}
+
+/// A call of an AFTER trigger.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct QueuedTrigger {
+    /// The change.
+    pub event: TriggerEvent,
+    /// The role that has made it.
+    pub role: Oid,
+}
+
+impl Event {
+    /// About the bytes of its values.
+    pub fn memory_size(&self) -> usize {
+        let events = self.trigger.iter().map(|queued| &queued.event);
+        let rows = events.flat_map(|event| event.old.iter().chain(&event.new)).chain(&self.rows);
+        rows.flatten().map(Value::memory_size).sum()
+    }
 }
 
 /// What the rows of an [`Event`] have in common.
@@ -25,7 +46,7 @@ pub struct Event {
 pub struct Cause {
     /// The kind of change.
     pub kind: EventKind,
-    /// The constraint. It may have been dropped since.
+    /// The constraint, or a plain trigger. It may have been dropped since.
     pub constraint: Oid,
     /// The table that has the constraint.
     pub owner: Oid,
@@ -46,4 +67,6 @@ pub enum EventKind {
     Referenced,
     /// Rows have taken these keys in a deferrable index.
     Taken,
+    /// A change has fired a trigger.
+    Triggered,
 }

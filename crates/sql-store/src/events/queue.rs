@@ -1,14 +1,19 @@
 //! Keeps events until they are due.
+//!
+//! A statement handles its events in *rounds*, as PostgreSQL does. A round first sets the deferred events
+//! aside, and then yields the others. The events of its cascades form the next round.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 use std::sync::Arc;
 
-use quorate_sql_schema::{Table, TableLock, Wait};
+use quorate_sql_schema::{Table, TableLock, Trigger, TriggerEvent, Wait};
 use quorate_sql_types::{Oid, Result};
 use serde::{Deserialize, Serialize};
 
+use super::recorder::timing;
 use super::spool::{Selection, Spool};
-use super::{Cause, Event, Recorder};
+use super::{Cause, Event, EventKind, QueuedTrigger, Recorder, RowTrigger};
 use crate::{Isolation, SqlTransaction};
 
 /// When a deferrable constraint is checked.
@@ -23,9 +28,23 @@ pub enum Timing {
 #[derive(Default)]
 pub(crate) struct EventQueue {
     spool: Spool,
-    /// The open statement must handle these. Its actions add more at the end.
-    due: Selection,
     pub(crate) agenda: Agenda,
+    pub(crate) is_replica: bool,
+}
+
+/// The events that one statement must handle or defer.
+#[derive(Default)]
+pub(crate) struct DueEvents {
+    round: Selection,
+    next_round: Selection,
+    /// The causes in the next round.
+    causes: BTreeSet<Cause>,
+}
+
+impl DueEvents {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.round.is_empty() && self.next_round.is_empty()
+    }
 }
 
 /// What outlasts a statement, and what a savepoint restores.
@@ -50,26 +69,57 @@ impl Agenda {
 }
 
 impl EventQueue {
-    pub(crate) fn restore(&mut self, agenda: &Agenda) {
-        self.agenda.clone_from(agenda);
-        self.due = Selection::default();
-        self.spool.truncate(agenda.end);
+    pub(crate) fn spool_end(&self) -> u64 {
+        self.spool.end()
     }
 }
 
 impl SqlTransaction {
-    pub(crate) fn record(&mut self, recorder: Recorder) -> Result<()> {
-        for event in recorder.into_events() {
-            if !self.defer_event(&event)? {
-                self.events.spool.push(&event, &mut self.events.due, &self.share)?;
-            }
+    /// Follows `session_replication_role`.
+    pub fn set_replica(&mut self, is_replica: bool) {
+        self.events.is_replica = is_replica;
+    }
+
+    pub(crate) fn restore_agenda(&mut self, agenda: &Agenda) {
+        self.events.agenda.clone_from(agenda);
+        self.trim_spool();
+    }
+
+    /// The open statement must have no events left.
+    fn trim_spool(&mut self) {
+        self.events.spool.truncate(self.events.agenda.end.max(self.nesting.spool_end()));
+    }
+
+    pub(crate) fn record(&mut self, recorder: Recorder, triggers: Vec<RowTrigger>) -> Result<()> {
+        recorder.into_events(triggers).iter().try_for_each(|event| self.push_event(event))
+    }
+
+    pub(crate) fn record_trigger(&mut self, trigger: &Trigger, event: TriggerEvent) -> Result<()> {
+        let constraint = trigger.constraint.as_ref();
+        let cause = Cause {
+            kind: EventKind::Triggered,
+            constraint: constraint.map_or(trigger.oid, |constraint| constraint.oid),
+            owner: event.relation,
+            changed: event.relation,
+            initially: constraint.and_then(|constraint| timing(constraint.deferral)),
+        };
+        let queued = QueuedTrigger { event, role: self.user() };
+        let event = Event { cause, rows: Vec::new(), trigger: Some(queued) };
+        match self.held.count() {
+            0 => self.push_event(&event),
+            _ => self.hold_trigger(&trigger.name, event),
         }
-        Ok(())
+    }
+
+    fn push_event(&mut self, event: &Event) -> Result<()> {
+        let due = &mut self.nesting.open.due;
+        due.causes.insert(event.cause);
+        self.events.spool.push(event, &mut due.next_round, &self.share)
     }
 
     /// Whether events must be handled before the open statement ends.
     pub fn has_due_events(&self) -> bool {
-        !self.events.due.is_empty()
+        !self.nesting.open.due.is_empty()
     }
 
     /// Whether events must be handled before the commit.
@@ -85,7 +135,7 @@ impl SqlTransaction {
     /// SET CONSTRAINTS, for some constraints or for all. If that makes a deferred event due, all of
     /// them come up again.
     pub fn set_timing(&mut self, constraints: Option<&[Oid]>, timing: Timing) {
-        let EventQueue { agenda, due, .. } = &mut self.events;
+        let (agenda, due) = (&mut self.events.agenda, &mut self.nesting.open.due);
         assert!(due.is_empty(), "the last statement has handled its events");
         match constraints {
             Some(constraints) => {
@@ -94,31 +144,64 @@ impl SqlTransaction {
             None => (agenda.of_all, agenda.of_each) = (Some(timing), BTreeMap::new()),
         }
         if !agenda.causes.iter().all(|cause| agenda.defers(cause)) {
-            agenda.causes.clear();
-            *due = std::mem::take(&mut agenda.deferred);
+            due.causes = take(&mut agenda.causes);
+            due.next_round = take(&mut agenda.deferred);
         }
     }
 
-    /// Takes the oldest event of the open statement.
+    /// Begins the open statement's next round, once the last is done. Returns false if none is left.
+    pub fn begin_round(&mut self) -> Result<bool> {
+        let due = &mut self.nesting.open.due;
+        let (events, causes) = (take(&mut due.next_round), take(&mut due.causes));
+        let (deferred, immediate): (Vec<_>, Vec<_>) =
+            causes.into_iter().partition(|cause| self.events.agenda.defers(cause));
+        let (later, now) = match (deferred.is_empty(), immediate.is_empty()) {
+            (true, _) => (Selection::default(), events),
+            (false, true) => (events, Selection::default()),
+            (false, false) => (
+                self.copy_events(events.clone(), &deferred)?,
+                self.copy_events(events, &immediate)?,
+            ),
+        };
+        let agenda = &mut self.events.agenda;
+        agenda.end = agenda.end.max(later.end());
+        agenda.deferred.append(later);
+        agenda.causes.extend(deferred);
+        Ok(self.open_round(now, immediate))
+    }
+
+    /// Before the commit, makes all deferred events a round. Their triggers can defer further ones.
+    pub fn begin_deferred_round(&mut self) -> bool {
+        let agenda = &mut self.events.agenda;
+        let (events, causes) = (take(&mut agenda.deferred), take(&mut agenda.causes));
+        self.open_round(events, causes)
+    }
+
+    fn open_round(&mut self, events: Selection, causes: impl IntoIterator<Item = Cause>) -> bool {
+        causes.into_iter().for_each(|cause| self.mark_in_use(cause.changed));
+        self.nesting.open.due.round = events;
+        self.has_due_events()
+    }
+
+    /// A copy is contiguous. Selecting every other event in place would take memory for each.
+    fn copy_events(&mut self, mut events: Selection, causes: &[Cause]) -> Result<Selection> {
+        let mut copies = Selection::default();
+        while let Some(event) = self.events.spool.pop(&mut events)? {
+            if causes.binary_search(&event.cause).is_ok() {
+                self.events.spool.push(&event, &mut copies, &self.share)?;
+            }
+        }
+        Ok(copies)
+    }
+
+    /// Takes the oldest event of the round.
     pub fn next_event(&mut self) -> Result<Option<Event>> {
-        let EventQueue { spool, due, agenda } = &mut self.events;
-        let event = spool.pop(due)?;
-        if due.is_empty() {
-            spool.truncate(agenda.end);
+        self.nesting.open.replace_rows_only_in(None);
+        let event = self.events.spool.pop(&mut self.nesting.open.due.round)?;
+        if !self.has_due_events() {
+            self.trim_spool();
         }
         Ok(event)
-    }
-
-    /// Keeps an event for later if its constraint is deferred. Returns whether it is.
-    pub fn defer_event(&mut self, event: &Event) -> Result<bool> {
-        let EventQueue { spool, agenda, .. } = &mut self.events;
-        let is_deferred = agenda.defers(&event.cause);
-        if is_deferred {
-            spool.push(event, &mut agenda.deferred, &self.share)?;
-            agenda.causes.insert(event.cause);
-            agenda.end = spool.end();
-        }
-        Ok(is_deferred)
     }
 
     /// Locks a table for the work on an event, and returns it unless it was dropped.
@@ -137,6 +220,7 @@ impl SqlTransaction {
             self.restrict_to(snapshot, table)?;
         }
         self.statement.is_enforcing = true;
+        self.nesting.open.replace_rows_only_in((mode == TableLock::RowExclusive).then_some(table));
         self.inner.begin_statement().map_err(|error| self.explain(error))?;
         Ok(self.catalog().table(table).cloned())
     }

@@ -1,5 +1,7 @@
 //! Picks the changes of rows that matter to constraints.
 
+use std::borrow::Cow;
+
 use quorate_range_placement::Timestamp;
 use quorate_sql_schema::{
     Catalog, ColumnId, Deferral, IndexKind, KeyAction, Row, RowChange, Table,
@@ -11,14 +13,31 @@ use crate::format::row::Handle;
 
 /// Collects the events of one write. It allocates nothing for a table without such constraints.
 #[derive(Default)]
-pub(crate) struct Recorder(Vec<Watch>);
+pub(crate) struct Recorder {
+    watches: Vec<Watch>,
+    /// The place of the next row in the write.
+    place: usize,
+}
+
+/// An event for one row of a write.
+pub(crate) struct RowTrigger {
+    /// The row's place in the write.
+    pub(crate) row: usize,
+    /// The events of a row happen in the order of these names.
+    pub(crate) name: Cow<'static, str>,
+    pub(crate) event: Event,
+}
 
 /// One constraint.
 struct Watch {
     positions: Vec<usize>,
     /// A key with this many NULLs needs nothing.
     exempt_nulls: usize,
-    event: Event,
+    cause: Cause,
+    /// The rows of its event.
+    rows: Vec<Row>,
+    /// The place of each in the write.
+    places: Vec<usize>,
 }
 
 impl Recorder {
@@ -48,7 +67,7 @@ impl Recorder {
                 exempt_nulls,
             ))
         });
-        Self(references.chain(keys).collect())
+        Self { watches: references.chain(keys).collect(), place: 0 }
     }
 
     pub(crate) fn of_updates(catalog: &Catalog, table: &Table, changes: &[RowChange]) -> Self {
@@ -58,7 +77,7 @@ impl Recorder {
         if keys.any(|position| {
             changes.iter().any(|it| !it.old[position].is_identical(&it.new[position]))
         }) {
-            recorder.0.extend(Self::of_parents(catalog, table, EventKind::Updated).0);
+            recorder.watches.extend(Self::of_parents(catalog, table, EventKind::Updated).watches);
         }
         recorder
     }
@@ -80,15 +99,17 @@ impl Recorder {
             };
             Watch::new(cause, positions(table, &key.parent_columns), 1)
         });
-        Self(watches.collect())
+        Self { watches: watches.collect(), place: 0 }
     }
 
     pub(crate) fn insert(&mut self, row: &[Value], address: &[u8]) {
-        self.0.iter_mut().for_each(|watch| watch.add_new(row, address));
+        self.watches.iter_mut().for_each(|watch| watch.add_new(self.place, row, address));
+        self.place += 1;
     }
 
     pub(crate) fn delete(&mut self, row: &[Value]) {
-        self.0.iter_mut().for_each(|watch| watch.add(row, Row::new()));
+        self.watches.iter_mut().for_each(|watch| watch.add(self.place, row, Row::new()));
+        self.place += 1;
     }
 
     pub(crate) fn update(
@@ -97,50 +118,80 @@ impl Recorder {
         RowChange { old, new }: &RowChange,
         address: &[u8],
     ) -> Result<()> {
-        if self.0.is_empty() {
+        if self.watches.is_empty() {
             return Ok(());
         }
         // An earlier event of this transaction may look for the row at its old address.
         let handle = Handle::of_row(table, old)?;
         let has_escaped = handle.read_at == Timestamp::ZERO && handle.key != address;
-        for watch in &mut self.0 {
+        for watch in &mut self.watches {
             let mut positions = watch.positions.iter();
-            if watch.event.cause.kind == EventKind::Updated {
+            if watch.cause.kind == EventKind::Updated {
                 if positions.any(|it| !old[*it].is_identical(&new[*it])) {
-                    watch.add(old, watch.key(new));
+                    watch.add(self.place, old, watch.key(new));
                 }
             } else if has_escaped || positions.any(|it| old[*it] != new[*it]) {
-                watch.add_new(new, address);
+                watch.add_new(self.place, new, address);
             }
         }
+        self.place += 1;
         Ok(())
     }
 
-    pub(super) fn into_events(mut self) -> impl Iterator<Item = Event> {
-        self.0.sort_by_key(|watch| watch.event.cause);
-        self.0.into_iter().map(|watch| watch.event).filter(|event| !event.rows.is_empty())
+    /// Merges its events with those of the triggers, which ascend by their rows.
+    pub(super) fn into_events(mut self, triggers: Vec<RowTrigger>) -> Vec<Event> {
+        let mut parts = Vec::new();
+        self.watches.sort_by_key(|watch| watch.cause);
+        self.watches.into_iter().for_each(|watch| watch.split(&triggers, &mut parts));
+        parts.extend(triggers);
+        parts.sort_by(|left, right| (left.row, &left.name).cmp(&(right.row, &right.name)));
+        parts.into_iter().map(|part| part.event).collect()
     }
 }
 
 impl Watch {
     fn new(cause: Cause, positions: Vec<usize>, exempt_nulls: usize) -> Self {
-        Self { positions, exempt_nulls, event: Event { cause, rows: Vec::new() } }
+        Self { positions, exempt_nulls, cause, rows: Vec::new(), places: Vec::new() }
+    }
+
+    /// Gives each row with a trigger its own event. The rows between them still share one.
+    fn split(self, triggers: &[RowTrigger], parts: &mut Vec<RowTrigger>) {
+        // PostgreSQL enforces constraints with triggers whose names begin like this.
+        let name = match self.cause.kind {
+            EventKind::Referenced => "RI_ConstraintTrigger_c",
+            EventKind::Taken => "Unique_ConstraintTrigger",
+            _ => "RI_ConstraintTrigger_a",
+        };
+        for (place, values) in self.places.into_iter().zip(self.rows) {
+            let so_far = &triggers[..triggers.partition_point(|trigger| trigger.row <= place)];
+            let row = so_far.last().map_or(0, |trigger| place.min(trigger.row + 1));
+            match parts.last_mut() {
+                Some(last) if last.row == row && last.event.cause == self.cause => {
+                    last.event.rows.push(values);
+                }
+                _ => {
+                    let event = Event { cause: self.cause, rows: vec![values], trigger: None };
+                    parts.push(RowTrigger { row, name: name.into(), event });
+                }
+            }
+        }
     }
 
     fn key(&self, row: &[Value]) -> Row {
         self.positions.iter().map(|position| row[*position].clone()).collect()
     }
 
-    fn add_new(&mut self, row: &[Value], address: &[u8]) {
-        let is_child = self.event.cause.kind == EventKind::Referenced;
-        self.add(row, Row::from_iter(is_child.then(|| address.to_vec().into())));
+    fn add_new(&mut self, place: usize, row: &[Value], address: &[u8]) {
+        let is_child = self.cause.kind == EventKind::Referenced;
+        self.add(place, row, Row::from_iter(is_child.then(|| address.to_vec().into())));
     }
 
-    fn add(&mut self, row: &[Value], rest: Row) {
+    fn add(&mut self, place: usize, row: &[Value], rest: Row) {
         let mut values = self.key(row);
         if values.iter().filter(|value| value.is_null()).count() < self.exempt_nulls {
             values.extend(rest);
-            self.event.rows.push(values);
+            self.rows.push(values);
+            self.places.push(place);
         }
     }
 }
@@ -149,7 +200,7 @@ fn positions(table: &Table, columns: &[ColumnId]) -> Vec<usize> {
     columns.iter().map(|id| table.position_of(*id)).collect()
 }
 
-fn timing(deferral: Deferral) -> Option<Timing> {
+pub(super) fn timing(deferral: Deferral) -> Option<Timing> {
     match deferral {
         Deferral::NotDeferrable => None,
         Deferral::InitiallyImmediate => Some(Timing::Immediate),

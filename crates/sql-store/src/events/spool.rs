@@ -25,6 +25,21 @@ impl Selection {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
+
+    pub(super) fn end(&self) -> u64 {
+        self.0.iter().map(|range| range.end).max().unwrap_or(0)
+    }
+
+    pub(super) fn append(&mut self, later: Self) {
+        later.0.into_iter().for_each(|range| self.add(range));
+    }
+
+    fn add(&mut self, range: Range<u64>) {
+        match self.0.back_mut() {
+            Some(last) if last.end == range.start => last.end = range.end,
+            _ => self.0.push_back(range),
+        }
+    }
 }
 
 impl Default for Spool {
@@ -51,10 +66,7 @@ impl Spool {
     ) -> Result<()> {
         let (start, bytes) = (self.end(), record::encode(event));
         self.file.push(share, |out| out.extend_from_slice(&bytes))?;
-        match selection.0.back_mut() {
-            Some(last) if last.end == start => last.end = self.end(),
-            _ => selection.0.push_back(start..self.end()),
-        }
+        selection.add(start..self.end());
         Ok(())
     }
 

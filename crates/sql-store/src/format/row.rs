@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::record::{FORMAT, body};
 
 /// Names a row from its insertion to its deletion, through all updates.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RowId {
     /// The epoch of the inserting node, which no other node has.
     pub(crate) epoch: u64,

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::future::{Either, select};
 use quorate_range_txn::{self as txn, Filter, Granted, Isolation, LockMode, Purpose};
 use quorate_sql_resources::BATCH_BYTES_MAX;
-use quorate_sql_schema::{Conflict, Index, Locked, Locking, Row, RowLock, Table, Wait};
+use quorate_sql_schema::{Conflict, Index, Locked, Locking, Operation, Row, RowLock, Table, Wait};
 use quorate_sql_types::{Result, Value};
 
 use super::edits::check_key;
@@ -219,7 +219,13 @@ impl SqlTransaction {
         let mut results = Results { by_place: vec![None; handles.len()], bytes: 0, is_full: false };
         let mut sought = Vec::with_capacity(handles.len());
         for (place, handle) in handles.iter().enumerate() {
-            sought.push(Sought { place, handle: Handle::of_value(handle)? });
+            let handle = Handle::of_value(handle)?;
+            if let Locking::Write(mode) = locking {
+                let operation =
+                    if mode == RowLock::Update { Operation::Delete } else { Operation::Update };
+                self.nesting.check_is_current(handle.header.id, operation)?;
+            }
+            sought.push(Sought { place, handle });
         }
         for _ in 0..ATTEMPTS_MAX {
             // Applications avoid deadlocks with ORDER BY, so SELECT batches only ascending keys.
@@ -353,7 +359,7 @@ impl SqlTransaction {
         arbiters: &[usize],
         mode: Option<RowLock>,
     ) -> Attempt<Conflict> {
-        self.statement.handles_conflicts = true;
+        self.statement.checks_keys_at_once = true;
         let mut candidates = Vec::with_capacity(arbiters.len());
         for index in arbiters.iter().map(|place| &table.indexes[*place]) {
             let indexer = self.shared.indexer(self.catalog(), table, index)?;

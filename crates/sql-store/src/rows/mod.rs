@@ -3,6 +3,7 @@
 mod build;
 mod count;
 mod edits;
+mod held;
 mod indexer;
 mod inverted;
 mod lock;
@@ -13,13 +14,16 @@ mod skip;
 mod skip_scan;
 mod write;
 
+use std::any::Any;
 use std::sync::Arc;
 
+pub(crate) use held::HeldRows;
 pub(crate) use indexer::{Indexer, Programs};
 pub(crate) use lock::LockedRows;
 use quorate_sql_schema::{
-    AdvisoryCall, Conflict, Cursor, Locked, Locking, Message, Pending, Privileges, Row, RowChange,
-    RowLock, RowPage, Scan, Storage, Table, TableLock,
+    AdvisoryCall, Conflict, Cursor, Enabled, Locked, Locking, Message, Operation, Pending,
+    Privileges, Row, RowChange, RowLock, RowPage, RowWrite, Scan, Storage, Table, TableLock,
+    Trigger, TriggerEvent,
 };
 use quorate_sql_types::{Oid, Result, SqlError, Value};
 pub(crate) use reader::PushedReader;
@@ -91,7 +95,7 @@ impl Storage for SqlTransaction {
     }
 
     fn insert<'a>(&'a mut self, table: &'a Arc<Table>, rows: &'a [Row]) -> Pending<'a, ()> {
-        pending!(self.insert_rows(table, rows))
+        pending!(self.insert_rows(table, rows, Vec::new()))
     }
 
     fn update<'a>(
@@ -99,11 +103,40 @@ impl Storage for SqlTransaction {
         table: &'a Arc<Table>,
         changes: &'a [RowChange],
     ) -> Pending<'a, ()> {
-        pending!(self.update_rows(table, changes))
+        pending!(self.update_rows(table, changes, Vec::new()))
     }
 
     fn delete<'a>(&'a mut self, table: &'a Arc<Table>, rows: &'a [Row]) -> Pending<'a, ()> {
-        pending!(self.delete_rows(table, rows))
+        pending!(self.delete_rows(table, rows, Vec::new()))
+    }
+
+    fn hold(&mut self, table: &Arc<Table>, write: RowWrite) -> Result<bool> {
+        self.hold_row(table, write)
+    }
+
+    fn flush(&mut self) -> Pending<'_, ()> {
+        pending!(self.write_batch())
+    }
+
+    fn check_is_current(&self, table: &Table, row: &[Value], operation: Operation) -> Result<()> {
+        self.check_row_is_current(table, row, operation)
+    }
+
+    fn is_enabled(&self, enabled: Enabled) -> bool {
+        match enabled {
+            Enabled::Origin => !self.events.is_replica,
+            Enabled::Replica => self.events.is_replica,
+            Enabled::Always => true,
+            Enabled::Never => false,
+        }
+    }
+
+    fn queue_trigger(&mut self, trigger: &Trigger, event: TriggerEvent) -> Result<()> {
+        self.record_trigger(trigger, event)
+    }
+
+    fn trigger_state(&mut self) -> &mut Option<Box<dyn Any + Send + Sync>> {
+        &mut self.nesting.open.trigger_state
     }
 
     fn next_values(&mut self, sequence: Oid, count: usize) -> Pending<'_, Vec<i64>> {

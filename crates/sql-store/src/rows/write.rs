@@ -10,7 +10,7 @@ use quorate_sql_schema::{Operation, Row, RowChange, Table};
 use super::edits::{Edit, Edits, Need};
 use super::lock::ascending;
 use crate::errors::{Attempt, Fault};
-use crate::events::Recorder;
+use crate::events::{Recorder, RowTrigger};
 use crate::format::row::{Header, RowId};
 use crate::{Extent, SqlTransaction};
 
@@ -18,7 +18,12 @@ use crate::{Extent, SqlTransaction};
 const BULK_ROWS_MIN: usize = 200;
 
 impl SqlTransaction {
-    pub(super) async fn insert_rows(&mut self, table: &Arc<Table>, mut rows: &[Row]) -> Attempt {
+    pub(super) async fn insert_rows(
+        &mut self,
+        table: &Arc<Table>,
+        mut rows: &[Row],
+        triggers: Vec<RowTrigger>,
+    ) -> Attempt {
         self.written.entry(table.storage).or_default().note_inserts(rows.len());
         self.statement.inserted_rows += rows.len();
         self.log_inserts(table);
@@ -34,15 +39,17 @@ impl SqlTransaction {
             }
             self.write_new(edits).await?;
         }
-        Ok(self.record(recorder)?)
+        Ok(self.record(recorder, triggers)?)
     }
 
     async fn write_new(&mut self, edits: Edits<'_>) -> Attempt {
         // Only a lock can tell a duplicate from a conflict with what SERIALIZABLE has read.
         let (statement, isolation) = (self.statement, self.inner.isolation());
-        let may_defer = !statement.handles_conflicts && isolation != Isolation::Serializable;
-        let is_alone =
-            statement.extent == Extent::WholeTransaction && isolation == Isolation::ReadCommitted;
+        let may_defer = !statement.checks_keys_at_once && isolation != Isolation::Serializable;
+        // Triggers must not fire for a duplicate, so their statement cannot leave it to the commit.
+        let is_alone = statement.extent == Extent::WholeTransaction
+            && isolation == Isolation::ReadCommitted
+            && self.nesting.open.trigger_state.is_none();
         if statement.is_ddl || (may_defer && statement.inserted_rows >= BULK_ROWS_MIN) {
             self.write_in_bulk(edits).await
         } else if may_defer && is_alone && edits.list.iter().all(is_told_by_key) {
@@ -56,8 +63,10 @@ impl SqlTransaction {
         &mut self,
         table: &Arc<Table>,
         mut changes: &[RowChange],
+        triggers: Vec<RowTrigger>,
     ) -> Attempt {
         self.catalog().check_replicable(table, Operation::Update)?;
+        self.outdate(table, &changes.iter().map(|change| &change.old))?;
         self.log_changes(table, changes.iter().map(|change| &change.old)).await?;
         self.written.entry(table.storage).or_default().note_updates(changes.len());
         let indexers = self.shared.indexers(self.catalog(), table)?;
@@ -69,11 +78,17 @@ impl SqlTransaction {
             }
             self.write_checked(edits).await?;
         }
-        Ok(self.record(recorder)?)
+        Ok(self.record(recorder, triggers)?)
     }
 
-    pub(super) async fn delete_rows(&mut self, table: &Arc<Table>, mut rows: &[Row]) -> Attempt {
+    pub(super) async fn delete_rows(
+        &mut self,
+        table: &Arc<Table>,
+        mut rows: &[Row],
+        triggers: Vec<RowTrigger>,
+    ) -> Attempt {
         self.catalog().check_replicable(table, Operation::Delete)?;
+        self.outdate(table, &rows.iter())?;
         self.log_changes(table, rows.iter()).await?;
         self.written.entry(table.storage).or_default().note_deletes(rows.len());
         let indexers = self.shared.indexers(self.catalog(), table)?;
@@ -86,7 +101,7 @@ impl SqlTransaction {
             }
             self.write_checked(edits).await?;
         }
-        Ok(self.record(recorder)?)
+        Ok(self.record(recorder, triggers)?)
     }
 
     /// Locks all unique keys with one request for each range, and decides on their newest versions.

@@ -23,7 +23,9 @@ impl Runner<'_> {
         if !self.transaction.as_ref().is_some_and(SqlTransaction::has_deferred_events) {
             return Ok(());
         }
-        self.storage().set_timing(None, Timing::Immediate);
+        if let Some(transaction) = &mut self.transaction {
+            Box::pin(Enforcer { transaction, host: &mut self.environment }.handle_deferred()).await?;
+        }
         Box::pin(self.end_statement()).await
     }
 

@@ -1,0 +1,91 @@
+//! Collects the changes of a statement into batches.
+//!
+//! The transaction holds them, and not the executor, because a routine may need to see them at any time.
+
+use std::sync::Arc;
+
+use quorate_sql_resources::{Reservation, row_size};
+use quorate_sql_schema::{Operation, Row, RowChange, RowWrite, Table};
+use quorate_sql_types::{Result, SqlError};
+
+use crate::SqlTransaction;
+use crate::errors::Attempt;
+use crate::events::{Event, RowTrigger};
+
+/// The most rows in a batch.
+const HELD_ROWS_MAX: usize = 1024;
+
+/// Changes of one kind to one table.
+#[derive(Default)]
+pub(crate) struct HeldRows {
+    target: Option<(Arc<Table>, Operation)>,
+    /// Rows to insert, or to delete.
+    rows: Vec<Row>,
+    updates: Vec<RowChange>,
+    /// They enter the queue together with the events that the write leaves to constraints.
+    triggers: Vec<RowTrigger>,
+    memory: Reservation,
+}
+
+impl HeldRows {
+    pub(crate) fn count(&self) -> usize {
+        self.rows.len() + self.updates.len()
+    }
+}
+
+impl SqlTransaction {
+    pub(super) fn hold_row(&mut self, table: &Arc<Table>, write: RowWrite) -> Result<bool> {
+        let operation = write.operation();
+        if let RowWrite::Update(RowChange { old, .. }) | RowWrite::Delete(old) = &write {
+            self.check_row_is_current(table, old, operation)?;
+        }
+        let held = &mut self.held;
+        let (held_table, held_operation) =
+            held.target.get_or_insert_with(|| (table.clone(), operation));
+        if held_table.oid != table.oid || *held_operation != operation {
+            return Err(SqlError::internal("a batch mixes two kinds of changes"));
+        }
+        match write {
+            RowWrite::Insert(row) | RowWrite::Delete(row) => {
+                held.memory.grow(row_size(&row), &self.share)?;
+                held.rows.push(row);
+            }
+            RowWrite::Update(change) => {
+                held.memory.grow(row_size(&change.new), &self.share)?;
+                held.updates.push(change);
+            }
+        }
+        Ok(held.count() >= HELD_ROWS_MAX || held.memory.is_full_batch(&self.share))
+    }
+
+    /// Attaches an event to the last held row.
+    pub(crate) fn hold_trigger(&mut self, name: &str, event: Event) -> Result<()> {
+        self.held.memory.grow(size_of::<RowTrigger>() + event.memory_size(), &self.share)?;
+        let row = self.held.count() - 1;
+        self.held.triggers.push(RowTrigger { row, name: name.to_owned().into(), event });
+        Ok(())
+    }
+
+    pub(super) async fn write_batch(&mut self) -> Attempt {
+        let held = std::mem::take(&mut self.held);
+        let Some((table, operation)) = &held.target else { return Ok(()) };
+        match operation {
+            Operation::Insert => self.insert_rows(table, &held.rows, held.triggers).await,
+            Operation::Update => self.update_rows(table, &held.updates, held.triggers).await,
+            _ => self.delete_rows(table, &held.rows, held.triggers).await,
+        }
+    }
+
+    /// Makes the open statement's changes so far visible to the statements of a routine.
+    ///
+    /// # Errors
+    /// Those of the changes. They belong to the open statement, so the routine must not catch them.
+    pub async fn write_held_rows(&mut self) -> Result<()> {
+        if self.held.count() == 0 {
+            return Ok(());
+        }
+        // Unchecked keys would cost a replicated write before each call.
+        self.statement.checks_keys_at_once = true;
+        Box::pin(self.write_batch()).await.map_err(|fault| self.explain(fault))
+    }
+}
