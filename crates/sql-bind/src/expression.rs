@@ -60,7 +60,9 @@ impl Binder<'_> {
             ExprKind::Column(table, name) => {
                 Ok(self.column(table.as_deref(), name, position)?.expr)
             }
-            ExprKind::Star(Some(table)) => self.whole_row(table),
+            ExprKind::Star(Some(table)) => {
+                self.row_variable(table)?.map_or_else(|| self.whole_row(table), Ok)
+            }
             ExprKind::Star(None) | ExprKind::Field(_, None) => {
                 Err(unsupported("row expansion via \"*\" in this place", 0))
             }
@@ -115,7 +117,16 @@ impl Binder<'_> {
     }
 
     fn parameter(&mut self, number: u32) -> Result<Expr> {
-        if !self.takes_parameters || !(1..=PARAMETERS_MAX).contains(&number) {
+        if let Some(variables) = self.variables() {
+            let place = (number as usize).checked_sub(1);
+            if let Some(variable) = place.and_then(|place| variables.numbered(place)) {
+                return self.variable(variable);
+            }
+        }
+        if !self.takes_parameters
+            || self.variables().is_some()
+            || !(1..=PARAMETERS_MAX).contains(&number)
+        {
             return Err(error!(UNDEFINED_PARAMETER, 0, "there is no parameter ${number}"));
         }
         let (types, index) = (&mut self.plan.parameters, number as usize - 1);

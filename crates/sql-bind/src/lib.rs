@@ -4,6 +4,8 @@
 mod aggregate;
 mod assign;
 mod assign_part;
+mod body;
+mod body_result;
 mod call;
 mod change;
 mod coerce;
@@ -52,10 +54,14 @@ use quorate_sql_plan::{Plan, Tree, too_complex};
 use quorate_sql_schema::{Catalog, ColumnRef, SearchPath, StoredSql};
 use quorate_sql_types::{CastContext, FormatContext, Oid, Result, SqlError, Type, work};
 
+pub use body::{Arguments, StandardBody, check_query, describe_body, parse_body};
+pub use body_result::check_final_statement;
 pub use coerce::resolve_type;
 pub use collation::resolve_collation;
 pub use domain::{Reach, compile_domain_check, compile_guards};
-pub use print::{print_expression, print_index_key, print_trigger_condition, print_view};
+pub use print::{
+    print_body, print_expression, print_index_key, print_trigger_condition, print_view,
+};
 pub use quorate_sql_print::Style;
 pub use row_expression::{Described, Purpose, WholeRow, compile_expression, describe_expression};
 pub use statement::{
@@ -156,6 +162,8 @@ struct Text<'a> {
     subquery_names: BTreeMap<u32, Cow<'a, str>>,
     /// Present if the text comes from the catalog.
     stored: Option<&'a StoredSql>,
+    /// Present if the text is a statement of a routine.
+    variables: Option<&'a dyn Variables>,
     /// Present once the stored text has needed that decision.
     twins: Option<twins::Twins>,
     view_owner: Option<Oid>,
@@ -207,16 +215,22 @@ impl Rows<'_> {
 }
 
 impl<'a> Binder<'a> {
-    fn new(scope: &Scope<'a>, parameters: Parameters<'_>) -> Self {
+    fn new(scope: &Scope<'a>, parameters: Parameters<'a>) -> Self {
         let mut plan = Plan { is_cacheable: true, returns_rows: true, ..Plan::default() };
         if let Parameters::Inferred(given) = parameters {
             plan.parameters.extend(given.iter().map(|ty| ty.unwrap_or(Type::UNKNOWN)));
         }
+        let variables =
+            if let Parameters::Variables(variables) = parameters { Some(variables) } else { None };
         Self {
             scope: *scope,
             plan,
             takes_parameters: matches!(parameters, Parameters::Inferred(_)),
-            text: Text::default(),
+            text: Text {
+                variables,
+                stored: variables.and_then(Variables::stored),
+                ..Text::default()
+            },
             mentions: Vec::new(),
             printer: None,
             record_fields: Vec::new(),

@@ -234,7 +234,7 @@ pub(crate) fn open_columns<'a>(entries: &[Entry<'a>]) -> Vec<Column<'a>> {
     open.flat_map(|entry| entry.columns.iter().cloned()).collect()
 }
 
-fn ambiguous(name: &str, position: u32) -> SqlError {
+pub(crate) fn ambiguous(name: &str, position: u32) -> SqlError {
     error!(AMBIGUOUS_COLUMN, position, "column reference \"{name}\" is ambiguous")
 }
 
@@ -344,6 +344,9 @@ impl<'a> Binder<'a> {
                 position, "cannot use column reference in DEFAULT expression"
             ));
         }
+        if let Some(value) = self.named_variable(table, name, position)? {
+            return Ok(Column::new(name.to_owned(), value));
+        }
         let mut levels = self.text.levels.iter().rev();
         let found = match table {
             Some(table) => only_column([self.entry(table)?].into_iter(), name, position)?,
@@ -376,6 +379,19 @@ impl<'a> Binder<'a> {
                 error!(UNDEFINED_COLUMN, position, "column {}.{name} does not exist", table.name)
             }
         })
+    }
+
+    /// Whether the name means a column or a whole row, even an ambiguous one.
+    pub(crate) fn names_column(&self, table: Option<&QualifiedName>, name: &str) -> bool {
+        let has_column = |entry: &Entry<'_>| {
+            entry.columns.iter().any(|column| column.name == name)
+                || name == "tableoid" && entry.table_oid.is_some()
+        };
+        if let Some(table) = table {
+            return matches!(self.find_entry(table), Ok(Some(entry)) if has_column(entry));
+        }
+        let mut entries = work::stepping(self.text.levels.iter().flat_map(Level::visible));
+        entries.any(|entry| entry.is_named(name) || !entry.needs_qualifier && has_column(entry))
     }
 
     /// The entry whose `tableoid` a reference means.

@@ -93,6 +93,9 @@ impl<'a> Binder<'a> {
     /// The columns of an expression that ends with a star.
     pub(crate) fn expansion(&mut self, expr: &ast::Expr) -> Result<Option<Vec<Column<'a>>>> {
         match &expr.kind {
+            ExprKind::Star(Some(table)) if let Some(row) = self.row_variable(table)? => {
+                self.field_columns(&row).map(Some)
+            }
             ExprKind::Star(table) => self.star(table.as_deref(), expr.position).map(Some),
             ExprKind::Field(record, None) => {
                 let record = self.expr(record)?;
@@ -104,7 +107,11 @@ impl<'a> Binder<'a> {
 
     pub(crate) fn field(&mut self, record: &ast::Expr, name: &str) -> Result<Expr> {
         let record = self.expr(record)?;
-        let fields = self.known_fields(&record)?;
+        self.field_named(&record, name)
+    }
+
+    pub(crate) fn field_named(&mut self, record: &Expr, name: &str) -> Result<Expr> {
+        let fields = self.known_fields(record)?;
         let place = fields.iter().position(|field| field.name == name);
         let place = place.ok_or_else(|| match record.ty {
             Type::RECORD => error!(
@@ -113,7 +120,7 @@ impl<'a> Binder<'a> {
             ),
             ty => error!(UNDEFINED_COLUMN, 0, "column \"{name}\" not found in data type {ty}"),
         })?;
-        self.select_field(&record, place, &fields[place])
+        self.select_field(record, place, &fields[place])
     }
 
     /// `name(row)` means `(row).name`, unless a function fits.

@@ -36,7 +36,10 @@ pub fn plan(
             Action::Merge(_) => Command::Merge,
         };
     }
-    let rows = binder.query(query)?;
+    let mut rows = binder.query(query)?;
+    if let Some(call) = binder.text.variables.and_then(|variables| variables.result()) {
+        binder.shape_result(&mut rows, call)?;
+    }
     binder.finish(rows, context)
 }
 

@@ -124,7 +124,7 @@ impl<'a> Binder<'a> {
     /// For a construct to which 0.3.0 gave another type. A stored text keeps that type, because
     /// columns have it. Nothing tells old texts from new ones, so new ones keep it too.
     pub(crate) fn keeps_former_type(&self) -> bool {
-        self.text.recording.is_some() || self.text.stored.is_some()
+        (self.text.recording.is_some() || self.text.stored.is_some()) && self.variables().is_none()
     }
 
     /// Notes syntax that 0.3.0 lacks, which the catalog may store only from format level 2 on.

@@ -32,7 +32,9 @@ impl<'a> Binder<'a> {
     }
 
     fn twins(&mut self) -> Result<Twins> {
-        let Some(sql) = self.text.stored else { return Ok(Twins::Separate) };
+        let Some(sql) = self.text.stored.filter(|_| self.variables().is_none()) else {
+            return Ok(Twins::Separate);
+        };
         // Only grouping sets can give twins different values.
         if !self.level().has_grouping_sets {
             return Ok(Twins::Merged);

@@ -1,8 +1,15 @@
 //! The names that a routine gives to its statements.
 
-use quorate_sql_plan::Variable;
+use quorate_sql_parser::ast::QualifiedName;
+use quorate_sql_plan::expr::{Derivation, Expr, Op};
+use quorate_sql_plan::{RecordField, RoutineCall, Variable};
+use quorate_sql_print::Term;
 use quorate_sql_schema::{StoredSql, Transition};
-use quorate_sql_types::{Oid, Result, Value};
+use quorate_sql_types::{Oid, Result, Type, Value};
+
+use crate::names::ambiguous;
+use crate::record::Field;
+use crate::{Binder, at};
 
 /// The variables that one statement of a routine can see.
 pub trait Variables: Sync {
@@ -33,6 +40,11 @@ pub trait Variables: Sync {
     fn stored(&self) -> Option<&StoredSql> {
         None
     }
+
+    /// Present if the statement's rows are the result of this call. The plan then has one column.
+    fn result(&self) -> Option<&RoutineCall> {
+        None
+    }
 }
 
 /// The meaning of a name that is both a variable and a column.
@@ -53,4 +65,115 @@ pub struct TransitionTable {
     pub table: Oid,
     /// Their state.
     pub side: Transition,
+}
+
+/// What a name means among the variables.
+enum Reference {
+    Variable(Variable),
+    /// The last part of the name is a field of this row.
+    FieldOf(Variable),
+}
+
+fn qualifiers(table: &QualifiedName) -> impl Iterator<Item = &str> {
+    table.database.iter().chain(&table.schema).chain([&table.name]).map(String::as_str)
+}
+
+impl Binder<'_> {
+    /// `None` outside a routine, and inside the views and defaults that its statement uses.
+    pub(crate) fn variables(&self) -> Option<&dyn Variables> {
+        self.text.variables
+    }
+
+    /// Reads a variable. Its value has already passed the constraints of its type.
+    pub(crate) fn variable(&mut self, variable: Variable) -> Result<Expr> {
+        self.spend(1 + variable.fields.len())?;
+        let Variable { slot, ty, typmod, .. } = variable;
+        let fields = self.declared_fields(&variable.fields);
+        let collation = match variable.collation {
+            Some(_) if ty.is_collatable() => Derivation::of_type(ty, variable.collation),
+            _ => self.collation_of_type(ty),
+        };
+        let known = self.plan.variables.iter().position(|known| *known == variable);
+        let place = known.unwrap_or_else(|| {
+            self.plan.variables.push(variable);
+            self.plan.parameters.push(ty);
+            self.plan.parameters.len() - 1
+        });
+        let mut value =
+            Expr { typmod, collation, ..Expr::new(Op::Parameter(place), Vec::new(), ty) };
+        self.print(|out| out.attach(&mut value, Term::Argument(slot)));
+        let needs_fields = ty == Type::RECORD && !fields.is_empty();
+        Ok(if needs_fields { self.with_fields(value, fields) } else { value })
+    }
+
+    pub(crate) fn declared_fields(&self, fields: &[RecordField]) -> Vec<Field> {
+        let field = |RecordField { name, ty, typmod }: &RecordField| Field {
+            name: name.clone(),
+            ty: *ty,
+            typmod: *typmod,
+            collation: self.collation_of_type(*ty),
+            inner: None,
+        };
+        fields.iter().map(field).collect()
+    }
+
+    /// The value of `name` or `table.name`, unless that means a column or nothing.
+    pub(crate) fn named_variable(
+        &mut self,
+        table: Option<&QualifiedName>,
+        name: &str,
+        position: u32,
+    ) -> Result<Option<Expr>> {
+        let Some(variables) = self.variables() else { return Ok(None) };
+        let parts = Vec::from_iter(table.into_iter().flat_map(qualifiers).chain([name]));
+        let found = variables.named(&parts).map(|found| match found {
+            None if table.is_some() => {
+                let row = variables.named(&parts[..parts.len() - 1]).ok().flatten();
+                row.filter(|row| self.has_field(row.ty, name)).map(Reference::FieldOf)
+            }
+            found => found.map(Reference::Variable),
+        });
+        let chosen = choose(found, &parts, variables, || self.names_column(table, name));
+        let value = match chosen.map_err(at(position))? {
+            None => return Ok(None),
+            Some(Reference::Variable(variable)) => self.variable(variable)?,
+            Some(Reference::FieldOf(row)) => {
+                let row = self.variable(row)?;
+                self.field_named(&row, name)?
+            }
+        };
+        Ok(Some(Expr { position, ..value }))
+    }
+
+    /// The row before `.*`, unless that means a table or nothing.
+    pub(crate) fn row_variable(&mut self, table: &QualifiedName) -> Result<Option<Expr>> {
+        let Some(variables) = self.variables() else { return Ok(None) };
+        let mut parts = Vec::from_iter(qualifiers(table));
+        let found = variables.named(&parts).map(|found| found.filter(|row| row.ty.is_row()));
+        parts.push("*");
+        let chosen = choose(found, &parts, variables, || self.entry(table).is_ok());
+        let row = chosen.map_err(at(table.position))?.map(|row| self.variable(row)).transpose()?;
+        Ok(row.map(|row| Expr { position: table.position, ..row }))
+    }
+
+    fn has_field(&self, ty: Type, name: &str) -> bool {
+        self.visible_fields(ty).iter().any(|field| field.name == name)
+    }
+}
+
+/// Decides between what the routine has found for a name, and a column of that name.
+fn choose<T>(
+    found: Result<Option<T>>,
+    name: &[&str],
+    variables: &dyn Variables,
+    is_column: impl Fn() -> bool,
+) -> Result<Option<T>> {
+    match (found, variables.conflict()) {
+        (Ok(None), _) => Ok(None),
+        (found, _) if !is_column() => found,
+        (Err(_), _) | (_, VariableConflict::UseColumn) => Ok(None),
+        (found, VariableConflict::UseVariable) => found,
+        (_, VariableConflict::Error) => Err(ambiguous(&name.join("."), 0)
+            .with_detail("It could refer to either a PL/pgSQL variable or a table column.")),
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_sql_schema::Routine;
+use quorate_sql_schema::{Routine, RoutineKind};
 use quorate_sql_types::{CollationId, Type, Typmod, Value};
 
 /// A routine with the types of one call.
@@ -24,6 +24,27 @@ impl RoutineCall {
     /// Whether STRICT decides the result: NULL, or an empty set.
     pub fn is_skipped_for(&self, arguments: &[Value]) -> bool {
         self.routine.is_strict && arguments.iter().any(Value::is_null)
+    }
+
+    /// With the types of the declaration, for a routine that is not polymorphic.
+    pub fn declared(routine: &Arc<Routine>) -> Self {
+        let fields = routine.outputs().zip(1..).map(|(output, number)| RecordField {
+            name: if output.name.is_empty() {
+                format!("column{number}")
+            } else {
+                output.name.clone()
+            },
+            ty: output.ty,
+            typmod: Typmod::NONE,
+        });
+        let has_fields = routine.kind == RoutineKind::Procedure || routine.outputs().count() > 1;
+        Self {
+            routine: Arc::clone(routine),
+            parameters: routine.parameters.iter().map(|parameter| parameter.ty).collect(),
+            result: routine.result,
+            fields: fields.filter(|_| has_fields).collect(),
+            collation: None,
+        }
     }
 }
 

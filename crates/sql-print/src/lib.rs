@@ -10,4 +10,4 @@ mod writer;
 pub use query::{Body, Clause, CommonTable, Item, Join, Query, Range, SetOperation, Source};
 pub use term::{Case, Connective, Conversion, Kind, Piece, Term, list};
 pub use write_query::unique_name;
-pub use writer::{Style, Writer};
+pub use writer::{Signature, Style, Writer};

@@ -21,6 +21,8 @@ pub enum Term {
     Name(Option<usize>, String),
     /// The whole row of a range.
     Row(usize),
+    /// The input of a routine at this place.
+    Argument(usize),
     /// A value.
     Constant {
         /// With quotes, if it needs them.

@@ -47,6 +47,8 @@ impl Writer {
         items.iter_mut().zip(labels.names).for_each(|(item, name)| item.name = (*name).into());
         self.open_items.push(items.clone());
         self.open(&query.ranges);
+        let in_set_operation = self.in_set_operation;
+        self.in_set_operation |= matches!(query.body, Body::SetOperation(_) | Body::Values(_));
         self.with(query);
         if !matches!(query.body, Body::SetOperation(_)) {
             self.indent += QUERY_INDENT;
@@ -73,6 +75,7 @@ impl Writer {
             self.piece(content);
         }
         self.open_items.pop();
+        self.in_set_operation = in_set_operation;
         self.open_ranges.truncate(outer_ranges);
         (self.indent, self.qualifies) = (indent, qualified);
     }

@@ -3,7 +3,7 @@
 use quorate_sql_types::SqlError;
 
 use crate::write_query::Labels;
-use crate::{Case, Connective, Conversion, Kind, Piece, Term, Writer};
+use crate::{Case, Connective, Conversion, Kind, Piece, Signature, Term, Writer, pieces};
 
 const INDENT_STEP: usize = 4;
 
@@ -68,6 +68,7 @@ impl Writer {
                 self.range_name(*range);
                 self.push(".*");
             }
+            Term::Argument(place) => self.argument(*place),
             Term::Constant { text, ty, needs_type: true } => self.push(&format!("{text}::{ty}")),
             Term::Constant { text, .. } => self.push(text),
             Term::Cast { operand, is_implicit: true, .. } if casts == Casts::Explicit => {
@@ -143,6 +144,22 @@ impl Writer {
         self.name(&name);
     }
 
+    /// Where a column could hide its name, an argument shows its routine.
+    fn argument(&mut self, place: usize) {
+        let Signature { name: routine, inputs } = &self.signature;
+        let mut ranges = self.open_ranges.iter().map(|range| &self.ranges[*range]);
+        let text = match inputs.get(place).filter(|name| !name.is_empty()) {
+            Some(name) if ranges.len() == 0 && !self.in_set_operation => Piece::name(name),
+            Some(name)
+                if !ranges.any(|range| range.name == *routine && range.columns.contains(name)) =>
+            {
+                pieces![Piece::name(routine), ".", Piece::name(name)]
+            }
+            _ => format!("${}", place + 1).into(),
+        };
+        self.piece(&text);
+    }
+
     /// Whether a different result column has the name of this column.
     fn is_shadowed(&self, column: &Term) -> bool {
         let mut items = self.open_items.last().into_iter().flatten();
@@ -192,7 +209,11 @@ impl Writer {
     }
 
     fn case(&mut self, Case { operand, parts }: &Case) {
-        self.line(self.indent, "CASE ");
+        if self.is_one_line {
+            self.push("CASE ");
+        } else {
+            self.line(self.indent, "CASE ");
+        }
         self.indent += INDENT_STEP;
         operand.iter().for_each(|operand| self.term(operand, Casts::All));
         for branch in parts.chunks(2) {

@@ -2,8 +2,9 @@
 
 use quorate_sql_types::{Result, SqlError, check_size, quote_identifier};
 
+use crate::write_query::Labels;
 use crate::write_term::Casts;
-use crate::{Item, Kind, Query, Range, Term};
+use crate::{Item, Kind, Query, Range, Term, list, pieces};
 
 /// Beyond this, PostgreSQL indents in smaller steps and wraps around.
 const INDENT_MAX: usize = 40;
@@ -15,6 +16,15 @@ pub enum Style {
     Plain,
     /// Fewer, as psql shows it.
     Pretty,
+}
+
+/// The names that a routine's body can use.
+#[derive(Debug, Default)]
+pub struct Signature {
+    /// The routine's own.
+    pub name: String,
+    /// Those of its inputs. Any may be empty.
+    pub inputs: Vec<String>,
 }
 
 /// Prints one expression or query. Each method fails with 54000 if the text is too large.
@@ -29,6 +39,10 @@ pub struct Writer {
     pub(crate) open_items: Vec<Vec<Item>>,
     /// Whether a column shows its range.
     pub(crate) qualifies: bool,
+    pub(crate) signature: Signature,
+    /// Inside a set operation or VALUES, an argument shows its routine even without ranges.
+    pub(crate) in_set_operation: bool,
+    pub(crate) is_one_line: bool,
     pub(crate) failure: Option<SqlError>,
 }
 
@@ -44,6 +58,9 @@ impl Writer {
             open_ranges,
             open_items,
             qualifies: false,
+            signature: Signature::default(),
+            in_set_operation: false,
+            is_one_line: false,
             failure: None,
         }
     }
@@ -68,8 +85,38 @@ impl Writer {
 
     /// The query of a view whose columns have these names.
     pub fn view(mut self, query: &Query, names: &[&str]) -> Result<String> {
-        self.query(query, crate::write_query::Labels { names, are_visible: true });
+        self.query(query, Labels { names, are_visible: true });
         self.push(";");
+        self.finish()
+    }
+
+    /// For the body of a routine.
+    #[must_use]
+    pub fn in_routine(self, signature: Signature) -> Self {
+        Self { signature, ..self }
+    }
+
+    /// A statement of BEGIN ATOMIC, with the end of its line.
+    pub fn statement(mut self, query: &Query) -> Result<String> {
+        self.indent = 1;
+        self.open_items.push(Vec::new());
+        self.query(query, Labels { names: &[], are_visible: false });
+        self.push(";\n");
+        self.finish()
+    }
+
+    /// RETURN, from the query that selects its value.
+    pub fn returned(mut self, query: &Query) -> Result<String> {
+        self.is_one_line = true;
+        self.open_items.push(Vec::new());
+        self.push("RETURN ");
+        match &query.items[..] {
+            [only] => self.term(&only.term, Casts::All),
+            fields => {
+                let fields = list(fields.iter().map(|field| field.term.clone()), ", ");
+                self.piece(&pieces!["ROW(", fields, ")"]);
+            }
+        }
         self.finish()
     }
 
@@ -78,6 +125,9 @@ impl Writer {
     }
 
     pub(crate) fn push(&mut self, text: &str) {
+        // On one line, a query starts right after its parenthesis.
+        let is_start = self.is_one_line && self.text.ends_with(['(', ' ']);
+        let text = if is_start { text.trim_start_matches(' ') } else { text };
         match check_size(self.text.len() + text.len()) {
             Ok(()) => self.text.push_str(text),
             Err(error) => self.failure = Some(error),
@@ -105,6 +155,10 @@ impl Writer {
     /// Starts a line.
     pub(crate) fn line(&mut self, indent: usize, text: &str) {
         self.text.truncate(self.text.trim_end_matches(' ').len());
+        if self.is_one_line {
+            self.push(if text == ")" { "" } else { " " });
+            return self.push(text);
+        }
         let width = indent.checked_sub(INDENT_MAX).map_or(indent, |excess| excess / 4 % INDENT_MAX);
         self.push(&format!("\n{:width$}{text}", ""));
     }

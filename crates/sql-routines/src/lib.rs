@@ -1,6 +1,65 @@
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
 
+mod cache;
+mod plpgsql;
 mod runtime;
+mod sql;
 
+use std::sync::Arc;
+
+use quorate_sql_bind::Scope;
+use quorate_sql_exec::{Firing, RowBuffer};
+use quorate_sql_plan::RoutineCall;
+use quorate_sql_schema::{Routine, RoutineBody, Row};
+use quorate_sql_types::{Result, Value};
+
+pub use cache::Programs;
 pub use runtime::{Ending, PreparedStatement, Results, Runtime, Subtransaction};
+
+/// Runs a procedure, or a function that returns one value. The caller has handled STRICT.
+pub async fn call(
+    call: &Arc<RoutineCall>,
+    arguments: Vec<Value>,
+    runtime: &mut dyn Runtime,
+) -> Result<Value> {
+    match call.routine.body {
+        RoutineBody::PlPgSql(_) => plpgsql::call(call, arguments, runtime).await,
+        _ => sql::call(call, arguments, runtime).await,
+    }
+}
+
+/// Like [`call`], for a set. Each row has one value, which may be a record.
+pub async fn rows(
+    call: &Arc<RoutineCall>,
+    arguments: Vec<Value>,
+    runtime: &mut dyn Runtime,
+) -> Result<RowBuffer> {
+    match call.routine.body {
+        RoutineBody::PlPgSql(_) => plpgsql::rows(call, arguments, runtime).await,
+        _ => sql::rows(call, arguments, runtime).await,
+    }
+}
+
+/// Runs a trigger's function, which is always in PL/pgSQL. Returns its row, or `None` for NULL.
+pub async fn fire(
+    routine: &Arc<Routine>,
+    firing: Firing<'_>,
+    runtime: &mut dyn Runtime,
+) -> Result<Option<Row>> {
+    plpgsql::fire(routine, firing, runtime).await
+}
+
+/// Runs the text of DO.
+pub async fn run_block(text: &str, runtime: &mut dyn Runtime) -> Result<()> {
+    plpgsql::run_block(text, runtime).await
+}
+
+/// Checks a body that is a string, for CREATE. The catalog has the routine, which may call itself.
+pub fn validate(routine: &Arc<Routine>, scope: &Scope<'_>) -> Result<()> {
+    match routine.body {
+        RoutineBody::PlPgSql(_) => plpgsql::validate(routine, scope),
+        RoutineBody::Sql(_) => sql::validate(routine, scope),
+        RoutineBody::Return(_) | RoutineBody::Atomic(_) | RoutineBody::Aggregate(_) => Ok(()),
+    }
+}

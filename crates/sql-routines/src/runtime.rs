@@ -11,6 +11,8 @@ use quorate_sql_plan::{Plan, ResultColumn, RoutineCall};
 use quorate_sql_schema::{Pending, Row};
 use quorate_sql_types::{Notice, Oid, Result, SqlError, Value};
 
+use crate::Programs;
+
 /// The session, during one call of a routine.
 ///
 /// After an error, the routine must return it, or pass it to [`Runtime::catch`].
@@ -24,6 +26,9 @@ pub trait Runtime: Send {
 
     /// The context of built-in functions, and the session's memory.
     fn host(&mut self) -> &mut dyn Host;
+
+    /// The session's compiled bodies.
+    fn programs(&mut self) -> &mut Programs;
 
     /// Checks the right EXECUTE, for an expression that runs without [`Runtime::run`].
     fn check_execute(&self, routines: &[Oid]) -> Result<()>;

@@ -12,7 +12,8 @@ pub struct StoredSql {
     pub text: String,
     /// The relations that it names, also in `regclass` constants.
     pub bindings: Vec<Binding>,
-    /// The columns that an expression reads from its own table.
+    /// The columns that an expression reads from its own table. A routine's statement has the
+    /// routine's first name here, because that can qualify an argument.
     pub row: Vec<ColumnName>,
     /// The user types that it names.
     pub types: Vec<TypeBinding>,

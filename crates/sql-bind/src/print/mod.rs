@@ -4,6 +4,7 @@
 //! watches. It attaches a term to each expression of the source. A cast that has no term was added
 //! by the binder, and so is implicit. A constant has none either, since its type is settled later.
 
+mod body;
 mod call;
 mod expression;
 mod from;
@@ -18,9 +19,10 @@ use quorate_sql_print::{Piece, Query, Range, Style, Term, Writer};
 use quorate_sql_schema::{IndexColumn, Relation, StoredSql, Table, View};
 use quorate_sql_types::{Result, Type, Typmod, quote_identifier};
 
+pub use self::body::print_body;
 use self::names::Merges;
 use crate::names::Level;
-use crate::{Binder, Parameters, Purpose, Scope};
+use crate::{Binder, Parameters, Purpose, Rows, Scope};
 
 /// What `pg_get_expr` returns. Fails like [`plan`](crate::plan()).
 pub fn print_expression(
@@ -72,14 +74,21 @@ pub fn print_trigger_condition(
 
 /// What `pg_get_viewdef` returns. Fails like [`plan`](crate::plan()).
 pub fn print_view(view: &View, style: Style, scope: &Scope<'_>) -> Result<String> {
-    let run = |merges| watch(scope, merges, |binder| binder.within_view(view, Binder::query));
-    let (mut printer, _) = run(Merges::default())?;
-    if let Some(merges) = printer.merges.for_second_run() {
-        printer = run(merges)?.0;
-    }
+    let mut printer = watch_query(scope, |binder| binder.within_view(view, Binder::query))?;
     let query = printer.take_query();
     let names = Vec::from_iter(view.columns.iter().map(|it| it.name.as_str()));
     Writer::new(style, printer.ranges).view(&query, &names)
+}
+
+fn watch_query<'a>(
+    scope: &Scope<'a>,
+    bind: impl Fn(&mut Binder<'a>) -> Result<Rows<'a>>,
+) -> Result<Printer<'a>> {
+    let (printer, _) = watch(scope, Merges::default(), &bind)?;
+    match printer.merges.for_second_run() {
+        Some(merges) => Ok(watch(scope, merges, &bind)?.0),
+        None => Ok(printer),
+    }
 }
 
 fn watch_expression<'a>(

@@ -1,0 +1,42 @@
+//! The bodies of routines in standard SQL.
+
+use std::sync::Arc;
+
+use quorate_sql_parser::Statement;
+use quorate_sql_plan::RoutineCall;
+use quorate_sql_print::{Signature, Style, Writer};
+use quorate_sql_schema::{Routine, RoutineBody};
+use quorate_sql_types::Result;
+
+use super::watch_query;
+use crate::{Arguments, Scope, Variables, parse_body};
+
+/// What `pg_get_function_sqlbody` returns: `None` if the body is a string. Fails like
+/// [`plan`](crate::plan()).
+pub fn print_body(routine: &Arc<Routine>, scope: &Scope<'_>) -> Result<Option<String>> {
+    if !matches!(routine.body, RoutineBody::Return(_) | RoutineBody::Atomic(_)) {
+        return Ok(None);
+    }
+    let (call, statements) = (Arc::new(RoutineCall::declared(routine)), parse_body(routine)?);
+    let mut arguments = Arguments::new(&call, Vec::new(), statements.len());
+    let mut text = String::from("BEGIN ATOMIC\n");
+    for (place, statement) in statements.iter().enumerate() {
+        let Statement::Query(query) = &statement.tree else { continue };
+        arguments.statement = place;
+        let mut printer = watch_query(scope, |binder| {
+            binder.text.stored = arguments.stored();
+            binder.text.variables = Some(&arguments);
+            binder.query(query)
+        })?;
+        let query = printer.take_query();
+        let writer = Writer::new(Style::Plain, printer.ranges).in_routine(Signature {
+            name: routine.name.clone(),
+            inputs: routine.inputs().map(|input| input.name.clone()).collect(),
+        });
+        if let RoutineBody::Return(_) = routine.body {
+            return writer.returned(&query).map(Some);
+        }
+        text += &writer.statement(&query)?;
+    }
+    Ok(Some(text + "END"))
+}
