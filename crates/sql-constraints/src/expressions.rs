@@ -3,21 +3,19 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_sql_bind::{
-    Purpose, Reach, Scope, Style, compile_expression, compile_guards, plan_default, print_index_key,
-};
+use quorate_sql_bind::{Purpose, Reach, Scope, compile_expression, compile_guards, plan_default};
 use quorate_sql_exec::{Context, Execution, evaluate};
 use quorate_sql_functions::FunctionKind;
 use quorate_sql_plan::Plan;
-use quorate_sql_plan::expr::{Evaluator, Expr, Guards, Op, Var};
-use quorate_sql_schema::{Catalog, ColumnId, Index, KeySource, Row, SearchPath, StoredSql, Table};
-use quorate_sql_store::{IndexProgram, PlainFormat};
-use quorate_sql_types::{FormatSettings, Oid, Result, SqlError, Type, Value};
+use quorate_sql_plan::expr::{Expr, Guards, Op};
+use quorate_sql_schema::{Catalog, ColumnId, Row, SearchPath, StoredSql, Table};
+use quorate_sql_store::PlainFormat;
+use quorate_sql_types::{Oid, Result, SqlError, Type, Value};
 
 use crate::Enforcer;
 
 /// Stored SQL means the same in every session.
-fn bind<T>(catalog: &Catalog, binder: impl FnOnce(&Scope<'_>) -> T) -> T {
+pub(crate) fn bind<T>(catalog: &Catalog, binder: impl FnOnce(&Scope<'_>) -> T) -> T {
     binder(&Scope { catalog, path: &SearchPath::default(), format: &PlainFormat::new(catalog) })
 }
 
@@ -135,52 +133,5 @@ impl Enforcer<'_> {
         }
         formulas.iter().zip(values).for_each(|(formula, value)| row[formula.position] = value);
         Ok(())
-    }
-}
-
-struct CompiledIndex {
-    parts: Vec<Expr>,
-    predicate: Option<Expr>,
-    label: String,
-}
-
-/// The compiler for [`Services`](quorate_sql_store::Services).
-pub fn compile_index(
-    catalog: &Catalog,
-    table: &Table,
-    index: &Index,
-) -> Result<Arc<dyn IndexProgram>> {
-    let (mut parts, mut labels) = (Vec::new(), Vec::new());
-    for column in &index.columns {
-        parts.push(match &column.source {
-            KeySource::Column(position) => Expr::var(Var(*position), column.ty(table)),
-            KeySource::Expression(it) => compile(catalog, table, &it.sql, Purpose::IndexKey)?,
-        });
-        labels.push(bind(catalog, |scope| print_index_key(column, table, Style::Pretty, scope))?);
-    }
-    let predicate =
-        index.predicate.as_ref().map(|sql| compile(catalog, table, sql, Purpose::IndexPredicate));
-    Ok(Arc::new(CompiledIndex {
-        parts,
-        predicate: predicate.transpose()?,
-        label: labels.join(", "),
-    }))
-}
-
-impl IndexProgram for CompiledIndex {
-    fn key(&self, row: &[Value]) -> Result<Option<Row>> {
-        // Every session must derive the same key, whatever its settings.
-        let mut settings = FormatSettings::default();
-        let mut evaluator = Evaluator::new(row, &[], &mut settings);
-        if let Some(predicate) = &self.predicate
-            && evaluator.immediate(predicate)?.as_bool() != Some(true)
-        {
-            return Ok(None);
-        }
-        self.parts.iter().map(|part| evaluator.immediate(part)).collect::<Result<_>>().map(Some)
-    }
-
-    fn label(&self) -> &str {
-        &self.label
     }
 }

@@ -7,10 +7,12 @@ mod children;
 mod conversion;
 mod enforcer;
 mod expressions;
+mod index;
 mod link;
 mod names;
 
 pub use conversion::can_reference;
 pub use enforcer::Enforcer;
-pub use expressions::{Formula, compile_index};
+pub use expressions::Formula;
+pub use index::compile_index;
 pub use names::find_constraints;

@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 mod cache;
+mod detached;
 mod plpgsql;
 mod runtime;
 mod sql;
@@ -15,6 +16,7 @@ use quorate_sql_schema::{Routine, RoutineBody, Row};
 use quorate_sql_types::{Result, Value};
 
 pub use cache::Programs;
+pub use detached::Detached;
 pub use runtime::{Ending, PreparedStatement, Results, Runtime, Subtransaction};
 
 /// Runs a procedure, or a function that returns one value. The caller has handled STRICT.

@@ -27,6 +27,9 @@ pub trait IndexProgram: Send + Sync {
     /// One value for each part of the key, or `None` if the predicate excludes the row.
     fn key(&self, row: &[Value]) -> Result<Option<Row>>;
 
+    /// False if a routine that it calls may differ in this catalog.
+    fn holds_in(&self, catalog: &Catalog) -> bool;
+
     /// The parts of the key, for messages.
     fn label(&self) -> &str;
 }

@@ -61,11 +61,14 @@ impl Shared {
     ) -> Result<Arc<dyn IndexProgram>> {
         if let Some((known, program)) = self.state().programs.get(&index.storage)
             && Arc::ptr_eq(known, table)
+            && program.holds_in(catalog)
         {
             return Ok(program.clone());
         }
         let program = (self.services.compiler)(catalog, table, index)?;
         let programs = &mut self.state().programs;
+        // An outdated program keeps a whole catalog alive.
+        programs.retain(|_, (_, known)| known.holds_in(catalog));
         if programs.len() >= PROGRAMS_MAX {
             programs.clear();
         }

@@ -138,6 +138,7 @@ fn rows_of_entries(
 fn missing_row(table: &Table) -> SqlError {
     let message = format!("an index of table \"{}\" has an entry without a row", table.name);
     SqlError::new(SqlState::INDEX_CORRUPTED, message)
+        .with_hint("If a function in the index has changed its results, run REINDEX TABLE.")
 }
 
 fn after_offset<T>(mut page: Vec<T>, offset_left: &mut usize) -> Vec<T> {
