@@ -23,8 +23,8 @@ impl Runner<'_> {
         if !self.transaction.as_ref().is_some_and(SqlTransaction::has_deferred_events) {
             return Ok(());
         }
-        if let Some(transaction) = &mut self.transaction {
-            Box::pin(Enforcer { transaction, host: &mut self.environment }.handle_deferred()).await?;
+        if let Some(transaction) = self.transaction.as_mut() {
+            Box::pin(Enforcer { transaction, host: self.environment }.handle_deferred()).await?;
         }
         Box::pin(self.end_statement()).await
     }
