@@ -1,9 +1,9 @@
 //! Calls of aggregates, and GROUPING.
 
-use quorate_sql_functions::{Function, FunctionKind};
+use quorate_sql_functions::FunctionKind;
 use quorate_sql_parser::ast;
-use quorate_sql_plan::expr::{AggregateSpec, Expr, Op};
-use quorate_sql_types::{Result, SqlError, Type};
+use quorate_sql_plan::expr::{AggregateSpec, Aggregator, Expr, Op};
+use quorate_sql_types::{Collating, Collation, Result, SqlError, Type};
 
 use crate::call::misplaced_set;
 use crate::collation::{Compared, finish_call};
@@ -17,7 +17,7 @@ pub(crate) fn misplaced_aggregate(clause: Clause, position: u32) -> SqlError {
 }
 
 /// Checks that a call has the star and the WITHIN GROUP that its function needs.
-pub(crate) fn check_form(call: &ast::Call, function: Function) -> Result<()> {
+pub(crate) fn check_form(call: &ast::Call, function: &Aggregator) -> Result<()> {
     let name = &call.name;
     let problem = match (function.direct_arguments(call.order_by.len()), call.within_group) {
         (Some(count), true) if count == call.arguments.len() => return Ok(()),
@@ -44,13 +44,13 @@ impl Binder<'_> {
     pub(crate) fn aggregate(
         &mut self,
         call: &ast::Call,
-        function: Function,
+        function: Aggregator,
         bound: Expr,
     ) -> Result<Expr> {
         // Only the arguments decide the collation of the result, and ORDER BY does not.
         let Expr { mut args, ty, collation, .. } = bound;
         let arity = args.len();
-        check_form(call, function)?;
+        check_form(call, &function)?;
         if call.distinct {
             args.iter_mut()
                 .try_for_each(|arg| self.settle(arg).and_then(|()| self.check_ordered(arg)))?;
@@ -94,15 +94,28 @@ impl Binder<'_> {
             self.refuse_unless_stored(error!(GROUPING_ERROR, 0, "{problem}"))?;
         }
         let order = call.order_by.iter().map(order_of).collect();
-        let spec = AggregateSpec { function, distinct: call.distinct, order }.into();
-        let collating = self.collate_call(&mut { function }, &mut args[..arity])?;
-        if call.distinct && !function.compares_arguments() || function.ranks_hypothetical_row() {
+        let collating = self.collate_aggregator(&function, &mut args[..arity])?;
+        let ranks_row = function.built_in().is_some_and(|own| own.ranks_hypothetical_row());
+        if call.distinct && !function.compares_arguments() || ranks_row {
             for arg in &mut args[..arity] {
                 *arg = self.collated(std::mem::take(arg), Compared::Order)?;
             }
         }
+        let spec = AggregateSpec { function, distinct: call.distinct, order }.into();
         let op = Op::Aggregate { spec, level: self.grouped_query(&args)? };
         Ok(finish_call(Expr { collation, ..Expr::new(op, args, ty) }, &collating))
+    }
+
+    /// Like `collate_call`. The functions of a user's aggregate already have their collation.
+    pub(crate) fn collate_aggregator(
+        &self,
+        function: &Aggregator,
+        args: &mut [Expr],
+    ) -> Result<Collating> {
+        match function.built_in() {
+            Some(mut function) => self.collate_call(&mut function, args),
+            None => Ok(Collating::Whole(Collation::C)),
+        }
     }
 
     pub(crate) fn grouping(&mut self, keys: &[ast::Expr]) -> Result<Expr> {

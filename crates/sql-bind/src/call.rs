@@ -1,10 +1,10 @@
 //! Calls of functions.
 
 use quorate_sql_functions::{Argument, FunctionKind, Home, Resolved, Role, arrange_arguments};
-use quorate_sql_functions::{extension_with, home_of, resolve_function, resolve_variadic};
+use quorate_sql_functions::{CallShape, Resolver, extension_with, home_of, resolve_function};
 use quorate_sql_parser::ast;
-use quorate_sql_plan::expr::{Derivation, Expr, Op};
-use quorate_sql_schema::Extension;
+use quorate_sql_plan::expr::{Aggregator, Derivation, Expr, Op};
+use quorate_sql_schema::{Extension, RoutineKind};
 use quorate_sql_types::{CastContext, Result, SqlError, Type, Typmod, Value};
 
 use crate::coerce::{fit, is_built_in};
@@ -38,11 +38,15 @@ pub(crate) fn installed_extension<'a>(
     installed.iter().find(|extension| extension.name == wanted.name)
 }
 
-fn types_of(args: &[Expr]) -> Vec<Type> {
+pub(crate) fn shape_of<'c>(call: &'c ast::Call, types: &'c [Type]) -> CallShape<'c> {
+    CallShape { types, names: &call.argument_names, passes_array: call.variadic }
+}
+
+pub(crate) fn types_of(args: &[Expr]) -> Vec<Type> {
     args.iter().map(|arg| arg.ty).collect()
 }
 
-fn check_no_aggregate_clause(call: &ast::Call) -> Result<()> {
+pub(crate) fn check_no_aggregate_clause(call: &ast::Call) -> Result<()> {
     let ast::Call { name, star, distinct, order_by, filter, within_group, over, .. } = call;
     let clauses = [
         ("*", *star),
@@ -96,14 +100,40 @@ impl Binder<'_> {
 
     /// `fields` is the call's column definition list, which may be empty.
     pub(crate) fn call(&mut self, call: &ast::Call, fields: Vec<Field>) -> Result<Expr> {
-        let name = &call.name;
         let mut args = self.exprs(&call.arguments)?;
         for item in call.order_by.iter().filter(|_| call.within_group) {
             args.push(self.expr(&item.expr)?);
         }
+        self.call_with(call, args, fields)
+    }
+
+    /// `value.name` means `name(value)` if it is no field. Returns that call, if a function fits.
+    pub(crate) fn field_as_call(&mut self, name: &str, ty: Type) -> Option<ast::Call> {
+        let name =
+            ast::QualifiedName { database: None, schema: None, name: name.into(), position: 0 };
+        let chosen =
+            self.choose_routine(&name, CallShape::positional(&[ty]), RoutineKind::Function);
+        if matches!(chosen, Ok(None)) {
+            self.resolver().function(&name.name, &[ty]).ok()?;
+        }
+        self.note_new_syntax();
+        // Only the number of the written arguments matters from here on.
+        Some(ast::Call::plain(name, vec![ast::ExprKind::Null.at(0)]))
+    }
+
+    pub(crate) fn call_with(
+        &mut self,
+        call: &ast::Call,
+        args: Vec<Expr>,
+        fields: Vec<Field>,
+    ) -> Result<Expr> {
+        let (name, types) = (&call.name, types_of(&args));
+        let shape = shape_of(call, &types);
+        if let Some(chosen) = self.choose_routine(name, shape, RoutineKind::Function)? {
+            return self.routine_call(call, &chosen, args, &fields);
+        }
         if !self.is_callable(name)? {
-            let types = Vec::from_iter(args.iter().map(|arg| arg.ty.to_string())).join(", ");
-            return Err(error!(UNDEFINED_FUNCTION, 0, "function {name}({types}) does not exist"));
+            return Err(shape.undefined("function", name));
         }
         if let Some(field) = self.call_as_field(call, &args)? {
             return check_no_aggregate_clause(call).map(|()| field);
@@ -126,9 +156,11 @@ impl Binder<'_> {
             return check_no_aggregate_clause(call).map(|()| bound);
         };
         match (function.kind(), &call.over) {
-            (FunctionKind::Aggregate, None) => return self.aggregate(call, function, bound),
+            (FunctionKind::Aggregate, None) => {
+                return self.aggregate(call, Aggregator::BuiltIn(function), bound);
+            }
             (FunctionKind::Aggregate | FunctionKind::Window(_), Some(over)) => {
-                return self.window_call(call, over, function, bound);
+                return self.window_call(call, over, Aggregator::BuiltIn(function), bound);
             }
             (FunctionKind::Window(_), None) => {
                 return Err(error!(
@@ -139,20 +171,25 @@ impl Binder<'_> {
             _ => check_no_aggregate_clause(call)?,
         }
         if bound.returns_set() {
-            let level = self.level();
-            if !matches!(
-                level.clause,
-                Clause::Select | Clause::GroupBy | Clause::FromFunction | Clause::InsertedRow
-            ) {
-                return Err(misplaced_set(level.clause.name()));
-            }
-            level.set_calls += 1;
+            self.count_set_call()?;
         }
         Ok(bound)
     }
 
+    pub(crate) fn count_set_call(&mut self) -> Result<()> {
+        let level = self.level();
+        if !matches!(
+            level.clause,
+            Clause::Select | Clause::GroupBy | Clause::FromFunction | Clause::InsertedRow
+        ) {
+            return Err(misplaced_set(level.clause.name()));
+        }
+        level.set_calls += 1;
+        Ok(())
+    }
+
     /// The functions of extensions are built in, and also appear in the extension's schema.
-    fn is_callable(&mut self, name: &ast::QualifiedName) -> Result<bool> {
+    pub(crate) fn is_callable(&mut self, name: &ast::QualifiedName) -> Result<bool> {
         if self.text.stored.is_some() {
             return Ok(true);
         }
@@ -176,8 +213,8 @@ impl Binder<'_> {
                 Argument::Default(value, ty) => Expr::constant(value, ty),
             }));
         }
-        let resolve = if call.variadic { resolve_variadic } else { resolve_function };
-        let mut resolved = resolve(name, &types_of(&args))?;
+        let resolve = if call.variadic { Resolver::variadic } else { Resolver::function };
+        let mut resolved = resolve(&self.resolver(), name, &types_of(&args))?;
         if resolved.function.ranks_hypothetical_row() {
             let (direct, sorted) = args.split_at_mut(call.arguments.len());
             for (direct, sorted) in direct.iter_mut().zip(sorted) {

@@ -2,7 +2,7 @@
 
 use std::mem::take;
 
-use quorate_sql_functions::{Function, common_type, find_cast};
+use quorate_sql_functions::{Function, find_cast};
 use quorate_sql_parser::ast::{QualifiedName, TypeName};
 use quorate_sql_plan::expr::{Derivation, Expr, Op};
 use quorate_sql_schema::{Column, TypeBinding, oids};
@@ -45,6 +45,9 @@ pub(crate) fn is_built_in(name: &QualifiedName, scope: &Scope<'_>) -> Result<boo
     let Some(schema) = name.schema.as_ref().filter(|schema| *schema != "pg_catalog") else {
         return Ok(true);
     };
+    if schema == "pg_temp" && scope.path.temporary.is_some() {
+        return Ok(false);
+    }
     match scope.catalog.schema_named(scope.path.database, schema) {
         Some(schema) => Ok(schema.oid == oids::INFORMATION_SCHEMA && name.name.starts_with("_pg_")),
         None => {
@@ -142,6 +145,12 @@ impl Binder<'_> {
                     let error = error!(AMBIGUOUS_PARAMETER, position, "{problem} ${}", *index + 1);
                     return Err(error.with_detail(format!("{earlier} versus {ty}")));
                 }
+            }
+            _ if let Some(cast) = self.user_cast(from, ty) => {
+                if cast.context > context {
+                    return Err(at(position)(refusal(from)));
+                }
+                expr = self.apply_user_cast(cast, expr, ty)?;
             }
             _ => {
                 let cast =
@@ -244,9 +253,11 @@ impl Binder<'_> {
         let types = Vec::from_iter(exprs.iter().map(|expr| expr.ty));
         // In 0.3.0 all rows had the type `record`, so a stored text can mix them.
         let are_rows = types.iter().all(|ty| ty.is_row() || *ty == Type::UNKNOWN);
-        let common = common_type(&types, construct).or_else(|error| match self.text.stored {
-            Some(_) if are_rows => Ok(Type::RECORD),
-            _ => Err(error),
+        let common = self.resolver().common_type(&types, construct).or_else(|error| {
+            match self.text.stored {
+                Some(_) if are_rows => Ok(Type::RECORD),
+                _ => Err(error),
+            }
         });
         let ty = common.map_err(|error| {
             let mut known = exprs.iter().filter(|expr| expr.ty != Type::UNKNOWN);

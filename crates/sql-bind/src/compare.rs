@@ -1,9 +1,9 @@
 //! Operators, and the comparisons that are built from them.
 
-use quorate_sql_functions::{Comparison, common_type, find_cast, resolve_operator};
+use quorate_sql_functions::Comparison;
 use quorate_sql_parser::ast::{self, ExprKind, Quantifier};
 use quorate_sql_plan::expr::{Expr, Op};
-use quorate_sql_types::{CastContext, Result, Type};
+use quorate_sql_types::{Result, Type};
 
 use crate::call::installed_extension;
 use crate::coerce::array_of;
@@ -26,7 +26,7 @@ fn pairs(left: Vec<Expr>, right: Vec<Expr>) -> Result<impl Iterator<Item = (Expr
 impl Binder<'_> {
     pub(crate) fn prefix(&mut self, operator: &str, operand: &ast::Expr) -> Result<Expr> {
         let operand = self.expr(operand)?;
-        self.apply(&resolve_operator(operator, None, operand.ty)?, vec![operand])
+        self.apply(&self.resolver().operator(operator, None, operand.ty)?, vec![operand])
     }
 
     pub(crate) fn operator(&mut self, left: Expr, operator: &str, right: Expr) -> Result<Expr> {
@@ -34,8 +34,10 @@ impl Binder<'_> {
             self.check_same_fields(&left, &right)?;
         }
         let are_alike = left.ty.base() == right.ty.base() && self.is_ordered_row(left.ty.base());
-        let mut bound =
-            self.apply(&resolve_operator(operator, Some(left.ty), right.ty)?, vec![left, right])?;
+        let mut bound = self.apply(
+            &self.resolver().operator(operator, Some(left.ty), right.ty)?,
+            vec![left, right],
+        )?;
         // Such rows need no look at the types of their fields, so indexes and hashes can serve.
         if let Some(comparison) = Comparison::from_symbol(operator).filter(|_| are_alike) {
             bound.op = Op::Compare(comparison);
@@ -188,7 +190,7 @@ impl Binder<'_> {
 
     pub(crate) fn null_if(&mut self, left: &ast::Expr, right: &ast::Expr) -> Result<Expr> {
         let (mut left, right) = (self.expr(left)?, self.expr(right)?);
-        let equals = resolve_operator("=", Some(left.ty), right.ty)?;
+        let equals = self.resolver().operator("=", Some(left.ty), right.ty)?;
         // The result has the type of the operator's left side. PostgreSQL has operators that take
         // these types as they are, where we widen them.
         left = self.without_domain(left);
@@ -210,16 +212,10 @@ impl Binder<'_> {
         let is_fixed = |item: &Expr| !item.reads(&|var| var >= first_var);
         let fixed = items.iter().filter(|item| is_fixed(item));
         let types = Vec::from_iter([&left].into_iter().chain(fixed).map(|item| item.ty));
-        let converts = |from, to| {
-            from == to
-                || from == Type::UNKNOWN
-                || find_cast(from, to, CastContext::Implicit).is_some()
-        };
         let mut tests = Vec::new();
         if types.len() > 2
-            && let Ok(ty) = common_type(&types, "IN")
+            && let Ok(ty) = self.resolver().common_type(&types, "IN")
             && let Some(array_type) = ty.array().filter(|_| ty != Type::RECORD)
-            && types.iter().all(|from| converts(*from, ty))
         {
             let elements =
                 items.extract_if(.., |item| is_fixed(item)).map(|item| self.cast(item, ty));
@@ -250,7 +246,7 @@ impl Binder<'_> {
             Type::UNKNOWN => Type::UNKNOWN,
             ty => ty.element().ok_or_else(|| requires("array on right side"))?,
         };
-        let resolved = resolve_operator(operator, Some(left.ty), element)?;
+        let resolved = self.resolver().operator(operator, Some(left.ty), element)?;
         if resolved.result != Type::BOOL {
             return Err(requires("operator to yield boolean"));
         }

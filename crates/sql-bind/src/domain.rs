@@ -49,7 +49,7 @@ pub(crate) fn with_guards(expr: Expr, guards: Guards) -> Expr {
 }
 
 /// Changes only the type, between a domain and its base.
-fn relabelled(expr: Expr, ty: Type) -> Expr {
+pub(crate) fn relabelled(expr: Expr, ty: Type) -> Expr {
     let cast = find_cast(ty, ty, CastContext::Implicit).expect("every type has a cast to itself");
     Expr { position: expr.position, ..Expr::new(Op::Cast(cast), vec![expr], ty) }
 }
@@ -196,6 +196,7 @@ impl Binder<'_> {
         let row = inner.row_vars(&table);
         let condition = inner.stored_expression(check, &table, row, Purpose::DomainCheck)?.folded();
         self.size = inner.size;
+        self.adopt_routines(&inner.plan);
         let waits = |part: &Expr| matches!(&part.op, Op::Call(own) if matches!(own.kind(), FunctionKind::Effect(_)));
         if condition.any(&waits) {
             return Err(unsupported("a function with side effects in the CHECK of a domain", 0));

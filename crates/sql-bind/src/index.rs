@@ -16,7 +16,8 @@ impl<'a> Binder<'a> {
     pub(crate) fn scan(&mut self, table: &'a Arc<Table>, alias: &str, row: Vars) -> Result<Node> {
         let mut scan = Scan::new(table, alias, row);
         if table.indexes.iter().any(Index::is_computed) && self.printer.is_none() {
-            scan.computed = Some(self.computed_indexes(table, row)?.into());
+            scan.computed =
+                Some(self.without_running(|binder| binder.computed_indexes(table, row))?.into());
         }
         Ok(Node::leaf(Kind::Scan(scan.into())))
     }

@@ -26,9 +26,11 @@ mod marks;
 mod merge;
 mod names;
 mod order;
+mod overload;
 mod print;
 mod record;
 mod rights;
+mod routine;
 mod row_expression;
 mod row_type;
 mod select;
@@ -40,6 +42,8 @@ mod table_function;
 mod target;
 mod trigger_condition;
 mod twins;
+mod user_aggregate;
+mod user_cast;
 mod variables;
 mod view;
 mod window;
@@ -60,9 +64,11 @@ pub use coerce::resolve_type;
 pub use collation::resolve_collation;
 pub use domain::{Reach, compile_domain_check, compile_guards};
 pub use print::{
-    print_body, print_expression, print_index_key, print_trigger_condition, print_view,
+    print_body, print_expression, print_index_key, print_parameter_default,
+    print_trigger_condition, print_view,
 };
 pub use quorate_sql_print::Style;
+pub use routine::{describe_parameter_default, plan_call};
 pub use row_expression::{Described, Purpose, WholeRow, compile_expression, describe_expression};
 pub use statement::{
     plan, plan_arguments, plan_copy_from, plan_default, plan_validation, plan_view,
@@ -70,6 +76,7 @@ pub use statement::{
 };
 pub use target::updatable_columns;
 pub use trigger_condition::describe_trigger_condition;
+pub use user_aggregate::has_values_of;
 pub use variables::{TransitionTable, VariableConflict, Variables};
 pub use view::{describe_view, is_security_invoker};
 

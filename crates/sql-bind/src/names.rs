@@ -186,6 +186,14 @@ impl<'a> Entry<'a> {
         self.if_present(value)
     }
 
+    fn whole_type(&self) -> Type {
+        match (&self.whole, self.kind) {
+            (Whole::Result(result), _) => result.ty,
+            (_, EntryKind::Scalar) => self.columns[0].expr.ty,
+            _ => self.row_type.unwrap_or(Type::RECORD),
+        }
+    }
+
     fn check_allowed(&self, position: u32) -> Result<&Self> {
         if !self.is_forbidden {
             return Ok(self);
@@ -365,6 +373,12 @@ impl<'a> Binder<'a> {
             let mut oid = entry.if_present(Expr::constant(Value::Oid(oid), Type::OID));
             self.print(|out| out.attach(&mut oid, Term::Name(range, name.into())));
             return Ok(Column::new("tableoid", oid));
+        }
+        if let Some(table) = table
+            && let Some(call) = self.field_as_call(name, self.entry(table)?.whole_type())
+        {
+            let row = self.whole_row(table)?;
+            return Ok(Column::new(name.to_owned(), self.call_with(&call, vec![row], Vec::new())?));
         }
         let as_table = QualifiedName { database: None, schema: None, name: name.into(), position };
         Err(match table {

@@ -111,8 +111,16 @@ impl<'a> Binder<'a> {
     }
 
     pub(crate) fn field_named(&mut self, record: &Expr, name: &str) -> Result<Expr> {
-        let fields = self.known_fields(record)?;
-        let place = fields.iter().position(|field| field.name == name);
+        let fields = self.known_fields(record);
+        let place = fields.iter().flatten().position(|field| field.name == name);
+        // A record whose fields we have lost track of may well have this one.
+        if place.is_none()
+            && (fields.is_ok() || !record.ty.is_row())
+            && let Some(call) = self.field_as_call(name, record.ty)
+        {
+            return self.call_with(&call, vec![record.clone()], Vec::new());
+        }
+        let fields = if self.is_shapeless_call(record) { Vec::new() } else { fields? };
         let place = place.ok_or_else(|| match record.ty {
             Type::RECORD => error!(
                 UNDEFINED_COLUMN,
@@ -237,8 +245,18 @@ impl<'a> Binder<'a> {
         self.fields_of(record).filter(|fields| fields.iter().all(|field| !field.name.is_empty()))
     }
 
+    /// Whether it calls a routine that decides the fields of its result only when it runs.
+    pub(crate) fn is_shapeless_call(&self, record: &Expr) -> bool {
+        record.ty == Type::RECORD
+            && matches!(record.op, Op::Routine(_))
+            && self.fields_of(record).is_none()
+    }
+
     fn known_fields(&self, record: &Expr) -> Result<Vec<Field>> {
         match record.ty {
+            _ if self.is_shapeless_call(record) => {
+                Err(error!(WRONG_OBJECT_TYPE, 0, "record type has not been registered"))
+            }
             ty if ty.is_row() => self
                 .named_fields(record)
                 .ok_or_else(|| unsupported("selecting a field of this record", record.position)),
@@ -252,6 +270,9 @@ impl<'a> Binder<'a> {
             _ if !record.ty.leaf().is_row() => None,
             (_, Some(number)) => Some(self.record_fields[number.get() as usize - 1].clone()),
             _ if record.ty.leaf().is_composite() => Some(self.visible_fields(record.ty.leaf())),
+            // A user's aggregate can return any record.
+            (Op::Aggregate { spec, .. }, _) if spec.function.built_in().is_none() => None,
+            (Op::Window(function, _), _) if function.built_in().is_none() => None,
             (
                 Op::Element | Op::Slice | Op::Aggregate { .. } | Op::Collate(_) | Op::Uncollate(_),
                 _,

@@ -71,6 +71,17 @@ impl Purpose<'_> {
         Ok(())
     }
 
+    /// A filter runs outside any transaction, where no routine can run.
+    fn check_routines(self, expr: &Expr) -> Result<()> {
+        let place = match self {
+            _ if !expr.calls_routine() => return Ok(()),
+            Self::FeedFilter => "a feed filter",
+            Self::RowFilter => "a row filter",
+            _ => return Ok(()),
+        };
+        Err(unsupported(format_args!("a user-defined function in {place}"), 0))
+    }
+
     fn check(self, expr: &Expr, table: &Table) -> Result<()> {
         let message = match self {
             Self::Default(_) | Self::Using(_) | Self::Check | Self::DomainCheck => return Ok(()),
@@ -141,6 +152,7 @@ pub fn describe_expression(
         let collation = binder.declared_collation(&expr);
         Ok((expr, binder.column_name(&source.tree), collation))
     })?;
+    purpose.check_routines(&expr)?;
     purpose.check(&expr, table)?;
     recording.sql.row =
         names_of(&table.columns).filter(|it| recording.uses(table.oid, it)).collect();

@@ -2,7 +2,7 @@
 
 use quorate_sql_functions::{Comparison, resolve_function};
 use quorate_sql_parser::ast::{self, SetOperator};
-use quorate_sql_plan::expr::{AggregateSpec, Expr, Op, Vars};
+use quorate_sql_plan::expr::{AggregateSpec, Aggregator, Expr, Op, Vars};
 use quorate_sql_plan::tree::{Aggregate, AggregateCall, Definition, Kind, Node};
 use quorate_sql_types::{Result, Type};
 
@@ -67,10 +67,10 @@ impl<'a> Binder<'a> {
         let mut keys =
             Vec::from_iter(rows.columns.iter_mut().map(|column| self.extract(&mut column.expr)));
         let plain_keys = self.collate_group_keys(&mut keys)?;
-        let function = resolve_function("count", &[])?.function;
+        let function = Aggregator::BuiltIn(resolve_function("count", &[])?.function);
         let calls = [is_left.clone(), is_left.test(Op::Not)].map(|side| AggregateCall {
             var: self.plan.new_var(),
-            spec: AggregateSpec { function, distinct: false, order: Vec::new() },
+            spec: AggregateSpec { function: function.clone(), distinct: false, order: Vec::new() },
             args: Vec::new(),
             filter: vec![side],
         });

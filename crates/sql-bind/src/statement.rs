@@ -142,7 +142,7 @@ impl<'a> Binder<'a> {
         rows.columns.iter_mut().map(describe).collect()
     }
 
-    fn finish(mut self, mut rows: Rows<'a>, context: &dyn PlanContext) -> Result<Plan> {
+    pub(crate) fn finish(mut self, mut rows: Rows<'a>, context: &dyn PlanContext) -> Result<Plan> {
         self.plan.columns = self.result_columns(&mut rows)?;
         for number in 1..=self.plan.parameters.len() {
             let ty = self.plan.parameters[number - 1];

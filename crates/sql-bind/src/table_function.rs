@@ -50,6 +50,16 @@ impl<'a> Binder<'a> {
             {
                 result.name = name.into();
             }
+            if let Op::Routine(call) = &result.expr.op {
+                result.name = self.output_name(&call.routine).map_or(result.name, Into::into);
+            }
+            if self.is_shapeless_call(&result.expr) {
+                let need = "is required for functions returning \"record\"";
+                return Err(error!(
+                    SYNTAX_ERROR,
+                    result.expr.position, "a column definition list {need}"
+                ));
+            }
             sets.push(self.extract(&mut result.expr));
             if let Some(guards) = guards {
                 result.expr = with_guards(result.expr, guards);

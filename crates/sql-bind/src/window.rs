@@ -1,8 +1,8 @@
 //! Window functions, and the operators that compute them.
 
-use quorate_sql_functions::{Function, FunctionKind, resolve_operator};
+use quorate_sql_functions::{FunctionKind, resolve_operator};
 use quorate_sql_parser::ast::{self, Exclusion, FrameBound, FrameUnit, Over};
-use quorate_sql_plan::expr::{AggregateSpec, Expr, Op};
+use quorate_sql_plan::expr::{AggregateSpec, Aggregator, Expr, Op};
 use quorate_sql_plan::too_complex;
 use quorate_sql_plan::tree::{AggregateCall, Frame, FrameEdge, Kind, Measure, Window};
 use quorate_sql_types::key::Order;
@@ -68,11 +68,11 @@ impl<'a> Binder<'a> {
         &mut self,
         call: &ast::Call,
         over: &Over,
-        function: Function,
+        function: Aggregator,
         bound: Expr,
     ) -> Result<Expr> {
         let Expr { mut args, ty, .. } = bound;
-        check_form(call, function)?;
+        check_form(call, &function)?;
         if call.distinct || !call.order_by.is_empty() {
             return Err(unsupported("DISTINCT, ORDER BY or WITHIN GROUP in a window function", 0));
         }
@@ -88,7 +88,7 @@ impl<'a> Binder<'a> {
         if self.level().clause != Clause::Select {
             return Err(misplaced_window(self.level().clause));
         }
-        let collating = self.collate_call(&mut { function }, &mut args)?;
+        let collating = self.collate_aggregator(&function, &mut args)?;
         args.push(Expr::connect(Op::And, self.filter(call.filter.as_ref(), Clause::Filter)?));
         let place = match over {
             Over::Name(name) => self.window_named(name)?,
@@ -283,10 +283,14 @@ impl<'a> Binder<'a> {
         let mut calls = Vec::new();
         for column in &mut rows.columns {
             column.expr.replace(&mut |part| match (&part.op, &part.args[..]) {
-                (&Op::Window(function, place), [args @ .., filter]) if place == window => {
+                (Op::Window(function, place), [args @ .., filter]) if *place == window => {
                     let (var, spec) = (
                         self.plan.new_var(),
-                        AggregateSpec { function, distinct: false, order: Vec::new() },
+                        AggregateSpec {
+                            function: function.clone(),
+                            distinct: false,
+                            order: Vec::new(),
+                        },
                     );
                     calls.push(AggregateCall {
                         var,

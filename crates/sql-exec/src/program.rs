@@ -63,7 +63,8 @@ pub(crate) fn compile(scan: &Scan, run: &mut Run<'_>) -> Result<Option<Pushed>> 
         code.keys = flat(&mut aggregate.keys.iter().map(|key| &key.expr));
         for call in &aggregate.calls {
             let (args, filter) = (flat(&mut call.args.iter()), flat(&mut call.filter.iter()));
-            code.calls.push(Call { function: call.spec.function, args, filter });
+            let function = call.spec.function.built_in().ok_or_else(malformed)?;
+            code.calls.push(Call { function, args, filter });
         }
     }
     let bytes = postcard::to_extend(&SentProgram(code), vec![VERSION]).map_err(|_| malformed())?;

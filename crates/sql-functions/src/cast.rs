@@ -8,9 +8,9 @@ use quorate_sql_types::{
 use quorate_sql_types::{SqlError, SqlState, Time, TimeTz, Timestamp, Type, Typmod, Value, text};
 use serde::{Deserialize, Serialize};
 
-use crate::Volatility;
 use crate::registry::{listed_cast, type_facts};
 use crate::scalar::float;
+use crate::{Resolver, Volatility};
 
 /// Just outside the range of timestamps, and well within that of their integers.
 const BEFORE_ALL_TIMES: Timestamp = Timestamp(-2_451_546 * DAY);
@@ -46,7 +46,7 @@ pub fn find_cast(source: Type, target: Type, context: CastContext) -> Option<Cas
 }
 
 /// The target may be a type that Quorate lacks.
-pub(crate) fn exists(source: Type, target: Oid, context: CastContext) -> bool {
+fn exists(source: Type, target: Oid, context: CastContext) -> bool {
     let source = source.base();
     let is_any_row = source.is_composite() && target == Type::RECORD.oid();
     if source.oid() == target || source == Type::UNKNOWN || is_any_row {
@@ -80,34 +80,54 @@ fn to_vector(array: &Array, ty: Type) -> Result<Value> {
     Ok(Array::vector(array.elements().to_vec()).into())
 }
 
-/// The type of the branches of UNION, CASE and the like, which `construct` names in errors.
-/// It is `text` if all are unknown.
-///
-/// # Errors
-/// 42804 for types of different categories, and 42846 if one has no cast to the result.
-pub fn common_type(types: &[Type], construct: &str) -> Result<Type> {
-    // A domain remains only if all have it.
-    if let [first, rest @ ..] = types
-        && first.is_domain()
-        && rest.iter().all(|ty| ty == first)
-    {
-        return Ok(*first);
+impl Resolver {
+    /// Whether a built-in or a user's cast applies unasked. The target may be a type that Quorate lacks.
+    pub(crate) fn is_implicit(&self, source: Type, target: Oid) -> bool {
+        let leads_there = |[from, to]: &[Type; 2]| {
+            *from == source.base() && to.oid() == target
+                || source.base().element().map(Type::base) == Some(*from)
+                    && to.array().map(Type::oid) == Some(target)
+        };
+        exists(source, target, CastContext::Implicit) || self.implicit_casts.iter().any(leads_there)
     }
-    let implicit = |from: Type, to: Type| find_cast(from, to, CastContext::Implicit).is_some();
-    let mut known = types.iter().map(|ty| ty.base()).filter(|ty| *ty != Type::UNKNOWN);
-    let mut common = known.next().unwrap_or(Type::TEXT);
-    for ty in known {
-        if ty.category() != common.category() {
-            let message = format!("{construct} types {common} and {ty} cannot be matched");
-            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+
+    /// The type of the branches of UNION, CASE and the like, which `construct` names in errors.
+    /// It is `text` if all are unknown.
+    ///
+    /// # Errors
+    /// 42804 for types of different categories, and 42846 if one has no cast to the result.
+    pub fn common_type(&self, types: &[Type], construct: &str) -> Result<Type> {
+        // A domain remains only if all have it.
+        if let [first, rest @ ..] = types
+            && first.is_domain()
+            && rest.iter().all(|ty| ty == first)
+        {
+            return Ok(*first);
         }
-        if implicit(common, ty) && !implicit(ty, common) && !type_facts(common.oid()).preferred {
-            common = ty;
+        let implicit = |from: Type, to: Type| {
+            find_cast(from, to, CastContext::Implicit).is_some() || self.is_implicit(from, to.oid())
+        };
+        let mut known = types.iter().map(|ty| ty.base()).filter(|ty| *ty != Type::UNKNOWN);
+        let mut common = known.next().unwrap_or(Type::TEXT);
+        for ty in known {
+            if ty.category() != common.category() {
+                let message = format!("{construct} types {common} and {ty} cannot be matched");
+                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+            }
+            if implicit(common, ty) && !implicit(ty, common) && !type_facts(common.oid()).preferred
+            {
+                common = ty;
+            }
         }
+        let Some(ty) = types.iter().find(|ty| !implicit(**ty, common)) else { return Ok(common) };
+        let message = format!("{construct} could not convert type {ty} to {common}");
+        Err(SqlError::new(SqlState::CANNOT_COERCE, message))
     }
-    let Some(ty) = types.iter().find(|ty| !implicit(**ty, common)) else { return Ok(common) };
-    let message = format!("{construct} could not convert type {ty} to {common}");
-    Err(SqlError::new(SqlState::CANNOT_COERCE, message))
+}
+
+/// Whether `pg_cast` has a built-in row for these types.
+pub fn is_listed_cast(source: Type, target: Type) -> bool {
+    listed_cast(source.oid(), target.oid()).is_some()
 }
 
 impl Cast {

@@ -226,7 +226,12 @@ impl Function {
         let column = |output: &'static str| {
             let (name, oid) = output.split_once(':')?;
             // The only polymorphic column holds an element of the first argument.
-            Some((name, Type::from_oid(oid.parse().ok()?).or(self.types[0].element())?))
+            Some((
+                name,
+                Type::from_oid(oid.parse().ok()?)
+                    .filter(|ty| !ty.is_polymorphic())
+                    .or(self.types[0].element())?,
+            ))
         };
         outputs.filter_map(column).collect()
     }

@@ -1,8 +1,8 @@
 //! Matches arguments to parameters, and gives polymorphic parameters their actual types.
 
-use quorate_sql_types::{CastContext, Oid, Result, SqlError, SqlState, Type};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type};
 
-use crate::cast::{common_type, exists};
+use crate::Resolver;
 
 pub(crate) const ANY: Oid = 2276;
 const ARRAY: Oid = 2277;
@@ -11,6 +11,7 @@ const NON_ARRAY: Oid = 2776;
 const ENUM: Oid = 3500;
 const COMPATIBLE: Oid = 5077;
 const COMPATIBLE_ARRAY: Oid = 5078;
+const COMPATIBLE_NON_ARRAY: Oid = 5079;
 
 /// Whether this is a polymorphic type for which Quorate has actual types.
 pub(crate) fn is_supported(ty: Oid) -> bool {
@@ -18,7 +19,7 @@ pub(crate) fn is_supported(ty: Oid) -> bool {
 }
 
 /// What the two families of polymorphic types stand for in one call.
-pub(crate) struct Binding {
+pub struct Binding {
     /// `anyelement`, whose arguments must have one type.
     element: Option<Type>,
     /// `anyarray`. It may be a vector, which `element` does not tell.
@@ -27,13 +28,25 @@ pub(crate) struct Binding {
     compatible: Type,
 }
 
-impl Binding {
+impl Resolver {
+    /// Decides what the polymorphic parameters of a user's routine stand for.
+    ///
+    /// # Errors
+    /// 42804 if the arguments disagree.
+    pub fn bind_polymorphic(&self, declared: &[Type], arguments: &[Type]) -> Result<Binding> {
+        let parameters = declared.iter().map(|ty| if ty.is_polymorphic() { ty.oid() } else { ANY });
+        self.bind(&Vec::from_iter(parameters), arguments).ok_or_else(|| {
+            SqlError::new(SqlState::DATATYPE_MISMATCH, "polymorphic arguments are not all alike")
+        })
+    }
+
     /// `None` if an argument has no implicit cast to its parameter.
-    pub(crate) fn new(parameters: &[Oid], arguments: &[Type]) -> Option<Self> {
+    pub(crate) fn bind(&self, parameters: &[Oid], arguments: &[Type]) -> Option<Binding> {
         let (mut element, mut array, mut compatibles) = (None, None, Vec::new());
         for (&parameter, &argument) in parameters.iter().zip(arguments) {
             // Only these can stand for a domain itself.
-            let keeps_domain = matches!(parameter, ELEMENT | ENUM | NON_ARRAY | COMPATIBLE);
+            let keeps_domain =
+                matches!(parameter, ELEMENT | ENUM | NON_ARRAY | COMPATIBLE | COMPATIBLE_NON_ARRAY);
             let argument = if keeps_domain { argument } else { argument.base() };
             let agrees = |slot: &mut Option<Type>, ty| *slot.get_or_insert(ty) == ty;
             let fits = match parameter {
@@ -42,15 +55,16 @@ impl Binding {
                 ELEMENT | ENUM => agrees(&mut element, argument),
                 NON_ARRAY => !argument.base().is_array() && agrees(&mut element, argument),
                 ARRAY => agrees(&mut array, argument) && agrees(&mut element, argument.element()?),
-                COMPATIBLE | COMPATIBLE_ARRAY => {
-                    compatibles.push(if parameter == COMPATIBLE {
-                        argument
-                    } else {
-                        argument.element()?
-                    });
+                COMPATIBLE | COMPATIBLE_NON_ARRAY | COMPATIBLE_ARRAY => {
+                    compatibles.push(if keeps_domain { argument } else { argument.element()? });
                     true
                 }
-                _ => exists(argument, parameter, CastContext::Implicit),
+                _ if argument == Type::RECORD
+                    && Type::try_from(parameter).is_ok_and(Type::is_row) =>
+                {
+                    true
+                }
+                _ => self.is_implicit(argument, parameter),
             };
             if !fits {
                 return None;
@@ -59,8 +73,31 @@ impl Binding {
         if parameters.contains(&ENUM) && !element?.is_enum() {
             return None;
         }
-        let compatible = common_type(&compatibles, "").ok()?;
-        Some(Self { element, array, compatible })
+        let compatible = self.common_type(&compatibles, "").ok()?;
+        if compatible.base().is_array() && parameters.contains(&COMPATIBLE_NON_ARRAY) {
+            return None;
+        }
+        Some(Binding { element, array, compatible })
+    }
+}
+
+impl Binding {
+    /// The actual type of a routine's parameter or result.
+    ///
+    /// # Errors
+    /// 42804 if the arguments do not decide it, and 42704 if it would be an array of arrays.
+    pub fn type_for(&self, declared: Type) -> Result<Type> {
+        if !declared.is_polymorphic() {
+            return Ok(declared);
+        }
+        let ty = self.actual(declared.oid())?;
+        let problem = match declared.oid() {
+            NON_ARRAY | COMPATIBLE_NON_ARRAY if ty.base().is_array() => "an array type",
+            ENUM if !ty.is_enum() => "not an enum type",
+            _ => return Ok(ty),
+        };
+        let message = format!("type matched to {declared} is {problem}: {ty}");
+        Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message))
     }
 
     /// The actual type of a parameter or result.
@@ -80,7 +117,7 @@ impl Binding {
         match declared {
             ELEMENT | NON_ARRAY | ENUM => element(),
             ARRAY => self.array.map_or_else(|| array_of(element()?), Ok),
-            COMPATIBLE => Ok(self.compatible),
+            COMPATIBLE | COMPATIBLE_NON_ARRAY => Ok(self.compatible),
             COMPATIBLE_ARRAY => array_of(self.compatible),
             _ => Type::try_from(declared),
         }

@@ -461,7 +461,7 @@ impl<'a> Walk<'a> {
         for CollationBinding { id, name: _ } in collations {
             self.needs_collation(id);
         }
-        for RoutineBinding { oid, position: _ } in routines {
+        for RoutineBinding { oid, name: _, arguments: _, output: _ } in routines {
             self.needs_object(oid, Normal);
         }
         casts.iter_mut().for_each(|oid| self.needs_object(oid, Normal));

@@ -107,10 +107,14 @@ pub struct CollationBinding {
 }
 
 /// What a call meant.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RoutineBinding {
-    /// Where the call is in the text.
-    pub position: u32,
+    /// The folded parts of the name, as written.
+    pub name: Vec<String>,
+    /// The name of each written argument, or an empty one.
+    pub arguments: Vec<String>,
+    /// The name that the routine's only output had, or an empty one.
+    pub output: String,
     /// The routine.
     pub oid: Oid,
 }

@@ -1,8 +1,10 @@
 //! The terms of calls and windows.
 
-use quorate_sql_functions::{Argument, Function, Home, Role, arrange_arguments, home_of};
+use quorate_sql_functions::{
+    Argument, CallShape, Function, Home, Role, arrange_arguments, home_of,
+};
 use quorate_sql_parser::ast::{self, Exclusion, ExprKind, FrameBound, FrameUnit};
-use quorate_sql_plan::expr::{Expr, Op};
+use quorate_sql_plan::expr::{Aggregator, Expr, Op};
 use quorate_sql_plan::tree::FrameEdge;
 use quorate_sql_print::Piece::{self, Bare, Operand, SortKey};
 use quorate_sql_print::{Kind, Term, list, pieces};
@@ -10,8 +12,9 @@ use quorate_sql_types::key::Order;
 use quorate_sql_types::{CastContext, Oid, Type};
 
 use super::Printer;
-use crate::call::{installed_extension, is_own};
+use crate::call::{installed_extension, is_own, types_of};
 use crate::window::BoundWindow;
+use crate::{Binder, Parameters};
 
 /// An argument before its function was chosen.
 pub(crate) struct Given {
@@ -40,12 +43,16 @@ impl Printer<'_> {
                 }
             }
             (Op::Call(function), _) => self.plain_call(call, *function, given, bound, None),
-            (Op::Aggregate { spec, .. }, _) => self.with_clauses(call, windows, bound, &|order| {
-                self.plain_call(call, spec.function, given, bound, order)
-            }),
-            (Op::Window(function, _), _) => self.with_clauses(call, windows, bound, &|order| {
-                self.plain_call(call, *function, given, bound, order)
-            }),
+            (Op::Aggregate { spec, .. }, _) if let Some(function) = spec.function.built_in() => {
+                self.with_clauses(call, windows, bound, &|order| {
+                    self.plain_call(call, function, given, bound, order)
+                })
+            }
+            (Op::Window(Aggregator::BuiltIn(function), _), _) => {
+                self.with_clauses(call, windows, bound, &|order| {
+                    self.plain_call(call, *function, given, bound, order)
+                })
+            }
             (Op::Json(..), args) => Kind::Call.of(pieces![
                 Piece::name(&call.name.name),
                 "(",
@@ -140,7 +147,7 @@ impl Printer<'_> {
         }
         let (distinct, star) = (call.distinct.then_some("DISTINCT "), call.star.then_some("*"));
         Kind::Call.of(pieces![
-            self.function_name(&call.name, function),
+            self.function_name(&call.name, function, &bound.args[..count]),
             "(",
             distinct,
             star,
@@ -158,7 +165,20 @@ impl Printer<'_> {
         self.scope.path.searched().all(|searched| searched != schema).then_some(schema)
     }
 
-    fn function_name(&self, name: &ast::QualifiedName, function: Function) -> Piece {
+    /// Whether a user's routine would take a call of this function of `pg_catalog`.
+    fn is_shadowed(&self, function: Function, args: &[Expr]) -> bool {
+        let (reader, types) = (Binder::new(&self.scope, Parameters::None), types_of(args));
+        function.entry().home == Home::Catalog
+            && !matches!(
+                reader.found_without_schema(function.name(), CallShape::positional(&types)),
+                Ok(None)
+            )
+    }
+
+    fn function_name(&self, name: &ast::QualifiedName, function: Function, args: &[Expr]) -> Piece {
+        if self.is_shadowed(function, args) {
+            return self.qualified(Some(quorate_sql_schema::oids::PG_CATALOG), &name.name);
+        }
         if function.entry().extension().is_some() {
             return self.qualified(self.hidden_home(function), &name.name);
         }

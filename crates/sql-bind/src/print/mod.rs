@@ -11,6 +11,7 @@ mod from;
 mod json;
 mod names;
 mod query;
+mod routine;
 
 use std::num::NonZeroU32;
 
@@ -21,6 +22,7 @@ use quorate_sql_types::{Result, Type, Typmod, quote_identifier};
 
 pub use self::body::print_body;
 use self::names::Merges;
+pub use self::routine::print_parameter_default;
 use crate::names::Level;
 use crate::{Binder, Parameters, Purpose, Rows, Scope};
 

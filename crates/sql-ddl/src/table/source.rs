@@ -72,6 +72,13 @@ impl Editor<'_, '_> {
             Some(ValueSource::Generated { expression, is_virtual }) => {
                 let purpose = Purpose::Generated(&self.table.columns[position]);
                 let described = self.context.describe_for(&self.table, expression, purpose).await?;
+                if *is_virtual && !described.sql.routines.is_empty() {
+                    return Err(error!(
+                        FEATURE_NOT_SUPPORTED,
+                        "generation expression uses user-defined function"
+                    )
+                    .with_hint("Declare the column as STORED."));
+                }
                 let Column { id, name, .. } = &self.table.columns[position];
                 // An earlier column of the same statement may read this one.
                 if self

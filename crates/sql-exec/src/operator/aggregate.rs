@@ -7,7 +7,7 @@ use std::mem::take;
 
 use indexmap::IndexMap;
 use quorate_sql_functions::AggregateState;
-use quorate_sql_plan::expr::Var;
+use quorate_sql_plan::expr::{Aggregator, Var};
 use quorate_sql_plan::tree::{Aggregate, AggregateCall, Node};
 use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::Row;
@@ -16,6 +16,7 @@ use quorate_sql_types::key::Order;
 use quorate_sql_types::{Result, Value};
 
 use super::lookahead::Lookahead;
+use super::reduction::Reducing;
 use super::{Cursor, Demand, Pull};
 use crate::run::{Run, Variables};
 use crate::spill::{SortColumn, Sorter};
@@ -41,9 +42,14 @@ struct Shared {
 struct Group(Vec<Accumulator>);
 
 struct Accumulator {
-    state: AggregateState,
+    state: State,
     /// Holds the arguments back, for DISTINCT or ORDER BY.
     sorter: Option<Box<Sorter>>,
+}
+
+enum State {
+    BuiltIn(AggregateState),
+    User(Reducing),
 }
 
 fn collects(call: &AggregateCall) -> bool {
@@ -183,10 +189,13 @@ impl Group {
         let mut accumulators = Vec::with_capacity(aggregate.calls.len());
         for call in &aggregate.calls {
             let sorter = call.sorts().then(|| sorter_for(call).into());
-            accumulators.push(Accumulator {
-                state: call.spec.function.aggregate()?.sorted_by(&call.spec.order),
-                sorter,
-            });
+            let state = match &call.spec.function {
+                Aggregator::BuiltIn(function) => {
+                    State::BuiltIn(function.aggregate()?.sorted_by(&call.spec.order))
+                }
+                Aggregator::User(reduction) => State::User(Reducing::new(reduction)),
+            };
+            accumulators.push(Accumulator { state, sorter });
         }
         Ok(Self(accumulators))
     }
@@ -205,12 +214,13 @@ impl Group {
             }
             arguments.clear();
             run.append_values(&call.args, arguments).await?;
-            match sorter {
-                Some(sorter) => sorter.push(arguments.clone(), run).await?,
-                None if aggregate.merges => {
+            match (sorter, state) {
+                (Some(sorter), _) => sorter.push(arguments.clone(), run).await?,
+                (None, State::User(state)) => Box::pin(state.add(arguments, memory, run)).await?,
+                (None, State::BuiltIn(state)) if aggregate.merges => {
                     tracked(state, memory, run.host, |state| state.merge(&arguments[0]))?;
                 }
-                None => {
+                (None, State::BuiltIn(state)) => {
                     tracked(state, memory, run.host, |state| state.update(arguments, run.host))?;
                 }
             }
@@ -233,16 +243,26 @@ impl Group {
                     // Only DISTINCT needed the sort keys, unless the function compares too.
                     let plain = (call.spec.distinct && !call.spec.function.compares_arguments())
                         .then(|| Vec::from_iter(arguments.iter().map(uncollate)));
-                    tracked(&mut state, memory, run.host, |state| {
-                        state.update(plain.as_deref().unwrap_or(arguments), run.host)
-                    })?;
+                    let plain = plain.as_deref().unwrap_or(arguments);
+                    match &mut state {
+                        State::BuiltIn(state) => {
+                            tracked(state, memory, run.host, |state| {
+                                state.update(plain, run.host)
+                            })?;
+                        }
+                        State::User(state) => Box::pin(state.add(plain, memory, run)).await?,
+                    }
                     run.pace().await;
                     while call.spec.distinct && sorter.next_with(arguments)?.is_some() {
                         run.pace().await;
                     }
                 }
             }
-            run.state.row.set(call.var, state.finish()?);
+            let result = match &state {
+                State::BuiltIn(state) => state.finish()?,
+                State::User(state) => Box::pin(state.finish(run)).await?,
+            };
+            run.state.row.set(call.var, result);
         }
         Ok(())
     }

@@ -16,6 +16,7 @@ mod merge;
 mod merge_append;
 mod order;
 pub(crate) mod read_ahead;
+mod reduction;
 mod scan;
 mod simple;
 mod system_scan;

@@ -81,7 +81,14 @@ pub enum Wanted {
 
 impl Stop {
     pub(super) fn into_error(self) -> SqlError {
-        if let Self::Error(error) = self { error } else { malformed() }
+        match self {
+            Self::Error(error) => error,
+            // A domain can gain such a check after a filter has been accepted.
+            Self::Request(request) if matches!(request.wanted, Wanted::Routine(_)) => {
+                SqlError::unsupported("a user-defined function in this place")
+            }
+            Self::Request(_) => malformed(),
+        }
     }
 }
 

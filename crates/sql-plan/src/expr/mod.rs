@@ -1,5 +1,6 @@
 //! Expressions whose names and types are resolved.
 
+mod aggregator;
 mod derivation;
 mod evaluate;
 mod fold;
@@ -21,6 +22,7 @@ use quorate_sql_types::{Collating, Collation, Oid, SqlError, Type, Typmod, Value
 
 use crate::RoutineCall;
 
+pub use aggregator::{Aggregator, Reduction};
 pub use derivation::Derivation;
 pub use evaluate::{Evaluator, Request, Stop, Wanted, check_row_size};
 pub(crate) use fold::Folder;
@@ -195,7 +197,7 @@ pub enum Op {
     /// removes it.
     Mark(usize),
     /// `[argument, …, filter]`, over the query's window at this place. The binder replaces it.
-    Window(Function, usize),
+    Window(Aggregator, usize),
     /// The next value of an identity column. Unlike `nextval`, it needs no right on the sequence.
     Identity(Oid),
     /// `[value]`: the value with a sort key for each string, so that it compares by a collation.
@@ -217,7 +219,7 @@ pub struct SubqueryRef {
 #[derive(Clone, Debug, PartialEq)]
 pub struct AggregateSpec {
     /// The function.
-    pub function: Function,
+    pub function: Aggregator,
     /// Whether equal arguments count once.
     pub distinct: bool,
     /// One for each sort key.

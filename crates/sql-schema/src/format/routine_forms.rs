@@ -44,8 +44,10 @@ structs! {
         2 value: String [string],
     }
     RoutineBinding {
-        1 position: u32 [uint32],
+        1 name: Vec<String> [string, repeated],
         2 oid: u32 [uint32],
+        3 arguments: Vec<String> [string, repeated],
+        4 output: String [string],
     }
     UserAggregate {
         1 transition: u32 [uint32],

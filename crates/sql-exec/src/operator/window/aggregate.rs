@@ -8,12 +8,15 @@
 //! the rounding of PostgreSQL.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use quorate_sql_functions::{AggregateState, Function};
+use quorate_sql_plan::expr::Reduction;
 use quorate_sql_resources::Reservation;
 use quorate_sql_types::{Result, Value};
 
 use crate::operator::aggregate::tracked;
+use crate::operator::reduction::Reducing;
 use crate::run::Run;
 use crate::spill::{Finger, RowArray};
 
@@ -66,16 +69,11 @@ impl Aggregating {
             }
             total.finish()?
         } else {
-            let last = self.frame[0].clone();
-            let only_grows =
-                last.start == frame[0].start && self.frame[1..].iter().all(Range::is_empty);
+            let seen = reusable_end(&self.frame, frame);
             let running = &mut self.queue(0)?.running;
-            let seen = if only_grows {
-                last.end
-            } else {
+            if seen == 0 {
                 running.reset();
-                0
-            };
+            }
             for (_, part) in parts {
                 running.add(part.start.max(seen)..part.end, rows, run).await?;
             }
@@ -149,5 +147,56 @@ impl Running {
             run.pace().await;
         }
         Ok(())
+    }
+}
+
+/// The end of the last frame if the next one only adds rows to it, and otherwise 0.
+fn reusable_end(last: &[Range<usize>; 3], next: &[Range<usize>; 3]) -> usize {
+    let only_grows = last[0].start == next[0].start && last[1..].iter().all(Range::is_empty);
+    if only_grows { last[0].end } else { 0 }
+}
+
+/// The states of a user's aggregate never merge.
+pub(super) struct UserAggregating {
+    state: Reducing,
+    columns: Range<usize>,
+    finger: Finger,
+    memory: Reservation,
+    /// The frame of the last row, and its result.
+    frame: [Range<usize>; 3],
+    result: Option<Value>,
+}
+
+impl UserAggregating {
+    pub(super) fn new(reduction: &Arc<Reduction>, columns: Range<usize>) -> Self {
+        let (finger, memory, frame) = Default::default();
+        Self { state: Reducing::new(reduction), columns, finger, memory, frame, result: None }
+    }
+
+    pub(super) async fn value(
+        &mut self,
+        frame: &[Range<usize>; 3],
+        rows: &mut RowArray,
+        run: &mut Run<'_>,
+    ) -> Result<Value> {
+        if let Some(result) = self.result.as_ref().filter(|_| *frame == self.frame) {
+            return Ok(result.clone());
+        }
+        let seen = reusable_end(&self.frame, frame);
+        if seen == 0 {
+            self.state.reset();
+            self.memory = Reservation::default();
+        }
+        for part in frame {
+            for number in part.start.max(seen)..part.end {
+                let row = rows.get(number, &mut self.finger)?;
+                if let [Value::Bool(true), arguments @ ..] = &row[self.columns.clone()] {
+                    self.state.add(arguments, &mut self.memory, run).await?;
+                }
+                run.pace().await;
+            }
+        }
+        self.frame = frame.clone();
+        Ok(self.result.insert(self.state.finish(run).await?).clone())
     }
 }

@@ -2,12 +2,13 @@
 
 use std::ops::Range;
 
-use quorate_sql_functions::{Function, FunctionKind, WindowFunction};
+use quorate_sql_functions::{FunctionKind, WindowFunction};
+use quorate_sql_plan::expr::Aggregator;
 use quorate_sql_plan::tree::Window;
 use quorate_sql_types::{Result, SqlError, SqlState, Value};
 
 use super::GROUP;
-use super::aggregate::Aggregating;
+use super::aggregate::{Aggregating, UserAggregating};
 use super::frame::Place;
 use super::partition::Partition;
 use crate::run::Run;
@@ -41,6 +42,7 @@ impl Reach {
 /// One call within one partition.
 pub(super) enum Calling {
     Aggregate(Box<Aggregating>),
+    UserAggregate(Box<UserAggregating>),
     Builtin(Builtin),
 }
 
@@ -59,7 +61,13 @@ struct Tiles {
 
 impl Calling {
     /// `columns` are those of its filter and its arguments in a stored row.
-    pub(super) fn new(function: Function, columns: Range<usize>) -> Result<Self> {
+    pub(super) fn new(function: &Aggregator, columns: Range<usize>) -> Result<Self> {
+        let function = match function {
+            Aggregator::BuiltIn(function) => *function,
+            Aggregator::User(reduction) => {
+                return Ok(Self::UserAggregate(UserAggregating::new(reduction, columns).into()));
+            }
+        };
         let FunctionKind::Window(function) = function.kind() else {
             return Ok(Self::Aggregate(Aggregating::new(function, columns)?.into()));
         };
@@ -76,6 +84,9 @@ impl Calling {
     ) -> Result<Value> {
         match self {
             Self::Aggregate(aggregate) => aggregate.value(&place.frame, rows.stored(), run).await,
+            Self::UserAggregate(aggregate) => {
+                Box::pin(aggregate.value(&place.frame, rows.stored(), run)).await
+            }
             Self::Builtin(builtin) => builtin.value(row, place, rows, run).await,
         }
     }

@@ -46,7 +46,7 @@ impl Progress {
         let (mut progress, mut filter) = (Self::default(), KEY + 1);
         for call in &window.calls {
             let end = filter + 1 + call.args.len();
-            progress.calls.push(Calling::new(call.spec.function, filter..end)?);
+            progress.calls.push(Calling::new(&call.spec.function, filter..end)?);
             filter = end;
         }
         Ok(progress)

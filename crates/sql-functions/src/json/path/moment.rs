@@ -101,7 +101,9 @@ impl Moment {
         other: &Self,
         session: Option<&dyn FormatContext>,
     ) -> Result<Option<Ordering>> {
-        let Ok(ty) = crate::common_type(&[self.ty, other.ty], "") else { return Ok(None) };
+        let Ok(ty) = crate::Resolver::default().common_type(&[self.ty, other.ty], "") else {
+            return Ok(None);
+        };
         let widened = |moment: &Self| {
             let cast = find_cast(moment.ty, ty, CastContext::Explicit);
             cast.map(|cast| moment.apply(cast.for_comparison(), session)).transpose()
