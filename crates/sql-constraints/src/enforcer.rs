@@ -3,7 +3,7 @@
 //! An action adds its own events to the end of the queue. So cascades need no recursion, and cycles end
 //! when no further row changes.
 
-use quorate_sql_exec::Host;
+use quorate_sql_exec::{Host, RoleSwitch};
 use quorate_sql_schema::{ForeignKey, KeyAction, TableLock};
 use quorate_sql_store::{Cause, Event, EventKind, SqlTransaction};
 use quorate_sql_types::work::yield_now;
@@ -33,7 +33,7 @@ pub(crate) struct Acting<'a> {
 impl Drop for Acting<'_> {
     fn drop(&mut self) {
         self.enforcer.transaction.set_user(self.user);
-        self.enforcer.host.act_as(None);
+        self.enforcer.host.leave_role();
     }
 }
 
@@ -71,7 +71,7 @@ impl Enforcer<'_> {
     pub(crate) fn as_role(&mut self, role: Oid) -> Acting<'_> {
         let user = self.transaction.user();
         self.transaction.set_user(role);
-        self.host.act_as(Some(role));
+        self.host.enter_role(role, RoleSwitch::Cascade);
         Acting { enforcer: Enforcer { transaction: self.transaction, host: self.host }, user }
     }
 

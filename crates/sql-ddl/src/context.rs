@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use quorate_sql_bind::Scope;
+use quorate_sql_bind::{Scope, Variables};
 use quorate_sql_constraints::Enforcer;
 use quorate_sql_exec::{Execution, Host};
 use quorate_sql_parser::QualifiedName;
@@ -33,6 +33,8 @@ pub struct Context<'a> {
     pub temporary_schema: &'a str,
     /// For the query of CREATE TABLE AS.
     pub parameters: &'a [(Type, Value)],
+    /// In a routine, they replace the parameters.
+    pub variables: Option<&'a dyn Variables>,
     /// What the planner may use.
     pub rules: Rules,
     /// The setting `default_statistics_target`.

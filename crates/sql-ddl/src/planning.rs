@@ -33,6 +33,16 @@ impl PlanContext for Facts<'_, '_> {
 }
 
 impl Context<'_> {
+    /// The values of a plan's parameters.
+    pub(crate) fn arguments(&self, plan: &Plan) -> Result<Vec<Value>> {
+        match self.variables {
+            Some(variables) => {
+                plan.variables.iter().map(|variable| variables.value(variable)).collect()
+            }
+            None => Ok(self.parameters.iter().map(|(_, value)| value.clone()).collect()),
+        }
+    }
+
     pub(crate) async fn plan(
         &mut self,
         planner: impl Fn(&Scope<'_>, &dyn PlanContext) -> Result<Plan>,
@@ -42,7 +52,7 @@ impl Context<'_> {
         if !self.transaction.load_samples(&relations).await && !generic.depends_on_values {
             return Ok(generic);
         }
-        let values = Vec::from_iter(self.parameters.iter().map(|(_, value)| value.clone()));
+        let values = self.arguments(&generic)?;
         let facts = Facts { context: self, values: Some(&values) };
         // A constant can fail where a parameter would never be evaluated.
         Ok(self.bind(|scope| planner(scope, &facts)).unwrap_or(generic))

@@ -9,7 +9,7 @@ use quorate_sql_types::{Result, Value};
 
 use crate::operator::{Cursor, Demand, common};
 use crate::run::{Run, State};
-use crate::{BATCH_ROWS_MAX, Context};
+use crate::{BATCH_ROWS_MAX, Context, Host};
 
 /// A running statement. After an error, or if one of its futures is dropped, it must not be used
 /// again, and its statement must be rolled back.
@@ -21,6 +21,7 @@ pub struct Execution {
     batch_memory: Reservation,
     progress: Progress,
     demand: Demand,
+    needs_rights: bool,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -35,7 +36,16 @@ impl Execution {
     pub fn new(plan: Arc<Plan>, parameters: Vec<Value>) -> Self {
         let state = State::new(&plan, parameters);
         let (root, batch_memory) = Default::default();
-        Self { plan, state, root, batch_memory, progress: Progress::New, demand: Demand::All }
+        let needs_rights = !plan.routines.is_empty();
+        Self {
+            plan,
+            needs_rights,
+            state,
+            root,
+            batch_memory,
+            progress: Progress::New,
+            demand: Demand::All,
+        }
     }
 
     /// Like [`Self::new`], and measures each operator for [`Self::into_measured`].
@@ -52,12 +62,22 @@ impl Execution {
             if (1..BATCH_ROWS_MAX).contains(&rows) { Demand::Likely(rows) } else { Demand::All };
     }
 
+    /// Checks the rights on its routines now, and not at the first row.
+    pub fn admit(&mut self, host: &dyn Host) -> Result<()> {
+        if std::mem::take(&mut self.needs_rights) {
+            host.check_execute(&self.plan.routines)
+        } else {
+            Ok(())
+        }
+    }
+
     /// The next rows, at least one, or `None` at the end. The first call makes all changes.
     pub async fn next(&mut self, context: &mut Context<'_>) -> Result<Option<Vec<Row>>> {
         self.batch_memory = Reservation::default();
         if self.progress == Progress::Done {
             return Ok(None);
         }
+        self.admit(context.host)?;
         let plan = &*self.plan;
         let run =
             &mut Run { plan, state: &mut self.state, storage: context.storage, host: context.host };
@@ -103,6 +123,7 @@ impl Execution {
 
     /// Inserts a batch of COPY FROM. The values must fit the plan's columns and their modifiers.
     pub async fn feed(&mut self, rows: Vec<Row>, context: &mut Context<'_>) -> Result<()> {
+        self.admit(context.host)?;
         self.state.fed = rows.into_iter();
         let plan = &*self.plan;
         let mut run =

@@ -44,6 +44,17 @@ pub struct Firing<'a> {
     pub role: Option<Oid>,
 }
 
+/// Why code runs with another role than its caller's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RoleSwitch {
+    /// SECURITY DEFINER, or a trigger that another role has queued.
+    Definer,
+    /// The action of a foreign key runs as the child's owner.
+    Cascade,
+    /// A materialized view is filled as its owner, whose code must leave nothing in the session.
+    Maintenance,
+}
+
 fn no_routines() -> SqlError {
     SqlError::unsupported("running a routine outside a session")
 }
@@ -113,8 +124,16 @@ pub trait Host: FunctionContext + Send {
     /// The time since any fixed moment. It never goes back.
     fn clock(&self) -> Duration;
 
-    /// Gives functions and virtual tables the rights of this role, or again those of the session.
-    fn act_as(&mut self, role: Option<Oid>);
+    /// Gives functions and virtual tables the rights of this role, until `leave_role`.
+    fn enter_role(&mut self, _role: Oid, _reason: RoleSwitch) {}
+
+    /// Returns to the previous role.
+    fn leave_role(&mut self) {}
+
+    /// Checks that the current role has EXECUTE on these routines.
+    fn check_execute(&self, _routines: &[Oid]) -> Result<()> {
+        Ok(())
+    }
 
     /// What `currval` and `lastval` return in this session.
     fn sequences(&mut self) -> &mut SequenceValues;

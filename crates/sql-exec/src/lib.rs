@@ -13,10 +13,10 @@ mod subquery;
 
 pub use effect::SequenceValues;
 pub use execution::Execution;
-pub use host::{Context, Firing, Host, RowStream, TransitionRows};
+pub use host::{Context, Firing, Host, RoleSwitch, RowStream, TransitionRows};
 pub use program::{SentProgram, load_program};
 pub use routine::evaluate;
-pub use spill::{BufferPosition, RowBuffer};
+pub use spill::{BufferPosition, Finger, RowArray, RowBuffer};
 
 /// A fixed seed keeps executions deterministic.
 type Hasher = foldhash::quality::FixedState;

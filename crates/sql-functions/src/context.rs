@@ -74,6 +74,8 @@ pub enum Fact {
     Query,
     /// `Value::Int`: the ID that the client received for cancelling.
     BackendPid,
+    /// `Value::Int`: the number of running triggers.
+    TriggerDepth,
     /// `Value::TimestampTz`: when the statement arrived.
     StatementTime,
     /// `Value::TimestampTz`: the present time.

@@ -23,7 +23,7 @@ pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 'a>>;
 /// The storage maintains indexes and enforces unique keys. Defaults, NOT NULL and CHECK are the
 /// caller's work. Values must have the variant of their column's type. A call sends one request to
 /// each range that it needs, so batches of about a thousand rows are cheapest.
-pub trait Storage: Send {
+pub trait Storage: Any + Send {
     /// Opens a scan, without a message. It never shows the writes of its own statement.
     fn scan(&mut self, scan: Scan<'_>) -> Result<Cursor>;
 

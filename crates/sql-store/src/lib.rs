@@ -15,6 +15,7 @@ mod notifications;
 mod past;
 mod past_rights;
 mod placement;
+mod routines;
 mod rows;
 #[cfg(test)]
 mod samples;
@@ -41,6 +42,7 @@ pub use placement::{
 };
 pub use quorate_range_placement::FormatLevel;
 pub use quorate_range_txn::Isolation;
+pub use routines::{DdlMark, StatementView};
 pub use schema::Claim;
 pub use sequences::Position;
 pub use services::{IndexProgram, PlainFormat, Services};

@@ -243,8 +243,8 @@ impl Environment {
         self.service.backups().cloned()
     }
 
-    fn report_completion(&mut self, Completion { at, notices }: Completion) -> Value {
-        self.step.warnings.extend(notices);
+    fn report_completion(&self, Completion { at, notices }: Completion) -> Value {
+        notices.into_iter().for_each(|notice| self.notify(notice));
         Value::Int(at.0.cast_signed())
     }
 }

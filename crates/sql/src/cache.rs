@@ -76,7 +76,7 @@ impl Source {
         }
     }
 
-    /// The part that has a plan.
+    /// The query in it, if any.
     pub(crate) fn query(&self) -> Option<&Query> {
         let statement = match &self.statement {
             Statement::Utility(Utility::Explain { statement, .. }) => statement,
@@ -91,6 +91,14 @@ impl Source {
             },
             _ => None,
         }
+    }
+
+    pub(crate) fn has_plan(&self) -> bool {
+        self.query().is_some() || matches!(self.statement, Statement::Utility(Utility::Call(_)))
+    }
+
+    pub(crate) fn forget_plan(&self) {
+        *lock(&self.planned) = None;
     }
 
     /// It may be outdated.
@@ -181,7 +189,7 @@ impl StatementCache {
             return;
         }
         if bytes > self.bytes_max / ENTRIES_MIN {
-            *lock(&source.planned) = None;
+            source.forget_plan();
             return;
         }
         source.cached_bytes.store(bytes, Relaxed);

@@ -7,24 +7,32 @@ use std::time::Duration;
 
 use quorate_sql_bind::{Reach, Scope, compile_guards};
 use quorate_sql_catalog::Viewer;
-use quorate_sql_exec::{Host, RowStream, SequenceValues};
+use quorate_sql_exec::{
+    Firing, Host, RoleSwitch, RowBuffer, RowStream, SequenceValues, TransitionRows,
+};
 use quorate_sql_functions::{CatalogFunction, ChannelFunction, Fact, FunctionContext};
 use quorate_sql_functions::{SeededRandom, SessionFunction, SettingScope};
-use quorate_sql_plan::ResultColumn;
+use quorate_sql_plan::{ResultColumn, RoutineCall};
 use quorate_sql_resources::{Reservation, Share};
+use quorate_sql_routines::Programs;
 use quorate_sql_schema::{
-    Catalog, Pending, Rights, Role, Row, SearchPath, Storage, StorageId, VirtualScan,
+    Catalog, Pending, Rights, Role, Row, SearchPath, Storage, StorageId, Transition, VirtualScan,
 };
-use quorate_sql_store::{Connection, OwnRows, SLOTS_MAX, SessionReport, Slots, SqlTransaction};
+use quorate_sql_store::{
+    Connection, OwnRows, ReadMode, SLOTS_MAX, SessionReport, Slots, SqlTransaction,
+};
 use quorate_sql_types::{
-    FormatContext, FormatSettings, Notice, Oid, Result, SqlError, Timestamp, Type, UserTypes,
-    Value, binary, check_size, text,
+    FormatContext, FormatSettings, Oid, Result, Timestamp, Type, UserTypes, Value, binary,
+    check_size, text,
 };
 
 use crate::channels::Channels;
+use crate::notices::Outbox;
+use crate::routines::{CallStack, Roles, Scopes};
 use crate::runner::{Block, Portal, PreparedStatements};
 use crate::service::Service;
 use crate::settings::{Definition, SERVER_VERSION, Settings, Values};
+use crate::supervision::Supervision;
 use crate::{Client, Format, Formats, Interrupt, Login, Response, Status};
 
 pub(crate) struct Environment {
@@ -40,8 +48,12 @@ pub(crate) struct Environment {
     /// The role that has logged in.
     pub(crate) authenticated: Oid,
     pub(crate) step: StepState,
-    /// The owner of the materialized view or child table whose SQL is running.
-    pub(crate) acting_as: Option<Oid>,
+    pub(crate) supervision: Arc<Supervision>,
+    pub(crate) outbox: Arc<Outbox>,
+    pub(crate) calls: CallStack,
+    pub(crate) roles: Roles,
+    pub(crate) scopes: Scopes,
+    pub(crate) programs: Programs,
     pub(crate) settings: Settings,
     pub(crate) sequences: SequenceValues,
     seeded_random: Option<SeededRandom>,
@@ -55,6 +67,7 @@ pub(crate) struct Environment {
     pub(crate) statements: PreparedStatements,
     /// The settings from which `path` and `format` were derived.
     pub(crate) followed: Arc<Values>,
+    followed_user: Oid,
     pub(crate) path: SearchPath,
     pub(crate) format: FormatSettings,
     pub(crate) status: Status,
@@ -66,6 +79,8 @@ pub(crate) struct Environment {
     pub(crate) portals: BTreeMap<String, Portal>,
     /// Numbers the portals, so that a rollback finds the newer ones.
     pub(crate) portals_opened: u64,
+    /// The cursors for which it has chosen a name.
+    pub(crate) cursors_named: u64,
 }
 
 /// What the functions of one statement or request leave behind.
@@ -79,7 +94,11 @@ pub(crate) struct StepState {
     pub(crate) lacks_samples: AtomicBool,
     /// The last plan to run was made for its values.
     pub(crate) has_custom_plan: AtomicBool,
-    pub(crate) warnings: Vec<Notice>,
+    pub(crate) warning_count: usize,
+    /// When `statement_timeout` ends it, on the monotonic clock.
+    pub(crate) expiry: Option<Duration>,
+    /// The session empties or drops its temporary tables, which fires no trigger.
+    pub(crate) is_cleaning_up: bool,
     /// A rollback would not undo everything, so the session must not repeat the statement.
     pub(crate) has_lasting_effect: bool,
     pub(crate) sessions: Option<Arc<[SessionReport]>>,
@@ -101,9 +120,11 @@ impl Environment {
             ("quorate.node_id", service.store.node().process().node.to_string()),
         ];
         let settings = Settings::new(Values::new(role.into(), fixed));
+        let share = service.account.open_share();
         let mut environment = Self {
             service: Arc::clone(service),
-            share: service.account.open_share(),
+            supervision: Supervision::new(service, &interrupt, &share),
+            share,
             authenticated: role.oid,
             slots: Slots::new(&service.store, &connection),
             drawn_id: None,
@@ -111,7 +132,13 @@ impl Environment {
             sequences: SequenceValues::default(),
             seeded_random: None,
             query: None,
-            acting_as: None,
+            outbox: Arc::default(),
+            calls: CallStack::default(),
+            roles: Roles::default(),
+            scopes: Scopes::default(),
+            programs: Programs::default(),
+            followed_user: role.oid,
+            cursors_named: 0,
             snapshot: None,
             statement_time: service.now(),
             catalog: Arc::default(),
@@ -139,10 +166,17 @@ impl Environment {
         self.catalog.rights(self.user(), self.path.database)
     }
 
-    /// Takes a new catalog, and the latest settings.
+    /// Whether `follow` would change nothing.
+    pub(crate) fn follows(&self, catalog: &Arc<Catalog>) -> bool {
+        Arc::ptr_eq(&self.catalog, catalog)
+            && Arc::ptr_eq(&self.followed, &self.settings.current)
+            && self.followed_user == self.user()
+    }
+
+    /// Takes a new catalog, and the latest settings and role.
     pub(crate) fn follow(&mut self, catalog: Arc<Catalog>) {
         let values = &self.settings.current;
-        if Arc::ptr_eq(&self.catalog, &catalog) && Arc::ptr_eq(&self.followed, values) {
+        if self.follows(&catalog) {
             return;
         }
         self.path = catalog.search_path(
@@ -152,6 +186,8 @@ impl Environment {
             &values.search_path,
         );
         self.format = FormatSettings { now: self.format.now, ..values.format.clone() };
+        self.followed_user = self.user();
+        self.scopes.enter(catalog.definitions_version(), &self.path, self.followed_user);
         (self.catalog, self.followed) = (catalog, Arc::clone(values));
     }
 
@@ -248,6 +284,9 @@ impl Environment {
             Fact::Database => Value::text(&self.login.database),
             Fact::Version => Value::text(format!("PostgreSQL {SERVER_VERSION}")),
             Fact::BackendPid => Value::Int(self.connection.process_id().into()),
+            Fact::TriggerDepth => {
+                Value::Int((self.calls.trigger_depth() + self.roles.cascade_depth()) as i64)
+            }
             Fact::StatementTime => Value::TimestampTz(self.statement_time),
             Fact::ClockTime => Value::TimestampTz(self.service.now()),
             Fact::StartTime => Value::TimestampTz(self.service.started),
@@ -299,9 +338,6 @@ impl FunctionContext for Environment {
     }
 
     fn set_setting(&mut self, name: &str, value: Option<&str>, scope: SettingScope) -> Result<()> {
-        if self.acting_as.is_some() {
-            return Err(SqlError::unsupported("set_config in a materialized view or a cascade"));
-        }
         self.set(name, value, scope)?;
         self.follow(Arc::clone(&self.catalog));
         Ok(())
@@ -357,8 +393,54 @@ impl Host for Environment {
         })
     }
 
-    fn act_as(&mut self, role: Option<Oid>) {
-        self.acting_as = role;
+    fn call_routine<'a>(
+        &'a mut self,
+        call: &'a Arc<RoutineCall>,
+        arguments: Vec<Value>,
+        storage: &'a mut dyn Storage,
+    ) -> Pending<'a, Value> {
+        Box::pin(self.run_function(call, arguments, storage))
+    }
+
+    fn routine_rows<'a>(
+        &'a mut self,
+        call: &'a Arc<RoutineCall>,
+        arguments: Vec<Value>,
+        storage: &'a mut dyn Storage,
+    ) -> Pending<'a, RowBuffer> {
+        Box::pin(self.run_set_function(call, arguments, storage))
+    }
+
+    fn fire_trigger<'a>(
+        &'a mut self,
+        firing: Firing<'a>,
+        storage: &'a mut dyn Storage,
+    ) -> Pending<'a, Option<Row>> {
+        Box::pin(self.run_trigger(firing, storage))
+    }
+
+    fn transition_rows(&self, side: Transition) -> Result<TransitionRows> {
+        self.calls.transition_rows(side)
+    }
+
+    fn check_setting(&self, name: &str, value: &str) -> Result<String> {
+        self.check_stored_setting(name, value)
+    }
+
+    fn check_execute(&self, routines: &[Oid]) -> Result<()> {
+        if self.settings.current.read_mode() != ReadMode::Current {
+            // As for tables, the user needs the right both now and then.
+            self.service.store.catalog().check_execute(self.user(), routines)?;
+        }
+        self.catalog.check_execute(self.user(), routines)
+    }
+
+    fn enter_role(&mut self, role: Oid, reason: RoleSwitch) {
+        self.push_role(role, reason);
+    }
+
+    fn leave_role(&mut self) {
+        self.pop_role();
     }
 
     fn clock(&self) -> Duration {

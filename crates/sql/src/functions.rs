@@ -218,8 +218,9 @@ impl Environment {
     }
 
     fn warn(&mut self, message: String) {
-        if self.step.warnings.len() < WARNINGS_MAX {
-            self.step.warnings.push(Notice::warning(SqlState::WARNING, message));
+        if self.step.warning_count < WARNINGS_MAX {
+            self.step.warning_count += 1;
+            self.notify(Notice::warning(SqlState::WARNING, message));
         }
     }
 }

@@ -10,6 +10,7 @@ use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use crate::Login;
 use crate::environment::Environment;
+use crate::functions::denied;
 use crate::settings::{Definition, MAX_STALENESS, READ_AT, Settings, Values};
 
 /// The SQLSTATEs of constraints and of WITH CHECK OPTION.
@@ -51,7 +52,7 @@ impl Login {
 impl Environment {
     /// The role whose rights apply.
     pub(crate) fn user(&self) -> Oid {
-        self.acting_as.unwrap_or(self.settings.current.identity.user)
+        self.roles.current().unwrap_or(self.settings.current.identity.user)
     }
 
     /// Applies the stored defaults, and then the client's settings.
@@ -60,7 +61,7 @@ impl Environment {
         let stored = stored_defaults(&catalog, self.authenticated, self.path.database);
         for SessionDefault { name, value, .. } in stored {
             // A default that no longer applies must not lock its users out.
-            let _ = self.set(name, Some(value), SettingScope::Session);
+            let _ = self.assign(name, Some(value), SettingScope::Session);
         }
         for (name, value) in requested {
             self.set(name, Some(value), SettingScope::Session)?;
@@ -77,6 +78,35 @@ impl Environment {
         value: Option<&str>,
         scope: SettingScope,
     ) -> Result<()> {
+        self.admit_value(name, value)?;
+        self.assign(name, value, scope)
+    }
+
+    /// Any user may choose the default, which is the safe value.
+    fn admit_value(&self, name: &str, value: Option<&str>) -> Result<()> {
+        if let (Some(setting), Some(value)) = (Definition::find(name), value)
+            && setting.needs_superuser()
+            && !value.eq_ignore_ascii_case(setting.default)
+            && !self.rights().is_superuser()
+        {
+            return Err(denied(&format!("to set parameter \"{}\"", setting.name), "SUPERUSER"));
+        }
+        Ok(())
+    }
+
+    /// Checks a value for the catalog, and returns the setting's name as SHOW spells it. Whether a user
+    /// may take a role is checked when the value applies.
+    pub(crate) fn check_stored_setting(&self, name: &str, value: &str) -> Result<String> {
+        self.admit_value(name, Some(value))?;
+        Values::clone(&self.settings.initial).set(name, value)?;
+        let name = Definition::find(name).map_or(name, |known| known.name);
+        if name == ROLE {
+            self.role_named(value)?;
+        }
+        Ok(name.into())
+    }
+
+    fn assign(&mut self, name: &str, value: Option<&str>, scope: SettingScope) -> Result<()> {
         if let Some(moment) =
             value.filter(|it| name.eq_ignore_ascii_case(READ_AT) && !it.is_empty())
         {
@@ -87,6 +117,7 @@ impl Environment {
         if !names_a_role(name) {
             return self.settings.set(name, value, scope);
         }
+        self.roles.admit_setting(name)?;
         let (initial, mut identity) =
             (&self.settings.initial.identity, self.settings.current.identity.clone());
         let is_role = name.eq_ignore_ascii_case(ROLE);
@@ -131,20 +162,18 @@ impl Environment {
         if let Some(assignment) = &mut default.assignment
             && let Some(value) = assignment.text()?
         {
-            Values::clone(&self.settings.initial).set(&assignment.name, &value)?;
-            if let Some(known) = Definition::find(&assignment.name) {
-                assignment.name = known.name.into();
-            }
-            // The login checks whether its user may take that role.
-            if assignment.name == ROLE {
-                self.role_named(&value)?;
-            }
+            assignment.name = self.check_stored_setting(&assignment.name, &value)?;
         }
         Ok(Some(Ddl::Access(Access::SetDefault(default).into())))
     }
 
+    /// The error as a client or a handler may see it.
+    pub(crate) fn presentable(&self, error: SqlError) -> SqlError {
+        if error.is_raised { error } else { self.redact(error).name_types(self) }
+    }
+
     /// The detail of a violated constraint quotes a row. Only a reader of its table may see that.
-    pub(crate) fn redact(&self, mut error: SqlError) -> SqlError {
+    fn redact(&self, mut error: SqlError) -> SqlError {
         let table = || {
             let schema = self.catalog.schema_named(self.path.database, error.schema.as_ref()?)?;
             self.catalog.relation_named(schema.oid, error.table.as_ref()?)

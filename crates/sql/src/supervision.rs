@@ -9,7 +9,7 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::Duration;
@@ -18,7 +18,6 @@ use quorate_sql_resources::{Reservation, Share};
 use quorate_sql_types::work::{self, Supervisor, Upcoming};
 use quorate_sql_types::{Result, SqlError};
 
-use crate::environment::Environment;
 use crate::{Cause, Deadline, Interrupt, Service};
 
 /// A computation may use this much without a charge, so that the pages of a full node can be decoded.
@@ -29,6 +28,10 @@ pub(crate) struct Supervision {
     interrupt: Arc<Interrupt>,
     /// The timeout of the running step. A computing step polls no timer, so it reads the clock.
     expiry: Mutex<Option<Expiry>>,
+    /// The timer of the running step is outdated.
+    has_new_expiry: AtomicBool,
+    /// An address at the start of the running poll's stack.
+    stack_base: AtomicUsize,
     share: Share,
     /// Present from the first checkpoint of a computation until it waits or ends.
     computation: Mutex<Option<Computation>>,
@@ -50,13 +53,24 @@ struct Expiry {
     cause: Cause,
 }
 
+fn stack_address() -> usize {
+    let local = 0_u8;
+    std::hint::black_box(&raw const local).addr()
+}
+
 impl Supervision {
-    pub(crate) fn new(environment: &Environment) -> Arc<Self> {
+    pub(crate) fn new(
+        service: &Arc<Service>,
+        interrupt: &Arc<Interrupt>,
+        share: &Share,
+    ) -> Arc<Self> {
         Arc::new(Self {
-            service: Arc::clone(&environment.service),
-            interrupt: Arc::clone(&environment.interrupt),
+            service: Arc::clone(service),
+            interrupt: Arc::clone(interrupt),
             expiry: Mutex::default(),
-            share: environment.share.clone(),
+            has_new_expiry: AtomicBool::new(false),
+            stack_base: AtomicUsize::new(0),
+            share: share.clone(),
             computation: Mutex::default(),
             is_computing: AtomicBool::new(false),
         })
@@ -82,6 +96,13 @@ impl Supervision {
         let mut timer = deadline.map(|it| (self.service.sleep(it.after), it.cause));
         poll_fn(|context| {
             self.interrupt.wake_on_raise(context.waker());
+            if self.has_new_expiry.load(Relaxed) {
+                self.has_new_expiry.store(false, Relaxed);
+                let now = self.service.platform.clock();
+                timer = work::lock(&self.expiry).map(|Expiry { at, cause }| {
+                    (self.service.sleep(at.saturating_sub(now)), cause)
+                });
+            }
             if let Some((_, cause)) = timer.take_if(|it| it.0.as_mut().poll(context).is_ready()) {
                 self.interrupt.raise(cause);
             }
@@ -93,6 +114,20 @@ impl Supervision {
         .await
     }
 
+    /// Replaces the timeouts of the running step, whose procedure has begun a new transaction.
+    pub(crate) fn reschedule(&self, statement: Option<Duration>, transaction: Option<Duration>) {
+        let statement = statement.map(|at| Expiry { at, cause: Cause::StatementTimeout });
+        let transaction = transaction.map(|at| Expiry { at, cause: Cause::TransactionTimeout });
+        *work::lock(&self.expiry) =
+            statement.into_iter().chain(transaction).min_by_key(|expiry| expiry.at);
+        self.has_new_expiry.store(true, Relaxed);
+    }
+
+    /// The part of its thread's stack that the running step uses.
+    pub(crate) fn stack_bytes(&self) -> usize {
+        self.stack_base.load(Relaxed).abs_diff(stack_address())
+    }
+
     fn begin(&self, deadline: Option<Deadline>) {
         self.interrupt.permit();
         *work::lock(&self.expiry) = deadline.map(|Deadline { after, cause }| Expiry {
@@ -102,6 +137,7 @@ impl Supervision {
     }
 
     fn watch<T>(self: &Arc<Self>, work: impl FnOnce() -> T) -> Result<T> {
+        self.stack_base.store(stack_address(), Relaxed);
         let result = work::supervise(Arc::<Self>::clone(self), work);
         if self.is_computing.swap(false, Relaxed) {
             *work::lock(&self.computation) = None;

@@ -14,7 +14,7 @@ use crate::{Error, Limit};
 pub struct Savepoint(Arc<Boundary>);
 
 /// A statement that pauses while its transaction runs others.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Statement {
     began: Option<Savepoint>,
     snapshot: Option<Timestamp>,
@@ -88,6 +88,11 @@ impl Transaction {
         let statement = Statement { began: self.statement.take(), snapshot: self.snapshot };
         self.end_statement();
         statement
+    }
+
+    /// The open statement, for a later one that must see the same.
+    pub fn copy_statement(&self) -> Option<Statement> {
+        Some(Statement { began: Some(self.statement.clone()?), snapshot: self.snapshot })
     }
 
     /// Ends the open statement, and continues a suspended one.

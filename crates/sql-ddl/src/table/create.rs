@@ -74,7 +74,7 @@ impl<'b> Context<'b> {
         }
         let table = editor.save();
         if create.with_data {
-            let values = self.parameters.iter().map(|(_, value)| value.clone()).collect();
+            let values = self.arguments(&plan)?;
             let count = self.insert_all(&table, Execution::new(plan.into(), values)).await?;
             *tag = format!("SELECT {count}");
         }
@@ -98,12 +98,11 @@ impl<'b> Context<'b> {
     /// Turns the statement into an ordinary one, which reads at the transaction's isolation level.
     async fn begin_query(&mut self, query: &Query) -> Result<Plan> {
         let types = Vec::from_iter(self.parameters.iter().map(|(ty, _)| Some(*ty)));
+        let parameters = self.variables.map_or(Parameters::Inferred(&types), Parameters::Variables);
         loop {
             let version = self.catalog().version();
-            let plan = self
-                .plan(|scope, facts| plan(query, scope, Parameters::Inferred(&types), facts))
-                .await?;
-            if plan.parameters.len() > types.len() {
+            let plan = self.plan(|scope, facts| plan(query, scope, parameters, facts)).await?;
+            if self.variables.is_none() && plan.parameters.len() > types.len() {
                 return Err(error!(
                     UNDEFINED_PARAMETER,
                     "there is no parameter ${}",

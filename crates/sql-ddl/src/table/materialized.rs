@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_sql_bind::{describe_view, plan_view};
-use quorate_sql_exec::Execution;
+use quorate_sql_exec::{Execution, RoleSwitch};
 use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::ddl::{CreateMaterialized, Refresh};
 use quorate_sql_schema::{Index, Locked, Locking, Materialized, Privileges, Relation, RowLock};
@@ -147,7 +147,7 @@ impl<'a, 'b> Deputy<'a, 'b> {
     fn new(context: &'a mut Context<'b>, owner: Oid) -> Self {
         let user = context.user();
         context.transaction.set_user(owner);
-        context.host.act_as(Some(owner));
+        context.host.enter_role(owner, RoleSwitch::Maintenance);
         Self { context, user }
     }
 }
@@ -155,6 +155,6 @@ impl<'a, 'b> Deputy<'a, 'b> {
 impl Drop for Deputy<'_, '_> {
     fn drop(&mut self) {
         self.context.transaction.set_user(self.user);
-        self.context.host.act_as(None);
+        self.context.host.leave_role();
     }
 }

@@ -5,6 +5,7 @@ use quorate_sql_schema::Row;
 use quorate_sql_types::Result;
 
 use super::file::RowFile;
+use crate::Host;
 use crate::run::Run;
 
 /// A read in the file skips fewer rows than this.
@@ -12,7 +13,7 @@ const ROWS_PER_LANDMARK: usize = 32;
 
 /// Keeps its first rows in memory, and the rest in a file with a sparse index.
 #[derive(Default)]
-pub(crate) struct RowArray {
+pub struct RowArray {
     count: usize,
     rows: Vec<Row>,
     memory: Reservation,
@@ -22,7 +23,7 @@ pub(crate) struct RowArray {
 
 /// One reader's place in one [`RowArray`]. Reading the same row or the next is cheapest.
 #[derive(Default)]
-pub(crate) struct Finger {
+pub struct Finger {
     reader: SpillReader,
     /// The rows of the file that lie before the reader.
     passed: usize,
@@ -35,25 +36,32 @@ impl RowArray {
         self.count
     }
 
-    pub(crate) fn push(&mut self, row: Row, run: &mut Run<'_>) -> Result<()> {
+    /// Like `push`, and counts the spilled bytes.
+    pub(crate) fn add(&mut self, row: Row, run: &mut Run<'_>) -> Result<()> {
+        let before = self.file.end();
+        self.push(row, run.host)?;
+        run.state.spilled_bytes += self.file.end() - before;
+        Ok(())
+    }
+
+    /// Adds a row at the end.
+    pub fn push(&mut self, row: Row, host: &dyn Host) -> Result<()> {
         let (in_file, end) = (self.count - self.rows.len(), self.file.end());
         self.count += 1;
-        if in_file == 0 && !run.host.should_spill(&self.memory) {
-            self.memory.grow(row_size(&row), run.host.share())?;
+        if in_file == 0 && !host.should_spill(&self.memory) {
+            self.memory.grow(row_size(&row), host.share())?;
             self.rows.push(row);
             return Ok(());
         }
         if in_file.is_multiple_of(ROWS_PER_LANDMARK) {
-            self.memory.grow(size_of::<u64>(), run.host.share())?;
+            self.memory.grow(size_of::<u64>(), host.share())?;
             self.landmarks.push(end);
         }
-        self.file.push(&row, run.host)?;
-        run.state.spilled_bytes += self.file.end() - end;
-        Ok(())
+        self.file.push(&row, host)
     }
 
     /// The row must exist.
-    pub(crate) fn get<'a>(&'a mut self, number: usize, finger: &'a mut Finger) -> Result<&'a Row> {
+    pub fn get<'a>(&'a mut self, number: usize, finger: &'a mut Finger) -> Result<&'a Row> {
         let Some(wanted) = number.checked_sub(self.rows.len()) else {
             return Ok(&self.rows[number]);
         };

@@ -6,7 +6,7 @@ mod file;
 mod sorter;
 mod table;
 
-pub(crate) use array::{Finger, RowArray};
+pub use array::{Finger, RowArray};
 pub use buffer::{BufferPosition, RowBuffer};
 pub(crate) use sorter::{SortColumn, Sorter, compare_values};
 pub(crate) use table::{RowTable, Wanted, hash_of};

@@ -262,8 +262,6 @@ impl Host for Session {
         unreachable!("these tests read no feed")
     }
 
-    fn act_as(&mut self, _: Option<Oid>) {}
-
     fn session_function(
         &mut self,
         _: SessionFunction,

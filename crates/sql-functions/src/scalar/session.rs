@@ -27,6 +27,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("session_user", |c| c.context.fact(Fact::SessionUser)),
     scalar("current_database", |c| c.context.fact(Fact::Database)),
     scalar("version", |c| c.context.fact(Fact::Version)),
+    scalar("pg_trigger_depth", |c| c.context.fact(Fact::TriggerDepth)).since_level(2),
     scalar("pg_backend_pid", |c| c.context.fact(Fact::BackendPid)),
     scalar("inet_client_addr", |c| c.context.fact(Fact::ClientAddress)),
     scalar("inet_client_port", |c| c.context.fact(Fact::ClientPort)),

@@ -17,7 +17,7 @@ pub(super) fn with_keywords(name: &str, arguments: Vec<Expr>, position: u32) -> 
 
 impl Tokens<'_> {
     /// Everything after the name of a function.
-    pub(super) fn call(&mut self, name: QualifiedName) -> Result<ExprKind> {
+    pub(crate) fn call(&mut self, name: QualifiedName) -> Result<ExprKind> {
         let mut call = Call::plain(name, Vec::new());
         self.expect("(")?;
         call.star = self.eat("*");

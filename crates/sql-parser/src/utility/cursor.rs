@@ -1,6 +1,6 @@
-//! DECLARE, FETCH and MOVE. Cursors only move forward.
+//! DECLARE, FETCH and MOVE.
 
-use quorate_sql_types::Result;
+use quorate_sql_types::{Result, SqlError, SqlState};
 
 use crate::{Query, Tokens};
 
@@ -11,6 +11,8 @@ pub struct Declare {
     pub name: String,
     /// BINARY.
     pub is_binary: bool,
+    /// SCROLL or NO SCROLL.
+    pub scroll: Scroll,
     /// WITH HOLD: it outlasts the commit.
     pub is_held: bool,
     /// Its rows.
@@ -28,7 +30,7 @@ pub enum Scroll {
     No,
 }
 
-/// Advances a cursor.
+/// Moves a cursor.
 #[derive(Clone, Debug)]
 pub struct Fetch {
     /// The cursor.
@@ -51,29 +53,31 @@ pub enum Distance {
 }
 
 pub(super) fn declare(tokens: &mut Tokens<'_>) -> Result<Declare> {
-    let (name, mut is_binary) = (tokens.identifier()?, false);
+    let (name, mut words) = (tokens.identifier()?, Vec::new());
     while !tokens.eat("cursor") {
-        if tokens.peek("scroll") {
-            return Err(tokens.unsupported("a cursor with SCROLL"));
+        let word = tokens.expect_any(&["binary", "scroll", "no", "insensitive", "asensitive"])?;
+        if word == "no" {
+            tokens.expect("scroll")?;
         }
-        match tokens.expect_any(&["binary", "no", "insensitive", "asensitive"])? {
-            "binary" => is_binary = true,
-            "no" => tokens.expect("scroll")?,
-            // No cursor sees later changes.
-            _ => {}
-        }
+        words.push(word);
     }
+    let conflict = |both| {
+        SqlError::new(SqlState::INVALID_CURSOR_DEFINITION, format!("cannot specify both {both}"))
+    };
+    let scroll = match (words.contains(&"scroll"), words.contains(&"no")) {
+        (true, true) => return Err(conflict("SCROLL and NO SCROLL")),
+        (true, false) => Scroll::Yes,
+        (false, true) => Scroll::No,
+        (false, false) => Scroll::Unspecified,
+    };
+    // No cursor sees later changes, so its sensitivity does not matter.
+    let is_binary = words.contains(&"binary");
     let is_held = !tokens.eat_all(&["without", "hold"]) && tokens.eat_all(&["with", "hold"]);
     tokens.expect("for")?;
-    Ok(Declare { name, is_binary, is_held, query: tokens.select()? })
+    Ok(Declare { name, is_binary, scroll, is_held, query: tokens.select()? })
 }
 
 pub(super) fn fetch(command: &str, tokens: &mut Tokens<'_>) -> Result<Fetch> {
-    let backward = |tokens: &Tokens<'_>| tokens.unsupported("moving a cursor other than forward");
-    let count = |tokens: &mut Tokens<'_>| {
-        let count = Some(tokens.integer()?);
-        count.filter(|&count| count > 0).ok_or_else(|| backward(tokens))
-    };
     let start = tokens.mark();
     let words = ["next", "first", "absolute", "relative", "forward", "prior", "last", "backward"];
     let distance = match tokens.eat_any(&words) {
@@ -82,14 +86,22 @@ pub(super) fn fetch(command: &str, tokens: &mut Tokens<'_>) -> Result<Fetch> {
             tokens.reset(start);
             Distance::Forward(1)
         }
-        Some("prior" | "last" | "backward") => return Err(backward(tokens)),
+        Some("next") => Distance::Forward(1),
+        Some("prior") => Distance::Forward(-1),
         Some("first") => Distance::Absolute(1),
-        Some("absolute") => Distance::Absolute(count(tokens)?),
-        Some("relative") => Distance::Relative(count(tokens)?),
-        Some("forward") | None if tokens.eat("all") => Distance::Forward(i64::MAX),
-        Some("forward") | None if tokens.peek_number() => Distance::Forward(count(tokens)?),
-        _ => Distance::Forward(1),
+        Some("last") => Distance::Absolute(-1),
+        Some("absolute") => Distance::Absolute(tokens.integer()?),
+        Some("relative") => Distance::Relative(tokens.integer()?),
+        Some("backward") => Distance::Forward(count(tokens)?.saturating_neg()),
+        _ => Distance::Forward(count(tokens)?),
     };
     tokens.eat_any(&["from", "in"]);
     Ok(Fetch { name: tokens.identifier()?, distance, returns_rows: command == "fetch" })
+}
+
+fn count(tokens: &mut Tokens<'_>) -> Result<i64> {
+    if tokens.eat("all") {
+        return Ok(i64::MAX);
+    }
+    if tokens.peek_number() { tokens.integer() } else { Ok(1) }
 }

@@ -2,6 +2,7 @@
 
 mod copy;
 mod cursor;
+mod routine;
 mod setting;
 mod transaction;
 
@@ -11,6 +12,7 @@ use quorate_sql_types::Result;
 pub use setting::{Assignment, Set, SetConstraints};
 pub use transaction::{Chain, Control};
 
+use crate::ast::Call;
 use crate::{Expr, Query, Sourced, Statement, Tokens, TypeName};
 
 /// A statement of this grammar. Where a name is optional, `None` means ALL.
@@ -61,6 +63,10 @@ pub enum Utility {
     },
     /// COPY.
     Copy(Box<Copy>),
+    /// DO, with its block in PL/pgSQL.
+    Do(String),
+    /// CALL.
+    Call(Box<Call>),
     /// LISTEN.
     Listen(String),
     /// UNLISTEN.
@@ -72,6 +78,33 @@ pub enum Utility {
         /// Empty if the statement has none.
         payload: String,
     },
+}
+
+impl Utility {
+    /// Its name in messages.
+    pub fn command(&self) -> &'static str {
+        match self {
+            Self::Control(_) => "transaction control",
+            Self::SetConstraints(_) => "SET CONSTRAINTS",
+            Self::Declare(_) => "DECLARE CURSOR",
+            Self::Set(_) => "SET",
+            Self::Reset(_) => "RESET",
+            Self::Show(_) => "SHOW",
+            Self::Discard(_) => "DISCARD",
+            Self::Deallocate(_) => "DEALLOCATE",
+            Self::Fetch(_) => "FETCH",
+            Self::Close(_) => "CLOSE",
+            Self::Copy(_) => "COPY",
+            Self::Do(_) => "DO",
+            Self::Call(_) => "CALL",
+            Self::Listen(_) => "LISTEN",
+            Self::Unlisten(_) => "UNLISTEN",
+            Self::Prepare { .. } => "PREPARE",
+            Self::Execute { .. } => "EXECUTE",
+            Self::Explain { .. } => "EXPLAIN",
+            Self::Notify { .. } => "NOTIFY",
+        }
+    }
 }
 
 /// What DISCARD forgets.
@@ -114,7 +147,7 @@ pub enum Argument {
 /// Returns `None` if the statement belongs to another grammar.
 pub(crate) fn parse(tokens: &mut Tokens<'_>) -> Result<Option<Utility>> {
     let command = tokens.symbol(0);
-    if ["do", "call", "load", "checkpoint"].contains(&command) {
+    if ["load", "checkpoint"].contains(&command) {
         return Err(tokens.unsupported(command.to_ascii_uppercase()));
     }
     tokens.advance();
@@ -148,6 +181,8 @@ pub(crate) fn parse(tokens: &mut Tokens<'_>) -> Result<Option<Utility>> {
         "close" => Utility::Close(all_or(tokens, Tokens::identifier)?),
         "explain" => explain(tokens)?,
         "copy" => Utility::Copy(Box::new(copy::parse(tokens)?)),
+        "do" => Utility::Do(routine::block(tokens)?),
+        "call" => Utility::Call(routine::call(tokens)?),
         "listen" => Utility::Listen(tokens.identifier()?),
         "unlisten" if tokens.eat("*") => Utility::Unlisten(None),
         "unlisten" => Utility::Unlisten(Some(tokens.identifier()?)),

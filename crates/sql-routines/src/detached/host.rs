@@ -137,8 +137,6 @@ impl Host for Detached {
         Duration::ZERO
     }
 
-    fn act_as(&mut self, _: Option<Oid>) {}
-
     fn sequences(&mut self) -> &mut SequenceValues {
         self.insist(refusal("a sequence"));
         &mut self.sequences

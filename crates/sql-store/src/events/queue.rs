@@ -30,6 +30,7 @@ pub(crate) struct EventQueue {
     spool: Spool,
     pub(crate) agenda: Agenda,
     pub(crate) is_replica: bool,
+    deferred_trigger_count: u64,
 }
 
 /// The events that one statement must handle or defer.
@@ -127,6 +128,11 @@ impl SqlTransaction {
         !self.events.agenda.deferred.is_empty()
     }
 
+    /// Grows with each statement that leaves a trigger to the commit.
+    pub fn deferred_trigger_count(&self) -> u64 {
+        self.events.deferred_trigger_count
+    }
+
     /// The checks that changes of this table's rows still await.
     pub fn deferred_for(&self, table: Oid) -> Vec<Cause> {
         self.events.agenda.causes.iter().filter(|cause| cause.changed == table).copied().collect()
@@ -163,6 +169,8 @@ impl SqlTransaction {
                 self.copy_events(events, &immediate)?,
             ),
         };
+        self.events.deferred_trigger_count +=
+            u64::from(deferred.iter().any(|cause| cause.kind == EventKind::Triggered));
         let agenda = &mut self.events.agenda;
         agenda.end = agenda.end.max(later.end());
         agenda.deferred.append(later);

@@ -40,6 +40,11 @@ impl Draft {
         self.sealed
     }
 
+    pub(crate) fn objects_changed_after(&self, change_count: usize) -> impl Iterator<Item = Oid> {
+        let ids = self.log.iter().skip(change_count).map(|(id, _)| *id);
+        ids.filter_map(|id| if let ObjectId::Oid(oid) = id { Some(oid) } else { None })
+    }
+
     pub(crate) fn changes(&self) -> Changes {
         let mut changes = Changes::new();
         changes.extend(self.log.iter().cloned());

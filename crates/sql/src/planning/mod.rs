@@ -6,12 +6,13 @@ mod facts;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use quorate_sql_bind::Parameters;
+use quorate_sql_bind::{Parameters, Variables};
 use quorate_sql_parser::Statement;
+use quorate_sql_parser::utility::Utility;
 use quorate_sql_plan::{Plan, Rules};
 use quorate_sql_schema::{CatalogVersion, SearchPath};
 use quorate_sql_store::{Edition, StatisticsView};
-use quorate_sql_types::{Result, Value};
+use quorate_sql_types::Result;
 
 use self::choice::Choice;
 pub(crate) use self::facts::Facts;
@@ -39,7 +40,7 @@ impl Environment {
 
     /// The generic plan.
     pub(crate) fn plan(&self, source: &Source) -> Result<Arc<Plan>> {
-        Ok(Arc::clone(&self.generic(source)?.plan))
+        Ok(Arc::clone(&self.generic(source, None)?.plan))
     }
 
     /// The generic plan, with the types that the client has learned.
@@ -49,22 +50,25 @@ impl Environment {
 
     /// The plan to run.
     pub(crate) fn plan_for(&self, invocation: Invocation<'_>) -> Result<Arc<Plan>> {
-        let Invocation { source, prepared, parameters, .. } = invocation;
+        let Invocation { source, prepared, variables, .. } = invocation;
         let generic = match prepared {
             Some(prepared) => self.generic_as(source, prepared)?,
-            None => self.generic(source)?,
+            None => self.generic(source, variables)?,
         };
-        let custom = self.custom(source, &generic, parameters);
+        let custom = self.custom(invocation, &generic);
         self.step.has_custom_plan.store(custom.is_some(), Relaxed);
         Ok(custom.map_or_else(|| Arc::clone(&generic.plan), Arc::new))
     }
 
-    fn generic(&self, source: &Source) -> Result<Arc<Generic>> {
-        if let Some(cached) = source.plan().filter(|cached| self.is_current(cached)) {
+    fn generic(&self, source: &Source, variables: Option<&dyn Variables>) -> Result<Arc<Generic>> {
+        if let Some(cached) = source.plan().filter(|cached| self.is_current(cached))
+            && variables
+                .is_none_or(|now| cached.plan.variables.iter().all(|then| now.still_has(then)))
+        {
             return Ok(cached);
         }
-        let (generic, bytes) =
-            self.service.measure(|| self.new_generic(source, source.parameters()));
+        let parameters = variables.map_or_else(|| source.parameters(), Parameters::Variables);
+        let (generic, bytes) = self.service.measure(|| self.new_generic(source, parameters));
         let generic = generic?;
         source.keep_plan(&generic, bytes);
         self.service.cache.recount(source);
@@ -92,7 +96,7 @@ impl Environment {
     /// The client encodes and decodes by the types that it learned when it prepared the statement,
     /// so a new plan must keep them.
     fn generic_as(&self, source: &Source, prepared: &Prepared) -> Result<Arc<Generic>> {
-        let mut generic = self.generic(source)?;
+        let mut generic = self.generic(source, None)?;
         if generic.plan.parameters != prepared.parameters {
             let types = Vec::from_iter(prepared.parameters.iter().copied().map(Some));
             generic = self.new_generic(source, Parameters::Inferred(&types))?;
@@ -121,8 +125,14 @@ impl Environment {
 
     /// `None` if the generic plan should run. That includes any error, because a constant can fail
     /// where a parameter would never be evaluated.
-    fn custom(&self, source: &Source, generic: &Generic, values: &[Value]) -> Option<Plan> {
-        let is_wanted = match self.settings.current.planning.mode {
+    fn custom(&self, invocation: Invocation<'_>, generic: &Generic) -> Option<Plan> {
+        let Invocation { source, variables, .. } = invocation;
+        let mode = self.settings.current.planning.mode;
+        if generic.choice.is_none() && !matches!(mode, PlanCacheMode::Custom) {
+            return None;
+        }
+        let values = &invocation.arguments(&generic.plan).ok()?;
+        let is_wanted = match mode {
             PlanCacheMode::Auto => generic.choice.as_ref()?.wants_custom(values),
             PlanCacheMode::Custom => generic.choice.is_some() || !values.is_empty(),
             PlanCacheMode::Generic => false,
@@ -131,7 +141,8 @@ impl Environment {
             return None;
         }
         let facts = Facts::custom(self, values);
-        let mut plan = self.plan_anew(source, source.parameters(), &facts).ok()?;
+        let parameters = variables.map_or_else(|| source.parameters(), Parameters::Variables);
+        let mut plan = self.plan_anew(source, parameters, &facts).ok()?;
         if plan.parameters != generic.plan.parameters {
             let types = Vec::from_iter(generic.plan.parameters.iter().copied().map(Some));
             plan = self.plan_anew(source, Parameters::Inferred(&types), &facts).ok()?;
@@ -149,8 +160,14 @@ impl Environment {
         facts: &Facts<'_>,
     ) -> Result<Plan> {
         count(&self.service.counters.plans);
+        if let Statement::Utility(Utility::Call(call)) = &source.statement {
+            return quorate_sql_bind::plan_call(call, &self.scope(), parameters);
+        }
         let query = source.query().expect("only a statement with a query is planned");
         let mut plan = quorate_sql_bind::plan(query, &self.scope(), parameters, facts)?;
+        if matches!(parameters, Parameters::Variables(_)) {
+            return Ok(plan);
+        }
         // As in PostgreSQL, a client sees a column of a domain as its base.
         for column in &mut plan.columns {
             (column.ty, column.typmod) = self.catalog.base_type(column.ty, column.typmod);

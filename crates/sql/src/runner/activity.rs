@@ -6,7 +6,7 @@ use quorate_sql_parser::ddl::Ddl;
 use quorate_sql_parser::{Statement, without_constants};
 use quorate_sql_store::{Effect, SessionState, StatementKey};
 
-use super::Runner;
+use super::{Runner, tag_count};
 use crate::Status;
 use crate::cache::Source;
 
@@ -46,7 +46,7 @@ impl Runner<'_> {
             self.environment.interrupt.begin_commit();
         }
         let service = &self.environment.service;
-        let rows = tag.rsplit_once(' ').and_then(|(_, count)| count.parse().ok()).unwrap_or(0);
+        let rows = tag_count(tag);
         let effect = match tag.split(' ').next() {
             Some("SELECT" | "FETCH") => Effect::Read(rows),
             Some("INSERT" | "UPDATE" | "DELETE" | "MERGE") => Effect::Wrote(rows),

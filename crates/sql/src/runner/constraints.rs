@@ -8,7 +8,6 @@ use quorate_sql_types::{Notice, Result, Severity};
 use super::Runner;
 use super::statement::Place;
 use super::transaction::needs_block;
-use crate::Client;
 
 impl Runner<'_> {
     pub(crate) async fn enforce_constraints(&mut self) -> Result<()> {
@@ -33,13 +32,12 @@ impl Runner<'_> {
         &mut self,
         set: &SetConstraints,
         place: Place,
-        client: &mut dyn Client,
     ) -> Result<()> {
         if !self.is_in_block(place) {
-            self.notify(
-                &Notice { severity: Severity::Warning, report: needs_block("SET CONSTRAINTS") },
-                client,
-            );
+            self.environment.notify(Notice {
+                severity: Severity::Warning,
+                report: needs_block("SET CONSTRAINTS"),
+            });
         }
         let timing = if set.defers { Timing::Deferred } else { Timing::Immediate };
         let (were_modes_fixed, mut named) = (self.environment.settings.are_modes_fixed, None);

@@ -1,115 +1,238 @@
-//! DECLARE, FETCH and MOVE.
+//! DECLARE, FETCH, MOVE and CLOSE, and the cursors of routines.
 
 use std::sync::Arc;
 
 use quorate_sql_exec::{Execution, RowBuffer};
 use quorate_sql_parser::Statement;
-use quorate_sql_parser::utility::{Declare, Distance, Fetch, Utility};
+use quorate_sql_parser::utility::{Declare, Distance, Fetch, Scroll, Utility};
 use quorate_sql_resources::row_size;
 use quorate_sql_store::Extent;
-use quorate_sql_types::{Result, SqlError};
+use quorate_sql_types::{Result, SqlError, SqlState};
 
 use super::Runner;
-use super::portal::State;
+use super::portal::{Portal, State};
 use super::query::changes_rows;
 use super::rows::Rows;
-use super::statement::{Invocation, Outcome};
+use super::scroll::{Past, Rerun, has_fixed_order};
+use super::statement::{Invocation, Outcome, Place};
 use super::transaction::needs_block;
+use crate::environment::Environment;
 use crate::{Client, Format, Formats};
 
+#[derive(Clone, Copy)]
+pub(crate) struct CursorOptions {
+    pub(crate) scroll: Scroll,
+    pub(crate) is_held: bool,
+    pub(crate) is_binary: bool,
+}
+
+/// The passed rows that a move returns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kept {
+    None,
+    Last,
+    All,
+}
+
+impl Environment {
+    pub(crate) fn new_cursor_name(&mut self) -> String {
+        loop {
+            self.cursors_named += 1;
+            let name = format!("<unnamed portal {}>", self.cursors_named);
+            if !self.portals.contains_key(&name) {
+                return name;
+            }
+        }
+    }
+}
+
 impl Runner<'_> {
-    pub(crate) async fn declare(
+    pub(super) async fn declare(
         &mut self,
         declare: &Declare,
         invocation: Invocation<'_>,
     ) -> Result<()> {
-        if !declare.is_held && !self.is_in_block(invocation.place) {
+        let Declare { scroll, is_held, is_binary, .. } = *declare;
+        if !is_held && !self.is_in_block(invocation.place) {
             return Err(needs_block("DECLARE CURSOR"));
         }
+        let rows = self.open_query(invocation).await?;
+        let options = CursorOptions { scroll, is_held, is_binary };
+        self.add_cursor(declare.name.clone(), options, rows, invocation)
+    }
+
+    /// Fixes what a query sees, but reads nothing yet. A routine's change runs at once.
+    pub(crate) async fn open_query(&mut self, invocation: Invocation<'_>) -> Result<Box<Rows>> {
         let plan = self.begin_query(invocation, Extent::Part).await?;
         self.admit_plan(&plan)?;
-        if changes_rows(&plan) || (plan.writes && declare.is_held) {
-            return Err(SqlError::unsupported(
-                "a cursor that changes rows, or locks them WITH HOLD,",
-            ));
+        if !plan.returns_rows {
+            return Err(Rows::none_for_cursor());
         }
-        if plan.has_feed && declare.is_held {
-            return Err(SqlError::unsupported("a cursor WITH HOLD for a feed"));
+        if changes_rows(&plan) && invocation.place != Place::InRoutine {
+            return Err(SqlError::unsupported("a cursor that changes rows"));
         }
         // A snapshot would hold collection back for as long as the feed runs.
         if !plan.has_feed || !plan.relations.is_empty() {
             self.storage().take_snapshot().await?;
         }
-        let execution = Execution::new(Arc::clone(&plan), invocation.parameters.to_vec());
+        let mut execution = Execution::new(Arc::clone(&plan), invocation.arguments(&plan)?);
+        // Another role may fetch the rows.
+        execution.admit(self.environment)?;
+        let mut rows = Rows::running(Arc::clone(&plan), execution);
+        if changes_rows(&plan) {
+            self.store_rest(&mut rows).await?;
+        }
+        Ok(rows)
+    }
+
+    /// If the rows are those of a query, it must be the open statement.
+    pub(crate) fn add_cursor(
+        &mut self,
+        name: String,
+        options: CursorOptions,
+        mut rows: Box<Rows>,
+        invocation: Invocation<'_>,
+    ) -> Result<()> {
+        let mut past = if options.scroll == Scroll::Yes {
+            Past::Kept(Box::default())
+        } else {
+            Past::Forgotten
+        };
         let plan_bytes = std::mem::take(&mut self.environment.step.plan_memory).bytes();
-        let bytes =
-            plan_bytes.max(invocation.source.derived_bytes()) + row_size(invocation.parameters);
-        let mut rows = Rows::running(plan, execution);
+        let mut bytes = plan_bytes.max(invocation.source.derived_bytes());
+        if let Some(plan) = rows.running_plan() {
+            let parameters = invocation.arguments(plan)?;
+            bytes += row_size(&parameters);
+            let only_reads = !plan.writes && !plan.has_feed;
+            if !only_reads && (options.is_held || options.scroll == Scroll::Yes) {
+                let option = if options.is_held { "WITH HOLD" } else { "with SCROLL" };
+                let work = if plan.has_feed { "for a feed" } else { "that locks rows" };
+                return Err(SqlError::unsupported(format_args!("a cursor {option} {work}")));
+            }
+            if only_reads
+                && options.scroll == Scroll::Unspecified
+                && has_fixed_order(&plan.main.root)
+            {
+                let can_repeat = !options.is_held && !plan.calls_routines && !plan.is_volatile();
+                past = match self.storage().statement_view().filter(|_| can_repeat) {
+                    Some(view) => {
+                        Past::Repeatable(Rerun { plan: Arc::clone(plan), parameters, view }.into())
+                    }
+                    None => Past::Kept(Box::default()),
+                };
+            }
+        }
         self.pause(&mut rows);
-        let formats = Formats(Vec::from_iter(declare.is_binary.then_some(Format::Binary)));
-        self.open_portal(declare.name.clone(), formats, State::Started(rows), bytes)?.is_held =
-            declare.is_held;
+        let formats = Formats(Vec::from_iter(options.is_binary.then_some(Format::Binary)));
+        let portal = self.open_portal(name, formats, State::Started(rows), bytes)?;
+        portal.is_held = options.is_held;
+        portal.position.past = past;
+        portal.text = Some(Arc::clone(&invocation.source.text));
         Ok(())
     }
 
-    pub(crate) async fn fetch(
+    pub(super) async fn fetch(
         &mut self,
         fetch: &Fetch,
-        client: &mut dyn Client,
+        client: Option<&mut dyn Client>,
     ) -> Result<Outcome> {
-        let mut portal = self.take_portal(&fetch.name)?;
-        let State::Started(rows) = &mut portal.state else {
+        let kept = if fetch.returns_rows { Kept::All } else { Kept::None };
+        self.move_cursor(&fetch.name, fetch.distance, kept, client).await
+    }
+
+    pub(crate) async fn move_cursor(
+        &mut self,
+        name: &str,
+        distance: Distance,
+        kept: Kept,
+        client: Option<&mut dyn Client>,
+    ) -> Result<Outcome> {
+        let mut portal = self.take_portal(name)?;
+        // No rollback moves a cursor back.
+        self.environment.step.has_lasting_effect |= portal.is_held;
+        let outcome = self.move_portal(&mut portal, distance, kept, client).await?;
+        self.environment.portals.insert(name.into(), portal);
+        Ok(outcome)
+    }
+
+    async fn move_portal(
+        &mut self,
+        portal: &mut Portal,
+        distance: Distance,
+        kept: Kept,
+        mut client: Option<&mut dyn Client>,
+    ) -> Result<Outcome> {
+        let Portal { state: State::Started(rows), position, .. } = portal else {
             return Err(SqlError::unsupported("FETCH from a portal that has not been executed"));
         };
-        let ahead = |distance| portal.position.saturating_add_signed(distance);
-        let wanted = match fetch.distance {
-            Distance::Forward(i64::MAX) => ahead(1)..=u64::MAX,
-            Distance::Forward(count) => ahead(1)..=ahead(count),
-            Distance::Relative(distance) => ahead(distance)..=ahead(distance),
-            Distance::Absolute(row) if row as u64 > portal.position => row as u64..=row as u64,
-            Distance::Absolute(_) => {
-                return Err(SqlError::unsupported("moving a cursor other than forward"));
+        match distance {
+            Distance::Forward(0) | Distance::Relative(0) if kept == Kept::None => {
+                return Ok(Outcome::Done(
+                    format!("MOVE {}", u8::from(position.is_on_row())).into(),
+                ));
             }
-        };
-        let (mut buffer, mut count) = (RowBuffer::default(), 0);
-        while portal.position < *wanted.end()
+            Distance::Absolute(..0) => {
+                drop(self.seek(rows, position, u64::MAX, 0, &mut client).await?)
+            }
+            _ => {}
+        }
+        let route = position.route(distance)?;
+        let (mut buffer, mut last) = (RowBuffer::default(), None);
+        let (mut number, mut count) = (route.first, 0);
+        while count < route.count
             && let Some(row) =
-                self.next_row_for(rows, wanted.end() - portal.position, client).await?
+                self.seek(rows, position, number, route.count - count - 1, &mut client).await?
         {
-            portal.position += 1;
-            count += u64::from(wanted.contains(&portal.position));
-            if fetch.returns_rows && count > 0 {
-                buffer.push(row, self.environment)?;
+            count += 1;
+            number = number.saturating_add_signed(route.step);
+            match kept {
+                Kept::All => buffer.push(row, self.environment)?,
+                Kept::Last | Kept::None => last = Some(row),
             }
             // Only FETCH ALL may end early: drivers take fewer rows than their count for the end.
-            if *wanted.end() == u64::MAX && rows.is_feed_drained() {
+            if matches!(distance, Distance::Forward(i64::MAX)) && rows.is_feed_drained() {
                 break;
             }
         }
         self.pause(rows);
-        let columns = rows.columns().to_vec();
-        self.environment.portals.insert(fetch.name.clone(), portal);
-        if !fetch.returns_rows {
+        if kept == Kept::None {
             return Ok(Outcome::Done(format!("MOVE {count}").into()));
         }
-        let mut fetched = Rows::listed(columns, Vec::new(), format!("FETCH {count}").into());
-        fetched.continue_with(buffer);
+        let tag = format!("FETCH {count}").into();
+        let mut fetched = Rows::listed(rows.columns().to_vec(), Vec::from_iter(last), tag);
+        if kept == Kept::All {
+            fetched.continue_with(buffer);
+        }
         Ok(Outcome::Rows(fetched))
     }
 
+    pub(crate) fn close_cursor(&mut self, name: &str) -> Result<()> {
+        if self.environment.portals.get(name).is_some_and(|portal| portal.is_pinned) {
+            let message = format!("cannot drop pinned portal \"{name}\"");
+            return Err(SqlError::new(SqlState::INVALID_CURSOR_STATE, message));
+        }
+        self.environment.step.has_lasting_effect |= self.take_portal(name)?.is_held;
+        Ok(())
+    }
+
     /// In a simple query, only FETCH from a BINARY cursor returns anything but text.
-    pub(crate) fn cursor_formats(&self, statement: &Statement) -> Option<Formats> {
+    pub(super) fn cursor_formats(&self, statement: &Statement) -> Option<Formats> {
         let Statement::Utility(Utility::Fetch(fetch)) = statement else { return None };
         Some(self.environment.portals.get(&fetch.name)?.formats.clone())
     }
 
-    /// Comes before a commit, when only the cursors WITH HOLD are left.
-    pub(crate) async fn store_held_cursors(&mut self) -> Result<()> {
+    /// Lets these cursors outlast the transaction. Their functions can open and close others.
+    pub(super) async fn store_cursors(&mut self, stays: fn(&Portal) -> bool) -> Result<()> {
         let _may_rest = self.environment.share.may_rest();
-        for name in Vec::from_iter(self.environment.portals.keys().cloned()) {
-            let mut portal = self.take_portal(&name)?;
+        let is_due = |_: &String, portal: &mut Portal| stays(portal) && portal.needs_transaction();
+        while let Some((name, mut portal)) =
+            { self.environment.portals.extract_if(.., is_due).next() }
+        {
             if let State::Started(rows) = &mut portal.state {
                 self.store_rest(rows).await?;
+            }
+            if matches!(portal.position.past, Past::Repeatable(_)) {
+                portal.position.past = Past::Forgotten;
             }
             self.environment.portals.insert(name, portal);
         }

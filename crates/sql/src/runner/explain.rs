@@ -159,7 +159,7 @@ impl Runner<'_> {
         if options.analyze {
             self.admit_plan(&plan)?;
             let mut execution =
-                Execution::analyzed(Arc::clone(&plan), invocation.parameters.to_vec());
+                Execution::analyzed(Arc::clone(&plan), invocation.arguments(&plan)?);
             serialization = self.discard_rows(&mut execution, &plan, options.serialize).await?;
             measured = execution.into_measured();
         }

@@ -13,8 +13,10 @@ mod explain;
 mod plan_locks;
 mod portal;
 mod prepared;
+mod procedure;
 mod query;
 mod rows;
+mod scroll;
 mod snapshot;
 mod statement;
 mod statements;
@@ -24,18 +26,17 @@ mod transaction;
 use std::sync::Arc;
 
 use quorate_sql_store::SqlTransaction;
-use quorate_sql_types::{Notice, Severity};
 
+pub(crate) use self::cursor::{CursorOptions, Kept};
 pub(crate) use self::portal::Portal;
 pub use self::query::CHANGED_RESULT_TYPE;
-pub(crate) use self::query::check_columns;
-pub(crate) use self::rows::{Rows, text_columns};
-pub(crate) use self::statement::{Invocation, Place};
+pub(crate) use self::query::{changes_rows, check_columns};
+pub(crate) use self::rows::{Rows, tag_count, text_columns};
+pub(crate) use self::statement::{Invocation, Outcome, Place};
 pub(crate) use self::statements::{Prepared, PreparedStatements};
 pub(crate) use self::temporary::drop_schema;
 pub(crate) use self::transaction::Block;
 use crate::environment::Environment;
-use crate::{Client, Response};
 
 /// Borrows the two halves of a session. A running statement lends the same halves to its executor,
 /// so a routine can join them into a new runner.
@@ -84,16 +85,19 @@ impl Slot<'_> {
 }
 
 impl Runner<'_> {
-    pub(crate) fn send_warnings(&mut self, client: &mut dyn Client) {
-        std::mem::take(&mut self.environment.step.warnings)
-            .iter()
-            .for_each(|it| self.notify(it, client));
+    pub(crate) fn reborrow(&mut self) -> Runner<'_> {
+        let transaction = match &mut self.transaction {
+            Slot::Own(transaction) => Slot::Own(transaction),
+            Slot::Borrowed(transaction) => Slot::Borrowed(transaction),
+        };
+        Runner { environment: self.environment, transaction }
     }
 
-    fn notify(&self, notice: &Notice, client: &mut dyn Client) {
-        match (self.environment.settings.current.get("client_min_messages"), notice.severity) {
-            (Some("error"), Severity::Warning) | (Some("error" | "warning"), Severity::Notice) => {}
-            _ => client.send(Response::Notice(notice)),
+    /// Lets a routine see the transaction's catalog, and the latest settings and role.
+    pub(crate) fn follow_catalog(&mut self) {
+        let catalog = self.transaction.as_ref().map(SqlTransaction::catalog);
+        if !catalog.is_some_and(|catalog| self.environment.follows(catalog)) {
+            self.refresh();
         }
     }
 

@@ -75,7 +75,7 @@ impl Runner<'_> {
 
     /// Fails if the result of a prepared query is no longer what the client has learned.
     pub(crate) async fn check_prepared(&mut self, statement: &Loaded, step: Step) -> Result<()> {
-        let Some(source) = statement.source.as_ref().filter(|it| it.query().is_some()) else {
+        let Some(source) = statement.source.as_ref().filter(|source| source.has_plan()) else {
             return Ok(());
         };
         let planner = |environment: &Environment| {

@@ -1,18 +1,25 @@
 //! A portal is a statement with its parameters, and later its unread rows. A cursor is a portal too.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
-use quorate_sql_plan::ResultColumn;
+use quorate_sql_catalog::{Sink, emit};
+use quorate_sql_parser::utility::Distance;
+use quorate_sql_plan::{Plan, ResultColumn};
 use quorate_sql_resources::{Reservation, row_size};
-use quorate_sql_types::{Result, SqlError, SqlState, Type, Typmod, Value, binary, text};
+use quorate_sql_schema::Row;
+use quorate_sql_types::{Result, SqlError, SqlState, Timestamp, Type, Typmod, Value, binary, text};
 
 use super::Runner;
+use super::cursor::Kept;
 use super::plan_locks::Step;
 use super::prepared::Loaded;
 use super::query::check_columns;
 use super::rows::Rows;
+use super::scroll::{Past, Position};
 use super::statement::{Invocation, Outcome, Place};
 use super::statements::reserve_for;
+use crate::environment::Environment;
 use crate::{Bind, Client, Format, Formats, Response};
 
 /// For each session. Each can hold a batch of rows.
@@ -24,8 +31,12 @@ pub(crate) struct Portal {
     pub(crate) number: u64,
     pub(crate) formats: Formats,
     pub(crate) is_held: bool,
-    /// The rows that it has passed.
-    pub(crate) position: u64,
+    /// A routine's loop reads it.
+    pub(crate) is_pinned: bool,
+    pub(super) position: Position,
+    /// Its statement, for `pg_cursors`.
+    pub(super) text: Option<Arc<String>>,
+    created: Timestamp,
     pub(crate) state: State,
     /// Its plan and parameters.
     memory: Reservation,
@@ -37,11 +48,37 @@ pub(crate) enum State {
 }
 
 impl Portal {
+    pub(crate) fn running_plan(&self) -> Option<&Arc<Plan>> {
+        if let State::Started(rows) = &self.state { rows.running_plan() } else { None }
+    }
+
+    pub(super) fn needs_transaction(&self) -> bool {
+        self.running_plan().is_some() || matches!(self.position.past, Past::Repeatable(_))
+    }
+
     pub(crate) fn columns(&self) -> Option<&[ResultColumn]> {
         match &self.state {
             State::Bound { statement, .. } => statement.prepared.columns.as_deref(),
             State::Started(rows) => Some(rows.columns()),
         }
+    }
+}
+
+impl Environment {
+    /// The rows of `pg_cursors`.
+    pub(crate) fn cursor_rows(&self, mut out: Sink<'_>) -> Vec<Row> {
+        for (name, portal) in &self.portals {
+            emit!(
+                out,
+                name = name,
+                statement = portal.text.as_ref().map_or("", |text| text.as_str()),
+                is_holdable = portal.is_held,
+                is_binary = portal.formats.of(0) == Format::Binary,
+                is_scrollable = portal.position.can_scroll(),
+                creation_time = Value::TimestampTz(portal.created),
+            );
+        }
+        out.finish()
     }
 }
 
@@ -69,7 +106,17 @@ impl Runner<'_> {
         let memory = reserve_for(&name, own_bytes + bytes, &self.environment.share)?;
         self.environment.portals_opened += 1;
         let number = self.environment.portals_opened;
-        let portal = Portal { number, formats, is_held: false, position: 0, state, memory };
+        let portal = Portal {
+            number,
+            formats,
+            is_held: false,
+            is_pinned: false,
+            position: Position::default(),
+            text: None,
+            created: self.environment.statement_time,
+            state,
+            memory,
+        };
         Ok(self.environment.portals.entry(name).insert_entry(portal).into_mut())
     }
 
@@ -106,8 +153,9 @@ impl Runner<'_> {
         self.check_prepared(&statement, Step::Bind).await?;
         let source_bytes = statement.source.as_ref().map_or(0, |source| source.derived_bytes());
         let bytes = source_bytes + row_size(&parameters);
+        let text = prepared.text.as_ref().filter(|_| !bind.portal.is_empty()).cloned();
         let state = State::Bound { statement, parameters };
-        self.open_portal(bind.portal, bind.result_formats, state, bytes)?;
+        self.open_portal(bind.portal, bind.result_formats, state, bytes)?.text = text;
         Ok(())
     }
 
@@ -140,6 +188,24 @@ impl Runner<'_> {
         Ok(())
     }
 
+    /// Such a cursor must know each row that it passes, so Execute works like FETCH.
+    async fn execute_scrollable(
+        &mut self,
+        name: &str,
+        rows_max: u64,
+        client: &mut dyn Client,
+    ) -> Result<Option<Cow<'static, str>>> {
+        let distance = Distance::Forward(rows_max.try_into().unwrap_or(i64::MAX));
+        let Outcome::Rows(mut rows) =
+            self.move_cursor(name, distance, Kept::All, Some(&mut *client)).await?
+        else {
+            unreachable!("FETCH returns rows")
+        };
+        let formats = self.environment.portals[name].formats.clone();
+        let sent = self.send_rows(&mut rows, &formats, u64::MAX, client).await?;
+        Ok((sent < rows_max).then(|| format!("SELECT {sent}").into()))
+    }
+
     pub(crate) async fn execute(
         &mut self,
         name: String,
@@ -154,6 +220,16 @@ impl Runner<'_> {
             .is_some_and(|it| matches!(it.state, State::Bound { .. }))
         {
             self.admit(None)?;
+            if self
+                .environment
+                .portals
+                .get(&name)
+                .is_some_and(|portal| portal.position.can_scroll())
+            {
+                let tag = Box::pin(self.execute_scrollable(&name, rows_max, client)).await?;
+                client.send(tag.as_deref().map_or(Response::Suspended, Response::Complete));
+                return Ok(());
+            }
         }
         let (mut portal, mut measured) = (self.take_portal(&name)?, None);
         let outcome = match portal.state {
@@ -163,8 +239,14 @@ impl Runner<'_> {
                     client.send(Response::Empty);
                     return Ok(());
                 };
-                let invocation =
-                    Invocation { source, prepared: Some(prepared), parameters, place, rows_max };
+                let invocation = Invocation {
+                    source,
+                    prepared: Some(prepared),
+                    parameters,
+                    variables: None,
+                    place,
+                    rows_max,
+                };
                 measured = Some((Arc::clone(source), self.report_start(source)));
                 let outcome = self.run(invocation, client).await?;
                 if let (Outcome::Rows(rows), None) = (&outcome, source.query()) {
@@ -178,7 +260,7 @@ impl Runner<'_> {
             Outcome::Rows(mut rows) => {
                 let sent = self.send_rows(&mut rows, &portal.formats, rows_max, client).await?;
                 let tag = (sent < rows_max && !rows.is_feed_drained()).then(|| rows.tag(sent));
-                portal.position += sent;
+                portal.position.pass(sent);
                 portal.state = State::Started(rows);
                 if self.environment.block.is_some() {
                     // A plan that was made for this run lives as long as the portal.
@@ -199,7 +281,7 @@ impl Runner<'_> {
         if let Some((source, measurement)) = measured {
             self.report_success(&source, measurement, tag.as_deref().unwrap_or_default());
         }
-        self.send_warnings(client);
+        self.environment.outbox.send(client);
         client.send(tag.as_deref().map_or(Response::Suspended, Response::Complete));
         Ok(())
     }

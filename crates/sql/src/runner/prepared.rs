@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use quorate_sql_bind::{plan_arguments, resolve_type};
-use quorate_sql_exec::Execution;
 use quorate_sql_parser::utility::Utility;
 use quorate_sql_parser::{Expr, Query, Sourced, Statement, TypeName};
 use quorate_sql_plan::ResultColumn;
@@ -12,7 +11,6 @@ use quorate_sql_store::Extent;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
 
 use super::plan_locks::Step;
-use super::rows::Rows;
 use super::statement::{Invocation, show_columns};
 use super::statements::Prepared;
 use super::{Runner, explain};
@@ -40,6 +38,7 @@ impl Call {
             source: &self.source,
             prepared: Some(&self.prepared),
             parameters: &self.arguments,
+            variables: None,
             ..outer
         }
     }
@@ -111,17 +110,22 @@ impl Runner<'_> {
         let (text, declared) = (Some(Arc::clone(&source.text)), source.declared.clone());
         let time = Some(self.environment.statement_time);
         let mut prepared = Prepared { text, declared, command, time, ..Prepared::default() };
-        if source.query().is_some() {
+        if source.has_plan() {
             let plan = self.lock_plan(source, &|environment| environment.plan(source)).await?;
             prepared.parameters.clone_from(&plan.parameters);
-            prepared.columns = plan.returns_rows.then(|| plan.columns.clone());
+            prepared.columns = match &plan.procedure {
+                Some(procedure) => self.environment.output_columns(procedure),
+                None => plan.returns_rows.then(|| plan.columns.clone()),
+            };
         } else {
             let types = source.declared.iter().flatten().copied().collect::<Option<_>>();
             let message = "this statement cannot determine the data type of a parameter";
             prepared.parameters =
                 types.ok_or_else(|| SqlError::new(SqlState::INDETERMINATE_DATATYPE, message))?;
         }
-        if let Statement::Utility(utility) = &source.statement {
+        if let Statement::Utility(utility) = &source.statement
+            && !matches!(utility, Utility::Call(_))
+        {
             prepared.columns = self.columns_of(utility);
         }
         // From here on, the statement has the charge for its plan.
@@ -195,9 +199,7 @@ impl Runner<'_> {
             plan_arguments(arguments, &prepared.parameters, &it.scope()).map(Arc::new)
         };
         let plan = self.begin_statement(&planner, Extent::Part).await?;
-        let mut rows = Rows::running(Arc::clone(&plan), Execution::new(plan, Vec::new()));
-        self.store_rest(&mut rows).await?;
-        let arguments = self.next_row(&mut rows, 1).await?.expect("the arguments are one row");
+        let arguments = self.only_row(plan, Vec::new()).await?;
         Ok(Call { source, prepared, arguments })
     }
 }

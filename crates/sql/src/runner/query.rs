@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use quorate_sql_exec::Execution;
+use quorate_sql_parser::Statement;
+use quorate_sql_parser::utility::Utility;
 use quorate_sql_plan::{Command, Plan, ResultColumn};
 use quorate_sql_schema::{Relation, RelationUse, TableLock};
 use quorate_sql_store::{Begun, Extent, Isolation};
@@ -13,6 +15,7 @@ use super::plan_locks::is_about_schema;
 use super::rows::Rows;
 use super::statement::{Invocation, Outcome, Place};
 use crate::environment::Environment;
+use crate::routines::Running;
 use crate::service::count;
 
 /// The message if DDL has changed the columns of a prepared statement. Drivers then prepare it again.
@@ -115,14 +118,26 @@ impl Runner<'_> {
     ) -> Result<Arc<Plan>> {
         self.enter_read_mode().await?;
         self.storage();
-        for _ in 0..PLANS_MAX {
+        for round in 0..PLANS_MAX {
             let plan = self.plan_with(planner).await?;
             let version = self.environment.catalog.version();
+            // Without a table, no range would notice that this node has missed a replaced routine.
+            if !plan.routines.is_empty()
+                && plan.relations.is_empty()
+                && round == 0
+                && self.environment.calls.is_empty()
+            {
+                Box::pin(self.confirm_catalog()).await?;
+            }
             match self.storage().begin_statement(&plan.relations, version, extent).await? {
                 Begun::Ready => {
                     if plan.returns_rows && changes_rows(&plan) {
                         self.storage().forget_locked_rows();
                     }
+                    if self.environment.calls.fixed_view().is_some() {
+                        Box::pin(self.enter_fixed_view(&plan)).await?;
+                    }
+                    self.environment.calls.running = Running::Query(Arc::clone(&plan));
                     self.environment.snapshot = self.storage().snapshot();
                     return Ok(plan);
                 }
@@ -130,6 +145,24 @@ impl Runner<'_> {
             }
         }
         Err(schema_keeps_changing())
+    }
+
+    /// The statements of a STABLE or IMMUTABLE routine see what its caller sees.
+    async fn enter_fixed_view(&mut self, plan: &Plan) -> Result<()> {
+        let (Some(view), Some(transaction)) =
+            (self.environment.calls.fixed_view(), self.transaction.as_mut())
+        else {
+            return Ok(());
+        };
+        if let Some(view) = view {
+            transaction.enter_view(view);
+        }
+        // A plan may count on being the only read, but the view serves later statements too.
+        if !plan.relations.is_empty() || plan.calls_routines {
+            transaction.take_snapshot().await?;
+        }
+        *view = transaction.statement_view();
+        Ok(())
     }
 
     /// Replaces an error that rests on a row whose lock is lost.
@@ -180,19 +213,24 @@ impl Runner<'_> {
         if let Some(refusal) = &plan.refusal {
             return Err(refusal.clone());
         }
-        self.admit_write(match plan.command {
-            _ if !plan.writes || self.writes_only_temporary(plan) => return Ok(()),
+        if plan.has_feed && !self.environment.calls.is_empty() {
+            return Err(SqlError::unsupported("a feed in a routine"));
+        }
+        let command = match plan.command {
+            _ if !plan.writes => return Ok(()),
             Command::Select => "SELECT with locks or changes",
             Command::Insert => "INSERT",
             Command::Update => "UPDATE",
             Command::Delete => "DELETE",
             Command::Merge => "MERGE",
-        })
+        };
+        self.environment.calls.require_volatile(command)?;
+        if self.writes_only_temporary(plan) { Ok(()) } else { self.admit_write(command) }
     }
 
     /// A failover can cost a transaction its locks. If the statement is the whole transaction, and the
     /// client has seen none of it, the session repeats it.
-    pub(crate) async fn run_query(&mut self, invocation: Invocation<'_>) -> Result<Outcome> {
+    pub(crate) async fn run_with_retries(&mut self, invocation: Invocation<'_>) -> Result<Outcome> {
         let is_whole = invocation.place == Place::Alone && !self.is_in_block(invocation.place);
         let extent = if is_whole { Extent::WholeTransaction } else { Extent::Part };
         let isolation = self.environment.settings.modes.isolation;
@@ -205,6 +243,7 @@ impl Runner<'_> {
                 Err(error) => self.verify_error(error).await,
             };
             if error.code != SqlState::SERIALIZATION_FAILURE
+                || error.is_raised
                 || attempts == 0
                 || self.environment.step.has_lasting_effect
             {
@@ -217,11 +256,26 @@ impl Runner<'_> {
     }
 
     async fn attempt(&mut self, invocation: Invocation<'_>, extent: Extent) -> Result<Outcome> {
+        if let Statement::Utility(utility) = &invocation.source.statement {
+            let outcome = match utility {
+                Utility::Do(body) => Box::pin(self.run_block(body, invocation.place)).await?,
+                _ => Box::pin(self.call_procedure(invocation)).await?,
+            };
+            if extent == Extent::WholeTransaction {
+                self.commit_if_implicit().await?;
+            }
+            return Ok(outcome);
+        }
         let plan = self.begin_query(invocation, extent).await?;
         self.admit_plan(&plan)?;
-        let execution = Execution::new(Arc::clone(&plan), invocation.parameters.to_vec());
+        let execution = Execution::new(Arc::clone(&plan), invocation.arguments(&plan)?);
         let mut rows = Rows::running(Arc::clone(&plan), execution);
-        if changes_rows(&plan) {
+        // A function may write too. If its rows wait for the commit, a failover can be hidden.
+        let may_write = plan.calls_volatile_routines
+            && extent == Extent::WholeTransaction
+            && invocation.rows_max == u64::MAX
+            && !plan.has_feed;
+        if changes_rows(&plan) || may_write {
             // The client must not get the rows of RETURNING before all constraints are checked.
             self.store_rest(&mut rows).await?;
             if extent == Extent::WholeTransaction {

@@ -1,6 +1,7 @@
 //! The result of a statement on its way to the client. It can pause between any two rows.
 
 use std::borrow::Cow;
+use std::pin::pin;
 use std::sync::Arc;
 use std::vec;
 
@@ -10,10 +11,11 @@ use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::Row;
 use quorate_sql_store::Suspended;
 use quorate_sql_types::work::yield_now;
-use quorate_sql_types::{Result, Type, Typmod};
+use quorate_sql_types::{Result, SqlError, SqlState, Type, Typmod, Value};
 
 use super::Runner;
 use crate::protocol::await_feed;
+use crate::routines::Running;
 use crate::{Client, Formats, Response};
 
 /// As the size of a batch, this leaves the choice to the executor.
@@ -58,7 +60,19 @@ pub(crate) fn text_columns(names: &[&str]) -> Vec<ResultColumn> {
     names.iter().map(column).collect()
 }
 
+/// The number of rows at the end of a command's tag, or zero.
+pub(crate) fn tag_count(tag: &str) -> u64 {
+    tag.rsplit_once(' ').and_then(|(_, count)| count.parse().ok()).unwrap_or(0)
+}
+
 impl Rows {
+    pub(crate) fn none_for_cursor() -> SqlError {
+        SqlError::new(
+            SqlState::INVALID_CURSOR_DEFINITION,
+            "cannot open a statement without rows as a cursor",
+        )
+    }
+
     pub(crate) fn running(plan: Arc<Plan>, execution: Execution) -> Box<Self> {
         let supply = Supply::Running { execution, paused: None };
         let origin = Origin::Query { plan, affected: 0 };
@@ -93,6 +107,24 @@ impl Rows {
         match &self.origin {
             Origin::Query { plan, .. } => &plan.columns,
             Origin::Command { columns, .. } => columns,
+        }
+    }
+
+    pub(crate) fn plan(&self) -> Option<&Arc<Plan>> {
+        if let Origin::Query { plan, .. } = &self.origin { Some(plan) } else { None }
+    }
+
+    /// Present while further rows need the transaction.
+    pub(crate) fn running_plan(&self) -> Option<&Arc<Plan>> {
+        self.plan().filter(|_| matches!(self.supply, Supply::Running { .. }))
+    }
+
+    /// The number in the tag, before any row is sent.
+    pub(crate) fn count(&self) -> u64 {
+        match &self.origin {
+            Origin::Query { plan, .. } if plan.command == Command::Select => 0,
+            Origin::Query { affected, .. } => *affected,
+            Origin::Command { tag, .. } => tag_count(tag),
         }
     }
 
@@ -137,6 +169,9 @@ impl Runner<'_> {
                 Supply::Running { execution, paused } => {
                     if let Some(statement) = paused.take() {
                         self.storage().resume_statement(statement);
+                        if let Origin::Query { plan, .. } = &rows.origin {
+                            self.environment.calls.running = Running::Query(Arc::clone(plan));
+                        }
                     }
                     execution.set_batch_rows(wanted as usize);
                     let batch = execution.next(&mut self.context()).await?;
@@ -169,10 +204,29 @@ impl Runner<'_> {
         wanted: u64,
         client: &mut dyn Client,
     ) -> Result<Option<Row>> {
-        if matches!(&rows.origin, Origin::Query { plan, .. } if plan.has_feed) {
-            return Box::pin(await_feed(self.next_row(rows, wanted), client)).await;
+        match rows.running_plan().filter(|_| rows.batch.len() == 0) {
+            Some(plan) if plan.has_feed => {
+                let row = Box::pin(await_feed(self.next_row(rows, wanted), client)).await;
+                self.environment.outbox.send(client);
+                row
+            }
+            Some(plan) if plan.calls_routines => {
+                let outbox = Arc::clone(&self.environment.outbox);
+                outbox.deliver_during(pin!(self.next_row(rows, wanted)), client).await
+            }
+            _ => self.next_row(rows, wanted).await,
         }
-        self.next_row(rows, wanted).await
+    }
+
+    /// Runs the open statement, which computes a list of arguments.
+    pub(super) async fn only_row(
+        &mut self,
+        plan: Arc<Plan>,
+        parameters: Vec<Value>,
+    ) -> Result<Row> {
+        let mut rows = Rows::running(Arc::clone(&plan), Execution::new(plan, parameters));
+        self.store_rest(&mut rows).await?;
+        Ok(self.next_row(&mut rows, 1).await?.expect("the arguments are one row"))
     }
 
     /// Lets the transaction run other statements.

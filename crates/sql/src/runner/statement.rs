@@ -1,13 +1,16 @@
 //! Passes each kind of statement to the code that runs it.
 
 use std::borrow::Cow;
+use std::pin::pin;
+use std::sync::Arc;
 
+use quorate_sql_bind::Variables;
 use quorate_sql_exec::SequenceValues;
 use quorate_sql_functions::SettingScope;
 use quorate_sql_parser::Statement;
 use quorate_sql_parser::ddl::Ddl;
 use quorate_sql_parser::utility::{Assignment, Discard, Set, Utility};
-use quorate_sql_plan::ResultColumn;
+use quorate_sql_plan::{Plan, ResultColumn};
 use quorate_sql_types::{Notice, Result, Severity, SqlError, SqlState, Value};
 
 use super::Runner;
@@ -16,6 +19,7 @@ use super::statements::{Prepared, PreparedStatements};
 use super::transaction::needs_block;
 use crate::cache::Source;
 use crate::identity::{AUTHORIZATION, names_a_role};
+use crate::routines::Running;
 use crate::service::count;
 use crate::settings::{DEFINITIONS, Definition};
 use crate::{Client, Response, Status};
@@ -27,9 +31,27 @@ pub(crate) struct Invocation<'a> {
     /// What the client knows about its types.
     pub(crate) prepared: Option<&'a Prepared>,
     pub(crate) parameters: &'a [Value],
+    /// In a routine, they replace the parameters.
+    pub(crate) variables: Option<&'a dyn Variables>,
     pub(crate) place: Place,
     /// The rows that the client wants for now.
     pub(crate) rows_max: u64,
+}
+
+impl<'a> Invocation<'a> {
+    pub(crate) fn new(source: &'a Source, place: Place) -> Self {
+        Self { source, prepared: None, parameters: &[], variables: None, place, rows_max: u64::MAX }
+    }
+
+    /// The values of a plan's parameters.
+    pub(crate) fn arguments(&self, plan: &Plan) -> Result<Vec<Value>> {
+        match self.variables {
+            Some(variables) => {
+                plan.variables.iter().map(|variable| variables.value(variable)).collect()
+            }
+            None => Ok(self.parameters.to_vec()),
+        }
+    }
 }
 
 /// Where a statement stands among the client's requests.
@@ -43,6 +65,8 @@ pub(crate) enum Place {
     WithinText,
     /// It is the last of several in its text.
     EndOfText,
+    /// A routine runs it.
+    InRoutine,
 }
 
 pub(crate) enum Outcome {
@@ -59,8 +83,7 @@ impl Runner<'_> {
         place: Place,
         client: &mut dyn Client,
     ) -> Result<()> {
-        let invocation =
-            Invocation { source, prepared: None, parameters: &[], place, rows_max: u64::MAX };
+        let invocation = Invocation::new(source, place);
         let measurement = self.report_start(source);
         let tag = match self.run(invocation, client).await? {
             Outcome::Done(tag) => tag,
@@ -76,7 +99,7 @@ impl Runner<'_> {
             self.commit_if_implicit().await?;
         }
         self.report_success(source, measurement, &tag);
-        self.send_warnings(client);
+        self.environment.outbox.send(client);
         client.send(Response::Complete(&tag));
         Ok(())
     }
@@ -91,47 +114,68 @@ impl Runner<'_> {
         self.enter_transaction().statements += 1;
         // The rare statements are boxed, to keep this future small.
         match &invocation.source.statement {
-            Statement::Query(_) => self.run_query(invocation).await,
+            Statement::Utility(Utility::Copy(copy)) => {
+                let rows = Box::pin(self.copy(copy, invocation, client)).await?;
+                Ok(Outcome::Done(format!("COPY {rows}").into()))
+            }
+            Statement::Utility(Utility::Fetch(fetch)) => {
+                Box::pin(self.fetch(fetch, Some(client))).await
+            }
+            _ => {
+                let outbox = Arc::clone(&self.environment.outbox);
+                outbox.deliver_during(pin!(self.run_without_client(invocation)), client).await
+            }
+        }
+    }
+
+    /// Runs any statement but COPY.
+    pub(crate) async fn run_without_client(
+        &mut self,
+        invocation: Invocation<'_>,
+    ) -> Result<Outcome> {
+        match &invocation.source.statement {
+            Statement::Query(_) | Statement::Utility(Utility::Call(_) | Utility::Do(_)) => {
+                self.run_with_retries(invocation).await
+            }
             Statement::Utility(Utility::Control(control)) => {
-                Ok(Outcome::Done(self.control(control, client).await?.into()))
+                Ok(Outcome::Done(self.control(control).await?.into()))
             }
-            Statement::Utility(utility) => {
-                Box::pin(self.run_utility(utility, invocation, client)).await
-            }
+            Statement::Utility(utility) => Box::pin(self.run_utility(utility, invocation)).await,
             Statement::Ddl(ddl @ Ddl::Lock(_)) => {
                 let were_modes_fixed = self.environment.settings.are_modes_fixed;
-                let outcome = Box::pin(self.run_ddl(ddl, invocation, client)).await;
+                let outcome = Box::pin(self.run_ddl(ddl, invocation)).await;
                 self.keep_modes_open(were_modes_fixed);
                 outcome
             }
-            Statement::Ddl(ddl) => Box::pin(self.run_ddl(ddl, invocation, client)).await,
+            Statement::Ddl(ddl) => Box::pin(self.run_ddl(ddl, invocation)).await,
         }
     }
 
     /// Whether the running statement is known to share its transaction.
     pub(crate) fn is_in_block(&self, place: Place) -> bool {
         self.environment.status != Status::Idle
-            || matches!(place, Place::WithinText | Place::EndOfText)
+            || matches!(place, Place::WithinText | Place::EndOfText | Place::InRoutine)
             || self.environment.block.as_ref().is_some_and(|block| block.statements > 1)
     }
 
-    async fn run_ddl(
-        &mut self,
-        ddl: &Ddl,
-        invocation: Invocation<'_>,
-        client: &mut dyn Client,
-    ) -> Result<Outcome> {
+    async fn run_ddl(&mut self, ddl: &Ddl, invocation: Invocation<'_>) -> Result<Outcome> {
         if ddl.writes() {
             self.admit_write(ddl.command())?;
         }
         self.environment.check_backup_location(ddl)?;
         let (checked, mut notices) = (self.environment.with_checked_default(ddl)?, Vec::new());
         self.enter_read_mode().await?;
-        self.storage();
+        let transaction = self.storage();
+        let before = (invocation.place == Place::InRoutine)
+            .then(|| (transaction.mark_ddl(), Arc::clone(transaction.catalog())));
         let tag =
             self.execute_ddl(checked.as_ref().unwrap_or(ddl), Some(invocation), &mut notices).await;
-        notices.iter().for_each(|notice| self.notify(notice, client));
+        notices.into_iter().for_each(|notice| self.environment.notify(notice));
         let tag = tag?;
+        if let Some((mark, catalog)) = before {
+            let changed = self.storage().objects_changed_since(mark);
+            self.environment.check_nested_ddl(ddl, &changed, &catalog)?;
+        }
         // A change in several steps ends with a commit, also in a pipeline.
         if self.storage().has_begun_steps() {
             self.commit_if_implicit().await?;
@@ -153,6 +197,7 @@ impl Runner<'_> {
         let random = || u128::from(self.environment.service.platform.random());
         let salt = (random() << 64 | random()).to_be_bytes();
         let values = self.environment.settings.current.clone();
+        self.environment.calls.running = Running::Ddl(None);
         let context = quorate_sql_ddl::Context {
             is_in_block: invocation.is_none_or(|it| self.is_in_block(it.place)),
             session_user: values.identity.session_user,
@@ -160,6 +205,7 @@ impl Runner<'_> {
             search_path: &values.search_path,
             temporary_schema: &self.environment.connection.temporary_schema().clone(),
             parameters: &parameters,
+            variables: invocation.and_then(|invocation| invocation.variables),
             rules: values.planning.rules,
             statistics_target: values.planning.statistics_target,
             salt,
@@ -176,15 +222,15 @@ impl Runner<'_> {
         &mut self,
         utility: &Utility,
         invocation: Invocation<'_>,
-        client: &mut dyn Client,
     ) -> Result<Outcome> {
+        // No rollback undoes these.
+        self.environment.step.has_lasting_effect |=
+            matches!(utility, Utility::Prepare { .. } | Utility::Deallocate(_));
         let tag = match utility {
-            Utility::Control(control) => self.control(control, client).await?,
-            Utility::Set(set) => self.set(set, invocation.place, client).await.map(|()| "SET")?,
-            Utility::SetConstraints(set) => self
-                .set_constraints(set, invocation.place, client)
-                .await
-                .map(|()| "SET CONSTRAINTS")?,
+            Utility::Set(set) => self.set(set, invocation.place).await.map(|()| "SET")?,
+            Utility::SetConstraints(set) => {
+                self.set_constraints(set, invocation.place).await.map(|()| "SET CONSTRAINTS")?
+            }
             Utility::Listen(channel) => self.environment.listen(channel).map(|()| "LISTEN")?,
             Utility::Unlisten(it) => {
                 self.environment.unlisten(it.as_deref()).map(|()| "UNLISTEN")?
@@ -208,7 +254,7 @@ impl Runner<'_> {
             }
             Utility::Execute { name, arguments } => {
                 let call = self.call(name, arguments).await?;
-                return self.run_query(call.within(invocation)).await;
+                return self.run_with_retries(call.within(invocation)).await;
             }
             Utility::Deallocate(Some(name)) => {
                 self.environment.statements.get(name)?;
@@ -222,29 +268,28 @@ impl Runner<'_> {
             Utility::Declare(declare) => {
                 self.declare(declare, invocation).await.map(|()| "DECLARE CURSOR")?
             }
-            Utility::Fetch(fetch) => return self.fetch(fetch, client).await,
-            Utility::Close(Some(name)) => self.take_portal(name).map(|_| "CLOSE CURSOR")?,
+            Utility::Fetch(fetch) => return self.fetch(fetch, None).await,
+            Utility::Close(Some(name)) => self.close_cursor(name).map(|()| "CLOSE CURSOR")?,
             Utility::Close(None) => {
-                self.environment.portals.clear();
+                for name in Vec::from_iter(self.environment.portals.keys().cloned()) {
+                    self.close_cursor(&name)?;
+                }
                 "CLOSE CURSOR ALL"
             }
             Utility::Explain { options, statement } => {
                 return self.explain(options, statement, invocation).await;
             }
-            Utility::Copy(copy) => {
-                let rows = self.copy(copy, invocation, client).await?;
-                return Ok(Outcome::Done(format!("COPY {rows}").into()));
+            Utility::Control(_) | Utility::Copy(_) | Utility::Call(_) | Utility::Do(_) => {
+                unreachable!("the callers run {}", utility.command())
             }
         };
         Ok(Outcome::Done(tag.into()))
     }
 
-    async fn set(&mut self, set: &Set, place: Place, client: &mut dyn Client) -> Result<()> {
+    async fn set(&mut self, set: &Set, place: Place) -> Result<()> {
         if let Some(command) = set.local_command.filter(|_| !self.is_in_block(place)) {
-            self.notify(
-                &Notice { severity: Severity::Warning, report: needs_block(command) },
-                client,
-            );
+            self.environment
+                .notify(Notice { severity: Severity::Warning, report: needs_block(command) });
         }
         if let [only] = &set.assignments[..]
             && only.name == Assignment::SNAPSHOT

@@ -46,7 +46,10 @@ impl Runner<'_> {
         let parsed = quorate_sql_parser::parse(text)?;
         let Statement::Ddl(ddl) = &parsed[0].statement else { unreachable!("{text} is DDL") };
         self.storage().set_user(oids::FIRST_ROLE);
-        self.execute_ddl(ddl, None, &mut Vec::new()).await.map(drop)
+        self.environment.step.is_cleaning_up = true;
+        let tag = self.execute_ddl(ddl, None, &mut Vec::new()).await;
+        self.environment.step.is_cleaning_up = false;
+        tag.map(drop)
     }
 }
 

@@ -15,9 +15,9 @@ use quorate_sql_store::{ReadMode, Savepoint, SqlTransaction};
 use quorate_sql_types::{Notice, Result, SqlError, SqlState};
 
 use super::Runner;
+use crate::Status;
 use crate::environment::Environment;
 use crate::settings::Settings;
-use crate::{Client, Status};
 
 pub(crate) struct Block {
     /// On the monotonic clock.
@@ -50,6 +50,18 @@ pub(crate) fn needs_block(command: &str) -> SqlError {
 }
 
 impl Environment {
+    /// Passes the current role and settings on.
+    pub(crate) fn configure(&self, transaction: &mut SqlTransaction) {
+        let Settings { modes, current, are_modes_fixed, .. } = &self.settings;
+        transaction.set_user(self.user());
+        transaction.set_lock_timeout_ms(current.timeouts.lock);
+        transaction.set_replica(current.is_replica);
+        if !are_modes_fixed {
+            transaction.set_isolation(modes.isolation);
+        }
+        transaction.set_read_only(modes.is_read_only);
+    }
+
     /// The holder of the table locks so far, or else a new transaction.
     pub(super) fn take_transaction(&mut self) -> SqlTransaction {
         let holder = self.lock_holder.take();
@@ -80,14 +92,8 @@ impl Runner<'_> {
     pub(crate) fn storage(&mut self) -> &mut SqlTransaction {
         let environment = &mut *self.environment;
         let transaction = self.transaction.get_or_insert_with(|| environment.take_transaction());
-        let Settings { modes, current, .. } = &environment.settings;
-        transaction.set_user(environment.user());
-        transaction.set_lock_timeout_ms(current.timeouts.lock);
-        if !environment.settings.are_modes_fixed {
-            transaction.set_isolation(modes.isolation);
-        }
-        transaction.set_read_only(modes.is_read_only);
-        self.environment.settings.are_modes_fixed = true;
+        environment.configure(transaction);
+        environment.settings.are_modes_fixed = true;
         transaction
     }
 
@@ -140,19 +146,13 @@ impl Runner<'_> {
             })
     }
 
-    pub(crate) async fn control(
-        &mut self,
-        control: &Control,
-        client: &mut dyn Client,
-    ) -> Result<&'static str> {
+    pub(crate) async fn control(&mut self, control: &Control) -> Result<&'static str> {
         match control {
             Control::Begin { tag, modes } => {
                 if self.environment.status == Status::InBlock {
                     let message = "there is already a transaction in progress";
-                    self.notify(
-                        &Notice::warning(SqlState::ACTIVE_SQL_TRANSACTION, message),
-                        client,
-                    );
+                    self.environment
+                        .notify(Notice::warning(SqlState::ACTIVE_SQL_TRANSACTION, message));
                 }
                 for mode in modes {
                     self.environment.set(
@@ -165,7 +165,7 @@ impl Runner<'_> {
                 Ok(tag)
             }
             Control::Commit(chain) | Control::Rollback(chain) => {
-                self.end_block(control, *chain, client).await
+                self.end_block(control, *chain).await
             }
             _ if self.environment.status == Status::Idle => Err(needs_block("a savepoint")),
             Control::Savepoint(name) => {
@@ -173,11 +173,8 @@ impl Runner<'_> {
                 self.add_savepoint(name).map(|()| "SAVEPOINT")
             }
             Control::Release(name) => {
-                let released = self.savepoints_through(name)?.pop().expect("it was found");
-                let is_in_savepoint = !self.enter_transaction().savepoints.is_empty();
-                let settings = &mut self.environment.settings;
-                (settings.modes, settings.is_in_savepoint) =
-                    (released.mark.settings.modes, is_in_savepoint);
+                let count = self.savepoints_through(name)?.len();
+                self.keep_savepoints(count - 1);
                 Ok("RELEASE")
             }
             Control::RollbackTo(name) => {
@@ -189,7 +186,24 @@ impl Runner<'_> {
         }
     }
 
-    fn add_savepoint(&mut self, name: &str) -> Result<()> {
+    pub(crate) fn savepoint_count(&self) -> usize {
+        self.environment.block.as_ref().map_or(0, |block| block.savepoints.len())
+    }
+
+    /// Releases all but the first savepoints.
+    pub(crate) fn keep_savepoints(&mut self, count: usize) {
+        let Environment { block: Some(block), settings, .. } = &mut *self.environment else {
+            return;
+        };
+        if let Some(released) = block.savepoints.get(count) {
+            settings.modes = released.mark.settings.modes;
+            settings.is_in_savepoint = count > 0;
+            block.savepoints.truncate(count);
+        }
+    }
+
+    /// A routine's blocks use the empty name, which no client can.
+    pub(crate) fn add_savepoint(&mut self, name: &str) -> Result<()> {
         let were_modes_fixed = self.environment.settings.are_modes_fixed;
         let data = self.storage().savepoint()?;
         self.keep_modes_open(were_modes_fixed);
@@ -204,18 +218,13 @@ impl Runner<'_> {
         Ok(())
     }
 
-    async fn end_block(
-        &mut self,
-        control: &Control,
-        chain: Chain,
-        client: &mut dyn Client,
-    ) -> Result<&'static str> {
+    async fn end_block(&mut self, control: &Control, chain: Chain) -> Result<&'static str> {
         if self.environment.status == Status::Idle {
             if chain == Chain::BeginNext {
                 return Err(needs_block("AND CHAIN"));
             }
             let message = "there is no transaction in progress";
-            self.notify(&Notice::warning(SqlState::NO_ACTIVE_SQL_TRANSACTION, message), client);
+            self.environment.notify(Notice::warning(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
         }
         let commits =
             matches!(control, Control::Commit(_)) && self.environment.status != Status::Failed;
@@ -244,10 +253,17 @@ impl Runner<'_> {
             return Ok(());
         }
         self.check_deferred_constraints().await?;
-        self.environment.portals.retain(|_, portal| portal.is_held);
-        if !self.environment.portals.is_empty() {
-            Box::pin(self.store_held_cursors()).await?;
+        // A cursor's function can defer a trigger, and a trigger can declare a cursor.
+        while self
+            .environment
+            .portals
+            .values()
+            .any(|portal| portal.is_held && portal.needs_transaction())
+        {
+            Box::pin(self.store_cursors(|portal| portal.is_held)).await?;
+            self.check_deferred_constraints().await?;
         }
+        self.environment.portals.retain(|_, portal| portal.is_held);
         if self.environment.path.temporary.is_some() {
             Box::pin(self.end_temporary_tables()).await?;
         }

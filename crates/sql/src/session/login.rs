@@ -9,7 +9,6 @@ use quorate_sql_types::{Result, SqlError, SqlState};
 
 use super::{Phase, Session};
 use crate::environment::Environment;
-use crate::supervision::Supervision;
 use crate::{Interrupt, Service};
 
 /// An authenticated client.
@@ -81,13 +80,7 @@ impl Session {
         };
         let connection = service.store.connect(visitor).await?;
         let environment = Environment::new(service, connection, role, login, interrupt);
-        Ok(Self {
-            supervision: Supervision::new(&environment),
-            environment,
-            phase: Phase::Ready,
-            transaction: None,
-            reported: None,
-        })
+        Ok(Self { environment, phase: Phase::Ready, transaction: None, reported: None })
     }
 
     /// The result of `pg_backend_pid()`.

@@ -18,7 +18,6 @@ pub use self::login::Login;
 use crate::environment::Environment;
 use crate::runner::{Runner, Slot};
 use crate::settings::{REPORTED, Values};
-use crate::supervision::Supervision;
 use crate::{Cause, Client, Interrupt, Response};
 
 /// When a timeout expires.
@@ -33,7 +32,6 @@ pub struct Deadline {
 /// The state of one client. Dropping it rolls its transaction back.
 pub struct Session {
     pub(crate) environment: Environment,
-    supervision: Arc<Supervision>,
     phase: Phase,
     /// Present once a statement has needed it.
     transaction: Option<SqlTransaction>,

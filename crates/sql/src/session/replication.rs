@@ -32,7 +32,7 @@ impl Session {
         self.runner().admit(None)?;
         self.runner().enter_transaction();
         self.report_command(text);
-        let (tag, supervision) = (command.tag(), Arc::clone(&self.supervision));
+        let (tag, supervision) = (command.tag(), Arc::clone(&self.environment.supervision));
         let result = supervision.run(None, pin!(self.run_command(command, client))).await;
         self.environment.connection.activity().stream = None;
         result?;
@@ -116,13 +116,7 @@ impl Session {
             let text = format!("SET TRANSACTION SNAPSHOT '{snapshot_name}'");
             let statement = self.environment.service.parse(&text)?.remove(0).statement;
             let source = &Source::new(text, statement, None, 0);
-            let invocation = Invocation {
-                source,
-                prepared: None,
-                parameters: &[],
-                place: Place::Alone,
-                rows_max: 0,
-            };
+            let invocation = Invocation::new(source, Place::Alone);
             self.runner().run(invocation, client).await?;
         }
         let exported = (snapshot == SnapshotUse::Export).then_some(snapshot_name);

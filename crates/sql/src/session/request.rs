@@ -12,7 +12,8 @@ use quorate_sql_types::{Result, SqlError};
 
 use super::{Deadline, Phase, Session};
 use crate::cache::{Key, Source};
-use crate::environment::StepState;
+use crate::environment::{Environment, StepState};
+use crate::routines::Running;
 use crate::runner::Place;
 use crate::service::count;
 use crate::{Cause, Client, Named, Request, Response};
@@ -50,7 +51,7 @@ impl Session {
             request => self.guarded(Step::Request(request), client).await,
         };
         if let Err(error) = result {
-            self.fail(&self.environment.redact(error).name_types(&self.environment), client)?;
+            self.fail(&self.environment.presentable(error), client)?;
         }
         if ends_series {
             self.send_ready(client);
@@ -116,7 +117,11 @@ impl Session {
 
     async fn guarded(&mut self, step: Step<'_>, client: &mut dyn Client) -> Result<()> {
         self.runner().enter_transaction();
-        let (supervision, deadline) = (Arc::clone(&self.supervision), self.step_deadline());
+        let (supervision, deadline) =
+            (Arc::clone(&self.environment.supervision), self.step_deadline());
+        let Environment { settings, service, step: state, .. } = &mut self.environment;
+        let timeout_ms = settings.current.timeouts.statement;
+        state.expiry = timeout_ms.map(|ms| service.platform.clock() + Duration::from_millis(ms));
         let verified = async {
             match self.take_step(step, client).await {
                 Ok(()) => Ok(()),
@@ -124,7 +129,8 @@ impl Session {
             }
         };
         let result = supervision.run(deadline, pin!(verified)).await;
-        self.runner().send_warnings(client);
+        self.environment.outbox.send(client);
+        self.environment.calls.running = Running::Nothing;
         self.environment.step = StepState::default();
         result
     }
@@ -140,8 +146,8 @@ impl Session {
     fn parse_text(&mut self, text: &str) -> Result<(Vec<Parsed>, Reservation)> {
         let (service, deadline) = (&self.environment.service, self.step_deadline());
         let began = deadline.map(|_| service.platform.clock());
-        let (parsed, bytes) =
-            service.measure(|| self.supervision.compute(deadline, || service.parse(text)));
+        let (parsed, bytes) = service
+            .measure(|| self.environment.supervision.compute(deadline, || service.parse(text)));
         let (parsed, mut memory) = (parsed?, Reservation::default());
         memory.grow(bytes, &self.environment.share)?;
         self.environment.step.parsing_time =

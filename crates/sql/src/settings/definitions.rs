@@ -9,6 +9,7 @@ use super::planning::DISABLED_RULES;
 pub(crate) const SERVER_VERSION: &str = concat!("18.0 (Quorate ", env!("CARGO_PKG_VERSION"), ")");
 
 pub(crate) const MAX_STALENESS: &str = "quorate.max_staleness";
+pub(crate) const REPLICATION_ROLE: &str = "session_replication_role";
 pub(crate) const READ_AT: &str = "quorate.read_at";
 
 pub(crate) struct Definition {
@@ -92,7 +93,7 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         setting("application_name", "", Text, "Names the client."),
         setting("array_nulls", "on", OnlyDefault, "NULL in the text of an array is a null."),
         setting("bytea_output", "hex", Text, "The text form of bytea."),
-        setting("check_function_bodies", "on", Bool, NO_EFFECT),
+        setting("check_function_bodies", "on", Bool, "Whether CREATE FUNCTION checks the body."),
         setting("client_encoding", "UTF8", Text, "The client's character set."),
         setting("client_min_messages", "notice", SEVERITIES, "The least notice that is sent."),
         setting("data_directory_mode", "0700", ReadOnly, "The mode from which pg_recvlogical derives that of its files."),
@@ -156,6 +157,11 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         setting("max_wal_senders", "", ReadOnly, "Each slot can have one stream."),
         setting("password_encryption", "scram-sha-256", OnlyDefault, "How passwords are stored."),
         setting("plan_cache_mode", "auto", Choice(&["auto", "force_generic_plan", "force_custom_plan"]), "Whether plans see the values of parameters."),
+        setting("plpgsql.check_asserts", "on", Bool, "Whether ASSERT tests its condition."),
+        setting("plpgsql.extra_errors", "none", Text, "The likely mistakes that fail a routine."),
+        setting("plpgsql.extra_warnings", "none", Text, "The likely mistakes that cause a warning."),
+        setting("plpgsql.print_strict_params", "off", Bool, "Whether errors of INTO STRICT show the parameters."),
+        setting("plpgsql.variable_conflict", "error", Choice(&["error", "use_variable", "use_column"]), "The meaning of a name that is both a variable and a column."),
         cluster(ClusterSetting::BackupFullInterval, "The time between two scheduled full backups."),
         cluster(ClusterSetting::BackupHold, "The time after a backup for which old versions stay for the next one."),
         cluster(ClusterSetting::BackupInterval, "The time between two scheduled backups."),
@@ -185,7 +191,7 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         setting("server_version", SERVER_VERSION, ReadOnly, "The version of PostgreSQL that Quorate follows."),
         setting("server_version_num", "180000", ReadOnly, "That version as a number."),
         setting("session_authorization", "", OnlyDefault, "The user."),
-        setting("session_replication_role", "origin", OnlyDefault, "Foreign keys always apply."),
+        setting(REPLICATION_ROLE, "origin", Choice(&["origin", "replica", "local"]), "With replica, ordinary triggers and foreign keys do nothing."),
         setting("standard_conforming_strings", "on", OnlyDefault, "A backslash in a plain string is a backslash."),
         setting("statement_timeout", "0", TIMEOUT, "Fails a statement that takes longer."),
         setting("synchronize_seqscans", "on", Bool, NO_EFFECT),
@@ -206,6 +212,11 @@ pub(crate) static DEFINITIONS: &[Definition] = {
 impl Definition {
     pub(crate) fn find(name: &str) -> Option<&'static Self> {
         DEFINITIONS.iter().find(|definition| definition.name.eq_ignore_ascii_case(name))
+    }
+
+    /// Whether it can switch off constraints, or change the meaning of another user's routine.
+    pub(crate) fn needs_superuser(&self) -> bool {
+        matches!(self.name, REPLICATION_ROLE | "plpgsql.variable_conflict")
     }
 
     pub(crate) fn of_cluster(&self) -> Option<ClusterSetting> {
@@ -243,6 +254,10 @@ impl Definition {
                     "parameter \"{name}\" requires a Boolean value"
                 ))
             }),
+            Kind::Choice(["debug5", ..]) if word.eq_ignore_ascii_case("debug") => {
+                Ok("debug2".into())
+            }
+            Kind::Choice(["debug5", ..]) if word.eq_ignore_ascii_case("info") => Ok("info".into()),
             Kind::Choice(words) => match words.iter().find(|it| it.eq_ignore_ascii_case(word)) {
                 Some(&word) => Ok(word.into()),
                 None => Err(self

@@ -2,6 +2,7 @@
 
 mod definitions;
 mod identity;
+mod overrides;
 mod planning;
 mod values;
 
@@ -11,6 +12,7 @@ pub(crate) use definitions::{
     DEFINITIONS, Definition, Kind, MAX_STALENESS, READ_AT, REPORTED, SERVER_VERSION, on_off,
 };
 use identity::Identity;
+pub(crate) use overrides::Overrides;
 pub(crate) use planning::PlanCacheMode;
 use quorate_sql_functions::SettingScope;
 use quorate_sql_types::{Result, SqlError, SqlState};

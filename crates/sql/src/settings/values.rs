@@ -6,12 +6,12 @@ use quorate_range_placement::Timestamp;
 use quorate_sql_catalog::is_postgres_setting;
 use quorate_sql_store::{Isolation, ReadMode};
 use quorate_sql_types::{
-    ByteaOutput, DateStyle, Encoding, FormatSettings, IntervalStyle, Result, SqlError, SqlState,
-    TimeZone, split_identifiers, truncate_name,
+    ByteaOutput, DateStyle, Encoding, FormatSettings, IntervalStyle, Result, Severity, SqlError,
+    SqlState, TimeZone, split_identifiers, truncate_name,
 };
 
 use super::Identity;
-use super::definitions::{Definition, MAX_STALENESS, READ_AT, on_off};
+use super::definitions::{Definition, MAX_STALENESS, READ_AT, REPLICATION_ROLE, on_off};
 use super::planning::{PlanCacheMode, Planning, decides_rules, rules_with};
 
 /// The names and values of all settings of a session, which include those of its application.
@@ -28,6 +28,9 @@ pub(crate) struct Values {
     pub(crate) work_bytes: usize,
     pub(crate) planning: Planning,
     pub(crate) default_modes: Modes,
+    /// `None` if the client wants only errors.
+    pub(crate) least_notice: Option<Severity>,
+    pub(crate) is_replica: bool,
     staleness_ms: Option<u64>,
     read_at: Option<Timestamp>,
 }
@@ -107,6 +110,8 @@ impl Values {
             work_bytes: 4 << 20,
             planning: Planning::default(),
             default_modes: Modes::default(),
+            least_notice: Some(Severity::Notice),
+            is_replica: false,
             staleness_ms: None,
             read_at: None,
         }
@@ -164,6 +169,8 @@ impl Values {
                     Some(Timestamp(text.parse().map_err(|_| definition.invalid(&text))?));
             }
             "wal_sender_timeout" => self.timeouts.silent_consumer = timeout(),
+            "client_min_messages" => self.least_notice = severity_named(&text),
+            REPLICATION_ROLE => self.is_replica = text == "replica",
             "work_mem" => self.work_bytes = (definition.number(&text)? as usize) << 10,
             "extra_float_digits" => {
                 self.format.extra_float_digits = definition.number(&text)? as i32;
@@ -215,10 +222,31 @@ impl Values {
                 format.client_encoding = Encoding::parse(text)?;
                 format.client_encoding.name().into()
             }
+            "plpgsql.extra_errors" | "plpgsql.extra_warnings" if !names_checks(text) => {
+                return Err(definition.invalid(text));
+            }
             "application_name" => truncate_name(text).into(),
             _ => return Ok(None),
         }))
     }
+}
+
+fn severity_named(level: &str) -> Option<Severity> {
+    Some(match level {
+        "error" => return None,
+        "warning" => Severity::Warning,
+        "notice" => Severity::Notice,
+        "info" => Severity::Info,
+        "log" => Severity::Log,
+        _ => Severity::Debug,
+    })
+}
+
+fn names_checks(list: &str) -> bool {
+    let checks = ["shadowed_variables", "strict_multi_assignment", "too_many_rows"];
+    split_identifiers(list, ',').is_some_and(|names| {
+        names == ["all"] || names == ["none"] || names.iter().all(|name| checks.contains(&&**name))
+    })
 }
 
 fn is_plain_identifier(part: &str) -> bool {

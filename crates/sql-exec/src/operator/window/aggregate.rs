@@ -112,7 +112,7 @@ impl Queue {
                 self.running.add(number..number + 1, rows, run).await?;
                 self.running.state.merge(&later)?;
                 later = self.running.state.partial();
-                self.older.push(vec![later.clone()], run)?;
+                self.older.add(vec![later.clone()], run)?;
             }
             self.running.reset();
             self.newer = part.end..part.end;

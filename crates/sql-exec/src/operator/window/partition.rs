@@ -97,6 +97,6 @@ impl Partition<'_> {
                 row.resize(row.len() + call.args.len(), Value::Null);
             }
         }
-        stored.push(run.state.row.save_after(row, &self.input.output), run).map(|()| true)
+        stored.add(run.state.row.save_after(row, &self.input.output), run).map(|()| true)
     }
 }

@@ -1,0 +1,55 @@
+//! What a transaction does for the routines that its statements call.
+
+use quorate_range_txn::{self as txn, Answers};
+use quorate_sql_types::{Oid, Result};
+
+use crate::{Extent, SqlTransaction, Suspended};
+
+/// What one statement sees: the own writes before it, and its snapshot once it has one.
+#[derive(Debug)]
+pub struct StatementView(txn::Statement);
+
+/// A place in a transaction's changes of the catalog.
+#[derive(Clone, Copy)]
+pub struct DdlMark(usize);
+
+impl SqlTransaction {
+    /// Completes the writes of the open statement so far, and sets it aside.
+    pub async fn suspend_for_routine(&mut self) -> Result<Suspended> {
+        self.answer_before_commit().await?;
+        self.write_held_rows().await?;
+        self.check_keys().await?;
+        Ok(self.suspend_statement())
+    }
+
+    /// Revokes [`Extent::WholeTransaction`], because a routine passes on what the statement has read.
+    pub async fn answer_before_commit(&mut self) -> Result<()> {
+        if std::mem::take(&mut self.statement.extent) == Extent::WholeTransaction {
+            self.inner.set_answers(Answers::BeforeCommit);
+            if self.inner.has_unconfirmed_rows() {
+                self.inner.verify_locks().await.map_err(|error| self.explain(error))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// `None` if no statement is open.
+    pub fn statement_view(&self) -> Option<StatementView> {
+        self.inner.copy_statement().map(StatementView)
+    }
+
+    /// Lets the following reads see what an earlier statement saw.
+    pub fn enter_view(&mut self, view: &StatementView) {
+        self.inner.resume_statement(view.0.clone());
+    }
+
+    /// Marks the present catalog for [`Self::objects_changed_since`].
+    pub fn mark_ddl(&mut self) -> DdlMark {
+        DdlMark(self.draft.seal())
+    }
+
+    /// The objects that the transaction has since created, altered or dropped.
+    pub fn objects_changed_since(&self, mark: DdlMark) -> Vec<Oid> {
+        self.draft.objects_changed_after(mark.0).collect()
+    }
+}
