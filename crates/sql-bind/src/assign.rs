@@ -131,10 +131,13 @@ impl<'a> Binder<'a> {
             }
             _ => error,
         })?;
+        let named = &target.columns()[place];
         let place = self.assigned(target, place, Privileges::UPDATE)?;
-        let (column, var) = (&target.table.columns[place], target.new.at(place));
+        let (column, var) = (&target.base.columns()[place], target.new.at(place));
         let expr = match value {
-            None if steps.is_empty() => self.default_of(column)?,
+            None if steps.is_empty() && is_always_generated(column) => self.default_of(column)?,
+            // Unlike INSERT, this does not fall back from a view to its table.
+            None if steps.is_empty() => self.default_of(named)?,
             None => return Err(part_has_no_default(assigned)),
             Some(_) if is_always_generated(column) => {
                 return Err(always_generated(

@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use quorate_sql_parser::ast;
-use quorate_sql_plan::tree::{
-    Action, Change, Definition, Kind, Lock, LockTarget, Node, OnConflict,
-};
+use quorate_sql_plan::tree::{Action, Change, Definition, Kind, Lock, LockTarget, Node};
 use quorate_sql_schema::{Locking, Operation, Privileges, RowLock, Table};
 use quorate_sql_types::Result;
 
@@ -23,10 +21,22 @@ pub(crate) fn privilege_for(action: &Action) -> Privileges {
     }
 }
 
+/// The operations whose INSTEAD OF triggers replace the statement. ON CONFLICT does not count.
+fn operations(action: &ast::Action) -> Vec<Operation> {
+    match action {
+        ast::Action::Insert(_) => vec![Operation::Insert],
+        ast::Action::Update(..) => vec![Operation::Update],
+        ast::Action::Delete(_) => vec![Operation::Delete],
+        ast::Action::Merge(merge) => {
+            merge.arms.iter().flat_map(|arm| &arm.action).flat_map(operations).collect()
+        }
+    }
+}
+
 impl<'a> Binder<'a> {
     pub(crate) fn change(&mut self, change: &ast::Change) -> Result<Rows<'a>> {
         let ast::Change { table, alias, action, returning } = change;
-        let target = &self.target(table, alias.as_deref())?;
+        let target = &self.target(table, alias.as_deref(), &operations(action))?;
         let (input, action) = match action {
             ast::Action::Insert(insert) => self.insert(target, insert)?,
             ast::Action::Update(set, search) => {
@@ -53,79 +63,70 @@ impl<'a> Binder<'a> {
         })
     }
 
-    /// Adds the lock and the constraints that an action needs.
+    /// Adds the lock, the constraints and the triggers that an action needs.
     pub(crate) fn checked_change(
         &mut self,
         target: &Target<'a>,
         action: Action,
     ) -> Result<Box<Change>> {
-        let Target { table, old, new, .. } = *target;
         self.need_all(target, privilege_for(&action));
-        if self.plan.refusal.is_none() {
-            self.plan.refusal = self.check_replicable(table, &action).err();
-        }
-        let (mode, checks) = match action {
-            Action::Insert(..) | Action::Merge(_) => (None, &table.checks[..]),
-            Action::Update(_) => (Some(RowLock::NoKeyUpdate), &table.checks[..]),
-            Action::Delete => (Some(RowLock::Update), &[][..]),
-        };
-        let checks = checks
-            .iter()
-            .map(|check| self.stored_expression(&check.condition, table, new, Purpose::Check));
-        let checks = checks.collect::<Result<_>>()?;
-        let locked = mode.map(|mode| LockTarget {
-            table: Arc::clone(table),
-            vars: old,
-            locking: Locking::Write(mode),
-        });
-        let lock = Lock { targets: Vec::from_iter(locked), recheck: Vec::new() };
-        let mut generated = Vec::new();
-        for (column, var) in table.columns.iter().zip(new.iter()) {
-            if let Some(generation) = &column.generation
-                && !matches!(action, Action::Delete)
-            {
-                let expr = self.stored_expression(
-                    &generation.expression,
-                    table,
-                    new,
-                    Purpose::Generated(column),
-                )?;
-                generated.push(Definition { var, expr });
-            }
-        }
-        let schema = self.schema_name(table.schema).into();
-        Ok(Change {
-            table: Arc::clone(table),
-            schema,
-            old,
-            new,
-            lock,
+        let mut change = Box::new(Change {
+            relation: target.base.clone(),
+            schema: self.schema_name(target.base.schema()).into(),
+            old: target.old,
+            new: target.new,
+            lock: Lock::default(),
+            triggers: self.triggers(target, &action)?,
             action,
-            generated,
-            checks,
+            generated: Vec::new(),
+            checks: Vec::new(),
             view_checks: target.view_checks(),
             returning: None,
+            shows_failing_row: true,
+        });
+        let Some(table) = target.table() else { return Ok(change) };
+        if self.plan.refusal.is_none() {
+            self.plan.refusal = self.check_replicable(table, &change.action).err();
         }
-        .into())
+        let mode = match change.action {
+            Action::Insert(..) | Action::Merge(_) => None,
+            Action::Update(_) => Some(RowLock::NoKeyUpdate),
+            Action::Delete => Some(RowLock::Update),
+        };
+        change.lock.targets.extend(mode.map(|mode| LockTarget {
+            table: Arc::clone(table),
+            vars: target.old,
+            locking: Locking::Write(mode),
+        }));
+        if !matches!(change.action, Action::Delete) {
+            self.constrain_new_row(table, &mut change)?;
+        }
+        Ok(change)
+    }
+
+    fn constrain_new_row(&mut self, table: &'a Table, change: &mut Change) -> Result<()> {
+        let new = change.new;
+        for check in &table.checks {
+            let condition = self.stored_expression(&check.condition, table, new, Purpose::Check)?;
+            change.checks.push(condition);
+        }
+        for (column, var) in table.columns.iter().zip(new.iter()) {
+            if let Some(generation) = &column.generation {
+                let purpose = Purpose::Generated(column);
+                let expr = self.stored_expression(&generation.expression, table, new, purpose)?;
+                change.generated.push(Definition { var, expr });
+            }
+        }
+        Ok(())
     }
 
     /// The storage checks each changed row. This also refuses a statement that finds none, so that
     /// a missing replica identity shows at the first try.
     fn check_replicable(&self, table: &Table, action: &Action) -> Result<()> {
-        let operation = match action {
-            Action::Update(_) | Action::Insert(_, Some(OnConflict { update: Some(_), .. })) => {
-                Operation::Update
-            }
-            Action::Delete => Operation::Delete,
-            Action::Insert(..) => return Ok(()),
-            Action::Merge(merge) => {
-                let arms = merge.matched.iter().chain(&merge.only_target);
-                return arms
-                    .flat_map(|arm| &arm.action)
-                    .try_for_each(|it| self.check_replicable(table, it));
-            }
-        };
-        self.scope.catalog.check_replicable(table, operation)
+        let operations = action.operations().into_iter();
+        operations
+            .filter(|operation| *operation != Operation::Insert)
+            .try_for_each(|operation| self.scope.catalog.check_replicable(table, operation))
     }
 
     fn search(

@@ -86,6 +86,9 @@ impl<'a> Binder<'a> {
     }
 
     fn relation(&mut self, name: &ast::QualifiedName, alias: &str) -> Result<(Node, Entry<'a>)> {
+        if let Some(table) = self.transition_table(name) {
+            return self.transition_scan(&name.name, table);
+        }
         let Found { relation, binding } = self.find_relation(name)?;
         let (oid, first) = (relation.oid(), self.plan.var_count);
         let mention = self.use_relation(oid, TableLock::AccessShare, Privileges::SELECT);

@@ -53,7 +53,8 @@ impl<'a> Binder<'a> {
         target: &Target<'a>,
         arbiter: &Arbiter,
     ) -> Result<Vec<usize>> {
-        let Table { name: table, indexes, .. } = &**target.table;
+        let table = target.base.name();
+        let indexes = target.table().map_or(&[][..], |table| &table.indexes);
         let is_candidate = |index: &Index| index.kind != IndexKind::Plain && index.is_ready();
         let mut places =
             Vec::from_iter((0..indexes.len()).filter(|&place| is_candidate(&indexes[place])));
@@ -67,7 +68,7 @@ impl<'a> Binder<'a> {
                     Some(&place) => indexes[place]
                         .positions()
                         .for_each(|it| self.need_at(target, it, Privileges::SELECT)),
-                    None if target.table.has_constraint(name) => {
+                    None if target.table().is_some_and(|table| table.has_constraint(name)) => {
                         return Err(error!(
                             WRONG_OBJECT_TYPE,
                             0, "constraint in ON CONFLICT clause has no associated index"
@@ -105,7 +106,10 @@ impl<'a> Binder<'a> {
         let facts = Expr::connect(Op::And, self.filter(predicate, Clause::Where)?)
             .folded()
             .into_conjuncts();
-        let indexes = self.computed_indexes(target.table, target.old)?;
+        let indexes = match target.table() {
+            Some(table) => self.computed_indexes(table, target.old)?,
+            None => Vec::new(),
+        };
         places.retain(|&place| {
             let ComputedIndex { keys, predicate } = &indexes[place];
             keys.iter().all(|key| wanted.iter().any(|it| it.has_value_of(&key.expr)))

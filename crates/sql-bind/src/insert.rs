@@ -3,7 +3,7 @@
 use quorate_sql_parser::ast::{self, Body, ExprKind, Overriding};
 use quorate_sql_plan::expr::{Expr, Var};
 use quorate_sql_plan::tree::{Action, ConflictUpdate, Definition, Kind, Node, OnConflict};
-use quorate_sql_schema::{Column, Privileges, RowLock, Table};
+use quorate_sql_schema::{Column, Operation, Privileges, Relation, RowLock, TriggerTiming};
 use quorate_sql_types::{CastContext, Result};
 
 use crate::assign::{always_generated, is_always_generated};
@@ -12,6 +12,7 @@ use crate::names::{Clause, relation_columns};
 use crate::select::{check_column_count, check_same_length};
 use crate::stored::add_once;
 use crate::target::Target;
+use crate::trigger::has_row_trigger;
 use crate::{Binder, Reach, Rows, error};
 
 /// The rows to insert.
@@ -74,10 +75,9 @@ impl<'a> Binder<'a> {
         insert: &ast::Insert,
     ) -> Result<(Node, Action)> {
         let ast::Insert { columns: named, overriding, rows, on_conflict } = insert;
-        let table: &'a Table = target.table;
+        let base = target.base.columns();
         let mut places = destinations(target, named)?;
-        let mut supplied =
-            Supplied { node: Node::default(), values: vec![None; table.columns.len()] };
+        let mut supplied = Supplied { node: Node::default(), values: vec![None; base.len()] };
         match rows {
             None => {}
             Some(query @ ast::Query { body: Body::Values(lists), .. }) if query.is_bare() => {
@@ -89,7 +89,7 @@ impl<'a> Binder<'a> {
                 )?;
                 self.inserted_columns(target, &mut places[..lists[0].len()])?;
                 let places = &places[..lists[0].len()];
-                self.inserted_values(table, places, lists, *overriding, &mut supplied)?;
+                self.inserted_values(target, places, lists, *overriding, &mut supplied)?;
             }
             Some(query) => {
                 let Rows { node, columns, .. } = self.query(query)?;
@@ -101,15 +101,13 @@ impl<'a> Binder<'a> {
                 supplied.node = node;
                 self.inserted_columns(target, &mut places[..columns.len()])?;
                 for (given, destination) in columns.into_iter().zip(places) {
-                    let (column, slot) = (
-                        &table.columns[destination.place],
-                        &mut supplied.values[destination.place],
-                    );
+                    let (column, slot) =
+                        (&base[destination.place], &mut supplied.values[destination.place]);
                     self.supply(slot, destination, given.expr, column)?;
                 }
             }
         }
-        let values = self.with_defaults(table, supplied.values, *overriding)?;
+        let values = self.with_defaults(target, supplied.values, *overriding)?;
         let on_conflict =
             on_conflict.as_ref().map(|clause| self.on_conflict(target, clause)).transpose()?;
         Ok((supplied.node, Action::Insert(values, on_conflict)))
@@ -143,7 +141,7 @@ impl<'a> Binder<'a> {
             if target.is_view()
                 && places[..field].iter().any(|earlier| earlier.overlaps(places[field]))
             {
-                let name = &target.table.columns[places[field].place].name;
+                let name = &target.base.columns()[places[field].place].name;
                 return Err(error!(
                     SYNTAX_ERROR,
                     0, "multiple assignments to same column \"{name}\""
@@ -156,12 +154,13 @@ impl<'a> Binder<'a> {
     /// Unlike in a query, each value goes directly to its column's type, and may be DEFAULT.
     fn inserted_values(
         &mut self,
-        table: &'a Table,
+        target: &Target<'a>,
         places: &[Destination<'_>],
         lists: &[Vec<ast::Expr>],
         overriding: Option<Overriding>,
         supplied: &mut Supplied,
     ) -> Result<()> {
+        let base = target.base.columns();
         self.level().clause = if lists.len() == 1 { Clause::InsertedRow } else { Clause::Values };
         // A column that only ever has DEFAULT counts as absent, so its sequence is read in batches.
         let is_given = |&field: &usize| {
@@ -176,7 +175,7 @@ impl<'a> Binder<'a> {
             for &field in &given {
                 let destination = places[field];
                 let (column, slot) =
-                    (&table.columns[destination.place], &mut supplied.values[destination.place]);
+                    (&base[destination.place], &mut supplied.values[destination.place]);
                 match (self.value_or_default(&list[field])?, destination.part) {
                     (Some(value), _) => self.supply(slot, destination, value, column)?,
                     (None, Some(part)) => return Err(part_has_no_default(part)),
@@ -184,7 +183,10 @@ impl<'a> Binder<'a> {
                     _ if overriding == Some(Overriding::User) && column.identity.is_some() => {
                         *slot = Some(Expr::null(column.ty));
                     }
-                    _ => *slot = Some(self.default_of(column)?),
+                    _ => {
+                        let source = target.view_default(destination.place).unwrap_or(column);
+                        *slot = Some(self.default_of(source)?);
+                    }
                 }
             }
             rows.push(Vec::from_iter(
@@ -210,27 +212,35 @@ impl<'a> Binder<'a> {
 
     fn with_defaults(
         &mut self,
-        table: &'a Table,
-        values: Vec<Option<Expr>>,
+        target: &Target<'a>,
+        mut values: Vec<Option<Expr>>,
         overriding: Option<Overriding>,
     ) -> Result<Vec<Expr>> {
-        let complete =
-            table.columns.iter().zip(values).map(|(column, value)| match (value, overriding) {
-                (Some(_), _)
-                    if column.generation.is_some()
-                        || overriding.is_none() && is_always_generated(column) =>
-                {
-                    let problem = "cannot insert a non-DEFAULT value into column";
-                    let error = always_generated(column, &format!("{problem} \"{}\"", column.name));
-                    let hint = "Use OVERRIDING SYSTEM VALUE to override.";
-                    Err(if column.identity.is_some() { error.with_hint(hint) } else { error })
-                }
-                (Some(_), Some(Overriding::User)) if column.identity.is_some() => {
-                    self.default_of(column)
-                }
-                (Some(value), _) => Ok(value),
-                (None, _) => self.default_of(column),
-            });
+        // For the table, the default of a view is a given value.
+        for (position, value) in values.iter_mut().enumerate() {
+            if value.is_none()
+                && let Some(column) = target.view_default(position)
+            {
+                *value = Some(self.default_of(column)?);
+            }
+        }
+        let base = target.base.columns();
+        let complete = base.iter().zip(values).map(|(column, value)| match (value, overriding) {
+            (Some(_), _)
+                if column.generation.is_some()
+                    || overriding.is_none() && is_always_generated(column) =>
+            {
+                let problem = "cannot insert a non-DEFAULT value into column";
+                let error = always_generated(column, &format!("{problem} \"{}\"", column.name));
+                let hint = "Use OVERRIDING SYSTEM VALUE to override.";
+                Err(if column.identity.is_some() { error.with_hint(hint) } else { error })
+            }
+            (Some(_), Some(Overriding::User)) if column.identity.is_some() => {
+                self.default_of(column)
+            }
+            (Some(value), _) => Ok(value),
+            (None, _) => self.default_of(column),
+        });
         complete.collect()
     }
 
@@ -240,20 +250,24 @@ impl<'a> Binder<'a> {
         name: &ast::QualifiedName,
         names: &[String],
     ) -> Result<Rows<'a>> {
-        let target = &self.target(name, None)?;
-        if target.is_view() {
-            return Err(error!(WRONG_OBJECT_TYPE, 0, "cannot copy to view \"{}\"", name.name));
+        let relation = self.find_relation(name)?.relation;
+        if matches!(relation, Relation::View(_))
+            && !has_row_trigger(relation, TriggerTiming::InsteadOf, Operation::Insert)
+        {
+            return Err(error!(WRONG_OBJECT_TYPE, 0, "cannot copy to view \"{}\"", name.name)
+                .with_hint("To enable copying to a view, provide an INSTEAD OF INSERT trigger."));
         }
-        let table: &'a Table = target.table;
+        let target = &self.target(name, None, &[Operation::Insert])?;
+        let base = target.base.columns();
         let named = Vec::from_iter(names.iter().map(|name| ast::Target {
             column: ast::Identifier { name: name.clone(), position: 0 },
             steps: Vec::new(),
         }));
         let mut places =
             Vec::from_iter(destinations(target, &named)?.iter().map(|whole| whole.place));
-        let generated = places.extract_if(.., |place| table.columns[*place].generation.is_some());
+        let generated = places.extract_if(.., |place| base[*place].generation.is_some());
         if let Some(place) = generated.last().filter(|_| !names.is_empty()) {
-            let name = &table.columns[place].name;
+            let name = &base[place].name;
             return Err(error!(
                 INVALID_COLUMN_REFERENCE,
                 0, "column \"{name}\" is a generated column"
@@ -261,19 +275,19 @@ impl<'a> Binder<'a> {
             .with_detail("Generated columns cannot be used in COPY."));
         }
         let vars = self.plan.new_vars(places.len());
-        let (mut columns, mut values) = (Vec::new(), vec![None; table.columns.len()]);
+        let (mut columns, mut values) = (Vec::new(), vec![None; base.len()]);
         for (place, var) in places.into_iter().zip(vars.iter()) {
             self.need_at(target, place, Privileges::INSERT);
             columns.extend(relation_columns(
-                table.oid,
-                &table.columns[place..=place],
+                target.base.oid(),
+                &base[place..=place],
                 [var].into_iter(),
                 None,
             ));
-            let read = Expr::var(var, table.columns[place].ty);
+            let read = Expr::var(var, base[place].ty);
             values[place] = Some(self.guarded(read, CastContext::Assignment, Reach::Nested)?);
         }
-        let values = self.with_defaults(table, values, Some(Overriding::System))?;
+        let values = self.with_defaults(target, values, Some(Overriding::System))?;
         let change = self.checked_change(target, Action::Insert(values, None))?;
         Ok(Rows {
             node: Node::leaf(Kind::Fed(vars)).then(Kind::Change(change)),
@@ -290,14 +304,15 @@ impl<'a> Binder<'a> {
         if assignments.is_empty() {
             return Ok(OnConflict { arbiters, update: None });
         }
-        let excluded = self.row_vars(target.table);
+        let excluded = self.plan.new_vars(target.old.count);
         let entry = self.target_entry(target, excluded).renamed("excluded");
         self.level().entries.push(entry);
         let assignments = self.assignments(target, assignments)?;
         let filter = self.filter(filter.as_ref(), Clause::Where)?;
         self.level().entries.pop();
         let sets_key = |assignment: &Definition| {
-            let mut unique = target.table.indexes.iter().filter(|index| index.is_key());
+            let indexes = target.table().into_iter().flat_map(|table| &table.indexes);
+            let mut unique = indexes.filter(|index| index.is_key());
             target
                 .new
                 .position(assignment.var)

@@ -21,6 +21,7 @@ mod index;
 mod insert;
 mod join;
 mod json;
+mod key_action;
 mod locking;
 mod marks;
 mod merge;
@@ -40,6 +41,7 @@ mod stored;
 mod subquery;
 mod table_function;
 mod target;
+mod trigger;
 mod trigger_condition;
 mod twins;
 mod user_aggregate;
@@ -63,6 +65,7 @@ pub use body_result::check_final_statement;
 pub use coerce::resolve_type;
 pub use collation::resolve_collation;
 pub use domain::{Reach, compile_domain_check, compile_guards};
+pub use key_action::{ChildChange, plan_key_action};
 pub use print::{
     print_body, print_expression, print_index_key, print_parameter_default,
     print_trigger_condition, print_view,
@@ -75,7 +78,7 @@ pub use statement::{
     relations_reached,
 };
 pub use target::updatable_columns;
-pub use trigger_condition::describe_trigger_condition;
+pub use trigger_condition::{describe_trigger_condition, plan_trigger_condition};
 pub use user_aggregate::has_values_of;
 pub use variables::{TransitionTable, VariableConflict, Variables};
 pub use view::{describe_view, is_security_invoker};

@@ -33,7 +33,7 @@ impl<'a> Binder<'a> {
             matched: Vec::new(),
             only_source: Vec::new(),
             only_target: Vec::new(),
-            outcome: self.row_vars(target.table),
+            outcome: self.plan.new_vars(target.old.count),
         };
         for arm in arms {
             let (list, absent) = match arm.rows {
@@ -56,7 +56,7 @@ impl<'a> Binder<'a> {
     }
 
     fn merge_arm(&mut self, target: &Target<'a>, arm: &ast::MergeArm) -> Result<MergeArm> {
-        self.spend(target.table.columns.len())?;
+        self.spend(target.base.columns().len())?;
         let conditions = self.filter(arm.condition.as_ref(), Clause::Where)?;
         let action = match &arm.action {
             Some(ast::Action::Insert(insert)) => match self.insert(target, insert)? {

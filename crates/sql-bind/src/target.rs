@@ -4,17 +4,22 @@ use std::sync::Arc;
 
 use quorate_sql_parser::ast::{self, Body, Source};
 use quorate_sql_plan::expr::{Expr, Vars};
-use quorate_sql_plan::tree::{Kind, Node, ViewCheck};
-use quorate_sql_schema::{self as schema, ColumnUse, Privileges, Relation, Table, TableLock, View};
+use quorate_sql_plan::tree::{Definition, Kind, Node, ViewCheck};
+use quorate_sql_schema::{
+    self as schema, ColumnUse, Operation, Privileges, Relation, Table, TableLock, TriggerTiming,
+    View,
+};
 use quorate_sql_types::{Result, SqlError, Type};
 
 use crate::names::{Clause, Entry, relation_columns, rename_columns};
 use crate::stored::Found;
+use crate::trigger::has_row_trigger;
 use crate::view::{is_on, option};
 use crate::{Binder, Parameters, Rows, Scope, error, unsupported};
 
 pub(crate) struct Target<'a> {
-    pub(crate) table: &'a Arc<Table>,
+    /// The table, or the first view on the way to it that has INSTEAD OF triggers.
+    pub(crate) base: &'a Relation,
     pub(crate) old: Vars,
     pub(crate) new: Vars,
     mention: usize,
@@ -35,9 +40,10 @@ struct Layer<'a> {
 }
 
 /// Whether statements can assign to each column. `None` if they cannot change the relation at all.
+/// Triggers do not count.
 pub fn updatable_columns(relation: &Relation, scope: &Scope<'_>) -> Option<Vec<bool>> {
     let mut binder = Binder::new(scope, Parameters::None);
-    let target = binder.target_of(relation).ok()?;
+    let target = binder.target_of(relation, &[]).ok()?;
     Some(
         (0..target.columns().len())
             .map(|place| binder.assigned(&target, place, Privileges::UPDATE).is_ok())
@@ -48,7 +54,25 @@ pub fn updatable_columns(relation: &Relation, scope: &Scope<'_>) -> Option<Vec<b
 impl<'a> Target<'a> {
     /// The name of the outermost relation.
     fn name(&self) -> &'a str {
-        self.layers.last().map_or(&self.table.name, |it| &it.view.name)
+        self.layers.last().map_or(self.base.name(), |it| &it.view.name)
+    }
+
+    /// `None` if triggers make the changes.
+    pub(crate) fn table(&self) -> Option<&'a Arc<Table>> {
+        if let Relation::Table(table) = self.base { Some(table) } else { None }
+    }
+
+    /// The column of the outermost view that has a default for this position in the base.
+    pub(crate) fn view_default(&self, position: usize) -> Option<&'a schema::Column> {
+        self.layers.iter().enumerate().rev().find_map(|(depth, layer)| {
+            let leads_there = |place| {
+                let mut below = self.layers[..=depth].iter().rev();
+                below.try_fold(place, |place: usize, layer| layer.sources[place]) == Some(position)
+            };
+            layer.view.columns.iter().enumerate().find_map(|(place, column)| {
+                (column.default.is_some() && leads_there(place)).then_some(column)
+            })
+        })
     }
 
     pub(crate) fn is_view(&self) -> bool {
@@ -57,7 +81,7 @@ impl<'a> Target<'a> {
 
     /// The columns that the statement sees.
     pub(crate) fn columns(&self) -> &'a [schema::Column] {
-        self.layers.last().map_or(&self.table.columns, |it| &it.view.columns)
+        self.layers.last().map_or(self.base.columns(), |it| &it.view.columns)
     }
 
     pub(crate) fn place_of(&self, name: &str, position: u32) -> Result<usize> {
@@ -108,24 +132,46 @@ impl<'a> Binder<'a> {
         &mut self,
         name: &ast::QualifiedName,
         alias: Option<&str>,
+        operations: &[Operation],
     ) -> Result<Target<'a>> {
+        if self.transition_table(name).is_some() {
+            let problem = "cannot be the target of a modifying statement";
+            return Err(error!(FEATURE_NOT_SUPPORTED, 0, "relation \"{}\" {problem}", name.name));
+        }
         let relation = self.find_relation(name)?.relation;
         self.plan.writes = true;
-        Ok(Target { alias: alias.map(String::from), ..self.target_of(relation)? })
+        Ok(Target { alias: alias.map(String::from), ..self.target_of(relation, operations)? })
     }
 
-    fn target_of(&mut self, relation: &'a Relation) -> Result<Target<'a>> {
+    pub(crate) fn target_of(
+        &mut self,
+        relation: &'a Relation,
+        operations: &[Operation],
+    ) -> Result<Target<'a>> {
         self.count_relation()?;
         self.spend(relation.columns().len())?;
         let mention = self.use_relation(relation.oid(), TableLock::RowExclusive, Privileges::NONE);
+        let has_trigger =
+            |operation: &Operation| has_row_trigger(relation, TriggerTiming::InsteadOf, *operation);
+        let is_base = match relation {
+            Relation::Table(table) => table.materialized.is_none(),
+            _ => !operations.is_empty() && operations.iter().all(has_trigger),
+        };
         match relation {
-            Relation::Table(table) if table.materialized.is_none() => {
-                let (old, new) = (self.row_vars(table), self.row_vars(table));
-                Ok(Target { table, old, new, mention, layers: Vec::new(), alias: None })
+            _ if is_base => {
+                let [old, new] = [(); 2].map(|()| self.plan.new_vars(relation.columns().len() + 1));
+                Ok(Target { base: relation, old, new, mention, layers: Vec::new(), alias: None })
             }
-            Relation::View(view) => self.within_view(view, |binder, query| {
-                binder.nested(|binder| binder.layer(view, mention, query))
-            }),
+            Relation::View(view) => {
+                let target = self.within_view(view, |binder, query| {
+                    binder.nested(|binder| binder.layer(view, mention, query, operations))
+                })?;
+                if operations.iter().any(has_trigger) {
+                    Err(partly_triggered(view))
+                } else {
+                    Ok(target)
+                }
+            }
             Relation::Virtual(_) => Err(unsupported("changing a system table", 0)),
             other => Err(error!(
                 WRONG_OBJECT_TYPE,
@@ -137,24 +183,27 @@ impl<'a> Binder<'a> {
         }
     }
 
-    fn layer(&mut self, view: &'a View, mention: usize, query: &ast::Query) -> Result<Target<'a>> {
+    fn layer(
+        &mut self,
+        view: &'a View,
+        mention: usize,
+        query: &ast::Query,
+        operations: &[Operation],
+    ) -> Result<Target<'a>> {
         let ast::Query {
             with: None, body: Body::Select(select), limit: None, offset: None, ..
         } = query
         else {
-            return Err(not_updatable(view));
+            return Err(not_updatable(view, operations));
         };
         let ([ast::FromItem { source: Source::Table { name, .. }, alias }], [], None, None) =
             (&select.from[..], &select.group_by[..], &select.having, &select.distinct)
         else {
-            return Err(not_updatable(view));
+            return Err(not_updatable(view, operations));
         };
-        if view.columns.iter().any(|column| column.default.is_some()) {
-            return Err(unsupported("changing rows through a view that has defaults", 0));
-        }
         self.open_level(Clause::Select);
         let Found { relation, binding } = self.find_relation(name)?;
-        let mut target = self.target_of(relation)?;
+        let mut target = self.target_of(relation, operations)?;
         let mut entry =
             binding.into_iter().fold(self.target_entry(&target, target.old), Entry::bound_by);
         if let Some(alias) = alias {
@@ -170,7 +219,7 @@ impl<'a> Binder<'a> {
         let filter = self.filter(select.filter.as_ref(), Clause::Where)?;
         let level = self.level();
         if level.has_aggregates || level.set_calls > 0 || !level.windows.is_empty() {
-            return Err(not_updatable(view));
+            return Err(not_updatable(view, operations));
         }
         self.plan.subqueries[first_subquery..].iter_mut().for_each(|it| it.is_shared = true);
         let (mut values, mut sources) = (Vec::new(), Vec::new());
@@ -190,7 +239,7 @@ impl<'a> Binder<'a> {
     /// The outermost relation, on this row of the table.
     pub(crate) fn target_entry(&self, target: &Target<'a>, row: Vars) -> Entry<'a> {
         let entry = match target.layers.last() {
-            None => self.table_entry(target.table, row, Some(target.mention)),
+            None => self.base_entry(target, row),
             Some(Layer { view, mention, values, .. }) => {
                 let mut columns = relation_columns(
                     view.oid,
@@ -217,13 +266,42 @@ impl<'a> Binder<'a> {
         if let Some(alias) = &target.alias { entry.renamed(alias) } else { entry }
     }
 
+    fn base_entry(&self, target: &Target<'a>, row: Vars) -> Entry<'a> {
+        let (base, mention) = (target.base, Some(target.mention));
+        match target.table() {
+            Some(table) => self.table_entry(table, row, mention),
+            None => Entry {
+                name: Some(base.name().into()),
+                schema: Some(self.schema_name(base.schema())),
+                columns: relation_columns(base.oid(), base.columns(), row.iter(), mention),
+                vars: row,
+                row_type: base.row_type(),
+                ..Entry::default()
+            },
+        }
+    }
+
+    /// Loads each row of the base into the variables of the old row.
+    fn base_rows(&mut self, target: &Target<'a>) -> Result<Node> {
+        match target.base {
+            Relation::Table(table) => {
+                self.scan(table, target.alias.as_ref().unwrap_or(&table.name), target.old)
+            }
+            Relation::View(view) if self.printer.is_none() => {
+                let rows = self.view(view)?;
+                // In place of a handle, any value marks the row as present.
+                let values =
+                    target.old.iter().zip(rows.exprs().into_iter().chain([Expr::truth(true)]));
+                let definitions = values.map(|(var, expr)| Definition { var, expr });
+                Ok(rows.node.then(Kind::Compute(definitions.collect())))
+            }
+            _ => Ok(Node::default()),
+        }
+    }
+
     /// The rows that the outermost relation shows.
     pub(crate) fn target_rows(&mut self, target: &Target<'a>) -> Result<Node> {
-        let mut node = self.scan(
-            target.table,
-            target.alias.as_ref().unwrap_or(&target.table.name),
-            target.old,
-        )?;
+        let mut node = self.base_rows(target)?;
         for Layer { view, filter, .. } in &target.layers {
             node = node.then(Kind::Filter(filter.clone()));
             if is_on(view, "security_barrier") {
@@ -257,7 +335,7 @@ impl<'a> Binder<'a> {
 
     /// A privilege on the table's column at this position.
     pub(crate) fn need_at(&mut self, target: &Target<'a>, position: usize, privilege: Privileges) {
-        let id = target.table.columns[position].id;
+        let id = target.base.columns()[position].id;
         self.need(target.mention, privilege).columns.push(ColumnUse { id, privilege });
     }
 
@@ -269,7 +347,20 @@ impl<'a> Binder<'a> {
     }
 }
 
-fn not_updatable(view: &View) -> SqlError {
-    error!(OBJECT_NOT_IN_PREREQUISITE_STATE, 0, "cannot change view \"{}\"", view.name)
+fn not_updatable(view: &View, operations: &[Operation]) -> SqlError {
+    let verb = match operations {
+        [Operation::Insert] => "insert into",
+        [Operation::Update] => "update",
+        [Operation::Delete] => "delete from",
+        _ => "change",
+    };
+    error!(OBJECT_NOT_IN_PREREQUISITE_STATE, 0, "cannot {verb} view \"{}\"", view.name)
         .with_detail("Only a view that selects plain rows of one table or view is updatable.")
+        .with_hint("An INSTEAD OF trigger can make the changes for any other view.")
+}
+
+fn partly_triggered(view: &View) -> SqlError {
+    error!(FEATURE_NOT_SUPPORTED, 0, "cannot merge into view \"{}\"", view.name).with_detail(
+        "The view needs INSTEAD OF triggers for all actions of the MERGE, or for none.",
+    )
 }

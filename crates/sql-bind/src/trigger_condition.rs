@@ -1,13 +1,15 @@
 //! The clause WHEN of a trigger.
 
 use quorate_sql_parser::{Sourced, ast, parse_expression};
-use quorate_sql_plan::expr::{Expr, Vars};
+use quorate_sql_plan::Plan;
+use quorate_sql_plan::expr::{Expr, Var, Vars};
+use quorate_sql_plan::tree::Node;
 use quorate_sql_schema::{Operation, Relation, StoredSql, Trigger, TriggerLevel, TriggerTiming};
 use quorate_sql_types::{Result, Type};
 
 use crate::names::{Clause, Entry, Whole, relation_columns};
 use crate::stored::{as_stored, names_of, record};
-use crate::{Binder, Scope, error};
+use crate::{Binder, Column, Parameters, Rows, Scope, error};
 
 /// The variables of OLD and NEW.
 #[derive(Clone, Copy)]
@@ -34,6 +36,18 @@ pub fn describe_trigger_condition(
     let columns = names_of(relation.columns());
     recording.sql.row = columns.filter(|column| recording.uses(relation.oid(), column)).collect();
     Ok(recording.store(&source.text))
+}
+
+/// Plans one row with the condition of a statement trigger. Fails like [`plan`](crate::plan()).
+pub fn plan_trigger_condition(
+    sql: &StoredSql,
+    relation: &Relation,
+    scope: &Scope<'_>,
+) -> Result<Plan> {
+    let mut binder = Binder::new(scope, Parameters::None);
+    let rows = binder.trigger_rows(relation);
+    let columns = vec![Column::new("", binder.stored_trigger_condition(sql, relation, rows)?)];
+    binder.finish(Rows { node: Node::default(), columns, first_var: Var(0) }, scope.catalog)
 }
 
 fn check_reads(

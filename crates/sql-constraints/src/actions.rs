@@ -5,57 +5,40 @@
 
 use std::slice;
 
-use quorate_sql_bind::Purpose;
-use quorate_sql_plan::expr::{Evaluator, Expr, Guards};
-use quorate_sql_schema::{
-    Catalog, KeyAction, Locking, Row, RowChange, RowLock, Storage, Table, TableLock, Wait,
-};
+use quorate_sql_bind::{ChildChange, plan_key_action};
+use quorate_sql_exec::Execution;
+use quorate_sql_schema::{KeyAction, Locking, Relation, Row, RowLock, TableLock, Wait};
 use quorate_sql_store::EventKind;
-use quorate_sql_types::{CastContext, Result, SqlState, Value};
+use quorate_sql_types::{CastContext, Result, Value};
 
+use crate::Enforcer;
 use crate::children::{Child, Move, Moves};
-use crate::expressions::{compile, domain_guards};
+use crate::expressions::bind;
 use crate::link::Link;
-use crate::{Enforcer, Formula};
 
-/// What an action does to each child.
-struct Update {
-    action: KeyAction,
-    /// The positions of the columns that it sets.
-    targets: Vec<usize>,
-    /// For each of those, the constraints of its domain.
-    guards: Vec<Guards>,
-    defaults: Vec<Formula>,
-    generated: Vec<Formula>,
-    checks: Vec<Expr>,
+/// Passes locked children to the executor.
+struct ChildWriter<'a> {
+    link: &'a Link,
+    change: ChildChange<'a>,
+    /// Planned at the first write, since many parents have no children.
+    execution: Option<Execution>,
 }
 
-impl Update {
-    fn new(catalog: &Catalog, link: &Link, kind: EventKind, action: KeyAction) -> Result<Self> {
-        let table = &link.child;
-        let targets: Vec<_> = match &link.key.cleared[..] {
-            ids @ [_, ..] if kind == EventKind::Deleted => {
-                ids.iter().map(|id| table.position_of(*id)).collect()
+impl ChildWriter<'_> {
+    async fn write(&mut self, rows: Vec<Row>, enforcer: &mut Enforcer<'_>) -> Result<()> {
+        let child = &self.link.child;
+        let execution = match &mut self.execution {
+            Some(execution) => execution,
+            unplanned => {
+                // The child was locked under this catalog, which can be newer than the session's.
+                let catalog = enforcer.transaction.catalog();
+                let relation = Relation::Table(child.clone());
+                let plan = bind(catalog, |scope| plan_key_action(&relation, self.change, scope))?;
+                unplanned.insert(Execution::new(plan.into(), Vec::new()))
             }
-            _ => link.child_columns(),
         };
-        let defaults = targets.iter().filter(|_| action == KeyAction::SetDefault);
-        let defaults =
-            defaults.map(|it| Formula::of_default(catalog, table, *it)).collect::<Result<_>>()?;
-        let checks =
-            table.checks.iter().map(|it| compile(catalog, table, &it.condition, Purpose::Check));
-        let generated = Formula::of_generated(catalog, table)?;
-        let guards =
-            targets.iter().map(|position| domain_guards(catalog, table.columns[*position].ty));
-        let guards = guards.collect::<Result<_>>()?;
-        Ok(Self {
-            action,
-            targets,
-            guards,
-            defaults,
-            generated,
-            checks: checks.collect::<Result<_>>()?,
-        })
+        // The child's owner chose its defaults, checks and triggers, and must not gain the caller's rights.
+        execution.feed(rows, &mut enforcer.as_role(child.owner).enforcer.context()).await
     }
 }
 
@@ -67,21 +50,19 @@ impl Enforcer<'_> {
         action: KeyAction,
         rows: Vec<Row>,
     ) -> Result<()> {
-        let mut moves = Moves::from_iter(rows.into_iter().map(|mut old_key| {
-            let new_key = old_key.split_off(link.pairs.len());
-            (link.comparable(&old_key), Move { old_key, new_key })
-        }));
+        let mut moves =
+            Moves::from_iter(rows.into_iter().enumerate().map(|(place, mut old_key)| {
+                let new_key = old_key.split_off(link.pairs.len());
+                (link.comparable(&old_key), Move { place, old_key, new_key })
+            }));
         match action {
             KeyAction::Restrict => return self.refuse_children(link, action, &moves).await,
-            KeyAction::Cascade if kind == EventKind::Deleted => {
-                return self.delete_children(link, &moves).await;
-            }
             KeyAction::Cascade | KeyAction::SetNull => {
-                return self.update_children(link, kind, action, &moves).await;
+                return self.change_children(link, kind, action, &moves).await;
             }
             // The default may be the very key that has disappeared.
             KeyAction::SetDefault => {
-                self.update_children(link, kind, action, &moves).await?;
+                self.change_children(link, kind, action, &moves).await?;
                 self.transaction.open_for_event(link.child.oid, TableLock::RowShare).await?;
             }
             KeyAction::NoAction => {}
@@ -111,107 +92,76 @@ impl Enforcer<'_> {
                         .await?
                         .is_empty()
                 {
-                    return Err(self.parent_error(link, action, child.old_key));
+                    return Err(self.parent_error(link, action, &child.parent.old_key));
                 }
             }
         }
         Ok(())
     }
 
-    async fn delete_children(&mut self, link: &Link, moves: &Moves) -> Result<()> {
-        let mut children = self.open_children(link, moves)?;
-        while let Some(found) = self.next_children(&mut children).await? {
-            let mut rest = &found[..];
-            while !rest.is_empty() {
-                let locked = self
-                    .lock_children(&children, &mut rest, Locking::Write(RowLock::Update))
-                    .await?;
-                let rows = Vec::from_iter(locked.into_iter().map(|child| child.row));
-                self.transaction.delete(&link.child, &rows).await?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn update_children(
+    async fn change_children(
         &mut self,
         link: &Link,
         kind: EventKind,
         action: KeyAction,
         moves: &Moves,
     ) -> Result<()> {
-        let update = Update::new(self.transaction.catalog(), link, kind, action)?;
+        let positions = match &link.key.cleared[..] {
+            ids @ [_, ..] if kind == EventKind::Deleted => {
+                ids.iter().map(|id| link.child.position_of(*id)).collect()
+            }
+            _ => link.child_columns(),
+        };
+        let (change, mode) = match (action, kind) {
+            (KeyAction::Cascade, EventKind::Deleted) => (ChildChange::Delete, RowLock::Update),
+            (KeyAction::SetDefault, _) => {
+                (ChildChange::SetDefault(&positions), RowLock::NoKeyUpdate)
+            }
+            _ => (ChildChange::Set(&positions), RowLock::NoKeyUpdate),
+        };
+        let mut writer = ChildWriter { link, change, execution: None };
         let mut children = self.open_children(link, moves)?;
-        while let Some(found) = self.next_children(&mut children).await? {
+        let has_triggers = !link.child.triggers.is_empty();
+        if has_triggers {
+            // Statement triggers come first, and also fire without children.
+            writer.write(Vec::new(), self).await?;
+        }
+        while let Some(mut found) = self.next_children(&mut children).await? {
+            if has_triggers {
+                found.sort_by_key(|child| child.parent.place);
+            }
             let mut rest = &found[..];
             while !rest.is_empty() {
-                let mut changes = Vec::new();
-                for child in self
-                    .lock_children(&children, &mut rest, Locking::Write(RowLock::NoKeyUpdate))
-                    .await?
+                let mut rows = Vec::new();
+                for mut child in
+                    self.lock_children(&children, &mut rest, Locking::Write(mode)).await?
                 {
-                    // The child's owner wrote its defaults and checks, and must not gain the caller's rights.
-                    let new = self
-                        .as_role(link.child.owner)
-                        .enforcer
-                        .updated(link, &update, &child)
-                        .await?;
-                    changes.push(RowChange { new, old: child.row });
+                    let supplied = match (action, kind) {
+                        (KeyAction::SetNull, _) => vec![Value::Null; positions.len()],
+                        (KeyAction::Cascade, EventKind::Updated) => self.new_key(link, &child)?,
+                        _ => Row::new(),
+                    };
+                    child.row.splice(..0, supplied);
+                    rows.push(child.row);
                 }
-                self.transaction.update(&link.child, &changes).await?;
+                writer.write(rows, self).await?;
             }
         }
         Ok(())
     }
 
-    async fn updated(&mut self, link: &Link, update: &Update, child: &Child<'_>) -> Result<Row> {
-        let mut row = child.row.clone();
-        update.targets.iter().for_each(|position| row[*position] = Value::Null);
-        if update.action == KeyAction::Cascade {
-            for (pair, value) in link.pairs.iter().zip(child.new_key) {
-                let value = pair.conversion.to_child(value, &*self.host)?;
-                row[pair.child] =
-                    link.child.columns[pair.child].typmod.apply(value, CastContext::Assignment)?;
-            }
-            // If the column has rounded the new key back to the old one, the child would look unchanged.
-            let key = link.child_key(&row);
-            let has_changed = link.comparable(child.old_key) != link.comparable(child.new_key);
-            if has_changed && key == link.child_key(&child.row) {
-                return Err(self.orphan_error(link, &key));
-            }
+    /// The parent's new key in the types of the child.
+    fn new_key(&self, link: &Link, Child { row, parent }: &Child<'_>) -> Result<Row> {
+        let values = link.pairs.iter().zip(&parent.new_key).map(|(pair, value)| {
+            let value = pair.conversion.to_child(value, &*self.host)?;
+            link.child.columns[pair.child].typmod.apply(value, CastContext::Assignment)
+        });
+        let key = values.collect::<Result<Row>>()?;
+        // If the column has rounded the new key back to the old one, the child would look unchanged.
+        let has_changed = link.comparable(&parent.old_key) != link.comparable(&parent.new_key);
+        if has_changed && key == link.child_key(row) {
+            return Err(self.orphan_error(link, &key));
         }
-        self.assign(&update.defaults, &mut row).await?;
-        for (&position, guards) in update.targets.iter().zip(&update.guards) {
-            row[position] = guards.apply(std::mem::take(&mut row[position]), self.host)?;
-        }
-        self.assign(&update.generated, &mut row).await?;
-        self.check_row(&link.child, &update.checks, &row).map(|()| row)
-    }
-
-    /// The errors do not show the row, since the user may have no right to read it.
-    fn check_row(&mut self, table: &Table, conditions: &[Expr], row: &[Value]) -> Result<()> {
-        let relation = format_args!("relation \"{}\"", table.name);
-        for (column, value) in table.columns.iter().zip(row) {
-            if column.not_null.is_some() && value.is_null() {
-                let name = &column.name;
-                let message = format!(
-                    "null value in column \"{name}\" of {relation} violates not-null constraint"
-                );
-                return Err(self
-                    .error(SqlState::NOT_NULL_VIOLATION, message, table)
-                    .with_column(name));
-            }
-        }
-        for (check, condition) in table.checks.iter().zip(conditions) {
-            if Evaluator::new(row, &[], self.host).immediate(condition)?.as_bool() == Some(false) {
-                let name = &check.name;
-                let message =
-                    format!("new row for {relation} violates check constraint \"{name}\"");
-                return Err(self
-                    .error(SqlState::CHECK_VIOLATION, message, table)
-                    .with_constraint(name));
-            }
-        }
-        Ok(())
+        Ok(key)
     }
 }

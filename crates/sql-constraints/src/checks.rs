@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_sql_schema::{KeySpan, Row, Scan, Storage};
+use quorate_sql_store::Event;
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Oid, Result, SqlError, Value};
 
@@ -10,16 +11,29 @@ use crate::Enforcer;
 use crate::link::Link;
 
 impl Enforcer<'_> {
-    /// Each row has the key of a child, and then its address.
-    pub(crate) async fn require_parents(&mut self, link: &Link, rows: &[Row]) -> Result<()> {
-        let keys = Vec::from_iter(rows.iter().map(|row| self.index_key(link, row)));
+    /// Locks the parents for these events, and removes each row that has one.
+    pub(crate) async fn find_parents(
+        &mut self,
+        link: &Link,
+        events: Vec<&mut Event>,
+    ) -> Result<()> {
+        let mut keys = Vec::new();
+        for event in &events {
+            keys.extend(event.rows.iter().map(|row| self.index_key(link, row)));
+        }
         let wanted = Vec::from_iter(keys.iter().flatten().cloned());
         let mut found =
             self.transaction.hold_parents(&link.parent, link.index(), &wanted).await?.into_iter();
-        for (row, key) in rows.iter().zip(keys) {
-            if key.is_some() && found.next() == Some(true) {
-                continue;
-            }
+        let mut has_parent = keys.iter().map(|key| key.is_some() && found.next() == Some(true));
+        for event in events {
+            event.rows.retain(|_| has_parent.next() != Some(true));
+        }
+        Ok(())
+    }
+
+    /// Each row has a key without a parent, and then the address of its child.
+    pub(crate) async fn refuse_orphans(&mut self, link: &Link, rows: &[Row]) -> Result<()> {
+        for row in rows {
             // The transaction may have deleted or corrected the child since.
             let [values @ .., Value::Bytea(address)] = &row[..] else {
                 return Err(SqlError::corrupt("event"));

@@ -16,6 +16,8 @@ pub(crate) type Moves = BTreeMap<Row, Move>;
 
 /// A parent has lost its key.
 pub(crate) struct Move {
+    /// Its place in the order of the changes.
+    pub(crate) place: usize,
     pub(crate) old_key: Row,
     /// Empty after a deletion.
     pub(crate) new_key: Row,
@@ -30,8 +32,7 @@ pub(crate) struct Children<'a> {
 /// A row with its handle.
 pub(crate) struct Child<'a> {
     pub(crate) row: Row,
-    pub(crate) old_key: &'a Row,
-    pub(crate) new_key: &'a Row,
+    pub(crate) parent: &'a Move,
 }
 
 impl Child<'_> {
@@ -126,8 +127,8 @@ impl Enforcer<'_> {
 
     fn as_child<'a>(&self, children: &Children<'a>, row: Row) -> Option<Child<'a>> {
         let key = children.link.parent_key(&children.link.child_key(&row), &*self.host)?;
-        let Move { old_key, new_key } = children.moves.get(&children.link.comparable(&key))?;
-        Some(Child { row, old_key, new_key })
+        let parent = children.moves.get(&children.link.comparable(&key))?;
+        Some(Child { row, parent })
     }
 }
 

@@ -3,11 +3,14 @@
 //! An action adds its own events to the end of the queue. So cascades need no recursion, and cycles end
 //! when no further row changes.
 
-use quorate_sql_exec::{Host, RoleSwitch};
+use std::collections::{BTreeSet, VecDeque};
+
+use quorate_sql_exec::{Context, Host, RoleSwitch};
+use quorate_sql_resources::Reservation;
 use quorate_sql_schema::{ForeignKey, KeyAction, TableLock};
 use quorate_sql_store::{Cause, Event, EventKind, SqlTransaction};
 use quorate_sql_types::work::yield_now;
-use quorate_sql_types::{Oid, Result, SqlState, Value};
+use quorate_sql_types::{Oid, Result, SqlState};
 
 use crate::link::Link;
 
@@ -20,7 +23,7 @@ const BATCH_BYTES: usize = 1 << 20;
 pub struct Enforcer<'a> {
     /// After an error, it must be rolled back.
     pub transaction: &'a mut SqlTransaction,
-    /// For defaults, checks and messages.
+    /// For defaults, checks, triggers and messages.
     pub host: &'a mut dyn Host,
 }
 
@@ -37,19 +40,20 @@ impl Drop for Acting<'_> {
     }
 }
 
-/// Checks that can run in any order, with one event for each cause.
+/// The next events of a round.
 #[derive(Default)]
 struct Batch {
-    events: Vec<Event>,
-    rows: usize,
-    bytes: usize,
+    events: VecDeque<Event>,
+    /// The foreign keys for which all its children have looked for their parents once.
+    searched: BTreeSet<Cause>,
+    memory: Reservation,
 }
 
 impl Enforcer<'_> {
     /// Handles all due events, and the events of their actions. The caller then ends the statement.
     ///
     /// # Errors
-    /// 23503, 23001 or 23505; the errors of changed children; those of locks.
+    /// 23503, 23001 or 23505; the errors of changed children and of triggers; those of locks.
     pub async fn handle_events(&mut self) -> Result<()> {
         let result = self.drain().await;
         // PostgreSQL would have found a duplicate first.
@@ -68,6 +72,10 @@ impl Enforcer<'_> {
         Ok(())
     }
 
+    pub(crate) fn context(&mut self) -> Context<'_> {
+        Context { storage: self.transaction, host: self.host }
+    }
+
     pub(crate) fn as_role(&mut self, role: Oid) -> Acting<'_> {
         let user = self.transaction.user();
         self.transaction.set_user(role);
@@ -83,22 +91,43 @@ impl Enforcer<'_> {
     }
 
     async fn handle_round(&mut self) -> Result<()> {
-        let mut batch = Batch::default();
+        loop {
+            let mut batch = Batch::default();
+            let has_more = self.fill(&mut batch)?;
+            while let Some(event) = batch.events.pop_front() {
+                match &event.trigger {
+                    Some(queued) => Box::pin(self.fire_queued(queued)).await?,
+                    None if event.rows.is_empty() => {}
+                    None => self.enforce(event, &mut batch).await?,
+                }
+            }
+            if !has_more {
+                return Ok(());
+            }
+            yield_now().await;
+        }
+    }
+
+    /// Joins the checks with the same cause, unless a trigger lies between them. Returns false if it
+    /// has reached the end of the round.
+    fn fill(&mut self, batch: &mut Batch) -> Result<bool> {
+        let mut rows = 0;
         while let Some(event) = self.transaction.next_event()? {
-            batch.rows += event.rows.len();
-            batch.bytes += event.rows.iter().flatten().map(Value::memory_size).sum::<usize>();
+            rows += event.rows.len().max(1);
+            batch.memory.record(batch.memory.bytes() + event.memory_size(), self.host.share());
             // An action must not join another event, which may have a later change of the same key.
             let acts = self.changes_children(event.cause);
-            match batch.events.iter_mut().find(|other| other.cause == event.cause) {
+            let mut checks =
+                batch.events.iter_mut().rev().take_while(|other| other.trigger.is_none());
+            match checks.find(|other| other.cause == event.cause) {
                 Some(other) => other.rows.extend(event.rows),
-                None => batch.events.push(event),
+                None => batch.events.push_back(event),
             }
-            if acts || batch.rows >= BATCH_ROWS || batch.bytes >= BATCH_BYTES {
-                self.handle(std::mem::take(&mut batch)).await?;
-                yield_now().await;
+            if acts || rows >= BATCH_ROWS || batch.memory.bytes() >= BATCH_BYTES {
+                return Ok(true);
             }
         }
-        self.handle(batch).await
+        Ok(false)
     }
 
     fn foreign_key(&self, cause: Cause) -> Option<&ForeignKey> {
@@ -121,32 +150,38 @@ impl Enforcer<'_> {
         )
     }
 
-    async fn handle(&mut self, batch: Batch) -> Result<()> {
-        for Event { cause, rows, .. } in batch.events {
-            let other = match self.foreign_key(cause) {
-                Some(key) if cause.kind == EventKind::Referenced => key.parent,
-                _ => cause.owner,
-            };
-            let mode = if self.changes_children(cause) {
-                TableLock::RowExclusive
-            } else {
-                TableLock::RowShare
-            };
-            // The wait for this lock can end with the constraint dropped.
-            let Some(table) = self.transaction.open_for_event(other, mode).await? else { continue };
-            if let Some(link) =
-                Link::find(self.transaction.catalog(), cause.owner, cause.constraint)
-            {
-                match self.action(cause) {
-                    Some(action) => Box::pin(self.act(&link, cause.kind, action, rows)).await?,
-                    None => self.require_parents(&link, &rows).await?,
-                }
-            } else if let Some(place) =
-                table.indexes.iter().position(|it| it.constraint == Some(cause.constraint))
-            {
-                Box::pin(self.transaction.check_distinct(&table, place, rows)).await?;
-            }
+    async fn enforce(&mut self, mut event: Event, rest: &mut Batch) -> Result<()> {
+        let cause = event.cause;
+        let other = match self.foreign_key(cause) {
+            Some(key) if cause.kind == EventKind::Referenced => key.parent,
+            _ => cause.owner,
+        };
+        let mode = if self.changes_children(cause) {
+            TableLock::RowExclusive
+        } else {
+            TableLock::RowShare
+        };
+        // The wait for this lock can end with the constraint dropped.
+        let Some(table) = self.transaction.open_for_event(other, mode).await? else {
+            return Ok(());
+        };
+        let Some(link) = Link::find(self.transaction.catalog(), cause.owner, cause.constraint)
+        else {
+            let mut indexes = table.indexes.iter();
+            let place = indexes.position(|index| index.constraint == Some(cause.constraint));
+            let Some(place) = place else { return Ok(()) };
+            return Box::pin(self.transaction.check_distinct(&table, place, event.rows)).await;
+        };
+        if let Some(action) = self.action(cause) {
+            return Box::pin(self.act(&link, cause.kind, action, event.rows)).await;
         }
-        Ok(())
+        // One request also serves the children behind triggers. If such a child finds no parent now, it
+        // looks again in its turn, since a trigger may add one.
+        let mut events = vec![&mut event];
+        if rest.searched.insert(cause) {
+            events.extend(rest.events.iter_mut().filter(|later| later.cause == cause));
+        }
+        self.find_parents(&link, events).await?;
+        self.refuse_orphans(&link, &event.rows).await
     }
 }

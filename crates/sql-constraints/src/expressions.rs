@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_sql_bind::{Purpose, Reach, Scope, compile_expression, compile_guards, plan_default};
-use quorate_sql_exec::{Context, Execution, evaluate};
+use quorate_sql_bind::{Purpose, Scope, compile_expression, plan_default};
+use quorate_sql_exec::{Execution, evaluate};
 use quorate_sql_functions::FunctionKind;
 use quorate_sql_plan::Plan;
-use quorate_sql_plan::expr::{Expr, Guards, Op};
+use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_schema::{Catalog, ColumnId, Row, SearchPath, StoredSql, Table};
 use quorate_sql_store::PlainFormat;
-use quorate_sql_types::{Oid, Result, SqlError, Type, Value};
+use quorate_sql_types::{Oid, Result, SqlError, Value};
 
 use crate::Enforcer;
 
@@ -35,11 +35,6 @@ pub(crate) fn compile(
         )));
     }
     Ok(expr)
-}
-
-/// From the catalog under which the table was locked, which can be newer than the session's.
-pub(crate) fn domain_guards(catalog: &Catalog, ty: Type) -> Result<Guards> {
-    bind(catalog, |scope| compile_guards(ty, Reach::Outer, scope))
 }
 
 /// Computes a new value for one column of a row.
@@ -104,7 +99,7 @@ impl Formula {
 impl Enforcer<'_> {
     /// The value of an expression on a row. It may call routines.
     pub async fn value(&mut self, expr: &Expr, row: &[Value]) -> Result<Value> {
-        evaluate(expr, row, &mut Context { storage: self.transaction, host: self.host }).await
+        evaluate(expr, row, &mut self.context()).await
     }
 
     /// The value of a formula for a row.
@@ -116,13 +111,15 @@ impl Enforcer<'_> {
                 &|relation| former.get(&relation).cloned(),
                 &*self.host,
             ),
-            Source::Plan(plan) => {
-                let context = &mut Context { storage: self.transaction, host: self.host };
-                let rows = Box::pin(Execution::new(plan.clone(), Vec::new()).next(context)).await?;
-                let value = rows.into_iter().flatten().flatten().next();
-                value.ok_or_else(|| SqlError::internal("a default has no value"))
-            }
+            Source::Plan(plan) => self.only_value(plan.clone()).await,
         }
+    }
+
+    /// Runs a plan with one row and one column.
+    pub(crate) async fn only_value(&mut self, plan: Arc<Plan>) -> Result<Value> {
+        let rows = Box::pin(Execution::new(plan, Vec::new()).next(&mut self.context())).await?;
+        let value = rows.into_iter().flatten().flatten().next();
+        value.ok_or_else(|| SqlError::internal("an expression has no value"))
     }
 
     /// Sets columns of a row. Each formula reads the row as it was before.

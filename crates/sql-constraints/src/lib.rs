@@ -10,6 +10,7 @@ mod expressions;
 mod index;
 mod link;
 mod names;
+mod triggers;
 
 pub use conversion::can_reference;
 pub use enforcer::Enforcer;

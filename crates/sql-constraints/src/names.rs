@@ -47,5 +47,10 @@ pub fn find_constraints(
 fn deferrable(table: &Table, name: &str) -> Option<Oid> {
     let key = table.foreign_keys.iter().find(|it| it.name == name && it.deferral.is_deferrable());
     let index = table.indexes.iter().find(|it| it.name == name && it.deferral.is_deferrable());
+    let trigger = table.triggers.iter().find(|trigger| trigger.name == name);
+    let of_trigger = trigger.and_then(|trigger| trigger.constraint.as_ref());
+    if let Some(constraint) = of_trigger.filter(|constraint| constraint.deferral.is_deferrable()) {
+        return Some(constraint.oid);
+    }
     key.map(|it| it.oid).or_else(|| index?.constraint)
 }

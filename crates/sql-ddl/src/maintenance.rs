@@ -8,7 +8,7 @@ use quorate_sql_parser::ddl::{
     Behavior, Lock, LockMode, MaintainedTable, Maintenance, ObjectKind, Reindex, SequenceOptions,
     Truncate,
 };
-use quorate_sql_schema::{Privileges, Relation, Table, TableLock, Wait};
+use quorate_sql_schema::{Privileges, Relation, Table, TableLock, TriggerTiming, Wait};
 use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Notice, Oid, Result, SqlState};
 
@@ -21,9 +21,14 @@ const STATISTICS_TARGET_MAX: i64 = 10_000;
 
 impl Context<'_> {
     pub(crate) async fn truncate(&mut self, truncate: &Truncate) -> Result<()> {
-        let mut former = Vec::new();
-        for table in self.tables_to_truncate(truncate).await? {
+        let tables = self.tables_to_truncate(truncate).await?;
+        for &table in &tables {
             self.check_no_events(table, "TRUNCATE").await?;
+        }
+        let triggered = if truncate.fires_triggers { &tables[..] } else { &[] };
+        Box::pin(self.enforcer().fire_on_truncate(triggered, TriggerTiming::Before)).await?;
+        let mut former = Vec::new();
+        for &table in &tables {
             if truncate.restarts_identity {
                 let restart = SequenceOptions { restart: Some(None), ..SequenceOptions::default() };
                 for sequence in self.seize_sequences_of(table).await? {
@@ -37,7 +42,7 @@ impl Context<'_> {
             editor.save();
         }
         self.transaction.log_truncation(&former);
-        Ok(())
+        Box::pin(self.enforcer().fire_on_truncate(triggered, TriggerTiming::After)).await
     }
 
     /// Locks the named tables, and all that reference them.
@@ -57,7 +62,8 @@ impl Context<'_> {
                 other => return Err(wrong_kind(&other, "table")),
             }
         }
-        let (mut known, mut done) = (BTreeSet::from_iter(tables.clone()), 0);
+        let (mut known, mut done) = (BTreeSet::new(), 0);
+        tables.retain(|table| known.insert(*table));
         while let Some(&parent) = tables.get(done) {
             let outsider = self
                 .catalog()
@@ -148,6 +154,7 @@ impl Context<'_> {
 
     /// The primary index has no entries to build.
     async fn rebuild_indexes(&mut self, table: Oid, only: Option<usize>) -> Result<()> {
+        self.check_not_in_use(table, "REINDEX")?;
         let mut editor = self.edit(table)?;
         for place in only.map_or(0..editor.table.indexes.len(), |place| place..place + 1) {
             let index = &editor.table.indexes[place];

@@ -14,7 +14,7 @@ const SLEEP_SECONDS_MAX: f64 = u32::MAX as f64;
 /// The values that a session has last drawn from sequences.
 #[derive(Clone, Debug, Default)]
 pub struct SequenceValues {
-    current: BTreeMap<Oid, i64>,
+    pub(crate) current: BTreeMap<Oid, i64>,
     last_used: Option<Oid>,
 }
 

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use quorate_sql_plan::tree::Kind;
 use quorate_sql_plan::{Command, Measured, Plan, Timing};
 use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::Row;
 use quorate_sql_types::{Result, Value};
 
-use crate::operator::{Cursor, Demand, common};
+use crate::operator::{Cursor, Demand, common, trigger};
 use crate::run::{Run, State};
 use crate::{BATCH_ROWS_MAX, Context, Host};
 
@@ -87,6 +88,10 @@ impl Execution {
         }
         let runs_changes = is_first && !plan.common_tables.is_empty();
         if runs_changes {
+            // In PostgreSQL, the main change begins first, and then reads the others.
+            if let Kind::Change(change) = &plan.main.root.kind {
+                Box::pin(trigger::begin_statement(change, run)).await?;
+            }
             Box::pin(common::complete_all(Timing::Before, run)).await?;
         }
         if plan.has_feed {
@@ -121,7 +126,8 @@ impl Execution {
         self.state.is_feed_drained
     }
 
-    /// Inserts a batch of COPY FROM. The values must fit the plan's columns and their modifiers.
+    /// Writes a batch of COPY FROM or of a cascade. The values must fit their columns and modifiers.
+    /// Statement triggers fire once for all batches, even if these are empty.
     pub async fn feed(&mut self, rows: Vec<Row>, context: &mut Context<'_>) -> Result<()> {
         self.admit(context.host)?;
         self.state.fed = rows.into_iter();

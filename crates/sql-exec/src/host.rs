@@ -55,6 +55,14 @@ pub enum RoleSwitch {
     Maintenance,
 }
 
+impl<'a> Firing<'a> {
+    /// A call without rows, as the current role.
+    pub fn new(trigger: &'a Trigger, relation: &'a Relation, operation: Operation) -> Self {
+        let (old, new, old_table, new_table, role) = Default::default();
+        Self { trigger, relation, operation, old, new, old_table, new_table, role }
+    }
+}
+
 fn no_routines() -> SqlError {
     SqlError::unsupported("running a routine outside a session")
 }

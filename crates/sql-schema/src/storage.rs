@@ -74,14 +74,10 @@ pub trait Storage: Any + Send {
         mode: Option<RowLock>,
     ) -> Pending<'a, Conflict>;
 
-    /// Adds rows. A duplicate may be reported later in the statement, or at its end.
+    /// Adds rows, for DDL. A duplicate may be reported later in the statement, or at its end.
     fn insert<'a>(&'a mut self, table: &'a Arc<Table>, rows: &'a [Row]) -> Pending<'a, ()>;
 
-    /// Replaces distinct locked rows, in order.
-    fn update<'a>(&'a mut self, table: &'a Arc<Table>, changes: &'a [RowChange])
-    -> Pending<'a, ()>;
-
-    /// Removes distinct rows, given as their lock returned them.
+    /// Removes distinct rows for DDL, given as their lock returned them.
     fn delete<'a>(&'a mut self, table: &'a Arc<Table>, rows: &'a [Row]) -> Pending<'a, ()>;
 
     /// Adds a change to the statement's batch, and returns whether that is full. A batch has one table

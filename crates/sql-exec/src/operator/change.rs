@@ -1,19 +1,24 @@
-//! INSERT, UPDATE and DELETE.
+//! The one path on which rows change: for INSERT, UPDATE, DELETE, COPY, MERGE and cascades.
+//!
+//! Each row passes these steps: its values, BEFORE or INSTEAD OF triggers, generated columns, checks, the
+//! storage's batch, the queue of AFTER triggers, the check options of views, and RETURNING.
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use quorate_sql_functions::{Effect, FunctionKind};
-use quorate_sql_plan::expr::Op;
+use quorate_sql_plan::expr::Expr;
 use quorate_sql_plan::tree::{Action, Change, Definition, Node, OnConflict};
-use quorate_sql_resources::{Reservation, row_size};
-use quorate_sql_schema::{Conflict, Row, RowChange};
-use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
+use quorate_sql_schema::{Conflict, Operation, Row, RowChange, RowWrite, Table};
+use quorate_sql_types::{Result, SqlError, SqlState, Value};
 
-use super::batch::Batch;
+use super::draw::draws_per_row;
 use super::lock::Locker;
+use super::trigger::{self, Triggers};
 use super::{Cursor, Demand, Pull, constraint};
 use crate::run::Run;
-use crate::{BATCH_ROWS_MAX, BufferPosition, RowBuffer};
+use crate::{BufferPosition, RowBuffer};
+
+/// Each row is written before the next is read.
+pub(super) const ONE_ROW: Demand = Demand::Likely(1);
 
 /// The rows of RETURNING. They wait until all changes are made.
 #[derive(Default)]
@@ -29,15 +34,10 @@ pub(super) async fn apply(
     pull: Pull<'_>,
     run: &mut Run<'_>,
 ) -> Result<bool> {
-    let mut writer = Writer {
-        change,
-        action: &change.action,
-        cursor,
-        rows: Vec::new(),
-        updates: Vec::new(),
-        memory: Reservation::default(),
-        count: 0,
-    };
+    if !change.triggers.is_empty() {
+        Box::pin(trigger::begin_statement(change, run)).await?;
+    }
+    let mut writer = Writer { change, action: &change.action, cursor, holds_rows: false, count: 0 };
     let (input, draws) = (pull.input(), draws_per_row(&change.action));
     if !change.lock.targets.is_empty() {
         Box::pin(writer.write_locking(input, run)).await?;
@@ -52,6 +52,9 @@ pub(super) async fn apply(
         }
     }
     writer.flush(run).await?;
+    if !change.triggers.is_empty() {
+        Box::pin(trigger::end_statement(change, run)).await?;
+    }
     if pull.node.id == run.plan.main.root.id {
         run.state.rows_affected += writer.count;
     }
@@ -70,34 +73,10 @@ pub(super) async fn returned(
     Ok(true)
 }
 
-/// What each inserted row is certain to draw from one sequence.
-#[derive(Default)]
-struct Draw {
-    count: usize,
-    /// Only identity columns need no right on the sequence.
-    calls_nextval: bool,
-}
-
-fn draws_per_row(action: &Action) -> BTreeMap<Oid, Draw> {
-    let mut draws = BTreeMap::<Oid, Draw>::new();
-    let Action::Insert(values, _) = action else { return draws };
-    for mut value in values {
-        while let Op::Cast(_) | Op::Fit(..) = value.op {
-            value = &value.args[0];
-        }
-        let sequence = match &value.op {
-            Op::Identity(sequence) => Some(*sequence),
-            Op::Call(function) if function.kind() == FunctionKind::Effect(Effect::NextVal) => {
-                value.args[0].as_constant().and_then(Value::as_oid)
-            }
-            _ => None,
-        };
-        if let Some(draw) = sequence.map(|oid| draws.entry(oid).or_default()) {
-            draw.count += 1;
-            draw.calls_nextval |= matches!(value.op, Op::Call(_));
-        }
-    }
-    draws
+/// How far a change may read ahead. A volatile routine in its input must see all earlier changes.
+pub(super) fn lookahead(input: &Node, run: &Run<'_>) -> Demand {
+    let may_call = || input.is_volatile() || !run.plan.common_tables.is_empty();
+    if run.plan.calls_volatile_routines && may_call() { ONE_ROW } else { Demand::All }
 }
 
 pub(super) struct Writer<'a> {
@@ -105,20 +84,22 @@ pub(super) struct Writer<'a> {
     /// That of the change, or of the current arm of its MERGE.
     pub(super) action: &'a Action,
     cursor: &'a mut Cursor,
-    /// Rows to insert, or to delete.
-    rows: Vec<Row>,
-    updates: Vec<RowChange>,
-    /// The memory of those two.
-    memory: Reservation,
-    count: u64,
+    /// Whether it has added to the storage's batch since the last flush.
+    holds_rows: bool,
+    pub(super) count: u64,
 }
 
 impl Writer<'_> {
     async fn write_locking(&mut self, input: &Node, run: &mut Run<'_>) -> Result<()> {
         let (lock, mut locker) = (&self.change.lock, Locker::default());
-        while locker.lock_batch(lock, input, Demand::All, run).await? {
+        let demand = lookahead(input, run);
+        while locker.lock_batch(lock, input, demand, run).await? {
             while locker.advance(lock, input, run).await? {
+                let count = self.count;
                 self.write(run).await?;
+                if self.count == count {
+                    locker.give_back(lock, run);
+                }
             }
             // The storage must know these rows as changed, in case the next batch has them again.
             self.flush(run).await?;
@@ -126,100 +107,113 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Draws the values of sequences with one request for each batch.
-    async fn write_drawing(
-        &mut self,
-        input: &Node,
-        draws: &BTreeMap<Oid, Draw>,
-        run: &mut Run<'_>,
-    ) -> Result<()> {
-        let mut batch = Batch::default();
-        while batch.fill(input, &input.output, Demand::All, run).await? {
-            for (&sequence, per_row) in draws {
-                let count = per_row.count * batch.rows.len();
-                let values = if per_row.calls_nextval {
-                    run.storage.next_values(sequence, count).await?
-                } else {
-                    run.storage.identity_values(sequence, count).await?
-                };
-                run.state.drawn.insert(sequence, values.into_iter());
-            }
-            while batch.advance(input, run) {
-                self.write(run).await?;
-                run.pace().await;
-            }
-        }
-        Ok(())
-    }
-
     /// Applies the action to the current row.
     pub(super) async fn write(&mut self, run: &mut Run<'_>) -> Result<()> {
-        let change = self.change;
-        match self.action {
+        let write = match self.action {
             Action::Insert(values, on_conflict) => {
-                let mut row = run.values(values).await?;
-                if change.returning.is_some()
-                    || !change.checks.is_empty()
-                    || !change.generated.is_empty()
-                    || !change.view_checks.is_empty()
-                {
-                    run.state.row.load(change.new, row.iter().cloned().chain([true.into()]));
+                let Some(row) = self.new_row(values, run).await? else { return Ok(()) };
+                if let (Some(clause), Some(table)) = (on_conflict, self.change.table()) {
+                    return Box::pin(self.upsert(table, row, clause, run)).await;
                 }
-                if !change.generated.is_empty() {
-                    run.define(&change.generated).await?;
-                    row.clone_from_slice(&run.state.row.slice(change.new)[..values.len()]);
-                }
-                constraint::check(change, &row, run).await?;
-                match on_conflict {
-                    Some(clause) => return Box::pin(self.upsert(row, clause, run)).await,
-                    None => self.queue(row, run)?,
-                }
+                Some(RowWrite::Insert(row))
             }
             Action::Update(assignments) => self.update(assignments, run).await?,
             Action::Merge(_) => unreachable!("each row takes the action of an arm"),
-            Action::Delete => self.queue(run.state.row.slice(change.old).to_vec(), run)?,
-        }
-        if self.rows.len() >= BATCH_ROWS_MAX || self.memory.is_full_batch(run.host.share()) {
+            Action::Delete => {
+                let passes = self.passes_triggers(Operation::Delete, run).await?;
+                passes.then(|| RowWrite::Delete(run.state.row.slice(self.change.old).to_vec()))
+            }
+        };
+        let Some(write) = write else { return Ok(()) };
+        if self.hold(write, run).await? {
             self.flush(run).await?;
         }
         self.report(run).await
     }
 
-    fn queue(&mut self, row: Row, run: &Run<'_>) -> Result<()> {
-        self.memory.grow(row_size(&row), run.host.share())?;
-        self.rows.push(row);
-        Ok(())
+    async fn passes_triggers(&self, operation: Operation, run: &mut Run<'_>) -> Result<bool> {
+        match Triggers::of(self.change, operation) {
+            Some(triggers) => Box::pin(triggers.before_row(run)).await,
+            None => Ok(true),
+        }
     }
 
-    async fn update(&mut self, assignments: &[Definition], run: &mut Run<'_>) -> Result<()> {
+    /// The row to insert, unless a trigger skips it.
+    async fn new_row(&self, values: &[Expr], run: &mut Run<'_>) -> Result<Option<Row>> {
+        let change = self.change;
+        let mut row = run.values(values).await?;
+        let may_change = !change.generated.is_empty() || !change.triggers.is_empty();
+        if may_change
+            || change.returning.is_some()
+            || !change.checks.is_empty()
+            || !change.view_checks.is_empty()
+        {
+            run.state.row.load(change.new, row.iter().cloned().chain([true.into()]));
+        }
+        if may_change {
+            if !self.passes_triggers(Operation::Insert, run).await? {
+                return Ok(None);
+            }
+            run.define(&change.generated).await?;
+            row.clone_from_slice(&run.state.row.slice(change.new)[..values.len()]);
+        }
+        constraint::check(change, &row, run).await.map(|()| Some(row))
+    }
+
+    /// The update of the old row, unless a trigger skips it.
+    async fn update(
+        &self,
+        assignments: &[Definition],
+        run: &mut Run<'_>,
+    ) -> Result<Option<RowWrite>> {
         let old = run.state.row.slice(self.change.old).to_vec();
         run.state.row.slice(self.change.new).clone_from_slice(&old);
         run.define(assignments).await?;
+        if !self.passes_triggers(Operation::Update, run).await? {
+            return Ok(None);
+        }
         run.define(&self.change.generated).await?;
         let new = run.state.row.slice(self.change.new).to_vec();
         constraint::check(self.change, &new, run).await?;
-        self.memory.grow(row_size(&new), run.host.share())?;
-        self.updates.push(RowChange { old, new });
-        Ok(())
+        Ok(Some(RowWrite::Update(RowChange { old, new })))
     }
 
-    async fn upsert(&mut self, row: Row, clause: &OnConflict, run: &mut Run<'_>) -> Result<()> {
-        let Change { table, old, .. } = self.change;
+    /// Adds a change to the storage's batch, and returns whether that is full.
+    async fn hold(&mut self, write: RowWrite, run: &mut Run<'_>) -> Result<bool> {
+        // The triggers of a view have made the change themselves.
+        let Some(table) = self.change.table() else { return Ok(false) };
+        let triggers = Triggers::of(self.change, write.operation());
+        let is_full = run.storage.hold(table, write)?;
+        self.holds_rows = true;
+        if let Some(triggers) = triggers {
+            Box::pin(triggers.after_row(run)).await?;
+        }
+        Ok(is_full)
+    }
+
+    async fn upsert(
+        &mut self,
+        table: &Arc<Table>,
+        row: Row,
+        clause: &OnConflict,
+        run: &mut Run<'_>,
+    ) -> Result<()> {
+        let old = self.change.old;
         let mode = clause.update.as_ref().map(|update| update.mode);
         let conflict = run.storage.find_conflict(table, &row, &clause.arbiters, mode).await?;
-        match (conflict, &clause.update) {
+        let write = match (conflict, &clause.update) {
             (Conflict::None, _) => {
-                run.state.row.slice(*old).fill(Value::Null);
-                self.queue(row, run)?;
+                run.state.row.slice(old).fill(Value::Null);
+                Some(RowWrite::Insert(row))
             }
-            (Conflict::Found, _) | (_, None) => return Ok(()),
+            (Conflict::Found, _) | (_, None) => None,
             (Conflict::Locked(existing), Some(update)) => {
-                run.state.row.load(*old, existing);
+                run.state.row.load(old, existing);
                 run.state.row.load(update.excluded, row);
                 if !run.holds(&update.filter).await? {
                     return Ok(());
                 }
-                self.update(&update.assignments, run).await?;
+                self.update(&update.assignments, run).await?
             }
             (Conflict::ChangedByStatement, Some(_)) => {
                 let message = "ON CONFLICT DO UPDATE command cannot affect row a second time";
@@ -228,7 +222,9 @@ impl Writer<'_> {
                      duplicate constrained values.",
                 ));
             }
-        }
+        };
+        let Some(write) = write else { return Ok(()) };
+        self.hold(write, run).await?;
         // The next search must find this row.
         self.flush(run).await?;
         self.report(run).await
@@ -250,16 +246,6 @@ impl Writer<'_> {
     }
 
     pub(super) async fn flush(&mut self, run: &mut Run<'_>) -> Result<()> {
-        let table = &self.change.table;
-        match self.action {
-            _ if !self.updates.is_empty() => run.storage.update(table, &self.updates).await?,
-            _ if self.rows.is_empty() => {}
-            Action::Delete => run.storage.delete(table, &self.rows).await?,
-            _ => run.storage.insert(table, &self.rows).await?,
-        }
-        self.rows.clear();
-        self.updates.clear();
-        self.memory = Reservation::default();
-        Ok(())
+        if std::mem::take(&mut self.holds_rows) { run.storage.flush().await } else { Ok(()) }
     }
 }

@@ -10,7 +10,7 @@ const SHOWN_BYTES_MAX: usize = 64;
 
 /// If the table has a CHECK, the change's new variables must hold `row`.
 pub(super) async fn check(change: &Change, row: &[Value], run: &mut Run<'_>) -> Result<()> {
-    let table = &change.table;
+    let Some(table) = change.table() else { return Ok(()) };
     for (column, value) in table.columns.iter().zip(row) {
         if value.is_null() && column.not_null.is_some() {
             let place = format!("column \"{}\" of relation \"{}\"", column.name, table.name);
@@ -45,7 +45,11 @@ pub(super) async fn check_views(change: &Change, run: &mut Run<'_>) -> Result<()
 }
 
 fn with_row(error: SqlError, change: &Change, row: &[Value], run: &Run<'_>) -> SqlError {
-    let values = change.table.columns.iter().zip(row).map(|(column, value)| {
+    let error = error.with_schema(&change.schema).with_table(change.relation.name());
+    if !change.shows_failing_row {
+        return error;
+    }
+    let values = change.relation.columns().iter().zip(row).map(|(column, value)| {
         if value.is_null() {
             return "null".into();
         }
@@ -56,5 +60,5 @@ fn with_row(error: SqlError, change: &Change, row: &[Value], run: &Run<'_>) -> S
         text
     });
     let detail = format!("Failing row contains ({}).", Vec::from_iter(values).join(", "));
-    error.with_detail(detail).with_schema(&change.schema).with_table(&change.table.name)
+    error.with_detail(detail)
 }

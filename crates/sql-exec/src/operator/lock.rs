@@ -97,6 +97,11 @@ impl Locker {
         Ok(true)
     }
 
+    /// A trigger has skipped the current row, so the join may yield it again.
+    pub(super) fn give_back(&mut self, lock: &Lock, run: &Run<'_>) {
+        self.taken.remove(run.state.row.get(lock.targets[0].vars.last()));
+    }
+
     /// Moves to the batch's next row that still qualifies.
     pub(super) async fn advance(
         &mut self,

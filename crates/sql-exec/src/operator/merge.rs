@@ -8,9 +8,9 @@ use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::{Locked, Locking, RowLock};
 use quorate_sql_types::{Result, SqlError, SqlState, Value};
 
-use super::Demand;
 use super::batch::Batch;
-use super::change::Writer;
+use super::change::{ONE_ROW, Writer};
+use super::{Cursor, Demand};
 use crate::run::Run;
 
 async fn choose<'a>(arms: &'a [MergeArm], run: &mut Run<'_>) -> Result<Option<&'a Action>> {
@@ -21,6 +21,16 @@ async fn choose<'a>(arms: &'a [MergeArm], run: &mut Run<'_>) -> Result<Option<&'
         }
     }
     Ok(None)
+}
+
+/// The action for the current row of the join.
+async fn action_for<'a>(merge: &'a Merge, run: &mut Run<'_>) -> Result<Option<&'a Action>> {
+    let arms = match (run.value(&merge.handle).await?, run.value(&merge.source).await?) {
+        (Value::Null, _) => &merge.only_source,
+        (_, Value::Null) => &merge.only_target,
+        _ => &merge.matched,
+    };
+    choose(arms, run).await
 }
 
 fn needs_lock(action: Option<&Action>) -> bool {
@@ -34,20 +44,25 @@ impl<'a> Writer<'a> {
         input: &Node,
         run: &mut Run<'_>,
     ) -> Result<()> {
+        let Some(table) = self.change.table() else {
+            // The rows of a view have no locks.
+            let mut cursor = Cursor::default();
+            while run.pull(input, &mut cursor, Demand::All).await? {
+                self.perform(action_for(merge, run).await?, run).await?;
+            }
+            return Ok(());
+        };
+        // A volatile routine in the join or in WHEN must see all earlier changes.
+        let demand = if run.plan.calls_volatile_routines { ONE_ROW } else { Demand::All };
         let overwritten =
             Vec::from_iter(input.output.iter().copied().chain(self.change.old.iter()));
         let mut batch = Batch::default();
-        while batch.fill(input, &overwritten, Demand::All, run).await? {
+        while batch.fill(input, &overwritten, demand, run).await? {
             let (mut actions, mut handles) = (Vec::new(), Vec::new());
             for row in &batch.rows {
                 run.state.row.restore(&input.output, row.iter().cloned());
                 let handle = run.value(&merge.handle).await?;
-                let arms = match (&handle, run.value(&merge.source).await?) {
-                    (Value::Null, _) => &merge.only_source,
-                    (_, Value::Null) => &merge.only_target,
-                    _ => &merge.matched,
-                };
-                let action = choose(arms, run).await?;
+                let action = action_for(merge, run).await?;
                 handles.extend(needs_lock(action).then_some(handle));
                 actions.push(action);
             }
@@ -55,7 +70,7 @@ impl<'a> Writer<'a> {
             // Wide rows are locked a few at a time.
             while actions.peek().is_some() {
                 let locking = Locking::Write(lock_mode(merge));
-                let locks = run.storage.lock(&self.change.table, handles, locking).await?;
+                let locks = run.storage.lock(table, handles, locking).await?;
                 handles = &handles[locks.len()..];
                 let sizes = locks
                     .iter()
@@ -103,10 +118,14 @@ impl<'a> Writer<'a> {
                         choose(if is_matched { &merge.matched } else { &merge.only_target }, run)
                             .await?;
                 }
-                if action.is_some() && !changed.insert(run.value(&merge.handle).await?) {
+                let handle = run.value(&merge.handle).await?;
+                if action.is_some() && changed.contains(&handle) {
                     return Err(second_time());
                 }
+                let count = self.count;
                 self.perform(action, run).await?;
+                // A trigger may have skipped the row.
+                changed.extend((self.count > count).then_some(handle));
             }
         }
         if has_source && !is_matched {

@@ -7,6 +7,7 @@ mod change;
 pub(crate) mod common;
 mod constraint;
 mod distinct;
+mod draw;
 mod expand;
 mod join;
 mod lock;
@@ -20,6 +21,8 @@ mod reduction;
 mod scan;
 mod simple;
 mod system_scan;
+mod transition;
+pub(crate) mod trigger;
 mod window;
 
 use std::any::Any;
@@ -164,6 +167,9 @@ impl Run<'_> {
             Kind::Sequence(vars, it) if cursor.start() => Box::pin(scan::sequence(*vars, it, self)),
             Kind::Sequence(..) => ready(false),
             Kind::Common(scan) => Box::pin(common::scan(cursor.state(), scan, demand, self)),
+            Kind::Transition(scan) => {
+                Box::pin(std::future::ready(transition::scan(cursor.state(), scan, self)))
+            }
             Kind::Filter(conditions) => Box::pin(simple::filter(cursor, conditions, pull, self)),
             Kind::Gate(conditions) => Box::pin(simple::gate(cursor, conditions, pull, self)),
             Kind::Compute(values) => Box::pin(simple::compute(cursor, values, pull, self)),

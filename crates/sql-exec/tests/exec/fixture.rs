@@ -174,10 +174,6 @@ impl Storage for OneTable {
         })))
     }
 
-    fn update(&mut self, _: &Arc<Table>, _: &[RowChange]) -> Pending<'_, ()> {
-        answer(())
-    }
-
     fn hold(&mut self, _: &Arc<Table>, _: RowWrite) -> Result<bool> {
         Ok(false)
     }

@@ -295,6 +295,8 @@ pub enum Behavior {
 /// `TRUNCATE`.
 #[derive(Clone, Debug)]
 pub struct Truncate {
+    /// False only for the statement that ON COMMIT DELETE ROWS runs.
+    pub fires_triggers: bool,
     /// The tables.
     pub tables: Vec<QualifiedName>,
     /// RESTART IDENTITY.

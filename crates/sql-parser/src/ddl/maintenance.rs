@@ -22,7 +22,12 @@ pub(super) fn truncate(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     let tables = tokens.list(Tokens::relation)?;
     let restarts_identity =
         !tokens.eat_all(&["continue", "identity"]) && tokens.eat_all(&["restart", "identity"]);
-    Ok(Ddl::Truncate(Truncate { tables, restarts_identity, behavior: behavior(tokens) }))
+    Ok(Ddl::Truncate(Truncate {
+        fires_triggers: true,
+        tables,
+        restarts_identity,
+        behavior: behavior(tokens),
+    }))
 }
 
 pub(super) fn reindex(tokens: &mut Tokens<'_>) -> Result<Ddl> {

@@ -60,6 +60,9 @@ impl<'a> Names<'a> {
             Kind::Common(scan) => {
                 self.learn_numbered(&self.plan.common_tables[scan.table].name, scan.vars);
             }
+            Kind::Transition(scan) => {
+                self.learn_columns(&scan.name, &scan.table.columns, scan.vars)
+            }
             Kind::Values(vars, _) => self.learn_numbered("values", *vars),
             Kind::Sequence(vars, sequence) => self.learn_numbered(&sequence.name, *vars),
             Kind::Compute(definitions) => self.learn_definitions(definitions),
@@ -77,8 +80,8 @@ impl<'a> Names<'a> {
                 self.name(expand.ordinality, "ordinality".into());
             }
             Kind::Change(change) => {
-                self.learn_columns("old", &change.table.columns, change.old);
-                self.learn_columns("new", &change.table.columns, change.new);
+                self.learn_columns("old", change.relation.columns(), change.old);
+                self.learn_columns("new", change.relation.columns(), change.new);
                 self.learn_definitions(change.returning.as_deref().unwrap_or_default());
             }
             _ => {}

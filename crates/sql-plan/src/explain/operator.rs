@@ -50,9 +50,11 @@ impl Names<'_> {
 
     fn relation<'k>(&'k self, kind: &'k Kind) -> Option<Relation<'k>> {
         let (name, schema, alias) = match kind {
-            Kind::Scan(scan) => (&scan.table.name, scan.table.schema, self.alias(scan.vars)),
-            Kind::Virtual(scan) => (&scan.table.name, scan.table.schema, self.alias(scan.vars)),
-            Kind::Change(change) => (&change.table.name, change.table.schema, &*change.table.name),
+            Kind::Scan(scan) => (&*scan.table.name, scan.table.schema, self.alias(scan.vars)),
+            Kind::Virtual(scan) => (&*scan.table.name, scan.table.schema, self.alias(scan.vars)),
+            Kind::Change(change) => {
+                (change.relation.name(), change.relation.schema(), change.relation.name())
+            }
             _ => return None,
         };
         Some(Relation { name, schema, alias })
@@ -61,6 +63,7 @@ impl Names<'_> {
     fn argument(&self, kind: &Kind) -> String {
         let common = |table: usize| &self.plan.common_tables[table].name;
         match kind {
+            Kind::Transition(scan) => format!("on {}", scan.name),
             Kind::Sequence(_, sequence) => format!("on {}", sequence.name),
             Kind::Common(scan) => {
                 format!("on {}", aliased(common(scan.table), self.alias(scan.vars)))
@@ -146,7 +149,7 @@ impl Names<'_> {
                 let indexes = on_conflict
                     .arbiters
                     .iter()
-                    .map(|&place| change.table.indexes[place].name.clone());
+                    .filter_map(|&place| Some(change.table()?.indexes[place].name.clone()));
                 let resolution = if on_conflict.update.is_some() { "UPDATE" } else { "NOTHING" };
                 vec![
                     Field::text("Conflict Resolution", resolution),
@@ -299,6 +302,7 @@ fn name(node: &Node) -> String {
         Kind::Fed(_) => "Copy Input",
         Kind::Virtual(_) => "System Scan",
         Kind::Sequence(..) => "Sequence Scan",
+        Kind::Transition(_) => "Named Tuplestore Scan",
         Kind::Common(_) => "CTE Scan",
         Kind::Gate(_) => "One-Time Filter",
         Kind::Filter(_) | Kind::Compute(_) | Kind::ReadAhead(_) => {

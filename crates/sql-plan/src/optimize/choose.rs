@@ -94,6 +94,8 @@ impl Planner<'_> {
             }
             kind if node.inputs.is_empty() => {
                 let rows = match &kind {
+                    // One plan serves changes of all sizes.
+                    Kind::Transition(_) => FEW_ROWS,
                     Kind::Values(_, rows) => rows.len() as f64,
                     Kind::Common(scan) if scan.generation.is_some() => {
                         self.common_table(scan.table, goal.repeats)?

@@ -28,6 +28,7 @@ mod window;
 
 use std::mem::take;
 
+use quorate_sql_schema::{TriggerLevel, TriggerTiming};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use self::estimate::Estimator;
@@ -152,6 +153,12 @@ impl Planner<'_> {
 
 /// If the tree reads only once, chooses the call of the storage that needs the fewest messages.
 fn avoid_snapshot(node: &mut Node) {
+    // Such a trigger can write before that read. Row triggers come after it.
+    if let Kind::Change(change) = &node.kind
+        && change.fires(TriggerTiming::Before, TriggerLevel::Statement)
+    {
+        return;
+    }
     if let Kind::Scan(scan) = &mut node.kind
         && !scan.skips()
     {

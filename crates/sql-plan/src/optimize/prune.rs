@@ -109,6 +109,10 @@ impl Pruner {
             }
             Kind::Recursive(recursive) => recursive.vars.iter().for_each(|var| self.read_var(var)),
             Kind::Scan(scan) => scan.needs_handle = self.is_read(scan.vars.last()),
+            // No lock loads the row of a view for its triggers.
+            Kind::Change(change) if change.table().is_none() => {
+                change.old.iter().for_each(|var| self.read_var(var));
+            }
             Kind::Lock(lock) => self.trim_recheck(lock),
             _ => {}
         }

@@ -41,6 +41,7 @@ impl Planner<'_> {
         let correlation =
             Correlation::new(filters.to_vec(), &|var| defined.contains(&var), self.plan);
         let is_worthwhile = match node.kind {
+            Kind::Transition(_) => !correlation.equalities.is_empty(),
             // A recursion can be endless, and rely on its reader to stop.
             Kind::Common(_) => !correlation.equalities.is_empty() && goal.rows.is_none(),
             _ => {

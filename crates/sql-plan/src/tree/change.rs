@@ -1,8 +1,11 @@
 //! Locking and changing rows.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quorate_sql_schema::{Locking, RowLock, Table};
+use quorate_sql_schema::{
+    Locking, Operation, Relation, RowLock, Table, Transition, Trigger, TriggerLevel, TriggerTiming,
+};
 
 use super::Definition;
 use crate::expr::{Expr, Var, Vars};
@@ -42,15 +45,15 @@ pub enum Recheck {
 /// INSERT, UPDATE, DELETE or MERGE.
 #[derive(Clone, Debug)]
 pub struct Change {
-    /// The table.
-    pub table: Arc<Table>,
+    /// A table, or a view whose INSTEAD OF triggers make the changes.
+    pub relation: Relation,
     /// The name of its schema, for errors.
     pub schema: String,
     /// The row before the change, then its handle. All NULL for an inserted row.
     pub old: Vars,
     /// The row after the change, then a value that is not NULL. All NULL for a deleted row.
     pub new: Vars,
-    /// Has no target for INSERT and MERGE, or if the scan has already locked its row.
+    /// Has no target for INSERT, MERGE and views, or if the input has already locked its rows.
     pub lock: Lock,
     /// What happens to each row.
     pub action: Action,
@@ -62,6 +65,77 @@ pub struct Change {
     pub view_checks: Vec<ViewCheck>,
     /// `None` yields no rows.
     pub returning: Option<Vec<Definition>>,
+    /// For each of its operations that has triggers, in the order of [`Action::operations`].
+    pub triggers: Vec<OperationTriggers>,
+    /// False for a cascade, whose user may have no right to read the row that violates a constraint.
+    pub shows_failing_row: bool,
+}
+
+impl Change {
+    /// `None` for a view.
+    pub fn table(&self) -> Option<&Arc<Table>> {
+        if let Relation::Table(table) = &self.relation { Some(table) } else { None }
+    }
+
+    /// The triggers of one kind in one of its groups, in the order of firing.
+    pub fn fired<'a>(
+        &'a self,
+        group: &'a OperationTriggers,
+        timing: TriggerTiming,
+        level: TriggerLevel,
+    ) -> impl Iterator<Item = (&'a Trigger, &'a PlannedTrigger)> + Send {
+        group.triggers.iter().filter_map(move |planned| {
+            let trigger = &self.relation.triggers()[planned.place];
+            (trigger.timing == timing && trigger.level == level).then_some((trigger, planned))
+        })
+    }
+
+    /// Whether any of its operations has such a trigger.
+    pub fn fires(&self, timing: TriggerTiming, level: TriggerLevel) -> bool {
+        self.triggers.iter().any(|group| self.fired(group, timing, level).next().is_some())
+    }
+}
+
+/// The triggers of a [`Change`] for one operation.
+#[derive(Clone, Debug)]
+pub struct OperationTriggers {
+    /// INSERT, UPDATE or DELETE.
+    pub operation: Operation,
+    /// They have passed the test of UPDATE OF. Each run decides whether they are enabled.
+    pub triggers: Vec<PlannedTrigger>,
+    /// Whether a trigger has an OLD TABLE.
+    pub keeps_old_rows: bool,
+    /// Whether a trigger has a NEW TABLE.
+    pub keeps_new_rows: bool,
+}
+
+impl OperationTriggers {
+    /// Without a trigger.
+    pub fn new(operation: Operation) -> Self {
+        Self { operation, triggers: Vec::new(), keeps_old_rows: false, keeps_new_rows: false }
+    }
+}
+
+/// A trigger that a [`Change`] may fire.
+#[derive(Clone, Debug)]
+pub struct PlannedTrigger {
+    /// Its place among the relation's triggers.
+    pub place: usize,
+    /// WHEN, on the old and the new row.
+    pub condition: Option<Expr>,
+}
+
+/// Reads a transition table of the running trigger.
+#[derive(Clone, Debug)]
+pub struct TransitionScan {
+    /// The trigger's table.
+    pub table: Arc<Table>,
+    /// The name after REFERENCING.
+    pub name: String,
+    /// Which of the two it is.
+    pub side: Transition,
+    /// Its columns.
+    pub vars: Vars,
 }
 
 /// The kinds of [`Change`].
@@ -78,6 +152,35 @@ pub enum Action {
 }
 
 impl Action {
+    /// The actions of the arms of a MERGE, or else the action itself.
+    pub fn leaves(&self) -> Vec<&Self> {
+        let Self::Merge(merge) = self else { return vec![self] };
+        let arms = merge.matched.iter().chain(&merge.only_source).chain(&merge.only_target);
+        arms.flat_map(|arm| &arm.action).collect()
+    }
+
+    /// The SET list of UPDATE or ON CONFLICT.
+    pub fn assignments(&self) -> &[Definition] {
+        match self {
+            Self::Update(assignments) => assignments,
+            Self::Insert(_, Some(OnConflict { update: Some(update), .. })) => &update.assignments,
+            _ => &[],
+        }
+    }
+
+    /// What it can do to a row: INSERT, UPDATE and DELETE, in this order.
+    pub fn operations(&self) -> BTreeSet<Operation> {
+        match self {
+            Self::Insert(_, Some(OnConflict { update: Some(_), .. })) => {
+                [Operation::Insert, Operation::Update].into()
+            }
+            Self::Insert(..) => [Operation::Insert].into(),
+            Self::Update(_) => [Operation::Update].into(),
+            Self::Delete => [Operation::Delete].into(),
+            Self::Merge(_) => self.leaves().into_iter().flat_map(Self::operations).collect(),
+        }
+    }
+
     /// Such as `Insert`.
     pub fn name(&self) -> &'static str {
         match self {

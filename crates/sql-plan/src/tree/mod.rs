@@ -12,7 +12,7 @@ use quorate_sql_types::Collating;
 use quorate_sql_types::key::Order;
 
 pub use change::{Action, Change, ConflictUpdate, Lock, LockTarget, OnConflict, Recheck};
-pub use change::{Merge, MergeArm, ViewCheck};
+pub use change::{Merge, MergeArm, OperationTriggers, PlannedTrigger, TransitionScan, ViewCheck};
 pub(crate) use scan::ScanCorrelation;
 pub use scan::{Access, KeyBound, KeyMatch, KeyRange, PUSHED_DEPTH_MAX, Scan};
 pub use scan::{ComputedIndex, TermSearch};
@@ -55,12 +55,12 @@ pub struct Cost {
 /// The operators.
 #[derive(Clone, Debug, Default)]
 pub enum Kind {
-    /// One row without columns. This and the next six have no input.
+    /// One row without columns. This and the next seven have no input.
     #[default]
     Unit,
     /// A list of rows.
     Values(Vars, Vec<Vec<Expr>>),
-    /// The rows that COPY supplies.
+    /// The rows that COPY or a cascade supplies.
     Fed(Vars),
     /// The rows of a stored table.
     Scan(Box<Scan>),
@@ -70,6 +70,8 @@ pub enum Kind {
     Sequence(Vars, Arc<Sequence>),
     /// The rows of a common table.
     Common(CommonScan),
+    /// The rows of a transition table.
+    Transition(TransitionScan),
     /// The rows for which all conditions hold.
     Filter(Vec<Expr>),
     /// All rows or none: tests its conditions once, before it reads.

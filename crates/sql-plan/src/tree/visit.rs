@@ -6,6 +6,7 @@ use super::{Action, Aggregate, AggregateCall, Cache, Change, CommonScan, Conflic
 use super::{Announcement, ScanCorrelation, ViewCheck, VirtualScan, Window, With};
 use super::{Definition, Expand, Frame, FrameEdge, HashKeys, Join, KeyBound, KeyMatch, KeyRange};
 use super::{Kind, Limit, Lock, Merge, MergeArm, Node, OnConflict, Recheck, Scan, TermSearch};
+use super::{OperationTriggers, PlannedTrigger, TransitionScan};
 use crate::expr::{Expr, Var};
 
 /// A part of a plan that holds expressions.
@@ -64,6 +65,7 @@ holders! {
         Self::Unit | Self::Fed(_) | Self::Sequence(..) | Self::Sort(_) | Self::Append => [],
         Self::Recursive(_) | Self::Common(CommonScan { generation: None, .. }) => [],
         Self::Common(CommonScan { generation: Some(generation), .. }) => [generation],
+        Self::Transition(_) => [],
         Self::Values(_, rows) => [rows],
         Self::Scan(scan) => [scan],
         Self::Virtual(VirtualScan { equal, listed: None, .. }) => [equal],
@@ -105,9 +107,11 @@ holders! {
         Self::Define(definition) => [definition],
     }
     Change {
-        Self { lock, action, generated, checks, view_checks, returning, .. } =>
-            [lock, action, generated, checks, view_checks, returning]
+        Self { lock, action, generated, checks, view_checks, returning, triggers, .. } =>
+            [lock, action, generated, checks, view_checks, returning, triggers]
     }
+    OperationTriggers { Self { triggers, .. } => [triggers] }
+    PlannedTrigger { Self { condition, .. } => [condition] }
     Action {
         Self::Insert(values, on_conflict) => [values, on_conflict],
         Self::Update(assignments) => [assignments],
@@ -168,6 +172,7 @@ impl Kind {
         match self {
             Self::Values(vars, _)
             | Self::Fed(vars)
+            | Self::Transition(TransitionScan { vars, .. })
             | Self::Sequence(vars, _)
             | Self::Virtual(VirtualScan { vars, .. })
             | Self::Common(CommonScan { vars, .. }) => vars.iter().for_each(visit),
@@ -250,7 +255,7 @@ impl Node {
     }
 
     /// Whether a second run could have another result, or an effect.
-    pub(crate) fn is_volatile(&self) -> bool {
+    pub fn is_volatile(&self) -> bool {
         let mut found = false;
         self.walk(&mut |node| {
             found |= matches!(node.kind, Kind::Lock(_) | Kind::Change(_));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quorate_sql_schema::{
     AdvisoryCall, Conflict, Cursor, Enabled, Locked, Locking, Message, Operation, Pending, Row,
-    RowChange, RowLock, RowWrite, Scan, Storage, Table, Trigger, TriggerEvent,
+    RowLock, RowWrite, Scan, Storage, Table, Trigger, TriggerEvent,
 };
 use quorate_sql_types::{Oid, Result, Value};
 
@@ -65,10 +65,6 @@ impl Storage for NoStorage {
     }
 
     fn insert<'a>(&'a mut self, _: &'a Arc<Table>, _: &'a [Row]) -> Pending<'a, ()> {
-        refused(RELATION)
-    }
-
-    fn update<'a>(&'a mut self, _: &'a Arc<Table>, _: &'a [RowChange]) -> Pending<'a, ()> {
         refused(RELATION)
     }
 

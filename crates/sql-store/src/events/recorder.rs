@@ -4,11 +4,12 @@ use std::borrow::Cow;
 
 use quorate_range_placement::Timestamp;
 use quorate_sql_schema::{
-    Catalog, ColumnId, Deferral, IndexKind, KeyAction, Row, RowChange, Table,
+    ColumnId, Deferral, IndexKind, KeyAction, Row, RowChange, Storage, Table,
 };
 use quorate_sql_types::{Result, Value};
 
 use super::{Cause, Event, EventKind, Timing};
+use crate::SqlTransaction;
 use crate::format::row::Handle;
 
 /// Collects the events of one write. It allocates nothing for a table without such constraints.
@@ -41,7 +42,7 @@ struct Watch {
 }
 
 impl Recorder {
-    pub(crate) fn of_inserts(table: &Table) -> Self {
+    pub(crate) fn of_inserts(transaction: &SqlTransaction, table: &Table) -> Self {
         let cause = |kind, constraint, deferral| Cause {
             kind,
             constraint,
@@ -49,7 +50,8 @@ impl Recorder {
             changed: table.oid,
             initially: timing(deferral),
         };
-        let references = table.foreign_keys.iter().map(|key| {
+        let enabled = table.foreign_keys.iter().filter(|key| transaction.is_enabled(key.on_child));
+        let references = enabled.map(|key| {
             let exempt_nulls = if key.is_match_full { key.columns.len() } else { 1 };
             Watch::new(
                 cause(EventKind::Referenced, key.oid, key.deferral),
@@ -70,24 +72,32 @@ impl Recorder {
         Self { watches: references.chain(keys).collect(), place: 0 }
     }
 
-    pub(crate) fn of_updates(catalog: &Catalog, table: &Table, changes: &[RowChange]) -> Self {
-        let mut recorder = Self::of_inserts(table);
+    pub(crate) fn of_updates(
+        transaction: &SqlTransaction,
+        table: &Table,
+        changes: &[RowChange],
+    ) -> Self {
+        let mut recorder = Self::of_inserts(transaction, table);
         // A table can have hundreds of children, and its keys seldom change.
         let mut keys = table.indexes.iter().filter(|it| it.is_key()).flat_map(|it| it.positions());
         if keys.any(|position| {
             changes.iter().any(|it| !it.old[position].is_identical(&it.new[position]))
         }) {
-            recorder.watches.extend(Self::of_parents(catalog, table, EventKind::Updated).watches);
+            recorder
+                .watches
+                .extend(Self::of_parents(transaction, table, EventKind::Updated).watches);
         }
         recorder
     }
 
-    pub(crate) fn of_deletes(catalog: &Catalog, table: &Table) -> Self {
-        Self::of_parents(catalog, table, EventKind::Deleted)
+    pub(crate) fn of_deletes(transaction: &SqlTransaction, table: &Table) -> Self {
+        Self::of_parents(transaction, table, EventKind::Deleted)
     }
 
-    fn of_parents(catalog: &Catalog, table: &Table, kind: EventKind) -> Self {
-        let watches = catalog.references_to(table.oid).map(|(child, key)| {
+    fn of_parents(transaction: &SqlTransaction, table: &Table, kind: EventKind) -> Self {
+        let references = transaction.catalog().references_to(table.oid);
+        let enabled = references.filter(|(_, key)| transaction.is_enabled(key.on_parent));
+        let watches = enabled.map(|(child, key)| {
             let action = if kind == EventKind::Deleted { key.on_delete } else { key.on_update };
             let initially = timing(key.deferral).filter(|_| action == KeyAction::NoAction);
             let cause = Cause {

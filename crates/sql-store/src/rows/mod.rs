@@ -22,8 +22,8 @@ pub(crate) use indexer::{Indexer, Programs};
 pub(crate) use lock::LockedRows;
 use quorate_sql_schema::{
     AdvisoryCall, Conflict, Cursor, Enabled, Locked, Locking, Message, Operation, Pending,
-    Privileges, Row, RowChange, RowLock, RowPage, RowWrite, Scan, Storage, Table, TableLock,
-    Trigger, TriggerEvent,
+    Privileges, Row, RowLock, RowPage, RowWrite, Scan, Storage, Table, TableLock, Trigger,
+    TriggerEvent,
 };
 use quorate_sql_types::{Oid, Result, SqlError, Value};
 pub(crate) use reader::PushedReader;
@@ -96,14 +96,6 @@ impl Storage for SqlTransaction {
 
     fn insert<'a>(&'a mut self, table: &'a Arc<Table>, rows: &'a [Row]) -> Pending<'a, ()> {
         pending!(self.insert_rows(table, rows, Vec::new()))
-    }
-
-    fn update<'a>(
-        &'a mut self,
-        table: &'a Arc<Table>,
-        changes: &'a [RowChange],
-    ) -> Pending<'a, ()> {
-        pending!(self.update_rows(table, changes, Vec::new()))
     }
 
     fn delete<'a>(&'a mut self, table: &'a Arc<Table>, rows: &'a [Row]) -> Pending<'a, ()> {

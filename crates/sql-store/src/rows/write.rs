@@ -29,8 +29,11 @@ impl SqlTransaction {
         self.log_inserts(table);
         let indexers = self.shared.indexers(self.catalog(), table)?;
         // DDL validates the rows that it copies by itself.
-        let mut recorder =
-            if self.statement.is_ddl { Recorder::default() } else { Recorder::of_inserts(table) };
+        let mut recorder = if self.statement.is_ddl {
+            Recorder::default()
+        } else {
+            Recorder::of_inserts(self, table)
+        };
         while !rows.is_empty() {
             let mut edits = Edits::new(table, &indexers, &self.share);
             while let Some(row) = edits.admit(&mut rows) {
@@ -70,7 +73,7 @@ impl SqlTransaction {
         self.log_changes(table, changes.iter().map(|change| &change.old)).await?;
         self.written.entry(table.storage).or_default().note_updates(changes.len());
         let indexers = self.shared.indexers(self.catalog(), table)?;
-        let mut recorder = Recorder::of_updates(self.catalog(), table, changes);
+        let mut recorder = Recorder::of_updates(self, table, changes);
         while !changes.is_empty() {
             let mut edits = Edits::new(table, &indexers, &self.share);
             while let Some(change) = edits.admit(&mut changes) {
@@ -92,7 +95,7 @@ impl SqlTransaction {
         self.log_changes(table, rows.iter()).await?;
         self.written.entry(table.storage).or_default().note_deletes(rows.len());
         let indexers = self.shared.indexers(self.catalog(), table)?;
-        let mut recorder = Recorder::of_deletes(self.catalog(), table);
+        let mut recorder = Recorder::of_deletes(self, table);
         while !rows.is_empty() {
             let mut edits = Edits::new(table, &indexers, &self.share);
             while let Some(row) = edits.admit(&mut rows) {

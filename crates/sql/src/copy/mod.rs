@@ -90,6 +90,8 @@ impl Runner<'_> {
         client.send(Response::CopyIn(dialect.format(), plan.columns.len()));
         client.flush().await?;
         let mut execution = Execution::new(Arc::clone(plan), Vec::new());
+        // The triggers BEFORE STATEMENT fire before the first line is read.
+        execution.feed(Vec::new(), &mut self.context()).await?;
         let (mut reader, mut place) = (Reader::new(dialect), Place { table, line: 1 });
         let (mut batch, share) = (Vec::new(), self.environment.share.clone());
         let [mut batch_memory, mut reader_memory] = [(); 2].map(|()| Reservation::default());

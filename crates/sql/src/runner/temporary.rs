@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_sql_parser::Statement;
+use quorate_sql_parser::ddl::Ddl;
 use quorate_sql_schema::{OnCommit, Table, oids};
 use quorate_sql_types::{Result, quote_identifier};
 
@@ -43,8 +44,12 @@ impl Runner<'_> {
 
     /// The session may have changed its role since it created the tables, so a superuser runs this.
     async fn run_own_ddl(&mut self, text: &str) -> Result<()> {
-        let parsed = quorate_sql_parser::parse(text)?;
-        let Statement::Ddl(ddl) = &parsed[0].statement else { unreachable!("{text} is DDL") };
+        let mut parsed = quorate_sql_parser::parse(text)?;
+        let Statement::Ddl(ddl) = &mut parsed[0].statement else { unreachable!("{text} is DDL") };
+        // No user's code may run with these rights.
+        if let Ddl::Truncate(truncate) = ddl {
+            truncate.fires_triggers = false;
+        }
         self.storage().set_user(oids::FIRST_ROLE);
         self.environment.step.is_cleaning_up = true;
         let tag = self.execute_ddl(ddl, None, &mut Vec::new()).await;

@@ -1,0 +1,104 @@
+//! The triggers that a change fires, and their transition tables.
+
+use quorate_sql_parser::ast;
+use quorate_sql_plan::tree::{
+    Action, Kind, Node, OperationTriggers, PlannedTrigger, TransitionScan,
+};
+use quorate_sql_schema::{
+    ColumnId, Enabled, Operation, Relation, Trigger, TriggerLevel, TriggerTiming,
+};
+use quorate_sql_types::Result;
+
+use crate::names::{Entry, relation_columns};
+use crate::target::Target;
+use crate::trigger_condition::TriggerRows;
+use crate::{Binder, TransitionTable, error};
+
+pub(crate) fn has_row_trigger(
+    relation: &Relation,
+    timing: TriggerTiming,
+    operation: Operation,
+) -> bool {
+    relation.triggers().iter().any(|trigger| {
+        trigger.level == TriggerLevel::Row
+            && trigger.timing == timing
+            && trigger.operations.contains(&operation)
+    })
+}
+
+/// The columns that count for UPDATE OF, whether or not their values change.
+fn updated_columns(target: &Target<'_>, action: &Action) -> Vec<ColumnId> {
+    let columns = target.base.columns();
+    let assignments = action.leaves().into_iter().flat_map(Action::assignments);
+    let positions = assignments.filter_map(|assignment| target.new.position(assignment.var));
+    let mut updated = Vec::from_iter(positions.map(|position| columns[position].id));
+    // A BEFORE trigger can change the inputs of any generated column.
+    let may_change_all = has_row_trigger(target.base, TriggerTiming::Before, Operation::Update);
+    for column in columns {
+        if let Some(generation) = &column.generation
+            && (may_change_all || generation.columns.iter().any(|input| updated.contains(input)))
+        {
+            updated.push(column.id);
+        }
+    }
+    updated
+}
+
+impl<'a> Binder<'a> {
+    pub(crate) fn triggers(
+        &mut self,
+        target: &Target<'a>,
+        action: &Action,
+    ) -> Result<Vec<OperationTriggers>> {
+        let all = target.base.triggers();
+        // A stored statement depends on no trigger.
+        if all.is_empty() || self.printer.is_some() || self.text.recording.is_some() {
+            return Ok(Vec::new());
+        }
+        let updated = updated_columns(target, action);
+        let rows = TriggerRows { old: target.old, new: target.new };
+        let mut groups = Vec::new();
+        for operation in action.operations() {
+            let applies = |trigger: &Trigger| {
+                trigger.enabled != Enabled::Never && trigger.operations.contains(&operation)
+            };
+            let mut group = OperationTriggers::new(operation);
+            for (place, trigger) in all.iter().enumerate().filter(|(_, trigger)| applies(trigger)) {
+                group.keeps_old_rows |= trigger.old_table.is_some();
+                group.keeps_new_rows |= trigger.new_table.is_some();
+                if operation != Operation::Update
+                    || trigger.columns.is_empty()
+                    || trigger.columns.iter().any(|column| updated.contains(column))
+                {
+                    let bind = |sql| self.stored_trigger_condition(sql, target.base, rows);
+                    let condition = trigger.condition.as_ref().map(bind).transpose()?;
+                    group.triggers.push(PlannedTrigger { place, condition });
+                }
+            }
+            groups.extend(all.iter().any(applies).then_some(group));
+        }
+        Ok(groups)
+    }
+
+    pub(crate) fn transition_table(&self, name: &ast::QualifiedName) -> Option<TransitionTable> {
+        self.variables().filter(|_| name.schema.is_none())?.transition_table(&name.name)
+    }
+
+    /// It needs neither a lock nor a right.
+    pub(crate) fn transition_scan(
+        &mut self,
+        name: &str,
+        TransitionTable { table, side }: TransitionTable,
+    ) -> Result<(Node, Entry<'a>)> {
+        let table = self.scope.catalog.table(table);
+        let table = table
+            .ok_or_else(|| error!(UNDEFINED_TABLE, 0, "relation \"{name}\" does not exist"))?;
+        let vars = self.plan.new_vars(table.columns.len());
+        let columns = relation_columns(table.oid, &table.columns, vars.iter(), None);
+        let scan = TransitionScan { table: table.clone(), name: name.into(), side, vars };
+        Ok((
+            Node::leaf(Kind::Transition(scan)),
+            Entry { columns, ..Entry::default() }.renamed(name),
+        ))
+    }
+}

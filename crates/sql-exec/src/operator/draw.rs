@@ -1,0 +1,93 @@
+//! Draws the values of sequences for an INSERT, with one request for each batch.
+
+use std::collections::BTreeMap;
+
+use quorate_sql_functions::{Effect, FunctionKind};
+use quorate_sql_plan::expr::Op;
+use quorate_sql_plan::tree::{Action, Node};
+use quorate_sql_schema::{TriggerLevel, TriggerTiming};
+use quorate_sql_types::{Oid, Result, Value};
+
+use super::batch::Batch;
+use super::change::{ONE_ROW, Writer, lookahead};
+use crate::run::Run;
+
+/// What each inserted row is certain to draw from one sequence.
+#[derive(Default)]
+pub(super) struct Draw {
+    count: usize,
+    /// Only identity columns need no right on the sequence.
+    calls_nextval: bool,
+}
+
+pub(super) fn draws_per_row(action: &Action) -> BTreeMap<Oid, Draw> {
+    let mut draws = BTreeMap::<Oid, Draw>::new();
+    let Action::Insert(values, _) = action else { return draws };
+    for mut value in values {
+        while let Op::Cast(_) | Op::Fit(..) = value.op {
+            value = &value.args[0];
+        }
+        let sequence = match &value.op {
+            Op::Identity(sequence) => Some(*sequence),
+            Op::Call(function) if function.kind() == FunctionKind::Effect(Effect::NextVal) => {
+                value.args[0].as_constant().and_then(Value::as_oid)
+            }
+            _ => None,
+        };
+        if let Some(draw) = sequence.map(|oid| draws.entry(oid).or_default()) {
+            draw.count += 1;
+            draw.calls_nextval |= matches!(value.op, Op::Call(_));
+        }
+    }
+    draws
+}
+
+impl Writer<'_> {
+    pub(super) async fn write_drawing(
+        &mut self,
+        input: &Node,
+        draws: &BTreeMap<Oid, Draw>,
+        run: &mut Run<'_>,
+    ) -> Result<()> {
+        // A routine may use the same sequences. The first row finds that out, before any value is
+        // drawn ahead.
+        let runs_routines = run.plan.calls_volatile_routines
+            || self.change.fires(TriggerTiming::Before, TriggerLevel::Row)
+            || self.change.table().is_none();
+        let mut later_demand = lookahead(input, run);
+        let mut demand = if runs_routines { ONE_ROW } else { later_demand };
+        let mut batch = Batch::default();
+        while batch.fill(input, &input.output, demand, run).await? {
+            for (&sequence, per_row) in draws {
+                let count = per_row.count * batch.rows.len();
+                let values = if per_row.calls_nextval {
+                    run.storage.next_values(sequence, count).await?
+                } else {
+                    run.storage.identity_values(sequence, count).await?
+                };
+                run.state.drawn.insert(sequence, values.into_iter());
+            }
+            while batch.advance(input, run) {
+                let expected = if runs_routines { last_values(draws, run) } else { Vec::new() };
+                self.write(run).await?;
+                for (sequence, value) in expected {
+                    if run.host.sequences().current.get(&sequence) != Some(&value) {
+                        run.state.drawn.remove(&sequence);
+                        later_demand = ONE_ROW;
+                    }
+                }
+                run.pace().await;
+            }
+            demand = later_demand;
+        }
+        Ok(())
+    }
+}
+
+/// What `currval` returns for each sequence after the next row, unless a routine uses it too.
+fn last_values(draws: &BTreeMap<Oid, Draw>, run: &Run<'_>) -> Vec<(Oid, i64)> {
+    let last = |(sequence, draw): (&Oid, &Draw)| {
+        Some((*sequence, *run.state.drawn.get(sequence)?.as_slice().get(draw.count - 1)?))
+    };
+    draws.iter().filter_map(last).collect()
+}
