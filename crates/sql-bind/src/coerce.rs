@@ -93,6 +93,9 @@ impl Binder<'_> {
             );
         }
         let (ty, typmod) = resolve_type(type_name, &self.scope)?;
+        if ty.is_since_level_2() {
+            self.note_new_syntax();
+        }
         self.plan.reads_catalog |= !ty.is_in_pg_catalog();
         if let Some(sql) = self.recorded().filter(|_| !ty.is_in_pg_catalog()) {
             let element = ty.element().unwrap_or(ty);

@@ -36,6 +36,7 @@ mod row_expression;
 mod row_type;
 mod select;
 mod set_operation;
+mod signature;
 mod statement;
 mod stored;
 mod subquery;
@@ -73,6 +74,7 @@ pub use print::{
 pub use quorate_sql_print::Style;
 pub use routine::{describe_parameter_default, plan_call};
 pub use row_expression::{Described, Purpose, WholeRow, compile_expression, describe_expression};
+pub use signature::RoutineSignature;
 pub use statement::{
     plan, plan_arguments, plan_copy_from, plan_default, plan_validation, plan_view,
     relations_reached,

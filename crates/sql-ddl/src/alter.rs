@@ -57,7 +57,7 @@ fn lock_mode(relation: &Relation, action: &Action) -> TableLock {
             | Action::SetParameters(_)
             | Action::ResetParameters(_),
         ) => TableLock::ShareUpdateExclusive,
-        (_, Action::SetOptions(_)) => TableLock::ShareRowExclusive,
+        (_, Action::SetOptions(_) | Action::SwitchTriggers(..)) => TableLock::ShareRowExclusive,
         _ if pass(action) == Pass::ForeignKeys => TableLock::ShareRowExclusive,
         _ => TableLock::AccessExclusive,
     }
@@ -138,6 +138,9 @@ impl Context<'_> {
             }
             (Relation::Index(..), Action::SetStatistics(..)) => {
                 Err(SqlError::unsupported("SET STATISTICS for an index"))
+            }
+            (relation, Action::SwitchTriggers(switch, choice)) if relation.noun() == "table" => {
+                self.switch_triggers(relation, *switch, choice).await
             }
             (Relation::Table(table), _) if table.materialized.is_none() => {
                 let mut editor = self.edit(table.oid)?;

@@ -257,7 +257,10 @@ impl Context<'_> {
         let mut needed = sql.needed_objects();
         // A constant can also be a number that names nothing in this database.
         needed.retain(|oid| self.catalog().database_with(*oid) == Some(self.database));
-        self.keep(&needed).await
+        self.keep(&needed).await?;
+        let extensions =
+            Vec::from_iter(sql.extensions.iter().filter_map(|name| self.find_extension(name).ok()));
+        self.transaction.depend_on(&extensions).await
     }
 
     pub(crate) fn bind<T>(&self, binder: impl FnOnce(&Scope<'_>) -> Result<T>) -> Result<T> {
@@ -272,10 +275,6 @@ impl Context<'_> {
         loop {
             let (version, (stored, rest)) = (self.catalog().version(), self.bind(&binder)?);
             self.keep_needs_of(&stored).await?;
-            let extensions = Vec::from_iter(
-                stored.extensions.iter().filter_map(|name| self.find_extension(name).ok()),
-            );
-            self.transaction.depend_on(&extensions).await?;
             if self.catalog().version() == version {
                 return Ok((stored, rest));
             }

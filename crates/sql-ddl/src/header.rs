@@ -86,6 +86,7 @@ impl HeaderEditor<'_, '_> {
             Class::Relation => self.context.reserve(schema, name).await,
             Class::Type => self.context.reserve_type_name(schema, name).await,
             Class::Collation => self.context.reserve_collation_name(schema, name).await,
+            Class::Routine => self.context.reserve_routine_name(self.object, schema, name).await,
             other => unreachable!("no {other:?} is in a schema"),
         }
     }

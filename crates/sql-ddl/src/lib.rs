@@ -25,8 +25,10 @@ mod planning;
 mod publication;
 mod removal;
 mod rename;
+mod routine;
 mod sequence;
 mod table;
+mod trigger;
 mod types;
 mod view;
 
@@ -104,6 +106,10 @@ fn start<'a>(ddl: &'a Ddl, context: &'a mut Context<'_>, tag: &'a mut String) ->
         Ddl::CreateExtension(create) => Box::pin(context.create_extension(create)),
         Ddl::CreatePublication(create) => Box::pin(context.create_publication(create)),
         Ddl::AlterPublication(name, change) => Box::pin(context.alter_publication(name, change)),
+        Ddl::Routine(class, statement) => routine::start(*class, statement, context),
+        Ddl::CreateTrigger(create) => Box::pin(context.create_trigger(create)),
+        Ddl::RenameTrigger(relation, names) => Box::pin(context.rename_trigger(relation, names)),
+        Ddl::DropTrigger(relation, part) => Box::pin(context.drop_trigger(relation, part)),
         Ddl::AlterType(name, change) => Box::pin(context.alter_type(name, change)),
         Ddl::AlterRelation(alter) => Box::pin(context.alter_relation(alter)),
         Ddl::AlterOwner(ObjectKind::Database, name, owner) => {

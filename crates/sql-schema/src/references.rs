@@ -40,11 +40,11 @@ impl Object {
     }
 
     /// Whether a node of format level 1 would misread it, although the format can hold it. That node
-    /// takes a row type for an enum, and any collation for the order of bytes.
+    /// takes a row type for an enum, and any collation for the order of bytes. It lacks `refcursor`.
     pub fn would_mislead_level_1(&self) -> bool {
         let mut walk = Walk::new(&|oid| oid);
         walk.object(&mut self.clone());
-        walk.has_row_type || walk.has_new_collation
+        walk.has_new_type || walk.has_new_collation
     }
 
     /// Walks a copy, so that reading and renumbering share all their code.
@@ -128,7 +128,7 @@ struct Walk<'a> {
     /// The object that is being walked, and the part that has the next references.
     at: Address,
     references: Vec<Reference>,
-    has_row_type: bool,
+    has_new_type: bool,
     has_new_collation: bool,
 }
 
@@ -138,7 +138,7 @@ impl<'a> Walk<'a> {
             new_oid,
             at: Address::of(0),
             references: Vec::new(),
-            has_row_type: false,
+            has_new_type: false,
             has_new_collation: false,
         }
     }
@@ -170,7 +170,7 @@ impl<'a> Walk<'a> {
 
     fn needs_type(&mut self, ty: &mut Type) {
         *ty = ty.renumbered(self.new_oid);
-        self.has_row_type |= ty.leaf().is_composite();
+        self.has_new_type |= ty.leaf().is_composite() || ty.is_since_level_2();
         Address::of_type(*ty).into_iter().for_each(|needed| self.needs(needed, Normal));
         ty.extension().into_iter().for_each(|name| self.needs_extension(name));
     }

@@ -44,6 +44,11 @@ pub struct Routine {
 }
 
 impl Routine {
+    /// Without the clause COST.
+    pub const DEFAULT_COST: f32 = 100.0;
+    /// For a set without the clause ROWS.
+    pub const DEFAULT_ROWS: f32 = 1000.0;
+
     /// The parameters for which a call passes a value.
     pub fn inputs(&self) -> impl Iterator<Item = &RoutineParameter> {
         self.parameters.iter().filter(|parameter| parameter.mode.is_input())
@@ -152,6 +157,17 @@ pub enum RoutineBody {
     Atomic(Vec<StoredSql>),
     /// CREATE AGGREGATE.
     Aggregate(UserAggregate),
+}
+
+impl RoutineBody {
+    /// The parts of a body in standard SQL.
+    pub fn stored_sql(&self) -> &[StoredSql] {
+        match self {
+            Self::Return(sql) => std::slice::from_ref(sql),
+            Self::Atomic(statements) => statements,
+            Self::PlPgSql(_) | Self::Sql(_) | Self::Aggregate(_) => &[],
+        }
+    }
 }
 
 /// A setting that applies while a routine runs.

@@ -38,6 +38,8 @@ pub struct Trigger {
 impl Trigger {
     /// The OID of `suppress_redundant_updates_trigger`, the only built-in function for triggers.
     pub const SUPPRESS_REDUNDANT_UPDATES: Oid = 1291;
+    /// PostgreSQL enforces foreign keys with triggers whose names begin so.
+    pub const FOREIGN_KEY_PREFIX: &str = "RI_ConstraintTrigger_";
 }
 
 /// The moment at which a trigger fires.

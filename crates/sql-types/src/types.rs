@@ -256,6 +256,12 @@ impl Type {
         )
     }
 
+    /// Whether it is a type of `pg_catalog` that a node of format level 1 does not know.
+    pub fn is_since_level_2(self) -> bool {
+        matches!(self.leaf(), Self::REFCURSOR | Self::TRIGGER)
+            || self.is_polymorphic() && self != Self::ANYARRAY
+    }
+
     /// The enum with this OID, which is even.
     pub fn of_enum(oid: Oid) -> Self {
         assert!(oid >= FIRST_USER_OID && oid.is_multiple_of(2), "{oid} is not the OID of an enum");

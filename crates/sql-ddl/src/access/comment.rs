@@ -1,18 +1,31 @@
 //! COMMENT.
 
+use quorate_sql_bind::resolve_type;
+use quorate_sql_parser::TypeName;
 use quorate_sql_parser::access::{Class, Subject};
 use quorate_sql_parser::ddl::ObjectKind;
-use quorate_sql_schema::{Address, Part, Relation};
+use quorate_sql_schema::{Address, Extension, Part, Relation};
 use quorate_sql_types::{Oid, Result, SqlError};
 
 use crate::Context;
 use crate::context::wrong_kind;
+use crate::trigger::find_trigger;
 
 /// For an object with all its parts. Every node keeps them in memory.
 const COMMENT_BYTES_MAX: usize = 1 << 20;
 
 impl Context<'_> {
     pub(super) async fn comment(&mut self, subject: &Subject, text: &str) -> Result<()> {
+        // Dumps of PostgreSQL 10 and earlier repeat the description of this built-in extension.
+        if let Subject::Extension(name) = subject
+            && *name == Extension::always_present().name
+        {
+            let is_same = quorate_sql_functions::Extension::named(name)
+                .is_some_and(|own| own.comment == text);
+            return is_same
+                .then_some(())
+                .ok_or_else(|| SqlError::unsupported("a new comment on plpgsql"));
+        }
         let mut found = self.subject(subject)?;
         let mut properties = loop {
             let properties = self.claim_properties(found.0).await?;
@@ -34,6 +47,23 @@ impl Context<'_> {
         }
         self.put_properties(properties);
         Ok(())
+    }
+
+    /// Finds a cast from or to a type of the user's.
+    pub(crate) fn own_cast(&self, names: &[TypeName; 2]) -> Result<Oid> {
+        let resolve = |name| self.bind(|scope| Ok(resolve_type(name, scope)?.0));
+        let (source, target) = (resolve(&names[0])?, resolve(&names[1])?);
+        let Some(cast) = self.catalog().user_cast(self.database, source, target) else {
+            return Err(error!(
+                UNDEFINED_OBJECT,
+                "cast from type {source} to type {target} does not exist"
+            ));
+        };
+        let mut definitions = source.definition().into_iter().chain(target.definition());
+        if self.is_superuser() || definitions.any(|oid| self.require_ownership(oid).is_ok()) {
+            return Ok(cast.oid);
+        }
+        Err(error!(INSUFFICIENT_PRIVILEGE, "must be owner of type {source} or type {target}"))
     }
 
     /// An object of the user's, and the part of it.
@@ -84,20 +114,20 @@ impl Context<'_> {
                 };
                 (relation, Part::Constraint(found.oid))
             }
+            Subject::Routine(class, name) => {
+                (self.find_user_routine(*class, name)?.oid, Part::Whole)
+            }
+            Subject::Trigger(relation, name) => {
+                let relation = self.find(relation)?;
+                (relation.oid(), Part::Trigger(find_trigger(&relation, name)?.oid))
+            }
+            Subject::Cast(types) => return Ok((self.own_cast(types)?, Part::Whole)),
             Subject::Collation(name) => (self.own_collation(name)?, Part::Whole),
             Subject::Publication(name) => {
                 (self.catalog().publication_named(self.database, name)?.oid, Part::Whole)
             }
             Subject::Extension(name) => {
-                let mut all = self
-                    .catalog()
-                    .database(self.database)
-                    .into_iter()
-                    .flat_map(|it| &it.extensions);
-                let Some(found) = all.find(|it| it.name == *name) else {
-                    return Err(error!(UNDEFINED_OBJECT, "extension \"{name}\" does not exist"));
-                };
-                (self.database, Part::Extension(found.oid))
+                (self.database, Part::Extension(self.find_extension(name)?))
             }
         };
         self.require_ownership(object).map(|()| (object, part))

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use quorate_sql_functions::{Entry, entry_with_oid};
 use quorate_sql_parser::access::{Class, Grant, Objects, Privilege, Verb};
-use quorate_sql_parser::ddl::{Behavior, RoleName};
+use quorate_sql_parser::ddl::{Behavior, RoleName, RoutineClass, RoutineName};
 use quorate_sql_schema::{Acl, AclItem, ColumnId, Privileges, Properties, Securable, oids};
 use quorate_sql_types::{Notice, Oid, Result, SqlError, SqlState};
 
 use crate::Context;
+use crate::routine::covers;
 
 /// A statement with its roles resolved.
 pub(super) struct Change<'a> {
@@ -32,7 +34,7 @@ impl Change<'_> {
 
 impl Context<'_> {
     pub(super) async fn grant(&mut self, grant: &Grant, objects: &Objects) -> Result<()> {
-        let objects = self.grant_objects(grant.class, objects)?;
+        let objects = self.grant_objects(grant, objects)?;
         let change = self.resolve_grant(grant).await?;
         for object in objects {
             // A statement that changes nothing takes no claim. Otherwise any reader could hold up
@@ -72,19 +74,50 @@ impl Context<'_> {
         Ok(Change { grant, grantees })
     }
 
-    fn grant_objects(&self, class: Class, objects: &Objects) -> Result<Vec<Oid>> {
+    fn grant_objects(&self, grant: &Grant, objects: &Objects) -> Result<Vec<Oid>> {
+        let class = grant.class;
         let schemas: Vec<Oid> = match objects {
             Objects::Named(names) => {
                 return names.iter().map(|name| self.object_named(class, name)).collect();
             }
+            Objects::Routines(class, names) => return self.granted_routines(grant, *class, names),
             Objects::InSchemas(names) => {
                 names.iter().map(|name| Ok(self.find_schema(name)?.oid)).collect::<Result<_>>()?
             }
         };
+        if let Class::Routine(class) = class {
+            let within = self
+                .catalog()
+                .routines(self.database)
+                .filter(|routine| schemas.contains(&routine.schema) && covers(class, routine.kind));
+            return Ok(within.map(|routine| routine.oid).collect());
+        }
         let within = self.catalog().all_relations().filter(|it| schemas.contains(&it.schema()));
         let is_of_class =
             |oid: &Oid| self.header(*oid).is_ok_and(|it| it.kind == Some(securable(class)));
         Ok(within.map(|it| it.oid()).filter(is_of_class).collect())
+    }
+
+    fn granted_routines(
+        &self,
+        grant: &Grant,
+        class: RoutineClass,
+        names: &[RoutineName],
+    ) -> Result<Vec<Oid>> {
+        grant
+            .privileges
+            .iter()
+            .try_for_each(|own| privileges_of(own, Securable::Function).map(drop))?;
+        let mut routines = Vec::new();
+        for name in names {
+            // Dumps have grants on the functions of extensions, which every role may call anyway.
+            let extension =
+                entry_with_oid(self.find_routine(class, name)?).and_then(Entry::extension);
+            if extension.is_none() || grant.verb != Verb::Grant || grant.names_option {
+                routines.push(self.find_user_routine(class, name)?.oid);
+            }
+        }
+        Ok(routines)
     }
 
     fn after_grant(
@@ -178,7 +211,7 @@ pub(super) fn securable(class: Class) -> Securable {
         Class::Table => Securable::Table,
         Class::Sequence => Securable::Sequence,
         Class::Type | Class::Domain => Securable::Type,
-        Class::Function => Securable::Function,
+        Class::Routine(_) => Securable::Function,
     }
 }
 

@@ -83,7 +83,8 @@ impl Context<'_> {
             Class::Schema => Ok(self.find_schema(&name.name)?.oid),
             Class::Type => self.definition_of_type(self.find_type(ObjectKind::Type, name)?),
             Class::Domain => Ok(self.find_type(ObjectKind::Domain, name)?.oid()),
-            Class::Table | Class::Sequence | Class::Function => Ok(self.find(name)?.oid()),
+            Class::Table | Class::Sequence => Ok(self.find(name)?.oid()),
+            Class::Routine(_) => unreachable!("the grammar names routines by their signatures"),
         }
     }
 
@@ -92,7 +93,7 @@ impl Context<'_> {
         found.ok_or_else(|| error!(INVALID_CATALOG_NAME, "database \"{name}\" does not exist"))
     }
 
-    fn column_named(&self, relation: Oid, name: &str) -> Result<ColumnId> {
+    pub(crate) fn column_named(&self, relation: Oid, name: &str) -> Result<ColumnId> {
         let relation = self.catalog().relation(relation).ok_or_else(|| vanished(relation))?;
         let found = relation.columns().iter().find(|it| it.name == name).map(|it| it.id);
         found.ok_or_else(|| {

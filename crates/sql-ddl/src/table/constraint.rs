@@ -3,7 +3,9 @@
 use quorate_sql_bind::Purpose;
 use quorate_sql_parser::ddl::{self, DropPart, IndexDefinition, Renaming, Rule, Uniqueness};
 use quorate_sql_parser::{Expr, Sourced};
-use quorate_sql_schema::{Check, Constraint, Deferral, IndexKind, Table, TableLock, Wait};
+use quorate_sql_schema::{
+    Address, Check, Constraint, Deferral, IndexKind, Part, Table, TableLock, Wait,
+};
 use quorate_sql_types::{Result, SqlError};
 
 use super::{Contents, Editor, position_of};
@@ -154,6 +156,14 @@ impl Editor<'_, '_> {
         if let Some(column) = self.required_column(name) {
             return self.drop_not_null(&column);
         }
+        if let Some(trigger) = self.table.triggers.iter().find(|trigger| trigger.name == *name)
+            && let Some(constraint) = &trigger.constraint
+        {
+            self.context.check_droppable(Address {
+                object: self.table.oid,
+                part: Part::Constraint(constraint.oid),
+            })?;
+        }
         self.table.checks.retain(|check| check.name != *name);
         if let Some(place) = self.table.foreign_keys.iter().position(|key| key.name == *name) {
             let key = self.table.foreign_keys.remove(place);
@@ -178,6 +188,10 @@ impl Editor<'_, '_> {
         }
         if table.indexes.iter().any(|it| it.constraint.is_some() && it.name == *old) {
             self.context.reserve(table.schema, new).await?;
+        }
+        if table.triggers.iter().any(|own| own.constraint.is_some() && own.name == *old) {
+            return Err(SqlError::unsupported("RENAME CONSTRAINT for a constraint trigger")
+                .with_hint("ALTER TRIGGER renames the trigger and its constraint."));
         }
         check_unused(table, new)?;
         let names =
@@ -259,7 +273,7 @@ pub(crate) fn check_unused(table: &Table, name: &str) -> Result<()> {
     ))
 }
 
-pub(super) fn deferral(written: ddl::Deferral) -> Deferral {
+pub(crate) fn deferral(written: ddl::Deferral) -> Deferral {
     match written {
         ddl::Deferral::NotDeferrable => Deferral::NotDeferrable,
         ddl::Deferral::InitiallyImmediate => Deferral::InitiallyImmediate,

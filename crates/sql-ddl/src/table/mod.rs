@@ -20,7 +20,7 @@ use std::sync::Arc;
 pub(crate) use column::{
     append_column, check_column_name, check_column_type, columns_of_query, remove_column,
 };
-pub(crate) use constraint::check_unused;
+pub(crate) use constraint::{check_unused, deferral};
 use quorate_sql_bind::{
     Described, Purpose, Style, WholeRow, describe_expression, print_expression,
 };

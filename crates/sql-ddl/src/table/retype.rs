@@ -180,6 +180,8 @@ impl Context<'_> {
             let kind = match user.part {
                 Part::Column(_) => "a generated column",
                 Part::Listing(_) => "a publication",
+                Part::Trigger(_) => "a trigger definition",
+                Part::Whole if catalog.routine(user.object).is_some() => "a function or procedure",
                 Part::Whole
                     if catalog.relation(user.object).and_then(Relation::query).is_some() =>
                 {
@@ -188,9 +190,10 @@ impl Context<'_> {
                 _ if catalog.table(relation).is_none() => "a stored expression",
                 _ => continue,
             };
+            let preposition = if matches!(user.part, Part::Trigger(_)) { "in" } else { "by" };
             return Err(error!(
                 FEATURE_NOT_SUPPORTED,
-                "cannot alter type of a column used by {kind}"
+                "cannot alter type of a column used {preposition} {kind}"
             )
             .with_detail(format!(
                 "{} depends on column \"{}\"",

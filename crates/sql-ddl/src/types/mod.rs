@@ -128,17 +128,33 @@ impl Context<'_> {
         }
     }
 
-    /// Prepares a type to become a part of `container`: a relation's column, or a domain's base.
-    pub(crate) async fn use_type(&mut self, ty: Type, container: Oid) -> Result<()> {
+    /// Checks USAGE on a type, and keeps its extension. Returns its definition, if it has one.
+    async fn admit_type(&mut self, ty: Type) -> Result<Option<Oid>> {
+        if ty.is_since_level_2() {
+            self.transaction.require_level(FormatLevel::TWO, &format!("type {ty}")).await?;
+        }
         if let Some(extension) = ty.extension() {
             self.transaction.depend_on(&[self.find_extension(extension)?]).await?;
             // It may have been dropped while we waited.
             self.find_extension(extension)?;
         }
-        let Some(definition) = ty.definition() else { return Ok(()) };
+        let Some(definition) = ty.definition() else { return Ok(None) };
         if self.header(definition)?.kind == Some(Securable::Type) {
             self.rights().require(definition, Privileges::USAGE)?;
         }
+        Ok(Some(definition))
+    }
+
+    /// Prepares a type for the signature of a routine or a cast.
+    pub(crate) async fn use_routine_type(&mut self, ty: Type) -> Result<()> {
+        let Some(definition) = self.admit_type(ty).await? else { return Ok(()) };
+        self.keep_type(ty).await?;
+        self.header(definition).map(drop)
+    }
+
+    /// Prepares a type to become a part of `container`: a relation's column, or a domain's base.
+    pub(crate) async fn use_type(&mut self, ty: Type, container: Oid) -> Result<()> {
+        let Some(definition) = self.admit_type(ty).await? else { return Ok(()) };
         if !ty.leaf().is_enum() {
             self.transaction.require_level(FormatLevel::TWO, "a column of a row type").await?;
         }

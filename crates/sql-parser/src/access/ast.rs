@@ -1,8 +1,8 @@
 //! The syntax trees of roles, grants and comments.
 
-use crate::QualifiedName;
-use crate::ddl::{Behavior, RoleName};
+use crate::ddl::{Behavior, RoleName, RoutineClass, RoutineName};
 use crate::utility::Assignment;
+use crate::{QualifiedName, TypeName};
 
 /// A statement of this grammar.
 #[derive(Clone, Debug)]
@@ -162,8 +162,8 @@ pub enum Class {
     Type,
     /// DOMAIN.
     Domain,
-    /// FUNCTIONS, PROCEDURES or ROUTINES.
-    Function,
+    /// FUNCTION, PROCEDURE or ROUTINE.
+    Routine(RoutineClass),
 }
 
 /// The objects of a [`Grant`].
@@ -171,6 +171,8 @@ pub enum Class {
 pub enum Objects {
     /// These.
     Named(Vec<QualifiedName>),
+    /// These routines.
+    Routines(RoutineClass, Vec<RoutineName>),
     /// All of the class in these schemas.
     InSchemas(Vec<String>),
 }
@@ -207,4 +209,10 @@ pub enum Subject {
     Publication(String),
     /// A collation.
     Collation(QualifiedName),
+    /// A routine.
+    Routine(RoutineClass, RoutineName),
+    /// A trigger of a relation.
+    Trigger(QualifiedName, String),
+    /// A cast, by its source and its target.
+    Cast(Box<[TypeName; 2]>),
 }

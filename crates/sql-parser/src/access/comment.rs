@@ -3,6 +3,7 @@
 use quorate_sql_types::Result;
 
 use super::{Access, Class, Subject, object_name, role_name};
+use crate::ddl::routine;
 use crate::{QualifiedName, Tokens};
 
 pub(super) fn statement(tokens: &mut Tokens<'_>) -> Result<Access> {
@@ -19,6 +20,9 @@ fn subject(tokens: &mut Tokens<'_>) -> Result<Subject> {
     {
         return Ok(Subject::Relation(noun, tokens.qualified_name()?));
     }
+    if let Some(class) = routine::class(tokens) {
+        return Ok(Subject::Routine(class, routine::name_of(tokens, class)?));
+    }
     let class = match &*tokens.label()? {
         "database" => Class::Database,
         "schema" => Class::Schema,
@@ -29,6 +33,12 @@ fn subject(tokens: &mut Tokens<'_>) -> Result<Subject> {
         "publication" => return tokens.identifier().map(Subject::Publication),
         "collation" => return tokens.qualified_name().map(Subject::Collation),
         "column" => return column(tokens),
+        "cast" => return tokens.parenthesized(cast),
+        "trigger" => {
+            let name = tokens.identifier()?;
+            tokens.expect("on")?;
+            return Ok(Subject::Trigger(tokens.qualified_name()?, name));
+        }
         "constraint" => {
             let name = tokens.identifier()?;
             tokens.expect("on")?;
@@ -43,6 +53,12 @@ fn subject(tokens: &mut Tokens<'_>) -> Result<Subject> {
         }
     };
     Ok(Subject::Object(class, object_name(tokens, class)?))
+}
+
+fn cast(tokens: &mut Tokens<'_>) -> Result<Subject> {
+    let source = tokens.type_name()?;
+    tokens.expect("as")?;
+    Ok(Subject::Cast([source, tokens.type_name()?].into()))
 }
 
 /// `[schema.]table.column`.

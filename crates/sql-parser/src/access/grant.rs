@@ -5,7 +5,7 @@ use quorate_sql_types::Result;
 use super::ast::*;
 use super::{object_name, role_name};
 use crate::Tokens;
-use crate::ddl::{RoleName, behavior, set_once};
+use crate::ddl::{RoleName, RoutineClass, behavior, routine, set_once};
 
 /// The start of a statement. Only the next word shows whether it lists privileges or roles.
 struct Opening {
@@ -27,7 +27,13 @@ pub(super) fn statement(tokens: &mut Tokens<'_>) -> Result<Access> {
         (class, Objects::InSchemas(tokens.list(Tokens::identifier)?))
     } else {
         let class = singular(tokens)?;
-        (class, Objects::Named(tokens.list(|tokens| object_name(tokens, class))?))
+        let objects = match class {
+            Class::Routine(own) => {
+                Objects::Routines(own, tokens.list(|tokens| routine::name_of(tokens, own))?)
+            }
+            _ => Objects::Named(tokens.list(|tokens| object_name(tokens, class))?),
+        };
+        (class, objects)
     };
     Ok(Access::Grant(closing(tokens, opening, class)?, objects))
 }
@@ -135,8 +141,10 @@ fn singular(tokens: &mut Tokens<'_>) -> Result<Class> {
         "schema" => Class::Schema,
         "type" => Class::Type,
         "domain" => Class::Domain,
-        word @ ("foreign" | "function" | "language" | "large" | "parameter" | "procedure"
-        | "routine" | "tablespace") => {
+        "function" => Class::Routine(RoutineClass::Function),
+        "procedure" => Class::Routine(RoutineClass::Procedure),
+        "routine" => Class::Routine(RoutineClass::Routine),
+        word @ ("foreign" | "language" | "large" | "parameter" | "tablespace") => {
             return Err(tokens.unsupported(format_args!("a grant ON {}", word.to_uppercase())));
         }
         _ => return Ok(Class::Table),
@@ -151,6 +159,8 @@ fn plural(tokens: &mut Tokens<'_>, words: &[&'static str]) -> Result<Class> {
         "sequences" => Class::Sequence,
         "types" => Class::Type,
         "schemas" => Class::Schema,
-        _ => Class::Function,
+        "functions" => Class::Routine(RoutineClass::Function),
+        "procedures" => Class::Routine(RoutineClass::Procedure),
+        _ => Class::Routine(RoutineClass::Routine),
     })
 }

@@ -90,7 +90,7 @@ pub(super) fn database_default(tokens: &mut Tokens<'_>) -> Result<Access> {
     Ok(Access::SetDefault(SetDefault { role: None, database, assignment: assignment(tokens)? }))
 }
 
-fn assignment(tokens: &mut Tokens<'_>) -> Result<Option<Assignment>> {
+pub(crate) fn assignment(tokens: &mut Tokens<'_>) -> Result<Option<Assignment>> {
     match utility::parse(tokens)? {
         Some(Utility::Reset(name)) => Ok(name.map(|name| Assignment { name, values: Vec::new() })),
         Some(Utility::Set(Set { local_command: None, mut assignments }))

@@ -6,13 +6,13 @@ use super::ast::*;
 use super::table::{column, identity, when_generated};
 use super::{
     behavior, collation, constraint, dotted_name, if_exists, object, parameter_list, publication,
-    refuse, sequence, set_once, unknown,
+    refuse, sequence, set_once, trigger, unknown,
 };
 use crate::Tokens;
 
 const UNSUPPORTED_ACTIONS: &str = "attach partition,cluster on,depends on,detach partition,\
-    disable row level security,disable rule,disable trigger,enable always,enable replica,\
-    enable row level security,enable rule,enable trigger,force row level security,inherit,\
+    disable row level security,disable rule,enable always rule,enable replica rule,\
+    enable row level security,enable rule,force row level security,inherit,\
     no depends on,no force row level security,no inherit,not of,of,options,\
     set access method,set tablespace,\
     set without cluster,set without oids";
@@ -74,6 +74,9 @@ fn property(tokens: &mut Tokens<'_>) -> Result<Option<Action>> {
 }
 
 fn action(tokens: &mut Tokens<'_>, table: &str) -> Result<Action> {
+    if matches!(tokens.symbol(0), "enable" | "disable") {
+        return trigger::switch(tokens);
+    }
     if tokens.eat_all(&["validate", "constraint"]) {
         return tokens.identifier().map(Action::Validate);
     }

@@ -1,14 +1,16 @@
 //! The syntax trees of DDL.
 
 mod alter;
+mod routine;
 mod table;
 
 pub use alter::*;
+pub use routine::*;
 pub use table::*;
 
 use super::{
     CollationChange, CreateCollation, CreateDomain, CreateExtension, CreateMaterialized,
-    CreatePublication, DomainChange, PublicationChange, Refresh, TypeChange,
+    CreatePublication, CreateTrigger, DomainChange, PublicationChange, Refresh, TypeChange,
 };
 use crate::{QualifiedName, Query, Sourced, TypeName};
 
@@ -53,6 +55,14 @@ pub enum Ddl {
     CreatePublication(CreatePublication),
     /// `ALTER PUBLICATION`.
     AlterPublication(String, PublicationChange),
+    /// A statement about functions, procedures or aggregates.
+    Routine(RoutineClass, Box<RoutineStatement>),
+    /// `CREATE TRIGGER`.
+    CreateTrigger(Box<CreateTrigger>),
+    /// `ALTER TRIGGER`, with its relation.
+    RenameTrigger(QualifiedName, Renaming),
+    /// `DROP TRIGGER`, with its relation.
+    DropTrigger(QualifiedName, DropPart),
     /// `ALTER TYPE`.
     AlterType(QualifiedName, TypeChange),
     /// `ALTER TABLE`, `ALTER INDEX`, `ALTER VIEW` and `ALTER SEQUENCE`.
@@ -102,6 +112,10 @@ impl Ddl {
             Self::CreateExtension(_) => "CREATE EXTENSION",
             Self::CreatePublication(_) => "CREATE PUBLICATION",
             Self::AlterPublication(..) => "ALTER PUBLICATION",
+            Self::Routine(class, statement) => statement.command(*class),
+            Self::CreateTrigger(_) => "CREATE TRIGGER",
+            Self::RenameTrigger(..) => "ALTER TRIGGER",
+            Self::DropTrigger(..) => "DROP TRIGGER",
             Self::AlterType(..) => "ALTER TYPE",
             Self::AlterRelation(AlterRelation { kind, .. })
             | Self::AlterOwner(kind, ..)

@@ -10,8 +10,10 @@ mod maintenance;
 mod materialized;
 mod object;
 mod publication;
+pub(crate) mod routine;
 mod sequence;
 mod table;
+mod trigger;
 mod user_type;
 mod vacuum;
 
@@ -23,17 +25,17 @@ pub use publication::{
     CreatePublication, PublicationChange, PublishedObjects, PublishedTable, ReplicaIdentity,
 };
 use quorate_sql_types::{Result, SqlError, SqlState};
+pub use trigger::{CreateTrigger, TriggerChoice, TriggerEvent, TriggerSwitch, TriggerTiming};
 pub use user_type::{AttributeChange, CreateExtension, HeaderChange, LabelPlace, TypeChange};
 
 use crate::{QualifiedName, Tokens};
 
 /// PostgreSQL's other objects. A longer name comes before its prefix.
-const UNSUPPORTED_OBJECTS: &str = "access method,aggregate,cast,constraint trigger,\
+const UNSUPPORTED_OBJECTS: &str = "access method,aggregate,cast,\
     conversion,default conversion,event trigger,foreign data wrapper,\
-    foreign table,function,language,large object,operator,policy,\
-    procedural language,procedure,recursive view,routine,rule,server,statistics,\
-    subscription,tablespace,text search,transform,trigger,trusted,\
-    user mapping";
+    foreign table,language,large object,operator,policy,\
+    procedural language,recursive view,rule,server,statistics,\
+    subscription,tablespace,text search,transform,user mapping";
 const UNSUPPORTED_COMMANDS: &str = "cluster,import foreign schema,security label";
 
 /// Returns `None` if the statement belongs to another grammar.
@@ -56,6 +58,14 @@ pub(crate) fn parse(tokens: &mut Tokens<'_>) -> Result<Option<Ddl>> {
 
 fn create(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     let start = tokens.mark();
+    let existing =
+        if tokens.eat_all(&["or", "replace"]) { Existing::Replace } else { Existing::Refuse };
+    match tokens.symbol(0) {
+        "function" | "procedure" => return routine::create(tokens, existing),
+        "trigger" | "constraint" => return trigger::create(tokens, existing),
+        "trusted" | "procedural" | "language" => return routine::create_language(tokens, existing),
+        _ => tokens.reset(start),
+    }
     let persistence = persistence(tokens);
     if tokens.peek("or") || tokens.peek("view") {
         tokens.reset(start);
@@ -97,6 +107,12 @@ fn alter(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     if tokens.eat("system") {
         return maintenance::alter_system(tokens);
     }
+    if tokens.eat("trigger") {
+        return trigger::alter(tokens);
+    }
+    if let Some(class) = routine::class(tokens) {
+        return routine::alter(tokens, class);
+    }
     match object_kind(tokens, "ALTER ")? {
         kind @ (ObjectKind::Database | ObjectKind::Schema) => {
             let name = tokens.identifier()?;
@@ -120,6 +136,12 @@ fn alter(tokens: &mut Tokens<'_>) -> Result<Ddl> {
 }
 
 fn drop(tokens: &mut Tokens<'_>) -> Result<Ddl> {
+    if tokens.eat("trigger") {
+        return trigger::drop(tokens);
+    }
+    if let Some(class) = routine::class(tokens) {
+        return routine::drop(tokens, class);
+    }
     let kind = object_kind(tokens, "DROP ")?;
     let is_concurrent = kind == ObjectKind::Index && tokens.eat("concurrently");
     let if_exists = if_exists(tokens);
@@ -278,6 +300,11 @@ mod tests {
             "CREATE MATERIALIZED VIEW m (a) AS TABLE t WITH NO DATA; REFRESH MATERIALIZED VIEW m",
             "CREATE PUBLICATION p FOR TABLE t (a) WHERE (b), u, TABLES IN SCHEMA s WITH (c = 'd')",
             "ALTER PUBLICATION p SET TABLE ONLY t; ALTER TABLE t REPLICA IDENTITY USING INDEX i",
+            "CREATE FUNCTION f(a t.a%TYPE = 1, OUT int) RETURNS SETOF int LANGUAGE sql AS 'x' COST 1",
+            "CREATE OR REPLACE PROCEDURE p() SET a FROM CURRENT BEGIN ATOMIC TABLE t; RETURN 1; END",
+            "ALTER ROUTINE f(int) STRICT RESET ALL; DROP AGGREGATE IF EXISTS a(*) CASCADE",
+            "CREATE TRIGGER g AFTER UPDATE OF a ON t REFERENCING OLD TABLE o EXECUTE FUNCTION f(1)",
+            "ALTER TABLE t ENABLE ALWAYS TRIGGER g; ALTER TRIGGER g ON t RENAME TO h",
             "ALTER SYSTEM SET a.b TO 1; ALTER SCHEMA s OWNER TO CURRENT_USER",
         ];
         quorate_fuzz::fuzz(1, &samples, |bytes| {

@@ -108,7 +108,7 @@ impl Tokens<'_> {
     }
 
     /// The name of a function or a type, for which other keywords are reserved than for a column.
-    pub(super) fn function_name(&mut self) -> Result<QualifiedName> {
+    pub(crate) fn function_name(&mut self) -> Result<QualifiedName> {
         match Keyword::find(self.symbol(0)) {
             _ if self.symbol(1) == "." => self.qualified_name(),
             None | Some(Keyword::TypeOrFunctionName) => self.qualified_label(),

@@ -41,7 +41,8 @@ impl Operations for TextOps {
         match io.ty {
             Type::NAME => Ok(truncate_name(text).into()),
             Type::VOID => Ok(Value::void()),
-            Type::ACLITEM | Type::PG_NODE_TREE | Type::ANYARRAY => Err(no_input(io.ty)),
+            Type::ACLITEM | Type::PG_NODE_TREE | Type::TRIGGER => Err(no_input(io.ty)),
+            _ if io.ty.is_polymorphic() => Err(no_input(io.ty)),
             _ => Ok(text.into()),
         }
     }

@@ -4,7 +4,7 @@ use super::{
     Behavior, ColumnDefinition, Constraint, Deferral, ObjectKind, Parameter, Persistence, RoleName,
     SequenceOptions, ValueSource,
 };
-use crate::ddl::ReplicaIdentity;
+use crate::ddl::{ReplicaIdentity, TriggerChoice, TriggerSwitch};
 use crate::{Expr, QualifiedName, Sourced, TypeName};
 
 /// `ALTER TABLE`, `ALTER INDEX`, `ALTER VIEW` or `ALTER SEQUENCE`.
@@ -71,6 +71,8 @@ pub enum Action {
     SetPersistence(Persistence),
     /// `REPLICA IDENTITY`.
     SetReplicaIdentity(ReplicaIdentity),
+    /// ENABLE TRIGGER or DISABLE TRIGGER.
+    SwitchTriggers(TriggerSwitch, TriggerChoice),
 }
 
 /// `old TO new`.
@@ -117,7 +119,7 @@ pub struct AddColumn {
     pub if_not_exists: bool,
 }
 
-/// A column, a constraint, or the source of a column to drop.
+/// A column, a constraint, a trigger, or the source of a column to drop.
 #[derive(Clone, Debug)]
 pub struct DropPart {
     /// Its name.

@@ -1,0 +1,55 @@
+//! The rules of CREATE OR REPLACE. Stored calls must keep their meaning and their types.
+
+use quorate_sql_schema::{Routine, RoutineKind};
+use quorate_sql_types::{Result, SqlError, Type};
+
+use crate::Context;
+
+impl Context<'_> {
+    pub(super) fn check_routine_replacement(&self, old: &Routine, new: &Routine) -> Result<()> {
+        if old.kind != new.kind {
+            let kind = match old.kind {
+                RoutineKind::Function => "a function",
+                RoutineKind::Procedure => "a procedure",
+                RoutineKind::Aggregate => "an aggregate function",
+            };
+            return Err(error!(WRONG_OBJECT_TYPE, "cannot change routine kind")
+                .with_detail(format!("\"{}\" is {kind}.", old.name)));
+        }
+        let Some(error) = incompatibility(old, new) else { return Ok(()) };
+        let signature = self.catalog().format_routine(&self.path(), old);
+        Err(error
+            .with_hint(format!("Use DROP {} {signature} first.", old.kind.noun().to_uppercase())))
+    }
+}
+
+fn incompatibility(old: &Routine, new: &Routine) -> Option<SqlError> {
+    let cannot = |what: &str| error!(INVALID_FUNCTION_DEFINITION, "cannot {what}");
+    if old.result != new.result || old.returns_set != new.returns_set {
+        return Some(cannot(match old.kind {
+            RoutineKind::Procedure => "change whether a procedure has output parameters",
+            _ => "change return type of existing function",
+        }));
+    }
+    if old.result == Type::RECORD && !fields(old).eq(fields(new)) {
+        return Some(
+            cannot("change return type of existing function")
+                .with_detail("Row type defined by OUT parameters is different."),
+        );
+    }
+    old.inputs().zip(new.inputs()).find_map(|(old, new)| {
+        if !old.name.is_empty() && old.name != new.name {
+            return Some(cannot(&format!("change name of input parameter \"{}\"", old.name)));
+        }
+        (old.default.is_some() && new.default.is_none())
+            .then(|| cannot("remove parameter defaults from existing function"))
+    })
+}
+
+/// The name and type of each field of the result.
+fn fields(routine: &Routine) -> impl Iterator<Item = (String, Type)> {
+    routine.outputs().zip(1..).map(|(output, number)| match &*output.name {
+        "" => (format!("column{number}"), output.ty),
+        name => (name.into(), output.ty),
+    })
+}

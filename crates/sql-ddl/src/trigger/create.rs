@@ -1,0 +1,211 @@
+//! CREATE TRIGGER.
+
+use quorate_sql_bind::describe_trigger_condition;
+use quorate_sql_parser::QualifiedName;
+use quorate_sql_parser::ddl::{
+    self, CreateTrigger, Existing, RoutineClass, RoutineName, TriggerEvent,
+};
+use quorate_sql_schema::{
+    ColumnId, Enabled, Operation, Privileges, Relation, TableLock, Trigger, TriggerConstraint,
+    TriggerLevel, TriggerTiming, Wait,
+};
+use quorate_sql_store::FormatLevel;
+use quorate_sql_types::{Oid, Result, SqlError, Type};
+
+use super::{check_holder, duplicate_trigger, find_trigger};
+use crate::Context;
+use crate::table::{check_unused, deferral};
+
+impl Context<'_> {
+    pub(crate) async fn create_trigger(&mut self, create: &CreateTrigger) -> Result<()> {
+        self.transaction.require_level(FormatLevel::TWO, "CREATE TRIGGER").await?;
+        check_holder(&self.find(&create.relation)?)?;
+        let relation =
+            self.open_for_trigger(&create.relation, TableLock::ShareRowExclusive).await?;
+        check_holder(&relation)?;
+        let mut trigger = Trigger {
+            oid: 0,
+            name: create.name.clone(),
+            function: 0,
+            arguments: create.arguments.clone(),
+            timing: timing(create.timing),
+            level: if create.is_for_rows { TriggerLevel::Row } else { TriggerLevel::Statement },
+            operations: create.events.iter().copied().map(operation).collect(),
+            columns: self.trigger_columns(relation.oid(), &create.columns)?,
+            condition: None,
+            old_table: create.old_table.clone(),
+            new_table: create.new_table.clone(),
+            constraint: None,
+            enabled: Enabled::Origin,
+        };
+        check_relation(&relation, &trigger)?;
+        check_form(create)?;
+        check_transition_tables(&trigger)?;
+        if let Some(source) = &create.condition {
+            let bound = self.bind_stored(|scope| {
+                Ok((describe_trigger_condition(source, &trigger, &relation, scope)?, ()))
+            });
+            trigger.condition = Some(bound.await?.0);
+        }
+        trigger.function = self.trigger_function(&create.function).await?;
+        trigger.oid = self.trigger_oid(&relation, create).await?;
+        trigger.constraint = self.trigger_constraint(&relation, create).await?;
+        self.change_triggers(relation, |triggers| {
+            triggers.retain(|old| old.oid != trigger.oid);
+            triggers.push(trigger);
+        });
+        Ok(())
+    }
+
+    async fn open_for_trigger(
+        &mut self,
+        name: &QualifiedName,
+        mode: TableLock,
+    ) -> Result<Relation> {
+        self.open_with(name, mode, Wait::Block, Some(Privileges::TRIGGER)).await
+    }
+
+    fn trigger_columns(&self, relation: Oid, names: &[String]) -> Result<Vec<ColumnId>> {
+        let mut ids = Vec::new();
+        for name in names {
+            let id = self.column_named(relation, name)?;
+            if ids.contains(&id) {
+                return Err(error!(DUPLICATE_COLUMN, "column \"{name}\" specified more than once"));
+            }
+            ids.push(id);
+        }
+        Ok(ids)
+    }
+
+    /// Only the creator needs EXECUTE. The roles that fire the trigger do not.
+    async fn trigger_function(&mut self, name: &QualifiedName) -> Result<Oid> {
+        let signature = RoutineName { name: name.clone(), parameters: Some(Vec::new()) };
+        let oid = self.find_routine(RoutineClass::Function, &signature)?;
+        self.catalog().check_execute(self.user(), &[oid])?;
+        let built_in = quorate_sql_functions::entry_with_oid(oid);
+        match self.catalog().routine(oid).map(|routine| routine.result) {
+            Some(Type::TRIGGER) => self.keep(&[oid]).await.map(|()| oid),
+            None if oid == Trigger::SUPPRESS_REDUNDANT_UPDATES => Ok(oid),
+            None if built_in.is_some_and(|entry| entry.result == Type::TRIGGER.oid()) => {
+                Err(SqlError::unsupported(format_args!("function {name}")))
+            }
+            _ => Err(error!(INVALID_OBJECT_DEFINITION, "function {name} must return type trigger")),
+        }
+    }
+
+    async fn trigger_oid(&mut self, relation: &Relation, create: &CreateTrigger) -> Result<Oid> {
+        let (name, table) = (&create.name, relation.name());
+        match find_trigger(relation, name) {
+            Err(_) => self.transaction.new_oid().await,
+            Ok(_) if create.existing == Existing::Refuse => Err(duplicate_trigger(relation, name)),
+            Ok(old) if old.constraint.is_none() => Ok(old.oid),
+            Ok(_) => Err(error!(
+                DUPLICATE_OBJECT,
+                "trigger \"{name}\" for relation \"{table}\" is a constraint trigger"
+            )),
+        }
+    }
+
+    async fn trigger_constraint(
+        &mut self,
+        relation: &Relation,
+        create: &CreateTrigger,
+    ) -> Result<Option<TriggerConstraint>> {
+        let (Relation::Table(table), Some(written)) = (relation, create.deferral) else {
+            return Ok(None);
+        };
+        check_unused(table, &create.name)?;
+        let referenced = match &create.referenced {
+            Some(name) => Some(self.open_for_trigger(name, TableLock::AccessShare).await?.oid()),
+            None => None,
+        };
+        let oid = self.transaction.new_oid().await?;
+        Ok(Some(TriggerConstraint { oid, deferral: deferral(written), referenced }))
+    }
+}
+
+fn timing(written: ddl::TriggerTiming) -> TriggerTiming {
+    match written {
+        ddl::TriggerTiming::Before => TriggerTiming::Before,
+        ddl::TriggerTiming::After => TriggerTiming::After,
+        ddl::TriggerTiming::InsteadOf => TriggerTiming::InsteadOf,
+    }
+}
+
+fn operation(event: TriggerEvent) -> Operation {
+    match event {
+        TriggerEvent::Insert => Operation::Insert,
+        TriggerEvent::Delete => Operation::Delete,
+        TriggerEvent::Update => Operation::Update,
+        TriggerEvent::Truncate => Operation::Truncate,
+    }
+}
+
+fn check_relation(relation: &Relation, trigger: &Trigger) -> Result<()> {
+    let is_instead = trigger.timing == TriggerTiming::InsteadOf;
+    let detail = match relation {
+        Relation::Table(_) if is_instead => "Tables cannot have INSTEAD OF triggers.",
+        Relation::View(_) if !is_instead && trigger.level == TriggerLevel::Row => {
+            "Views cannot have row-level BEFORE or AFTER triggers."
+        }
+        Relation::View(_) if trigger.operations.contains(&Operation::Truncate) => {
+            "Views cannot have TRUNCATE triggers."
+        }
+        Relation::View(_) if trigger.old_table.is_some() || trigger.new_table.is_some() => {
+            "Triggers on views cannot have transition tables."
+        }
+        _ => return Ok(()),
+    };
+    Err(error!(WRONG_OBJECT_TYPE, "\"{}\" is a {}", relation.name(), relation.noun())
+        .with_detail(detail))
+}
+
+fn check_form(create: &CreateTrigger) -> Result<()> {
+    if create.is_for_rows && create.events.contains(&TriggerEvent::Truncate) {
+        return Err(error!(
+            FEATURE_NOT_SUPPORTED,
+            "TRUNCATE FOR EACH ROW triggers are not supported"
+        ));
+    }
+    let problem = match create.timing {
+        ddl::TriggerTiming::InsteadOf if !create.is_for_rows => "must be FOR EACH ROW",
+        ddl::TriggerTiming::InsteadOf if create.condition.is_some() => {
+            "cannot have WHEN conditions"
+        }
+        ddl::TriggerTiming::InsteadOf if !create.columns.is_empty() => "cannot have column lists",
+        _ => return Ok(()),
+    };
+    Err(error!(FEATURE_NOT_SUPPORTED, "INSTEAD OF triggers {problem}"))
+}
+
+fn check_transition_tables(trigger: &Trigger) -> Result<()> {
+    let invalid = |message: &str| Err(error!(INVALID_OBJECT_DEFINITION, "{message}"));
+    let refused = |feature: &str| {
+        Err(error!(
+            FEATURE_NOT_SUPPORTED,
+            "transition tables cannot be specified for triggers with {feature}"
+        ))
+    };
+    match (&trigger.old_table, &trigger.new_table, &trigger.operations[..]) {
+        (None, None, _) => Ok(()),
+        _ if trigger.timing != TriggerTiming::After => {
+            invalid("transition table name can only be specified for an AFTER trigger")
+        }
+        (_, _, [.., Operation::Truncate]) => Err(error!(
+            FEATURE_NOT_SUPPORTED,
+            "TRUNCATE triggers with transition tables are not supported"
+        )),
+        (_, _, [_, _, ..]) => refused("more than one event"),
+        _ if !trigger.columns.is_empty() => refused("column lists"),
+        (_, Some(_), [Operation::Delete]) => {
+            invalid("NEW TABLE can only be specified for an INSERT or UPDATE trigger")
+        }
+        (Some(_), _, [Operation::Insert]) => {
+            invalid("OLD TABLE can only be specified for a DELETE or UPDATE trigger")
+        }
+        (old, new, _) if old == new => {
+            invalid("OLD TABLE name and NEW TABLE name cannot be the same")
+        }
+        _ => Ok(()),
+    }
+}
