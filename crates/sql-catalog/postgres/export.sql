@@ -22,7 +22,7 @@ SELECT lower(name) FROM pg_settings ORDER BY 1 \g settings.txt
 \o rows.txt
 SELECT 'pg_am', * FROM pg_am WHERE amname IN ('heap', 'btree', 'hash', 'gin') ORDER BY oid;
 SELECT 'pg_cast', * FROM pg_cast ORDER BY oid;
-SELECT 'pg_language', * FROM pg_language WHERE lanname = 'internal';
+SELECT 'pg_language', * FROM pg_language WHERE lanname <> 'c' ORDER BY oid;
 SELECT 'pg_opclass', * FROM pg_opclass WHERE opcmethod IN (403, 405, 2742) ORDER BY oid;
 SELECT 'pg_operator', oid, oprname, oprnamespace, oprowner, oprkind, oprcanmerge, oprcanhash,
     oprleft, oprright, oprresult, oprcom, oprnegate, oprcode::oid, 0, 0

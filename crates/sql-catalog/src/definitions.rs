@@ -1,5 +1,8 @@
 //! Prints the definitions of objects as PostgreSQL does.
 
+pub(crate) mod routine;
+pub(crate) mod trigger;
+
 use std::fmt::Display;
 
 use quorate_sql_bind::{Purpose, Scope, Style, print_expression, print_index_key, print_view};
@@ -19,12 +22,19 @@ pub(crate) enum Tree {
     Keys,
     Predicate,
     Filter,
+    Body,
+    Condition,
 }
 
 impl Tree {
     /// `part` is the number of a column, or the OID of a constraint, index or publication.
     pub(crate) fn of(self, table: &Table, part: impl Display) -> String {
         format!("{self:?} {} {part}", table.oid)
+    }
+
+    /// For a routine or a trigger.
+    pub(crate) fn of_object(self, oid: Oid) -> String {
+        format!("{self:?} {oid} 0")
     }
 
     /// `part` is the OID of a constraint, or zero.
@@ -40,6 +50,9 @@ impl<'a> Viewer<'a> {
 
     pub(crate) fn expression(self, tree: &str, style: Style) -> Option<Result<String>> {
         let [kind, table, part] = Vec::from_iter(tree.split(' '))[..] else { return None };
+        if let Some(routine) = self.routine(table.parse().ok()?) {
+            return (kind == "Default").then(|| self.routine_defaults(routine));
+        }
         let domain = self.catalog.domain(table.parse().ok()?);
         if let Some(domain) = domain.filter(|own| self.is_listed(own.schema)) {
             return match domain.checks.iter().find(|check| Ok(check.oid) == part.parse()) {
@@ -292,6 +305,11 @@ fn names(table: &Table, positions: impl IntoIterator<Item = usize>) -> String {
 
 fn join(parts: impl Iterator<Item = Result<String>>) -> Result<String> {
     Ok(parts.collect::<Result<Vec<_>>>()?.join(", "))
+}
+
+/// Unlike `quote_literal`, it leaves backslashes alone.
+fn plain_literal(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
 }
 
 /// Nothing without content.

@@ -7,9 +7,9 @@ use quorate_sql_schema::{ColumnRef, Privileges, Relation, StorageId, Table, oids
 use quorate_sql_types::CollationId;
 use quorate_sql_types::{Oid, Result, SqlState, Type, Typmod, Value};
 
+use crate::definitions::routine::Defaults;
 use crate::fixed::{self, Fixed};
 use crate::objects::RowId;
-use crate::pg::routines::listed_function;
 use crate::standard::Sizes;
 use crate::{Cell, Viewer};
 
@@ -88,7 +88,11 @@ impl Viewer<'_> {
                 }
                 _ => Value::Null,
             },
-            F::FunctionArguments => self.function_arguments(oid).into(),
+            F::FunctionArguments => self.function_arguments(oid, Defaults::Shown)?.into(),
+            F::FunctionIdentity => self.function_arguments(oid, Defaults::Hidden)?.into(),
+            F::FunctionBody => self.standard_body(oid)?.into(),
+            F::ArgumentDefault => self.argument_default(oid, number)?.into(),
+            F::TriggerDefinition => self.trigger_definition(oid, style)?.into(),
             F::FunctionDefinition => self.function_definition(oid)?.into(),
             F::FunctionResult => self.function_result(oid).into(),
             F::HasPrivilege(subject) => self.has_privilege(subject, values)?.into(),
@@ -160,7 +164,7 @@ impl Viewer<'_> {
             Searched::Relation => {
                 self.relation(oid).map(|it| self.is_visible(it.schema(), it.name()))
             }
-            Searched::Function => listed_function(oid).map(|entry| self.is_function_visible(entry)),
+            Searched::Function => self.is_routine_visible(oid),
             Searched::Collation => {
                 let name = &self.collation(CollationId(oid))?.name;
                 Some(self.catalog.resolve_collation(self.path, None, name) == Ok(CollationId(oid)))

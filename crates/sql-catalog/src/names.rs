@@ -1,7 +1,7 @@
 //! The names of objects, and the text forms of `regclass` and its kin.
 
-use quorate_sql_bind::resolve_type;
-use quorate_sql_functions::{EXTENSIONS, Entry, Extension, function_oids, functions};
+use quorate_sql_bind::{RoutineSignature, resolve_type};
+use quorate_sql_functions::{EXTENSIONS, Extension, functions};
 use quorate_sql_schema::{ColumnId, Relation};
 use quorate_sql_types::CollationId;
 use quorate_sql_types::{
@@ -11,10 +11,22 @@ use quorate_sql_types::{
 use crate::Viewer;
 use crate::fixed::Fixed;
 use crate::pg::cluster::TEMPLATES;
-use crate::pg::routines::listed_function;
 
 fn missing(code: SqlState, noun: &str, name: &str) -> SqlError {
     SqlError::new(code, format!("{noun} \"{name}\" does not exist"))
+}
+
+/// Matches a separator outside quotes and parentheses, in a search from the start.
+fn outermost(separator: char) -> impl FnMut(char) -> bool {
+    let (mut is_quoted, mut depth) = (false, 0);
+    move |next| {
+        let is_outermost = !is_quoted && depth == 0;
+        is_quoted ^= next == '"';
+        if !is_quoted {
+            depth += i32::from(next == '(') - i32::from(next == ')');
+        }
+        is_outermost && next == separator
+    }
 }
 
 impl<'a> Viewer<'a> {
@@ -24,13 +36,8 @@ impl<'a> Viewer<'a> {
         match ty {
             Type::REGTYPE => self.type_name(oid, None),
             Type::REGCLASS => self.relation(oid).map(|it| self.short_name(it.schema(), it.name())),
-            Type::REGPROC => {
-                listed_function(oid).map(|entry| match function_oids(entry.name).len() {
-                    1 => quoted(entry.name),
-                    _ => format!("pg_catalog.{}", quoted(entry.name)),
-                })
-            }
-            Type::REGPROCEDURE => listed_function(oid).map(|entry| self.function_signature(entry)),
+            Type::REGPROC => self.routine_name(oid),
+            Type::REGPROCEDURE => self.routine_signature(oid),
             Type::REGNAMESPACE => {
                 let schema = self.catalog.schema(oid)?;
                 schema
@@ -58,16 +65,13 @@ impl<'a> Viewer<'a> {
             (Type::REGTYPE, _) => self.type_oid(text),
             (Type::REGPROCEDURE, _) => self.overload_oid(text),
             (Type::REGCLASS, [_, ..]) => Ok(self.catalog.resolve(self.path, &parts)?.oid()),
-            (Type::REGPROC, [.., name]) => match (
-                self.catalog.split_name(self.path.database, &parts)?.0,
-                &function_oids(name)[..],
-            ) {
-                (None | Some("pg_catalog"), [oid]) => Ok(*oid),
-                (None | Some("pg_catalog"), [_, ..]) => Err(SqlError::new(
+            (Type::REGPROC, [_, ..]) => match &self.signatures(&parts)?[..] {
+                [only] => Ok(only.oid),
+                [_, ..] => Err(SqlError::new(
                     SqlState::AMBIGUOUS_FUNCTION,
                     format!("more than one function named \"{text}\""),
                 )),
-                _ => Err(missing(SqlState::UNDEFINED_FUNCTION, "function", text)),
+                [] => Err(missing(SqlState::UNDEFINED_FUNCTION, "function", text)),
             },
             (Type::REGNAMESPACE, [name]) => self.schema_oid(name),
             (Type::REGDICTIONARY, [_, ..]) => self.dictionary_oid(&parts),
@@ -123,10 +127,25 @@ impl<'a> Viewer<'a> {
         Ok(oid)
     }
 
+    /// Without a schema, the functions of extensions are there even outside the path.
+    fn signatures(self, parts: &[String]) -> Result<Vec<RoutineSignature>> {
+        let (schema, name) = self.catalog.split_name(self.path.database, parts)?;
+        let mut found = match self.scope().signatures_named(schema, name) {
+            Err(error) if error.code == SqlState::INVALID_SCHEMA_NAME => Vec::new(),
+            found => found?,
+        };
+        if found.is_empty() && schema.is_none() {
+            found.extend(
+                functions().filter(|entry| entry.name == name).map(RoutineSignature::built_in),
+            );
+        }
+        Ok(found)
+    }
+
     /// Reads `name(type, …)`.
     pub(crate) fn overload_oid(self, text: &str) -> Result<Oid> {
         let Some((name, types)) =
-            text.trim_end().strip_suffix(')').and_then(|it| it.split_once('('))
+            text.trim_end().strip_suffix(')').and_then(|text| text.split_once(outermost('(')))
         else {
             return Err(SqlError::new(
                 SqlState::INVALID_TEXT_REPRESENTATION,
@@ -135,18 +154,14 @@ impl<'a> Viewer<'a> {
         };
         let types = types
             .trim()
-            .split_terminator(',')
+            .split_terminator(outermost(','))
             .map(|it| self.type_oid(it))
             .collect::<Result<Vec<_>>>()?;
         let parts = split_identifiers(name, '.').unwrap_or_default();
-        let (schema, name) = self.catalog.split_name(self.path.database, &parts)?;
-        let is_in_schema = |entry: &Entry| {
-            schema.is_none()
-                || schema == self.function_schema(entry).map(|oid| self.schema_name(oid))
-        };
-        functions()
-            .find(|entry| entry.name == name && entry.parameters == types && is_in_schema(entry))
-            .map(|entry| entry.oid)
+        self.signatures(&parts)?
+            .iter()
+            .find(|own| own.inputs == types)
+            .map(|own| own.oid)
             .ok_or_else(|| missing(SqlState::UNDEFINED_FUNCTION, "function", text))
     }
 

@@ -157,7 +157,7 @@ impl Viewer<'_> {
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
         }
         let all_if = |has_all| if has_all { kind.all() } else { Privileges::NONE };
-        if kind == Securable::Function {
+        if kind == Securable::Function && self.routine(object).is_none() {
             // Every role may call the built-in functions.
             let held = Held { kind, granted: kind.all(), grantable: all_if(rights.is_superuser()) };
             return Ok((rights.is_superuser() || listed_function(object).is_some()).then_some(held));

@@ -3,7 +3,7 @@
 //! Most tables have some rows for each relation. An index then leads from a value to the few
 //! relations that can have such rows, through the maps of the catalog.
 
-use quorate_sql_schema::{Domain, Relation, Row, Table, VirtualScan};
+use quorate_sql_schema::{Domain, Relation, Routine, Row, Table, VirtualScan};
 use quorate_sql_types::{Result, SqlError, Value};
 
 use crate::pg::{
@@ -19,6 +19,8 @@ enum Source {
     Relations(fn(Viewer<'_>, &Relation, &mut Sink<'_>) -> Result<()>),
     /// For each stored table.
     Tables(fn(Viewer<'_>, &Table, &mut Sink<'_>) -> Result<()>),
+    /// For each routine that a user has created.
+    Routines(fn(Viewer<'_>, &Routine, &mut Sink<'_>) -> Result<()>),
     /// For each domain.
     Domains(DomainRows),
     /// For each stored table, and each domain.
@@ -46,15 +48,12 @@ const EMPTY: &str = "pg_amop pg_amproc pg_conversion pg_event_trigger \
     pg_replication_origin pg_replication_origin_status pg_rules pg_seclabel \
     pg_seclabels pg_shseclabel pg_stat_subscription pg_stat_user_functions \
     pg_stat_wal_receiver pg_statistic pg_statistic_ext pg_statistic_ext_data pg_stats_ext \
-    pg_subscription pg_subscription_rel pg_transform pg_trigger pg_ts_config pg_ts_config_map \
+    pg_subscription pg_subscription_rel pg_transform pg_ts_config pg_ts_config_map \
     pg_ts_dict pg_ts_parser pg_ts_template pg_user_mapping pg_user_mappings \
-    column_options \
-    foreign_data_wrappers foreign_servers foreign_tables parameters role_routine_grants \
-    routine_privileges routines triggered_update_columns triggers user_mappings \
-    view_routine_usage";
+    column_options foreign_data_wrappers foreign_servers foreign_tables user_mappings";
 
 fn source(table: &str) -> Option<Source> {
-    use Source::{Constraints, Domains, Relations, Tables, Whole};
+    use Source::{Constraints, Relations, Tables, Whole};
     Some(match table {
         "pg_class" => Relations(relations::class),
         "pg_tables" | "pg_views" | "pg_matviews" | "pg_indexes" => Relations(relations::summary),
@@ -92,6 +91,27 @@ fn source(table: &str) -> Option<Source> {
         "pg_init_privs" => Whole(roles::initial_privileges),
         "pg_am" | "pg_cast" | "pg_language" | "pg_opclass" | "pg_operator" | "pg_opfamily"
         | "pg_tablespace" => Whole(|_, out| fixed::emit_rows(out)),
+        "pg_trigger" => Relations(crate::pg::triggers::triggers),
+        _ => return standard_source(table),
+    })
+}
+
+fn standard_source(table: &str) -> Option<Source> {
+    use Source::{Constraints, Domains, Relations, Routines, Tables, Whole};
+    Some(match table {
+        "routines" => Routines(standard::routines::routine),
+        "parameters" => Routines(standard::routines::parameters),
+        "routine_privileges" | "role_routine_grants" => Routines(standard::routine_privileges),
+        "routine_table_usage" | "routine_sequence_usage" | "routine_column_usage" => {
+            Routines(standard::routines::used_relations)
+        }
+        "routine_routine_usage" => Routines(standard::routines::used_routines),
+        "view_routine_usage" => Relations(standard::routines::of_view),
+        "check_constraint_routine_usage" => {
+            Constraints(standard::routines::of_table, standard::routines::of_domain)
+        }
+        "triggers" => Relations(standard::triggers::triggers),
+        "triggered_update_columns" => Relations(standard::triggers::update_columns),
         "schemata" => Whole(standard::schemata),
         "character_sets" | "information_schema_catalog_name" => Whole(standard::database),
         "enabled_roles" => Whole(standard::enabled_roles),
@@ -136,7 +156,9 @@ pub(crate) fn indexes(table: &str) -> &'static [(&'static str, Key)] {
         "pg_sequence" => &[("seqrelid", Oid)],
         "pg_rewrite" => &[("ev_class", Oid)],
         "pg_enum" => &[("enumtypid", Oid)],
-        "pg_namespace" | "pg_opclass" | "pg_type" => &[("oid", Oid)],
+        "pg_namespace" | "pg_opclass" | "pg_proc" | "pg_type" => &[("oid", Oid)],
+        "pg_trigger" => &[("tgrelid", Oid)],
+        "triggers" => &[("event_object_table", Name)],
         "pg_collation" => &[("oid", Oid), ("collname", Name)],
         "collations" => &[("collation_name", Name)],
         "pg_tables" | "pg_stats" => &[("tablename", Name)],
@@ -170,6 +192,9 @@ impl<'a> Viewer<'a> {
             }
             Some(Source::Tables(each)) => {
                 self.tables(&out).try_for_each(|table| each(self, table, &mut out))?;
+            }
+            Some(Source::Routines(each)) => {
+                self.routines().try_for_each(|routine| each(self, routine, &mut out))?;
             }
             Some(Source::Domains(each)) => {
                 self.domains().try_for_each(|domain| each(self, domain, &mut out))?;

@@ -10,9 +10,9 @@ use crate::Viewer;
 const OTHER_KINDS: &str = "access method,cast,conversion,default acl,event trigger,\
     foreign table,foreign table column,foreign-data wrapper,function of access method,language,\
     large object,operator,operator class,operator family,operator of access method,parameter ACL,\
-    policy,procedure,publication namespace,server,statistics object,subscription,tablespace,\
+    policy,publication namespace,server,statistics object,subscription,tablespace,\
     text search configuration,text search dictionary,text search parser,text search template,\
-    transform,trigger,user mapping";
+    transform,user mapping";
 
 fn texts(values: &[Value]) -> Result<Vec<String>> {
     let texts = values.iter().map(|value| value.as_str().map(String::from)).collect::<Option<_>>();
@@ -52,7 +52,7 @@ impl Viewer<'_> {
                     self.catalog.resolve_collation(self.path, schema, name)?.0,
                 )
             }
-            "function" | "aggregate" => {
+            "function" | "procedure" | "aggregate" => {
                 let name =
                     Vec::from_iter(names.iter().map(|part| quote_identifier(part))).join(".");
                 whole(PG_PROC, self.overload_oid(&format!("{name}({})", arguments.join(",")))?)
@@ -80,7 +80,7 @@ impl Viewer<'_> {
                 }
                 relation.address()
             }
-            "table column" | "default value" | "table constraint" | "rule" => {
+            "table column" | "default value" | "table constraint" | "rule" | "trigger" => {
                 self.find_part(kind, names)?
             }
             "schema" => Address::of(self.schema_oid(name()?)?),
@@ -137,6 +137,10 @@ impl Viewer<'_> {
                     return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
                 }
                 Part::Default(id)
+            }
+            "trigger" => {
+                let found = relation.triggers().iter().find(|trigger| trigger.name == *name);
+                Part::Trigger(found.ok_or_else(|| missing(kind, name))?.oid)
             }
             "rule" if name == "_RETURN" => Part::Rule,
             "rule" => return Err(missing(kind, name)),

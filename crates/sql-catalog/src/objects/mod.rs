@@ -3,15 +3,15 @@
 
 mod find;
 
-use quorate_sql_functions::Class as FunctionClass;
-use quorate_sql_schema::{Address, Class, Part, Relation, SearchPath, oids};
+use quorate_sql_bind::RoutineSignature;
+use quorate_sql_schema::{Address, Class, Part, Relation, SearchPath, UserCast, oids};
 use quorate_sql_types::{Oid, Result, SqlError, Type, Value, quote_identifier};
 
 use crate::Viewer;
 use crate::fixed::Fixed;
 use crate::pg::routines::listed_function;
 
-const PG_PROC: Oid = 1255;
+const PG_PROC: Oid = Class::Routine as Oid;
 
 /// The tables that the functions accept, with the word for an object that does not exist.
 const CLASSES: &[(Oid, &str)] = &[
@@ -27,6 +27,8 @@ const CLASSES: &[(Oid, &str)] = &[
     (Class::Extension as Oid, "extension"),
     (Class::Publication as Oid, "publication"),
     (Class::Listing as Oid, "publication relation"),
+    (Class::Trigger as Oid, "trigger"),
+    (Class::Cast as Oid, "cast"),
     (PG_PROC, "routine"),
 ];
 
@@ -190,6 +192,9 @@ impl Viewer<'_> {
         if let Some(role) = self.catalog.role(object) {
             return Some(Identity::plain("role", &role.name));
         }
+        if let Some(cast) = self.catalog.cast(object) {
+            return self.cast_identity(cast);
+        }
         let header = self.catalog.header(object)?;
         let is_composite = matches!(self.relation(object), Some(Relation::Composite(_)));
         let mut own =
@@ -229,18 +234,33 @@ impl Viewer<'_> {
     }
 
     fn function_identity(self, oid: Oid) -> Option<Identity> {
-        let entry = listed_function(oid)?;
+        let (schema, name, signature) = if let Some(routine) = self.routine(oid) {
+            (routine.schema, &*routine.name, RoutineSignature::of(routine))
+        } else {
+            let entry = listed_function(oid)?;
+            (self.function_schema(entry)?, entry.name, RoutineSignature::built_in(entry))
+        };
         let arguments =
-            Vec::from_iter(entry.parameters.iter().filter_map(|own| self.qualified_type(*own)));
-        let name = self.qualified_name(oids::PG_CATALOG, entry.name);
+            Vec::from_iter(signature.inputs.iter().filter_map(|own| self.qualified_type(*own)));
         Some(Identity {
-            kind: if entry.class == FunctionClass::Aggregate { "aggregate" } else { "function" }
-                .into(),
-            schema: Some(oids::PG_CATALOG),
+            kind: signature.kind.noun().into(),
+            schema: Some(schema),
             name: None,
-            text: format!("{name}({})", arguments.join(",")),
-            names: vec!["pg_catalog".into(), entry.name.into()],
+            text: format!("{}({})", self.qualified_name(schema, name), arguments.join(",")),
+            names: vec![self.schema_name(schema).into(), name.into()],
             arguments,
+        })
+    }
+
+    fn cast_identity(self, cast: &UserCast) -> Option<Identity> {
+        let (source, target) =
+            (self.qualified_type(cast.source.oid())?, self.qualified_type(cast.target.oid())?);
+        Some(Identity {
+            kind: "cast".into(),
+            text: format!("({source} AS {target})"),
+            names: vec![source],
+            arguments: vec![target],
+            ..Identity::default()
         })
     }
 }

@@ -10,4 +10,5 @@ pub(crate) mod publications;
 pub(crate) mod relations;
 pub(crate) mod roles;
 pub(crate) mod routines;
+pub(crate) mod triggers;
 pub(crate) mod types;

@@ -21,7 +21,12 @@ pub(crate) fn class(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>)
         Relation::Virtual(table) if table.is_view => (b'v', "", &[]),
         Relation::Virtual(_) => (b'r', "heap", &[]),
     };
-    fill!(out, reltuples = -1.0_f32, relreplident = b'n');
+    fill!(
+        out,
+        reltuples = -1.0_f32,
+        relreplident = b'n',
+        relhastriggers = !relation.triggers().is_empty()
+    );
     if let Relation::Table(table) = relation {
         fill!(
             out,
@@ -62,7 +67,8 @@ fn persistence(viewer: Viewer<'_>, relation: &Relation) -> u8 {
 
 /// PostgreSQL enforces foreign keys with triggers, so its tools look for them only in such tables.
 fn has_triggers(viewer: Viewer<'_>, table: &Table) -> bool {
-    !table.foreign_keys.is_empty()
+    !table.triggers.is_empty()
+        || !table.foreign_keys.is_empty()
         || table.indexes.iter().any(|it| it.deferral.is_deferrable())
         || viewer.catalog.references_to(table.oid).next().is_some()
 }

@@ -122,15 +122,18 @@ pub(crate) fn element_types(
     Ok(())
 }
 
-fn name_type(viewer: Viewer<'_>, ty: Type, out: &mut Sink<'_>) {
+pub(super) fn name_type(viewer: Viewer<'_>, ty: Type, out: &mut Sink<'_>) {
     let Some((schema, name)) = viewer.catalog.type_name(viewer.path.database, ty) else { return };
-    let data_type = match ty {
+    fill!(out, udt_catalog = viewer.database_name(), udt_schema = viewer.schema_name(schema));
+    fill!(out, udt_name = name, data_type = data_type(ty));
+}
+
+pub(super) fn data_type(ty: Type) -> String {
+    match ty {
         _ if ty.is_array() => "ARRAY".into(),
         _ if !ty.is_in_pg_catalog() => "USER-DEFINED".into(),
         _ => ty.to_string(),
-    };
-    fill!(out, udt_catalog = viewer.database_name(), udt_schema = viewer.schema_name(schema));
-    fill!(out, udt_name = name, data_type = data_type);
+    }
 }
 
 pub(super) fn describe_type(viewer: Viewer<'_>, ty: Type, typmod: Typmod, out: &mut Sink<'_>) {

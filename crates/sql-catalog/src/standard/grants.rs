@@ -1,10 +1,10 @@
 //! The user's roles, and the grants to and from them.
 
-use quorate_sql_schema::{Acl, Privileges, Relation, Securable, oids};
-use quorate_sql_types::Result;
+use quorate_sql_schema::{Acl, Privileges, Relation, Routine, Securable, oids};
+use quorate_sql_types::{Oid, Result};
 
 use super::yes_no;
-use crate::{Sink, Viewer, emit};
+use crate::{Sink, Viewer, emit, fill};
 
 pub(crate) fn enabled_roles(viewer: Viewer<'_>, out: &mut Sink<'_>) {
     let rights = viewer.rights();
@@ -41,7 +41,10 @@ pub(crate) fn table_privileges(
     out: &mut Sink<'_>,
 ) -> Result<()> {
     if matches!(relation.noun(), "table" | "view") {
-        list(viewer, relation, None, &viewer.catalog.acl(relation.oid()), out);
+        let acl = viewer.catalog.acl(relation.oid());
+        list(viewer, relation.owner(), Securable::Table, &acl, out, |out| {
+            viewer.name_table(relation, out)
+        });
     }
     Ok(())
 }
@@ -56,21 +59,37 @@ pub(crate) fn column_privileges(
         let mut acl = viewer.catalog.acl(relation.oid());
         let own = viewer.catalog.properties(relation.oid()).column_acls.get(&column.id);
         own.iter().flat_map(|it| &it.0).for_each(|item| acl.grant(*item));
-        list(viewer, relation, Some(&column.name), &acl, out);
+        list(viewer, relation.owner(), Securable::Column, &acl, out, |out| {
+            viewer.name_table(relation, out);
+            fill!(out, column_name = &column.name);
+        });
     }
     Ok(())
 }
 
+pub(crate) fn routine_privileges(
+    viewer: Viewer<'_>,
+    routine: &Routine,
+    out: &mut Sink<'_>,
+) -> Result<()> {
+    let acl = viewer.catalog.acl(routine.oid);
+    list(viewer, routine.owner, Securable::Function, &acl, out, |out| {
+        viewer.name_routine(routine, out)
+    });
+    Ok(())
+}
+
+/// `name_object` fills the columns that name the object, in each row.
 fn list(
     viewer: Viewer<'_>,
-    relation: &Relation,
-    column: Option<&str>,
+    owner: Oid,
+    kind: Securable,
     acl: &Acl,
     out: &mut Sink<'_>,
+    name_object: impl Fn(&mut Sink<'_>),
 ) {
     let (rights, lists_public) = (viewer.rights(), !out.scan.table.name.starts_with("role_"));
-    let standard =
-        column.map_or(Securable::Table, |_| Securable::Column).all() - Privileges::MAINTAIN;
+    let standard = kind.all() - Privileges::MAINTAIN;
     for item in &acl.0 {
         let is_public = item.grantee == oids::PUBLIC;
         if !(rights.acts_as(item.grantor)
@@ -79,15 +98,13 @@ fn list(
         {
             continue;
         }
-        let is_owner =
-            viewer.catalog.rights(item.grantee, viewer.path.database).acts_as(relation.owner());
+        let is_owner = viewer.catalog.rights(item.grantee, viewer.path.database).acts_as(owner);
         for privilege in (item.privileges & standard).each() {
-            viewer.name_table(relation, out);
+            name_object(out);
             emit!(
                 out,
                 grantor = viewer.role_name(item.grantor),
                 grantee = if is_public { "PUBLIC".into() } else { viewer.role_name(item.grantee) },
-                column_name = column,
                 privilege_type = privilege.name(),
                 is_grantable = yes_no(is_owner || item.grantable.contains(privilege)),
                 with_hierarchy = yes_no(privilege == Privileges::SELECT),

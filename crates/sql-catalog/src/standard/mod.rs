@@ -4,6 +4,8 @@ mod columns;
 mod constraints;
 mod grants;
 mod objects;
+pub(crate) mod routines;
+pub(crate) mod triggers;
 mod types;
 
 use quorate_sql_schema::{Privileges, Relation};
@@ -13,7 +15,7 @@ pub(crate) use self::constraints::{
     checks, foreign_keys, key_columns, table_constraints, used_columns, used_tables,
 };
 pub(crate) use self::grants::{
-    applicable_roles, column_privileges, enabled_roles, table_privileges,
+    applicable_roles, column_privileges, enabled_roles, routine_privileges, table_privileges,
 };
 pub(crate) use self::objects::{database, schemata, sequence, table, view, view_tables};
 pub(crate) use self::types::{

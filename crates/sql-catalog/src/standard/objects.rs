@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_sql_bind::{Style, updatable_columns};
-use quorate_sql_schema::{Privileges, Relation};
+use quorate_sql_schema::{Operation, Privileges, Relation, TriggerTiming};
 use quorate_sql_types::{Collation, Result, Typmod};
 
 use super::columns::describe_type;
@@ -58,6 +58,12 @@ pub(crate) fn view(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) 
     if relation.noun() != "view" || !viewer.shows_table(relation) {
         return Ok(());
     }
+    let has_trigger = |operation| {
+        let mut all = relation.triggers().iter();
+        yes_no(all.any(|own| {
+            own.timing == TriggerTiming::InsteadOf && own.operations.contains(&operation)
+        }))
+    };
     let options = if let Relation::View(view) = relation { &view.options[..] } else { &[] };
     if viewer.rights().acts_as(relation.owner()) {
         fill!(out, view_definition = viewer.view_definition(relation.oid(), Style::Plain)?);
@@ -72,9 +78,9 @@ pub(crate) fn view(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) 
             .to_uppercase(),
         is_updatable = yes_no(viewer.is_updatable(relation, None)),
         is_insertable_into = yes_no(viewer.is_updatable(relation, None)),
-        is_trigger_updatable = "NO",
-        is_trigger_deletable = "NO",
-        is_trigger_insertable_into = "NO",
+        is_trigger_updatable = has_trigger(Operation::Update),
+        is_trigger_deletable = has_trigger(Operation::Delete),
+        is_trigger_insertable_into = has_trigger(Operation::Insert),
     );
     Ok(())
 }

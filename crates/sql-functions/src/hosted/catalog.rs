@@ -19,10 +19,11 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     catalog("pg_available_extensions", CatalogFunction::AvailableExtensions),
     catalog("pg_get_constraintdef", CatalogFunction::ConstraintDefinition),
     catalog("pg_get_expr", CatalogFunction::Expression),
-    catalog(
-        "pg_get_function_arguments, pg_get_function_identity_arguments",
-        CatalogFunction::FunctionArguments,
-    ),
+    catalog("pg_get_function_arg_default", CatalogFunction::ArgumentDefault).since_level(2),
+    catalog("pg_get_function_arguments", CatalogFunction::FunctionArguments),
+    catalog("pg_get_function_identity_arguments", CatalogFunction::FunctionIdentity),
+    catalog("pg_get_function_sqlbody", CatalogFunction::FunctionBody),
+    catalog("pg_get_triggerdef", CatalogFunction::TriggerDefinition),
     catalog("pg_get_function_result", CatalogFunction::FunctionResult),
     catalog("pg_get_functiondef", CatalogFunction::FunctionDefinition),
     catalog("pg_get_indexdef", CatalogFunction::IndexDefinition),
@@ -68,12 +69,11 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     catalog("_pg_numeric_precision_radix", CatalogFunction::TypeSize(TypeSize::Radix)),
     catalog("_pg_numeric_scale", CatalogFunction::TypeSize(TypeSize::Scale)),
     catalog("_pg_datetime_precision", CatalogFunction::TypeSize(TypeSize::FractionDigits)),
-    // PostgreSQL answers so for an OID that is not such an object. Quorate has no partitions,
-    // statistics objects, triggers, or functions with a body in standard SQL.
+    // PostgreSQL answers so for an OID that is not such an object. Quorate has no partitions or
+    // statistics objects.
     scalar(
-        "pg_get_function_sqlbody, pg_get_partition_constraintdef, pg_get_partkeydef, \
-         pg_get_statisticsobjdef, pg_get_statisticsobjdef_columns, pg_get_triggerdef, \
-         pg_statistics_obj_is_visible",
+        "pg_get_partition_constraintdef, pg_get_partkeydef, \
+         pg_get_statisticsobjdef, pg_get_statisticsobjdef_columns, pg_statistics_obj_is_visible",
         |_| Ok(Value::Null),
     ),
     rows("pg_partition_ancestors, pg_partition_tree", |_| Ok(Box::new(std::iter::empty()))),
@@ -116,8 +116,16 @@ pub enum CatalogFunction {
     ConstraintDefinition,
     /// `pg_get_expr`
     Expression,
-    /// `pg_get_function_arguments`, `pg_get_function_identity_arguments`
+    /// `pg_get_function_arguments`
     FunctionArguments,
+    /// `pg_get_function_identity_arguments`
+    FunctionIdentity,
+    /// `pg_get_function_arg_default`
+    ArgumentDefault,
+    /// `pg_get_function_sqlbody`
+    FunctionBody,
+    /// `pg_get_triggerdef`
+    TriggerDefinition,
     /// `pg_get_function_result`
     FunctionResult,
     /// `pg_get_functiondef`

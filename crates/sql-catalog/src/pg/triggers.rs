@@ -1,0 +1,138 @@
+//! `pg_trigger`. As in PostgreSQL, each foreign key appears as four internal triggers, which show
+//! whether it is enabled.
+
+use quorate_sql_functions::function_oids;
+use quorate_sql_schema::{
+    Deferral, Enabled, ForeignKey, KeyAction, Operation, Relation, Table, Trigger,
+    TriggerConstraint, TriggerLevel, TriggerTiming,
+};
+use quorate_sql_types::{Array, Oid, Result, Value};
+
+use crate::definitions::Tree;
+use crate::{Sink, Viewer, emit, fill};
+
+/// An internal trigger has this bit, then the OID of its key, and then its place among the four.
+const INTERNAL: Oid = 1 << 31;
+
+pub(crate) fn triggers(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) -> Result<()> {
+    let oid = relation.oid();
+    for (child, key) in viewer.catalog.references_to(oid) {
+        [0, 1].into_iter().for_each(|place| internal_row(oid, child, key, place, out));
+    }
+    if let Relation::Table(table) = relation {
+        for key in &table.foreign_keys {
+            [2, 3].into_iter().for_each(|place| internal_row(oid, table, key, place, out));
+        }
+    }
+    relation.triggers().iter().for_each(|trigger| row(oid, trigger, out));
+    Ok(())
+}
+
+fn internal_row(relation: Oid, child: &Table, key: &ForeignKey, place: Oid, out: &mut Sink<'_>) {
+    fill!(out, tgisinternal = true, tgconstrindid = key.index);
+    row(relation, &internal_trigger(child, key, place), out);
+}
+
+fn row(relation: Oid, trigger: &Trigger, out: &mut Sink<'_>) {
+    if let Some(TriggerConstraint { oid, deferral, referenced }) = trigger.constraint {
+        fill!(
+            out,
+            tgconstraint = oid,
+            tgconstrrelid = referenced.unwrap_or(0),
+            tgdeferrable = deferral.is_deferrable(),
+            tginitdeferred = deferral == Deferral::InitiallyDeferred
+        );
+    }
+    let arguments = trigger.arguments.iter().flat_map(|text| text.bytes().chain([0]));
+    emit!(
+        out,
+        oid = trigger.oid,
+        tgrelid = relation,
+        tgname = &trigger.name,
+        tgfoid = trigger.function,
+        tgtype = type_bits(trigger),
+        tgenabled = match trigger.enabled {
+            Enabled::Origin => b'O',
+            Enabled::Replica => b'R',
+            Enabled::Always => b'A',
+            Enabled::Never => b'D',
+        },
+        tgnargs = trigger.arguments.len(),
+        tgattr =
+            Value::from(Array::vector(trigger.columns.iter().copied().map(Value::from).collect())),
+        tgargs = Value::Bytea(arguments.collect()),
+        tgqual = trigger.condition.as_ref().map(|_| Tree::Condition.of_object(trigger.oid)),
+        tgoldtable = trigger.old_table.as_ref(),
+        tgnewtable = trigger.new_table.as_ref(),
+    );
+}
+
+fn type_bits(trigger: &Trigger) -> i16 {
+    let timing = match trigger.timing {
+        TriggerTiming::After => 0,
+        TriggerTiming::Before => 2,
+        TriggerTiming::InsteadOf => 64,
+    };
+    let operations = trigger.operations.iter().map(|operation| match operation {
+        Operation::Insert => 4,
+        Operation::Delete => 8,
+        Operation::Update => 16,
+        Operation::Truncate => 32,
+    });
+    i16::from(trigger.level == TriggerLevel::Row) + timing + operations.sum::<i16>()
+}
+
+/// The first two places are on the parent, and the others on the child.
+fn internal_trigger(child: &Table, key: &ForeignKey, place: Oid) -> Trigger {
+    let (operation, suffix, action) = match place {
+        0 => (Operation::Delete, "del", Some(key.on_delete)),
+        1 => (Operation::Update, "upd", Some(key.on_update)),
+        2 => (Operation::Insert, "ins", None),
+        _ => (Operation::Update, "upd", None),
+    };
+    let (work, deferral) = match action {
+        None => ("check", key.deferral),
+        Some(KeyAction::NoAction) => ("noaction", key.deferral),
+        Some(KeyAction::Restrict) => ("restrict", Deferral::NotDeferrable),
+        Some(KeyAction::Cascade) => ("cascade", Deferral::NotDeferrable),
+        Some(KeyAction::SetNull) => ("setnull", Deferral::NotDeferrable),
+        Some(KeyAction::SetDefault) => ("setdefault", Deferral::NotDeferrable),
+    };
+    let (side, other, enabled) = if action.is_some() {
+        ('a', child.oid, key.on_parent)
+    } else {
+        ('c', key.parent, key.on_child)
+    };
+    let oid = INTERNAL | key.oid << 2 | place;
+    Trigger {
+        oid,
+        name: format!("{}{side}_{oid}", Trigger::FOREIGN_KEY_PREFIX),
+        function: function_oids(&format!("RI_FKey_{work}_{suffix}")).pop().unwrap_or(0),
+        arguments: Vec::new(),
+        timing: TriggerTiming::After,
+        level: TriggerLevel::Row,
+        operations: vec![operation],
+        columns: Vec::new(),
+        condition: None,
+        old_table: None,
+        new_table: None,
+        constraint: Some(TriggerConstraint { oid: key.oid, deferral, referenced: Some(other) }),
+        enabled,
+    }
+}
+
+impl<'a> Viewer<'a> {
+    /// Any row of `pg_trigger`, with its relation.
+    pub(crate) fn listed_trigger(self, oid: Oid) -> Option<(&'a Relation, Trigger)> {
+        let holder = |part| self.relation(self.catalog.constraint_holder(part)?.oid());
+        if oid & INTERNAL == 0 {
+            let relation = holder(oid)?;
+            return Some((relation, self.catalog.trigger(relation.oid(), oid)?.clone()));
+        }
+        let (constraint, place) = ((oid - INTERNAL) >> 2, oid % 4);
+        let child = self.catalog.table(holder(constraint)?.oid())?;
+        let key = child.foreign_keys.iter().find(|key| key.oid == constraint)?;
+        let relation = self.relation(if place < 2 { key.parent } else { child.oid })?;
+        Some((relation, internal_trigger(child, key, place)))
+    }
+}
