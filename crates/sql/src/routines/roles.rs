@@ -17,8 +17,9 @@ struct Switched {
     reason: RoleSwitch,
     /// The number of routines that were running before.
     depth: usize,
-    /// Maintenance must leave no setting behind that could mislead its caller.
+    /// Maintenance must leave no setting or cursor behind that could mislead its caller.
     settings: Option<Settings>,
+    portals_opened: u64,
 }
 
 impl Roles {
@@ -70,13 +71,20 @@ impl Roles {
 impl Environment {
     pub(crate) fn push_role(&mut self, role: Oid, reason: RoleSwitch) {
         let settings = (reason == RoleSwitch::Maintenance).then(|| self.settings.clone());
-        self.roles.0.push(Switched { role, reason, depth: self.calls.frames.len(), settings });
+        self.roles.0.push(Switched {
+            role,
+            reason,
+            depth: self.calls.frames.len(),
+            settings,
+            portals_opened: self.portals_opened,
+        });
     }
 
     pub(crate) fn pop_role(&mut self) {
         let switched = self.roles.0.pop().expect("each switch of a role ends once");
         if let Some(settings) = switched.settings {
             self.settings = settings;
+            self.portals.retain(|_, portal| portal.number <= switched.portals_opened);
         }
         self.follow(Arc::clone(&self.catalog));
     }
