@@ -63,6 +63,12 @@ pub(crate) enum Job {
     BuildConcurrently,
     CheckLeague,
     AwaitCleanup,
+    OpenShop,
+    Trade,
+    Deliver,
+    CheckShop,
+    ReadEdition,
+    RaiseEdition,
     FollowFeed,
     CheckMirror,
 }
@@ -75,6 +81,14 @@ impl Job {
         (Self::Play, 30),
         (Self::Migrate, 1),
         (Self::BuildConcurrently, 3),
+        (Self::CheckIndexes, 1),
+    ];
+    pub(crate) const SHOP: Mix = &[
+        (Self::Trade, 14),
+        (Self::Deliver, 3),
+        (Self::CheckShop, 4),
+        (Self::ReadEdition, 5),
+        (Self::RaiseEdition, 1),
         (Self::CheckIndexes, 1),
     ];
     pub(crate) const TICKS: Mix = &[(Self::Tick, 1)];
@@ -169,6 +183,12 @@ impl Client {
             Job::CheckEvents => self.check_events().await,
             Job::FollowFeed => self.follow_feed().await,
             Job::CheckMirror => self.check_mirror().await,
+            Job::OpenShop => self.open_shop().await,
+            Job::Trade => self.trade().await,
+            Job::Deliver => self.deliver().await,
+            Job::CheckShop => self.check_shop().await,
+            Job::ReadEdition => self.read_edition().await.map(drop),
+            Job::RaiseEdition => self.raise_edition().await,
             Job::Play => self.play().await,
             Job::Migrate => self.migrate().await,
             Job::BuildConcurrently => self.build_concurrently().await,
@@ -391,7 +411,7 @@ impl Client {
 fn is_expected(job: Job, error: &SqlError) -> bool {
     match (job, error.code.as_str()) {
         (Job::ChangeKey | Job::Play | Job::BuildConcurrently, "23505")
-        | (Job::Play, "23503")
+        | (Job::Play | Job::Trade, "23503")
         | (Job::FollowFeed | Job::CheckMirror, "72000")
         | (Job::Count, "57P01")
         | (Job::Alter, "42P07") => true,

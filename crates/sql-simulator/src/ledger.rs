@@ -21,6 +21,10 @@ pub(crate) struct Ledger {
     pub(crate) counted: BTreeSet<i64>,
     /// The changes of teams and players so far.
     pub(crate) moves: u64,
+    /// The calls of the procedure `deliver`, by their tokens.
+    pub(crate) deliveries: Vec<Fate>,
+    /// The highest result of the function `edition` that a client has committed or read.
+    pub(crate) edition: i64,
     pub(crate) mirror: Mirror,
     pub(crate) counts: BTreeMap<String, u64>,
 }

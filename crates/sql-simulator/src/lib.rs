@@ -10,6 +10,7 @@ mod mirror;
 mod scenarios;
 mod seed;
 mod services;
+mod shop;
 mod witness;
 
 pub use seed::run_seed;

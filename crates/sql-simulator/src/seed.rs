@@ -32,7 +32,12 @@ pub fn run_seed(seed: u64, length: Micros, detail: Detail) -> Report {
         |config| configure(config, history_ms, &mut for_config),
         |mut cluster| {
             let services = Services::start(&mut cluster)?;
-            let mix = if seed.is_multiple_of(2) { Job::LEAGUE } else { Job::BANK };
+            // Every third seed begins at a format level without routines.
+            let mix = match seed % 6 {
+                0 | 2 => Job::LEAGUE,
+                1 | 3 => Job::BANK,
+                _ => Job::SHOP,
+            };
             Run { cluster, services, ledger, rng, mix, last_client: 0 }.run(length)
         },
     )
@@ -58,6 +63,9 @@ struct Run<'a> {
 impl Run<'_> {
     fn run(mut self, length: Micros) -> Checked {
         self.insist(NodeNumber(1), &[Job::SetUp])?;
+        if self.mix == Job::SHOP {
+            self.insist(NodeNumber(1), &[Job::OpenShop])?;
+        }
         let clients = self.disturb(length)?;
         self.ledger.borrow_mut().is_closing = true;
         self.cluster.heal()?;
@@ -65,6 +73,9 @@ impl Run<'_> {
         self.insist(NodeNumber(1), &[Job::CheckMirror])?;
         for node in self.cluster.nodes() {
             self.insist(node, &[Job::Sum, Job::ReadGeneration, Job::Draw])?;
+            if self.mix == Job::SHOP {
+                self.insist(node, &[Job::CheckShop, Job::ReadEdition])?;
+            }
         }
         self.insist(NodeNumber(1), &[Job::AwaitCleanup, Job::CheckLeague])?;
         self.insist(NodeNumber(1), &[Job::CheckIndexes, Job::CheckEvents, Job::RaiseGeneration])?;

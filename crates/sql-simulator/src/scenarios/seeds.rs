@@ -80,3 +80,12 @@ fn a_short_seed_builds_indexes_beside_foreign_keys() {
         assert!(report.counters.get(name) > 0, "{name}");
     }
 }
+
+#[test]
+fn a_short_seed_keeps_an_audit_table_by_triggers() {
+    let report = run_seed(4, 2500 * MS, Detail::Off);
+    assert_eq!(report.violation, None);
+    for name in ["sql: Trade", "sql: Deliver", "sql: CheckShop"] {
+        assert!(report.counters.get(name) > 0, "{name}");
+    }
+}
