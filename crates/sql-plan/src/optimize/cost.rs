@@ -1,7 +1,7 @@
 //! What operators cost, in microseconds.
 //!
-//! The constants are measured processor times: docs/internals/sql-planner.md has the method. Only
-//! a request also counts a wait, because its range is usually on another node.
+//! The constants for rows, spans and hash tables follow measured processor times, and the others are
+//! judged: see docs/internals/sql-optimizer.md. Only a request also counts a wait.
 
 use crate::expr::{Expr, Op};
 use crate::tree::{BATCH_ROWS_MAX, Cost};
