@@ -5,6 +5,7 @@ mod reader;
 mod table;
 mod writer;
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use quorate_sql_bind::plan_copy_from;
@@ -77,7 +78,18 @@ impl Runner<'_> {
                 self.copy_out(&plan, &dialect, client).await?
             }
         };
-        self.end_statement().await.map(|()| rows)
+        let outbox = Arc::clone(&self.environment.outbox);
+        outbox.deliver_during(pin!(self.end_statement()), client).await.map(|()| rows)
+    }
+
+    async fn insert_batch(
+        &mut self,
+        execution: &mut Execution,
+        batch: Vec<Row>,
+        client: &mut dyn Client,
+    ) -> Result<()> {
+        let outbox = Arc::clone(&self.environment.outbox);
+        outbox.deliver_during(pin!(execution.feed(batch, &mut self.context())), client).await
     }
 
     async fn copy_in(
@@ -91,7 +103,7 @@ impl Runner<'_> {
         client.flush().await?;
         let mut execution = Execution::new(Arc::clone(plan), Vec::new());
         // The triggers BEFORE STATEMENT fire before the first line is read.
-        execution.feed(Vec::new(), &mut self.context()).await?;
+        self.insert_batch(&mut execution, Vec::new(), client).await?;
         let (mut reader, mut place) = (Reader::new(dialect), Place { table, line: 1 });
         let (mut batch, share) = (Vec::new(), self.environment.share.clone());
         let [mut batch_memory, mut reader_memory] = [(); 2].map(|()| Reservation::default());
@@ -110,7 +122,7 @@ impl Runner<'_> {
                 }
                 place.line += 1;
                 if batch.len() >= BATCH_ROWS_MAX || batch_memory.is_full_batch(&share) {
-                    execution.feed(std::mem::take(&mut batch), &mut self.context()).await?;
+                    self.insert_batch(&mut execution, std::mem::take(&mut batch), client).await?;
                     batch_memory = Reservation::default();
                     yield_now().await;
                 }
@@ -119,7 +131,7 @@ impl Runner<'_> {
                 if place.line == 1 && dialect.header == Header::Matching {
                     check_header(&reader, &plan.columns)?;
                 }
-                execution.feed(batch, &mut self.context()).await?;
+                self.insert_batch(&mut execution, batch, client).await?;
                 return Ok(execution.rows_affected());
             }
         }
@@ -143,6 +155,7 @@ impl Runner<'_> {
         loop {
             let next = async { execution.next(&mut self.context()).await };
             let batch = if plan.has_feed { await_feed(next, client).await } else { next.await };
+            self.environment.outbox.send(client);
             let Some(rows) = batch? else { break };
             for row in rows {
                 match dialect.syntax {
