@@ -6,15 +6,15 @@
 use std::slice;
 
 use quorate_sql_bind::{ChildChange, plan_key_action};
-use quorate_sql_exec::Execution;
+use quorate_sql_exec::{Execution, RoleSwitch};
 use quorate_sql_schema::{KeyAction, Locking, Relation, Row, RowLock, TableLock, Wait};
 use quorate_sql_store::EventKind;
 use quorate_sql_types::{CastContext, Result, Value};
 
-use crate::Enforcer;
 use crate::children::{Child, Move, Moves};
 use crate::expressions::bind;
 use crate::link::Link;
+use crate::{Enforcer, RoleGuard};
 
 /// Passes locked children to the executor.
 struct ChildWriter<'a> {
@@ -38,7 +38,8 @@ impl ChildWriter<'_> {
             }
         };
         // The child's owner chose its defaults, checks and triggers, and must not gain the caller's rights.
-        execution.feed(rows, &mut enforcer.as_role(child.owner).enforcer.context()).await
+        let owner = RoleGuard::new(enforcer, child.owner, RoleSwitch::Cascade);
+        execution.feed(rows, &mut owner.context.context()).await
     }
 }
 

@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use quorate_sql_exec::{Context, Host, RoleSwitch};
+use quorate_sql_exec::{Context, Host};
 use quorate_sql_resources::Reservation;
 use quorate_sql_schema::{ForeignKey, KeyAction, TableLock};
 use quorate_sql_store::{Cause, Event, EventKind, SqlTransaction};
 use quorate_sql_types::work::yield_now;
-use quorate_sql_types::{Oid, Result, SqlState};
+use quorate_sql_types::{Result, SqlState};
 
 use crate::link::Link;
 
@@ -25,19 +25,6 @@ pub struct Enforcer<'a> {
     pub transaction: &'a mut SqlTransaction,
     /// For defaults, checks, triggers and messages.
     pub host: &'a mut dyn Host,
-}
-
-/// Has another role's rights until it is dropped.
-pub(crate) struct Acting<'a> {
-    pub(crate) enforcer: Enforcer<'a>,
-    user: Oid,
-}
-
-impl Drop for Acting<'_> {
-    fn drop(&mut self) {
-        self.enforcer.transaction.set_user(self.user);
-        self.enforcer.host.leave_role();
-    }
 }
 
 /// The next events of a round.
@@ -74,13 +61,6 @@ impl Enforcer<'_> {
 
     pub(crate) fn context(&mut self) -> Context<'_> {
         Context { storage: self.transaction, host: self.host }
-    }
-
-    pub(crate) fn as_role(&mut self, role: Oid) -> Acting<'_> {
-        let user = self.transaction.user();
-        self.transaction.set_user(role);
-        self.host.enter_role(role, RoleSwitch::Cascade);
-        Acting { enforcer: Enforcer { transaction: self.transaction, host: self.host }, user }
     }
 
     async fn drain(&mut self) -> Result<()> {

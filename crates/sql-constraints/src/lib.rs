@@ -10,6 +10,7 @@ mod expressions;
 mod index;
 mod link;
 mod names;
+mod role_guard;
 mod triggers;
 
 pub use conversion::can_reference;
@@ -17,3 +18,4 @@ pub use enforcer::Enforcer;
 pub use expressions::Formula;
 pub use index::compile_index;
 pub use names::find_constraints;
+pub use role_guard::{InSession, RoleGuard};

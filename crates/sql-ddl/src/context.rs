@@ -179,21 +179,8 @@ impl Context<'_> {
         }
     }
 
-    /// A statement that has called this one still writes with the relation's old definition.
-    pub(crate) fn check_not_in_use(&self, relation: Oid, command: &str) -> Result<()> {
-        if !self.transaction.is_in_use(relation) {
-            return Ok(());
-        }
-        let name = self.catalog().relation(relation).map_or("", Relation::name);
-        Err(error!(
-            OBJECT_IN_USE,
-            "cannot {command} \"{name}\" because it is being used by active queries in this session"
-        ))
-    }
-
     /// Deferred checks rely on the rows, columns and types that their table had.
     pub(crate) async fn check_no_events(&mut self, table: Oid, command: &str) -> Result<()> {
-        self.check_not_in_use(table, command)?;
         let causes = self.transaction.deferred_for(table);
         if causes.is_empty() {
             return Ok(());

@@ -154,7 +154,6 @@ impl Context<'_> {
 
     /// The primary index has no entries to build.
     async fn rebuild_indexes(&mut self, table: Oid, only: Option<usize>) -> Result<()> {
-        self.check_not_in_use(table, "REINDEX")?;
         let mut editor = self.edit(table)?;
         for place in only.map_or(0..editor.table.indexes.len(), |place| place..place + 1) {
             let index = &editor.table.indexes[place];

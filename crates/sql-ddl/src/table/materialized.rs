@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use quorate_sql_bind::{describe_view, plan_view};
+use quorate_sql_constraints::{Enforcer, InSession, RoleGuard};
 use quorate_sql_exec::{Execution, RoleSwitch};
 use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::ddl::{CreateMaterialized, Refresh};
 use quorate_sql_schema::{Index, Locked, Locking, Materialized, Privileges, Relation, RowLock};
 use quorate_sql_schema::{Scan, Storage, Table, TableLock, Wait};
 use quorate_sql_store::{Begun, Extent};
-use quorate_sql_types::{Oid, Result, SqlError};
+use quorate_sql_types::{Result, SqlError};
 
 use super::columns_of_query;
 use crate::Context;
@@ -106,8 +107,9 @@ impl Context<'_> {
                 "only the owner of materialized view \"{}\" may {action}", table.name
             ));
         }
-        let deputy = Deputy::new(self, table.owner);
-        let context = &mut *deputy.context;
+        // The owner wrote the query, and must not gain the rights of the user who refreshes it.
+        let owner = RoleGuard::new(self, table.owner, RoleSwitch::Maintenance);
+        let context = &mut *owner.context;
         let plan = loop {
             let version = context.catalog().version();
             let plan = context.plan(|scope, facts| plan_view(&view, scope, facts)).await?;
@@ -136,25 +138,8 @@ fn check_concurrent(table: &Table) -> Result<()> {
     .with_hint("Create a unique index with no WHERE clause on one or more of its columns."))
 }
 
-/// Acts as the owner until it is dropped. The owner wrote the query, and must not gain the rights
-/// of the user who refreshes it.
-struct Deputy<'a, 'b> {
-    context: &'a mut Context<'b>,
-    user: Oid,
-}
-
-impl<'a, 'b> Deputy<'a, 'b> {
-    fn new(context: &'a mut Context<'b>, owner: Oid) -> Self {
-        let user = context.user();
-        context.transaction.set_user(owner);
-        context.host.enter_role(owner, RoleSwitch::Maintenance);
-        Self { context, user }
-    }
-}
-
-impl Drop for Deputy<'_, '_> {
-    fn drop(&mut self) {
-        self.context.transaction.set_user(self.user);
-        self.context.host.leave_role();
+impl InSession for Context<'_> {
+    fn session(&mut self) -> Enforcer<'_> {
+        self.enforcer()
     }
 }

@@ -61,7 +61,6 @@ pub(super) enum Reads {
 
 /// The event of a running trigger.
 pub(crate) struct Fired {
-    pub(super) relation: Oid,
     pub(super) role: Option<Oid>,
     pub(super) old_table: Option<TransitionRows>,
     pub(super) new_table: Option<TransitionRows>,

@@ -12,8 +12,9 @@ use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use super::Running;
 use crate::environment::Environment;
+use crate::runner::Runner;
 
-impl Environment {
+impl Runner<'_> {
     /// Follows DDL in a routine. `before` is the catalog without its changes.
     pub(crate) fn check_nested_ddl(
         &self,
@@ -21,17 +22,20 @@ impl Environment {
         changed: &[Oid],
         before: &Catalog,
     ) -> Result<()> {
-        let command = ddl.command();
+        let (environment, command) = (&*self.environment, ddl.command());
+        let is_written = |oid| self.transaction.as_ref().is_some_and(|open| open.is_in_use(oid));
         for &oid in changed {
-            if self.is_temporary(oid, &self.catalog) {
-                self.roles.refuse_if_restricted("create temporary objects")?;
+            if environment.is_temporary(oid, &environment.catalog) {
+                environment.roles.refuse_if_restricted("create temporary objects")?;
             }
             let Some(header) = before.header(oid) else { continue };
             // A query keeps the triggers with which it began.
             let disturbs_queries =
                 matches!(before.relation(oid), Some(Relation::Table(_) | Relation::View(_)))
                     && !command.ends_with("TRIGGER");
-            if (disturbs_queries && self.is_queried(oid)) || self.may_be_under_ddl(oid) {
+            if (disturbs_queries && (is_written(oid) || environment.is_queried(oid)))
+                || environment.may_be_under_ddl(oid)
+            {
                 let message = format!(
                     "cannot {command} \"{}\" because it is being used by active queries in this session",
                     header.name
@@ -41,13 +45,16 @@ impl Environment {
         }
         Ok(())
     }
+}
 
+impl Environment {
     fn is_queried(&self, relation: Oid) -> bool {
         let uses = |plan: &Arc<Plan>| plan.relations.iter().any(|used| used.oid == relation);
-        self.calls.frames.iter().any(|frame| {
-            matches!(&frame.caller, Running::Query(plan) if uses(plan))
-                || frame.trigger.as_ref().is_some_and(|fired| fired.relation == relation)
-        }) || self.calls.loops.running_plans().any(|plan| uses(&plan))
+        self.calls
+            .frames
+            .iter()
+            .any(|frame| matches!(&frame.caller, Running::Query(plan) if uses(plan)))
+            || self.calls.loops.running_plans().any(|plan| uses(&plan))
             || self.portals.values().filter_map(|portal| portal.running_plan()).any(uses)
     }
 

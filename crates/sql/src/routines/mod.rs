@@ -82,7 +82,6 @@ impl Environment {
             ))
         })?;
         let fired = Fired {
-            relation: firing.relation.oid(),
             role: firing.role,
             old_table: firing.old_table.clone(),
             new_table: firing.new_table.clone(),

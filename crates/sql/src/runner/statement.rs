@@ -174,7 +174,7 @@ impl Runner<'_> {
         let tag = tag?;
         if let Some((mark, catalog)) = before {
             let changed = self.storage().objects_changed_since(mark);
-            self.environment.check_nested_ddl(ddl, &changed, &catalog)?;
+            self.check_nested_ddl(ddl, &changed, &catalog)?;
         }
         // A change in several steps ends with a commit, also in a pipeline.
         if self.storage().has_begun_steps() {
