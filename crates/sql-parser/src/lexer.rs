@@ -12,6 +12,8 @@ pub(crate) enum Kind {
     Word,
     QuotedIdentifier,
     String,
+    /// No rule accepts it, but a body in PL/pgSQL can contain it until it runs.
+    BitString,
     Number,
     /// `$1`. The token's text is the number.
     Parameter,
@@ -181,7 +183,10 @@ impl<'a> Lexer<'a> {
                 self.at += 1;
                 (Kind::Word, "nchar".into())
             }
-            (b'b' | b'x', b'\'') => return Err(SqlError::unsupported("a bit string constant")),
+            (b'b' | b'x', b'\'') => {
+                self.at += 1;
+                (Kind::BitString, self.string(Backslash::Literal)?)
+            }
             (b'u', b'&') if matches!(self.byte(2), b'\'' | b'"') => self.unicode()?,
             (b'$', b'0'..=b'9') => {
                 self.at += 1;

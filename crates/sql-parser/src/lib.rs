@@ -8,6 +8,7 @@ mod escape;
 mod fingerprint;
 mod grammar;
 mod lexer;
+pub mod plpgsql;
 mod tokens;
 pub mod utility;
 

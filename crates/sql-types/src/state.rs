@@ -42,6 +42,13 @@ macro_rules! states {
     ($($name:ident = $code:literal,)*) => {
         impl SqlState {
             $(#[doc = $code] pub const $name: Self = Self::new($code);)*
+
+            /// The constant with this name in lower case.
+            pub fn named(name: &str) -> Option<Self> {
+                const ALL: &[(&str, SqlState)] = &[$((stringify!($name), SqlState::$name),)*];
+                let (_, code) = ALL.iter().find(|(own, _)| own.eq_ignore_ascii_case(name))?;
+                (!name.contains(char::is_uppercase)).then_some(*code)
+            }
         }
     };
 }

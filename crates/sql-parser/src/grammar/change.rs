@@ -163,7 +163,7 @@ impl Tokens<'_> {
         })
     }
 
-    fn target(&mut self) -> Result<Target> {
+    pub(crate) fn target(&mut self) -> Result<Target> {
         let mut target = Target { column: self.located_identifier()?, steps: Vec::new() };
         loop {
             target.steps.push(if self.peek("[") {

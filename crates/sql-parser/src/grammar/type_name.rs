@@ -24,15 +24,21 @@ impl Tokens<'_> {
         } else {
             TypeName { name: self.function_name()?, modifiers: self.modifiers()?, is_array: false }
         };
-        ty.is_array = self.eat("array");
+        ty.is_array = self.array_brackets()?;
+        Ok(ty)
+    }
+
+    /// Consumes ARRAY and brackets, and returns whether there were any.
+    pub(crate) fn array_brackets(&mut self) -> Result<bool> {
+        let mut is_array = self.eat("array");
         while self.eat("[") {
             if self.kind(0) == Kind::Number {
                 self.integer()?;
             }
             self.expect("]")?;
-            ty.is_array = true;
+            is_array = true;
         }
-        Ok(ty)
+        Ok(is_array)
     }
 
     /// A constant such as `timestamp with time zone '…'`, if one is next.
