@@ -45,7 +45,12 @@ impl Binder<'_> {
         value: Expr,
         column: &Column,
     ) -> Result<Expr> {
-        let [step, rest @ ..] = steps else { return self.assign(value, column, whole.ty) };
+        let [step, rest @ ..] = steps else {
+            if self.converts_through_text {
+                return self.convert_loosely(value, whole.ty, column.typmod);
+            }
+            return self.assign(value, column, whole.ty);
+        };
         // The elements of an array under a domain have the domain's modifier.
         let column = &Column {
             typmod: if whole.typmod == Typmod::NONE { column.typmod } else { whole.typmod },

@@ -29,6 +29,7 @@ mod names;
 mod order;
 mod overload;
 mod print;
+mod procedural;
 mod record;
 mod rights;
 mod routine;
@@ -71,6 +72,7 @@ pub use print::{
     print_body, print_expression, print_index_key, print_parameter_default,
     print_trigger_condition, print_view,
 };
+pub use procedural::{Destination, SimpleExpression, bind_conversion, bind_simple};
 pub use quorate_sql_print::Style;
 pub use routine::{describe_parameter_default, plan_call};
 pub use row_expression::{Described, Purpose, WholeRow, compile_expression, describe_expression};
@@ -142,6 +144,8 @@ struct Binder<'a> {
     /// The result so far. A parameter has the type `unknown` until a use decides it.
     plan: Plan,
     takes_parameters: bool,
+    /// Whether an assignment to a part follows the rules of PL/pgSQL.
+    converts_through_text: bool,
     text: Text<'a>,
     mentions: Vec<rights::Mention>,
     /// Present if the binder runs only to print one stored text.
@@ -244,6 +248,7 @@ impl<'a> Binder<'a> {
                 ..Text::default()
             },
             mentions: Vec::new(),
+            converts_through_text: false,
             printer: None,
             record_fields: Vec::new(),
             has_collated_record: false,

@@ -2,7 +2,7 @@
 
 use quorate_sql_parser::ast::QualifiedName;
 use quorate_sql_plan::expr::{Derivation, Expr, Op};
-use quorate_sql_plan::{RecordField, RoutineCall, Variable};
+use quorate_sql_plan::{Plan, RecordField, RoutineCall, Variable};
 use quorate_sql_print::Term;
 use quorate_sql_schema::{StoredSql, Transition};
 use quorate_sql_types::{Oid, Result, Type, Value};
@@ -34,6 +34,16 @@ pub trait Variables: Sync {
     /// Resolves the name of a trigger's transition table.
     fn transition_table(&self, _name: &str) -> Option<TransitionTable> {
         None
+    }
+
+    /// Checks that the outputs of this CALL have targets, before the procedure can commit anything.
+    fn check_outputs(&self, _call: &Plan) -> Result<()> {
+        Ok(())
+    }
+
+    /// Whether EXECUTE runs the statement. It then runs once, and cannot end the transaction.
+    fn is_dynamic(&self) -> bool {
+        false
     }
 
     /// What the statement's other names meant, if it comes from a body in standard SQL.

@@ -5,9 +5,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use quorate_sql_resources::{Need, Reservation};
-use quorate_sql_types::Oid;
+use quorate_sql_types::{Oid, Result};
 
 use crate::Runtime;
+use crate::plpgsql::CallStack;
 
 /// The most programs of one session. A polymorphic routine has one for each list of types.
 const PROGRAMS_MAX: usize = 256;
@@ -19,6 +20,7 @@ const BYTES_PER_TEXT_BYTE: usize = 32;
 pub struct Programs {
     /// The most recently used comes first.
     entries: VecDeque<Entry>,
+    pub(crate) calls: CallStack,
 }
 
 struct Entry {
@@ -43,6 +45,14 @@ impl Programs {
         }
         Arc::clone(&self.entries[0].program).downcast().ok()
     }
+}
+
+/// Charges the tree of a text that runs once. A string such as a document takes only its own bytes.
+pub(crate) fn reserve_for(text: &str, runtime: &mut dyn Runtime) -> Result<Reservation> {
+    let outside_strings: usize = text.split('\'').step_by(2).map(str::len).sum();
+    let mut memory = Reservation::default();
+    memory.grow(2 * text.len() + outside_strings * BYTES_PER_TEXT_BYTE, runtime.host().share())?;
+    Ok(memory)
 }
 
 /// Keeps a program for later calls, if dropping older ones frees enough memory.

@@ -13,10 +13,11 @@ use quorate_sql_bind::Scope;
 use quorate_sql_exec::{Firing, RowBuffer};
 use quorate_sql_plan::RoutineCall;
 use quorate_sql_schema::{Routine, RoutineBody, Row};
-use quorate_sql_types::{Result, Value};
+use quorate_sql_types::{Notice, Result, Value};
 
 pub use cache::Programs;
 pub use detached::Detached;
+pub use plpgsql::ExtraCheck;
 pub use runtime::{Ending, PreparedStatement, Results, Runtime, Subtransaction};
 
 /// Runs a procedure, or a function that returns one value. The caller has handled STRICT.
@@ -58,10 +59,17 @@ pub async fn run_block(text: &str, runtime: &mut dyn Runtime) -> Result<()> {
 }
 
 /// Checks a body that is a string, for CREATE. The catalog has the routine, which may call itself.
-pub fn validate(routine: &Arc<Routine>, scope: &Scope<'_>) -> Result<()> {
+/// Returns the warnings.
+pub fn validate(
+    routine: &Arc<Routine>,
+    scope: &Scope<'_>,
+    shadowing: ExtraCheck,
+) -> Result<Vec<Notice>> {
     match routine.body {
-        RoutineBody::PlPgSql(_) => plpgsql::validate(routine, scope),
-        RoutineBody::Sql(_) => sql::validate(routine, scope),
-        RoutineBody::Return(_) | RoutineBody::Atomic(_) | RoutineBody::Aggregate(_) => Ok(()),
+        RoutineBody::PlPgSql(_) => plpgsql::validate(routine, scope, shadowing),
+        RoutineBody::Sql(_) => sql::validate(routine, scope).map(|()| Vec::new()),
+        RoutineBody::Return(_) | RoutineBody::Atomic(_) | RoutineBody::Aggregate(_) => {
+            Ok(Vec::new())
+        }
     }
 }

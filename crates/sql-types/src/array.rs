@@ -182,20 +182,27 @@ impl Array {
     /// # Errors
     /// 2202E for subscripts that do not fit the array.
     pub fn with_element(&self, subscripts: &[i32], value: Value) -> Result<Self> {
+        let mut array = self.clone();
+        array.set_element(subscripts, value)?;
+        Self::new(array.dimensions, array.elements)
+    }
+
+    /// Like [`with_element`](Self::with_element), in place. Returns the former element. An error changes
+    /// nothing. The caller limits the array's bytes.
+    pub fn set_element(&mut self, subscripts: &[i32], value: Value) -> Result<Value> {
         if self.elements.is_empty() {
             let dimensions = subscripts.iter().map(|&lower| Dimension { lower, length: 1 });
-            return Self::new(dimensions.collect(), vec![value]);
+            *self = Self::new(dimensions.collect(), vec![value])?;
+            return Ok(Value::Null);
         }
         if subscripts.len() != self.dimensions.len() {
             return Err(subscript_error("wrong number of array subscripts"));
         }
-        let mut array = self.clone();
-        array.grow_to_hold(subscripts[0], subscripts[0])?;
-        let at = array
+        self.grow_to_hold(subscripts[0], subscripts[0])?;
+        let at = self
             .offset(subscripts)
             .ok_or_else(|| subscript_error("array subscript out of range"))?;
-        array.elements[at] = value;
-        Self::new(array.dimensions, array.elements)
+        Ok(std::mem::replace(&mut self.elements[at], value))
     }
 
     /// `SET a[i:j] = source`. It takes the source's elements in their order, whatever its shape.

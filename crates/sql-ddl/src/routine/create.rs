@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use quorate_sql_bind::{Scope, StandardBody, describe_body};
 use quorate_sql_parser::ddl::{BodySource, CreateRoutine, Existing, Persistence, RoutineClass};
+use quorate_sql_routines::{ExtraCheck, validate};
 use quorate_sql_schema::{Object, Parallel, Routine, RoutineBody, RoutineKind};
 use quorate_sql_store::{Claim, FormatLevel};
 use quorate_sql_types::{Result, SqlError, Volatility, split_identifiers};
@@ -130,11 +131,15 @@ impl Context<'_> {
         if self.host.setting("check_function_bodies")? == "off" {
             return Ok(());
         }
+        let shadowing = ExtraCheck::named("shadowed_variables", self.host);
         let own = routine.settings.iter().find(|setting| setting.name == "search_path");
         let own = own.and_then(|setting| split_identifiers(&setting.value, ','));
         let names = own.as_deref().unwrap_or(self.search_path);
         let path =
             &self.catalog().search_path(self.database, self.user(), self.temporary_schema, names);
-        self.bind(|scope| quorate_sql_routines::validate(routine, &Scope { path, ..*scope }))
+        let warnings =
+            self.bind(|scope| validate(routine, &Scope { path, ..*scope }, shadowing))?;
+        self.notices.extend(warnings);
+        Ok(())
     }
 }

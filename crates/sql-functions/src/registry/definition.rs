@@ -59,6 +59,8 @@ pub enum Role {
     ContainedBy,
     /// `unnest`, whose rows have the fields of the array's elements.
     Unnest,
+    /// Adds one element to the end of an array. PL/pgSQL can do that in place.
+    Append,
     /// `pg_typeof`, whose result the binder knows.
     TypeOf,
     /// COLLATION FOR, whose result the binder knows too.

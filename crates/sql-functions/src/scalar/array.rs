@@ -18,7 +18,8 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("||, array_cat(anycompatiblearray, anycompatiblearray)", concatenate),
     scalar("||, array_append(anycompatiblearray, anycompatible)", |c| {
         insert(c.value(0)?, usize::MAX, c.value(1)?)
-    }),
+    })
+    .role(Role::Append),
     scalar("||, array_prepend(anycompatible, anycompatiblearray)", |c| {
         insert(c.value(1)?, 0, c.value(0)?)
     }),

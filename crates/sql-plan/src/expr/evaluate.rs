@@ -80,7 +80,8 @@ pub enum Wanted {
 }
 
 impl Stop {
-    pub(super) fn into_error(self) -> SqlError {
+    /// For an expression that makes no request.
+    pub fn into_error(self) -> SqlError {
         match self {
             Self::Error(error) => error,
             // A domain can gain such a check after a filter has been accepted.
@@ -280,6 +281,16 @@ impl<'a> Evaluator<'a> {
                 self.produced(value)?
             }
             (Op::Operand, []) => self.operand.clone(),
+            // A part of a variable takes no new memory, however large it is.
+            (Op::Field(place), [whole])
+                if let Some(Value::Record(record)) = self.borrowed(whole) =>
+            {
+                record.values.get(*place).cloned().into()
+            }
+            (Op::Element, [whole, at]) if let Some(Value::Array(array)) = self.borrowed(whole) => {
+                let at = self.argument(at)?.as_int().and_then(|at| at.try_into().ok());
+                at.map(|at| array.get(&[at])).into()
+            }
             (_, args) => {
                 let arguments = self.values(args)?;
                 self.apply(expr, arguments)?
@@ -366,7 +377,7 @@ impl<'a> Evaluator<'a> {
             _ => return Err(malformed().into()),
         };
         if matches!(expr.op, Op::Row(_)) {
-            check_nesting(&value, RECORD_DEPTH_MAX)?;
+            check_record_depth(&value)?;
         }
         self.produced(value)
     }
@@ -417,6 +428,14 @@ impl<'a> Evaluator<'a> {
 
 /// A recursive query could otherwise nest records until comparing them overflows the stack.
 const RECORD_DEPTH_MAX: usize = 64;
+
+/// Checks a record that may contain an earlier version of itself.
+///
+/// # Errors
+/// 54001 if it is nested too deeply.
+pub fn check_record_depth(value: &Value) -> Result<()> {
+    check_nesting(value, RECORD_DEPTH_MAX)
+}
 
 fn check_nesting(value: &Value, depth_left: usize) -> Result<()> {
     let parts = match value {
@@ -491,7 +510,8 @@ fn with_slice(array: &Value, source: &Value, bounds: &[Value]) -> Result<Array> 
     source.as_array().map_or_else(|| Ok(array.clone()), |source| array.with_slice(&bounds, source))
 }
 
-fn null_subscript() -> SqlError {
+/// The error of an assignment to `a[NULL]`.
+pub fn null_subscript() -> SqlError {
     SqlError::new(
         SqlState::NULL_VALUE_NOT_ALLOWED,
         "array subscript in assignment must not be null",

@@ -24,7 +24,9 @@ use crate::RoutineCall;
 
 pub use aggregator::{Aggregator, Reduction};
 pub use derivation::Derivation;
-pub use evaluate::{Evaluator, Request, Stop, Wanted, check_row_size};
+pub use evaluate::{
+    Evaluator, Request, Stop, Wanted, check_record_depth, check_row_size, null_subscript,
+};
 pub(crate) use fold::Folder;
 pub use guard::{Guard, Guards};
 pub(crate) use imply::mirrored;

@@ -30,14 +30,18 @@ impl Environment {
 }
 
 impl Runner<'_> {
-    pub(super) async fn run_block(&mut self, body: &str, place: Place) -> Result<Outcome> {
-        if place != Place::InRoutine {
+    pub(super) async fn run_block(
+        &mut self,
+        body: &str,
+        invocation: Invocation<'_>,
+    ) -> Result<Outcome> {
+        if invocation.place != Place::InRoutine {
             // The block may call a replaced function without ever reaching a range.
             self.enter_read_mode().await?;
             self.storage();
             self.confirm_catalog().await?;
         }
-        let caller = self.command_at(place);
+        let caller = self.command_at(invocation);
         let mut activation = Activation::of_block(self.reborrow(), caller)?;
         quorate_sql_routines::run_block(body, &mut activation).await?;
         Ok(Outcome::Done("DO".into()))
@@ -46,9 +50,10 @@ impl Runner<'_> {
     pub(super) async fn call_procedure(&mut self, invocation: Invocation<'_>) -> Result<Outcome> {
         let plan = self.begin_query(invocation, Extent::Part).await?;
         let procedure = plan.procedure.as_ref().expect("the plan is that of CALL");
+        invocation.variables.map_or(Ok(()), |variables| variables.check_outputs(&plan))?;
         let arguments = self.only_row(Arc::clone(&plan), invocation.arguments(&plan)?).await?;
         let result = {
-            let (call, caller) = (&procedure.call, self.command_at(invocation.place));
+            let (call, caller) = (&procedure.call, self.command_at(invocation));
             let mut activation = Activation::of_routine(self.reborrow(), &call.routine, caller)?;
             quorate_sql_routines::call(call, arguments, &mut activation).await?
         };
@@ -62,8 +67,9 @@ impl Runner<'_> {
         Ok(Outcome::Rows(Rows::listed(columns, vec![outputs], "CALL".into())))
     }
 
-    fn command_at(&self, place: Place) -> Caller {
+    fn command_at(&self, Invocation { place, variables, .. }: Invocation<'_>) -> Caller {
         let owns_transaction = match place {
+            _ if variables.is_some_and(|variables| variables.is_dynamic()) => false,
             Place::InRoutine => self.environment.calls.may_end_transaction(),
             _ => !self.is_in_block(place),
         };

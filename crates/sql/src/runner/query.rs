@@ -258,7 +258,7 @@ impl Runner<'_> {
     async fn attempt(&mut self, invocation: Invocation<'_>, extent: Extent) -> Result<Outcome> {
         if let Statement::Utility(utility) = &invocation.source.statement {
             let outcome = match utility {
-                Utility::Do(body) => Box::pin(self.run_block(body, invocation.place)).await?,
+                Utility::Do(body) => Box::pin(self.run_block(body, invocation)).await?,
                 _ => Box::pin(self.call_procedure(invocation)).await?,
             };
             if extent == Extent::WholeTransaction {

@@ -1,0 +1,192 @@
+//! The variables of one call.
+
+use std::sync::Arc;
+
+use quorate_sql_plan::expr::{check_record_depth, check_row_size, null_subscript};
+use quorate_sql_plan::{Variable, VariableField};
+use quorate_sql_types::{ARRAY_DIMENSIONS_MAX, Array, Result, SqlError, Type, Value};
+use quorate_sql_types::{changed_type, check_size, work};
+
+use super::error;
+use super::program::{FOUND, Program, SlotType};
+use super::shape::Shape;
+
+pub(super) struct Frame<'a> {
+    pub(super) program: &'a Program,
+    /// By slot. It is the row on which simple expressions are evaluated.
+    values: Vec<Value>,
+    /// By slot. A variable of the type `record` has none until it gets a row.
+    pub(super) shapes: Vec<Option<Arc<Shape>>>,
+    /// The memory of each value. Measuring a large array again would make loops quadratic.
+    sizes: Vec<usize>,
+    /// The sum of the sizes.
+    bytes: usize,
+}
+
+impl<'a> Frame<'a> {
+    pub(super) fn new(program: &'a Program, shapes: Vec<Option<Arc<Shape>>>) -> Self {
+        let (count, size) = (program.slots.len(), size_of::<Value>());
+        let (mut values, sizes) = (vec![Value::Null; count], vec![size; count]);
+        values[FOUND] = Value::Bool(false);
+        Self { program, values, shapes, sizes, bytes: count * size }
+    }
+
+    pub(super) fn values(&self) -> &[Value] {
+        &self.values
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn set_found(&mut self, found: bool) {
+        self.values[FOUND] = Value::Bool(found);
+    }
+
+    /// For the variable of a counting loop.
+    #[inline]
+    pub(super) fn set_integer(&mut self, slot: usize, number: i64) {
+        self.values[slot] = Value::Int(number);
+    }
+
+    #[inline]
+    fn resize(&mut self, slot: usize, size: usize) {
+        self.bytes = self.bytes + size - std::mem::replace(&mut self.sizes[slot], size);
+    }
+
+    /// The value has the variable's type.
+    pub(super) fn store(&mut self, slot: usize, value: Value) -> Result<()> {
+        let size = value.memory_size();
+        match &value {
+            Value::Null if self.program.slots[slot].is_not_null => {
+                return Err(null_refused(&self.program.slots[slot].name));
+            }
+            Value::Record(record) if record.ty == Type::RECORD => {
+                work::read(size);
+                check_row_size(size)?;
+                check_record_depth(&value)?;
+            }
+            Value::Record(_) | Value::Array(_) => work::read(size),
+            _ => {}
+        }
+        self.values[slot] = value;
+        self.resize(slot, size);
+        Ok(())
+    }
+
+    /// Like `store`. An array that the caller still holds is not measured.
+    pub(super) fn store_argument(&mut self, slot: usize, value: Value) -> Result<()> {
+        if matches!(&value, Value::Array(array) if Arc::strong_count(array) > 1) {
+            self.values[slot] = value;
+            return Ok(());
+        }
+        self.store(slot, value)
+    }
+
+    /// For a variable of the type `record`.
+    pub(super) fn store_as(&mut self, slot: usize, value: Value, shape: &Arc<Shape>) -> Result<()> {
+        self.store(slot, value)?;
+        if !self.shapes[slot].as_ref().is_some_and(|own| Arc::ptr_eq(own, shape)) {
+            self.shapes[slot] = Some(Arc::clone(shape));
+        }
+        Ok(())
+    }
+
+    pub(super) fn clear(&mut self, slot: usize) -> Result<()> {
+        self.store(slot, Value::Null)?;
+        if self.program.slots[slot].declared.ty == Type::RECORD {
+            self.shapes[slot] = None;
+        }
+        Ok(())
+    }
+
+    /// The value has the field's type. The row is copied only if it is shared.
+    pub(super) fn store_field(&mut self, slot: usize, position: usize, value: Value) -> Result<()> {
+        if self.values[slot].is_null() {
+            let shape = self.shape(slot)?;
+            self.store(slot, shape.row(shape.nulls()))?;
+        }
+        let record = match &mut self.values[slot] {
+            Value::Record(record) if position < record.values.len() => Arc::make_mut(record),
+            _ => return Err(changed_type(self.program.slots[slot].declared.ty)),
+        };
+        let (added, field) = (value.memory_size(), &mut record.values[position]);
+        let size = (self.sizes[slot] + added).saturating_sub(field.memory_size());
+        work::read(added);
+        check_row_size(size)?;
+        check_record_depth(&value)?;
+        *field = value;
+        self.resize(slot, size);
+        Ok(())
+    }
+
+    /// The value has the type of the elements. The array is copied only if it is shared.
+    pub(super) fn store_element(&mut self, slot: usize, at: &[Value], value: Value) -> Result<()> {
+        let mut subscripts = [0; ARRAY_DIMENSIONS_MAX];
+        for (subscript, given) in subscripts.iter_mut().zip(at) {
+            *subscript = given.as_int().ok_or_else(null_subscript)? as i32;
+        }
+        let subscripts = &subscripts[..at.len()];
+        let Value::Array(shared) = &mut self.values[slot] else {
+            return self.store(slot, Array::default().with_element(subscripts, value)?.into());
+        };
+        let size = self.sizes[slot] + value.memory_size();
+        let Some(array) = Arc::get_mut(shared) else {
+            let copy = shared.with_element(subscripts, value)?;
+            return self.store(slot, copy.into());
+        };
+        check_size(size)?;
+        let length = array.elements().len();
+        let former = array.set_element(subscripts, value)?;
+        let new_places = (array.elements().len() - length) * size_of::<Value>();
+        self.resize(slot, (size + new_places).saturating_sub(former.memory_size()));
+        Ok(())
+    }
+
+    pub(super) fn shape(&self, slot: usize) -> Result<&Arc<Shape>> {
+        self.shapes[slot].as_ref().ok_or_else(|| {
+            let name = &self.program.slots[slot].name;
+            error!(OBJECT_NOT_IN_PREREQUISITE_STATE, "record \"{name}\" is not assigned yet")
+                .with_detail("The tuple structure of a not-yet-assigned record is indeterminate.")
+        })
+    }
+
+    pub(super) fn position(&self, slot: usize, field: &str) -> Result<usize> {
+        self.shape(slot)?.names.iter().position(|name| name == field).ok_or_else(|| {
+            let name = &self.program.slots[slot].name;
+            error!(UNDEFINED_COLUMN, "record \"{name}\" has no field \"{field}\"")
+        })
+    }
+
+    /// A variable or its field, with its present type.
+    pub(super) fn describe(&self, slot: usize, field: Option<&str>) -> Result<Variable> {
+        let position = field.map(|name| self.position(slot, name)).transpose()?;
+        let declared = self.program.slots[slot].declared;
+        let (SlotType { ty, typmod, collation }, fields) = match (&self.shapes[slot], position) {
+            (Some(shape), Some(position)) => (shape.field(position), Vec::new()),
+            (Some(shape), None) if declared.ty == Type::RECORD => {
+                (shape.ty.into(), shape.record_fields())
+            }
+            _ => (declared, Vec::new()),
+        };
+        let field = field
+            .zip(position)
+            .map(|(name, position)| VariableField { name: name.into(), position });
+        Ok(Variable { slot, field, ty, typmod, collation, fields })
+    }
+
+    pub(super) fn read(&self, variable: &Variable) -> Value {
+        match (&self.values[variable.slot], &variable.field) {
+            (Value::Record(record), Some(field)) => {
+                record.values.get(field.position).cloned().into()
+            }
+            (whole, _) => whole.clone(),
+        }
+    }
+}
+
+#[cold]
+fn null_refused(name: &str) -> SqlError {
+    let variable = format!("variable \"{name}\" declared NOT NULL");
+    error!(NULL_VALUE_NOT_ALLOWED, "null value cannot be assigned to {variable}")
+}

@@ -1,0 +1,106 @@
+//! Finds the shapes of rows, and follows their changes during a call.
+
+use std::sync::Arc;
+
+use quorate_sql_plan::ResultColumn;
+use quorate_sql_types::{Oid, Record, Result, Type, Value, changed_type};
+
+use super::Machine;
+use crate::plpgsql::bindings::Bindings;
+use crate::plpgsql::error;
+use crate::plpgsql::shape::{Field, Shape, Shapes};
+
+impl Machine<'_> {
+    /// Forgets all bindings if the catalog, the search path or the role has changed.
+    #[inline]
+    pub(super) fn follow_scope(&mut self) -> Result<()> {
+        let is_current = self.bindings.scope_version == self.runtime.scope_version();
+        if is_current { Ok(()) } else { self.enter_new_scope() }
+    }
+
+    fn enter_new_scope(&mut self) -> Result<()> {
+        self.loaded.keep(&self.bindings);
+        let mut fresh = Bindings::new(Arc::clone(&self.bindings.program), self.runtime);
+        for shape in self.bindings.shapes.row_types.values() {
+            fresh.shapes.add_type(shape.ty, self.runtime.scope().catalog);
+        }
+        if fresh.shapes.row_types != self.bindings.shapes.row_types {
+            self.reshape_variables(&fresh.shapes)?;
+        }
+        self.bindings = fresh.into();
+        Ok(())
+    }
+
+    /// Gives the rows in all variables the present fields of their types. Expressions read fields by
+    /// position, and trust their types.
+    fn reshape_variables(&mut self, present: &Shapes) -> Result<()> {
+        let (scope, known) = (self.runtime.scope(), &self.bindings.shapes.row_types);
+        let former = |oid: Oid| {
+            let (old, new) = (known.get(&oid)?, present.row_types.get(&oid)?);
+            let differs = old.column_ids != new.column_ids || old.types != new.types;
+            differs.then(|| old.column_ids.clone())
+        };
+        // The caller's plan still expects the former fields.
+        let fields = self.result_shape.iter().flat_map(|shape| shape.types.iter().copied());
+        for promised in fields.chain(self.call.map(|call| call.result)) {
+            if scope.catalog.definitions_within(promised).iter().any(|oid| former(*oid).is_some()) {
+                return Err(changed_type(promised));
+            }
+        }
+        let reshape = |value: &Value| scope.catalog.reshaped(value, &former, scope.format);
+        let values = self.frame.values().iter().map(reshape).collect::<Result<Vec<_>>>()?;
+        for (slot, value) in values.into_iter().enumerate() {
+            if let Some(shape) = &mut self.frame.shapes[slot] {
+                *shape = Arc::clone(present.of_type(shape.ty).unwrap_or(shape));
+            }
+            if !value.is_null() {
+                self.frame.store(slot, value)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn shape_of_type(&mut self, ty: Type) -> Result<Arc<Shape>> {
+        if let Some(shape) = self.bindings.shapes.of_type(ty) {
+            return Ok(Arc::clone(shape));
+        }
+        let shapes = &mut Arc::make_mut(&mut self.bindings).shapes;
+        shapes.add_type(ty, self.runtime.scope().catalog);
+        let missing = || error!(UNDEFINED_OBJECT, "type with OID {} does not exist", ty.oid());
+        shapes.of_type(ty).cloned().ok_or_else(missing)
+    }
+
+    pub(super) fn shape_with<'f>(
+        &mut self,
+        fields: impl Iterator<Item = Field<'f>> + Clone,
+    ) -> Arc<Shape> {
+        if let Some(shape) = self.bindings.shapes.with_fields(&fields) {
+            return Arc::clone(shape);
+        }
+        let (shape, catalog) =
+            (Shape::new(Type::RECORD, fields).into(), self.runtime.scope().catalog);
+        Arc::make_mut(&mut self.bindings).shapes.add_anonymous(&shape, catalog);
+        shape
+    }
+
+    pub(super) fn shape_of_columns(&mut self, columns: &[ResultColumn]) -> Arc<Shape> {
+        self.shape_with(columns.iter().map(Field::from))
+    }
+
+    pub(super) fn shape_of_record(&mut self, record: &Record) -> Result<Arc<Shape>> {
+        if record.ty != Type::RECORD {
+            let shape = self.shape_of_type(record.ty)?;
+            return if shape.types == record.types {
+                Ok(shape)
+            } else {
+                Err(changed_type(record.ty))
+            };
+        }
+        let mut names = Arc::clone(&record.names);
+        if names.is_empty() {
+            names = (1..=record.values.len()).map(|number| format!("f{number}")).collect();
+        }
+        let fields = names.iter().zip(record.types.iter());
+        Ok(self.shape_with(fields.map(|(name, &ty)| Field { name, declared: ty.into() })))
+    }
+}
