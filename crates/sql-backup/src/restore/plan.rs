@@ -31,6 +31,7 @@ fn lasting_schemas(catalog: &Catalog, database: Oid) -> impl Iterator<Item = &Ar
 
 fn is_empty(catalog: &Catalog, database: Oid) -> bool {
     catalog.publications(database).next().is_none()
+        && catalog.user_casts(database).next().is_none()
         && lasting_schemas(catalog, database).all(|schema| {
             schema.name == "public"
                 && catalog.headers().all(|header| header.parent != Some(schema.oid))

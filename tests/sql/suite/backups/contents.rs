@@ -1,7 +1,7 @@
 //! What returns, and as of which moment.
 
 use quorate_sql_client::Connection;
-use sql_tests::cluster::rows;
+use sql_tests::cluster::{eventually, rows};
 
 use super::{fails, open, position, set, succeeds};
 use crate::{code, start};
@@ -222,4 +222,19 @@ async fn a_drop_is_found_although_two_chains_alternate() {
     rows(session, "DROP TABLE t").await;
     succeeds(&cluster, &format!("backup {to}"), "the incremental backup").await;
     succeeds(&cluster, &format!("backups {to} --drops"), "postgres.public.t").await;
+}
+
+#[tokio::test]
+async fn a_restore_drops_the_dependents_of_a_temporary_function() {
+    let (cluster, directory) = (start(1, &[]).await, tempfile::tempdir().unwrap());
+    let (to, session) = (directory.path().display(), &mut cluster.connect(0).await);
+    let script = "CREATE FUNCTION pg_temp.one() RETURNS int RETURN 1;
+        CREATE TEMP TABLE scratch (id serial); CREATE TABLE t (n int DEFAULT pg_temp.one())";
+    rows(session, script).await;
+    succeeds(&cluster, &format!("backup {to}"), "the full backup").await;
+    succeeds(&cluster, &format!("restore {to} --database postgres --as again"), "again").await;
+    let restored = &mut open(&cluster, 0, "again").await;
+    eventually("the cleanup", async || rows(restored, "SELECT FROM pg_attrdef").await.is_empty())
+        .await;
+    assert_eq!(rows(restored, "INSERT INTO t DEFAULT VALUES RETURNING n IS NULL").await, ["t"]);
 }
