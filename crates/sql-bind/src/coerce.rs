@@ -215,6 +215,17 @@ impl Binder<'_> {
         target: (Type, Typmod),
         position: u32,
     ) -> Result<Expr> {
+        // A cast to a polymorphic type only tests the value's type.
+        let fits = match target.0 {
+            Type::ANYELEMENT | Type::ANYCOMPATIBLE => true,
+            Type::ANYNONARRAY | Type::ANYCOMPATIBLENONARRAY => !expr.ty.base().is_array(),
+            Type::ANYCOMPATIBLEARRAY => expr.ty.is_array(),
+            Type::ANYENUM => expr.ty.is_enum(),
+            _ => false,
+        };
+        if fits {
+            return Ok(expr);
+        }
         self.convert_to_fit(expr, target, CastContext::Explicit, &|from| {
             error!(CANNOT_COERCE, position, "cannot cast type {from} to {}", target.0)
         })

@@ -1,10 +1,10 @@
 //! Finds routines by name and exact types, as DDL and `regprocedure` do. A call has its own rules.
 
 use quorate_sql_functions::{Class, Entry, functions};
-use quorate_sql_schema::{Routine, RoutineKind, oids};
-use quorate_sql_types::{Oid, Result, SqlError, SqlState};
+use quorate_sql_schema::{Routine, RoutineKind, RoutineParameter, oids};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type};
 
-use crate::Scope;
+use crate::{Binder, Parameters, Scope};
 
 /// What identifies a routine, whether a user has created it or it is built in.
 #[derive(Clone, Debug)]
@@ -36,6 +36,15 @@ impl RoutineSignature {
 }
 
 impl Scope<'_> {
+    /// The actual type that a polymorphic parameter gets from its default. Fails like
+    /// [`plan`](crate::plan()).
+    pub fn type_of_default(&self, parameter: &RoutineParameter) -> Result<Option<Type>> {
+        let Some(sql) = &parameter.default else { return Ok(None) };
+        Ok(Some(
+            Binder::new(self, Parameters::None).stored_parameter_default(sql, parameter.ty)?.ty,
+        ))
+    }
+
     /// The routines with this name in one schema.
     pub fn signatures_in(&self, schema: Oid, name: &str) -> Vec<RoutineSignature> {
         let mut found = Vec::from_iter(

@@ -1,5 +1,7 @@
 //! Extensions. Their functions are built in, so a database only records their names and schemas.
 
+use quorate_sql_bind::RoutineSignature;
+use quorate_sql_functions::{Entry, functions};
 use quorate_sql_parser::ddl::{CreateExtension, Persistence};
 use quorate_sql_schema::{Database, Extension, Object, Privileges};
 use quorate_sql_store::Claim;
@@ -7,6 +9,7 @@ use quorate_sql_types::{Notice, Oid, Result, SqlError, Type};
 
 use crate::Context;
 use crate::context::vanished;
+use crate::routine::duplicate_function;
 
 impl Context<'_> {
     pub(crate) async fn create_extension(&mut self, create: &CreateExtension) -> Result<()> {
@@ -41,6 +44,7 @@ impl Context<'_> {
         for ty in Type::of_extension(name) {
             self.reserve_type_name(schema, ty.name()).await?;
         }
+        self.reserve_functions(schema, name).await?;
         let (oid, mut database) = (self.transaction.new_oid().await?, self.own_database()?);
         database.extensions.push(Extension {
             oid,
@@ -50,6 +54,19 @@ impl Context<'_> {
         });
         self.transaction.put(Object::Database(database.into()));
         Ok(())
+    }
+
+    /// No routine of the schema may have the signature of one of the extension's functions.
+    async fn reserve_functions(&mut self, schema: Oid, extension: &str) -> Result<()> {
+        let is_member = |entry: &&Entry| entry.extension().is_some_and(|own| own.name == extension);
+        let members = Vec::from_iter(functions().filter(is_member));
+        let claims = Vec::from_iter(members.iter().map(|entry| Claim::NameIn(schema, entry.name)));
+        self.transaction.claim(&claims).await?;
+        let taken = members.iter().find(|entry| {
+            let mut present = self.catalog().routines_named(schema, entry.name);
+            present.any(|routine| RoutineSignature::of(routine).inputs == entry.parameters)
+        });
+        taken.map_or(Ok(()), |entry| Err(duplicate_function(entry.name)))
     }
 
     /// Finds an extension in order to drop it. It belongs to the owner of the database.

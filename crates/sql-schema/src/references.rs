@@ -170,7 +170,7 @@ impl<'a> Walk<'a> {
 
     fn needs_type(&mut self, ty: &mut Type) {
         *ty = ty.renumbered(self.new_oid);
-        self.has_new_type |= ty.leaf().is_composite() || ty.is_since_level_2();
+        self.has_new_type |= ty.leaf().is_composite();
         Address::of_type(*ty).into_iter().for_each(|needed| self.needs(needed, Normal));
         ty.extension().into_iter().for_each(|name| self.needs_extension(name));
     }
@@ -290,6 +290,7 @@ impl<'a> Walk<'a> {
             name: _, typmod: _,
         } = column;
         self.at.part = Part::Column(*id);
+        self.has_new_type |= ty.is_since_level_2();
         self.needs_type(ty);
         collation.iter_mut().for_each(|id| self.needs_collation(id));
         *missing = renumbered_value(missing, self.new_oid);

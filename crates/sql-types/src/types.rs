@@ -487,7 +487,16 @@ impl Type {
 
     /// Whether SQL can sort and index the values.
     pub fn is_ordered(self) -> bool {
-        !matches!(self.leaf(), Self::VOID | Self::XID | Self::ACLITEM | Self::JSON | Self::JSONPATH)
+        !matches!(
+            self.leaf(),
+            Self::VOID
+                | Self::XID
+                | Self::ACLITEM
+                | Self::JSON
+                | Self::JSONPATH
+                | Self::REFCURSOR
+                | Self::TRIGGER
+        )
     }
 
     pub(crate) fn readers(self) -> &'static Readers {

@@ -109,10 +109,7 @@ impl Context<'_> {
         let (name, mut claimed) = (&routine.name, None);
         while let Some(oid) = self.claim_signature(routine.schema, name, routine).await? {
             if existing == Existing::Refuse {
-                return Err(error!(
-                    DUPLICATE_FUNCTION,
-                    "function \"{name}\" already exists with same argument types"
-                ));
+                return Err(super::duplicate_function(name));
             }
             let old = self.catalog().routine(oid).cloned();
             let old =

@@ -121,3 +121,7 @@ impl Context<'_> {
 fn is_aggregate(name: &RoutineName) -> SqlError {
     error!(WRONG_OBJECT_TYPE, "\"{}\" is an aggregate function", name.name)
 }
+
+pub(crate) fn duplicate_function(name: &str) -> SqlError {
+    error!(DUPLICATE_FUNCTION, "function \"{name}\" already exists with same argument types")
+}

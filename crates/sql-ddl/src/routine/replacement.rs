@@ -16,15 +16,29 @@ impl Context<'_> {
             return Err(error!(WRONG_OBJECT_TYPE, "cannot change routine kind")
                 .with_detail(format!("\"{}\" is {kind}.", old.name)));
         }
-        let Some(error) = incompatibility(old, new) else { return Ok(()) };
+        let mut problem = incompatibility(old, new);
+        for (old, new) in old.inputs().zip(new.inputs()) {
+            if old.ty.is_polymorphic()
+                && old.default.is_some()
+                && self
+                    .bind(|scope| Ok(scope.type_of_default(old)? != scope.type_of_default(new)?))?
+            {
+                problem
+                    .get_or_insert(cannot("change data type of existing parameter default value"));
+            }
+        }
+        let Some(error) = problem else { return Ok(()) };
         let signature = self.catalog().format_routine(&self.path(), old);
         Err(error
             .with_hint(format!("Use DROP {} {signature} first.", old.kind.noun().to_uppercase())))
     }
 }
 
+fn cannot(what: &str) -> SqlError {
+    error!(INVALID_FUNCTION_DEFINITION, "cannot {what}")
+}
+
 fn incompatibility(old: &Routine, new: &Routine) -> Option<SqlError> {
-    let cannot = |what: &str| error!(INVALID_FUNCTION_DEFINITION, "cannot {what}");
     if old.result != new.result || old.returns_set != new.returns_set {
         return Some(cannot(match old.kind {
             RoutineKind::Procedure => "change whether a procedure has output parameters",

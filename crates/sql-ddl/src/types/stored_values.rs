@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_sql_bind::{
-    Purpose, Scope, Style, compile_domain_check, compile_expression, print_view,
+    Purpose, Scope, Style, compile_domain_check, compile_expression, print_body,
+    print_trigger_condition, print_view,
 };
 use quorate_sql_constraints::Formula;
 use quorate_sql_plan::expr::{Evaluator, Expr};
@@ -94,6 +95,15 @@ impl Affected {
             true => print_view(view, Style::Plain, scope).map(drop),
             false => Ok(()),
         };
+        if let Some(routine) = scope.catalog.routine(object) {
+            routine.inputs().try_for_each(|input| scope.type_of_default(input).map(drop))?;
+            return print_body(routine, scope).map(drop);
+        }
+        if let Some(relation) = scope.catalog.relation(object) {
+            for sql in relation.triggers().iter().flat_map(|own| &own.condition).filter(uses_one) {
+                print_trigger_condition(sql, relation, Style::Plain, scope)?;
+            }
+        }
         match (scope.catalog.relation(object), scope.catalog.domain(object)) {
             (Some(Relation::View(view)), _) => bind_view(view),
             (Some(Relation::Table(table)), _) => {
