@@ -170,3 +170,35 @@ CREATE VIEW known_suppliers AS SELECT max(email) AS email, string_agg(town, ' ' 
     FROM suppliers WHERE email IN ('ANN@example.org', 'BOB@example.org') AND name <> 'CY';
 COMMENT ON COLLATION natural_order IS 'Sorts numbers by their value';
 ALTER COLLATION stock.caseless OWNER TO shop_owner;
+
+CREATE FUNCTION grams(amount numeric, unit stock.unit = 'kg') RETURNS numeric IMMUTABLE STRICT PARALLEL SAFE
+    RETURN CASE unit WHEN 'kg' THEN amount * 1000 ELSE amount END;
+CREATE TABLE parcels (id int PRIMARY KEY, weight numeric DEFAULT grams(0.001) CHECK (grams(weight) > 0), unit stock.unit, edits int DEFAULT 0);
+CREATE INDEX ON parcels (grams(weight, unit));
+INSERT INTO parcels VALUES (1, 2, 'kg'), (2, 3, 'piece');
+CREATE FUNCTION heavy(VARIADIC units stock.unit[]) RETURNS SETOF parcels STABLE ROWS 5
+    BEGIN ATOMIC SELECT * FROM parcels WHERE unit = ANY (units); END;
+CREATE FUNCTION stock.parts(parcels) RETURNS TABLE (id int, "Label" text) LANGUAGE sql COST 2 AS 'SELECT $1.id, $$one$$';
+CREATE PROCEDURE stock.repack(wanted int, INOUT total numeric) SECURITY DEFINER SET search_path = public, "Audit Trail" SET work_mem = '8MB'
+    BEGIN ATOMIC UPDATE parcels SET weight = total WHERE id = wanted RETURNING weight; END;
+CREATE FUNCTION first_given(anyelement, anyelement) RETURNS anyelement LANGUAGE sql AS 'SELECT coalesce($1, $2)';
+CREATE AGGREGATE earliest(anyelement) (sfunc = first_given, stype = anyelement);
+CREATE FUNCTION factor(stock.unit) RETURNS numeric RETURN grams(1, $1);
+CREATE CAST (stock.unit AS numeric) WITH FUNCTION factor AS ASSIGNMENT;
+CREATE CAST (varchar AS order_state) WITH INOUT AS IMPLICIT;
+CREATE VIEW loads AS SELECT earliest(unit::numeric) AS factor FROM heavy('kg');
+CREATE FUNCTION stamp() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.edits := NEW.edits + 1; RETURN NEW; END $$;
+CREATE FUNCTION stock.ignore() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+CREATE TRIGGER stamp BEFORE INSERT OR UPDATE OF weight ON parcels FOR EACH ROW WHEN (grams(NEW.weight) > 1) EXECUTE FUNCTION stamp('it''s', 1);
+CREATE TRIGGER unchanged BEFORE UPDATE ON parcels FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger();
+CREATE TRIGGER batch AFTER DELETE ON parcels REFERENCING OLD TABLE AS gone EXECUTE FUNCTION stock.ignore();
+CREATE CONSTRAINT TRIGGER late AFTER UPDATE ON parcels FROM gauges INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION stock.ignore();
+CREATE TRIGGER discard INSTEAD OF INSERT ON loads FOR EACH ROW EXECUTE FUNCTION stock.ignore();
+ALTER TABLE parcels DISABLE TRIGGER unchanged, ENABLE REPLICA TRIGGER batch, ENABLE ALWAYS TRIGGER late;
+ALTER PROCEDURE stock.repack OWNER TO shop_owner;
+REVOKE ALL ON ROUTINE stock.repack, earliest FROM PUBLIC;
+GRANT EXECUTE ON ALL PROCEDURES IN SCHEMA stock TO shop_app WITH GRANT OPTION;
+COMMENT ON FUNCTION grams IS 'A piece counts as one gram';
+COMMENT ON AGGREGATE earliest(anyelement) IS 'Skips NULL';
+COMMENT ON CAST (varchar AS order_state) IS 'For the driver';
+COMMENT ON TRIGGER stamp ON parcels IS 'Counts the edits';

@@ -16,6 +16,10 @@ const PLAIN: &str = "pg_dump --restrict-key=k";
 const ONLY_ROLES: &str = "pg_dumpall --restrict-key=k --roles-only";
 const LISTS: &str =
     r"\l \dn+ \dt \dt stock.* \di \dv \ds \du+ \drg \drds \dp \ddp \dT+ \dRp \dRp+ \d stock.*";
+const ROUTINES: &str = r"\df+ stock.* \df grams|heavy|stamp \da earliest \dC stock.unit \dd
+    \sf grams
+    \sf heavy
+    \sf+ stock.repack";
 /// Returns a command for each table, view and sequence.
 const DESCRIBE_EACH: &str = r"\t \a \\ SELECT '\d+ ' || oid::regclass FROM pg_class
     WHERE relkind IN ('r', 'v', 'S') AND oid >= 16384";
@@ -71,10 +75,17 @@ async fn a_database_returns_to_postgresql_unchanged() {
     let moved = ours.load("shop", &original).await;
     let each = theirs.psql("shop", DESCRIBE_EACH).await;
     assert!(each.lines().count() > 30);
-    for description in [LISTS, &each, &each.replace('+', "")] {
+    for description in [LISTS, ROUTINES, &each, &each.replace('+', "")] {
         assert_same(&theirs.psql("shop", description).await, &ours.psql("shop", description).await);
     }
     assert_same(&original, &theirs.load("plain", &moved).await);
+
+    // The rows have a cycle of foreign keys, and a trigger would change some of them.
+    let mut script = ours.run("pg_dump --schema-only shop").await;
+    script += &ours.run("pg_dump --data-only --disable-triggers shop").await;
+    ours.load("rows", &script).await;
+    let query = "TABLE parcels; TABLE addresses; TABLE customers";
+    assert_same(&ours.psql("shop", query).await, &ours.psql("rows", query).await);
 
     theirs.run("pg_dump -Fc -f archive shop").await;
     for server in [ours, theirs] {

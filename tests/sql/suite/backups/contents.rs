@@ -10,16 +10,22 @@ const ROLES: &str = include_str!("../../dumps/roles.sql");
 const SHOP: &str = include_str!("../../dumps/shop.sql");
 const MORE: &str = "ALTER ROLE shop_app IN DATABASE shop SET work_mem = '5MB';
     ALTER TABLE tags ADD unit stock.unit DEFAULT 'kg';
+    ALTER TABLE stock.warehouses DISABLE TRIGGER ALL;
     ALTER TABLE reviews SET (replicas = 5);
     CREATE INDEX ON \"order\" ((history[1])) INCLUDE (state);
-    CREATE VIEW named AS SELECT 'order_state[]'::regtype, '{tags}'::regclass[], 'kg'::stock.unit;
+    CREATE VIEW named AS SELECT 'order_state[]'::regtype, '{tags}'::regclass[], 'kg'::stock.unit,
+        'stamp'::regproc;
     ALTER TABLE countries REPLICA IDENTITY USING INDEX countries_name_key;
     CREATE PUBLICATION part FOR TABLE tags WHERE (id > 5), TABLES IN SCHEMA stock;
     CREATE TEMP TABLE scratch AS SELECT 1";
 const CHANGES: &str = "UPDATE jobs SET id = DEFAULT; DELETE FROM order_lines WHERE line = 2;
     TRUNCATE coupons; UPDATE \"order\" SET state = 'paid' WHERE id < 9; DROP TABLE settings";
 /// Queries whose results name objects, and have no OID.
-const DEFINITIONS: [&str; 14] = [
+const DEFINITIONS: [&str; 17] = [
+    "SELECT oid::regprocedure, proowner::regrole, proacl, obj_description(oid, 'pg_proc'),
+        CASE WHEN prokind <> 'a' THEN pg_get_functiondef(oid) END FROM pg_proc WHERE oid >= 16384",
+    "SELECT pg_get_triggerdef(oid), tgenabled, obj_description(oid, 'pg_trigger') FROM pg_trigger WHERE NOT tgisinternal",
+    "SELECT tgrelid::regclass, tgfoid::regproc, tgenabled FROM pg_trigger WHERE tgisinternal",
     "SELECT oid::regtype, typbasetype::regtype, typdefault, typacl, obj_description(oid, 'pg_type') FROM pg_type
         WHERE typtype IN ('c', 'd') AND typname <> 'scratch'",
     "SELECT to_json(g) FROM gauges g WHERE reading = '(99,,piece)'::stock.measure AND (reading).unit = 'piece'",
@@ -70,6 +76,8 @@ async fn assert_restored(session: &mut Connection, expected: &[String]) {
         code(session.query("INSERT INTO customers (email) VALUES ('7@example.org')").await),
         "23505"
     );
+    let change = "UPDATE parcels SET weight = 7 WHERE grams(weight, unit) = 2000 RETURNING edits";
+    assert_eq!(rows(session, change).await, ["1"]);
     assert_eq!(code(session.query("UPDATE gauges SET split[1] = 0.5").await), "23514");
     assert_eq!(code(session.query("DELETE FROM customers WHERE id = 7").await), "23001");
 }

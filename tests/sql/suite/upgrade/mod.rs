@@ -122,6 +122,29 @@ async fn a_new_cluster_starts_at_the_level_that_its_founder_offers() {
 }
 
 #[tokio::test]
+async fn level_1_stores_no_routine_and_no_trigger() {
+    let cluster = start(1, &[HOLD]).await;
+    let session = &mut cluster.connect(0).await;
+    let trigger = "CREATE TRIGGER g BEFORE UPDATE ON t FOR EACH ROW
+        EXECUTE FUNCTION suppress_redundant_updates_trigger()";
+    for (statement, expected) in [
+        ("CREATE TABLE t (id int PRIMARY KEY REFERENCES t)", "ok"),
+        ("ALTER TABLE t ENABLE TRIGGER ALL, DISABLE TRIGGER USER", "ok"),
+        ("CREATE VIEW old AS SELECT 'trigger'::regtype", "ok"),
+        ("CREATE FUNCTION f() RETURNS int RETURN 1", "55000"),
+        ("CREATE AGGREGATE a(text) (sfunc = btrim, stype = text)", "55000"),
+        ("CREATE CAST (uuid AS date) WITH INOUT", "55000"),
+        (trigger, "55000"),
+        ("ALTER TABLE t DISABLE TRIGGER ALL", "55000"),
+        ("ALTER TABLE t ADD names refcursor[]", "55000"),
+        ("CREATE TABLE u AS SELECT 'a'::refcursor", "55000"),
+        ("CREATE VIEW v AS SELECT 'a'::refcursor::text", "55000"),
+    ] {
+        assert_eq!(code(session.query(statement).await), expected, "{statement}");
+    }
+}
+
+#[tokio::test]
 async fn level_1_stores_only_the_sql_json_that_its_release_can_read() {
     let cluster = crate::start(1, &[HOLD]).await;
     let session = &mut cluster.connect(0).await;
