@@ -82,6 +82,18 @@ impl<'a> Binder<'a> {
         if matches!(value.kind, ExprKind::Default) { Ok(None) } else { self.expr(value).map(Some) }
     }
 
+    /// The same for a list, in which a star stands for several values.
+    pub(crate) fn values_or_defaults(&mut self, list: &[ast::Expr]) -> Result<Vec<Option<Expr>>> {
+        let mut values = Vec::with_capacity(list.len());
+        for value in list {
+            match self.expansion(value)? {
+                Some(columns) => values.extend(columns.into_iter().map(|column| Some(column.expr))),
+                None => values.push(self.value_or_default(value)?),
+            }
+        }
+        Ok(values)
+    }
+
     fn assigned_row(
         &mut self,
         row: &ast::Expr,
@@ -89,16 +101,7 @@ impl<'a> Binder<'a> {
     ) -> Result<Vec<Option<Expr>>> {
         let mut values = Vec::new();
         match &row.kind {
-            ExprKind::Row(fields) => {
-                for field in fields {
-                    match self.expansion(field)? {
-                        Some(columns) => {
-                            values.extend(columns.into_iter().map(|column| Some(column.expr)));
-                        }
-                        None => values.push(self.value_or_default(field)?),
-                    }
-                }
-            }
+            ExprKind::Row(fields) => values = self.values_or_defaults(fields)?,
             ExprKind::Subquery(query) => {
                 let (mut record, types) = self.record_subquery(query)?;
                 definitions.push(self.extract(&mut record));

@@ -94,7 +94,8 @@ impl Binder<'_> {
             }
             TargetStep::Field(name) if ty.is_composite() => {
                 let attributes = self.attributes(ty);
-                let Some(place) = attributes.iter().position(|own| own.name == *name) else {
+                let Some(place) = self.visible_fields(ty).iter().position(|own| own.name == *name)
+                else {
                     let field = format!("field \"{name}\" of column \"{}\"", column.name);
                     let reason = format!("there is no such column in data type {ty}");
                     return Err(error!(
@@ -102,6 +103,7 @@ impl Binder<'_> {
                         0, "cannot assign to {field} because {reason}"
                     ));
                 };
+                self.record_attributes(ty, Some(place));
                 let field = &attributes[place];
                 let mut old = Expr::null(field.ty);
                 if !rest.is_empty() {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_sql_parser::{Sourced, Statement, ast, parse, parse_expression, parse_query};
 use quorate_sql_plan::{RoutineCall, Variable};
-use quorate_sql_schema::{ColumnName, Routine, RoutineBody, StoredSql};
+use quorate_sql_schema::{ColumnId, ColumnName, Index, Routine, RoutineBody, StoredSql};
 use quorate_sql_types::{Result, SqlError, Type, Typmod, Value};
 
 use crate::body_result::check_final_statement;
@@ -180,6 +180,31 @@ fn describe_statement(
         let shaped = arguments.result().map_or(Ok(()), |call| binder.shape_result(&mut rows, call));
         shaped.map_err(|error| error.within(format_args!("SQL function \"{name}\"")))
     })?;
-    recording.sql.row = vec![ColumnName { id: 0, name: name.into() }];
+    recording.sql.row.insert(0, ColumnName { id: 0, name: name.into() });
     Ok(recording.store(text))
+}
+
+impl Binder<'_> {
+    /// Notes what the name after ON CONSTRAINT means.
+    pub(crate) fn record_constraint(&mut self, indexes: &[Index], name: &str) {
+        let index = indexes.iter().find(|index| index.name == name);
+        if let (Some(sql), Some(oid)) = (self.recorded(), index.and_then(|index| index.constraint))
+        {
+            sql.row.push(ColumnName { id: sql.keys.len() as ColumnId, name: name.into() });
+            sql.keys.push(oid);
+        }
+    }
+
+    /// The name that the constraint has by now.
+    pub(crate) fn present_constraint_name<'t>(
+        &self,
+        indexes: &'t [Index],
+        written: &'t str,
+    ) -> &'t str {
+        let Some(sql) = self.text.stored else { return written };
+        let known = sql.row.iter().skip(1).filter(|known| known.name == written);
+        let mut oids = known.filter_map(|known| sql.keys.get(known.id as usize));
+        oids.find_map(|oid| indexes.iter().find(|index| index.constraint == Some(*oid)))
+            .map_or(written, |index| &index.name)
+    }
 }

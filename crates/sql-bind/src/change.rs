@@ -132,9 +132,12 @@ impl<'a> Binder<'a> {
     fn search(
         &mut self,
         target: &Target<'a>,
-        ast::Search { from, filter }: &ast::Search,
+        ast::Search { from, filter, cursor }: &ast::Search,
     ) -> Result<Node> {
-        let scan = self.target_rows(target)?;
+        let scan = match cursor {
+            Some(cursor) => self.current_row(target, cursor)?,
+            None => self.target_rows(target)?,
+        };
         let entry = Entry { is_forbidden: true, ..self.target_entry(target, target.old) };
         self.level().entries.push(entry);
         let node = self.tables(Some(scan), from)?;

@@ -8,6 +8,7 @@ use quorate_sql_plan::expr::{Derivation, Expr, Guard, Guards, Op};
 use quorate_sql_schema::{Domain, StoredSql};
 use quorate_sql_types::{CastContext, Result, SqlError, Type, TypeKind, Typmod};
 
+use crate::inline::Inlining;
 use crate::record::Field;
 use crate::{Binder, Parameters, Purpose, Scope, error, unsupported};
 
@@ -191,6 +192,7 @@ impl Binder<'_> {
     fn domain_check(&mut self, domain: &Domain, check: &StoredSql) -> Result<Expr> {
         let table = domain.as_table(self.scope.catalog);
         let mut inner = Binder::new(&self.scope, Parameters::None);
+        inner.inlining = Inlining::Nothing;
         // Each round through a check takes far more stack than a level of an expression.
         (inner.depth, inner.size) = (self.depth + CHECK_DEPTH, self.size);
         let row = inner.row_vars(&table);

@@ -52,15 +52,12 @@ impl<'a> Binder<'a> {
                 }
                 (node, Entry { columns, kind: EntryKind::Query, ..Entry::default() })
             }
-            Source::Functions { calls, ordinality, lateral: _ } => {
-                let (node, mut entry) = self.functions(calls, alias_name)?;
-                if *ordinality {
-                    (entry.kind, entry.whole) = (EntryKind::Other, Whole::Columns);
-                } else {
-                    entry.columns.pop();
-                }
-                (node, entry)
+            Source::Functions { calls, ordinality: true, lateral: _ } => {
+                let results = self.function_results(calls, alias_name)?;
+                let (node, entry) = self.numbered_results(results)?;
+                (node, Entry { kind: EntryKind::Other, whole: Whole::Columns, ..entry })
             }
+            Source::Functions { calls, .. } => self.functions(calls, alias_name)?,
             Source::JsonTable { table, lateral: _ } => self.json_table(table)?,
             Source::Join(join) => {
                 let node = self.join(join)?;
@@ -85,7 +82,11 @@ impl<'a> Binder<'a> {
         Ok(node)
     }
 
-    fn relation(&mut self, name: &ast::QualifiedName, alias: &str) -> Result<(Node, Entry<'a>)> {
+    pub(crate) fn relation(
+        &mut self,
+        name: &ast::QualifiedName,
+        alias: &str,
+    ) -> Result<(Node, Entry<'a>)> {
         if let Some(table) = self.transition_table(name) {
             return self.transition_scan(&name.name, table);
         }

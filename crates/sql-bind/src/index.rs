@@ -61,6 +61,8 @@ impl<'a> Binder<'a> {
         match arbiter {
             Arbiter::Any => {}
             Arbiter::Constraint(name) => {
+                self.record_constraint(indexes, name);
+                let name = self.present_constraint_name(indexes, name);
                 places.retain(|&place| {
                     indexes[place].constraint.is_some() && indexes[place].name == *name
                 });

@@ -1,6 +1,6 @@
 //! INSERT, ON CONFLICT and COPY FROM.
 
-use quorate_sql_parser::ast::{self, Body, ExprKind, Overriding};
+use quorate_sql_parser::ast::{self, Body, Overriding};
 use quorate_sql_plan::expr::{Expr, Var};
 use quorate_sql_plan::tree::{Action, ConflictUpdate, Definition, Kind, Node, OnConflict};
 use quorate_sql_schema::{Column, Operation, Privileges, Relation, RowLock, TriggerTiming};
@@ -81,15 +81,17 @@ impl<'a> Binder<'a> {
         match rows {
             None => {}
             Some(query @ ast::Query { body: Body::Values(lists), .. }) if query.is_bare() => {
-                check_same_length(lists.iter().map(Vec::len), lists)?;
-                check_width(
-                    lists[0].len(),
-                    lists[0].get(places.len()).map(ast::Expr::start),
-                    named,
-                )?;
-                self.inserted_columns(target, &mut places[..lists[0].len()])?;
-                let places = &places[..lists[0].len()];
-                self.inserted_values(target, places, lists, *overriding, &mut supplied)?;
+                self.level().clause =
+                    if lists.len() == 1 { Clause::InsertedRow } else { Clause::Values };
+                let rows = lists.iter().map(|list| self.values_or_defaults(list));
+                let rows = rows.collect::<Result<Vec<_>>>()?;
+                check_same_length(rows.iter().map(Vec::len), lists)?;
+                let width = rows[0].len();
+                let surplus =
+                    lists[0].get(places.len()).or(lists[0].last()).filter(|_| width > places.len());
+                check_width(width, surplus.map(ast::Expr::start), named)?;
+                self.inserted_columns(target, &mut places[..width])?;
+                self.inserted_values(target, &places[..width], rows, *overriding, &mut supplied)?;
             }
             Some(query) => {
                 let Rows { node, columns, .. } = self.query(query)?;
@@ -156,27 +158,25 @@ impl<'a> Binder<'a> {
         &mut self,
         target: &Target<'a>,
         places: &[Destination<'_>],
-        lists: &[Vec<ast::Expr>],
+        lists: Vec<Vec<Option<Expr>>>,
         overriding: Option<Overriding>,
         supplied: &mut Supplied,
     ) -> Result<()> {
         let base = target.base.columns();
-        self.level().clause = if lists.len() == 1 { Clause::InsertedRow } else { Clause::Values };
         // A column that only ever has DEFAULT counts as absent, so its sequence is read in batches.
         let is_given = |&field: &usize| {
-            places[field].part.is_some()
-                || lists.iter().any(|list| !matches!(list[field].kind, ExprKind::Default))
+            places[field].part.is_some() || lists.iter().any(|list| list[field].is_some())
         };
         let given = Vec::from_iter((0..places.len()).filter(is_given));
         let mut filled = Vec::with_capacity(given.len());
         given.iter().for_each(|&field| add_once(&mut filled, places[field].place));
         let mut rows = Vec::with_capacity(lists.len());
-        for list in lists {
+        for mut list in lists {
             for &field in &given {
                 let destination = places[field];
                 let (column, slot) =
                     (&base[destination.place], &mut supplied.values[destination.place]);
-                match (self.value_or_default(&list[field])?, destination.part) {
+                match (list[field].take(), destination.part) {
                     (Some(value), _) => self.supply(slot, destination, value, column)?,
                     (None, Some(part)) => return Err(part_has_no_default(part)),
                     // Every row gets a new value later.

@@ -12,12 +12,14 @@ mod coerce;
 mod collation;
 mod compare;
 mod composite;
+mod cursor;
 mod domain;
 mod expression;
 mod from;
 mod group;
 mod grouping_sets;
 mod index;
+mod inline;
 mod insert;
 mod join;
 mod json;
@@ -66,6 +68,7 @@ pub use body::{Arguments, StandardBody, check_query, describe_body, parse_body};
 pub use body_result::check_final_statement;
 pub use coerce::resolve_type;
 pub use collation::resolve_collation;
+pub use cursor::plan_cursor;
 pub use domain::{Reach, compile_domain_check, compile_guards};
 pub use key_action::{ChildChange, plan_key_action};
 pub use print::{
@@ -160,6 +163,9 @@ struct Binder<'a> {
     generations: Vec<Var>,
     /// The decisions for the views so far.
     view_twins: BTreeMap<Oid, twins::Twins>,
+    inlining: inline::Inlining,
+    /// The routines whose bodies are being inlined, from the outermost.
+    open_routines: Vec<Oid>,
     size: usize,
     relation_count: usize,
     depth: u32,
@@ -180,6 +186,8 @@ struct Text<'a> {
     stored: Option<&'a StoredSql>,
     /// Present if the text is a statement of a routine.
     variables: Option<&'a dyn Variables>,
+    /// Present if the text is the query of a function in FROM.
+    inlined: Option<Box<inline::InlinedCall>>,
     /// Present once the stored text has needed that decision.
     twins: Option<twins::Twins>,
     view_owner: Option<Oid>,
@@ -255,6 +263,8 @@ impl<'a> Binder<'a> {
             known_guards: BTreeMap::new(),
             generations: Vec::new(),
             view_twins: BTreeMap::new(),
+            inlining: inline::Inlining::Expressions,
+            open_routines: Vec::new(),
             size: 0,
             relation_count: 0,
             depth: 0,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quorate_sql_functions::{Binding, Volatility, entry_with_oid};
 use quorate_sql_parser::{Sourced, ast, parse_expression};
-use quorate_sql_plan::expr::{Derivation, Expr, Op, Var};
+use quorate_sql_plan::expr::{Derivation, Expr, InlineBody, Op, Var};
 use quorate_sql_plan::tree::Node;
 use quorate_sql_plan::{Plan, ProcedureCall, RecordField, RoutineCall};
 use quorate_sql_schema::{Routine, RoutineBody, RoutineKind, StoredSql};
@@ -68,6 +68,7 @@ fn instantiate(routine: &Arc<Routine>, binding: &Binding, args: &[Expr]) -> Resu
         result: binding.type_for(routine.result)?,
         fields,
         collation: collation.filter(|id| *id != CollationId::DEFAULT),
+        inlined: InlineBody::default(),
     })
 }
 
@@ -192,7 +193,10 @@ impl<'a> Binder<'a> {
     pub(crate) fn invoke(&mut self, call: RoutineCall, args: Vec<Expr>) -> Result<Expr> {
         self.need_execute(call.routine.oid);
         self.spend(call.parameters.len())?;
-        Ok(self.call_expression(call, args))
+        Ok(match self.inline_body(&call, &args) {
+            Some(inlined) => self.routine_expression(RoutineCall { inlined, ..call }, args),
+            None => self.call_expression(call, args),
+        })
     }
 
     pub(crate) fn need_execute(&mut self, routine: Oid) {
@@ -203,6 +207,10 @@ impl<'a> Binder<'a> {
     fn call_expression(&mut self, call: RoutineCall, args: Vec<Expr>) -> Expr {
         self.plan.calls_routines = true;
         self.plan.calls_volatile_routines |= call.routine.volatility == Volatility::Volatile;
+        self.routine_expression(call, args)
+    }
+
+    fn routine_expression(&self, call: RoutineCall, args: Vec<Expr>) -> Expr {
         let ty = call.result;
         let mut bound = Expr::new(Op::Routine(call.into()), args, ty);
         if bound.collation == Derivation::Default {

@@ -7,6 +7,7 @@ use quorate_sql_plan::expr::{Expr, Op, Vars};
 use quorate_sql_schema::{Column, ColumnId, StoredSql, Table};
 use quorate_sql_types::{CastContext, Result, Type, Typmod};
 
+use crate::inline::Inlining;
 use crate::names::{Clause, Whole};
 use crate::stored::{as_stored, names_of, record};
 use crate::{Binder, Parameters, Reach, Scope, error, unsupported};
@@ -176,6 +177,7 @@ pub fn compile_expression(
     scope: &Scope<'_>,
 ) -> Result<Expr> {
     let mut binder = Binder::new(scope, Parameters::None);
+    binder.inlining = Inlining::Nothing;
     let row = binder.row_vars(table);
     binder.stored_expression(sql, table, row, purpose).map(Expr::folded)
 }

@@ -7,6 +7,7 @@ use quorate_sql_plan::expr::{Derivation, Expr};
 use quorate_sql_plan::tree::{Definition, Expand, Kind, Node};
 use quorate_sql_types::Result;
 
+use crate::inline::Inlining;
 use crate::names::{Clause, Entry};
 use crate::{Binder, COLUMNS_MAX, Column, Rows, error};
 
@@ -35,6 +36,10 @@ impl<'a> Binder<'a> {
         recursive: Option<usize>,
     ) -> Result<Rows<'a>> {
         self.count_relation()?;
+        if !query.locking.is_empty() && self.inlining == Inlining::All {
+            // FOR UPDATE must not reach the tables inside a function.
+            self.inlining = Inlining::Expressions;
+        }
         let (first_var, outer_names) = (self.next_var(), self.text.common_names.len());
         self.nested(|binder| {
             binder.print(|out| out.open_query(query, first_var));
@@ -42,6 +47,7 @@ impl<'a> Binder<'a> {
             binder.open_level(Clause::From);
             let mut rows = match &query.body {
                 Body::Select(select) => binder.select(select, query),
+                Body::Change(change) if binder.printer.is_some() => binder.printed_change(change),
                 Body::Change(change) => binder.change(change),
                 Body::Values(rows) => {
                     binder.values(rows).and_then(|rows| binder.arrange(rows, query))

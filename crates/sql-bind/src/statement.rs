@@ -12,6 +12,7 @@ use quorate_sql_schema::{
 };
 use quorate_sql_types::{CastContext, Result, Type};
 
+use crate::inline::Inlining;
 use crate::names::Clause;
 use crate::rights::Mention;
 use crate::{Binder, Column, Parameters, Purpose, Rows, Scope, error};
@@ -27,19 +28,7 @@ pub fn plan(
     context: &dyn PlanContext,
 ) -> Result<Plan> {
     let mut binder = Binder::new(scope, parameters);
-    if let Body::Change(change) = &query.body {
-        binder.plan.returns_rows = change.returning.is_some();
-        binder.plan.command = match change.action {
-            Action::Insert(_) => Command::Insert,
-            Action::Update(..) => Command::Update,
-            Action::Delete(_) => Command::Delete,
-            Action::Merge(_) => Command::Merge,
-        };
-    }
-    let mut rows = binder.query(query)?;
-    if let Some(call) = binder.text.variables.and_then(|variables| variables.result()) {
-        binder.shape_result(&mut rows, call)?;
-    }
+    let rows = binder.statement(query)?;
     binder.finish(rows, context)
 }
 
@@ -121,11 +110,30 @@ pub fn plan_validation(table: &Arc<Table>, check: &StoredSql, scope: &Scope<'_>)
 /// Plans the query of a view. Fails like [`plan`].
 pub fn plan_view(view: &View, scope: &Scope<'_>, context: &dyn PlanContext) -> Result<Plan> {
     let mut binder = Binder::new(scope, Parameters::None);
+    binder.inlining = Inlining::Nothing;
     let rows = binder.view(view)?;
     binder.finish(rows, context)
 }
 
 impl<'a> Binder<'a> {
+    pub(crate) fn statement(&mut self, query: &ast::Query) -> Result<Rows<'a>> {
+        self.inlining = Inlining::All;
+        if let Body::Change(change) = &query.body {
+            self.plan.returns_rows = change.returning.is_some();
+            self.plan.command = match change.action {
+                Action::Insert(_) => Command::Insert,
+                Action::Update(..) => Command::Update,
+                Action::Delete(_) => Command::Delete,
+                Action::Merge(_) => Command::Merge,
+            };
+        }
+        let mut rows = self.query(query)?;
+        if let Some(call) = self.text.variables.and_then(|variables| variables.result()) {
+            self.shape_result(&mut rows, call)?;
+        }
+        Ok(rows)
+    }
+
     pub(crate) fn result_columns(&mut self, rows: &mut Rows<'a>) -> Result<Vec<ResultColumn>> {
         let describe = |Column { name, expr, origin, .. }: &mut Column<'a>| {
             self.settle(expr)?;

@@ -1,7 +1,7 @@
 //! Functions in FROM.
 
 use quorate_sql_parser::ast::{self, ExprKind, FieldDefinition, TableFunction};
-use quorate_sql_plan::expr::{Expr, Op};
+use quorate_sql_plan::expr::{Expr, Op, Var};
 use quorate_sql_plan::tree::{Expand, Kind, Node};
 use quorate_sql_types::{Result, Type};
 
@@ -11,13 +11,41 @@ use crate::record::Field;
 use crate::select::check_column_count;
 use crate::{Binder, Column, Rows, at, error, unsupported};
 
+/// The calls of one element of FROM.
+pub(crate) struct Calls<'a> {
+    results: Vec<Column<'a>>,
+    /// It has only its name and its kind so far.
+    entry: Entry<'a>,
+    first_var: Var,
+}
+
 impl<'a> Binder<'a> {
-    /// The last column of the entry is the ordinality.
+    /// Without ORDINALITY.
     pub(crate) fn functions(
         &mut self,
         calls: &[TableFunction],
         alias: Option<&str>,
     ) -> Result<(Node, Entry<'a>)> {
+        let called_before = self.plan.calls_routines;
+        let calls = self.function_results(calls, alias)?;
+        if let [only] = &calls.results[..]
+            && let Op::Routine(call) = &only.expr.op
+            && let Some(query) = self.inlinable_query(call, &only.expr.args)
+        {
+            self.plan.calls_routines =
+                called_before || only.expr.args.iter().any(Expr::calls_routine);
+            return self.inline_set(call, &query, only, calls.entry);
+        }
+        let (node, mut entry) = self.numbered_results(calls)?;
+        entry.columns.pop();
+        Ok((node, entry))
+    }
+
+    pub(crate) fn function_results(
+        &mut self,
+        calls: &[TableFunction],
+        alias: Option<&str>,
+    ) -> Result<Calls<'a>> {
         let first_var = self.next_var();
         self.level().clause = Clause::FromFunction;
         let mut results = Vec::new();
@@ -37,6 +65,27 @@ impl<'a> Binder<'a> {
             kind = EntryKind::Scalar;
             only.name = alias.unwrap_or(&only.name).to_owned().into();
         }
+        for result in &mut results {
+            if let Op::Routine(call) = &result.expr.op {
+                result.name =
+                    self.output_name(&call.routine).map_or(result.name.clone(), Into::into);
+            }
+            if self.is_shapeless_call(&result.expr) {
+                let need = "is required for functions returning \"record\"";
+                return Err(error!(
+                    SYNTAX_ERROR,
+                    result.expr.position, "a column definition list {need}"
+                ));
+            }
+        }
+        Ok(Calls { results, entry: Entry { name, kind, ..Entry::default() }, first_var })
+    }
+
+    /// The last column of the entry is the ordinality.
+    pub(crate) fn numbered_results(
+        &mut self,
+        Calls { results, entry, first_var }: Calls<'a>,
+    ) -> Result<(Node, Entry<'a>)> {
         let (mut sets, mut columns) = (Vec::new(), Vec::new());
         let (mut guarded, mut whole, is_alone) = (Vec::new(), Whole::Columns, results.len() == 1);
         for mut result in results {
@@ -49,16 +98,6 @@ impl<'a> Binder<'a> {
                 && let Some(name) = function.column_name()
             {
                 result.name = name.into();
-            }
-            if let Op::Routine(call) = &result.expr.op {
-                result.name = self.output_name(&call.routine).map_or(result.name, Into::into);
-            }
-            if self.is_shapeless_call(&result.expr) {
-                let need = "is required for functions returning \"record\"";
-                return Err(error!(
-                    SYNTAX_ERROR,
-                    result.expr.position, "a column definition list {need}"
-                ));
             }
             sets.push(self.extract(&mut result.expr));
             if let Some(guards) = guards {
@@ -82,7 +121,7 @@ impl<'a> Binder<'a> {
             node = node.then(Kind::Compute(guarded));
         }
         let Rows { node, columns, .. } = self.compute_all(Rows { node, columns, first_var })?;
-        Ok((node, Entry { name, columns, kind, whole, ..Entry::default() }))
+        Ok((node, Entry { columns, whole, ..entry }))
     }
 
     fn defined_fields(&mut self, definitions: &[FieldDefinition]) -> Result<Vec<Field>> {

@@ -6,8 +6,8 @@ use quorate_sql_parser::ast::{self, Body, Source};
 use quorate_sql_plan::expr::{Expr, Vars};
 use quorate_sql_plan::tree::{Definition, Kind, Node, ViewCheck};
 use quorate_sql_schema::{
-    self as schema, ColumnUse, Operation, Privileges, Relation, Table, TableLock, TriggerTiming,
-    View,
+    self as schema, Binding, ColumnRef, ColumnUse, Operation, Privileges, Relation, Table,
+    TableLock, TriggerTiming, View,
 };
 use quorate_sql_types::{Result, SqlError, Type};
 
@@ -26,6 +26,8 @@ pub(crate) struct Target<'a> {
     /// From the view on the table to the view that the statement names.
     layers: Vec<Layer<'a>>,
     alias: Option<String>,
+    /// The names that a stored text knows.
+    binding: Option<&'a Binding>,
 }
 
 /// A view with one row for each row of the table that meets a condition.
@@ -85,7 +87,14 @@ impl<'a> Target<'a> {
     }
 
     pub(crate) fn place_of(&self, name: &str, position: u32) -> Result<usize> {
-        let place = self.columns().iter().position(|column| column.name == name);
+        let place = match self.binding {
+            Some(binding) => {
+                let id =
+                    binding.names.iter().find(|known| known.name == name).map(|known| known.id);
+                self.columns().iter().position(|column| Some(column.id) == id)
+            }
+            None => self.columns().iter().position(|column| column.name == name),
+        };
         place.ok_or_else(|| {
             error!(
                 UNDEFINED_COLUMN,
@@ -138,9 +147,13 @@ impl<'a> Binder<'a> {
             let problem = "cannot be the target of a modifying statement";
             return Err(error!(FEATURE_NOT_SUPPORTED, 0, "relation \"{}\" {problem}", name.name));
         }
-        let relation = self.find_relation(name)?.relation;
+        let Found { relation, binding } = self.find_relation(name)?;
         self.plan.writes = true;
-        Ok(Target { alias: alias.map(String::from), ..self.target_of(relation, operations)? })
+        Ok(Target {
+            alias: alias.map(String::from),
+            binding,
+            ..self.target_of(relation, operations)?
+        })
     }
 
     pub(crate) fn target_of(
@@ -160,7 +173,15 @@ impl<'a> Binder<'a> {
         match relation {
             _ if is_base => {
                 let [old, new] = [(); 2].map(|()| self.plan.new_vars(relation.columns().len() + 1));
-                Ok(Target { base: relation, old, new, mention, layers: Vec::new(), alias: None })
+                Ok(Target {
+                    base: relation,
+                    old,
+                    new,
+                    mention,
+                    layers: Vec::new(),
+                    alias: None,
+                    binding: None,
+                })
             }
             Relation::View(view) => {
                 let target = self.within_view(view, |binder, query| {
@@ -263,6 +284,7 @@ impl<'a> Binder<'a> {
                 }
             }
         };
+        let entry = target.binding.into_iter().fold(entry, Entry::bound_by);
         if let Some(alias) = &target.alias { entry.renamed(alias) } else { entry }
     }
 
@@ -319,6 +341,10 @@ impl<'a> Binder<'a> {
         mut place: usize,
         privilege: Privileges,
     ) -> Result<usize> {
+        if let Some(recording) = &mut self.text.recording {
+            let table = target.layers.last().map_or(target.base.oid(), |layer| layer.view.oid);
+            recording.columns.insert(ColumnRef { table, column: target.columns()[place].id });
+        }
         for Layer { view, mention, sources, .. } in target.layers.iter().rev() {
             let schema::Column { id, name, .. } = &view.columns[place];
             self.need(*mention, privilege).columns.push(ColumnUse { id: *id, privilege });

@@ -91,7 +91,7 @@ fn qualifiers(table: &QualifiedName) -> impl Iterator<Item = &str> {
 impl Binder<'_> {
     /// `None` outside a routine, and inside the views and defaults that its statement uses.
     pub(crate) fn variables(&self) -> Option<&dyn Variables> {
-        self.text.variables
+        self.text.inlined.as_ref().map_or(self.text.variables, |call| Some(&call.arguments))
     }
 
     /// Reads a variable. Its value has already passed the constraints of its type.
@@ -103,6 +103,11 @@ impl Binder<'_> {
             Some(_) if ty.is_collatable() => Derivation::of_type(ty, variable.collation),
             _ => self.collation_of_type(ty),
         };
+        if let Some(call) = &self.text.inlined {
+            // The wrapper, which folding removes, keeps a constant or a row from counting as written.
+            let value = Expr::new(Op::Coalesce, vec![call.values[slot].clone()], ty);
+            return self.spend(value.size()).map(|()| Expr { collation, ..value });
+        }
         let known = self.plan.variables.iter().position(|known| *known == variable);
         let place = known.unwrap_or_else(|| {
             self.plan.variables.push(variable);

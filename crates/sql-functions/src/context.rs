@@ -1,6 +1,8 @@
 //! What functions need of the session that calls them.
 
-use quorate_sql_types::{FormatContext, FormatSettings, Result, SqlError, Timestamp, Type, Value};
+use quorate_sql_types::{
+    FormatContext, FormatSettings, Oid, Result, SqlError, Timestamp, Type, Value,
+};
 
 use crate::{CatalogFunction, SeededRandom};
 
@@ -25,6 +27,11 @@ pub trait FunctionContext: FormatContext {
 
     /// Enforces the constraints of all domains in a value that was just read from text.
     fn check_domains(&mut self, _value: Value, _ty: Type) -> Result<Value> {
+        Err(no_session())
+    }
+
+    /// The handle of the table's row on which a cursor stands. Its name can be NULL.
+    fn current_row(&mut self, _cursor: Option<&str>, _table: Oid) -> Result<Value> {
         Err(no_session())
     }
 

@@ -17,6 +17,8 @@ pub struct Plan {
     pub command: Command,
     /// The columns of the result. For COPY FROM, those of the input.
     pub columns: Vec<ResultColumn>,
+    /// For a cursor: after its columns, each row has a handle from each of these tables.
+    pub cursor_tables: Vec<Oid>,
     /// False for a change without RETURNING. A SELECT returns rows even without columns.
     pub returns_rows: bool,
     /// The types of `$1` and the following.

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use quorate_sql_schema::{Routine, RoutineKind};
 use quorate_sql_types::{CollationId, Type, Typmod, Value};
 
+use crate::expr::InlineBody;
+
 /// A routine with the types of one call.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RoutineCall {
@@ -18,6 +20,8 @@ pub struct RoutineCall {
     pub fields: Vec<RecordField>,
     /// The collation of the arguments, unless it is the default.
     pub collation: Option<CollationId>,
+    /// What folding puts in place of the call, if anything.
+    pub inlined: InlineBody,
 }
 
 impl RoutineCall {
@@ -44,6 +48,7 @@ impl RoutineCall {
             result: routine.result,
             fields: fields.filter(|_| has_fields).collect(),
             collation: None,
+            inlined: InlineBody::default(),
         }
     }
 }

@@ -50,6 +50,23 @@ pub enum Body {
     Values(Vec<Vec<Term>>),
     /// `UNION`, `INTERSECT` or `EXCEPT`.
     SetOperation(Box<SetOperation>),
+    /// `INSERT`, `UPDATE`, `DELETE` or `MERGE`. The query's items are those of RETURNING.
+    Change(Box<Change>),
+}
+
+/// See [`Body::Change`].
+#[derive(Debug, PartialEq)]
+pub struct Change {
+    /// The verb and the table.
+    pub head: Piece,
+    /// What separates that from an alias.
+    pub before_alias: &'static str,
+    /// The place of the table's range.
+    pub range: usize,
+    /// The SET of an UPDATE.
+    pub assignments: Piece,
+    /// What introduces the other tables, with the spaces that align it.
+    pub from_keyword: &'static str,
 }
 
 /// See [`Body::SetOperation`].
@@ -82,7 +99,7 @@ pub struct Item {
 /// A clause on a line of its own.
 #[derive(Debug, PartialEq)]
 pub struct Clause {
-    /// With the spaces that align it.
+    /// With the spaces that align it. If it is empty, the content continues the line.
     pub keyword: &'static str,
     /// What follows.
     pub content: Piece,

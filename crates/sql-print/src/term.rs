@@ -136,6 +136,8 @@ pub enum Piece {
     Line,
     /// A piece whose lines start further to the right.
     Indented(Box<Piece>),
+    /// A piece whose columns show no range.
+    Unqualified(Box<Piece>),
     /// Several pieces.
     All(Vec<Piece>),
 }

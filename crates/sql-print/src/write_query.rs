@@ -63,21 +63,37 @@ impl Writer {
                 self.values(&list(rows, ", "), labels);
             }
             Body::SetOperation(operation) => self.set_operation(operation, labels),
+            Body::Change(change) => {
+                let alias = pieces![change.before_alias, Piece::Range(change.range)];
+                let alias = self.ranges[change.range].shows_name.then_some(alias);
+                self.piece(&pieces![" ", change.head.clone(), alias, change.assignments.clone()]);
+            }
         }
-        self.items(&items, labels);
-        for (place, source) in query.from.iter().enumerate() {
-            self.push(if place == 0 { "" } else { "," });
-            self.clause(if place == 0 { "   FROM " } else { "    " });
-            self.source(source);
-        }
-        for Clause { keyword, content } in query.clauses.iter().chain(&query.tail) {
-            self.clause(keyword);
-            self.piece(content);
+        if let Body::Change(change) = &query.body {
+            self.sources_and_clauses(query, change.from_keyword);
+            self.items(&items, labels);
+        } else {
+            self.items(&items, labels);
+            self.sources_and_clauses(query, "   FROM ");
         }
         self.open_items.pop();
         self.in_set_operation = in_set_operation;
         self.open_ranges.truncate(outer_ranges);
         (self.indent, self.qualifies) = (indent, qualified);
+    }
+
+    fn sources_and_clauses(&mut self, query: &Query, from_keyword: &str) {
+        for (place, source) in query.from.iter().enumerate() {
+            self.push(if place == 0 { "" } else { "," });
+            self.clause(if place == 0 { from_keyword } else { "    " });
+            self.source(source);
+        }
+        for Clause { keyword, content } in query.clauses.iter().chain(&query.tail) {
+            if !keyword.is_empty() {
+                self.clause(keyword);
+            }
+            self.piece(content);
+        }
     }
 
     /// Gives each range a name that no range of this or an outer query has.

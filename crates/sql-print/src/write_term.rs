@@ -123,6 +123,11 @@ impl Writer {
                 self.piece(inner);
                 self.indent -= INDENT_STEP;
             }
+            Piece::Unqualified(inner) => {
+                let qualified = std::mem::replace(&mut self.qualifies, false);
+                self.piece(inner);
+                self.qualifies = qualified;
+            }
             Piece::All(pieces) => pieces.iter().for_each(|piece| self.piece(piece)),
         }
     }

@@ -5,11 +5,13 @@
 
 use std::sync::Arc;
 
-use quorate_sql_bind::{Arguments, Scope, check_final_statement, check_query, parse_body};
+use quorate_sql_bind::{
+    Arguments, Parameters, Scope, check_final_statement, check_query, parse_body, plan_call,
+};
 use quorate_sql_exec::RowBuffer;
 use quorate_sql_parser::utility::Utility;
 use quorate_sql_parser::{Sourced, Statement};
-use quorate_sql_plan::RoutineCall;
+use quorate_sql_plan::{Plan, RoutineCall};
 use quorate_sql_schema::{Routine, RoutineBody, Row};
 use quorate_sql_types::{Result, SqlError, SqlState, Type, Value};
 
@@ -64,8 +66,16 @@ pub(crate) fn validate(routine: &Arc<Routine>, scope: &Scope<'_>) -> Result<()> 
         let count = statements.len() + usize::from(ending.is_err());
         let mut arguments = Arguments::new(&call, Vec::new(), count);
         for statement in &statements {
-            if let Statement::Query(query) = &statement.tree {
-                check_query(query, scope, &arguments)?;
+            match &statement.tree {
+                Statement::Query(query) => check_query(query, scope, &arguments)?,
+                Statement::Utility(Utility::Call(called)) => {
+                    check_no_outputs(&plan_call(
+                        called,
+                        scope,
+                        Parameters::Variables(&arguments),
+                    )?)?;
+                }
+                _ => {}
             }
             arguments.statement += 1;
         }
@@ -110,8 +120,7 @@ impl Program {
                     .map_err(here);
             }
             let mut results = runtime.run(statement, &arguments, ALL_ROWS).await.map_err(here)?;
-            let procedure = results.plan.as_ref().and_then(|plan| plan.procedure.as_ref());
-            procedure.map_or(Ok(()), |called| check_no_outputs(&called.call)).map_err(here)?;
+            results.plan.as_deref().map_or(Ok(()), check_no_outputs).map_err(here)?;
             while runtime.next_row(&mut results, ALL_ROWS).await.map_err(here)?.is_some() {}
         }
         Ok(None)
@@ -155,8 +164,8 @@ fn runnable_body(call: &RoutineCall) -> Result<Vec<Sourced<Statement>>> {
     check_final_statement(&body, call).map(|()| body)
 }
 
-fn check_no_outputs(procedure: &RoutineCall) -> Result<()> {
-    if procedure.result == Type::VOID {
+fn check_no_outputs(plan: &Plan) -> Result<()> {
+    if plan.procedure.as_ref().is_none_or(|procedure| procedure.call.fields.is_empty()) {
         return Ok(());
     }
     let message = "calling procedures with output arguments is not supported in SQL functions";

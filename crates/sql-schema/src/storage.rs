@@ -152,6 +152,8 @@ pub struct Scan<'a> {
     pub columns: &'a [usize],
     /// Whether the rows need handles.
     pub with_handles: bool,
+    /// Whether those may come from a covering index. Lock such handles one at a time.
+    pub derives_handles: bool,
     /// It leaves out this many stored rows at its start. The next two count from there.
     pub offset: usize,
     /// The scan ends after this many rows have passed the filter.
@@ -176,6 +178,7 @@ impl<'a> Scan<'a> {
             direction: Direction::Forward,
             columns,
             with_handles: false,
+            derives_handles: false,
             offset: 0,
             limit: None,
             expected: None,

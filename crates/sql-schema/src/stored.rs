@@ -12,8 +12,10 @@ pub struct StoredSql {
     pub text: String,
     /// The relations that it names, also in `regclass` constants.
     pub bindings: Vec<Binding>,
-    /// The columns that an expression reads from its own table. A routine's statement has the
-    /// routine's first name here, because that can qualify an argument.
+    /// The columns that an expression reads from its own table.
+    ///
+    /// A routine's statement has no such table, and keeps other names here: first the routine's, which
+    /// can qualify an argument, and then each one after ON CONSTRAINT, with its place in `keys`.
     pub row: Vec<ColumnName>,
     /// The user types that it names.
     pub types: Vec<TypeBinding>,
@@ -23,7 +25,7 @@ pub struct StoredSql {
     pub user_types: Vec<Oid>,
     /// The extensions whose functions it calls.
     pub extensions: Vec<String>,
-    /// The PRIMARY KEY constraints on which its GROUP BY relies.
+    /// The PRIMARY KEY constraints on which its GROUP BY relies, and those that ON CONFLICT names.
     pub keys: Vec<Oid>,
     /// The format level that its newest function needs. Level 1 cannot store this field, so
     /// commits and restores refuse such a text until the level has risen.

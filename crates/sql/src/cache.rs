@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use quorate_sql_bind::Parameters;
@@ -33,6 +33,8 @@ pub(crate) struct Source {
     planned: Mutex<Option<Arc<Generic>>>,
     /// Outside the lock, because each execution reads it.
     plan_bytes: AtomicUsize,
+    /// Whether a cursor runs its query. Such a statement never runs in any other way.
+    is_for_cursor: AtomicBool,
     fingerprint: OnceLock<i64>,
     /// What it counts for in the cache. Zero if it has never been there.
     cached_bytes: AtomicUsize,
@@ -52,6 +54,7 @@ impl Source {
             tree_bytes,
             planned: Mutex::default(),
             plan_bytes: AtomicUsize::new(0),
+            is_for_cursor: AtomicBool::new(false),
             fingerprint: OnceLock::new(),
             cached_bytes: AtomicUsize::new(0),
         })
@@ -91,6 +94,16 @@ impl Source {
             },
             _ => None,
         }
+    }
+
+    /// A routine does not tell how it will use a statement when it prepares it.
+    pub(crate) fn plan_for_cursor(&self) {
+        self.is_for_cursor.store(true, Relaxed);
+    }
+
+    pub(crate) fn is_for_cursor(&self) -> bool {
+        matches!(self.statement, Statement::Utility(Utility::Declare(_)))
+            || self.is_for_cursor.load(Relaxed)
     }
 
     pub(crate) fn has_plan(&self) -> bool {

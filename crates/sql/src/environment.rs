@@ -333,6 +333,10 @@ impl FunctionContext for Environment {
         compile_guards(ty, Reach::Nested, &self.scope())?.apply(value, self)
     }
 
+    fn current_row(&mut self, cursor: Option<&str>, table: Oid) -> Result<Value> {
+        self.handle_under_cursor(cursor, table)
+    }
+
     fn setting(&mut self, name: &str) -> Result<String> {
         self.show(name)
     }

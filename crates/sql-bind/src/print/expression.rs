@@ -124,6 +124,7 @@ impl Printer<'_> {
             }
             (ExprKind::SessionValue(word, precision), _) => Kind::CallLike
                 .of(pieces![word.to_uppercase(), precision.map(|digits| format!("({digits})"))]),
+            (ExprKind::MergeAction, _) => Kind::CallLike.of("MERGE_ACTION()".into()),
             (ExprKind::Subscript(_, subscripts), _) => self.subscripted(subscripts, bound),
             _ => self.term(bound),
         }

@@ -6,6 +6,7 @@
 
 mod body;
 mod call;
+mod change;
 mod expression;
 mod from;
 mod json;

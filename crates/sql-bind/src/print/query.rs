@@ -78,7 +78,7 @@ impl Printer<'_> {
         self.finished.extend(self.open.pop().map(|open| open.query));
     }
 
-    fn clause(&mut self, keyword: &'static str, content: Piece) {
+    pub(super) fn clause(&mut self, keyword: &'static str, content: Piece) {
         self.current().query.clauses.push(Clause { keyword, content });
     }
 

@@ -73,6 +73,7 @@ async fn open(scan: &Scan, pull: Pull<'_>, run: &mut Run<'_>) -> Result<schema::
         direction: scan.direction,
         columns: &scan.columns,
         with_handles: pull.node.output.contains(&scan.vars.last()),
+        derives_handles: scan.derives_handles,
         offset: scan.offset,
         limit: pull.demand.at_most(),
         expected: pull.demand.likely(),

@@ -68,6 +68,8 @@ pub struct Search {
     pub from: Vec<FromItem>,
     /// `WHERE`.
     pub filter: Option<Expr>,
+    /// `WHERE CURRENT OF`.
+    pub cursor: Option<String>,
 }
 
 /// The clauses of `INSERT`.

@@ -99,10 +99,10 @@ impl Tokens<'_> {
 
     fn search(&mut self, keyword: &str) -> Result<Search> {
         let from = self.tables_after(keyword)?;
-        if self.peek_all(&["where", "current", "of"]) {
-            return Err(self.unsupported("WHERE CURRENT OF"));
+        if self.eat_all(&["where", "current", "of"]) {
+            return Ok(Search { from, filter: None, cursor: Some(self.identifier()?) });
         }
-        Ok(Search { from, filter: self.after("where", Self::expression)? })
+        Ok(Search { from, filter: self.after("where", Self::expression)?, cursor: None })
     }
 
     fn insert(&mut self, rows: fn(&mut Self) -> Result<Query>) -> Result<Insert> {

@@ -242,6 +242,7 @@ impl<'a> Names<'a> {
             Op::InSorted => infix("= ANY"),
             Op::Array | Op::NestedArray => format!("ARRAY[{}]", args.join(", ")),
             Op::Element => format!("{}[{}]", args[0], args[1..].join("][")),
+            Op::CurrentRow(_) => call("current_of"),
             Op::Identity(_) => call("identity"),
             Op::Slice => call("slice"),
             Op::WithElement => call("with_element"),

@@ -332,6 +332,9 @@ impl<'a> Evaluator<'a> {
             (Op::Call(function), _) => return self.call(function, &arguments),
             (Op::Routine(call), _) if call.is_skipped_for(&arguments) => Value::Null,
             (Op::Routine(call), _) => self.request(Wanted::Routine(Arc::clone(call)), arguments)?,
+            (Op::CurrentRow(table), [cursor]) => {
+                self.context.current_row(cursor.as_str(), *table)?
+            }
             (Op::Identity(sequence), _) => {
                 return self.request(Wanted::Identity(*sequence), arguments);
             }

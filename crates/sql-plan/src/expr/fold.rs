@@ -34,7 +34,9 @@ impl Folder {
     /// Afterwards, AND and OR are flat, NOT is as far inside as it can be, and no cast is left
     /// that changes nothing.
     pub(crate) fn fold(&mut self, expr: &mut Expr) {
-        if expr.args.is_empty() && !matches!(expr.op, Op::Call(_) | Op::Array | Op::Json(..)) {
+        if expr.args.is_empty()
+            && !matches!(expr.op, Op::Call(_) | Op::Routine(_) | Op::Array | Op::Json(..))
+        {
             return;
         }
         work::spend(expr.args.len());
@@ -58,6 +60,10 @@ impl Folder {
             Op::Cast(cast) if cast.is_noop() => expr.args.remove(0),
             Op::Collate(outer) if matches!(&expr.args[0].op, Op::Uncollate(inner) if inner == outer) => {
                 expr.args.remove(0).args.remove(0)
+            }
+            Op::Routine(call) if let Some(mut body) = call.inlined.applied_to(&expr.args) => {
+                self.fold(&mut body);
+                body
             }
             Op::And | Op::Or => flatten(expr.op, expr.args),
             Op::Not => negate(expr.args.remove(0)),

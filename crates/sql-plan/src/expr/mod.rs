@@ -6,6 +6,7 @@ mod evaluate;
 mod fold;
 mod guard;
 mod imply;
+mod inline;
 mod routines;
 mod sql_json;
 
@@ -30,6 +31,7 @@ pub use evaluate::{
 pub(crate) use fold::Folder;
 pub use guard::{Guard, Guards};
 pub(crate) use imply::mirrored;
+pub use inline::InlineBody;
 
 /// The place of one value of the current row. Each is unique within its statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -202,6 +204,8 @@ pub enum Op {
     Window(Aggregator, usize),
     /// The next value of an identity column. Unlike `nextval`, it needs no right on the sequence.
     Identity(Oid),
+    /// `[name]`: the handle of this table's row on which that cursor stands.
+    CurrentRow(Oid),
     /// `[value]`: the value with a sort key for each string, so that it compares by a collation.
     Collate(Collating),
     /// `[value]`: undoes an [`Op::Collate`] with the same collation.
@@ -495,7 +499,7 @@ impl Op {
             Self::Cast(cast) => cast.volatility(),
             Self::Json(json, guards) => json.volatility().max(guards.volatility()),
             Self::Guard(guards) => guards.volatility(),
-            Self::Identity(_) => Volatility::Volatile,
+            Self::Identity(_) | Self::CurrentRow(_) => Volatility::Volatile,
             Self::Subquery(subquery) if subquery.is_volatile => Volatility::Volatile,
             Self::Subquery(_) | Self::Parameter(_) => Volatility::Stable,
             _ => Volatility::Immutable,

@@ -24,6 +24,8 @@ pub struct Scan {
     pub columns: Vec<usize>,
     /// Whether it also reads the handle, which only the row itself supplies.
     pub needs_handle: bool,
+    /// Whether an entry of an index may supply it instead, since it is seldom locked.
+    pub derives_handles: bool,
     /// A place among the table's indexes. `None` reads the whole table.
     pub index: Option<usize>,
     /// A row qualifies if it lies in any of these.
@@ -138,6 +140,7 @@ impl Scan {
             vars,
             columns: Vec::new(),
             needs_handle: false,
+            derives_handles: false,
             index: None,
             ranges: Vec::new(),
             direction: Direction::Forward,
@@ -192,7 +195,7 @@ impl Scan {
 
     /// Whether the index has all needed columns.
     pub(crate) fn is_covered_by(&self, index: &Index) -> bool {
-        !self.needs_handle
+        (!self.needs_handle || self.derives_handles)
             && self.columns.iter().all(|&position| self.table.covers(index, position))
     }
 

@@ -21,7 +21,7 @@ const LONG_STEPS_MAX: usize = 2_000_000;
 pub(crate) struct Recipe {
     pub(super) projection: Projection,
     pub(super) work: Work,
-    /// Only for rows, not for entries.
+    /// The handle of an entry has the entry's key.
     pub(super) with_handles: bool,
 }
 

@@ -15,7 +15,7 @@ use super::reader::{Reader, Recipe, Work, page_length};
 use super::skip_scan::SkipScan;
 use crate::SqlTransaction;
 use crate::errors::Attempt;
-use crate::format::row::Projection;
+use crate::format::row::{Handle, Projection};
 use crate::format::{keys, record};
 
 /// The first page of a scan that may stop early has at least this many rows.
@@ -39,6 +39,8 @@ pub(super) struct OpenScan {
     /// If present, it replaces the cursor whenever that ends.
     skip: Option<Box<SkipScan>>,
     access: Access,
+    /// Whether its reader returns the handles of entries.
+    derives_handles: bool,
     reader: Reader,
     /// The reader's recipe, if ranges should follow it.
     program: Option<Bytes>,
@@ -105,7 +107,9 @@ impl Access {
             return (search.map(Source::Terms).map_or(Self::Direct, fetch), None);
         }
         // A lock returns whole rows, so their size must bound a batch of handles.
-        if !scan.with_handles && scan.columns.iter().all(|column| table.covers(index, *column)) {
+        if (!scan.with_handles || scan.derives_handles)
+            && scan.columns.iter().all(|column| table.covers(index, *column))
+        {
             return (Self::Direct, Some(index));
         }
         let is_in_key =
@@ -133,6 +137,17 @@ fn rows_of_entries(
     Ok(places
         .into_iter()
         .map(move |key| Span { end: bytes.slice(key.start..=key.end), start: bytes.slice(key) }))
+}
+
+/// Turns the handle of each entry into that of its row.
+fn with_row_handles(table: &Table, entries: RowPage) -> Result<RowPage> {
+    let mut rows = entries.into_rows();
+    for row in &mut rows {
+        let entry = Handle::of_row(table, row)?;
+        let key = keys::row(table, entry.header.id, row);
+        row[table.columns.len()] = Handle { key, ..entry }.to_value();
+    }
+    Ok(RowPage::of_rows(rows))
 }
 
 fn missing_row(table: &Table) -> SqlError {
@@ -195,10 +210,15 @@ impl SqlTransaction {
     pub(super) fn open_scan(&mut self, scan: &Scan<'_>, work: Work) -> Attempt<OpenScan> {
         let Scan { table, with_handles, skips_first_column: skips, .. } = *scan;
         let (access, index) = Access::of(scan);
+        let derives_handles = with_handles
+            && matches!((&access, index), (Access::Direct, Some(index)) if !index.is_primary());
+        let row_key = table.primary_key().filter(|_| derives_handles);
         let projection = match (&access, index) {
             (Access::Direct, Some(index)) if !index.is_primary() => {
-                Projection::of_entries(table, index)
-                    .only(|position| scan.columns.contains(&position))
+                Projection::of_entries(table, index).only(|position| {
+                    scan.columns.contains(&position)
+                        || row_key.is_some_and(|key| key.has_key_column(position))
+                })
             }
             _ => Projection::of_rows(table, scan.columns.iter().copied()),
         };
@@ -236,6 +256,7 @@ impl SqlTransaction {
             cursor,
             skip: skips.then(|| SkipScan::new(scan, direction)).transpose()?,
             access,
+            derives_handles,
             program: (saves_traffic && !fetches)
                 .then(|| record::encode(&recipe))
                 .filter(|program| program.len() <= PROGRAM_BYTES_MAX),
@@ -262,6 +283,9 @@ impl SqlTransaction {
             rows.truncate(scan.rows_left);
             scan.rows_left -= rows.count();
             if rows.count() > 0 {
+                if scan.derives_handles {
+                    rows = with_row_handles(&scan.table, rows)?;
+                }
                 scan.memory.resize(rows.memory_size(), &self.share)?;
                 self.verify_read().await?;
                 self.contest.note_page(&scan.table, &rows);

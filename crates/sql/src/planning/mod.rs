@@ -164,7 +164,12 @@ impl Environment {
             return quorate_sql_bind::plan_call(call, &self.scope(), parameters);
         }
         let query = source.query().expect("only a statement with a query is planned");
-        let mut plan = quorate_sql_bind::plan(query, &self.scope(), parameters, facts)?;
+        let bind = if source.is_for_cursor() {
+            quorate_sql_bind::plan_cursor
+        } else {
+            quorate_sql_bind::plan
+        };
+        let mut plan = bind(query, &self.scope(), parameters, facts)?;
         if matches!(parameters, Parameters::Variables(_)) {
             return Ok(plan);
         }

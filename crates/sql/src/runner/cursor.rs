@@ -63,6 +63,7 @@ impl Runner<'_> {
 
     /// Fixes what a query sees, but reads nothing yet. A routine's change runs at once.
     pub(crate) async fn open_query(&mut self, invocation: Invocation<'_>) -> Result<Box<Rows>> {
+        invocation.source.plan_for_cursor();
         let plan = self.begin_query(invocation, Extent::Part).await?;
         self.admit_plan(&plan)?;
         if !plan.returns_rows {
@@ -123,10 +124,12 @@ impl Runner<'_> {
             }
         }
         self.pause(&mut rows);
+        let tables = rows.plan().map(|plan| plan.cursor_tables.clone());
         let formats = Formats(Vec::from_iter(options.is_binary.then_some(Format::Binary)));
         let portal = self.open_portal(name, formats, State::Started(rows), bytes)?;
         portal.is_held = options.is_held;
         portal.position.past = past;
+        portal.position.row.tables = tables.unwrap_or_default();
         portal.text = Some(Arc::clone(&invocation.source.text));
         Ok(())
     }
@@ -180,9 +183,10 @@ impl Runner<'_> {
         let (mut buffer, mut last) = (RowBuffer::default(), None);
         let (mut number, mut count) = (route.first, 0);
         while count < route.count
-            && let Some(row) =
+            && let Some(mut row) =
                 self.seek(rows, position, number, route.count - count - 1, &mut client).await?
         {
+            position.row.take_from(&mut row);
             count += 1;
             number = number.saturating_add_signed(route.step);
             match kept {
@@ -224,6 +228,10 @@ impl Runner<'_> {
     /// Lets these cursors outlast the transaction. Their functions can open and close others.
     pub(super) async fn store_cursors(&mut self, stays: fn(&Portal) -> bool) -> Result<()> {
         let _may_rest = self.environment.share.may_rest();
+        self.environment
+            .portals
+            .values_mut()
+            .for_each(|portal| portal.position.row.is_outdated = true);
         let is_due = |_: &String, portal: &mut Portal| stays(portal) && portal.needs_transaction();
         while let Some((name, mut portal)) =
             { self.environment.portals.extract_if(.., is_due).next() }

@@ -8,6 +8,7 @@
 
 mod activity;
 mod constraints;
+mod current_row;
 mod cursor;
 mod explain;
 mod plan_locks;

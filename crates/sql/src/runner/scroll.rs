@@ -15,6 +15,7 @@ use quorate_sql_store::StatementView;
 use quorate_sql_types::{Result, SqlError, SqlState, Value, work};
 
 use super::Runner;
+use super::current_row::CurrentRow;
 use super::rows::Rows;
 use crate::Client;
 
@@ -25,6 +26,7 @@ pub(crate) struct Position {
     /// The rows that the query has delivered.
     read: u64,
     pub(super) past: Past,
+    pub(super) row: CurrentRow,
 }
 
 /// How a cursor reaches the rows that it has passed.
@@ -91,6 +93,7 @@ impl Position {
     pub(super) fn pass(&mut self, rows: u64) {
         self.current += rows;
         self.read += rows;
+        self.row.handles.clear();
     }
 
     /// A count from the end needs a cursor that has read all rows.

@@ -1,0 +1,52 @@
+//! The stored rows on which a cursor stands, for WHERE CURRENT OF.
+
+use quorate_sql_schema::Row;
+use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
+
+use crate::environment::Environment;
+
+#[derive(Default)]
+pub(super) struct CurrentRow {
+    /// The plan's `cursor_tables`.
+    pub(super) tables: Vec<Oid>,
+    /// One for each table, or none if the cursor is on no row.
+    pub(super) handles: Vec<Value>,
+    /// The cursor has outlasted its transaction, and so its locks.
+    pub(super) is_outdated: bool,
+}
+
+impl CurrentRow {
+    /// Takes the handles from the end of a row that the cursor has reached.
+    pub(super) fn take_from(&mut self, row: &mut Row) {
+        self.handles.clear();
+        self.handles.extend(row.drain(row.len() - self.tables.len()..));
+    }
+}
+
+impl Environment {
+    pub(crate) fn handle_under_cursor(&self, name: Option<&str>, table: Oid) -> Result<Value> {
+        let name = name.ok_or_else(|| {
+            SqlError::new(SqlState::UNDEFINED_OBJECT, "the cursor variable of CURRENT OF is null")
+        })?;
+        let error =
+            |code, problem: &str| SqlError::new(code, format!("cursor \"{name}\" {problem}"));
+        let portal = self.portals.get(name);
+        let position =
+            &portal.ok_or_else(|| error(SqlState::INVALID_CURSOR_NAME, "does not exist"))?.position;
+        let CurrentRow { tables, handles, is_outdated } = &position.row;
+        let table_name = self.catalog.table(table).map_or("", |table| &table.name);
+        let mut places = (0..tables.len()).filter(|place| tables[*place] == table);
+        let problem = match (places.next(), places.next()) {
+            _ if *is_outdated => "is held from a previous transaction".into(),
+            (None, _) => format!("is not a simply updatable scan of table \"{table_name}\""),
+            (Some(_), Some(_)) => {
+                format!("has multiple FOR UPDATE/SHARE references to table \"{table_name}\"")
+            }
+            (Some(place), None) => match handles.get(place).filter(|_| position.is_on_row()) {
+                Some(handle) => return Ok(handle.clone()),
+                None => "is not positioned on a row".into(),
+            },
+        };
+        Err(error(SqlState::INVALID_CURSOR_STATE, &problem))
+    }
+}
