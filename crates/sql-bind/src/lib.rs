@@ -86,7 +86,7 @@ pub use statement::{
 };
 pub use target::updatable_columns;
 pub use trigger_condition::{describe_trigger_condition, plan_trigger_condition};
-pub use user_aggregate::has_values_of;
+pub use user_aggregate::{SupportFunction, find_support_function, has_values_of};
 pub use variables::{TransitionTable, VariableConflict, Variables};
 pub use view::{describe_view, is_security_invoker};
 

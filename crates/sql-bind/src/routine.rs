@@ -16,6 +16,7 @@ use crate::names::Clause;
 use crate::overload::{Chosen, written_parameters};
 use crate::record::Field;
 use crate::stored::{add_once, record};
+use crate::user_aggregate::check_plain;
 use crate::{Binder, Column, Parameters, Rows, Scope, at, error};
 
 /// The levels that binding a default counts as. It can call its own routine.
@@ -116,7 +117,7 @@ impl<'a> Binder<'a> {
         let fields = self.declared_fields(&call.fields);
         let head = self.printer.is_some().then(|| self.printed_head(written, chosen, &args));
         let mut bound = if let RoutineBody::Aggregate(parts) = &chosen.routine.body {
-            self.user_aggregate(written, &call, parts, &binding, args)?
+            self.user_aggregate(written, &call, &parts.steps, &binding, args)?
         } else {
             check_no_aggregate_clause(written)?;
             if chosen.routine.returns_set {
@@ -222,7 +223,9 @@ impl<'a> Binder<'a> {
     /// Calls the function of a cast or an aggregate, which can be built in. The caller sees to EXECUTE.
     pub(crate) fn call_by_oid(&mut self, oid: Oid, mut args: Vec<Expr>) -> Result<Expr> {
         if let Some(entry) = entry_with_oid(oid) {
-            return self.apply(&self.resolver().entry(entry, &types_of(&args))?, args);
+            let resolved = self.resolver().entry(entry, &types_of(&args))?;
+            check_plain(resolved.function)?;
+            return self.apply(&resolved, args);
         }
         let routine = self.routine_with_oid(oid)?;
         let declared = routine.input_types();

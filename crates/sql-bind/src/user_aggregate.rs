@@ -1,26 +1,35 @@
-//! Calls of users' aggregates.
+//! Calls of users' aggregates, and the choice of their functions.
 
-use quorate_sql_functions::{Binding, entry_with_oid};
+use quorate_sql_functions::{
+    Binding, CallShape, Class, Function, FunctionKind, Role, entry_with_oid,
+};
 use quorate_sql_parser::ast;
 use quorate_sql_plan::RoutineCall;
 use quorate_sql_plan::expr::{Aggregator, Derivation, Expr, Op, Reduction, Var};
-use quorate_sql_schema::{Routine, UserAggregate};
-use quorate_sql_types::{Result, Type};
+use quorate_sql_schema::{AggregateSteps, Routine, RoutineKind, StateAccess};
+use quorate_sql_types::{DRAWN_OIDS_END, Oid, Result, SqlState, Type};
 
-use crate::{Binder, Parameters, error};
+use crate::{Binder, Parameters, Scope, error, unsupported};
 
 impl Binder<'_> {
     pub(crate) fn user_aggregate(
         &mut self,
         written: &ast::Call,
         call: &RoutineCall,
-        parts: &UserAggregate,
+        parts: &AggregateSteps,
         binding: &Binding,
         args: Vec<Expr>,
     ) -> Result<Expr> {
         let routine = &call.routine;
         if !written.argument_names.is_empty() && written.over.is_none() {
             return Err(error!(FEATURE_NOT_SUPPORTED, 0, "aggregates cannot use named arguments"));
+        }
+        if written.over.is_some() && parts.finish_access != StateAccess::ReadOnly {
+            let problem = "does not support use as a window function";
+            return Err(error!(
+                FEATURE_NOT_SUPPORTED,
+                0, "aggregate function {} {problem}", routine.name
+            ));
         }
         self.need_execute(routine.oid);
         // It is the aggregate's owner who needs the right on its functions.
@@ -45,7 +54,7 @@ impl Binder<'_> {
     fn reduction(
         &mut self,
         routine: &Routine,
-        parts: &UserAggregate,
+        parts: &AggregateSteps,
         state: Type,
         args: &[Expr],
     ) -> Result<Reduction> {
@@ -100,4 +109,100 @@ pub fn has_values_of(source: Type, target: Type) -> bool {
             (Type::VARCHAR, Type::TEXT) | (Type::TEXT, Type::VARCHAR) | (Type::CIDR, Type::INET)
         )
         || source.holds_oid() && target == Type::OID
+}
+
+/// A function that CREATE AGGREGATE names.
+pub struct SupportFunction {
+    /// It can be built in.
+    pub oid: Oid,
+    /// For the given arguments. It is polymorphic only if one of them is.
+    pub result: Type,
+    /// Whether a NULL argument skips the call.
+    pub is_strict: bool,
+}
+
+/// Resolution needs actual types. So each polymorphic family poses as an enum that no catalog has.
+fn stand_in(ty: Type) -> Type {
+    let [element, compatible] = [2, 4].map(|distance| Type::of_enum(DRAWN_OIDS_END - distance));
+    match ty {
+        Type::ANYELEMENT | Type::ANYNONARRAY | Type::ANYENUM => element,
+        Type::ANYCOMPATIBLE | Type::ANYCOMPATIBLENONARRAY => compatible,
+        Type::ANYARRAY => element.array().unwrap_or(ty),
+        Type::ANYCOMPATIBLEARRAY => compatible.array().unwrap_or(ty),
+        _ => ty,
+    }
+}
+
+/// Finds the function that takes these types without a conversion. They can be polymorphic.
+///
+/// # Errors
+/// 42883 if there is none, 42804 if it needs a cast or returns a set, and 0A000 if Quorate lacks it.
+pub fn find_support_function(
+    name: &ast::QualifiedName,
+    declared: &[Type],
+    scope: &Scope<'_>,
+) -> Result<SupportFunction> {
+    let mut binder = Binder::new(scope, Parameters::None);
+    let (types, resolver) =
+        (Vec::from_iter(declared.iter().copied().map(stand_in)), binder.resolver());
+    let written = CallShape::positional(declared);
+    let undefined =
+        || error!(UNDEFINED_FUNCTION, 0, "function {} does not exist", written.describe(name));
+    let call = CallShape { passes_array: true, ..CallShape::positional(&types) };
+    let chosen = binder.choose_by_path(name, call, RoutineKind::Function)?;
+    let (mut found, returns_set, parameters) = if let Some(routine) = chosen.map(|own| own.routine)
+    {
+        let inputs = routine.input_types();
+        if routine.kind != RoutineKind::Function || inputs.len() != types.len() {
+            return Err(undefined());
+        }
+        let binding = resolver.bind_polymorphic(&inputs, &types)?;
+        let Routine { oid, is_strict, returns_set, result, .. } = **routine;
+        let parameters = inputs.iter().map(|ty| binding.type_for(*ty)).collect::<Result<_>>()?;
+        (
+            SupportFunction { oid, result: binding.type_for(result)?, is_strict },
+            returns_set,
+            parameters,
+        )
+    } else {
+        let resolved = resolver.function(&name.name, &types).map_err(|error| {
+            if error.code == SqlState::UNDEFINED_FUNCTION { undefined() } else { error }
+        })?;
+        let entry = resolved.function.entry();
+        let is_plain =
+            matches!(entry.class, Class::Function | Class::SetReturning) && entry.oid != 0;
+        let has_parameters =
+            entry.parameters.len() == types.len() && resolved.function.variadic_from().is_none();
+        if !is_plain || !has_parameters || !binder.is_callable(name)? {
+            return Err(undefined());
+        }
+        check_plain(resolved.function)?;
+        let found =
+            SupportFunction { oid: entry.oid, result: resolved.result, is_strict: entry.is_strict };
+        (found, entry.class == Class::SetReturning, resolved.arguments)
+    };
+    if returns_set || !types.iter().zip(&parameters).all(|(given, own)| has_values_of(*given, *own))
+    {
+        let problem = if returns_set { "returns a set" } else { "requires run-time type coercion" };
+        return Err(error!(DATATYPE_MISMATCH, 0, "function {} {problem}", written.describe(name)));
+    }
+    let families =
+        [Type::ANYELEMENT, Type::ANYARRAY, Type::ANYCOMPATIBLE, Type::ANYCOMPATIBLEARRAY];
+    let mut originals = declared.iter().copied().chain(families);
+    found.result = originals.find(|ty| stand_in(*ty) == found.result).unwrap_or(found.result);
+    Ok(found)
+}
+
+/// Some built-in functions work only where a statement names them.
+pub(crate) fn check_plain(function: Function) -> Result<()> {
+    use Role::{CollationOf, TakesColumns, TestsRecord, TypeOf};
+    if matches!(function.kind(), FunctionKind::Effect(_))
+        || matches!(function.role(), Some(CollationOf | TakesColumns | TestsRecord | TypeOf))
+    {
+        return Err(unsupported(
+            format_args!("function {} in an aggregate or a cast", function.name()),
+            0,
+        ));
+    }
+    Ok(())
 }

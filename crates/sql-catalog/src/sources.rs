@@ -7,8 +7,8 @@ use quorate_sql_schema::{Domain, Relation, Routine, Row, Table, VirtualScan};
 use quorate_sql_types::{Result, SqlError, Value};
 
 use crate::pg::{
-    cluster, collations, columns, comments, constraints, dependencies, publications, relations,
-    roles, types,
+    aggregates, cluster, collations, columns, comments, constraints, dependencies, publications,
+    relations, roles, types,
 };
 use crate::{Sink, Viewer, fixed, standard};
 
@@ -74,6 +74,8 @@ fn source(table: &str) -> Option<Source> {
         "pg_publication_rel" => Tables(publications::listings),
         "pg_publication_tables" => Tables(publications::tables),
         "pg_type" => Whole(types::types),
+        "pg_aggregate" => Whole(aggregates::aggregates),
+        "pg_cast" => Whole(aggregates::casts),
         "pg_enum" => Whole(types::labels),
         "pg_proc" => Whole(crate::pg::routines::functions),
         "pg_collation" => Whole(collations::collations),
@@ -89,7 +91,7 @@ fn source(table: &str) -> Option<Source> {
         "pg_auth_members" => Whole(roles::memberships),
         "pg_default_acl" => Whole(roles::default_privileges),
         "pg_init_privs" => Whole(roles::initial_privileges),
-        "pg_am" | "pg_cast" | "pg_language" | "pg_opclass" | "pg_operator" | "pg_opfamily"
+        "pg_am" | "pg_language" | "pg_opclass" | "pg_operator" | "pg_opfamily"
         | "pg_tablespace" => Whole(|_, out| fixed::emit_rows(out)),
         "pg_trigger" => Relations(crate::pg::triggers::triggers),
         _ => return standard_source(table),

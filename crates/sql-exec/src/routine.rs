@@ -17,8 +17,24 @@ const CALL_STEPS: usize = 50;
 /// Evaluates an expression outside any plan. Each variable is a position in `row`.
 ///
 /// # Errors
-/// Those of the expression, and 0A000 if it must wait for anything but a routine.
+/// Those of the expression, 42501, and 0A000 if it must wait for anything but a routine.
 pub async fn evaluate(expr: &Expr, row: &[Value], context: &mut Context<'_>) -> Result<Value> {
+    evaluate_with(expr, row, Rights::Unchecked, context).await
+}
+
+/// The state of the right EXECUTE on an expression's routines.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Rights {
+    Checked,
+    Unchecked,
+}
+
+pub(crate) async fn evaluate_with(
+    expr: &Expr,
+    row: &[Value],
+    rights: Rights,
+    context: &mut Context<'_>,
+) -> Result<Value> {
     let mut journal = Vec::new();
     loop {
         let result = {
@@ -36,6 +52,9 @@ pub async fn evaluate(expr: &Expr, row: &[Value], context: &mut Context<'_>) -> 
         let Wanted::Routine(call) = request.wanted else {
             return Err(SqlError::unsupported("a function with side effects in this place"));
         };
+        if rights == Rights::Unchecked {
+            context.host.check_execute(&[call.routine.oid])?;
+        }
         journal.push(context.host.call_routine(&call, request.arguments, context.storage).await?);
     }
 }

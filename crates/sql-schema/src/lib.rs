@@ -52,8 +52,8 @@ pub use publication::{Listing, Message, Operation, Publication, PublishedSchema,
 pub use references::{names_objects, renumbered_value};
 pub use relation::{ColumnRef, Relation, Sequence, View, VirtualScan, VirtualTable};
 pub use routine::{
-    Parallel, ParameterMode, Routine, RoutineBody, RoutineKind, RoutineParameter, RoutineSetting,
-    UserAggregate, UserCast,
+    AggregateSteps, Parallel, ParameterMode, Routine, RoutineBody, RoutineKind, RoutineParameter,
+    RoutineSetting, StateAccess, UserAggregate, UserCast,
 };
 pub use row_type::{Composite, FormerColumns};
 pub use rules::{NamedRule, Rule};

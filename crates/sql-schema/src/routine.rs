@@ -182,6 +182,32 @@ pub struct RoutineSetting {
 /// The parts of an aggregate. Its functions can be built in.
 #[derive(Clone, Debug, PartialEq)]
 pub struct UserAggregate {
+    /// What a call runs. The other parts only tune PostgreSQL, and are kept for dumps.
+    pub steps: AggregateSteps,
+    /// MSFUNC, MSTYPE and their kin.
+    pub moving: Option<AggregateSteps>,
+    /// MINVFUNC.
+    pub inverse: Option<Oid>,
+    /// COMBINEFUNC.
+    pub combine: Option<Oid>,
+    /// SORTOP, which is built in.
+    pub sort_operator: Option<Oid>,
+}
+
+/// The values of FINALFUNC_MODIFY. Only the first allows a call over a window.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StateAccess {
+    /// READ_ONLY.
+    ReadOnly,
+    /// SHAREABLE.
+    Shareable,
+    /// READ_WRITE.
+    ReadWrite,
+}
+
+/// One way to compute an aggregate.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AggregateSteps {
     /// SFUNC.
     pub transition: Oid,
     /// STYPE.
@@ -192,6 +218,10 @@ pub struct UserAggregate {
     pub finish: Option<Oid>,
     /// FINALFUNC_EXTRA.
     pub finish_takes_arguments: bool,
+    /// FINALFUNC_MODIFY.
+    pub finish_access: StateAccess,
+    /// SSPACE.
+    pub state_bytes: i32,
 }
 
 /// A row of `pg_cast` that a user has created.

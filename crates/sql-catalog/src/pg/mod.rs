@@ -1,5 +1,6 @@
 //! The tables and views of `pg_catalog`.
 
+pub(crate) mod aggregates;
 pub(crate) mod cluster;
 pub(crate) mod collations;
 pub(crate) mod columns;

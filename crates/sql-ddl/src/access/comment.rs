@@ -1,7 +1,5 @@
 //! COMMENT.
 
-use quorate_sql_bind::resolve_type;
-use quorate_sql_parser::TypeName;
 use quorate_sql_parser::access::{Class, Subject};
 use quorate_sql_parser::ddl::ObjectKind;
 use quorate_sql_schema::{Address, Extension, Part, Relation};
@@ -47,23 +45,6 @@ impl Context<'_> {
         }
         self.put_properties(properties);
         Ok(())
-    }
-
-    /// Finds a cast from or to a type of the user's.
-    pub(crate) fn own_cast(&self, names: &[TypeName; 2]) -> Result<Oid> {
-        let resolve = |name| self.bind(|scope| Ok(resolve_type(name, scope)?.0));
-        let (source, target) = (resolve(&names[0])?, resolve(&names[1])?);
-        let Some(cast) = self.catalog().user_cast(self.database, source, target) else {
-            return Err(error!(
-                UNDEFINED_OBJECT,
-                "cast from type {source} to type {target} does not exist"
-            ));
-        };
-        let mut definitions = source.definition().into_iter().chain(target.definition());
-        if self.is_superuser() || definitions.any(|oid| self.require_ownership(oid).is_ok()) {
-            return Ok(cast.oid);
-        }
-        Err(error!(INSUFFICIENT_PRIVILEGE, "must be owner of type {source} or type {target}"))
     }
 
     /// An object of the user's, and the part of it.

@@ -73,7 +73,7 @@ impl Context<'_> {
         self.catalog().header(object).ok_or_else(|| vanished(object))
     }
 
-    fn require_ownership(&self, object: Oid) -> Result<()> {
+    pub(crate) fn require_ownership(&self, object: Oid) -> Result<()> {
         self.header(object).and_then(|it| self.check_owner(it.owner, it.noun, it.name))
     }
 

@@ -4,6 +4,8 @@
 //! signatures unique, the definition's claim admits one writer, and each dependent keeps the
 //! routine's existence until it commits.
 
+mod aggregate;
+mod cast;
 mod create;
 mod lookup;
 mod options;

@@ -11,7 +11,7 @@ use quorate_sql_bind::{
     print_trigger_condition, print_view,
 };
 use quorate_sql_constraints::Formula;
-use quorate_sql_plan::expr::{Evaluator, Expr};
+use quorate_sql_plan::expr::Expr;
 use quorate_sql_schema::{Address, Relation, TableLock, View, Wait};
 use quorate_sql_schema::{Catalog, Column, ColumnId, Scan, Storage, StoredSql, Table};
 use quorate_sql_store::Claim;
@@ -241,9 +241,9 @@ impl Context<'_> {
             let mut cursor = self.transaction.scan(Scan::all(&table, &positions))?;
             while let Some(rows) = self.transaction.next(&mut cursor).await? {
                 for row in &rows {
-                    positions
-                        .iter()
-                        .try_for_each(|own| self.check_value(&table, *own, &row[*own], demand))?;
+                    for &own in &positions {
+                        self.check_value(&table, own, &row[own], demand).await?;
+                    }
                 }
                 yield_now().await;
             }
@@ -251,7 +251,7 @@ impl Context<'_> {
         Ok(())
     }
 
-    fn check_value(
+    async fn check_value(
         &mut self,
         table: &Table,
         position: usize,
@@ -259,18 +259,18 @@ impl Context<'_> {
         demand: &Demand,
     ) -> Result<()> {
         let (name, column) = (&table.name, &table.columns[position].name);
-        let subject = format_args!("column \"{column}\" of table \"{name}\" contains");
+        let subject = || format!("column \"{column}\" of table \"{name}\" contains");
         let error = match demand {
             Demand::NotNull if value.is_null() => {
-                error!(NOT_NULL_VIOLATION, "{subject} null values")
+                error!(NOT_NULL_VIOLATION, "{} null values", subject())
             }
             Demand::NotNull => return Ok(()),
             Demand::Check(condition) => {
-                let mut evaluator = Evaluator::new(std::slice::from_ref(value), &[], self.host);
-                if evaluator.immediate(condition)?.as_bool() != Some(false) {
+                let row = std::slice::from_ref(value);
+                if self.enforcer().value(condition, row).await?.as_bool() != Some(false) {
                     return Ok(());
                 }
-                error!(CHECK_VIOLATION, "{subject} values that violate the new constraint")
+                error!(CHECK_VIOLATION, "{} values that violate the new constraint", subject())
             }
         };
         Err(error.with_table(name).with_column(column))

@@ -7,8 +7,9 @@ use quorate_sql_plan::expr::{Expr, Reduction};
 use quorate_sql_resources::Reservation;
 use quorate_sql_types::{Result, Value};
 
+use crate::Context;
+use crate::routine::{Rights, evaluate_with};
 use crate::run::{ROW_STEPS, Run};
-use crate::{Context, evaluate};
 
 pub(super) struct Reducing {
     reduction: Arc<Reduction>,
@@ -18,7 +19,8 @@ pub(super) struct Reducing {
 
 async fn compute(expr: &Expr, row: &[Value], run: &mut Run<'_>) -> Result<Value> {
     run.state.steps += ROW_STEPS;
-    evaluate(expr, row, &mut Context { storage: run.storage, host: run.host }).await
+    let context = &mut Context { storage: run.storage, host: run.host };
+    evaluate_with(expr, row, Rights::Checked, context).await
 }
 
 impl Reducing {

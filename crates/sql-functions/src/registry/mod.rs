@@ -52,6 +52,7 @@ const BUILT_IN: &[&[Definition]] = &[
     scalar::string::DEFINITIONS,
     scalar::syntax::DEFINITIONS,
     scalar::time::DEFINITIONS,
+    scalar::transition::DEFINITIONS,
     sets::DEFINITIONS,
     template::DEFINITIONS,
 ];

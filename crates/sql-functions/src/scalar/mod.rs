@@ -24,6 +24,7 @@ pub(crate) mod string;
 pub(crate) mod syntax;
 pub(crate) mod time;
 pub(crate) mod transcendental;
+pub(crate) mod transition;
 
 use quorate_sql_types::SqlError;
 use quorate_sql_types::{CastContext, Result, Type, Value};

@@ -33,7 +33,7 @@ fn subject(tokens: &mut Tokens<'_>) -> Result<Subject> {
         "publication" => return tokens.identifier().map(Subject::Publication),
         "collation" => return tokens.qualified_name().map(Subject::Collation),
         "column" => return column(tokens),
-        "cast" => return tokens.parenthesized(cast),
+        "cast" => return Ok(Subject::Cast(crate::ddl::cast::types(tokens)?.into())),
         "trigger" => {
             let name = tokens.identifier()?;
             tokens.expect("on")?;
@@ -53,12 +53,6 @@ fn subject(tokens: &mut Tokens<'_>) -> Result<Subject> {
         }
     };
     Ok(Subject::Object(class, object_name(tokens, class)?))
-}
-
-fn cast(tokens: &mut Tokens<'_>) -> Result<Subject> {
-    let source = tokens.type_name()?;
-    tokens.expect("as")?;
-    Ok(Subject::Cast([source, tokens.type_name()?].into()))
 }
 
 /// `[schema.]table.column`.

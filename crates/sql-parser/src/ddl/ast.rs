@@ -57,6 +57,12 @@ pub enum Ddl {
     AlterPublication(String, PublicationChange),
     /// A statement about functions, procedures or aggregates.
     Routine(RoutineClass, Box<RoutineStatement>),
+    /// CREATE AGGREGATE.
+    CreateAggregate(Box<super::CreateAggregate>),
+    /// CREATE CAST.
+    CreateCast(Box<super::CreateCast>),
+    /// DROP CAST.
+    DropCast(Box<super::DropCast>),
     /// `CREATE TRIGGER`.
     CreateTrigger(Box<CreateTrigger>),
     /// `ALTER TRIGGER`, with its relation.
@@ -112,6 +118,9 @@ impl Ddl {
             Self::CreateExtension(_) => "CREATE EXTENSION",
             Self::CreatePublication(_) => "CREATE PUBLICATION",
             Self::AlterPublication(..) => "ALTER PUBLICATION",
+            Self::CreateAggregate(_) => "CREATE AGGREGATE",
+            Self::CreateCast(_) => "CREATE CAST",
+            Self::DropCast(_) => "DROP CAST",
             Self::Routine(class, statement) => statement.command(*class),
             Self::CreateTrigger(_) => "CREATE TRIGGER",
             Self::RenameTrigger(..) => "ALTER TRIGGER",

@@ -1,7 +1,9 @@
 //! Changes of the schema.
 
+mod aggregate;
 mod alter;
 mod ast;
+pub(crate) mod cast;
 mod collation;
 mod constraint;
 mod domain;
@@ -17,7 +19,9 @@ mod trigger;
 mod user_type;
 mod vacuum;
 
+pub use aggregate::{AggregateOptions, CreateAggregate, StepOptions};
 pub use ast::*;
+pub use cast::{CreateCast, DropCast};
 pub use collation::{CollationChange, CollationSource, CreateCollation};
 pub use domain::{CreateDomain, DomainChange, DomainConstraint};
 pub use materialized::{CreateMaterialized, Refresh};
@@ -31,7 +35,7 @@ pub use user_type::{AttributeChange, CreateExtension, HeaderChange, LabelPlace, 
 use crate::{QualifiedName, Tokens};
 
 /// PostgreSQL's other objects. A longer name comes before its prefix.
-const UNSUPPORTED_OBJECTS: &str = "access method,aggregate,cast,\
+const UNSUPPORTED_OBJECTS: &str = "access method,\
     conversion,default conversion,event trigger,foreign data wrapper,\
     foreign table,language,large object,operator,policy,\
     procedural language,recursive view,rule,server,statistics,\
@@ -62,6 +66,8 @@ fn create(tokens: &mut Tokens<'_>) -> Result<Ddl> {
         if tokens.eat_all(&["or", "replace"]) { Existing::Replace } else { Existing::Refuse };
     match tokens.symbol(0) {
         "function" | "procedure" => return routine::create(tokens, existing),
+        "aggregate" => return aggregate::create(tokens, existing),
+        _ if existing == Existing::Refuse && tokens.eat("cast") => return cast::create(tokens),
         "trigger" | "constraint" => return trigger::create(tokens, existing),
         "trusted" | "procedural" | "language" => return routine::create_language(tokens, existing),
         _ => tokens.reset(start),
@@ -136,6 +142,9 @@ fn alter(tokens: &mut Tokens<'_>) -> Result<Ddl> {
 }
 
 fn drop(tokens: &mut Tokens<'_>) -> Result<Ddl> {
+    if tokens.eat("cast") {
+        return cast::drop(tokens);
+    }
     if tokens.eat("trigger") {
         return trigger::drop(tokens);
     }
@@ -305,6 +314,8 @@ mod tests {
             "ALTER ROUTINE f(int) STRICT RESET ALL; DROP AGGREGATE IF EXISTS a(*) CASCADE",
             "CREATE TRIGGER g AFTER UPDATE OF a ON t REFERENCING OLD TABLE o EXECUTE FUNCTION f(1)",
             "ALTER TABLE t ENABLE ALWAYS TRIGGER g; ALTER TRIGGER g ON t RENAME TO h",
+            "CREATE AGGREGATE a (int) (SFUNC = f, STYPE = 'int4', SORTOP = OPERATOR(<), SSPACE = 1)",
+            "CREATE CAST (a AS b) WITH FUNCTION f(a) AS IMPLICIT; DROP CAST IF EXISTS (a AS b)",
             "ALTER SYSTEM SET a.b TO 1; ALTER SCHEMA s OWNER TO CURRENT_USER",
         ];
         quorate_fuzz::fuzz(1, &samples, |bytes| {

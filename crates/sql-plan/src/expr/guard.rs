@@ -88,7 +88,10 @@ impl Guards {
         if self.steps.is_empty() { value } else { value.within(Op::Guard(self)) }
     }
 
-    /// For guards that call no routine.
+    /// For `pg_input_is_valid`, which cannot wait.
+    ///
+    /// # Errors
+    /// Those of the steps, and 0A000 if one calls a routine.
     pub fn apply(&self, value: Value, context: &mut dyn FunctionContext) -> Result<Value> {
         Evaluator::new(&[], &[], context).guarded(self, value).map_err(Stop::into_error)
     }

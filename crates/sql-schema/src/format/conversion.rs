@@ -42,6 +42,7 @@ conversions! {
     bool as bool: |flag| *flag, |form| Some(form);
     u8 as u8: |number| *number, |form| Some(form);
     u32 as u32: |number| *number, |form| Some(form);
+    i32 as i32: |number| *number, |form| Some(form);
     u64 as u64: |number| *number, |form| Some(form);
     i64 as i64: |number| *number, |form| Some(form);
     f32 as f32: |number| *number, |form| Some(form);

@@ -50,11 +50,20 @@ structs! {
         4 output: String [string],
     }
     UserAggregate {
+        1 steps: AggregateSteps [message, required],
+        2 moving: Option<AggregateSteps> [message, optional],
+        3 inverse: Option<u32> [uint32, optional],
+        4 combine: Option<u32> [uint32, optional],
+        5 sort_operator: Option<u32> [uint32, optional],
+    }
+    AggregateSteps {
         1 transition: u32 [uint32],
         2 state: u64 [uint64],
         3 initial: Option<String> [string, optional],
         4 finish: Option<u32> [uint32, optional],
         5 finish_takes_arguments: bool [bool],
+        6 finish_access: StateAccess [message, required],
+        7 state_bytes: i32 [sint32],
     }
     UserCast {
         1 oid: u32 [uint32],
@@ -115,6 +124,11 @@ enums! {
         1 Unsafe [message],
         2 Restricted [message],
         3 Safe [message],
+    }
+    StateAccess in state_access {
+        1 ReadOnly [message],
+        2 Shareable [message],
+        3 ReadWrite [message],
     }
     CastContext in cast_context {
         1 Implicit [message],

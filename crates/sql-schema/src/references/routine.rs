@@ -3,7 +3,7 @@
 use super::Walk;
 use crate::DependencyKind::{Automatic, Normal};
 use crate::{Address, Part, Routine, RoutineBody, RoutineParameter, Trigger, TriggerConstraint};
-use crate::{UserAggregate, UserCast};
+use crate::{AggregateSteps, UserAggregate, UserCast};
 
 impl Walk<'_> {
     pub(super) fn routine(&mut self, routine: &mut Routine) {
@@ -28,11 +28,21 @@ impl Walk<'_> {
     }
 
     fn aggregate(&mut self, aggregate: &mut UserAggregate) {
-        let UserAggregate { transition, state, finish, initial: _, finish_takes_arguments: _ } =
-            aggregate;
-        self.needs_object(transition, Normal);
-        finish.iter_mut().for_each(|oid| self.needs_object(oid, Normal));
-        self.needs_type(state);
+        let UserAggregate { steps, moving, inverse, combine, sort_operator: _ } = aggregate;
+        for steps in moving.iter_mut().chain([steps]) {
+            let AggregateSteps {
+                transition,
+                state,
+                finish,
+                initial: _,
+                finish_takes_arguments: _,
+                finish_access: _,
+                state_bytes: _,
+            } = steps;
+            finish.iter_mut().chain([transition]).for_each(|oid| self.needs_object(oid, Normal));
+            self.needs_type(state);
+        }
+        inverse.iter_mut().chain(combine).for_each(|oid| self.needs_object(oid, Normal));
     }
 
     pub(super) fn cast(&mut self, cast: &mut UserCast) {
