@@ -215,20 +215,17 @@ impl Binder<'_> {
         target: (Type, Typmod),
         position: u32,
     ) -> Result<Expr> {
+        let refusal =
+            |from| error!(CANNOT_COERCE, position, "cannot cast type {from} to {}", target.0);
         // A cast to a polymorphic type only tests the value's type.
         let fits = match target.0 {
             Type::ANYELEMENT | Type::ANYCOMPATIBLE => true,
             Type::ANYNONARRAY | Type::ANYCOMPATIBLENONARRAY => !expr.ty.base().is_array(),
-            Type::ANYCOMPATIBLEARRAY => expr.ty.is_array(),
+            Type::ANYCOMPATIBLEARRAY => expr.ty.base().is_array() || expr.ty == Type::UNKNOWN,
             Type::ANYENUM => expr.ty.is_enum(),
-            _ => false,
+            _ => return self.convert_to_fit(expr, target, CastContext::Explicit, &refusal),
         };
-        if fits {
-            return Ok(expr);
-        }
-        self.convert_to_fit(expr, target, CastContext::Explicit, &|from| {
-            error!(CANNOT_COERCE, position, "cannot cast type {from} to {}", target.0)
-        })
+        if fits { Ok(expr) } else { Err(refusal(expr.ty)) }
     }
 
     /// Converts a value for a column. `ty` is the column's type, or that of its elements.

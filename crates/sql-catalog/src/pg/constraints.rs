@@ -74,9 +74,7 @@ pub(crate) fn constraints(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> R
         let mut columns = it.rule.columns(table);
         match it.rule {
             Rule::NotNull(_) => {}
-            Rule::Trigger(constraint) => {
-                fill!(out, connoinherit = true, confrelid = constraint.referenced.unwrap_or(0))
-            }
+            Rule::Trigger(_) => fill!(out, connoinherit = true),
             Rule::Check(check) => {
                 if columns.is_empty() && check.condition.uses_row_type(table.oid) {
                     // PostgreSQL's number for the whole row.
