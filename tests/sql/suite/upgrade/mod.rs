@@ -123,7 +123,7 @@ async fn a_new_cluster_starts_at_the_level_that_its_founder_offers() {
 
 #[tokio::test]
 async fn level_1_stores_no_routine_and_no_trigger() {
-    let cluster = start(1, &[HOLD]).await;
+    let cluster = crate::start(1, &[HOLD]).await;
     let session = &mut cluster.connect(0).await;
     let trigger = "CREATE TRIGGER g BEFORE UPDATE ON t FOR EACH ROW
         EXECUTE FUNCTION suppress_redundant_updates_trigger()";
@@ -140,7 +140,7 @@ async fn level_1_stores_no_routine_and_no_trigger() {
         ("CREATE TABLE u AS SELECT 'a'::refcursor", "55000"),
         ("CREATE VIEW v AS SELECT 'a'::refcursor::text", "55000"),
     ] {
-        assert_eq!(code(session.query(statement).await), expected, "{statement}");
+        assert_eq!(crate::code(session.query(statement).await), expected, "{statement}");
     }
 }
 
