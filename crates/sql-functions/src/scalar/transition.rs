@@ -13,7 +13,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         .since_level(2),
     scalar("int2mul, int4mul, int8mul, float4mul, float8mul, numeric_mul", |c| operator(c, "*"))
         .since_level(2),
-    scalar("textcat, byteacat, jsonb_concat", |c| operator(c, "||")).since_level(2),
+    scalar("textcat, byteacat", |c| operator(c, "||")).since_level(2),
     scalar("int2larger, int4larger, int8larger, float8larger, numeric_larger", larger)
         .since_level(2),
     scalar("int2smaller, int4smaller, int8smaller, float8smaller, numeric_smaller", smaller)
