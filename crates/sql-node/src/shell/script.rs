@@ -6,43 +6,7 @@ pub(super) struct Script {
     text: String,
     scanned: usize,
     within: Within,
-    phase: Phase,
-}
-
-/// How far the statement has come. A body after BEGIN ATOMIC has semicolons of its own.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Phase {
-    #[default]
-    Start,
-    /// After CREATE, and after OR REPLACE.
-    Create,
-    Routine,
-    /// After BEGIN in the definition of a routine.
-    Begin,
-    /// Where a statement of the body can start. Only here does END close the body.
-    Body,
-    BodyStatement,
-    /// The next semicolon ends the statement.
-    Plain,
-}
-
-impl Phase {
-    fn after(self, token: &str) -> Self {
-        let is = |word| token.eq_ignore_ascii_case(word);
-        match self {
-            Self::Body if is("end") => Self::Plain,
-            Self::Body | Self::BodyStatement if is(";") => Self::Body,
-            Self::Body | Self::BodyStatement => Self::BodyStatement,
-            _ if is(";") => Self::Start,
-            Self::Start if is("create") => Self::Create,
-            Self::Create if is("or") || is("replace") => Self::Create,
-            Self::Create if is("function") || is("procedure") => Self::Routine,
-            Self::Begin if is("atomic") => Self::Body,
-            Self::Routine | Self::Begin if is("begin") => Self::Begin,
-            Self::Routine | Self::Begin => Self::Routine,
-            Self::Start | Self::Create | Self::Plain => Self::Plain,
-        }
-    }
+    has_content: bool,
 }
 
 #[derive(Default)]
@@ -69,7 +33,7 @@ impl Script {
 
     /// Whether no statement or comment has begun.
     pub(super) fn is_blank(&self) -> bool {
-        self.phase == Phase::Start && matches!(self.within, Within::Statement)
+        !self.has_content && matches!(self.within, Within::Statement)
     }
 
     /// What lacks its semicolon at the end of the input.
@@ -81,8 +45,8 @@ impl Script {
         while let Some(first) = self.text[self.scanned..].chars().next() {
             let rest = &self.text[self.scanned..];
             let (length, next) = match self.within {
-                Within::Statement if first == ';' && self.phase.after(";") == Phase::Start => {
-                    self.phase = Phase::Start;
+                Within::Statement if first == ';' => {
+                    self.has_content = false;
                     return Some(self.text.drain(..=std::mem::take(&mut self.scanned)).collect());
                 }
                 Within::Statement if rest.starts_with("--") => {
@@ -90,9 +54,8 @@ impl Script {
                 }
                 Within::Statement if rest.starts_with("/*") => (2, Some(Within::Comment(1))),
                 Within::Statement if !first.is_ascii_whitespace() => {
-                    let (length, next) = token(rest, first);
-                    self.phase = self.phase.after(&rest[..length]);
-                    (length, next)
+                    self.has_content = true;
+                    token(rest, first)
                 }
                 Within::Quotes(ref end) if rest.starts_with(end) => {
                     (end.len(), Some(Within::Statement))
@@ -161,17 +124,6 @@ mod tests {
     fn quotes_and_comments_hide_semicolons() {
         assert_eq!(split(&STATEMENTS.concat()), STATEMENTS);
         assert_eq!(split("END; -- done\n"), ["END;"]);
-    }
-
-    #[test]
-    fn a_body_in_standard_sql_stays_whole() {
-        let statements = [
-            "CREATE OR REPLACE PROCEDURE p() BEGIN\nATOMIC SELECT CASE WHEN a THEN 1 END;\n; END;",
-            "create function begin(begin int) returns int return 1;",
-            "SELECT begin atomic;",
-            "END;",
-        ];
-        assert_eq!(split(&statements.concat()), statements);
     }
 
     #[test]
