@@ -55,6 +55,10 @@ impl Enforcer<'_> {
         while self.transaction.begin_deferred_round() {
             self.handle_round().await?;
             self.handle_events().await?;
+            // A deferred trigger can queue itself without an end.
+            if self.transaction.has_deferred_events() {
+                yield_now().await;
+            }
         }
         Ok(())
     }

@@ -97,8 +97,6 @@ pub(crate) struct StepState {
     pub(crate) warning_count: usize,
     /// When `statement_timeout` ends it, on the monotonic clock.
     pub(crate) expiry: Option<Duration>,
-    /// The session empties or drops its temporary tables, which fires no trigger.
-    pub(crate) is_cleaning_up: bool,
     /// A rollback would not undo everything, so the session must not repeat the statement.
     pub(crate) has_lasting_effect: bool,
     pub(crate) sessions: Option<Arc<[SessionReport]>>,

@@ -68,9 +68,6 @@ impl Environment {
         firing: Firing<'_>,
         storage: &mut dyn Storage,
     ) -> Result<Option<Row>> {
-        if self.step.is_cleaning_up {
-            return Ok(None);
-        }
         let mut runner = self.runner_on(storage);
         // A cascade may have locked the table under a newer catalog.
         runner.follow_catalog();

@@ -197,7 +197,11 @@ impl Runner<'_> {
         let random = || u128::from(self.environment.service.platform.random());
         let salt = (random() << 64 | random()).to_be_bytes();
         let values = self.environment.settings.current.clone();
-        self.environment.calls.running = Running::Ddl(None);
+        self.environment.calls.running = match ddl {
+            // It marks its tables as in use, so its triggers may truncate others.
+            Ddl::Truncate(_) => Running::Nothing,
+            _ => Running::Ddl(None),
+        };
         let context = quorate_sql_ddl::Context {
             is_in_block: invocation.is_none_or(|it| self.is_in_block(it.place)),
             session_user: values.identity.session_user,

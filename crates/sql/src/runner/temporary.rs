@@ -51,10 +51,7 @@ impl Runner<'_> {
             truncate.fires_triggers = false;
         }
         self.storage().set_user(oids::FIRST_ROLE);
-        self.environment.step.is_cleaning_up = true;
-        let tag = self.execute_ddl(ddl, None, &mut Vec::new()).await;
-        self.environment.step.is_cleaning_up = false;
-        tag.map(drop)
+        self.execute_ddl(ddl, None, &mut Vec::new()).await.map(drop)
     }
 }
 
