@@ -77,6 +77,7 @@ impl<'a> Binder<'a> {
             }
             groups.extend(all.iter().any(applies).then_some(group));
         }
+        self.plan.has_triggers |= !groups.is_empty();
         Ok(groups)
     }
 

@@ -37,6 +37,10 @@ pub struct Plan {
     pub calls_volatile_routines: bool,
     /// The calls that have the same result for all rows, so that the executor runs them once.
     pub fixed_calls: Vec<Arc<RoutineCall>>,
+    /// Whether one of its changes has triggers.
+    pub has_triggers: bool,
+    /// Whether one of its scans needs the statement's snapshot.
+    pub reads_snapshot: bool,
     /// Present for CALL.
     pub procedure: Option<ProcedureCall>,
     /// An error that only running the statement raises, and not preparing it.
@@ -68,6 +72,11 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Whether a routine could wait for another transaction before the first read takes the snapshot.
+    pub fn needs_early_snapshot(&self) -> bool {
+        self.reads_snapshot && (self.has_triggers || self.calls_volatile_routines) && !self.has_feed
+    }
+
     /// Whether two runs of the main query on the same data may differ.
     pub fn is_volatile(&self) -> bool {
         self.main.is_volatile()

@@ -8,7 +8,7 @@ use super::estimate::{self, FEW_ROWS, ROWS_MAX};
 use super::goal::Goal;
 use super::{Planner, cost, lists, read_ahead};
 use crate::expr::{Expr, Op};
-use crate::tree::{Cache, CacheFill, HashKeys, JoinMethod, Kind, Node};
+use crate::tree::{Access, Cache, CacheFill, HashKeys, JoinMethod, Kind, Node};
 use crate::{SubqueryKind, Tree};
 
 /// The executor searches them in turn. Further calls run for each row.
@@ -71,6 +71,8 @@ impl Planner<'_> {
 
     fn complete_node(&mut self, node: &mut Node, usage: Usage) -> Result<()> {
         node.id = self.plan.new_node_id();
+        self.plan.reads_snapshot |= matches!(&node.kind, Kind::Scan(scan)
+            if !matches!(scan.access, Access::Get | Access::Only | Access::LockOne(_)));
         node.width = self.estimator.width(&node.output);
         if self.folder.has_failed || self.plan.calls_routines || !self.subqueries.is_empty() {
             let inputs = node.inputs.iter().enumerate();

@@ -136,6 +136,8 @@ impl Runner<'_> {
                     }
                     if self.environment.calls.fixed_view().is_some() {
                         Box::pin(self.enter_fixed_view(&plan)).await?;
+                    } else if plan.needs_early_snapshot() {
+                        Box::pin(self.storage().take_snapshot()).await?;
                     }
                     self.environment.calls.running = Running::Query(Arc::clone(&plan));
                     self.environment.snapshot = self.storage().snapshot();
