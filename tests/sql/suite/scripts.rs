@@ -49,11 +49,18 @@ impl Drop for Psql {
     }
 }
 
+/// Escapes the semicolons outside strings, so that psql sends all statements together.
+fn as_one_request(statements: &str) -> String {
+    let parts = statements.split('\'').enumerate();
+    let escaped = parts.map(|(place, part)| part.replace(';', ["\\;", ";"][place % 2]));
+    Vec::from_iter(escaped).join("'")
+}
+
 impl Server for Sessions {
     fn send(&mut self, session: char, statement: &str) {
         let psql = self.open.entry(session).or_insert_with(|| Psql::start(&self.url));
         let input = psql.child.stdin.as_mut().unwrap();
-        writeln!(input, "{};\n\\echo @ :SQLSTATE", statement.replace(';', "\\;")).unwrap();
+        writeln!(input, "{};\n\\echo @ :SQLSTATE", as_one_request(statement)).unwrap();
     }
 
     fn receive(&mut self, session: char) -> Option<String> {
