@@ -31,7 +31,6 @@ impl Parser<'_> {
     }
 
     pub(super) fn block(&mut self, label: Option<String>) -> Result<Statement> {
-        let outer_variables = self.variables.len();
         let mut declarations = Vec::new();
         while self.eat("declare") {
             while !matches!(self.symbol(0), "begin" | "declare") {
@@ -49,7 +48,6 @@ impl Parser<'_> {
         }
         self.expect("end")?;
         self.closing_label(label.as_deref())?;
-        self.variables.truncate(outer_variables);
         let kind = StatementKind::Block(Block { declarations, statements, handlers }).into();
         Ok(Statement { label, line, position, kind })
     }
@@ -82,7 +80,6 @@ impl Parser<'_> {
             Declared::Variable(self.variable_declaration(&name.name)?.into())
         };
         self.expect(";")?;
-        self.variables.push(name.name.clone());
         Ok(Declaration { name, line, kind })
     }
 

@@ -82,7 +82,7 @@ impl Parser<'_> {
             && !self.peek_query()
             && !self.peek("explain")
             && matches!(self.symbol(self.path_length()), "(" | "loop");
-        let is_reverse = self.eat_unless_variable("reverse");
+        let is_reverse = self.eat("reverse");
         let piece = self.piece_until(&["loop", ".."])?;
         if self.eat("..") {
             let first = self.as_expression(piece)?;

@@ -155,7 +155,7 @@ impl Parser<'_> {
 
     pub(super) fn targets_after_into(&mut self) -> Result<IntoClause> {
         self.expect("into")?;
-        let is_strict = self.eat_unless_variable("strict");
+        let is_strict = self.eat("strict");
         Ok(IntoClause { is_strict, targets: self.separated(Self::path)? })
     }
 

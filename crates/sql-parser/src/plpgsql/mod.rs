@@ -46,11 +46,11 @@ pub enum SqlErrors {
     Deferred,
 }
 
-/// Parses the body of a routine whose parameters have these names.
+/// Parses the body of a routine or of DO.
 ///
 /// # Errors
 /// 42601 for wrong syntax, 42704 for an unknown condition, and 54001 beyond the limits.
-pub fn parse(source: &str, parameters: Vec<String>, sql_errors: SqlErrors) -> Result<Body> {
+pub fn parse(source: &str, sql_errors: SqlErrors) -> Result<Body> {
     let folded = source.to_ascii_lowercase();
     let tokens = lexer::split(source, &folded, TOKENS_MAX)?;
     let words = work::stepping(&tokens)
@@ -61,7 +61,6 @@ pub fn parse(source: &str, parameters: Vec<String>, sql_errors: SqlErrors) -> Re
         tokens: Tokens::new(source, tokens),
         source,
         sql_errors,
-        variables: parameters,
         nesting: 0,
         line: 1,
         counted_bytes: 0,
@@ -93,8 +92,6 @@ struct Parser<'a> {
     tokens: Tokens<'a>,
     source: &'a str,
     sql_errors: SqlErrors,
-    /// The names in scope. They hide keywords, as in `RETURN query`.
-    variables: Vec<String>,
     nesting: usize,
     /// The line at the offset `counted_bytes`.
     line: u32,
@@ -175,12 +172,5 @@ impl Parser<'_> {
             items.push(rule(self)?);
         }
         Ok(items)
-    }
-
-    /// Consumes a keyword in a place where a variable of that name could stand too.
-    fn eat_unless_variable(&mut self, keyword: &str) -> bool {
-        self.peek(keyword)
-            && work::stepping(&self.variables).all(|name| name != keyword)
-            && self.eat(keyword)
     }
 }

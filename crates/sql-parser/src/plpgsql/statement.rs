@@ -82,10 +82,10 @@ impl Parser<'_> {
     }
 
     fn any_return(&mut self) -> Result<StatementKind> {
-        if self.eat_unless_variable("query") {
+        if self.eat("query") {
             return self.command_until(";").map(StatementKind::ReturnQuery);
         }
-        let is_next = self.eat_unless_variable("next");
+        let is_next = self.eat("next");
         let value = (!self.peek(";")).then(|| self.expression_until(&[";"])).transpose()?;
         Ok(if is_next { StatementKind::ReturnNext(value) } else { StatementKind::Return(value) })
     }

@@ -16,7 +16,7 @@ fn statements_nest_up_to_a_limit() {
         ] {
             let nested = |depth| {
                 let body = format!("BEGIN {}{} END", open.repeat(depth), close.repeat(depth));
-                parse(&body, Vec::new(), SqlErrors::AtOnce).err().map(|error| error.code)
+                parse(&body, SqlErrors::AtOnce).err().map(|error| error.code)
             };
             assert_eq!(nested(NESTING_MAX - 1), None, "{open}");
             assert_eq!(nested(NESTING_MAX), Some(SqlState::STATEMENT_TOO_COMPLEX), "{open}");
@@ -41,7 +41,7 @@ fn fuzz_plpgsql() {
     ];
     quorate_fuzz::fuzz(1, &samples, |bytes| {
         let text = String::from_utf8_lossy(bytes);
-        let Err(error) = parse(&text, Vec::new(), SqlErrors::AtOnce) else { return true };
+        let Err(error) = parse(&text, SqlErrors::AtOnce) else { return true };
         let end = text.chars().count() + 1;
         assert!(error.position.is_none_or(|position| position as usize <= end));
         false

@@ -124,10 +124,9 @@ impl Compiler<'_> {
         call.map(|call| self.declare_parameters(call)).transpose()?;
         self.program.names.add_variable("found", found, &mut self.visible);
 
-        let names = self.program.slots.iter().map(|slot| slot.name.clone()).collect();
         let was_checked = call.is_some() && matches!(occasion, Occasion::Run { .. });
         let sql_errors = if was_checked { SqlErrors::Deferred } else { SqlErrors::AtOnce };
-        let body = syntax::parse(text, names, sql_errors)?;
+        let body = syntax::parse(text, sql_errors)?;
         if let Occasion::Run { variable_conflict, print_strict_params } = occasion {
             self.program.conflict = match body.variable_conflict.unwrap_or(variable_conflict) {
                 "use_variable" => VariableConflict::UseVariable,
