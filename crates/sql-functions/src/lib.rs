@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 mod aggregate;
+mod arithmetic;
 mod calendar;
 mod call;
 mod candidate;
@@ -24,6 +25,7 @@ mod template;
 mod work;
 
 pub use aggregate::AggregateState;
+pub use arithmetic::Arithmetic;
 pub use candidate::{CallShape, Overloads, RoutineMatch, Signature};
 pub use cast::{Cast, find_cast, is_listed_cast};
 pub use collation::CollationUse;

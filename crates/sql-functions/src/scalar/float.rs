@@ -9,8 +9,9 @@ use quorate_sql_types::{Result, SqlError, SqlState, Type, Value};
 use super::degrees;
 use super::numeric::{bucket_error, check_buckets};
 use super::transcendental::{check_logarithm, complex_power, negative_root, power_of_zero};
+use crate::Arithmetic;
 use crate::call::Call;
-use crate::registry::{Definition, scalar};
+use crate::registry::{Definition, Role, scalar};
 
 pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("+(float)", |c| c.value(0).cloned()).cheap(),
@@ -18,20 +19,24 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("+(float, float)", |c| {
         both(c).and_then(|[a, b]| sum(a + b, c.function.result, &[a, b]))
     })
-    .cheap(),
+    .cheap()
+    .role(Role::Arithmetic(Arithmetic::Add)),
     scalar("-(float, float)", |c| {
         both(c).and_then(|[a, b]| sum(a - b, c.function.result, &[a, b]))
     })
-    .cheap(),
+    .cheap()
+    .role(Role::Arithmetic(Arithmetic::Subtract)),
     scalar("*(float, float)", |c| {
         both(c).and_then(|[a, b]| product(a * b, c.function.result, &[a, b]))
     })
-    .cheap(),
+    .cheap()
+    .role(Role::Arithmetic(Arithmetic::Multiply)),
     scalar("/(float, ..)", |c| match both(c)? {
         [a, 0.0] if !a.is_nan() => Err(SqlError::division_by_zero()),
         [a, b] => product(a / b, c.function.result, &[a, b]),
     })
-    .cheap(),
+    .cheap()
+    .role(Role::Arithmetic(Arithmetic::Divide)),
     scalar("^, pow, power(float, ..)", |c| match both(c)? {
         [0.0, ..0.0] => Err(power_of_zero()),
         [..0.0, b] if b.floor() < b => Err(complex_power()),

@@ -4,17 +4,28 @@ use num_bigint::BigInt;
 use quorate_sql_types::work;
 use quorate_sql_types::{Numeric, Result, SqlError, SqlState, Type, Value};
 
+use crate::Arithmetic;
 use crate::call::Call;
-use crate::registry::{Definition, scalar};
+use crate::registry::{Definition, Role, scalar};
 
 pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("+(integer)", |c| c.value(0).cloned()).cheap(),
     scalar("-(integer)", |c| fit(c, c.int(0)?.checked_neg())).cheap(),
-    scalar("+(integer, integer)", |c| fit(c, c.int(0)?.checked_add(c.int(1)?))).cheap(),
-    scalar("-(integer, integer)", |c| fit(c, c.int(0)?.checked_sub(c.int(1)?))).cheap(),
-    scalar("*(integer, integer)", |c| fit(c, c.int(0)?.checked_mul(c.int(1)?))).cheap(),
-    scalar("/(integer, ..)", |c| fit(c, c.int(0)?.checked_div(divisor(c)?))).cheap(),
-    scalar("%, mod(integer, ..)", |c| Ok(c.int(0)?.wrapping_rem(divisor(c)?).into())).cheap(),
+    scalar("+(integer, integer)", |c| fit(c, c.int(0)?.checked_add(c.int(1)?)))
+        .cheap()
+        .role(Role::Arithmetic(Arithmetic::Add)),
+    scalar("-(integer, integer)", |c| fit(c, c.int(0)?.checked_sub(c.int(1)?)))
+        .cheap()
+        .role(Role::Arithmetic(Arithmetic::Subtract)),
+    scalar("*(integer, integer)", |c| fit(c, c.int(0)?.checked_mul(c.int(1)?)))
+        .cheap()
+        .role(Role::Arithmetic(Arithmetic::Multiply)),
+    scalar("/(integer, ..)", |c| fit(c, c.int(0)?.checked_div(divisor(c)?)))
+        .cheap()
+        .role(Role::Arithmetic(Arithmetic::Divide)),
+    scalar("%, mod(integer, ..)", |c| Ok(c.int(0)?.wrapping_rem(divisor(c)?).into()))
+        .cheap()
+        .role(Role::Arithmetic(Arithmetic::Remainder)),
     scalar("@, abs(integer, ..)", |c| fit(c, c.int(0)?.checked_abs())).cheap(),
     scalar("&(integer, ..)", |c| Ok((c.int(0)? & c.int(1)?).into())).cheap(),
     scalar("|(integer, ..)", |c| Ok((c.int(0)? | c.int(1)?).into())).cheap(),

@@ -215,6 +215,11 @@ impl<'a> Evaluator<'a> {
             (Op::Call(function), [a, b]) => {
                 self.count_operation(expr);
                 let arguments = [self.argument(a)?, self.argument(b)?];
+                if let [Value::Int(left), Value::Int(right)] = arguments
+                    && let Some(result) = function.on_integers(left, right)
+                {
+                    return Ok(Value::Int(result));
+                }
                 self.call(function, &arguments)
             }
             _ => self.compute(expr),

@@ -8,6 +8,7 @@ use quorate_sql_plan::expr::{Evaluator, Expr, Stop};
 use quorate_sql_types::{Array, Result, Type, Typmod, Value};
 
 use super::frame::Frame;
+use super::numbers;
 use super::program::{Expression, Program};
 use super::shape::{Shape, Shapes};
 use crate::Runtime;
@@ -49,6 +50,8 @@ pub(super) struct Bound {
     pub(super) store: Option<Store>,
     /// Whether it calls a routine, or a later conversion might.
     pub(super) may_wait: bool,
+    /// The work of [`Bound::on_numbers`].
+    pub(super) steps: usize,
     /// The variables of the type `record` that it reads or changes.
     pub(super) records: Vec<SeenRecord>,
 }
@@ -109,13 +112,25 @@ impl Bindings {
 
 impl Bound {
     pub(super) fn new(value: Expr) -> Self {
-        let may_wait = value.calls_routine();
-        Self { value, subscripts: Vec::new(), store: None, may_wait, records: Vec::new() }
+        let (may_wait, steps) = (value.calls_routine(), value.size() / 8);
+        Self { value, subscripts: Vec::new(), store: None, may_wait, steps, records: Vec::new() }
     }
 
     /// Makes it an assignment.
     pub(super) fn with_store(self, store: Option<Store>) -> Self {
         Self { may_wait: self.may_wait || store.is_none(), store, ..self }
+    }
+
+    /// A shortcut for [`Bound::evaluate`], which often applies.
+    #[inline]
+    pub(super) fn on_numbers(&self, slots: &[Value], subscripts: &mut Vec<Value>) -> Option<Value> {
+        if !self.subscripts.is_empty() {
+            subscripts.clear();
+            for subscript in &self.subscripts {
+                subscripts.push(Value::Int(numbers::integer(subscript, slots)?));
+            }
+        }
+        numbers::value(&self.value, slots)
     }
 
     /// Leaves the values of its subscripts in that list.

@@ -11,6 +11,9 @@ use super::error;
 use super::program::{FOUND, Program, SlotType};
 use super::shape::Shape;
 
+/// In PostgreSQL, NEW and OLD also have these.
+const SYSTEM_COLUMNS: [&str; 6] = ["tableoid", "ctid", "xmin", "xmax", "cmin", "cmax"];
+
 pub(super) struct Frame<'a> {
     pub(super) program: &'a Program,
     /// By slot. It is the row on which simple expressions are evaluated.
@@ -55,7 +58,17 @@ impl<'a> Frame<'a> {
     }
 
     /// The value has the variable's type.
+    #[inline]
     pub(super) fn store(&mut self, slot: usize, value: Value) -> Result<()> {
+        match (&mut self.values[slot], value) {
+            (Value::Int(old), Value::Int(new)) => *old = new,
+            (Value::Float8(old), Value::Float8(new)) => *old = new,
+            (_, value) => return self.store_measured(slot, value),
+        }
+        Ok(())
+    }
+
+    fn store_measured(&mut self, slot: usize, value: Value) -> Result<()> {
         let size = value.memory_size();
         match &value {
             Value::Null if self.program.slots[slot].is_not_null => {
@@ -153,6 +166,11 @@ impl<'a> Frame<'a> {
 
     pub(super) fn position(&self, slot: usize, field: &str) -> Result<usize> {
         self.shape(slot)?.names.iter().position(|name| name == field).ok_or_else(|| {
+            if self.program.trigger.is_some() && SYSTEM_COLUMNS.contains(&field) {
+                return SqlError::unsupported(format_args!(
+                    "the system column {field} of a record"
+                ));
+            }
             let name = &self.program.slots[slot].name;
             error!(UNDEFINED_COLUMN, "record \"{name}\" has no field \"{field}\"")
         })

@@ -19,7 +19,7 @@
 //! 4  Leave                closes the loop, and sets FOUND
 //! ```
 //!
-//! `total + i` is *simple*: it needs no table, aggregate or sequence. So the evaluator computes it
+//! `total + i` is *simple*: it needs no table, aggregate or sequence. So the machine computes it
 //! directly on the frame, and instructions 1 to 3 repeat in a synchronous loop that allocates nothing.
 //! Any other expression runs as a SELECT, with the variables as its parameters.
 //!
@@ -31,6 +31,7 @@ mod compile;
 mod frame;
 mod loaded;
 mod names;
+mod numbers;
 mod program;
 mod run;
 mod shape;

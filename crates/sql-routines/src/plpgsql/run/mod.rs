@@ -195,10 +195,16 @@ impl<'a> Machine<'a> {
             return Ok(None);
         }
         let host = self.runtime.host();
-        let mut evaluator = Evaluator::new(self.frame.values(), &[], host);
-        let value =
-            bound.evaluate(&mut evaluator, &mut self.subscripts).map_err(Stop::into_error)?;
-        self.steps += evaluator.steps().min(EXPRESSION_STEPS_MAX);
+        self.steps += bound.steps;
+        let value = if let Some(value) = bound.on_numbers(self.frame.values(), &mut self.subscripts)
+        {
+            value
+        } else {
+            let mut evaluator = Evaluator::new(self.frame.values(), &[], host);
+            let outcome = bound.evaluate(&mut evaluator, &mut self.subscripts);
+            self.steps += evaluator.steps().min(EXPRESSION_STEPS_MAX);
+            outcome.map_err(Stop::into_error)?
+        };
         let Some(store) = &bound.store else { return Ok(Some(matches!(value, Value::Bool(true)))) };
         store.apply(value, &self.subscripts, &mut self.frame, host).map(|()| Some(true))
     }
@@ -228,6 +234,7 @@ impl<'a> Machine<'a> {
             Instruction::Return(None) => return self.leave(0).map(|()| Flow::Return(None)),
             Instruction::Return(Some(expression)) => {
                 let value = self.evaluate(expression).await?;
+                self.check_returned(&value)?;
                 return self.leave(0).map(|()| Flow::Return(Some(value)));
             }
             Instruction::ReturnNext(value) => self.return_next(value.as_deref()).await?,

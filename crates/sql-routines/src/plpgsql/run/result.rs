@@ -61,6 +61,13 @@ fn not_composite() -> SqlError {
 }
 
 impl<'a> Machine<'a> {
+    /// The only check that RETURN makes itself.
+    pub(super) fn check_returned(&self, given: &Typed) -> Result<()> {
+        let needs_row = |call: &RoutineCall| call.result.is_row() || call.result == Type::TRIGGER;
+        let is_row = matches!(given.value, Value::Null | Value::Record(_));
+        if !is_row && self.call.is_some_and(needs_row) { Err(not_composite()) } else { Ok(()) }
+    }
+
     /// This runs after the outermost block, so no handler of the routine sees its errors.
     pub(in crate::plpgsql) async fn function_result(
         &mut self,
@@ -83,11 +90,8 @@ impl<'a> Machine<'a> {
         let title = &self.program.title;
         // Without the frame, NEW needs no copy.
         drop(self);
-        let row = match returned.map(|given| given.value) {
-            None | Some(Value::Null) => return Ok(None),
-            Some(Value::Record(record)) => fields_for(record, shape, MISMATCH).map(Some),
-            Some(_) => Err(not_composite()),
-        };
+        let Some(Typed { value: Value::Record(record), .. }) = returned else { return Ok(None) };
+        let row = fields_for(record, shape, MISMATCH).map(Some);
         row.map_err(|error| error.within(format!("PL/pgSQL function {title} during function exit")))
     }
 
