@@ -12,7 +12,7 @@ use crate::collation::finish_call;
 use crate::names::Clause;
 use crate::record::Field;
 use crate::stored::add_once;
-use crate::{Binder, Scope, error, unsupported};
+use crate::{Binder, Scope, error};
 
 pub(crate) fn misplaced_set(construct: &str) -> SqlError {
     error!(FEATURE_NOT_SUPPORTED, 0, "set-returning functions are not allowed in {construct}")
@@ -254,7 +254,7 @@ impl Binder<'_> {
                 if call.ty == Type::RECORD
                     && matches!(call.op, Op::Call(it) if it.columns().is_empty()) =>
             {
-                return Err(unsupported("a column definition list for this function", 0));
+                return self.with_defined_fields(call, defined);
             }
             (false, false) => return problem("not allowed for this function"),
             (true, false) if call.ty != Type::RECORD && call.ty.is_row() => {

@@ -281,7 +281,9 @@ impl<'a> Binder<'a> {
         for expr in exprs {
             self.extract_sets(expr, &mut layers);
         }
-        let expand = |sets| Kind::Expand(Expand { sets, ordinality: self.plan.new_var() });
+        let expand = |sets| {
+            Kind::Expand(Expand { sets, ordinality: self.plan.new_var(), stored: Vec::new() })
+        };
         layers.into_iter().map(expand).collect()
     }
 

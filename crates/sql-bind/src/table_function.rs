@@ -116,7 +116,9 @@ impl<'a> Binder<'a> {
         }
         let ordinality = self.plan.new_var();
         columns.push(Column::new("ordinality", Expr::var(ordinality, Type::INT8)));
-        let mut node = Node::default().then(Kind::Expand(Expand { sets, ordinality }));
+        let is_stored = |call: &Expr| matches!(call.op, Op::Routine(_)) && !call.reads(&|_| true);
+        let stored = sets.iter().filter(|set| is_stored(&set.expr)).map(|set| set.var).collect();
+        let mut node = Node::default().then(Kind::Expand(Expand { sets, ordinality, stored }));
         if !guarded.is_empty() {
             node = node.then(Kind::Compute(guarded));
         }
@@ -158,7 +160,33 @@ impl<'a> Binder<'a> {
             }
             _ if fields.is_empty() => Ok(vec![self.expr(expr)?]),
             ExprKind::Call(call) => Ok(vec![self.call(call, fields.to_vec())?]),
-            _ => Err(unsupported("a column definition list for this expression", 0)),
+            _ => {
+                let record = self.expr(expr)?;
+                Ok(vec![self.with_defined_fields(record, fields.to_vec())?])
+            }
         }
+    }
+
+    /// Applies a column definition list to a record that cannot adapt to it.
+    pub(crate) fn with_defined_fields(
+        &mut self,
+        record: Expr,
+        defined: Vec<Field>,
+    ) -> Result<Expr> {
+        if record.ty != Type::RECORD {
+            return Err(error!(
+                SYNTAX_ERROR,
+                0, "a column definition list is not allowed for this function"
+            ));
+        }
+        let actual = self.fields_of(&record).ok_or_else(|| {
+            unsupported("a column definition list for a record of varying fields", 0)
+        })?;
+        if actual.iter().map(|own| own.ty).ne(defined.iter().map(|own| own.ty)) {
+            let message = "function return row and query-specified return row do not match";
+            return Err(error!(DATATYPE_MISMATCH, 0, "{message}"));
+        }
+        self.note_new_syntax();
+        Ok(self.with_fields(record, defined))
     }
 }

@@ -90,6 +90,15 @@ impl Formula {
         if let Source::Row(expr) = &self.source { Some(expr) } else { None }
     }
 
+    /// Whether it calls a routine, which can read any table.
+    pub fn calls_routines(&self) -> bool {
+        match &self.source {
+            Source::Row(expr) => expr.calls_routine(),
+            Source::Plan(plan) => plan.calls_routines,
+            Source::Reshaped(_) => false,
+        }
+    }
+
     /// Whether all rows of a statement get the same value.
     pub fn is_uniform(&self) -> bool {
         matches!(&self.source, Source::Plan(plan) if !plan.is_volatile())

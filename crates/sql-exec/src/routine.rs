@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use quorate_sql_functions::Rows;
 use quorate_sql_plan::RoutineCall;
-use quorate_sql_plan::expr::{Evaluator, Expr, Stop, Wanted};
+use quorate_sql_plan::expr::{Evaluator, Expr, Op, Stop, Wanted};
 use quorate_sql_types::{Result, SqlError, Value};
 
 use crate::run::Run;
 use crate::subquery::Remembered;
-use crate::{BufferPosition, Context};
+use crate::{Context, RowBuffer};
 
 /// A call of a routine costs at least this many simple operations.
 const CALL_STEPS: usize = 50;
@@ -79,19 +78,19 @@ impl Run<'_> {
         Ok(result)
     }
 
-    /// Runs a set-returning routine to its end. The rows keep their own reservation.
-    pub(crate) async fn routine_rows(
-        &mut self,
-        call: &Arc<RoutineCall>,
-        arguments: Vec<Value>,
-    ) -> Result<Rows> {
-        if call.is_skipped_for(&arguments) {
-            return Ok(Box::new(std::iter::empty()));
+    /// Runs a set-returning routine to its end. Any other expression gives a set of one.
+    pub(crate) async fn routine_rows(&mut self, expr: &Expr) -> Result<RowBuffer> {
+        let mut rows = RowBuffer::default();
+        match &expr.op {
+            Op::Routine(call) if expr.returns_set() => {
+                let arguments = self.values(&expr.args).await?;
+                self.state.steps += CALL_STEPS;
+                if !call.is_skipped_for(&arguments) {
+                    rows = self.host.routine_rows(call, arguments, self.storage).await?;
+                }
+            }
+            _ => rows.add(vec![self.value(expr).await?], self)?,
         }
-        self.state.steps += CALL_STEPS;
-        let mut rows = self.host.routine_rows(call, arguments, self.storage).await?;
-        let mut position = BufferPosition::default();
-        let rows = std::iter::from_fn(move || rows.next(&mut position).transpose());
-        Ok(Box::new(rows.map(|row| Ok(row?.pop().into()))))
+        Ok(rows)
     }
 }

@@ -15,7 +15,7 @@ use quorate_sql_types::{Oid, Result, Value};
 use crate::Host;
 use crate::operator::common::CommonRows;
 use crate::operator::read_ahead::BatchCache;
-use crate::spill::{RowTable, Sorter};
+use crate::spill::{RowBuffer, RowTable, Sorter};
 use crate::subquery::Remembered;
 
 /// About a millisecond of simple operations.
@@ -46,6 +46,8 @@ pub(crate) struct State {
     pub(crate) subqueries: BTreeMap<usize, Remembered>,
     /// By the place among the plan's fixed calls.
     pub(crate) fixed_calls: BTreeMap<usize, Remembered>,
+    /// By the set's variable.
+    pub(crate) stored_sets: BTreeMap<Var, RowBuffer>,
     /// By the table's place in the plan.
     pub(crate) common_tables: BTreeMap<usize, Box<CommonRows>>,
     /// By node ID.

@@ -106,7 +106,7 @@ impl<'a> Binder<'a> {
     }
 
     fn expansion_of(&mut self, sets: Vec<Definition>) -> Kind {
-        Kind::Expand(Expand { sets, ordinality: self.plan.new_var() })
+        Kind::Expand(Expand { sets, ordinality: self.plan.new_var(), stored: Vec::new() })
     }
 
     fn json_rows(

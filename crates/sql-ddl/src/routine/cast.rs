@@ -103,7 +103,7 @@ impl Context<'_> {
         let mut claimed = None;
         loop {
             let oid = match self.own_cast(&drop.types) {
-                Err(error) if drop.if_exists => return self.skip(error),
+                Err(error) if drop.if_exists => return self.skip(error.name_types(self.host)),
                 found => found?,
             };
             if claimed.replace(oid) == Some(oid) {

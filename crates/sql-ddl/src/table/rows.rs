@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use quorate_sql_bind::plan_validation;
 use quorate_sql_constraints::Formula;
-use quorate_sql_exec::Execution;
+use quorate_sql_exec::{BufferPosition, Execution, RowBuffer};
 use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::{
-    Check, ColumnId, KeySpan, Operation, Row, Scan, Storage, Table, ValidFrom,
+    Check, ColumnId, KeySpan, Object, Operation, Row, Scan, Storage, Table, ValidFrom,
 };
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, SqlError, SqlState};
@@ -35,6 +35,8 @@ impl Editor<'_, '_> {
     /// change. The formulas read and set the old rows, which can also have dropped columns.
     pub(crate) async fn rewrite(&mut self, old: &Arc<Table>, formulas: &[Formula]) -> Result<()> {
         self.check_republication()?;
+        let mut computed = self.compute_ahead(old, formulas).await?;
+        let formulas = if computed.is_some() { &[] } else { formulas };
         self.renew_storage().await?;
         let new = self.save();
         let generated = Formula::of_generated(self.context.catalog(), &new)?;
@@ -45,7 +47,11 @@ impl Editor<'_, '_> {
             Vec::from_iter((0..new.columns.len()).filter(|it| new.columns[*it].not_null.is_some()));
         let mut cursor = self.context.transaction.scan(Scan::all(old, &all))?;
         let share = self.context.host.share().clone();
-        while let Some(page) = self.context.transaction.next(&mut cursor).await? {
+        let mut position = BufferPosition::default();
+        while let Some(page) = match &mut computed {
+            Some(rows) => rows.read(&mut position, self.context.host)?,
+            None => self.context.transaction.next(&mut cursor).await?,
+        } {
             // The new rows can be far larger than the old, so a page can need many batches.
             let mut old_rows = page.into_iter();
             while old_rows.len() > 0 {
@@ -71,6 +77,29 @@ impl Editor<'_, '_> {
             self.validate_deferrable(&new, place).await?;
         }
         Ok(())
+    }
+
+    /// A routine must see the table as it was, and not half filled. So if the formulas call any, they
+    /// run for all rows before the table gets new storage.
+    async fn compute_ahead(
+        &mut self,
+        old: &Arc<Table>,
+        formulas: &[Formula],
+    ) -> Result<Option<RowBuffer>> {
+        if !formulas.iter().any(Formula::calls_routines) {
+            return Ok(None);
+        }
+        self.context.transaction.put(Object::Table(Arc::clone(old)));
+        let (all, mut rows) = (Vec::from_iter(0..old.columns.len()), RowBuffer::default());
+        let mut cursor = self.context.transaction.scan(Scan::all(old, &all))?;
+        while let Some(page) = self.context.transaction.next(&mut cursor).await? {
+            for mut row in page {
+                self.context.enforcer().assign(formulas, &mut row).await?;
+                rows.push(row, self.context.host)?;
+            }
+            yield_now().await;
+        }
+        Ok(Some(rows))
     }
 
     /// A subscriber receives all rewritten rows as inserts. If it kept the old rows, it would have both.

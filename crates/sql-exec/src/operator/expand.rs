@@ -7,8 +7,8 @@ use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_types::{Result, Value};
 
 use super::{Cursor, Pull};
-use crate::RowStream;
 use crate::run::Run;
+use crate::{BufferPosition, RowBuffer, RowStream};
 
 #[derive(Default)]
 pub(super) struct Expanding {
@@ -21,6 +21,8 @@ pub(super) struct Expanding {
 
 enum Set {
     Computed(std::iter::Fuse<Rows>),
+    /// The statement keeps its rows.
+    Stored(BufferPosition),
     Feed(Box<dyn RowStream>),
 }
 
@@ -36,6 +38,9 @@ impl Expanding {
             for (set, Definition { var, .. }) in self.sets.iter_mut().zip(&expand.sets) {
                 let value = match set {
                     Set::Computed(rows) => rows.next().transpose()?,
+                    Set::Stored(position) => {
+                        next_value(run.state.stored_sets.entry(*var).or_default(), position)?
+                    }
                     Set::Feed(feed) => {
                         let record = feed.next().await?;
                         run.state.is_feed_drained = feed.is_drained();
@@ -60,16 +65,31 @@ impl Expanding {
     async fn start(&mut self, expand: &Expand, run: &mut Run<'_>) -> Result<()> {
         self.sets.clear();
         (self.ordinality, self.memory) = (0, Reservation::default());
-        for Definition { expr, .. } in &expand.sets {
+        for Definition { var, expr } in &expand.sets {
             let (set, bytes): (Rows, _) = match &expr.op {
                 Op::Call(function) if function.is_feed() => {
                     let arguments = run.values(&expr.args).await?;
                     self.sets.push(Set::Feed(run.host.open_feed(&arguments).await?));
                     continue;
                 }
-                Op::Routine(call) if expr.returns_set() => {
-                    let arguments = run.values(&expr.args).await?;
-                    (run.routine_rows(call, arguments).await?, 0)
+                _ if expand.stored.contains(var) => {
+                    if !run.state.stored_sets.contains_key(var) {
+                        let rows = run.routine_rows(expr).await?;
+                        run.state.stored_sets.insert(*var, rows);
+                    }
+                    self.sets.push(Set::Stored(BufferPosition::default()));
+                    continue;
+                }
+                Op::Routine(_) if expr.returns_set() => {
+                    // The rows keep their own reservation.
+                    let (mut rows, mut position) =
+                        (run.routine_rows(expr).await?, BufferPosition::default());
+                    (
+                        Box::new(std::iter::from_fn(move || {
+                            next_value(&mut rows, &mut position).transpose()
+                        })),
+                        0,
+                    )
                 }
                 op if expr.returns_set() => {
                     let arguments = run.values(&expr.args).await?;
@@ -90,6 +110,10 @@ impl Expanding {
         }
         Ok(())
     }
+}
+
+fn next_value(rows: &mut RowBuffer, position: &mut BufferPosition) -> Result<Option<Value>> {
+    Ok(rows.next(position)?.map(|mut row| row.pop().into()))
 }
 
 fn start_rows(op: &Op, arguments: &[Value], run: &mut Run<'_>) -> Result<Rows> {

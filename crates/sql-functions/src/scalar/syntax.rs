@@ -77,9 +77,17 @@ fn input_error(call: &mut Call<'_>) -> Result<Option<SqlError>> {
         call.context.catalog_function(CatalogFunction::TypeModifier, call.from(1))?.as_int();
     let typmod = typmod.map_or(Typmod::NONE, |typmod| Typmod(typmod as i32));
     let read = text::input(call.text(0)?, ty, typmod, call.context);
-    match read.and_then(|value| {
-        if ty.is_user_defined() { call.context.check_domains(value, ty) } else { Ok(value) }
-    }) {
+    let checked = match read {
+        Ok(value) if ty.is_user_defined() => match call.context.check_domains(value, ty) {
+            // A check that cannot be computed is no verdict. Lengths and precisions give the first two.
+            Err(error) if !["22001", "22003", "23502", "23514"].contains(&error.code.as_str()) => {
+                return Err(error);
+            }
+            checked => checked,
+        },
+        read => read,
+    };
+    match checked {
         // Our own limits say nothing about the text.
         Err(error) if ["0A", "54"].contains(&&error.code.as_str()[..2]) => Err(error),
         read => Ok(read.err().map(|error| error.name_types(call.context))),

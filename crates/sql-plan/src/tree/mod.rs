@@ -163,6 +163,8 @@ pub struct Expand {
     pub sets: Vec<Definition>,
     /// Counts the results from 1.
     pub ordinality: Var,
+    /// The sets that run once for the statement: calls of routines in FROM that read no outer row.
+    pub stored: Vec<Var>,
 }
 
 /// See [`Kind::Join`].
