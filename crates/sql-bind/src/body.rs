@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_sql_parser::{Sourced, Statement, ast, parse, parse_expression, parse_query};
+use quorate_sql_parser::{Sourced, Statement, ast, parse, parse_body_statement, parse_expression};
 use quorate_sql_plan::{RoutineCall, Variable};
 use quorate_sql_schema::{ColumnId, ColumnName, Index, Routine, RoutineBody, StoredSql};
 use quorate_sql_types::{Result, SqlError, Type, Typmod, Value};
@@ -80,7 +80,7 @@ impl Variables for Arguments {
     }
 
     fn stored(&self) -> Option<&StoredSql> {
-        stored_statements(&self.call.routine).get(self.statement)
+        self.call.routine.body.stored_sql().get(self.statement)
     }
 
     fn result(&self) -> Option<&RoutineCall> {
@@ -90,19 +90,6 @@ impl Variables for Arguments {
 }
 
 /// Empty unless the body is in standard SQL.
-pub(crate) fn stored_statements(routine: &Routine) -> &[StoredSql] {
-    match &routine.body {
-        RoutineBody::Return(sql) => std::slice::from_ref(sql),
-        RoutineBody::Atomic(statements) => statements,
-        RoutineBody::Sql(_) | RoutineBody::PlPgSql(_) | RoutineBody::Aggregate(_) => &[],
-    }
-}
-
-fn selecting(expr: ast::Expr) -> ast::Query {
-    let items = vec![ast::SelectItem { expr, alias: None }];
-    ast::Body::Select(ast::Select { items, ..ast::Select::default() }.into()).into()
-}
-
 /// The statements of a routine in SQL. RETURN becomes a query. Fails like [`parse`].
 pub fn parse_body(routine: &Routine) -> Result<Vec<Sourced<Statement>>> {
     if let RoutineBody::Sql(text) = &routine.body {
@@ -112,13 +99,15 @@ pub fn parse_body(routine: &Routine) -> Result<Vec<Sourced<Statement>>> {
             .collect());
     }
     let statement = |StoredSql { text, .. }: &StoredSql| {
-        let query = match routine.body {
-            RoutineBody::Return(_) => selecting(parse_expression(text)?),
-            _ => parse_query(text)?,
+        let tree = match routine.body {
+            RoutineBody::Return(_) => {
+                Statement::Query(ast::Query::selecting(parse_expression(text)?))
+            }
+            _ => parse_body_statement(text)?,
         };
-        Ok(Sourced { tree: Statement::Query(query), text: text.clone() })
+        Ok(Sourced { tree, text: text.clone() })
     };
-    stored_statements(routine).iter().map(statement).collect()
+    routine.body.stored_sql().iter().map(statement).collect()
 }
 
 /// Checks the names and types in a statement of a routine. Fails like [`plan`](crate::plan()).
@@ -146,7 +135,8 @@ pub fn describe_body(
     let statements = match body {
         StandardBody::Return(Sourced { tree, text }) => {
             let arguments = Arguments::new(&call, Vec::new(), 1);
-            let stored = describe_statement(&selecting(tree.clone()), text, &arguments, scope);
+            let stored =
+                describe_statement(&ast::Query::selecting(tree.clone()), text, &arguments, scope);
             return stored.map(RoutineBody::Return);
         }
         StandardBody::Atomic(statements) => statements,

@@ -13,7 +13,6 @@ use quorate_sql_plan::tree::{Kind, Node};
 use quorate_sql_schema::{Routine, RoutineBody};
 use quorate_sql_types::{Oid, Result, Type, Volatility};
 
-use crate::body::stored_statements;
 use crate::names::Entry;
 use crate::{Arguments, Binder, Column, Parameters, Rows, Text, parse_body};
 use crate::{DEPTH_MAX, RELATIONS_MAX, SIZE_MAX};
@@ -131,7 +130,7 @@ impl<'a> Binder<'a> {
             values: result.expr.args.clone(),
         };
         // Even inside a view, the body has the rights of the user.
-        let stored = stored_statements(routine).first();
+        let stored = routine.body.stored_sql().first();
         let text = Text { stored, inlined: Some(inlined.into()), ..Text::default() };
         let outer = replace(&mut self.text, text);
         self.open_routines.push(routine.oid);

@@ -81,6 +81,11 @@ pub fn parse_query(text: &str) -> Result<Query> {
     parse_with(text, TOKENS_MAX, |tokens| tokens.query())
 }
 
+/// Parses one statement of a body after BEGIN ATOMIC. Fails like [`parse`].
+pub fn parse_body_statement(text: &str) -> Result<Statement> {
+    parse_with(text, TOKENS_MAX, ddl::routine::body_statement)
+}
+
 /// Parses a lone type name. Fails like [`parse`].
 pub fn parse_type_name(text: &str) -> Result<TypeName> {
     parse_with(text, TOKENS_MAX, |tokens| tokens.type_name())

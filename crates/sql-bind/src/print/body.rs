@@ -36,7 +36,13 @@ pub fn print_body(routine: &Arc<Routine>, scope: &Scope<'_>) -> Result<Option<St
         if let RoutineBody::Return(_) = routine.body {
             return writer.returned(&query).map(Some);
         }
-        text += &writer.statement(&query)?;
+        let is_return =
+            statement.text.get(..6).is_some_and(|word| word.eq_ignore_ascii_case("return"));
+        text += &if is_return {
+            format!(" {};\n", writer.returned(&query)?)
+        } else {
+            writer.statement(&query)?
+        };
     }
     Ok(Some(text + "END"))
 }

@@ -315,3 +315,11 @@ pub enum LockWait {
     /// `NOWAIT`.
     Fail,
 }
+
+impl Query {
+    /// `SELECT expr`.
+    pub fn selecting(expr: Expr) -> Self {
+        let items = vec![SelectItem { expr, alias: None }];
+        Body::Select(Select { items, ..Select::default() }.into()).into()
+    }
+}

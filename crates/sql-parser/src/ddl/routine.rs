@@ -4,7 +4,7 @@ use quorate_sql_types::{Keyword, Result, SqlError, SqlState, Volatility};
 
 use super::ast::*;
 use super::{behavior, if_exists, refuse, set_once, user_type, value};
-use crate::{QualifiedName, Sourced, Statement, Tokens, access};
+use crate::{QualifiedName, Query, Statement, Tokens, access};
 
 fn invalid(message: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message)
@@ -101,20 +101,20 @@ fn standard_body(tokens: &mut Tokens<'_>) -> Result<Option<BodySource>> {
     }
     let mut statements = Vec::new();
     while !tokens.eat("end") {
-        if tokens.eat("return") {
-            statements.push(selection(tokens)?);
-        } else if !tokens.peek(";") {
-            statements.push(tokens.sourced(Tokens::statement)?);
+        if !tokens.peek(";") {
+            statements.push(tokens.sourced(body_statement)?);
         }
         tokens.expect(";")?;
     }
     Ok(Some(BodySource::Atomic(statements)))
 }
 
-/// Within BEGIN ATOMIC, RETURN is another word for SELECT.
-fn selection(tokens: &mut Tokens<'_>) -> Result<Sourced<Statement>> {
-    let text = format!("SELECT {}", tokens.sourced(Tokens::expression)?.text);
-    Ok(Sourced { tree: Statement::Query(crate::parse_query(&text)?), text })
+/// A statement within BEGIN ATOMIC, where RETURN selects one value.
+pub(crate) fn body_statement(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    match tokens.after("return", Tokens::expression)? {
+        Some(value) => Ok(Statement::Query(Query::selecting(value))),
+        None => tokens.statement(),
+    }
 }
 
 /// Returns whether a clause was next.
