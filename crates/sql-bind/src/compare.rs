@@ -181,9 +181,16 @@ impl Binder<'_> {
         } else {
             pairs(vec![left], vec![right])
         };
-        let tests = fields?.map(|(left, right)| match self.operator(left, "=", right)? {
-            equal @ Expr { op: Op::Compare(_), .. } => Ok(Expr { op: Op::IsDistinct, ..equal }),
-            _ => Err(unsupported("IS DISTINCT FROM on these types", 0)),
+        let tests = fields?.map(|(left, right)| {
+            let are_alike_rows = left.ty == right.ty && left.ty.base().is_composite();
+            let equal = self.operator(left, "=", right)?;
+            match equal.op {
+                Op::Compare(_) => {}
+                // A trigger that compares OLD and NEW must outlive a new column of type `json`.
+                _ if are_alike_rows => self.note_new_syntax(),
+                _ => return Err(unsupported("IS DISTINCT FROM on these types", 0)),
+            }
+            Ok(Expr { op: Op::IsDistinct, ..equal })
         });
         Ok(Expr::connect(Op::Or, tests.collect::<Result<_>>()?))
     }

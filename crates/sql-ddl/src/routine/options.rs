@@ -8,6 +8,9 @@ use crate::Context;
 
 /// The SET clauses of one routine.
 const SETTINGS_MAX: usize = 1000;
+/// The end of a call could not restore these settings.
+const IRREVERSIBLE: [&str; 3] =
+    ["transaction_deferrable", "transaction_isolation", "transaction_read_only"];
 
 impl Context<'_> {
     pub(super) fn apply_options(
@@ -72,6 +75,12 @@ impl Context<'_> {
             return Ok(());
         };
         let name = self.host.check_setting(name, &value)?;
+        if IRREVERSIBLE.contains(&&*name) {
+            return Err(error!(
+                FEATURE_NOT_SUPPORTED,
+                "parameter \"{name}\" cannot be set locally in functions"
+            ));
+        }
         match settings.iter().position(|old| old.name == name) {
             Some(place) => settings[place].value = value,
             None if settings.len() < SETTINGS_MAX => settings.push(RoutineSetting { name, value }),
