@@ -29,7 +29,7 @@ pub fn plan_key_action(
     let mut binder = Binder::new(scope, Parameters::None);
     let supplied_count = if let ChildChange::Set(positions) = change { positions.len() } else { 0 };
     let supplied = binder.plan.new_vars(supplied_count);
-    let target = binder.target_of(child, &[])?;
+    let target = binder.target_of(child, None)?;
     let fed = Vars { first: supplied.first, count: supplied.count + target.old.count };
     assert_eq!(fed.last(), target.old.last(), "the old row follows the supplied values");
     let (command, action) = match change {

@@ -45,7 +45,7 @@ struct Layer<'a> {
 /// Triggers do not count.
 pub fn updatable_columns(relation: &Relation, scope: &Scope<'_>) -> Option<Vec<bool>> {
     let mut binder = Binder::new(scope, Parameters::None);
-    let target = binder.target_of(relation, &[]).ok()?;
+    let target = binder.target_of(relation, None).ok()?;
     Some(
         (0..target.columns().len())
             .map(|place| binder.assigned(&target, place, Privileges::UPDATE).is_ok())
@@ -152,14 +152,15 @@ impl<'a> Binder<'a> {
         Ok(Target {
             alias: alias.map(String::from),
             binding,
-            ..self.target_of(relation, operations)?
+            ..self.target_of(relation, Some(operations))?
         })
     }
 
+    /// Stops at a view with INSTEAD OF triggers for all the operations. `None` ignores triggers.
     pub(crate) fn target_of(
         &mut self,
         relation: &'a Relation,
-        operations: &[Operation],
+        operations: Option<&[Operation]>,
     ) -> Result<Target<'a>> {
         self.count_relation()?;
         self.spend(relation.columns().len())?;
@@ -168,7 +169,8 @@ impl<'a> Binder<'a> {
             |operation: &Operation| has_row_trigger(relation, TriggerTiming::InsteadOf, *operation);
         let is_base = match relation {
             Relation::Table(table) => table.materialized.is_none(),
-            _ => !operations.is_empty() && operations.iter().all(has_trigger),
+            Relation::View(_) => operations.is_some_and(|all| all.iter().all(has_trigger)),
+            _ => false,
         };
         match relation {
             _ if is_base => {
@@ -187,7 +189,7 @@ impl<'a> Binder<'a> {
                 let target = self.within_view(view, |binder, query| {
                     binder.nested(|binder| binder.layer(view, mention, query, operations))
                 })?;
-                if operations.iter().any(has_trigger) {
+                if operations.unwrap_or_default().iter().any(has_trigger) {
                     Err(partly_triggered(view))
                 } else {
                     Ok(target)
@@ -209,7 +211,7 @@ impl<'a> Binder<'a> {
         view: &'a View,
         mention: usize,
         query: &ast::Query,
-        operations: &[Operation],
+        operations: Option<&[Operation]>,
     ) -> Result<Target<'a>> {
         let ast::Query {
             with: None, body: Body::Select(select), limit: None, offset: None, ..
@@ -373,8 +375,8 @@ impl<'a> Binder<'a> {
     }
 }
 
-fn not_updatable(view: &View, operations: &[Operation]) -> SqlError {
-    let verb = match operations {
+fn not_updatable(view: &View, operations: Option<&[Operation]>) -> SqlError {
+    let verb = match operations.unwrap_or_default() {
         [Operation::Insert] => "insert into",
         [Operation::Update] => "update",
         [Operation::Delete] => "delete from",

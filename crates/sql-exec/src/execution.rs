@@ -130,11 +130,17 @@ impl Execution {
     /// Statement triggers fire once for all batches, even if these are empty.
     pub async fn feed(&mut self, rows: Vec<Row>, context: &mut Context<'_>) -> Result<()> {
         self.admit(context.host)?;
+        let count = self.state.rows_affected + rows.len() as u64;
         self.state.fed = rows.into_iter();
         let plan = &*self.plan;
         let mut run =
             Run { plan, state: &mut self.state, storage: context.storage, host: context.host };
-        run.pull(&plan.main.root, &mut Cursor::default(), Demand::All).await.map(drop)
+        run.pull(&plan.main.root, &mut Cursor::default(), Demand::All).await?;
+        // COPY also counts the rows for which an INSTEAD OF trigger returns NULL.
+        if matches!(&plan.main.root.kind, Kind::Change(change) if change.table().is_none()) {
+            self.state.rows_affected = count;
+        }
+        Ok(())
     }
 
     /// The number for the command tag: the rows that were changed, or returned by a SELECT.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_range_txn::{Existing, Isolation, LockMode, Purpose};
-use quorate_sql_schema::{Operation, Row, RowChange, Table};
+use quorate_sql_schema::{Operation, Row, RowChange, Table, TriggerTiming};
 
 use super::edits::{Edit, Edits, Need};
 use super::lock::ascending;
@@ -40,19 +40,19 @@ impl SqlTransaction {
                 let id = RowId { epoch: self.epoch().0, number: self.shared.new_number() };
                 recorder.insert(row, &edits.insert(id, row)?);
             }
-            self.write_new(edits).await?;
+            self.write_new(table, edits).await?;
         }
         Ok(self.record(recorder, triggers)?)
     }
 
-    async fn write_new(&mut self, edits: Edits<'_>) -> Attempt {
+    async fn write_new(&mut self, table: &Table, edits: Edits<'_>) -> Attempt {
         // Only a lock can tell a duplicate from a conflict with what SERIALIZABLE has read.
         let (statement, isolation) = (self.statement, self.inner.isolation());
         let may_defer = !statement.checks_keys_at_once && isolation != Isolation::Serializable;
-        // Triggers must not fire for a duplicate, so their statement cannot leave it to the commit.
+        // AFTER triggers must not fire for a duplicate, so their statement cannot leave it to the commit.
         let is_alone = statement.extent == Extent::WholeTransaction
             && isolation == Isolation::ReadCommitted
-            && self.nesting.open.trigger_state.is_none();
+            && table.triggers.iter().all(|trigger| trigger.timing != TriggerTiming::After);
         if statement.is_ddl || (may_defer && statement.inserted_rows >= BULK_ROWS_MIN) {
             self.write_in_bulk(edits).await
         } else if may_defer && is_alone && edits.list.iter().all(is_told_by_key) {
