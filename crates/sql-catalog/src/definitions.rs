@@ -60,7 +60,11 @@ impl<'a> Viewer<'a> {
                 None => self.domain_default(domain, style),
             };
         }
-        let Relation::Table(table) = self.relation(table.parse().ok()?)? else { return None };
+        let table: &Table = match self.relation(table.parse().ok()?)? {
+            Relation::Table(table) => table,
+            Relation::View(view) => &view.as_table(),
+            _ => return None,
+        };
         let (oid, id) = (part.parse::<Oid>().ok()?, part.parse::<ColumnId>().ok());
         let index = table.indexes.iter().find(|it| it.oid == oid);
         let print = |sql, purpose| print_expression(sql, table, purpose, style, &self.scope());

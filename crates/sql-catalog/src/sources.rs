@@ -64,7 +64,7 @@ fn source(table: &str) -> Option<Source> {
         | "pg_statio_all_tables"
         | "pg_statio_user_tables" => Tables(relations::table_statistics),
         "pg_attribute" => Relations(columns::attributes),
-        "pg_attrdef" => Tables(columns::defaults),
+        "pg_attrdef" => Relations(columns::defaults),
         "pg_index" => Tables(constraints::indexes),
         "pg_constraint" => Constraints(constraints::constraints, constraints::of_domain),
         "pg_depend" => Whole(dependencies::all),

@@ -148,8 +148,8 @@ impl Context<'_> {
                 editor.save();
                 Ok(())
             }
-            (Relation::View(_), Action::SetSource(..)) => {
-                Err(SqlError::unsupported("a default for a column of a view"))
+            (Relation::View(view), Action::SetSource(column, source)) => {
+                self.set_view_default(view, column, source.as_ref()).await
             }
             (other, _) => Err(wrong_kind(&other, "table")),
         }

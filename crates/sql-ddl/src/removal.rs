@@ -160,6 +160,10 @@ impl<'a, 'b> Removal<'a, 'b> {
             (Object::View(view), Part::Trigger(oid)) => {
                 Arc::make_mut(view).triggers.retain(|trigger| trigger.oid != oid);
             }
+            (Object::View(view), Part::Default(id)) => {
+                let columns = Arc::make_mut(view).columns.iter_mut();
+                columns.filter(|column| column.id == id).for_each(|column| column.default = None);
+            }
             (Object::Table(table), _) => remove_from_table(Arc::make_mut(table), part),
             (Object::Database(database), _) => Arc::make_mut(database)
                 .extensions

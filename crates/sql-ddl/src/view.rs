@@ -1,17 +1,21 @@
 //! Views.
 
-use quorate_sql_bind::describe_view;
+use std::sync::Arc;
+
+use quorate_sql_bind::{Purpose, describe_view};
 use quorate_sql_parser::QualifiedName;
-use quorate_sql_parser::ddl::{CreateView, Persistence};
+use quorate_sql_parser::ast::ExprKind;
+use quorate_sql_parser::ddl::{CreateView, Persistence, ValueSource};
 use quorate_sql_schema::{
     Column, NamedCollation, Object, Relation, StoredSql, TableLock, View, Wait,
 };
+use quorate_sql_store::FormatLevel;
 use quorate_sql_types::Result;
 
 use crate::Context;
 use crate::context::wrong_kind;
 use crate::parameters::{Holder, storage_options};
-use crate::table::columns_of_query;
+use crate::table::{columns_of_query, position_of};
 
 impl Context<'_> {
     pub(crate) async fn create_view(&mut self, create: &CreateView) -> Result<()> {
@@ -23,7 +27,7 @@ impl Context<'_> {
                 "CREATE VIEW specifies more column names than columns"
             ));
         }
-        let columns = columns_of_query(&results, &create.columns)?;
+        let mut columns = columns_of_query(&results, &create.columns)?;
         let options = storage_options(Holder::View, &create.parameters)?;
         let mut persistence = create.persistence;
         if persistence == Persistence::Unlogged {
@@ -44,6 +48,9 @@ impl Context<'_> {
             let old = self.open(&exact, TableLock::AccessExclusive, Wait::Block).await?;
             let Relation::View(old) = old else { return Err(wrong_kind(&old, "view")) };
             check_replacement(&old.columns, &columns)?;
+            for (column, former) in columns.iter_mut().zip(&old.columns) {
+                column.default.clone_from(&former.default);
+            }
             (old.oid, old.owner)
         } else {
             self.reserve(schema, &name).await?;
@@ -61,6 +68,31 @@ impl Context<'_> {
             View { oid, schema, name, owner, columns, query, options, triggers }.into(),
         ));
         self.reshape_stored_values(former).await
+    }
+
+    pub(crate) async fn set_view_default(
+        &mut self,
+        mut view: Arc<View>,
+        name: &str,
+        source: Option<&ValueSource>,
+    ) -> Result<()> {
+        let table = view.as_table();
+        let position = position_of(&table, name)?;
+        let column = &table.columns[position];
+        Arc::make_mut(&mut view).columns[position].default = match source {
+            Some(ValueSource::Default(default))
+                if default.tree.kind != ExprKind::Null || column.ty.is_domain() =>
+            {
+                self.transaction.require_level(FormatLevel::TWO, "a default of a view").await?;
+                let sql = self.describe_for(&table, default, Purpose::Default(column)).await?.sql;
+                // That also keeps a restore from bringing it to format level 1.
+                Some(StoredSql { function_level: sql.function_level.max(Some(2)), ..sql })
+            }
+            Some(ValueSource::Default(_)) | None => None,
+            Some(_) => return Err(wrong_kind(&Relation::View(view), "table")),
+        };
+        self.transaction.put(Object::View(view));
+        Ok(())
     }
 
     pub(crate) fn reads_temporary(&self, query: &StoredSql) -> bool {

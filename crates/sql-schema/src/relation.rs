@@ -155,6 +155,14 @@ pub struct View {
     pub triggers: Vec<Trigger>,
 }
 
+impl View {
+    /// A table with the same columns, to bind and print their defaults.
+    pub fn as_table(&self) -> Table {
+        let (name, columns) = (self.name.clone(), self.columns.clone());
+        Table { oid: self.oid, schema: self.schema, name, columns, ..Table::default() }
+    }
+}
+
 /// A sequence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sequence {

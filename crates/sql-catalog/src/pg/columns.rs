@@ -116,7 +116,12 @@ pub(crate) fn attributes(
     Ok(())
 }
 
-pub(crate) fn defaults(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Result<()> {
+pub(crate) fn defaults(_: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) -> Result<()> {
+    let table: &Table = match relation {
+        Relation::Table(table) => table,
+        Relation::View(view) => &view.as_table(),
+        _ => return Ok(()),
+    };
     for column in table.columns.iter().filter(|it| it.stored_sql().is_some()) {
         fill!(out, oid = part_oid(table.oid, column.id), adrelid = table.oid, adnum = column.id);
         emit!(out, adbin = Tree::Default.of(table, column.id));

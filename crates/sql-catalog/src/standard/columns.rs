@@ -51,6 +51,9 @@ pub(crate) fn columns(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_
                 Some(_) => fill!(out, generation_expression = expression()?),
                 None => fill!(out, column_default = expression()?),
             }
+        } else if let (Relation::View(view), Some(_)) = (relation, &column.default) {
+            let table = view.as_table();
+            fill!(out, column_default = viewer.column_expression(&table, column, Style::Plain)?);
         }
         emit!(
             out,

@@ -105,7 +105,7 @@ impl Affected {
             }
         }
         match (scope.catalog.relation(object), scope.catalog.domain(object)) {
-            (Some(Relation::View(view)), _) => bind_view(view),
+            (Some(Relation::View(view)), _) => bind_view(view).and(bind_table(&view.as_table())),
             (Some(Relation::Table(table)), _) => {
                 table.as_view().map_or_else(|| bind_table(table), |view| bind_view(&view))
             }

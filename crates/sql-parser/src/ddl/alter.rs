@@ -29,6 +29,7 @@ pub(super) fn relation(tokens: &mut Tokens<'_>, kind: ObjectKind) -> Result<Ddl>
             match (property(tokens)?, kind) {
                 (Some(action), _) => Ok(action),
                 (None, ObjectKind::Table) => action(tokens, &name.name),
+                (None, ObjectKind::View) if tokens.peek("alter") => action(tokens, &name.name),
                 (None, ObjectKind::Sequence) if !tokens.at_end() => {
                     Ok(Action::SetOptions(sequence::plain_options(tokens)?.into()))
                 }
