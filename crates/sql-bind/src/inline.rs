@@ -151,6 +151,8 @@ impl<'a> Binder<'a> {
             definitions.push_mut(self.extract(&mut column.expr)).expr = value;
             entry.columns.push(column);
         }
+        // Aliases do not rename the fields of a row type.
+        entry.present = entry.row_type.map(|_| entry.columns.clone());
         Ok((rows.node.then(Kind::Compute(definitions)), entry))
     }
 

@@ -60,7 +60,9 @@ impl InlineBody {
 
     /// The body with the arguments in it. It needs folding again.
     pub(super) fn applied_to(&self, args: &[Expr]) -> Option<Expr> {
-        let mut body = self.0.clone()?;
+        // The error of a constant argument counts, even if the body ignores that argument.
+        let has_failed = args.iter().any(|arg| matches!(arg.op, Op::Fail(_)));
+        let mut body = self.0.as_ref().filter(|_| !has_failed)?.clone();
         body.replace(&mut |part| match part.op {
             Op::Parameter(place) => args.get(place).cloned(),
             _ => None,

@@ -162,7 +162,9 @@ fn avoid_snapshot(node: &mut Node) {
     if let Kind::Scan(scan) = &mut node.kind
         && !scan.skips()
     {
-        scan.access = if scan.is_point() { Access::Get } else { Access::Only };
+        // `Get` returns no handle.
+        scan.access =
+            if scan.is_point() && !scan.needs_handle { Access::Get } else { Access::Only };
     }
     let [input] = &mut node.inputs[..] else { return };
     let Some(lock) = node.kind.lock_mut().filter(|lock| !lock.targets.is_empty()) else {

@@ -5,15 +5,16 @@ use std::sync::Arc;
 use quorate_sql_exec::{Execution, RowBuffer};
 use quorate_sql_parser::Statement;
 use quorate_sql_parser::utility::{Declare, Distance, Fetch, Scroll, Utility};
+use quorate_sql_plan::tree::Kind;
 use quorate_sql_resources::row_size;
 use quorate_sql_store::Extent;
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use super::Runner;
-use super::portal::{Portal, State};
+use super::portal::{Portal, State, has_failed};
 use super::query::changes_rows;
 use super::rows::Rows;
-use super::scroll::{Past, Rerun, has_fixed_order};
+use super::scroll::{Past, Position, Rerun, has_fixed_order};
 use super::statement::{Invocation, Outcome, Place};
 use super::transaction::needs_block;
 use crate::environment::Environment;
@@ -112,6 +113,7 @@ impl Runner<'_> {
             }
             if only_reads
                 && options.scroll == Scroll::Unspecified
+                && !matches!(plan.main.root.kind, Kind::Unit)
                 && has_fixed_order(&plan.main.root)
             {
                 let can_repeat = !options.is_held && !plan.calls_routines && !plan.is_volatile();
@@ -153,9 +155,15 @@ impl Runner<'_> {
         let mut portal = self.take_portal(name)?;
         // No rollback moves a cursor back.
         self.environment.step.has_lasting_effect |= portal.is_held;
-        let outcome = self.move_portal(&mut portal, distance, kept, client).await?;
+        let outcome = match portal.state {
+            State::Failed => Err(has_failed(name)),
+            _ => self.move_portal(&mut portal, distance, kept, client).await,
+        };
+        if outcome.is_err() {
+            (portal.state, portal.position) = (State::Failed, Position::default());
+        }
         self.environment.portals.insert(name.into(), portal);
-        Ok(outcome)
+        outcome
     }
 
     async fn move_portal(

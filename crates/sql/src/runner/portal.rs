@@ -43,8 +43,13 @@ pub(crate) struct Portal {
 }
 
 pub(crate) enum State {
-    Bound { statement: Loaded, parameters: Vec<Value> },
+    Bound {
+        statement: Loaded,
+        parameters: Vec<Value>,
+    },
     Started(Box<Rows>),
+    /// A move has failed. The cursor can only be closed.
+    Failed,
 }
 
 impl Portal {
@@ -60,6 +65,7 @@ impl Portal {
         match &self.state {
             State::Bound { statement, .. } => statement.prepared.columns.as_deref(),
             State::Started(rows) => Some(rows.columns()),
+            State::Failed => None,
         }
     }
 }
@@ -80,6 +86,11 @@ impl Environment {
         }
         out.finish()
     }
+}
+
+pub(super) fn has_failed(name: &str) -> SqlError {
+    let message = format!("portal \"{name}\" cannot be run");
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
 }
 
 fn missing(name: &str) -> SqlError {
@@ -120,7 +131,7 @@ impl Runner<'_> {
         Ok(self.environment.portals.entry(name).insert_entry(portal).into_mut())
     }
 
-    /// A portal leaves the session while it runs, so an error or an interrupt closes it.
+    /// A portal leaves the session while it runs, so an interrupt closes it.
     pub(crate) fn take_portal(&mut self, name: &str) -> Result<Portal> {
         self.environment.portals.remove(name).ok_or_else(|| missing(name))
     }
@@ -233,6 +244,7 @@ impl Runner<'_> {
         }
         let (mut portal, mut measured) = (self.take_portal(&name)?, None);
         let outcome = match portal.state {
+            State::Failed => return Err(has_failed(&name)),
             State::Started(rows) => Outcome::Rows(rows),
             State::Bound { statement: Loaded { ref prepared, ref source }, ref parameters } => {
                 let Some(source) = source else {
