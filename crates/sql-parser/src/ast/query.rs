@@ -1,6 +1,6 @@
 //! Queries and their clauses.
 
-use super::{Change, Expr, Identifier, JsonTable, NamedWindow, QualifiedName, TypeName};
+use super::{Change, Expr, ExprKind, Identifier, JsonTable, NamedWindow, QualifiedName, TypeName};
 use crate::ddl::Persistence;
 
 /// A statement that reads or changes rows.
@@ -317,8 +317,19 @@ pub enum LockWait {
 }
 
 impl Query {
-    /// `SELECT expr`.
-    pub fn selecting(expr: Expr) -> Self {
+    /// `SELECT expr`, for RETURN. There, `row.*` is one value.
+    pub fn selecting(mut expr: Expr) -> Self {
+        if let ExprKind::Star(Some(row)) = &expr.kind
+            && row.database.is_none()
+        {
+            let label = row.schema.clone().map(|name| QualifiedName {
+                database: None,
+                schema: None,
+                name,
+                position: row.position,
+            });
+            expr.kind = ExprKind::Column(label.map(Box::new), row.name.clone());
+        }
         let items = vec![SelectItem { expr, alias: None }];
         Body::Select(Select { items, ..Select::default() }.into()).into()
     }
