@@ -202,7 +202,6 @@ impl<'a> Binder<'a> {
 
     pub(crate) fn need_execute(&mut self, routine: Oid) {
         add_once(&mut self.plan.routines, routine);
-        self.plan.reads_catalog = true;
     }
 
     fn call_expression(&mut self, call: RoutineCall, args: Vec<Expr>) -> Expr {

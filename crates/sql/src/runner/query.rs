@@ -85,10 +85,11 @@ impl Runner<'_> {
         let is_virtual = |it: &RelationUse| {
             matches!(self.environment.catalog.relation(it.oid), Some(Relation::Virtual(_)))
         };
-        if first
-            .as_ref()
-            .is_ok_and(|plan| !plan.reads_catalog || plan.relations.iter().any(is_virtual))
-        {
+        // The client's statement vouches for the catalog of its routines, which may run for each row.
+        let is_nested = !self.environment.calls.is_empty();
+        if first.as_ref().is_ok_and(|plan| {
+            !plan.reads_catalog || is_nested || plan.relations.iter().any(is_virtual)
+        }) {
             return first;
         }
         Box::pin(self.confirm_catalog()).await?;
