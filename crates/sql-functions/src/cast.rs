@@ -210,6 +210,9 @@ impl Cast {
         }
         work::spend(1 + value.steps());
         let Self { source, target, .. } = *self;
+        if let (Value::Int(number), Type::TEXT) = (&value, target) {
+            return Ok(number.to_string().into());
+        }
         let read = |text: &str| text::input(text, target, Typmod::NONE, context);
         let to_string = target.category() == Category::String;
         match (&value, self.of_elements()) {

@@ -149,6 +149,15 @@ impl Function {
         }
     }
 
+    /// Whether it is volatile, or reads the catalog or a setting, which a routine can change. Unlike
+    /// [`Function::volatility`], this is cheap enough for each call.
+    #[inline]
+    pub fn may_change_within_statement(&self) -> bool {
+        self.entry.volatility == Volatility::Volatile
+            || self.definition.reads_catalog
+            || matches!(self.definition.role, Some(Role::Setting))
+    }
+
     /// Whether it is declared stable only because it takes any type, and casts that to text.
     /// PostgreSQL counts the text of every array as stable.
     fn only_casts_to_text(&self) -> bool {
@@ -177,7 +186,9 @@ impl Function {
         if self.is_strict() && arguments.iter().any(Value::is_null) {
             return Ok(Value::Null);
         }
-        work::spend(1 + arguments.iter().map(Value::steps).sum::<usize>());
+        if !matches!(self.definition.role, Some(Role::Dimensions)) {
+            work::spend(1 + arguments.iter().map(Value::steps).sum::<usize>());
+        }
         match (self.body(), arguments) {
             (Body::Comparison(comparison), [a, b]) => Ok(comparison.holds(a.cmp(b)).into()),
             (Body::RecordComparison(comparison), [a, b]) => {

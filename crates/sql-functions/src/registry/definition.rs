@@ -61,6 +61,8 @@ pub enum Role {
     Unnest,
     /// Adds one element to the end of an array. PL/pgSQL can do that in place.
     Append,
+    /// It reads only the bounds of an array, so the array's size costs nothing.
+    Dimensions,
     /// It has a shortcut, such as [`Function::on_integers`](crate::Function::on_integers).
     Arithmetic(crate::Arithmetic),
     /// `pg_typeof`, whose result the binder knows.

@@ -44,13 +44,15 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     .uses(Equality)
     .cheap()
     .role(Role::Search(Operator::Overlaps)),
-    scalar("cardinality", |c| Ok((c.array(0)?.elements().len() as i64).into())),
+    scalar("cardinality", |c| Ok((c.array(0)?.elements().len() as i64).into()))
+        .role(Role::Dimensions),
     scalar("array_ndims", |c| {
         Ok(Some(c.array(0)?.dimensions().len() as i64).filter(|count| *count > 0).into())
     }),
-    scalar("array_length", |c| Ok(dimension(c)?.map(|d| d.length).into())),
-    scalar("array_lower", |c| Ok(dimension(c)?.map(|d| d.lower).into())),
-    scalar("array_upper", |c| Ok(dimension(c)?.map(Dimension::upper).into())),
+    scalar("array_length", |c| Ok(dimension(c)?.map(|d| d.length).into())).role(Role::Dimensions),
+    scalar("array_lower", |c| Ok(dimension(c)?.map(|d| d.lower).into())).role(Role::Dimensions),
+    scalar("array_upper", |c| Ok(dimension(c)?.map(Dimension::upper).into()))
+        .role(Role::Dimensions),
     scalar("array_dims", |c| {
         let bounds =
             c.array(0)?.dimensions().iter().map(|d| format!("[{}:{}]", d.lower, d.upper()));

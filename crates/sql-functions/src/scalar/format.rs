@@ -43,8 +43,18 @@ fn as_text(call: &Call<'_>, place: usize) -> Result<Value> {
 
 /// `||` casts its operands, so a boolean is `true` here and `t` in `concat`.
 fn concatenate(call: &mut Call<'_>) -> Result<Value> {
-    let parts = [as_text(call, 0)?, as_text(call, 1)?];
-    Ok(parts.each_ref().map(|part| part.as_str().unwrap_or("")).concat().into())
+    const INTEGER_BYTES_MAX: usize = 20;
+    let sizes = call.arguments.iter().map(|part| part.as_str().map_or(INTEGER_BYTES_MAX, str::len));
+    let mut joined = String::with_capacity(sizes.sum());
+    for (place, part) in call.arguments.iter().enumerate() {
+        // For the frequent types, finding the cast would take longer than the rest.
+        match part {
+            Value::Text(text) => joined.push_str(text),
+            Value::Int(number) => joined.push_str(&number.to_string()),
+            _ => joined.push_str(as_text(call, place)?.as_str().unwrap_or("")),
+        }
+    }
+    Ok(joined.into())
 }
 
 /// Joins the text forms of the values that are not NULL.

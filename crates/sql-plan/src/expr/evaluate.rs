@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use quorate_sql_functions::{Effect, Function, FunctionContext, FunctionKind, Role, Volatility};
+use quorate_sql_functions::{Effect, Function, FunctionContext, FunctionKind};
 use quorate_sql_types::collation::uncollate;
 use quorate_sql_types::work::{self, BYTES_PER_STEP};
 use quorate_sql_types::{
@@ -394,14 +394,7 @@ impl<'a> Evaluator<'a> {
         if let FunctionKind::Effect(effect) = function.kind() {
             return self.request(Wanted::Effect(effect), arguments.to_vec());
         }
-        // A routine can change the catalog or a setting before the evaluation is repeated.
-        let may_change = match function.volatility() {
-            Volatility::Immutable => false,
-            Volatility::Stable => {
-                function.reads_catalog() || function.role() == Some(Role::Setting)
-            }
-            Volatility::Volatile => true,
-        };
+        let may_change = function.may_change_within_statement();
         if may_change && let Some(value) = self.replay() {
             return Ok(value);
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_sql_functions::{Function, FunctionContext};
-use quorate_sql_plan::expr::{Evaluator, Expr, Stop};
+use quorate_sql_plan::expr::{Evaluator, Expr, Op, Stop};
 use quorate_sql_types::{Array, Result, Type, Typmod, Value};
 
 use super::frame::Frame;
@@ -50,6 +50,8 @@ pub(super) struct Bound {
     pub(super) store: Option<Store>,
     /// Whether it calls a routine, or a later conversion might.
     pub(super) may_wait: bool,
+    /// Whether its value is the result of its only call, so that it needs no second evaluation.
+    pub(super) is_plain_call: bool,
     /// The work of [`Bound::on_numbers`].
     pub(super) steps: usize,
     /// The variables of the type `record` that it reads or changes.
@@ -113,7 +115,17 @@ impl Bindings {
 impl Bound {
     pub(super) fn new(value: Expr) -> Self {
         let (may_wait, steps) = (value.calls_routine(), value.size() / 8);
-        Self { value, subscripts: Vec::new(), store: None, may_wait, steps, records: Vec::new() }
+        let is_plain_call =
+            matches!(value.op, Op::Routine(_)) && !value.args.iter().any(Expr::calls_routine);
+        Self {
+            value,
+            subscripts: Vec::new(),
+            store: None,
+            may_wait,
+            is_plain_call,
+            steps,
+            records: Vec::new(),
+        }
     }
 
     /// Makes it an assignment.

@@ -24,7 +24,7 @@ impl Machine<'_> {
             }
             self.frame.store_argument(slot, value)?;
         }
-        if call.result.leaf().is_composite() {
+        if call.result.is_user_defined() && call.result.leaf().is_composite() {
             let shape = self.shape_of_type(call.result.leaf())?;
             self.result_shape = call.result.is_row().then_some(shape);
         } else if call.result == Type::RECORD && !call.fields.is_empty() {

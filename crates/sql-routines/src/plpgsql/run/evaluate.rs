@@ -37,6 +37,11 @@ impl Machine<'_> {
 
     /// The evaluator stops at each call of a routine, and starts again with the result in its journal.
     pub(super) async fn compute(&mut self, bound: &Bound, parameters: &[Value]) -> Result<Typed> {
+        let typed = |value| Typed { value, ty: bound.value.ty, typmod: bound.value.typmod };
+        self.steps += bound.steps;
+        if let Some(value) = bound.on_numbers(self.frame.values(), &mut self.subscripts) {
+            return Ok(typed(value));
+        }
         let mut journal = Vec::new();
         loop {
             let outcome = {
@@ -49,9 +54,7 @@ impl Machine<'_> {
                 outcome
             };
             let request = match outcome {
-                Ok(value) => {
-                    return Ok(Typed { value, ty: bound.value.ty, typmod: bound.value.typmod });
-                }
+                Ok(value) => return Ok(typed(value)),
                 Err(Stop::Error(error)) => return Err(error),
                 Err(Stop::Request(request)) => *request,
             };
@@ -62,7 +65,11 @@ impl Machine<'_> {
             // A recursion can build large values before any of its calls returns.
             let held: usize = journal.iter().map(Value::memory_size).sum();
             self.memory.resize(self.frame.bytes() + held, self.runtime.host().share())?;
-            journal.push(self.runtime.call(&call, arguments).await?);
+            let result = self.runtime.call(&call, arguments).await?;
+            if bound.is_plain_call {
+                return Ok(typed(result));
+            }
+            journal.push(result);
         }
     }
 

@@ -111,6 +111,9 @@ impl<'a> Machine<'a> {
     }
 
     async fn as_result(&mut self, mut given: Typed, result: Type) -> Result<Value> {
+        if given.ty == result && !matches!(given.value, Value::Record(_) | Value::Null) {
+            return Ok(given.value);
+        }
         if result.is_row() {
             given = match (given.value, &self.result_shape) {
                 (Value::Null, _) => Typed::null(),
