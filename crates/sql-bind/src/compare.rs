@@ -182,7 +182,10 @@ impl Binder<'_> {
             pairs(vec![left], vec![right])
         };
         let tests = fields?.map(|(left, right)| {
-            let are_alike_rows = left.ty == right.ty && left.ty.base().is_composite();
+            // The operator refuses known fields of different types.
+            let are_alike_rows = [&left, &right]
+                .iter()
+                .all(|side| side.ty.is_row() && self.fields_of(side).is_some());
             let equal = self.operator(left, "=", right)?;
             match equal.op {
                 Op::Compare(_) => {}

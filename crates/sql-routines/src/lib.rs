@@ -17,7 +17,7 @@ use quorate_sql_types::{Notice, Result, Value};
 
 pub use cache::Programs;
 pub use detached::Detached;
-pub use plpgsql::ExtraCheck;
+pub use plpgsql::{ExtraCheck, locate_in_statement};
 pub use runtime::{Ending, PreparedStatement, Results, Runtime, Subtransaction};
 
 /// Runs a procedure, or a function that returns one value. The caller has handled STRICT.

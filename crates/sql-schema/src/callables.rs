@@ -120,7 +120,11 @@ impl Catalog {
 
     /// Such as `add(integer,integer)`. It has its schema unless the path finds it.
     pub fn format_routine(&self, path: &SearchPath, routine: &Routine) -> String {
-        let types = routine.inputs().map(|input| self.format_type(path, input.ty, Typmod::NONE));
+        let types = routine.inputs().map(|input| match input.ty {
+            // A signature has no lengths, so here `character` does not mean `character(1)`.
+            Type::BPCHAR | Type::BPCHAR_ARRAY => input.ty.to_string(),
+            ty => self.format_type(path, ty, Typmod::NONE),
+        });
         let (name, types) = (quote_identifier(&routine.name), Vec::from_iter(types).join(","));
         match self.schema(routine.schema).filter(|_| !self.is_routine_visible(path, routine)) {
             Some(schema) => format!("{}.{name}({types})", quote_identifier(&schema.name)),

@@ -46,11 +46,7 @@ pub(crate) async fn begin_statement(change: &Change, run: &mut Run<'_>) -> Resul
         {
             if applies(trigger, planned, run).await? {
                 let firing = Firing::new(trigger, &change.relation, group.operation);
-                if (Context { storage: run.storage, host: run.host }).fire(firing).await?.is_some()
-                {
-                    let message = "BEFORE STATEMENT trigger cannot return a value";
-                    return Err(SqlError::new(SqlState::TRIGGER_PROTOCOL_VIOLATED, message));
-                }
+                Context { storage: run.storage, host: run.host }.fire(firing).await?;
             }
         }
     }

@@ -56,10 +56,14 @@ impl Parser<'_> {
         self.expect("when")?;
         let mut conditions = Vec::new();
         while conditions.is_empty() || self.eat("or") {
-            match self.name()?.name.as_str() {
+            let Identifier { name, position } = self.name()?;
+            match name.as_str() {
                 "others" => conditions.push(Condition::Others),
                 "sqlstate" => conditions.push(Condition::Code(self.sqlstate()?)),
-                name => conditions.extend(codes_named(name)?.into_iter().map(Condition::Code)),
+                name => {
+                    let codes = codes_named(name).map_err(|error| error.with_position(position))?;
+                    conditions.extend(codes.into_iter().map(Condition::Code));
+                }
             }
         }
         self.expect("then")?;

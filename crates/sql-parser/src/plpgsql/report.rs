@@ -1,6 +1,6 @@
 //! RAISE and GET DIAGNOSTICS.
 
-use quorate_sql_types::{Result, Severity, SqlError, SqlState};
+use quorate_sql_types::{Result, Severity, SqlState};
 
 use super::condition::codes_named;
 use super::{CurrentItem, Diagnostic, ErrorField, Fragment, Parser, Raise, RaiseOption};
@@ -93,12 +93,14 @@ impl Parser<'_> {
             if matches!(self.symbol(0), ";" | "using") && arguments.len() + 1 != format.len() {
                 let amount = if arguments.len() < format.len() { "few" } else { "many" };
                 let message = format!("too {amount} parameters specified for RAISE");
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+                return Err(self.error(message));
             }
         } else if self.eat("sqlstate") {
             condition = Some(self.sqlstate()?.to_string());
         } else if !self.peek("using") {
-            codes_named(condition.insert(self.name()?.name))?;
+            let name = self.name()?;
+            codes_named(&name.name).map_err(|error| error.with_position(name.position))?;
+            condition = Some(name.name);
         }
         let options = if self.eat("using") { self.separated(Self::option)? } else { Vec::new() };
         Ok(StatementKind::Raise(Raise { severity, condition, format, arguments, options }))

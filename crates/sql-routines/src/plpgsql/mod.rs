@@ -45,10 +45,11 @@ use quorate_sql_bind::Scope;
 use quorate_sql_exec::{Firing, RowBuffer};
 use quorate_sql_functions::FunctionContext;
 use quorate_sql_plan::RoutineCall;
-use quorate_sql_schema::{Routine, Row};
+use quorate_sql_schema::{Routine, Row, TriggerLevel};
 use quorate_sql_types::{Notice, Result, Severity, SqlError, Type, Value};
 
 use self::bindings::Bindings;
+pub use self::compile::locate_in_statement;
 use self::compile::{Occasion, Unit, compile};
 use self::loaded::{Loaded, text_of};
 use self::run::Machine;
@@ -96,7 +97,8 @@ pub(crate) async fn fire(
     let mut machine = Machine::new(&loaded, loaded.call(), runtime);
     let shape = machine.receive_firing(&firing)?;
     let returned = machine.run().await?;
-    machine.trigger_result(returned, &shape)
+    // The result of a statement's trigger means nothing.
+    machine.trigger_result(returned.filter(|_| firing.trigger.level == TriggerLevel::Row), &shape)
 }
 
 pub(crate) async fn run_block(text: &str, runtime: &mut dyn Runtime) -> Result<()> {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use quorate_sql_parser::Parsed;
 use quorate_sql_replication::Command;
 use quorate_sql_resources::Reservation;
+use quorate_sql_routines::locate_in_statement;
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, SqlError};
 
@@ -100,7 +101,8 @@ impl Session {
         };
         if parsed.is_empty() {
             let source = Source::new(text, last.statement, None, memory.bytes());
-            self.guarded(Step::Statement(&source, Place::Alone), client).await?;
+            let outcome = self.guarded(Step::Statement(&source, Place::Alone), client).await;
+            outcome.map_err(|error| locate_in_statement(error, &source.text))?;
             if let Some(key) = key {
                 self.environment.service.cache.offer(key, &source);
             }
@@ -109,7 +111,8 @@ impl Session {
         let earlier = parsed.into_iter().map(|parsed| (parsed, Place::WithinText));
         for (parsed, place) in earlier.chain([(last, Place::EndOfText)]) {
             let source = Source::new(text[parsed.span].to_owned(), parsed.statement, None, 0);
-            self.guarded(Step::Statement(&source, place), client).await?;
+            let outcome = self.guarded(Step::Statement(&source, place), client).await;
+            outcome.map_err(|error| locate_in_statement(error, &text))?;
             yield_now().await;
         }
         Ok(())

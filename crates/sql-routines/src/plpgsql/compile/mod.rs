@@ -24,6 +24,9 @@ use super::trigger::{TRIGGER_FACTS, TriggerSite};
 /// The name of a DO block in contexts, and its outermost label.
 const INLINE_BLOCK: &str = "inline_code_block";
 
+/// Starts the context of an error in this stage.
+const COMPILATION: &str = "compilation of PL/pgSQL function";
+
 /// What to compile.
 pub(super) struct Unit<'a> {
     pub(super) text: &'a str,
@@ -112,7 +115,21 @@ pub(super) fn compile(unit: &Unit<'_>, scope: &Scope<'_>) -> Result<Compiled> {
         (_, Location::Statement { line, .. } | Location::Declaration { line }) => line,
         _ => 1,
     };
-    Err(error.within(format_args!("compilation of PL/pgSQL function \"{name}\" near line {line}")))
+    Err(error.within(format_args!("{COMPILATION} \"{name}\" near line {line}")))
+}
+
+/// If a body in the client's text has failed to compile, makes the error point into that text.
+pub fn locate_in_statement(mut error: SqlError, text: &str) -> SqlError {
+    let is_direct = |context: &str| context.starts_with(COMPILATION) && !context.contains('\n');
+    if error.context.as_deref().is_some_and(is_direct)
+        && let (Some(body), Some(position)) = (&error.internal_query, error.position)
+        && let Some((before, after)) = text.split_once(body)
+        && !after.contains(body)
+    {
+        error.position = Some(before.chars().count() as u32 + position);
+        (error.internal_query, error.context) = (None, None);
+    }
+    error
 }
 
 impl Compiler<'_> {

@@ -72,6 +72,9 @@ impl Machine<'_> {
             return Ok(None);
         };
         self.runtime.check_execute(&simple.routines)?;
+        if let Op::Fail(error) = simple.expr.op {
+            return Err(error);
+        }
         let mut slots = Vec::from_iter(simple.variables.iter().map(|variable| variable.slot));
         if let Destination::Variable(variable, _) = destination {
             slots.push(variable.slot);
