@@ -97,6 +97,27 @@ fn statements_take_no_needless_exchange() {
 }
 
 #[test]
+fn routines_that_only_compute_take_no_exchange() {
+    let story = |scene: &mut Scene<'_>| {
+        let routines = "CREATE FUNCTION twice(n int) RETURNS int RETURN 2 * n;
+            CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql
+                AS 'BEGIN NEW.bid := twice(OLD.bid); RETURN NEW; END'";
+        scene.query('a', PGBENCH);
+        scene.query('a', routines);
+        let changes =
+            ["UPDATE accounts SET abalance = 1", "UPDATE accounts SET abalance = 2 WHERE aid = 7"];
+        let before = changes.map(|change| scene.exchanges('b', change));
+        scene.query(
+            'a',
+            "CREATE TRIGGER touch BEFORE UPDATE ON accounts FOR ROW EXECUTE FUNCTION touch()",
+        );
+        assert_eq!(changes.map(|change| scene.exchanges('b', change)), before);
+        assert_eq!(scene.exchanges('b', "SELECT twice(bid) FROM accounts WHERE aid = 7"), 1);
+    };
+    play(|_| {}, story);
+}
+
+#[test]
 fn filters_and_aggregates_run_at_the_range() {
     let story = |scene: &mut Scene<'_>| {
         scene.query('a', WIDE);
