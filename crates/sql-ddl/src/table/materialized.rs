@@ -119,7 +119,16 @@ impl Context<'_> {
                 break plan;
             }
         };
-        context.insert_all(table, Execution::new(plan.into(), Vec::new())).await
+        let deferred_before = context.transaction.deferred_trigger_count();
+        let count = context.insert_all(table, Execution::new(plan.into(), Vec::new())).await?;
+        // At the commit, the owner's code could change the caller's session.
+        if context.transaction.deferred_trigger_count() > deferred_before {
+            return Err(error!(
+                INSUFFICIENT_PRIVILEGE,
+                "cannot fire deferred trigger within security-restricted operation"
+            ));
+        }
+        Ok(count)
     }
 }
 

@@ -36,7 +36,7 @@ impl Roles {
         self.0.iter().filter(|switched| switched.reason == RoleSwitch::Cascade).count()
     }
 
-    pub(crate) fn is_restricted(&self) -> bool {
+    fn is_restricted(&self) -> bool {
         self.0.iter().any(|switched| switched.reason == RoleSwitch::Maintenance)
     }
 

@@ -87,15 +87,7 @@ impl Activation<'_> {
         work::spend(STATEMENT_STEPS);
         self.runner.environment.admit_in_routine(invocation.source)?;
         self.suspend_caller().await?;
-        let is_restricted = self.runner.environment.roles.is_restricted();
-        let deferred_before = is_restricted.then(|| self.runner.storage().deferred_trigger_count());
-        let outcome = self.runner.run_without_client(invocation).await?;
-        if deferred_before
-            .is_some_and(|before| self.runner.storage().deferred_trigger_count() > before)
-        {
-            self.runner.environment.roles.refuse_if_restricted("fire deferred trigger")?;
-        }
-        Ok(outcome)
+        self.runner.run_without_client(invocation).await
     }
 
     fn results_of(&mut self, outcome: Outcome) -> Results {
