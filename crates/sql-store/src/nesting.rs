@@ -41,10 +41,13 @@ pub(crate) struct Work {
 }
 
 /// A relation that a statement changes.
+#[derive(Default)]
 struct Target {
     relation: Oid,
     /// Whether the statement may still update or delete its rows.
     replaces_rows: bool,
+    /// DDL copies or validates its rows, and would miss any nested write.
+    is_frozen: bool,
 }
 
 #[derive(Default)]
@@ -74,7 +77,7 @@ impl Work {
     fn target(&mut self, relation: Oid) -> &mut Target {
         let known = self.targets.iter().position(|target| target.relation == relation);
         let place = known.unwrap_or(self.targets.len());
-        self.targets.extend(known.is_none().then_some(Target { relation, replaces_rows: false }));
+        self.targets.extend(known.is_none().then_some(Target { relation, ..Target::default() }));
         &mut self.targets[place]
     }
 
@@ -132,6 +135,18 @@ impl Nesting {
         }
     }
 
+    pub(crate) fn check_is_writable(&self, table: &Table) -> Result<()> {
+        let mut targets = self.outer.iter().flat_map(|work| &work.targets);
+        if !targets.any(|target| target.relation == table.oid && target.is_frozen) {
+            return Ok(());
+        }
+        let message = format!(
+            "cannot change rows of \"{}\" because this session is rewriting or validating it",
+            table.name
+        );
+        Err(SqlError::new(SqlState::OBJECT_IN_USE, message))
+    }
+
     pub(crate) fn check_is_current(&self, row: RowId, operation: Operation) -> Result<()> {
         if !self.open.outdated.ids.contains(&row) {
             return Ok(());
@@ -151,6 +166,11 @@ impl SqlTransaction {
     /// Keeps the DDL of nested statements away from a relation, until the open statement ends.
     pub fn mark_in_use(&mut self, relation: Oid) {
         self.nesting.open.target(relation);
+    }
+
+    /// Like [`Self::mark_in_use`], and also refuses their writes to the table.
+    pub fn freeze(&mut self, table: Oid) {
+        self.nesting.open.target(table).is_frozen = true;
     }
 
     /// Whether a suspended statement changes the relation, or handles its events.

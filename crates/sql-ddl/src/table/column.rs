@@ -108,6 +108,7 @@ impl Editor<'_, '_> {
         if !default.is_uniform() {
             return self.rewrite(&table, &[default]).await;
         }
+        self.context.transaction.freeze(table.oid);
         // One value can stand for all stored rows.
         match self.context.enforcer().evaluate(&default, &[]).await {
             Err(error) if is_refused(&error) => return self.require_empty(&table, error).await,

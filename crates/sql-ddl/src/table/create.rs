@@ -87,6 +87,7 @@ impl<'b> Context<'b> {
         table: &Arc<Table>,
         mut source: Execution,
     ) -> Result<usize> {
+        self.transaction.mark_in_use(table.oid);
         let mut count = 0;
         while let Some(rows) = self.next_rows(&mut source).await? {
             self.transaction.insert(table, &rows).await?;

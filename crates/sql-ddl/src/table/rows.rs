@@ -35,6 +35,7 @@ impl Editor<'_, '_> {
     /// change. The formulas read and set the old rows, which can also have dropped columns.
     pub(crate) async fn rewrite(&mut self, old: &Arc<Table>, formulas: &[Formula]) -> Result<()> {
         self.check_republication()?;
+        self.context.transaction.freeze(old.oid);
         let mut computed = self.compute_ahead(old, formulas).await?;
         let formulas = if computed.is_some() { &[] } else { formulas };
         self.renew_storage().await?;
@@ -193,6 +194,7 @@ impl Editor<'_, '_> {
     }
 
     pub(super) async fn validate_check(&mut self, check: &Check) -> Result<()> {
+        self.context.transaction.freeze(self.table.oid);
         // An index would lead to the rows of the snapshot, and not to the newest ones.
         let mut table = self.save();
         Arc::make_mut(&mut table).indexes.retain(|index| index.is_primary());

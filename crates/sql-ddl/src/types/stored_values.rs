@@ -238,6 +238,7 @@ impl Context<'_> {
             if positions.iter().map(|own| &table.columns[*own]).any(is_nested) {
                 return Err(in_use(domain, &table));
             }
+            self.transaction.freeze(oid);
             let mut cursor = self.transaction.scan(Scan::all(&table, &positions))?;
             while let Some(rows) = self.transaction.next(&mut cursor).await? {
                 for row in &rows {

@@ -69,6 +69,7 @@ impl SqlTransaction {
     pub(super) async fn write_batch(&mut self) -> Attempt {
         let held = std::mem::take(&mut self.held);
         let Some((table, operation)) = &held.target else { return Ok(()) };
+        self.nesting.check_is_writable(table)?;
         match operation {
             Operation::Insert => self.insert_rows(table, &held.rows, held.triggers).await,
             Operation::Update => self.update_rows(table, &held.updates, held.triggers).await,

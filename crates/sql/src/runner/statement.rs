@@ -165,17 +165,11 @@ impl Runner<'_> {
         self.environment.check_backup_location(ddl)?;
         let (checked, mut notices) = (self.environment.with_checked_default(ddl)?, Vec::new());
         self.enter_read_mode().await?;
-        let transaction = self.storage();
-        let before = (invocation.place == Place::InRoutine)
-            .then(|| (transaction.mark_ddl(), Arc::clone(transaction.catalog())));
+        self.storage();
         let tag =
             self.execute_ddl(checked.as_ref().unwrap_or(ddl), Some(invocation), &mut notices).await;
         notices.into_iter().for_each(|notice| self.environment.notify(notice));
         let tag = tag?;
-        if let Some((mark, catalog)) = before {
-            let changed = self.storage().objects_changed_since(mark);
-            self.check_nested_ddl(ddl, &changed, &catalog)?;
-        }
         // A change in several steps ends with a commit, also in a pipeline.
         if self.storage().has_begun_steps() {
             self.commit_if_implicit().await?;
@@ -202,6 +196,9 @@ impl Runner<'_> {
             Ddl::Truncate(_) => Running::Nothing,
             _ => Running::Ddl(None),
         };
+        let nested = self.transaction.as_mut().filter(|_| !self.environment.calls.is_empty());
+        let before =
+            nested.map(|transaction| (transaction.mark_ddl(), Arc::clone(transaction.catalog())));
         let context = quorate_sql_ddl::Context {
             is_in_block: invocation.is_none_or(|it| self.is_in_block(it.place)),
             session_user: values.identity.session_user,
@@ -219,6 +216,10 @@ impl Runner<'_> {
         };
         let tag = quorate_sql_ddl::execute(ddl, context).await;
         self.refresh();
+        if let Some((mark, catalog)) = before.filter(|_| tag.is_ok()) {
+            let changed = self.storage().objects_changed_since(mark);
+            self.check_nested_ddl(ddl, &changed, &catalog)?;
+        }
         tag
     }
 
