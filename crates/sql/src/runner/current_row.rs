@@ -1,14 +1,16 @@
 //! The stored rows on which a cursor stands, for WHERE CURRENT OF.
 
-use quorate_sql_schema::Row;
+use std::sync::Arc;
+
+use quorate_sql_schema::{Row, Table};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
 
 use crate::environment::Environment;
 
 #[derive(Default)]
 pub(super) struct CurrentRow {
-    /// The plan's `cursor_tables`.
-    pub(super) tables: Vec<Oid>,
+    /// The plan's `cursor_tables`, as they were when the cursor was opened.
+    pub(super) tables: Vec<Arc<Table>>,
     /// One for each table, or none if the cursor is on no row.
     pub(super) handles: Vec<Value>,
     /// The cursor has outlasted its transaction, and so its locks.
@@ -34,13 +36,20 @@ impl Environment {
         let position =
             &portal.ok_or_else(|| error(SqlState::INVALID_CURSOR_NAME, "does not exist"))?.position;
         let CurrentRow { tables, handles, is_outdated } = &position.row;
-        let table_name = self.catalog.table(table).map_or("", |table| &table.name);
-        let mut places = (0..tables.len()).filter(|place| tables[*place] == table);
+        let present = self.catalog.table(table);
+        let table_name = present.map_or("", |table| &table.name);
+        let mut places = (0..tables.len()).filter(|place| tables[*place].oid == table);
         let problem = match (places.next(), places.next()) {
             _ if *is_outdated => "is held from a previous transaction".into(),
             (None, _) => format!("is not a simply updatable scan of table \"{table_name}\""),
             (Some(_), Some(_)) => {
                 format!("has multiple FOR UPDATE/SHARE references to table \"{table_name}\"")
+            }
+            // The handle would lead into the old storage, and the index entries into the new one.
+            (Some(place), None)
+                if present.is_none_or(|now| now.storage != tables[place].storage) =>
+            {
+                format!("was opened before table \"{table_name}\" was truncated or rewritten")
             }
             (Some(place), None) => match handles.get(place).filter(|_| position.is_on_row()) {
                 Some(handle) => return Ok(handle.clone()),

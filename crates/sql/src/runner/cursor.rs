@@ -8,7 +8,7 @@ use quorate_sql_parser::utility::{Declare, Distance, Fetch, Scroll, Utility};
 use quorate_sql_plan::tree::Kind;
 use quorate_sql_resources::row_size;
 use quorate_sql_store::Extent;
-use quorate_sql_types::{Result, SqlError, SqlState};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use super::Runner;
 use super::portal::{Portal, State, has_failed};
@@ -126,12 +126,15 @@ impl Runner<'_> {
             }
         }
         self.pause(&mut rows);
-        let tables = rows.plan().map(|plan| plan.cursor_tables.clone());
+        let oids = rows.plan().into_iter().flat_map(|plan| &plan.cursor_tables);
+        let table =
+            |oid: &Oid| self.environment.catalog.table(*oid).expect("the query has locked it");
+        let tables = oids.map(table).cloned().collect();
         let formats = Formats(Vec::from_iter(options.is_binary.then_some(Format::Binary)));
         let portal = self.open_portal(name, formats, State::Started(rows), bytes)?;
         portal.is_held = options.is_held;
         portal.position.past = past;
-        portal.position.row.tables = tables.unwrap_or_default();
+        portal.position.row.tables = tables;
         portal.text = Some(Arc::clone(&invocation.source.text));
         Ok(())
     }
@@ -236,10 +239,6 @@ impl Runner<'_> {
     /// Lets these cursors outlast the transaction. Their functions can open and close others.
     pub(super) async fn store_cursors(&mut self, stays: fn(&Portal) -> bool) -> Result<()> {
         let _may_rest = self.environment.share.may_rest();
-        self.environment
-            .portals
-            .values_mut()
-            .for_each(|portal| portal.position.row.is_outdated = true);
         let is_due = |_: &String, portal: &mut Portal| stays(portal) && portal.needs_transaction();
         while let Some((name, mut portal)) =
             { self.environment.portals.extract_if(.., is_due).next() }

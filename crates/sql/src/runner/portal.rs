@@ -57,6 +57,11 @@ impl Portal {
         if let State::Started(rows) = &self.state { rows.running_plan() } else { None }
     }
 
+    /// Follows the end of its transaction.
+    pub(super) fn outlast(&mut self) {
+        self.position.row.is_outdated = true;
+    }
+
     pub(super) fn needs_transaction(&self) -> bool {
         self.running_plan().is_some() || matches!(self.position.past, Past::Repeatable(_))
     }

@@ -111,6 +111,7 @@ impl Runner<'_> {
         );
         // The cursors of loops join the new transaction, so that its failure closes them.
         for (name, mut portal) in pinned {
+            portal.outlast();
             environment.portals_opened += 1;
             portal.number = environment.portals_opened;
             environment.portals.insert(name, portal);

@@ -14,7 +14,7 @@ use quorate_sql_schema::TableLock;
 use quorate_sql_store::{ReadMode, Savepoint, SqlTransaction};
 use quorate_sql_types::{Notice, Result, SqlError, SqlState};
 
-use super::Runner;
+use super::{Portal, Runner};
 use crate::Status;
 use crate::environment::Environment;
 use crate::settings::Settings;
@@ -264,6 +264,7 @@ impl Runner<'_> {
             self.check_deferred_constraints().await?;
         }
         self.environment.portals.retain(|_, portal| portal.is_held);
+        self.environment.portals.values_mut().for_each(Portal::outlast);
         if self.environment.path.temporary.is_some() {
             Box::pin(self.end_temporary_tables()).await?;
         }
