@@ -24,6 +24,8 @@ pub(crate) struct HeldRows {
     updates: Vec<RowChange>,
     /// They enter the queue together with the events that the write leaves to constraints.
     triggers: Vec<RowTrigger>,
+    /// As of the changes. A routine with another setting can cause their write.
+    is_replica: bool,
     memory: Reservation,
 }
 
@@ -40,6 +42,7 @@ impl SqlTransaction {
             self.check_row_is_current(table, old, operation)?;
         }
         let held = &mut self.held;
+        held.is_replica = self.events.is_replica;
         let (held_table, held_operation) =
             held.target.get_or_insert_with(|| (table.clone(), operation));
         if held_table.oid != table.oid || *held_operation != operation {
@@ -70,11 +73,14 @@ impl SqlTransaction {
         let held = std::mem::take(&mut self.held);
         let Some((table, operation)) = &held.target else { return Ok(()) };
         self.nesting.check_is_writable(table)?;
-        match operation {
+        let is_replica = std::mem::replace(&mut self.events.is_replica, held.is_replica);
+        let written = match operation {
             Operation::Insert => self.insert_rows(table, &held.rows, held.triggers).await,
             Operation::Update => self.update_rows(table, &held.updates, held.triggers).await,
             _ => self.delete_rows(table, &held.rows, held.triggers).await,
-        }
+        };
+        self.events.is_replica = is_replica;
+        written
     }
 
     /// Makes the open statement's changes so far visible to the statements of a routine.
