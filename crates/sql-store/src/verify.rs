@@ -16,7 +16,7 @@ use crate::format::keys;
 use crate::{Extent, SqlTransaction};
 
 /// The classes of SQLSTATE that can result from the contents of rows.
-const CLASSES_ABOUT_DATA: [&str; 8] = ["21", "22", "23", "27", "44", "54", "P0", "XX"];
+const CLASSES_ABOUT_DATA: [&str; 10] = ["20", "21", "22", "23", "27", "2F", "44", "54", "P0", "XX"];
 
 #[derive(Default)]
 pub(crate) struct Verified {
@@ -42,7 +42,9 @@ impl SqlTransaction {
     /// Returns 40001 instead of an error about data, if a lost lock or a deposed leader may have
     /// caused it. Call it before the rollback.
     pub async fn verify_error(&mut self, error: SqlError) -> SqlError {
-        let is_about_data = CLASSES_ABOUT_DATA.contains(&&error.code.as_str()[..2]);
+        // A routine can choose any code.
+        let is_about_data =
+            error.is_raised || CLASSES_ABOUT_DATA.contains(&&error.code.as_str()[..2]);
         if !is_about_data || self.verified.all_at == Some(self.inner.round_trips()) {
             return error;
         }
