@@ -1,13 +1,17 @@
 //! What a transaction does for the routines that its statements call.
 
 use quorate_range_txn::{self as txn, Answers};
+use quorate_sql_schema::{RelationUse, ValidFrom};
 use quorate_sql_types::{Oid, Result};
 
-use crate::{Extent, SqlTransaction, Suspended};
+use crate::{Begun, Extent, SqlTransaction, Suspended};
 
 /// What one statement sees: the own writes before it, and its snapshot once it has one.
 #[derive(Debug)]
-pub struct StatementView(txn::Statement);
+pub struct StatementView {
+    inner: txn::Statement,
+    ddl_count: u64,
+}
 
 /// A place in a transaction's changes of the catalog.
 #[derive(Clone, Copy)]
@@ -35,12 +39,44 @@ impl SqlTransaction {
 
     /// `None` if no statement is open.
     pub fn statement_view(&self) -> Option<StatementView> {
-        self.inner.copy_statement().map(StatementView)
+        Some(StatementView {
+            inner: self.inner.copy_statement()?,
+            ddl_count: self.statement.ddl_count,
+        })
     }
 
     /// Lets the following reads see what an earlier statement saw.
     pub fn enter_view(&mut self, view: &StatementView) {
-        self.inner.resume_statement(view.0.clone());
+        self.inner.resume_statement(view.inner.clone());
+        self.statement.ddl_count = view.ddl_count;
+    }
+
+    /// Follows [`Self::enter_view`]. The view can be older than the locks on these relations, and an
+    /// index that was built since would look empty in it.
+    ///
+    /// # Errors
+    /// 40001 if another transaction has since rewritten a table.
+    pub fn restrict_to_view(&mut self, relations: &[RelationUse]) -> Result<Begun> {
+        let planned = self.catalog().version();
+        for used in relations {
+            if let Some(snapshot) = self.inner.current_snapshot() {
+                self.restrict_to(snapshot, used.oid)?;
+            }
+            if self.statement.ddl_count < self.ddl_count {
+                self.hide_own_indexes(used.oid);
+            }
+        }
+        self.is_planning_again = self.catalog().version() != planned;
+        Ok(if self.is_planning_again { Begun::PlanAgain } else { Begun::Ready })
+    }
+
+    fn hide_own_indexes(&mut self, table: Oid) {
+        let Some(table) = self.catalog().table(table).cloned() else { return };
+        for index in table.secondary_indexes() {
+            if index.is_readable && matches!(index.valid_from, ValidFrom::Commit) {
+                self.draft.hide(index.oid, &self.shared);
+            }
+        }
     }
 
     /// Marks the present catalog for [`Self::objects_changed_since`].

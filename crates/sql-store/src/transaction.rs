@@ -43,6 +43,8 @@ pub struct SqlTransaction {
     pub(crate) shared_locks: Option<Arc<HeldLocks>>,
     pub(crate) draft: Draft,
     pub(crate) statement: StatementState,
+    /// The DDL statements that have begun.
+    pub(crate) ddl_count: u64,
     pub(crate) nesting: Nesting,
     pub(crate) held: HeldRows,
     pub(crate) locked_rows: LockedRows,
@@ -65,7 +67,7 @@ pub struct SqlTransaction {
     pub(crate) past_rights: Option<Box<PastRights>>,
     user: Oid,
     /// The last call of `begin_statement` has brought the catalog up to date.
-    is_planning_again: bool,
+    pub(crate) is_planning_again: bool,
 }
 
 /// How much of its transaction a statement is.
@@ -110,6 +112,8 @@ pub(crate) struct StatementState {
     pub(crate) has_unchecked_keys: bool,
     pub(crate) has_verified_locks: bool,
     pub(crate) inserted_rows: usize,
+    /// The transaction's count when the statement began.
+    pub(crate) ddl_count: u64,
 }
 
 /// A statement that pauses while its transaction runs others.
@@ -160,6 +164,7 @@ impl SqlTransaction {
             holds: Vec::new(),
             draft: Draft::new(shared.catalog()),
             statement: StatementState::default(),
+            ddl_count: 0,
             nesting: Nesting::default(),
             held: HeldRows::default(),
             locked_rows: LockedRows::default(),
@@ -299,11 +304,12 @@ impl SqlTransaction {
         if !self.reads_past() {
             self.enter().await?;
         }
+        self.ddl_count += 1;
         self.open_statement(StatementState { is_ddl: true, ..StatementState::default() })
     }
 
     fn open_statement(&mut self, state: StatementState) -> Result<()> {
-        self.statement = state;
+        self.statement = StatementState { ddl_count: self.ddl_count, ..state };
         self.inner.set_answers(match state.extent {
             Extent::Part => Answers::BeforeCommit,
             Extent::WholeTransaction => Answers::AfterCommit,
@@ -344,10 +350,12 @@ impl SqlTransaction {
     /// Keeps a snapshot away from data that was built after it.
     pub(crate) fn restrict_to(&mut self, snapshot: Timestamp, table: Oid) -> Result<()> {
         if let Some(table) = self.catalog().table(table).cloned() {
-            let is_own = self.draft.created.contains(&table.storage);
+            // Under READ COMMITTED, a snapshot follows the own DDL before its statement.
+            let sees_own_build = self.draft.created.contains(&table.storage)
+                || self.inner.isolation() == Isolation::ReadCommitted;
             let is_later = |valid_from| match valid_from {
                 ValidFrom::Always => false,
-                ValidFrom::Commit => !is_own,
+                ValidFrom::Commit => !sees_own_build,
                 ValidFrom::Timestamp(at) => at > snapshot.0,
             };
             if is_later(table.valid_from) {

@@ -61,7 +61,8 @@ impl SqlTransaction {
         found: &mut [bool],
     ) -> Attempt {
         // The snapshot has no entries in an index that was built after it.
-        if !index.is_readable && !self.draft.created.contains(&index.storage) {
+        let has_snapshot = self.inner.isolation() != Isolation::ReadCommitted;
+        if has_snapshot && !index.is_readable && !self.draft.created.contains(&index.storage) {
             let detail = format!("Index \"{}\" was built after the snapshot.", index.name);
             return Err(not_serializable("concurrent DDL", detail).into());
         }

@@ -136,7 +136,10 @@ impl Runner<'_> {
                         self.storage().forget_locked_rows();
                     }
                     if self.environment.calls.fixed_view().is_some() {
-                        Box::pin(self.enter_fixed_view(&plan)).await?;
+                        if Box::pin(self.enter_fixed_view(&plan)).await? == Begun::PlanAgain {
+                            self.refresh();
+                            continue;
+                        }
                     } else if plan.needs_early_snapshot() {
                         Box::pin(self.storage().take_snapshot()).await?;
                     }
@@ -151,11 +154,11 @@ impl Runner<'_> {
     }
 
     /// The statements of a STABLE or IMMUTABLE routine see what its caller sees.
-    async fn enter_fixed_view(&mut self, plan: &Plan) -> Result<()> {
+    async fn enter_fixed_view(&mut self, plan: &Plan) -> Result<Begun> {
         let (Some(view), Some(transaction)) =
             (self.environment.calls.fixed_view(), self.transaction.as_mut())
         else {
-            return Ok(());
+            return Ok(Begun::Ready);
         };
         if let Some(view) = view {
             transaction.enter_view(view);
@@ -165,7 +168,7 @@ impl Runner<'_> {
             transaction.take_snapshot().await?;
         }
         *view = transaction.statement_view();
-        Ok(())
+        transaction.restrict_to_view(&plan.relations)
     }
 
     /// Replaces an error that rests on a row whose lock is lost.
