@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_sql_plan::tree::Kind;
 use quorate_sql_plan::{Command, Measured, Plan, Timing};
 use quorate_sql_resources::{Reservation, row_size};
-use quorate_sql_schema::Row;
+use quorate_sql_schema::{Row, Transition};
 use quorate_sql_types::{Result, Value};
 
 use crate::operator::{Cursor, Demand, common, trigger};
@@ -70,6 +70,12 @@ impl Execution {
         } else {
             Ok(())
         }
+    }
+
+    /// Takes those of the running trigger, for a cursor that another routine may read.
+    pub fn keep_transition_tables(&mut self, host: &dyn Host) {
+        self.state.old_table = host.transition_rows(Transition::Old).ok();
+        self.state.new_table = host.transition_rows(Transition::New).ok();
     }
 
     /// The next rows, at least one, or `None` at the end. The first call makes all changes.

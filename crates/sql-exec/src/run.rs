@@ -12,11 +12,11 @@ use quorate_sql_schema::{KeySpan, Pending, Row, Storage};
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Oid, Result, Value};
 
-use crate::Host;
 use crate::operator::common::CommonRows;
 use crate::operator::read_ahead::BatchCache;
 use crate::spill::{RowBuffer, RowTable, Sorter};
 use crate::subquery::Remembered;
+use crate::{Host, TransitionRows};
 
 /// About a millisecond of simple operations.
 const STEPS_PER_YIELD: usize = 20_000;
@@ -46,6 +46,9 @@ pub(crate) struct State {
     pub(crate) subqueries: BTreeMap<usize, Remembered>,
     /// By the place among the plan's fixed calls.
     pub(crate) fixed_calls: BTreeMap<usize, Remembered>,
+    /// The transition tables of a cursor. Other statements ask the host.
+    pub(crate) old_table: Option<TransitionRows>,
+    pub(crate) new_table: Option<TransitionRows>,
     /// By the set's variable.
     pub(crate) stored_sets: BTreeMap<Var, RowBuffer>,
     /// By the table's place in the plan.

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use quorate_sql_plan::tree::TransitionScan;
-use quorate_sql_schema::{Operation, Relation, Storage, TriggerEvent, TriggerLevel};
+use quorate_sql_schema::{Operation, Relation, Storage, Transition, TriggerEvent, TriggerLevel};
 use quorate_sql_types::{Oid, Result, SqlError, work};
 
 use crate::run::Run;
@@ -86,7 +86,11 @@ pub(super) fn scan(
     scan: &TransitionScan,
     run: &mut Run<'_>,
 ) -> Result<bool> {
-    let rows = run.host.transition_rows(scan.side)?;
+    let kept = match scan.side {
+        Transition::Old => run.state.old_table.clone(),
+        Transition::New => run.state.new_table.clone(),
+    };
+    let rows = kept.map_or_else(|| run.host.transition_rows(scan.side), Ok)?;
     let row = work::lock(&rows).next(position)?;
     Ok(row.map(|row| run.state.row.load(scan.vars, row)).is_some())
 }

@@ -80,6 +80,7 @@ impl Runner<'_> {
         let mut execution = Execution::new(Arc::clone(&plan), invocation.arguments(&plan)?);
         // Another role may fetch the rows.
         execution.admit(self.environment)?;
+        execution.keep_transition_tables(self.environment);
         let mut rows = Rows::running(Arc::clone(&plan), execution);
         if changes_rows(&plan) {
             self.store_rest(&mut rows).await?;
@@ -116,7 +117,11 @@ impl Runner<'_> {
                 && !matches!(plan.main.root.kind, Kind::Unit)
                 && has_fixed_order(&plan.main.root)
             {
-                let can_repeat = !options.is_held && !plan.calls_routines && !plan.is_volatile();
+                // A second run would have no transition tables.
+                let can_repeat = self.environment.calls.trigger_depth() == 0
+                    && !options.is_held
+                    && !plan.calls_routines
+                    && !plan.is_volatile();
                 past = match self.storage().statement_view().filter(|_| can_repeat) {
                     Some(view) => {
                         Past::Repeatable(Rerun { plan: Arc::clone(plan), parameters, view }.into())
