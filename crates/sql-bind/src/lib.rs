@@ -85,6 +85,7 @@ pub use statement::{
     relations_reached,
 };
 pub use target::updatable_columns;
+pub use trigger::has_row_trigger;
 pub use trigger_condition::{describe_trigger_condition, plan_trigger_condition};
 pub use user_aggregate::{SupportFunction, find_support_function, has_values_of};
 pub use variables::{TransitionTable, VariableConflict, Variables};

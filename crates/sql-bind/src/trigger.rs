@@ -14,11 +14,8 @@ use crate::target::Target;
 use crate::trigger_condition::TriggerRows;
 use crate::{Binder, TransitionTable, error};
 
-pub(crate) fn has_row_trigger(
-    relation: &Relation,
-    timing: TriggerTiming,
-    operation: Operation,
-) -> bool {
+/// Disabled triggers count too.
+pub fn has_row_trigger(relation: &Relation, timing: TriggerTiming, operation: Operation) -> bool {
     relation.triggers().iter().any(|trigger| {
         trigger.level == TriggerLevel::Row
             && trigger.timing == timing

@@ -5,9 +5,11 @@
 
 use std::slice;
 
-use quorate_sql_bind::{ChildChange, plan_key_action};
+use quorate_sql_bind::{ChildChange, has_row_trigger, plan_key_action};
 use quorate_sql_exec::{Execution, RoleSwitch};
-use quorate_sql_schema::{KeyAction, Locking, Relation, Row, RowLock, TableLock, Wait};
+use quorate_sql_schema::{
+    KeyAction, Locking, Operation, Relation, Row, RowLock, TableLock, TriggerTiming, Wait,
+};
 use quorate_sql_store::EventKind;
 use quorate_sql_types::{CastContext, Result, Value};
 
@@ -43,6 +45,10 @@ impl ChildWriter<'_> {
     }
 }
 
+fn fires_before_delete(link: &Link) -> bool {
+    has_row_trigger(&Relation::Table(link.child.clone()), TriggerTiming::Before, Operation::Delete)
+}
+
 impl Enforcer<'_> {
     pub(crate) async fn act(
         &mut self,
@@ -58,6 +64,9 @@ impl Enforcer<'_> {
             }));
         match action {
             KeyAction::Restrict => return self.refuse_children(link, action, &moves).await,
+            KeyAction::Cascade if kind == EventKind::Deleted && fires_before_delete(link) => {
+                return self.delete_parent_by_parent(link, moves).await;
+            }
             KeyAction::Cascade | KeyAction::SetNull => {
                 return self.change_children(link, kind, action, &moves).await;
             }
@@ -96,6 +105,19 @@ impl Enforcer<'_> {
                     return Err(self.parent_error(link, action, &child.parent.old_key));
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// As in PostgreSQL, each parent has its own statement. So a child's trigger may change the children
+    /// of later parents.
+    async fn delete_parent_by_parent(&mut self, link: &Link, moves: Moves) -> Result<()> {
+        let mut parents = Vec::from_iter(moves);
+        parents.sort_by_key(|(_, parent)| parent.place);
+        for parent in parents {
+            self.transaction.open_for_event(link.child.oid, TableLock::RowExclusive).await?;
+            let only = Moves::from([parent]);
+            self.change_children(link, EventKind::Deleted, KeyAction::Cascade, &only).await?;
         }
         Ok(())
     }
