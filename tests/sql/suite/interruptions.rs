@@ -158,6 +158,34 @@ async fn a_timeout_ends_a_statement_that_never_yields() {
 }
 
 #[tokio::test]
+async fn a_timeout_or_a_cancel_ends_an_endless_routine() {
+    const SPIN: &str = "CREATE FUNCTION spin(n int) RETURNS int LANGUAGE plpgsql IMMUTABLE AS
+        'BEGIN WHILE n > 0 LOOP END LOOP; RETURN n; EXCEPTION WHEN OTHERS THEN RETURN 0; END';
+        CREATE INDEX ON t (spin(n))";
+    let cluster = with_table(1).await;
+    let (watcher, session) = (&mut cluster.connect(0).await, &mut cluster.connect(0).await);
+    rows(session, SPIN).await;
+    for sql in [
+        "DO 'BEGIN LOOP END LOOP; END'",
+        "DO 'BEGIN LOOP BEGIN PERFORM spin(1); EXCEPTION WHEN OTHERS THEN END; END LOOP; END'",
+        "INSERT INTO t VALUES (2, 1)",
+        "CREATE INDEX ON t (spin(id))",
+    ] {
+        send(session, sql).await;
+        let running = format!("SELECT state FROM pg_stat_activity WHERE query = $${sql}$$");
+        until("the statement", async || rows(watcher, &running).await == ["active"]).await;
+        session.canceller().unwrap().cancel().await.unwrap();
+        assert_eq!(code(session.answer().await), "57014", "{sql}");
+
+        rows(session, "SET statement_timeout = 200").await;
+        assert_eq!(code(session.query(sql).await), "57014", "{sql}");
+        rows(session, "RESET statement_timeout").await;
+    }
+    // This would hang if the second index had remained.
+    rows(session, "INSERT INTO t VALUES (2, 0)").await;
+}
+
+#[tokio::test]
 async fn statements_that_never_yield_stop_no_login_read_or_cancel() {
     let cluster = start(3, &["--client-threads=1"]).await;
     rows(&mut cluster.connect(0).await, &format!("{TABLE}; {MANY}")).await;
