@@ -1,8 +1,6 @@
 //! What functions need of the session that calls them.
 
-use quorate_sql_types::{
-    FormatContext, FormatSettings, Oid, Result, SqlError, Timestamp, Type, Value,
-};
+use quorate_sql_types::{FormatContext, FormatSettings, Oid, Result, SqlError, Type, Value};
 
 use crate::{CatalogFunction, SeededRandom};
 
@@ -11,11 +9,6 @@ use crate::{CatalogFunction, SeededRandom};
 pub trait FunctionContext: FormatContext {
     /// Something that the session knows about itself.
     fn fact(&mut self, fact: Fact) -> Result<Value>;
-
-    /// The result of `now()`.
-    fn transaction_time(&self) -> Result<Timestamp> {
-        Ok(self.settings().now)
-    }
 
     /// 64 unpredictable bits. UUIDs are made of these.
     fn random(&mut self) -> Result<u64>;

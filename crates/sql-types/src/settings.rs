@@ -41,6 +41,21 @@ pub struct FormatSettings {
     pub client_encoding: Encoding,
     /// The start of the transaction, in UTC.
     pub now: Timestamp,
+    /// Whether they serve a function in an index, which belongs to no transaction.
+    pub is_for_index: bool,
+}
+
+impl FormatSettings {
+    /// The result of `now()`, and the meaning of texts such as `today`.
+    ///
+    /// # Errors
+    /// 0A000 in an index.
+    pub fn transaction_time(&self) -> Result<Timestamp> {
+        if self.is_for_index {
+            return Err(SqlError::unsupported("using the current time in a function of an index"));
+        }
+        Ok(self.now)
+    }
 }
 
 impl Default for FormatSettings {
@@ -53,6 +68,7 @@ impl Default for FormatSettings {
             bytea_output: ByteaOutput::Hex,
             client_encoding: Encoding::Utf8,
             now: Timestamp(0),
+            is_for_index: false,
         }
     }
 }

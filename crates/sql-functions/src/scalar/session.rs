@@ -18,7 +18,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar(
         "now, transaction_timestamp, current_timestamp, current_date, current_time, \
          localtime, localtimestamp",
-        |c| c.cast(Value::TimestampTz(c.context.transaction_time()?), Type::TIMESTAMPTZ),
+        |c| c.cast(Value::TimestampTz(c.context.settings().transaction_time()?), Type::TIMESTAMPTZ),
     ),
     scalar("statement_timestamp", |c| c.context.fact(Fact::StatementTime)),
     scalar("clock_timestamp", |c| c.context.fact(Fact::ClockTime)),

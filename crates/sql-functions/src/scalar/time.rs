@@ -135,10 +135,7 @@ fn age(call: &mut Call<'_>) -> Result<Value> {
     let (zone, settings) = (zone(call, 2)?, call.context.settings());
     let (a, b) = match call.arguments.len() {
         1 => (
-            zone.instant_of(
-                settings.time_zone.to_local(call.context.transaction_time()?).days(),
-                0,
-            )?,
+            zone.instant_of(settings.time_zone.to_local(settings.transaction_time()?).days(), 0)?,
             call.timestamp(0)?,
         ),
         _ => (call.timestamp(0)?, call.timestamp(1)?),

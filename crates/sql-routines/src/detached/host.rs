@@ -12,9 +12,7 @@ use quorate_sql_functions::{
 use quorate_sql_plan::RoutineCall;
 use quorate_sql_resources::{Reservation, Share};
 use quorate_sql_schema::{Pending, Row, Storage, VirtualScan};
-use quorate_sql_types::{
-    FormatContext, FormatSettings, Oid, Result, Timestamp, Type, UserTypes, Value,
-};
+use quorate_sql_types::{FormatContext, FormatSettings, Oid, Result, Type, UserTypes, Value};
 
 use super::{Detached, MEMORY_BYTES_MAX, refusal, refused};
 use crate::Runtime;
@@ -56,10 +54,6 @@ impl FormatContext for Detached {
 impl FunctionContext for Detached {
     fn fact(&mut self, _: Fact) -> Result<Value> {
         Err(refusal(SESSION))
-    }
-
-    fn transaction_time(&self) -> Result<Timestamp> {
-        Err(refusal("the current time"))
     }
 
     fn random(&mut self) -> Result<u64> {

@@ -31,7 +31,7 @@ impl Settings {
         Self {
             assigned: BTreeMap::new(),
             path: catalog.search_path(database.unwrap_or_default(), table.owner, "", &[]),
-            format: FormatSettings::default(),
+            format: FormatSettings { is_for_index: true, ..FormatSettings::default() },
         }
     }
 

@@ -201,6 +201,9 @@ impl Reader<'_> {
     }
 
     fn word(&mut self, word: &str) -> Parsed<()> {
+        if matches!(word, "now" | "yesterday" | "today" | "tomorrow") {
+            self.settings.transaction_time().map_err(Fault::Other)?;
+        }
         let (now, session) = (self.now(), &self.settings.time_zone);
         let (fields, dated) = (&mut self.fields, !self.time_only);
         let mut day =
