@@ -72,6 +72,10 @@ impl Binder<'_> {
             *arg = self.cast_argument(std::mem::take(arg), *ty, resolved.function)?;
         }
         let mut function = resolved.function;
+        if function.casts_to_text() && self.printer.is_none() {
+            function = self.follow_casts_to_text(function, &mut args)?;
+        }
+        self.plan.changes_settings |= function.name() == "set_config";
         if let Some(sql) = self.recorded() {
             sql.function_level = sql.function_level.max(function.since_level());
         }
@@ -129,7 +133,14 @@ impl Binder<'_> {
     ) -> Result<Expr> {
         let (name, types) = (&call.name, types_of(&args));
         let shape = shape_of(call, &types);
-        if let Some(chosen) = self.choose_routine(name, shape, RoutineKind::Function)? {
+        let chosen = self.choose_routine(name, shape, RoutineKind::Function)?;
+        if let ([only], []) = (&args[..], &fields[..])
+            && chosen.as_ref().is_none_or(|chosen| chosen.matched.types != types)
+            && let Some(converted) = self.call_as_cast(call, only)?
+        {
+            return Ok(converted);
+        }
+        if let Some(chosen) = chosen {
             return self.routine_call(call, &chosen, args, &fields);
         }
         if !self.is_callable(name)? {

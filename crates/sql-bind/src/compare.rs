@@ -186,11 +186,17 @@ impl Binder<'_> {
             let are_alike_rows = [&left, &right]
                 .iter()
                 .all(|side| side.ty.is_row() && self.fields_of(side).is_some());
+            // Such a variable has no fields while it is NULL, and is bound again once it has some.
+            let has_unassigned_record = [&left, &right].iter().any(|side| {
+                matches!(side.op, Op::Parameter(_))
+                    && side.ty == Type::RECORD
+                    && self.variables().is_some()
+            });
             let equal = self.operator(left, "=", right)?;
             match equal.op {
                 Op::Compare(_) => {}
                 // A trigger that compares OLD and NEW must outlive a new column of type `json`.
-                _ if are_alike_rows => self.note_new_syntax(),
+                _ if are_alike_rows || has_unassigned_record => self.note_new_syntax(),
                 _ => return Err(unsupported("IS DISTINCT FROM on these types", 0)),
             }
             Ok(Expr { op: Op::IsDistinct, ..equal })

@@ -113,6 +113,7 @@ impl<'a> Binder<'a> {
             let Op::Parameter(place) = part.op else { return None };
             Some(Expr::new(Op::Parameter(plan.variables[place].slot), Vec::new(), part.ty))
         });
+        self.plan.reads_catalog |= plan.reads_catalog;
         InlineBody::new(body, &call.routine, args).inspect(|_| self.adopt_routines(&plan))
     }
 

@@ -58,7 +58,8 @@ pub fn bind_simple<'a>(
     if binder.plan.refusal.is_some() || bound.any(&needs_query) {
         return Ok(None);
     }
-    Ok(Some(binder.finish_simple(bound)))
+    // Folding brings in the bodies of inlined functions.
+    Ok(Some(binder.finish_simple(bound)).filter(|simple| !simple.expr.any(&needs_query)))
 }
 
 /// Converts the only parameter as an assignment of PL/pgSQL does. Fails like [`plan`](crate::plan()).

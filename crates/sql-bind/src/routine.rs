@@ -238,6 +238,7 @@ impl<'a> Binder<'a> {
     /// Takes over what the calls of another binder need.
     pub(crate) fn adopt_routines(&mut self, inner: &Plan) {
         inner.routines.iter().for_each(|oid| self.need_execute(*oid));
+        self.plan.changes_settings |= inner.changes_settings;
         self.plan.calls_routines |= inner.calls_routines;
         self.plan.calls_volatile_routines |= inner.calls_volatile_routines;
     }

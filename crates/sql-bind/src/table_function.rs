@@ -116,7 +116,9 @@ impl<'a> Binder<'a> {
         }
         let ordinality = self.plan.new_var();
         columns.push(Column::new("ordinality", Expr::var(ordinality, Type::INT8)));
-        let is_stored = |call: &Expr| matches!(call.op, Op::Routine(_)) && !call.reads(&|_| true);
+        let is_stored = |call: &Expr| {
+            (matches!(call.op, Op::Routine(_)) || call.is_volatile()) && !call.reads(&|_| true)
+        };
         let stored = sets.iter().filter(|set| is_stored(&set.expr)).map(|set| set.var).collect();
         let mut node = Node::default().then(Kind::Expand(Expand { sets, ordinality, stored }));
         if !guarded.is_empty() {

@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use quorate_sql_functions::{Resolver, find_cast};
+use quorate_sql_functions::{Function, Resolver, find_cast, is_listed_cast};
+use quorate_sql_parser::ast;
 use quorate_sql_plan::expr::{Expr, Guard, Op, Var};
 use quorate_sql_schema::UserCast;
 use quorate_sql_types::{CastContext, Category, Result, Type};
 
+use crate::call::{check_no_aggregate_clause, types_of};
 use crate::domain::relabelled;
-use crate::stored::add_once;
-use crate::{Binder, Reach, error};
+use crate::stored::{add_once, parts_of};
+use crate::{Binder, Reach, error, has_values_of, resolve_type};
 
 /// WITH INOUT. The built-in casts to and from strings do its work.
 fn through_text(value: Expr, target: Type) -> Result<Expr> {
@@ -58,6 +60,76 @@ impl<'a> Binder<'a> {
             None => self.scope.catalog.user_cast(self.scope.path.database, source, target),
         };
         direct.map(Arc::as_ref).or_else(|| self.user_cast(source.element()?, target.element()?))
+    }
+
+    /// Applies users' casts to the arguments of `||` or `quote_literal`. Returns the overload for them.
+    pub(crate) fn follow_casts_to_text(
+        &mut self,
+        function: Function,
+        args: &mut [Expr],
+    ) -> Result<Function> {
+        let has_cast = |arg: &&mut Expr| {
+            self.user_cast(arg.ty, Type::TEXT).is_some_and(|cast| cast.function.is_some())
+        };
+        let Some(arg) = args.iter_mut().find(has_cast) else { return Ok(function) };
+        let mut text = self.cast(arg.as_operand(), Type::TEXT)?;
+        if function.is_strict() {
+            // The cast might turn a NULL into a string.
+            let is_present =
+                Expr::new(Op::IsDistinct, vec![arg.as_operand(), Expr::null(arg.ty)], Type::BOOL);
+            text = Expr::new(Op::Case, vec![is_present, text, Expr::null(Type::TEXT)], Type::TEXT);
+        }
+        *arg = Expr::new(Op::Let, vec![std::mem::take(arg), text], Type::TEXT);
+        Ok(Resolver::default().function(function.name(), &types_of(args))?.function)
+    }
+
+    /// `name(value)` is a cast to the enum or domain of that name, if the cast needs no function.
+    pub(crate) fn call_as_cast(&mut self, call: &ast::Call, value: &Expr) -> Result<Option<Expr>> {
+        let written =
+            ast::TypeName { name: call.name.clone(), modifiers: Vec::new(), is_array: false };
+        let found = match self.text.stored {
+            Some(sql) => sql
+                .types
+                .iter()
+                .find(|known| known.name == parts_of(&call.name))
+                .map(|known| known.ty),
+            None => resolve_type(&written, &self.scope).ok().map(|(ty, _)| ty),
+        };
+        let Some(ty) = found.filter(|ty| ty.is_enum() || ty.is_domain()) else { return Ok(None) };
+        // As with routines, only its schema's name reaches a temporary type.
+        let temporary = self
+            .scope
+            .path
+            .temporary
+            .filter(|_| call.name.schema.is_none() && self.text.stored.is_none());
+        let in_temporary = |_| {
+            self.scope.catalog.resolve_type(self.scope.path, Some("pg_temp"), &call.name.name).ok()
+        };
+        if temporary.and_then(in_temporary) == Some(ty)
+            || !call.argument_names.is_empty()
+            || !self.casts_without_function(value.ty.base(), ty.base())
+            // A new type must not change the meaning of a built-in function.
+            || self.resolver().function(&call.name.name, &[value.ty]).is_ok()
+        {
+            return Ok(None);
+        }
+        check_no_aggregate_clause(call)?;
+        self.note_new_syntax();
+        let target = self.type_named(&written)?;
+        let mut converted = self.cast_to_fit(value.clone(), target, call.name.position)?;
+        let source = ast::ExprKind::Cast(ast::ExprKind::Null.at(0).into(), written.into()).at(0);
+        self.print(|out| out.expression(&source, &mut converted));
+        Ok(Some(converted))
+    }
+
+    fn casts_without_function(&self, source: Type, target: Type) -> bool {
+        let has_string = [source, target].iter().any(|ty| ty.category() == Category::String);
+        match (source, target) {
+            _ if source.is_row() => false,
+            (Type::UNKNOWN, _) | (Type::TEXT | Type::VARCHAR, Type::BPCHAR) => true,
+            _ if let Some(cast) = self.user_cast(source, target) => cast.function.is_none(),
+            _ => has_values_of(source, target) || has_string && !is_listed_cast(source, target),
+        }
     }
 
     /// The caller enforces the domains of `ty` itself, and of its elements.

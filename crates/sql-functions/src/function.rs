@@ -158,6 +158,11 @@ impl Function {
             || matches!(self.definition.role, Some(Role::Setting))
     }
 
+    /// Whether it casts its arguments to `text`, and so must follow users' casts.
+    pub fn casts_to_text(&self) -> bool {
+        self.definition.casts_to_text
+    }
+
     /// Whether it is declared stable only because it takes any type, and casts that to text.
     /// PostgreSQL counts the text of every array as stable.
     fn only_casts_to_text(&self) -> bool {

@@ -35,6 +35,8 @@ pub struct Plan {
     pub calls_routines: bool,
     /// Whether such a routine is volatile, and so can also write.
     pub calls_volatile_routines: bool,
+    /// Whether an expression calls `set_config`.
+    pub changes_settings: bool,
     /// The calls that have the same result for all rows, so that the executor runs them once.
     pub fixed_calls: Vec<Arc<RoutineCall>>,
     /// Whether one of its changes has triggers.

@@ -35,6 +35,13 @@ impl Context<'_> {
             .transpose()?;
         if let Some(function) = function {
             self.use_cast_function(function, [source, target]).await?;
+            // PostgreSQL's `to_json` and its relatives would call it, at any depth of a value.
+            if target == Type::JSON && (source.is_enum() || source == Type::CITEXT) {
+                return Err(SqlError::unsupported(
+                    "a cast function from an enum or citext to json",
+                )
+                .with_hint("Call the function directly."));
+            }
         }
         if source == target {
             return Err(error!(

@@ -1,7 +1,7 @@
 //! Set-returning functions.
 
 use quorate_sql_functions::{Rows, SqlJson};
-use quorate_sql_plan::expr::Op;
+use quorate_sql_plan::expr::{Expr, Op, Var};
 use quorate_sql_plan::tree::{Definition, Expand};
 use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_types::{Result, Value};
@@ -72,6 +72,18 @@ impl Expanding {
                     self.sets.push(Set::Feed(run.host.open_feed(&arguments).await?));
                     continue;
                 }
+                op @ (Op::Call(_) | Op::Json(..)) if expr.returns_set() => {
+                    let arguments = if expand.stored.contains(var) {
+                        stored_arguments(*var, expr, run).await?
+                    } else {
+                        run.values(&expr.args).await?
+                    };
+                    // Some functions compute all their rows at once.
+                    let before = run.host.thread_bytes();
+                    let rows = start_rows(op, &arguments, run)?;
+                    let state_bytes = run.host.thread_bytes().wrapping_sub(before).max(0) as usize;
+                    (rows, row_size(&arguments) + state_bytes)
+                }
                 _ if expand.stored.contains(var) => {
                     if !run.state.stored_sets.contains_key(var) {
                         let rows = run.routine_rows(expr).await?;
@@ -91,14 +103,6 @@ impl Expanding {
                         0,
                     )
                 }
-                op if expr.returns_set() => {
-                    let arguments = run.values(&expr.args).await?;
-                    // Some functions compute all their rows at once.
-                    let before = run.host.thread_bytes();
-                    let rows = start_rows(op, &arguments, run)?;
-                    let state_bytes = run.host.thread_bytes().wrapping_sub(before).max(0) as usize;
-                    (rows, row_size(&arguments) + state_bytes)
-                }
                 _ => {
                     let value = run.value(expr).await?;
                     let bytes = value.memory_size();
@@ -110,6 +114,17 @@ impl Expanding {
         }
         Ok(())
     }
+}
+
+/// A built-in set can be huge, so the statement keeps its arguments in place of its rows.
+async fn stored_arguments(var: Var, call: &Expr, run: &mut Run<'_>) -> Result<Vec<Value>> {
+    if let Some(stored) = run.state.stored_sets.get_mut(&var) {
+        return Ok(stored.next(&mut BufferPosition::default())?.unwrap_or_default());
+    }
+    let (arguments, mut stored) = (run.values(&call.args).await?, RowBuffer::default());
+    stored.add(arguments.clone(), run)?;
+    run.state.stored_sets.insert(var, stored);
+    Ok(arguments)
 }
 
 fn next_value(rows: &mut RowBuffer, position: &mut BufferPosition) -> Result<Option<Value>> {

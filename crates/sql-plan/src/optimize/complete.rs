@@ -106,7 +106,7 @@ impl Planner<'_> {
             Op::Routine(call) if expr.is_fixed_call() => {
                 // A volatile routine can change a setting that a stable one reads.
                 let lasts = call.routine.volatility == Volatility::Immutable
-                    || !self.plan.calls_volatile_routines;
+                    || !(self.plan.calls_volatile_routines || self.plan.changes_settings);
                 if lasts && self.plan.fixed_calls.len() < FIXED_CALLS_MAX {
                     self.plan.fixed_calls.push(Arc::clone(call));
                 }

@@ -163,7 +163,8 @@ pub struct Expand {
     pub sets: Vec<Definition>,
     /// Counts the results from 1.
     pub ordinality: Var,
-    /// The sets that run once for the statement: calls of routines in FROM that read no outer row.
+    /// The sets that run once for the statement: routines and volatile calls in FROM that read no
+    /// outer row.
     pub stored: Vec<Var>,
 }
 
