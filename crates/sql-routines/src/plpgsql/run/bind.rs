@@ -72,8 +72,11 @@ impl Machine<'_> {
             return Ok(None);
         };
         self.runtime.check_execute(&simple.routines)?;
-        if let Op::Fail(error) = simple.expr.op {
-            return Err(error);
+        // A constant that fails is an error of the text, so its context quotes that.
+        let is_cast = matches!(simple.expr.op, Op::Cast(_));
+        let source = if is_cast { &simple.expr.args[0] } else { &simple.expr };
+        if let Op::Fail(error) = &source.op {
+            return Err(error.clone());
         }
         let mut slots = Vec::from_iter(simple.variables.iter().map(|variable| variable.slot));
         if let Destination::Variable(variable, _) = destination {
