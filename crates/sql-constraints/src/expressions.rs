@@ -76,13 +76,34 @@ impl Formula {
         Self { position, source: Source::Reshaped(former) }
     }
 
-    /// One for each generated column.
-    pub fn of_generated(catalog: &Catalog, table: &Table) -> Result<Vec<Self>> {
-        let formulas = table.columns.iter().enumerate().filter_map(|(position, column)| {
-            let sql = &column.generation.as_ref()?.expression;
-            Some(Self::new(catalog, table, position, sql, Purpose::Generated(column)))
-        });
-        formulas.collect()
+    /// For the generated columns that a copy of the table computes: the redefined ones, and the
+    /// virtual ones, which follow a changed row type.
+    ///
+    /// DDL on another object can cause the copy. So only a redefined column may call a routine, or
+    /// the table's owner would gain the rights of the user who runs that DDL.
+    pub fn of_generated(
+        catalog: &Catalog,
+        table: &Table,
+        redefined: &[ColumnId],
+    ) -> Result<Vec<Self>> {
+        let mut formulas = Vec::new();
+        for (position, column) in table.columns.iter().enumerate() {
+            let is_redefined = redefined.contains(&column.id);
+            let generation =
+                column.generation.as_ref().filter(|own| is_redefined || own.is_virtual);
+            let Some(generation) = generation else { continue };
+            let formula = Self::new(
+                catalog,
+                table,
+                position,
+                &generation.expression,
+                Purpose::Generated(column),
+            )?;
+            if is_redefined || !formula.calls_routines() {
+                formulas.push(formula);
+            }
+        }
+        Ok(formulas)
     }
 
     /// `None` for a default.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use immutable_chunkmap::map::MapS;
 use quorate_sql_types::{Oid, Result, Type, Typmod, quote_identifier};
 
-use crate::{Catalog, Object, Privileges, Routine, SearchPath, UserCast};
+use crate::{Catalog, Object, Privileges, Routine, SearchPath, StoredSql, UserCast};
 
 /// The routines of one schema by their names. Each list ascends by OID.
 type Overloads = MapS<Arc<str>, Arc<[Arc<Routine>]>>;
@@ -146,6 +146,12 @@ impl Catalog {
     /// The cast between exactly these types.
     pub fn user_cast(&self, database: Oid, source: Type, target: Type) -> Option<&Arc<UserCast>> {
         self.callables.casts.get(&CastKey { database, source: source.oid(), target: target.oid() })
+    }
+
+    /// Whether the text calls a user's routine, directly or through a cast.
+    pub fn names_routine(&self, sql: &StoredSql) -> bool {
+        let mut of_casts = sql.casts.iter().filter_map(|oid| self.cast(*oid)?.function);
+        !sql.routines.is_empty() || of_casts.any(|oid| self.routine(oid).is_some())
     }
 
     /// Checks that the user may call these routines. Every role may call a built-in function.

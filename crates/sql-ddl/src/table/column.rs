@@ -96,7 +96,7 @@ impl Editor<'_, '_> {
     async fn fill_column(&mut self, position: usize) -> Result<()> {
         let table = self.save();
         if table.columns[position].generation.is_some() {
-            return self.rewrite(&table, &[]).await;
+            return self.rewrite(&table, &[], &[table.columns[position].id]).await;
         }
         let default = Formula::of_default(self.context.catalog(), &table, position);
         // A value that its domain refuses is an error only if the table has a row.
@@ -106,7 +106,7 @@ impl Editor<'_, '_> {
             default => default?,
         };
         if !default.is_uniform() {
-            return self.rewrite(&table, &[default]).await;
+            return self.rewrite(&table, &[default], &[]).await;
         }
         self.context.transaction.freeze(table.oid);
         // One value can stand for all stored rows.

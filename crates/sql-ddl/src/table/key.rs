@@ -64,13 +64,13 @@ impl Editor<'_, '_> {
         }
         self.table.indexes.insert(0, Index { storage: old.storage, ..index });
         self.save();
-        if self.contents == Contents::Stored { self.rewrite(&old, &[]).await } else { Ok(()) }
+        if self.contents == Contents::Stored { self.rewrite(&old, &[], &[]).await } else { Ok(()) }
     }
 
     pub(crate) async fn drop_primary_key(&mut self) -> Result<()> {
         let old = self.save();
         self.table.indexes.retain(|index| !index.is_primary());
-        self.rewrite(&old, &[]).await
+        self.rewrite(&old, &[], &[]).await
     }
 
     /// USING INDEX.

@@ -57,7 +57,7 @@ impl Editor<'_, '_> {
                 self.build_index(place).await?;
             }
         } else {
-            self.rewrite(original, &formulas).await?;
+            self.rewrite(original, &formulas, &retyped).await?;
         }
         self.save();
         Box::pin(self.context.follow_retyped_field(old.oid)).await?;

@@ -33,14 +33,20 @@ impl Editor<'_, '_> {
 
     /// Copies the rows of an earlier descriptor into new keys, because their order or their values
     /// change. The formulas read and set the old rows, which can also have dropped columns.
-    pub(crate) async fn rewrite(&mut self, old: &Arc<Table>, formulas: &[Formula]) -> Result<()> {
+    /// Stored generated columns keep their values, unless they are `redefined`.
+    pub(crate) async fn rewrite(
+        &mut self,
+        old: &Arc<Table>,
+        formulas: &[Formula],
+        redefined: &[ColumnId],
+    ) -> Result<()> {
         self.check_republication()?;
         self.context.transaction.freeze(old.oid);
         let mut computed = self.compute_ahead(old, formulas).await?;
         let formulas = if computed.is_some() { &[] } else { formulas };
         self.renew_storage().await?;
         let new = self.save();
-        let generated = Formula::of_generated(self.context.catalog(), &new)?;
+        let generated = Formula::of_generated(self.context.catalog(), &new, redefined)?;
         let all = Vec::from_iter(0..old.columns.len());
         let is_dropped = |at: &usize| new.columns.iter().all(|it| it.id != old.columns[*at].id);
         let dropped = Vec::from_iter((0..all.len()).filter(is_dropped));

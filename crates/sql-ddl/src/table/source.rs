@@ -72,7 +72,7 @@ impl Editor<'_, '_> {
             Some(ValueSource::Generated { expression, is_virtual }) => {
                 let purpose = Purpose::Generated(&self.table.columns[position]);
                 let described = self.context.describe_for(&self.table, expression, purpose).await?;
-                if *is_virtual && !described.sql.routines.is_empty() {
+                if *is_virtual && self.context.catalog().names_routine(&described.sql) {
                     return Err(error!(
                         FEATURE_NOT_SUPPORTED,
                         "generation expression uses user-defined function"
@@ -177,8 +177,8 @@ impl Editor<'_, '_> {
         )
         .await?;
         let table = self.save();
-        self.rewrite(&table, &[]).await?;
         let changed = [table.columns[position].id];
+        self.rewrite(&table, &[], &changed).await?;
         self.revalidate_checks(&changed).await?;
         self.revalidate_foreign_keys(&changed, &changed).await
     }

@@ -170,7 +170,7 @@ impl Context<'_> {
                 editor.table.columns[position].missing = Value::Null;
                 formulas.push(Formula::reshaping(position, Arc::clone(&former)));
             }
-            Box::pin(editor.rewrite(&old, &formulas)).await?;
+            Box::pin(editor.rewrite(&old, &formulas, &[])).await?;
         }
         let others = &affected.indexed_tables(self.catalog()) - &rewritten;
         self.rebuild_computed_indexes(&affected, others).await
