@@ -147,6 +147,7 @@ impl Binder<'_> {
             return Err(shape.undefined("function", name));
         }
         if let Some(field) = self.call_as_field(call, &args)? {
+            self.note_new_syntax();
             return check_no_aggregate_clause(call).map(|()| field);
         }
         let given = self.printer.as_ref().map(|out| out.given(&args)).unwrap_or_default();

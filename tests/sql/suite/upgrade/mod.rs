@@ -135,6 +135,7 @@ async fn level_1_stores_no_routine_and_no_trigger() {
         ("CREATE AGGREGATE a(text) (sfunc = btrim, stype = text)", "55000"),
         ("CREATE CAST (uuid AS date) WITH INOUT", "55000"),
         (trigger, "55000"),
+        ("CREATE VIEW v AS SELECT id(t) FROM t", "55000"),
         ("ALTER TABLE t DISABLE TRIGGER ALL", "55000"),
         ("ALTER TABLE t ADD names refcursor[]", "55000"),
         ("CREATE TABLE u AS SELECT 'a'::refcursor", "55000"),
