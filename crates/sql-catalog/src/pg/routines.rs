@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_sql_bind::RoutineSignature;
 use quorate_sql_functions::{Class, Entry, Volatility, entry_with_oid, function_oids};
 use quorate_sql_schema::{Parallel, ParameterMode, Routine, RoutineBody, RoutineKind, oids};
 use quorate_sql_types::{Array, Oid, Result, SqlError, Type, Value, quote_identifier};
@@ -194,7 +195,12 @@ impl<'a> Viewer<'a> {
             (routine.schema, &*routine.name, self.visible_routines(&routine.name) == [oid])
         } else {
             let entry = listed_function(oid)?;
-            let is_unique = function_oids(entry.name).len() == 1 && self.is_function_visible(entry);
+            let is_unique = function_oids(entry.name).len() == 1
+                && self.is_function_visible(entry)
+                && self
+                    .visible_routines(entry.name)
+                    .iter()
+                    .all(|other| self.routine(*other).is_none());
             (self.function_schema(entry).unwrap_or(oids::PG_CATALOG), entry.name, is_unique)
         };
         Some(if is_unique {
@@ -226,7 +232,12 @@ impl<'a> Viewer<'a> {
 
     fn is_function_visible(self, entry: &Entry) -> bool {
         let is_hidden = |schema| !self.path.searched().any(|searched| searched == schema);
-        !entry.is_copy() && !self.function_schema(entry).is_some_and(is_hidden)
+        let home = self.function_schema(entry);
+        let earlier = self.path.searched_for_routines().take_while(|schema| Some(*schema) != home);
+        let is_shadowed = earlier
+            .flat_map(|schema| self.catalog.routines_named(schema, entry.name))
+            .any(|routine| RoutineSignature::of(routine).inputs == entry.parameters);
+        !entry.is_copy() && !home.is_some_and(is_hidden) && !is_shadowed
     }
 
     fn function_signature(self, entry: &Entry) -> String {
