@@ -1,7 +1,9 @@
 //! Extensions. Their functions are built in, so a database only records their names and schemas.
 
+use std::collections::BTreeSet;
+
 use quorate_sql_bind::RoutineSignature;
-use quorate_sql_functions::{Entry, functions};
+use quorate_sql_functions::{Entry, entry_with_oid, functions};
 use quorate_sql_parser::ddl::{CreateExtension, Persistence};
 use quorate_sql_schema::{Database, Extension, Object, Privileges};
 use quorate_sql_store::Claim;
@@ -67,6 +69,24 @@ impl Context<'_> {
             present.any(|routine| RoutineSignature::of(routine).inputs == entry.parameters)
         });
         taken.map_or(Ok(()), |entry| Err(duplicate_function(entry.name)))
+    }
+
+    /// Keeps an extension until the transaction ends.
+    pub(crate) async fn keep_extension(&mut self, name: &str) -> Result<()> {
+        self.transaction.depend_on(&[self.find_extension(name)?]).await?;
+        // It may have been dropped while we waited.
+        self.find_extension(name).map(drop)
+    }
+
+    /// Keeps the extensions that these functions belong to, and returns their names.
+    pub(crate) async fn keep_extensions_of(&mut self, functions: &[Oid]) -> Result<Vec<String>> {
+        let names = BTreeSet::from_iter(
+            functions.iter().filter_map(|oid| Some(entry_with_oid(*oid)?.extension()?.name)),
+        );
+        for name in &names {
+            self.keep_extension(name).await?;
+        }
+        Ok(names.into_iter().map(String::from).collect())
     }
 
     /// Finds an extension in order to drop it. It belongs to the owner of the database.

@@ -192,6 +192,17 @@ pub struct UserAggregate {
     pub combine: Option<Oid>,
     /// SORTOP, which is built in.
     pub sort_operator: Option<Oid>,
+    /// The extensions that its functions belong to.
+    pub extensions: Vec<String>,
+}
+
+impl UserAggregate {
+    /// All the functions that it names.
+    pub fn functions(&self) -> impl Iterator<Item = Oid> {
+        let ways = self.moving.iter().chain([&self.steps]);
+        let of_steps = ways.flat_map(|steps| [Some(steps.transition), steps.finish]);
+        of_steps.chain([self.inverse, self.combine]).flatten()
+    }
 }
 
 /// The values of FINALFUNC_MODIFY. Only the first allows a call over a window.
@@ -239,4 +250,6 @@ pub struct UserCast {
     pub context: CastContext,
     /// `None` for WITH INOUT. It can be built in.
     pub function: Option<Oid>,
+    /// The extension that the function belongs to.
+    pub extension: Option<String>,
 }

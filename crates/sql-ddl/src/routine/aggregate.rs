@@ -77,7 +77,10 @@ impl Context<'_> {
         self.apply_options(&mut routine, &RoutineOptions { parallel, ..Default::default() })?;
         let Checked { steps, result, .. } = self.aggregate_steps(&options.steps, &routine).await?;
         routine.result = result;
-        routine.body = RoutineBody::Aggregate(self.with_tuning(steps, options, &routine).await?);
+        let mut aggregate = self.with_tuning(steps, options, &routine).await?;
+        let functions = Vec::from_iter(aggregate.functions());
+        aggregate.extensions = self.keep_extensions_of(&functions).await?;
+        routine.body = RoutineBody::Aggregate(aggregate);
         self.store_routine(routine, create.existing).await.map(drop)
     }
 
@@ -154,7 +157,14 @@ impl Context<'_> {
             .as_ref()
             .map(|symbol| sort_operator(symbol, &inputs))
             .transpose()?;
-        let plain = UserAggregate { steps, moving: None, inverse: None, combine, sort_operator };
+        let plain = UserAggregate {
+            steps,
+            moving: None,
+            inverse: None,
+            combine,
+            sort_operator,
+            extensions: Vec::new(),
+        };
         let inverse = match (&options.moving, &options.inverse) {
             (
                 StepOptions {

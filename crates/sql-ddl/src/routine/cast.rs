@@ -63,7 +63,16 @@ impl Context<'_> {
             ));
         }
         let oid = self.transaction.new_oid().await?;
-        let cast = UserCast { oid, database, source, target, context: create.context, function };
+        let extension = self.keep_extensions_of(function.as_slice()).await?.pop();
+        let cast = UserCast {
+            oid,
+            database,
+            source,
+            target,
+            context: create.context,
+            function,
+            extension,
+        };
         self.transaction.put(Object::Cast(cast.into()));
         Ok(())
     }

@@ -91,6 +91,7 @@ impl Context<'_> {
         match self.predecessor(&routine, existing).await? {
             Some(old) => {
                 self.check_routine_replacement(&old, &routine)?;
+                self.check_variadic_change(&old, &routine).await?;
                 (routine.oid, routine.owner) = (old.oid, old.owner);
             }
             None => routine.oid = self.transaction.new_oid().await?,

@@ -95,7 +95,7 @@ impl Context<'_> {
     }
 }
 
-pub(super) fn parallel(word: &str) -> Result<Parallel> {
+fn parallel(word: &str) -> Result<Parallel> {
     match word {
         "safe" => Ok(Parallel::Safe),
         "restricted" => Ok(Parallel::Restricted),

@@ -1,11 +1,30 @@
 //! The rules of CREATE OR REPLACE. Stored calls must keep their meaning and their types.
 
-use quorate_sql_schema::{Routine, RoutineKind};
+use quorate_sql_schema::{Address, ParameterMode, Routine, RoutineKind};
+use quorate_sql_store::Claim;
 use quorate_sql_types::{Result, SqlError, Type};
 
 use crate::Context;
 
 impl Context<'_> {
+    /// A stored call is a text, whose arguments would no longer fit.
+    pub(super) async fn check_variadic_change(
+        &mut self,
+        old: &Routine,
+        new: &Routine,
+    ) -> Result<()> {
+        let is_variadic =
+            |routine: &Routine| routine.inputs().any(|input| input.mode == ParameterMode::Variadic);
+        if is_variadic(old) == is_variadic(new) {
+            return Ok(());
+        }
+        self.transaction.claim(&[Claim::Existence(old.oid)]).await?;
+        self.check_unneeded(Address::of(old.oid)).map_err(|needed| {
+            SqlError::unsupported("changing VARIADIC in a function that other objects use")
+                .with_detail(needed.detail.clone().unwrap_or_default())
+        })
+    }
+
     pub(super) fn check_routine_replacement(&self, old: &Routine, new: &Routine) -> Result<()> {
         if old.kind != new.kind {
             let kind = match old.kind {

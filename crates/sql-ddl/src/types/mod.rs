@@ -134,9 +134,7 @@ impl Context<'_> {
             self.transaction.require_level(FormatLevel::TWO, &format!("type {ty}")).await?;
         }
         if let Some(extension) = ty.extension() {
-            self.transaction.depend_on(&[self.find_extension(extension)?]).await?;
-            // It may have been dropped while we waited.
-            self.find_extension(extension)?;
+            self.keep_extension(extension).await?;
         }
         let Some(definition) = ty.definition() else { return Ok(None) };
         if self.header(definition)?.kind == Some(Securable::Type) {

@@ -55,6 +55,7 @@ structs! {
         3 inverse: Option<u32> [uint32, optional],
         4 combine: Option<u32> [uint32, optional],
         5 sort_operator: Option<u32> [uint32, optional],
+        6 extensions: Vec<String> [string, repeated],
     }
     AggregateSteps {
         1 transition: u32 [uint32],
@@ -72,6 +73,7 @@ structs! {
         4 target: u64 [uint64],
         5 context: CastContext [message, required],
         6 function: Option<u32> [uint32, optional],
+        7 extension: Option<String> [string, optional],
     }
     Trigger {
         1 oid: u32 [uint32],

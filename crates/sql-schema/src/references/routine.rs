@@ -28,7 +28,9 @@ impl Walk<'_> {
     }
 
     fn aggregate(&mut self, aggregate: &mut UserAggregate) {
-        let UserAggregate { steps, moving, inverse, combine, sort_operator: _ } = aggregate;
+        let UserAggregate { steps, moving, inverse, combine, extensions, sort_operator: _ } =
+            aggregate;
+        extensions.iter().for_each(|name| self.needs_extension(name));
         for steps in moving.iter_mut().chain([steps]) {
             let AggregateSteps {
                 transition,
@@ -46,11 +48,12 @@ impl Walk<'_> {
     }
 
     pub(super) fn cast(&mut self, cast: &mut UserCast) {
-        let UserCast { oid, database, source, target, function, context: _ } = cast;
+        let UserCast { oid, database, source, target, function, extension, context: _ } = cast;
         self.renumber([&mut *oid, database]);
         self.at = Address::of(*oid);
         self.needs_type(source);
         self.needs_type(target);
+        extension.iter().for_each(|name| self.needs_extension(name));
         function.iter_mut().for_each(|oid| self.needs_object(oid, Normal));
     }
 
