@@ -47,9 +47,11 @@ fn every_type_that_leaves_a_process_has_a_sample() {
         // Travels as `SerialForm`.
         "sql_functions::Function",
         // Only in temporary files, which no other process reads.
+        "sql_schema::TriggerEvent",
         "sql_store::Cause",
         "sql_store::Event",
         "sql_store::EventKind",
+        "sql_store::QueuedTrigger",
         "sql_store::Timing",
         // Travels as text.
         "sql_types::Collation",
