@@ -170,6 +170,7 @@ impl<'a> Binder<'a> {
         let given = Vec::from_iter((0..places.len()).filter(is_given));
         let mut filled = Vec::with_capacity(given.len());
         given.iter().for_each(|&field| add_once(&mut filled, places[field].place));
+        let view_defaults = target.view_defaults()?;
         let mut rows = Vec::with_capacity(lists.len());
         for mut list in lists {
             for &field in &given {
@@ -184,7 +185,8 @@ impl<'a> Binder<'a> {
                         *slot = Some(Expr::null(column.ty));
                     }
                     _ => {
-                        let source = target.view_default(destination.place).unwrap_or(column);
+                        let source =
+                            view_defaults.get(&destination.place).copied().unwrap_or(column);
                         *slot = Some(self.default_of(source)?);
                     }
                 }
@@ -217,11 +219,9 @@ impl<'a> Binder<'a> {
         overriding: Option<Overriding>,
     ) -> Result<Vec<Expr>> {
         // For the table, the default of a view is a given value.
-        for (position, value) in values.iter_mut().enumerate() {
-            if value.is_none()
-                && let Some(column) = target.view_default(position)
-            {
-                *value = Some(self.default_of(column)?);
+        for (position, column) in target.view_defaults()? {
+            if values[position].is_none() {
+                values[position] = Some(self.default_of(column)?);
             }
         }
         let base = target.base.columns();

@@ -1,5 +1,6 @@
 //! The table that a statement changes, perhaps through views.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_sql_parser::ast::{self, Body, Source};
@@ -41,6 +42,16 @@ struct Layer<'a> {
     filter: Vec<Expr>,
 }
 
+impl Layer<'_> {
+    /// Where an assignment to the column at this place goes in the relation below.
+    fn source(&self, place: usize) -> Result<usize> {
+        let (name, view) = (&self.view.columns[place].name, &self.view.name);
+        self.sources[place].ok_or_else(|| {
+            error!(FEATURE_NOT_SUPPORTED, 0, "cannot change column \"{name}\" of view \"{view}\"")
+        })
+    }
+}
+
 /// Whether statements can assign to each column. `None` if they cannot change the relation at all.
 /// Triggers do not count.
 pub fn updatable_columns(relation: &Relation, scope: &Scope<'_>) -> Option<Vec<bool>> {
@@ -64,17 +75,17 @@ impl<'a> Target<'a> {
         if let Relation::Table(table) = self.base { Some(table) } else { None }
     }
 
-    /// The column of the outermost view that has a default for this position in the base.
-    pub(crate) fn view_default(&self, position: usize) -> Option<&'a schema::Column> {
-        self.layers.iter().enumerate().rev().find_map(|(depth, layer)| {
-            let leads_there = |place| {
+    /// By position in the base, the column of the outermost view that has a default for it.
+    pub(crate) fn view_defaults(&self) -> Result<BTreeMap<usize, &'a schema::Column>> {
+        let mut defaults = BTreeMap::new();
+        for (depth, layer) in self.layers.iter().enumerate() {
+            let columns = layer.view.columns.iter().enumerate();
+            for (place, column) in columns.filter(|(_, column)| column.default.is_some()) {
                 let mut below = self.layers[..=depth].iter().rev();
-                below.try_fold(place, |place: usize, layer| layer.sources[place]) == Some(position)
-            };
-            layer.view.columns.iter().enumerate().find_map(|(place, column)| {
-                (column.default.is_some() && leads_there(place)).then_some(column)
-            })
-        })
+                defaults.insert(below.try_fold(place, |place, layer| layer.source(place))?, column);
+            }
+        }
+        Ok(defaults)
     }
 
     pub(crate) fn is_view(&self) -> bool {
@@ -347,15 +358,10 @@ impl<'a> Binder<'a> {
             let table = target.layers.last().map_or(target.base.oid(), |layer| layer.view.oid);
             recording.columns.insert(ColumnRef { table, column: target.columns()[place].id });
         }
-        for Layer { view, mention, sources, .. } in target.layers.iter().rev() {
-            let schema::Column { id, name, .. } = &view.columns[place];
-            self.need(*mention, privilege).columns.push(ColumnUse { id: *id, privilege });
-            place = sources[place].ok_or_else(|| {
-                error!(
-                    FEATURE_NOT_SUPPORTED,
-                    0, "cannot change column \"{name}\" of view \"{}\"", view.name
-                )
-            })?;
+        for layer in target.layers.iter().rev() {
+            let id = layer.view.columns[place].id;
+            self.need(layer.mention, privilege).columns.push(ColumnUse { id, privilege });
+            place = layer.source(place)?;
         }
         self.need_at(target, place, privilege);
         Ok(place)
