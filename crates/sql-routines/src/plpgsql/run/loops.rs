@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_sql_parser::plpgsql::Counting;
 use quorate_sql_parser::utility::Distance;
-use quorate_sql_types::{Array, Result, Type, Value};
+use quorate_sql_types::{Array, Result, Type, Typmod, Value};
 
 use super::unwind::Open;
 use super::{Machine, Typed};
@@ -142,6 +142,23 @@ impl Machine<'_> {
             *turns += 1;
         }
         Some(has_turn)
+    }
+
+    /// Like `next_turn`. `None` unless FOREACH has a further element that needs no conversion.
+    pub(super) fn take_element(&mut self, targets: &[Target]) -> Result<Option<bool>> {
+        if let [Target { slot, field: None, .. }] = *targets
+            && let Some(Open::Loop(RunningLoop { turns, state })) = self.open.last_mut()
+            && let LoopState::Elements { holder, slice: 0, ty } = *state
+            && let declared = self.program.slots[slot].declared
+            && declared.ty == ty
+            && declared.typmod == Typmod::NONE
+            && !ty.is_row()
+            && let Some(element) = part_of(&self.frame.values()[holder], 0, *turns as usize)?
+        {
+            *turns += 1;
+            return self.frame.store(slot, element).map(|()| Some(true));
+        }
+        Ok(None)
     }
 
     /// Gives the innermost loop's next value to the targets. False at its end.

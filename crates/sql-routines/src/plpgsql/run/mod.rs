@@ -179,6 +179,9 @@ impl<'a> Machine<'a> {
                 Instruction::Assign(expression) => (self.at_once(expression)?, self.at),
                 Instruction::JumpUnless { condition, to } => (self.at_once(condition)?, *to),
                 Instruction::Next { targets: Targets::Whole(slot), to } => (self.count(*slot), *to),
+                Instruction::Next { targets: Targets::List(list), to } => {
+                    (self.take_element(list)?, *to)
+                }
                 _ => break,
             };
             let Some(goes_on) = goes_on else { break };
