@@ -105,6 +105,10 @@ impl Binder<'_> {
     /// `fields` is the call's column definition list, which may be empty.
     pub(crate) fn call(&mut self, call: &ast::Call, fields: Vec<Field>) -> Result<Expr> {
         let mut args = self.exprs(&call.arguments)?;
+        if self.variables().is_none() && call.argument_names.is_empty() && !call.within_group {
+            // JDBC cannot tell inputs from outputs, so it also sends a `void` for each output.
+            args.retain(|arg| !matches!((&arg.op, arg.ty), (Op::Parameter(_), Type::VOID)));
+        }
         for item in call.order_by.iter().filter(|_| call.within_group) {
             args.push(self.expr(&item.expr)?);
         }

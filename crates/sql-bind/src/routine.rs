@@ -25,6 +25,10 @@ const DEFAULT_DEPTH: u32 = 8;
 /// Plans CALL. The plan's only row holds the inputs. Fails like [`plan`](crate::plan()).
 pub fn plan_call(call: &ast::Call, scope: &Scope<'_>, parameters: Parameters<'_>) -> Result<Plan> {
     let mut binder = Binder::new(scope, parameters);
+    // JDBC declares each output as `void`.
+    for ty in binder.plan.parameters.iter_mut().filter(|ty| **ty == Type::VOID) {
+        *ty = Type::UNKNOWN;
+    }
     binder.open_level(Clause::OfRow("CALL arguments"));
     let inputs = binder.procedure_call(call).map_err(at(call.name.position))?;
     let columns = inputs.into_iter().map(|input| Column::new("", input)).collect();
