@@ -97,6 +97,7 @@ fn start<'a>(ddl: &'a Ddl, context: &'a mut Context<'_>, tag: &'a mut String) ->
         Ddl::CreateIndex(create) => Box::pin(context.create_index(create)),
         Ddl::CreateView(create) => Box::pin(context.create_view(create)),
         Ddl::CreateMaterialized(create) => Box::pin(context.create_materialized(create, tag)),
+        Ddl::InvalidateConstraints(query) => Box::pin(context.invalidate_constraints(query, tag)),
         Ddl::Refresh(name, form) => Box::pin(context.refresh(name, *form)),
         Ddl::CreateSequence(name, options) => Box::pin(context.create_sequence(name, options)),
         Ddl::CreateEnum(name, labels) => Box::pin(context.create_enum(name, labels)),

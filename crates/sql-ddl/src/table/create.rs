@@ -97,7 +97,7 @@ impl<'b> Context<'b> {
     }
 
     /// Turns the statement into an ordinary one, which reads at the transaction's isolation level.
-    async fn begin_query(&mut self, query: &Query) -> Result<Plan> {
+    pub(super) async fn begin_query(&mut self, query: &Query) -> Result<Plan> {
         let types = Vec::from_iter(self.parameters.iter().map(|(ty, _)| Some(*ty)));
         let parameters = self.variables.map_or(Parameters::Inferred(&types), Parameters::Variables);
         loop {

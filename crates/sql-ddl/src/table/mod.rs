@@ -7,6 +7,7 @@ mod constraint;
 mod create;
 mod foreign_key;
 mod index;
+mod invalidation;
 mod key;
 mod like;
 mod listing;

@@ -39,6 +39,8 @@ pub enum Ddl {
     CreateMaterialized(Box<CreateMaterialized>),
     /// `REFRESH MATERIALIZED VIEW`.
     Refresh(QualifiedName, Refresh),
+    /// An UPDATE that clears `pg_constraint.convalidated`, with the query for their OIDs.
+    InvalidateConstraints(Box<crate::Query>),
     /// `CREATE SEQUENCE`.
     CreateSequence(NewName, Box<SequenceOptions>),
     /// `CREATE TYPE name AS ENUM (labels)`.
@@ -110,6 +112,7 @@ impl Ddl {
             Self::CreateIndex(_) => "CREATE INDEX",
             Self::CreateView(_) => "CREATE VIEW",
             Self::CreateMaterialized(_) => "CREATE MATERIALIZED VIEW",
+            Self::InvalidateConstraints(_) => "UPDATE",
             Self::Refresh(..) => "REFRESH MATERIALIZED VIEW",
             Self::CreateSequence(..) => "CREATE SEQUENCE",
             Self::CreateEnum(..) | Self::CreateComposite(..) => "CREATE TYPE",

@@ -1,6 +1,7 @@
 //! The grammar of queries, as methods of `Tokens`.
 
 mod call;
+mod catalog_update;
 mod change;
 mod from;
 mod json;

@@ -2,6 +2,7 @@
 
 use quorate_sql_types::Result;
 
+use super::catalog_update::invalidated_constraints;
 use crate::ast::{Body, CommonTable, ExprKind, FromItem, GroupItem, IntoTable, LockStrength};
 use crate::ast::{LockWait, Locking, OrderItem, Query, Select, SelectItem, SetOperation};
 use crate::ast::{SetOperator, With};
@@ -62,6 +63,9 @@ impl Tokens<'_> {
     /// A query as a whole statement, where SELECT may have INTO.
     pub(crate) fn query_statement(&mut self) -> Result<Statement> {
         let mut query = self.query()?;
+        if let Some(constraints) = invalidated_constraints(&query) {
+            return Ok(Statement::Ddl(Ddl::InvalidateConstraints(constraints.into())));
+        }
         let mut first = &mut query.body;
         while let Body::SetOperation(operation) = first {
             first = &mut operation.left.body;
