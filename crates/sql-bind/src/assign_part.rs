@@ -36,6 +36,35 @@ impl Binder<'_> {
         self.replace_part(whole, &target.steps, value, column).map_err(at(target.column.position))
     }
 
+    /// A step of `replace_part` into an array.
+    fn replace_elements(
+        &mut self,
+        whole: Expr,
+        subscripts: &[Subscript],
+        rest: &[TargetStep],
+        value: Expr,
+        column: &Column,
+    ) -> Result<Expr> {
+        let ty = whole.ty;
+        let element = subscripted(ty, subscripts)?;
+        if subscripts.iter().any(|subscript| matches!(subscript, Subscript::Slice(..))) {
+            // Every bound that the text can give is an `integer`.
+            let omitted = [i64::MIN, i64::MAX].map(Expr::bigint);
+            let bounds = self.slice_bounds(subscripts, &omitted)?;
+            let part = self.replace_part(Expr::null(array_of(element)?), rest, value, column)?;
+            let args = [whole, part].into_iter().chain(bounds).collect();
+            return Ok(Expr::new(Op::WithSlice, args, ty));
+        }
+        let indexes = self.indexes(subscripts)?;
+        let mut old = Expr::null(element);
+        if !rest.is_empty() {
+            let args = [&whole].into_iter().chain(&indexes).map(|arg| self.copy(arg));
+            old = Expr::new(Op::Element, args.collect::<Result<_>>()?, element);
+        }
+        let part = self.replace_part(old, rest, value, column)?;
+        Ok(Expr::new(Op::WithElement, [whole, part].into_iter().chain(indexes).collect(), ty))
+    }
+
     /// `whole`, with `value` at the end of the steps. Each step reads its part, lets the remaining
     /// steps change that, and puts it back.
     fn replace_part(
@@ -69,28 +98,7 @@ impl Binder<'_> {
                 self.function("[]=", [whole, part].into_iter().chain(path).collect())
             }
             TargetStep::Subscripts(subscripts) => {
-                let element = subscripted(ty, subscripts)?;
-                if subscripts.iter().any(|subscript| matches!(subscript, Subscript::Slice(..))) {
-                    // Every bound that the text can give is an `integer`.
-                    let omitted = [i64::MIN, i64::MAX].map(Expr::bigint);
-                    let bounds = self.slice_bounds(subscripts, &omitted)?;
-                    let part =
-                        self.replace_part(Expr::null(array_of(element)?), rest, value, column)?;
-                    let args = [whole, part].into_iter().chain(bounds).collect();
-                    return Ok(Expr::new(Op::WithSlice, args, ty));
-                }
-                let indexes = self.indexes(subscripts)?;
-                let mut old = Expr::null(element);
-                if !rest.is_empty() {
-                    let args = [&whole].into_iter().chain(&indexes).map(|arg| self.copy(arg));
-                    old = Expr::new(Op::Element, args.collect::<Result<_>>()?, element);
-                }
-                let part = self.replace_part(old, rest, value, column)?;
-                Ok(Expr::new(
-                    Op::WithElement,
-                    [whole, part].into_iter().chain(indexes).collect(),
-                    ty,
-                ))
+                self.replace_elements(whole, subscripts, rest, value, column)
             }
             TargetStep::Field(name) if ty.is_composite() => {
                 let attributes = self.attributes(ty);

@@ -43,7 +43,7 @@ pub(crate) fn table_privileges(
     if matches!(relation.noun(), "table" | "view") {
         let acl = viewer.catalog.acl(relation.oid());
         list(viewer, relation.owner(), Securable::Table, &acl, out, |out| {
-            viewer.name_table(relation, out)
+            viewer.name_table(relation, out);
         });
     }
     Ok(())
@@ -74,7 +74,7 @@ pub(crate) fn routine_privileges(
 ) -> Result<()> {
     let acl = viewer.catalog.acl(routine.oid);
     list(viewer, routine.owner, Securable::Function, &acl, out, |out| {
-        viewer.name_routine(routine, out)
+        viewer.name_routine(routine, out);
     });
     Ok(())
 }

@@ -41,6 +41,19 @@ impl Editor<'_, '_> {
         Err(error!(OBJECT_NOT_IN_PREREQUISITE_STATE, "{subject} {obstacle}"))
     }
 
+    fn check_no_generation_reads(&self, position: usize) -> Result<()> {
+        let Column { id, name, .. } = &self.table.columns[position];
+        // An earlier column of the same statement may read this one.
+        if self.table.columns.iter().flat_map(|it| &it.generation).any(|it| it.columns.contains(id))
+        {
+            return Err(error!(
+                INVALID_OBJECT_DEFINITION,
+                "cannot use generated column \"{name}\" in column generation expression"
+            ));
+        }
+        Ok(())
+    }
+
     pub(super) async fn set_source(
         &mut self,
         position: usize,
@@ -79,20 +92,7 @@ impl Editor<'_, '_> {
                     )
                     .with_hint("Declare the column as STORED."));
                 }
-                let Column { id, name, .. } = &self.table.columns[position];
-                // An earlier column of the same statement may read this one.
-                if self
-                    .table
-                    .columns
-                    .iter()
-                    .flat_map(|it| &it.generation)
-                    .any(|it| it.columns.contains(id))
-                {
-                    return Err(error!(
-                        INVALID_OBJECT_DEFINITION,
-                        "cannot use generated column \"{name}\" in column generation expression"
-                    ));
-                }
+                self.check_no_generation_reads(position)?;
                 self.table.columns[position].generation = Some(Generation {
                     expression: described.sql,
                     columns: described.columns,

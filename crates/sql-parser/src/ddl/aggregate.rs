@@ -98,7 +98,7 @@ fn attribute(tokens: &mut Tokens<'_>, options: &mut AggregateOptions) -> Result<
     let steps = if name.starts_with('m') { &mut options.moving } else { &mut options.steps };
     match name.as_str() {
         "finalfunc_extra" | "mfinalfunc_extra" => {
-            steps.finish_takes_arguments = !has_value || boolean(tokens)?
+            steps.finish_takes_arguments = !has_value || boolean(tokens)?;
         }
         "hypothetical" => return Err(invalid("only ordered-set aggregates can be hypothetical")),
         "serialfunc" | "deserialfunc" => {

@@ -48,7 +48,7 @@ pub(super) fn create(tokens: &mut Tokens<'_>, existing: Existing) -> Result<Ddl>
             break;
         }
     }
-    let body = body(tokens, language.as_deref(), texts)?;
+    let body = body(tokens, language.as_deref(), texts.as_deref())?;
     let create = CreateRoutine { name, existing, parameters, result, returns_set, body, options };
     Ok(Ddl::Routine(class, RoutineStatement::Create(create.into()).into()))
 }
@@ -57,7 +57,7 @@ pub(super) fn create(tokens: &mut Tokens<'_>, existing: Existing) -> Result<Ddl>
 fn body(
     tokens: &mut Tokens<'_>,
     language: Option<&str>,
-    texts: Option<Vec<String>>,
+    texts: Option<&[String]>,
 ) -> Result<BodySource> {
     let standard = standard_body(tokens)?;
     if !tokens.at_end() {
@@ -70,7 +70,7 @@ fn body(
         "plpgsql" => BodySource::PlPgSql,
         other => return Err(other_language(other)),
     };
-    match (standard, texts.as_deref()) {
+    match (standard, texts) {
         (None, None) => Err(invalid("no function body specified")),
         (Some(_), Some(_)) => Err(invalid("duplicate function body specified")),
         (Some(body), None) if language == "sql" => Ok(body),

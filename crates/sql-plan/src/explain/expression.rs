@@ -61,7 +61,7 @@ impl<'a> Names<'a> {
                 self.learn_numbered(&self.plan.common_tables[scan.table].name, scan.vars);
             }
             Kind::Transition(scan) => {
-                self.learn_columns(&scan.name, &scan.table.columns, scan.vars)
+                self.learn_columns(&scan.name, &scan.table.columns, scan.vars);
             }
             Kind::Values(vars, _) => self.learn_numbered("values", *vars),
             Kind::Sequence(vars, sequence) => self.learn_numbered(&sequence.name, *vars),

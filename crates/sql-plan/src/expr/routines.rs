@@ -58,7 +58,7 @@ impl Op {
                     && let [Guard::Convert(cast)] = each.steps()
                 {
                     cast.walk(&mut |part| {
-                        volatility = volatility.max(part.op.declared_volatility())
+                        volatility = volatility.max(part.op.declared_volatility());
                     });
                 }
                 volatility

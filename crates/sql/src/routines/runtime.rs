@@ -74,7 +74,7 @@ impl Environment {
             | Utility::Discard(_)
             | Utility::Listen(_)
             | Utility::Unlisten(_) => {
-                self.roles.refuse_if_restricted(&format!("execute {command}"))?
+                self.roles.refuse_if_restricted(&format!("execute {command}"))?;
             }
             _ => {}
         }

@@ -191,7 +191,7 @@ impl Runner<'_> {
                 ));
             }
             Distance::Absolute(..0) => {
-                drop(self.seek(rows, position, u64::MAX, 0, &mut client).await?)
+                drop(self.seek(rows, position, u64::MAX, 0, &mut client).await?);
             }
             _ => {}
         }

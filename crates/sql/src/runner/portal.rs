@@ -1,6 +1,5 @@
 //! A portal is a statement with its parameters, and later its unread rows. A cursor is a portal too.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
 use quorate_sql_catalog::{Sink, emit};
@@ -210,7 +209,7 @@ impl Runner<'_> {
         name: &str,
         rows_max: u64,
         client: &mut dyn Client,
-    ) -> Result<Option<Cow<'static, str>>> {
+    ) -> Result<()> {
         let distance = Distance::Forward(rows_max.try_into().unwrap_or(i64::MAX));
         let Outcome::Rows(mut rows) =
             self.move_cursor(name, distance, Kept::All, Some(&mut *client)).await?
@@ -219,7 +218,9 @@ impl Runner<'_> {
         };
         let formats = self.environment.portals[name].formats.clone();
         let sent = self.send_rows(&mut rows, &formats, u64::MAX, client).await?;
-        Ok((sent < rows_max).then(|| format!("SELECT {sent}").into()))
+        let tag = format!("SELECT {sent}");
+        client.send(if sent < rows_max { Response::Complete(&tag) } else { Response::Suspended });
+        Ok(())
     }
 
     pub(crate) async fn execute(
@@ -229,23 +230,12 @@ impl Runner<'_> {
         place: Place,
         client: &mut dyn Client,
     ) -> Result<()> {
-        if !self
-            .environment
-            .portals
-            .get(&name)
-            .is_some_and(|it| matches!(it.state, State::Bound { .. }))
-        {
+        let known = self.environment.portals.get(&name);
+        if !known.is_some_and(|portal| matches!(portal.state, State::Bound { .. })) {
             self.admit(None)?;
-            if self
-                .environment
-                .portals
-                .get(&name)
-                .is_some_and(|portal| portal.position.can_scroll())
-            {
-                let tag = Box::pin(self.execute_scrollable(&name, rows_max, client)).await?;
-                client.send(tag.as_deref().map_or(Response::Suspended, Response::Complete));
-                return Ok(());
-            }
+        }
+        if known.is_some_and(|portal| portal.position.can_scroll()) {
+            return Box::pin(self.execute_scrollable(&name, rows_max, client)).await;
         }
         let (mut portal, mut measured) = (self.take_portal(&name)?, None);
         let outcome = match portal.state {

@@ -183,7 +183,7 @@ impl Session {
                 self.runner().describe_statement(&name, client).await?;
             }
             Request::Describe(Named::Portal(name)) => {
-                self.runner().describe_portal(&name, client)?
+                self.runner().describe_portal(&name, client)?;
             }
             Request::Execute { portal, rows_max, is_last } => {
                 let place = if is_last { Place::Alone } else { Place::InPipeline };

@@ -40,7 +40,7 @@ impl Machine<'_> {
             match self.open.pop() {
                 Some(Open::Loop(ended)) => self.end_loop(ended)?,
                 Some(Open::Protected { subtransaction, .. }) => {
-                    self.runtime.release(subtransaction)
+                    self.runtime.release(subtransaction);
                 }
                 Some(Open::Handler(_)) | None => {}
             }
