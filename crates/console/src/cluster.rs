@@ -90,7 +90,7 @@ impl Surveyor {
                 .get(&member.id)
                 .and_then(|it| Some(it.metrics.as_ref()?.page.clone())),
         });
-        let findings = examine(&ClusterFacts { members: facts.collect(), now: seconds(now_ms()) });
+        let findings = examine(&ClusterFacts::new(facts.collect(), seconds(now_ms())));
         let commit = self.answers.values().map(|it| it.position.commit).max().unwrap_or(0);
         let shown = members.into_iter().map(|member| {
             let answer = self.answers.get(&member.id);

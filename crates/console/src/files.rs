@@ -1,7 +1,7 @@
 //! Serves the embedded files. `cargo xtask web build` makes them from the sources in `web`.
 
 use axum::Router;
-use axum::http::header;
+use axum::http::{StatusCode, Uri, header};
 use axum::response::Redirect;
 use axum::routing::{MethodRouter, get};
 
@@ -12,12 +12,30 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
                       connect-src 'self'; base-uri 'none'; form-action 'none'; \
                       frame-ancestors 'none'; require-trusted-types-for 'script'";
 
+/// The pages of the manual that findings name. An outage may leave no other copy at hand.
+const MANUAL: [(&str, &str); 7] = [
+    ("backup", include_str!("../manual/backup.txt")),
+    ("members", include_str!("../manual/members.txt")),
+    ("migrate-from-etcd", include_str!("../manual/migrate-from-etcd.txt")),
+    ("recovery", include_str!("../manual/recovery.txt")),
+    ("troubleshooting", include_str!("../manual/troubleshooting.txt")),
+    ("two-clusters", include_str!("../manual/two-clusters.txt")),
+    ("upgrade", include_str!("../manual/upgrade.txt")),
+];
+
 pub(crate) fn console_files() -> Router {
     common_files("/console")
+        .route("/console/manual", get(manual))
         .route("/console", file(HTML, include_str!("../dist/console.html")))
         .route("/", get(async || Redirect::temporary("/console")))
         .route("/console/", get(async || Redirect::temporary("/console")))
         .route("/console/console.js", file(SCRIPT, include_str!("../dist/console.js")))
+}
+
+/// The query names a page.
+async fn manual(uri: Uri) -> Result<&'static str, StatusCode> {
+    let name = uri.query().unwrap_or("troubleshooting");
+    MANUAL.iter().find(|page| page.0 == name).map(|page| page.1).ok_or(StatusCode::NOT_FOUND)
 }
 
 /// The page of the playground, at `/`. Its host must serve the API under `/api/`.

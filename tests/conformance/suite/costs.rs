@@ -320,7 +320,8 @@ async fn accounts(bench: &mut Bench) {
 
 async fn pages(bench: &mut Bench) {
     let paths = "/health /livez /livez/{check} /readyz /readyz/{check} /metrics /version /debug/vars \
-        / /console /console/ /console/console.js /console/style.css /console/icon.svg /console/api/session";
+        / /console /console/ /console/console.js /console/style.css /console/icon.svg \
+        /console/manual /console/api/session";
     for path in paths.split(' ') {
         bench.run(Case::page(path)).await;
     }

@@ -150,7 +150,8 @@ async fn after_most_disks_are_lost_its_command_recovers_the_cluster() {
 
     (0..3).for_each(|index| cluster.kill(index));
     let mut recover = quorate();
-    recover.args(words.split(' '));
+    assert!(!words.contains("--force"), "a copied command must lose nothing: {words}");
+    recover.args(words.split(' ')).arg("--force");
     let ended = run(recover).await;
     assert_eq!(ended.status, Some(0), "{}", ended.stderr);
     cluster.start_member(1);

@@ -106,7 +106,8 @@ fn plain_probes() -> Vec<(&'static str, Value, Access)> {
     ];
     let open = "/grpc.health.v1.Health/Check /grpc.health.v1.Health/Watch /health /livez \
         /livez/{check} /readyz /readyz/{check} /metrics /version /debug/vars / /console /console/ \
-        /console/console.js /console/style.css /console/icon.svg /console/api/session";
+        /console/console.js /console/style.css /console/icon.svg \
+        /console/manual /console/api/session";
     probes.extend(open.split(' ').map(|path| (path, Value::Null, Access::Open)));
     // For `root`, most of these fail for another reason. That keeps the cluster as it is.
     let of_root = "Compact Follow MemberAdd MemberRemove MemberUpdate MemberPromote Defragment Hash HashKV \

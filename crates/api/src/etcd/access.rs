@@ -100,6 +100,7 @@ pub const ROUTES: &[(&str, Access)] = &[
     ("/console/console.js", Access::Open),
     ("/console/style.css", Access::Open),
     ("/console/icon.svg", Access::Open),
+    ("/console/manual", Access::Open),
     ("/console/api/session", Access::Open),
     ("/console/api/stream", Access::User),
     ("/console/api/history", Access::User),

@@ -441,7 +441,7 @@ test("without a quorum, root logs in and gets the findings, the keys and a backu
     await logIn(page, "root", "top");
     await shows(page.locator("h1"), "No quorum");
     await shows(page.getByRole("banner"), "No quorum");
-    const command = `quorate recover --data-dir ${survivor.data} --force`;
+    const command = `quorate recover --data-dir ${survivor.data} as the owner`;
     await shows(page.locator(".findings .outage"), `On ${survivor.name}, run ${command}`);
     const printed = await survivor.run("--user=root:top", "doctor").catch((it) => it.stdout);
     const shown = (await page.locator(".outage :is(b, p)").allTextContents()).join("\n    ");

@@ -24,7 +24,7 @@ pub(crate) async fn collect(client: &Client) -> Result<ClusterFacts> {
     }
     let mut members = local.run_until(asked.join_all()).await;
     members.sort_by_key(|member| (member.name.clone(), member.id));
-    Ok(ClusterFacts { members, now: seconds(SystemTime::now()) })
+    Ok(ClusterFacts::new(members, seconds(SystemTime::now())))
 }
 
 /// The list of the first endpoint that has one. A member that lost its data has none.

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::page::Page;
+use super::supervisor::Supervisor;
 use crate::problems::QUARANTINED;
 
 /// The state of a cluster.
@@ -12,6 +13,8 @@ pub struct ClusterFacts {
     pub members: Vec<MemberFacts>,
     /// The time on this machine, in seconds since 1970.
     pub now: i64,
+    /// What runs the members.
+    pub supervisor: Supervisor,
 }
 
 /// The state of a member.
@@ -45,6 +48,11 @@ pub struct StatusFacts {
 }
 
 impl ClusterFacts {
+    /// Also finds out what runs the members.
+    pub fn new(members: Vec<MemberFacts>, now: i64) -> Self {
+        Self { supervisor: Supervisor::of(&members), members, now }
+    }
+
     /// Whether any member knows a leader.
     pub(super) fn has_leader(&self) -> bool {
         self.members.iter().any(|member| member.leader() != 0)

@@ -11,6 +11,7 @@ pub mod limits;
 mod page;
 mod quorum;
 mod rules;
+mod supervisor;
 mod words;
 
 use std::collections::BTreeMap;
@@ -22,7 +23,8 @@ use crate::problems::QUARANTINED;
 pub use facts::{ClusterFacts, MemberFacts, StatusFacts};
 pub use holdings::LogRange;
 pub use page::{Histogram, Page};
-pub use words::{counted, rounded};
+pub use supervisor::{DEV_LOCK_FILE, Supervisor};
+pub use words::{counted, quoted, rounded};
 
 /// Entries that a member may be behind the leader. Under load, a few thousand are on their way.
 const LAG_MAX: u64 = 5000;

@@ -3,6 +3,8 @@
 use super::Finding;
 use super::facts::{ClusterFacts, MemberFacts};
 use super::page::Page;
+use super::supervisor::Supervisor;
+use super::words::quoted;
 
 const MANUAL: &str = "docs/operating/recovery.md";
 
@@ -26,7 +28,7 @@ pub(super) fn examine(cluster: &ClusterFacts) -> Vec<Finding> {
             )
         }));
     }
-    findings.extend(cluster.members.iter().filter_map(silence));
+    findings.extend(cluster.members.iter().filter_map(|it| silence(it, &cluster.supervisor)));
     let count = voters.count();
     if count.is_multiple_of(2) {
         findings.push(Finding::warning(
@@ -83,7 +85,7 @@ impl<'a> Voters<'a> {
         } else if !is_majority(up) {
             Finding::failure(
                 format!("no quorum: only {up} of {count} voters answer, so no write succeeds"),
-                self.start_the_silent(),
+                self.start_the_silent(&cluster.supervisor),
             )
         } else if !is_majority(intact) {
             Finding::failure(
@@ -91,21 +93,25 @@ impl<'a> Voters<'a> {
                     "no quorum: only {intact} of {count} voters can vote, because {emptied} \
                      started without data"
                 ),
-                self.start_the_silent(),
+                self.start_the_silent(&cluster.supervisor),
             )
         } else {
             Finding::failure(
                 "the cluster has no leader",
-                "wait for the election. If it does not end, run `journalctl -u quorate -n 20` on \
-                 each member: the log names the peers that it cannot reach",
+                format!(
+                    "wait for the election. If it does not end, read each member's log (`{}`): it \
+                     names the peers that the member cannot reach",
+                    cluster.supervisor.log("m?")
+                ),
             )
         })
     }
 
-    fn start_the_silent(&self) -> String {
+    fn start_the_silent(&self, supervisor: &Supervisor) -> String {
         let start = format!(
-            "start {} (`systemctl start quorate`), or repair the network; nothing is lost",
-            names(&self.silent)
+            "start {} (`{}`), or repair the network; nothing is lost",
+            names(&self.silent),
+            supervisor.start(&self.silent)
         );
         match self.recovery() {
             Some(recovery) => format!("{start}. Only if those disks are lost for good: {recovery}"),
@@ -150,9 +156,9 @@ impl<'a> Voters<'a> {
             ));
         }
         Some(format!(
-            "stop all members. On {survivor}, run `{command} --force` as the owner of that \
-             directory, and follow the steps that it prints. Writes that {survivor} lacks are \
-             lost; without --force, the command only shows what it would keep ({MANUAL})"
+            "stop all members. On {survivor}, run `{command}` as the owner of that directory: it \
+             changes nothing, and shows what a recovery would keep and how to go on. A recovery \
+             loses the writes that {survivor} lacks ({MANUAL})"
         ))
     }
 }
@@ -164,22 +170,15 @@ fn recover_command(member: &MemberFacts) -> String {
     format!("quorate recover --data-dir {data}{log}")
 }
 
-/// A path as one word of a shell.
-fn quoted(path: &str) -> String {
-    match path.chars().all(|it| it.is_alphanumeric() || "/._-+:,@".contains(it)) {
-        true => path.to_owned(),
-        false => format!("'{}'", path.replace('\'', "'\\''")),
-    }
-}
-
-fn silence(member: &MemberFacts) -> Option<Finding> {
+fn silence(member: &MemberFacts, supervisor: &Supervisor) -> Option<Finding> {
     let error = member.status.as_ref().err()?;
     Some(if !member.urls.is_empty() {
         Finding::failure(
             format!("{member} does not answer: {error}"),
             format!(
-                "start it, or see why it stopped (`journalctl -u quorate`). If its disk is lost, \
-                 see {MANUAL}"
+                "start it (`{}`), or see why it stopped (`{}`). If its disk is lost, see {MANUAL}",
+                supervisor.start(&[member]),
+                supervisor.log(&member.name)
             ),
         )
     } else if !member.name.is_empty() {

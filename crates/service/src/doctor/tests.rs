@@ -24,7 +24,7 @@ fn member(id: u64) -> MemberFacts {
 }
 
 fn cluster(count: u64) -> ClusterFacts {
-    ClusterFacts { members: (1..=count).map(member).collect(), now: 1000 }
+    ClusterFacts::new((1..=count).map(member).collect(), 1000)
 }
 
 /// The problems that are found after a change of a healthy cluster of three.
@@ -197,7 +197,7 @@ fn without_leader(members: &str) -> Finding {
 
 #[test]
 fn every_lost_quorum_names_the_next_command() {
-    let on = |id| format!("On m{id}, run `quorate recover --data-dir /data/m{id} --force`");
+    let on = |id| format!("On m{id}, run `quorate recover --data-dir /data/m{id}`");
     for (members, problem, remedy) in [
         ("eie", "2 of 3 voters lost their data (m1 and m3)", &*on(2)),
         ("eeiie", "3 of 5 voters lost their data (m1, m2 and m5)", &on(4)),
@@ -205,7 +205,7 @@ fn every_lost_quorum_names_the_next_command() {
         ("ie", "1 of 2 voters lost their data", &on(1)),
         ("ees", "2 of 3 voters lost their data", "`quorate recover --data-dir DIR` on m3:"),
         ("eeeis", "3 of 5 voters lost their data", "--data-dir DIR` on m4 and m5:"),
-        ("eee", "3 of 3 voters lost their data", "/data/m1 --last-survivor --force`"),
+        ("eee", "3 of 3 voters lost their data", "/data/m1 --last-survivor`"),
         ("sis", "only 1 of 3 voters answer", "start m1 and m3 (`systemctl start quorate`)"),
         ("sis", "only 1 of 3 voters answer", &on(2)),
         ("ies", "only 1 of 3 voters can vote, because m2", "start m3 (`systemctl"),
@@ -227,7 +227,7 @@ fn the_command_to_recover_has_both_directories_in_the_words_of_a_shell() {
     cluster.members[0].status = Err("timed out".to_owned());
     cluster.members[2].status = Err("timed out".to_owned());
     let remedy = &examine(&cluster)[0].remedy;
-    assert!(remedy.contains(r"--data-dir '/it'\''s here' --wal-dir /log --force"), "{remedy}");
+    assert!(remedy.contains(r"--data-dir '/it'\''s here' --wal-dir /log`"), "{remedy}");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Puts numbers into words for people.
+//! Puts numbers and paths into words for people.
 
 /// A number and its noun, for example "1 key" or "2 keys".
 pub fn counted(count: usize, noun: &str) -> String {
@@ -16,6 +16,14 @@ pub fn rounded(bytes: u64) -> String {
     let tenths = (bytes as f64 / 1000_f64.powi(power as i32) * 10.0 + 0.5).floor() / 10.0;
     let decimals = usize::from(tenths < 10.0);
     format!("{tenths:.decimals$} {}", UNITS[power as usize])
+}
+
+/// A path as one word of a shell.
+pub fn quoted(path: &str) -> String {
+    match path.chars().all(|it| it.is_alphanumeric() || "/._-+:,@".contains(it)) {
+        true => path.to_owned(),
+        false => format!("'{}'", path.replace('\'', "'\\''")),
+    }
 }
 
 #[cfg(test)]
