@@ -14,7 +14,8 @@ use testkit::process::{Ended, Process, quorate, run, run_with_input, until};
 use crate::routes::{Caller, base64};
 
 /// Commands that are not clients of a cluster. Other modules test them.
-const NO_CLIENTS: [&str; 10] = [
+const NO_CLIENTS: [&str; 11] = [
+    "demo",
     "dev",
     "recover",
     "split",
@@ -32,8 +33,9 @@ async fn commands_below(words: &str) -> Vec<String> {
     let mut command = quorate();
     command.args(words.split_whitespace()).arg("--help");
     let help = run(command).await.stdout;
-    let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let listed = listed.take_while(|line| !line.is_empty()).filter(|line| !line.starts_with("   "));
+    let lists = help.split("\n\n").filter(|section| section.starts_with("Commands"));
+    let listed = lists.flat_map(|list| list.lines().skip(1));
+    let listed = listed.filter(|line| !line.starts_with("   "));
     let names = listed.filter_map(|line| line.split_whitespace().next());
     let names = names.filter(|name| !NO_CLIENTS.contains(name));
     names.map(|name| format!("{words} {name}").trim().to_owned()).collect()

@@ -44,8 +44,8 @@ pub(super) fn page(program: &Path) -> Result<String> {
     shared.retain(|section| SHARED.contains(&section.text.as_str()));
 
     let mut blocks = vec![INTRODUCTION.to_owned()];
-    let lists = top.help.sections.iter().filter(|section| section.text == COMMANDS);
-    blocks.extend(lists.map(|section| entries(&top, section)));
+    let lists = top.help.sections.iter().filter(|section| lists_commands(&section.text));
+    blocks.extend(lists.flat_map(|section| [section.text.clone(), entries(&top, section)]));
     for section in &shared {
         blocks.extend([format!("## {}", heading(section)), entries(model, section)]);
     }
@@ -64,7 +64,7 @@ fn read(program: &Path, words: &[&str]) -> Result<Command> {
     for section in &mut help.sections {
         section.entries.retain(|entry| !LEFT_OUT.contains(&entry.term.as_str()));
     }
-    let lists = help.sections.iter().filter(|section| section.text == COMMANDS);
+    let lists = help.sections.iter().filter(|section| lists_commands(&section.text));
     let subcommands = lists
         .flat_map(|section| &section.entries)
         .map(|entry| read(program, &[words, &[&entry.term]].concat()))
@@ -100,6 +100,11 @@ fn describe(command: &Command, shared: &[Section], blocks: &mut Vec<String>) {
     }
 }
 
+/// The program's own help has several lists, such as "Commands for the SQL database:".
+fn lists_commands(heading: &str) -> bool {
+    heading.starts_with("Commands") && heading.ends_with(':')
+}
+
 fn heading(section: &Section) -> &str {
     section.text.trim_end_matches(':')
 }
@@ -128,7 +133,7 @@ fn entries(command: &Command, Section { text, entries }: &Section) -> String {
         return code_list(entries.iter().flat_map(|entry| entry.term.split(' ')));
     }
     let kind = match text.as_str() {
-        COMMANDS => "command",
+        _ if lists_commands(text) => "command",
         "Arguments:" => "argument",
         _ if text.starts_with(EXIT_STATUS) => "status",
         _ => "flag",
@@ -136,7 +141,9 @@ fn entries(command: &Command, Section { text, entries }: &Section) -> String {
     let row = |entry: &Entry| {
         let Description { meaning, default } = entry.describe();
         let term = match format!("`{}`", entry.term) {
-            term if text == COMMANDS => link(&term, &format!("{} {}", command.name, entry.term)),
+            term if lists_commands(text) => {
+                link(&term, &format!("{} {}", command.name, entry.term))
+            }
             term => term,
         };
         let default = default.map(|value| default_value(&value)).unwrap_or_default();

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import type { Browser, Page } from "playwright-core";
 import { button, card, checkPage, launch, leader, shows, tabTo, visit } from "./browser";
+import { photograph } from "./photograph";
 import { Sandbox } from "./programs";
 
 /** A screen of 1366 × 768, without the bars of the browser. */
@@ -121,6 +122,52 @@ test("buttons and commands stop, pause and slow down members", () =>
     await page.getByRole("button", { name: "Slow down m1", pressed: false }).waitFor();
   }));
 
+test("the faults fit on a laptop beside the picture, which can be rewound", () =>
+  visit(browser, link, async (page) => {
+    await page.setViewportSize(LAPTOP);
+    await untilEqual(page);
+    await checkOnScreen(page);
+    await button(page, "Stop m2").click();
+    await shows(log(page, "m2"), "stopped");
+    await page.getByLabel("Rewind").press("Home");
+    await shows(log(page, "m2"), /leader|follower/);
+    await photograph(page, "store");
+    await button(page, "Back to now").click();
+    await shows(log(page, "m2"), "stopped");
+    await dev("heal");
+    await untilEqual(page);
+    await page.getByRole("link", { name: "Database" }).click();
+    await shows(page.locator(".notice"), "no SQL nodes");
+    await checkPage(page);
+    for (const line of ["add", "url", "stop n1"]) await assert.rejects(dev(line), /no SQL nodes/);
+  }));
+
+test("remedies name the commands of dev, and link the manual", async () => {
+  const { members } = JSON.parse(readFileSync(join(data, "cluster.json"), "utf8"));
+  await visit(
+    browser,
+    `http://127.0.0.1:${members[0].client_port}`,
+    async (page) => {
+      for (const name of ["m2", "m3"]) await dev(`stop ${name}`);
+      const findings = page.locator(".findings");
+      await shows(findings, `quorate dev heal --data-dir ${data}`);
+      for (const text of [
+        await findings.innerText(),
+        await sandbox.run(["doctor"]).catch((it) => it.stdout),
+      ]) {
+        assert.match(text, /quorate dev start m2/);
+        assert.doesNotMatch(text, /systemctl|journalctl|--force/);
+      }
+      await photograph(page, "outage");
+      await checkPage(page);
+      await findings.getByRole("link", { name: "docs/operating/recovery.md" }).first().click();
+      await shows(page.locator("pre"), "quorate recover");
+      await dev("heal");
+    },
+    /404/,
+  );
+});
+
 test("every request needs the token, and invalid ones change nothing", async () => {
   const { origin, hash } = new URL(link);
   const token = hash.replace("#token=", "");
@@ -136,7 +183,15 @@ test("every request needs the token, and invalid ones change nothing", async () 
       (await send("/api/story", wrong, '{"action":"begin","story":"minority"}')).status,
       401,
     );
-    for (const path of ["status", "stream", "stories", "story/stream"]) {
+    for (const path of [
+      "status",
+      "stream",
+      "stories",
+      "story/stream",
+      "database/stream",
+      "database/url",
+      "database/doctor",
+    ]) {
       assert.equal((await send(`/api/${path}`, wrong)).status, 401);
     }
   }
@@ -158,7 +213,7 @@ test("every request needs the token, and invalid ones change nothing", async () 
 
 /** The button, the current step, all members and their logs need no scrolling. */
 async function checkOnScreen(page: Page) {
-  const parts = page.locator(".primary, [aria-current=step], .network, .logs");
+  const parts = page.locator(".primary, .faults, [aria-current=step], .network, .logs");
   const bottoms = await parts.evaluateAll((all) =>
     all.map((it) => it.getBoundingClientRect().bottom + scrollY),
   );
@@ -195,7 +250,7 @@ for (const [title, lookAfter, look] of STORIES) {
     visit(browser, link, async (page) => {
       await page.getByRole("link", { name: "Stories" }).click();
       await page.getByRole("link", { name: title }).waitFor();
-      assert.equal(await page.locator(".stories li").count(), STORIES.length);
+      assert.equal(await page.locator(".stories").last().locator("li").count(), STORIES.length);
       await page.getByRole("link", { name: title }).click();
       await page.setViewportSize(LAPTOP);
       const guide = card(page, "What to look for");
@@ -226,7 +281,7 @@ test("leaving a story deletes its cluster, and the development cluster keeps its
     await shows(card(page, "Events"), "committed the value");
     assert(existsSync(join(data, "playground-story")));
     const ended = page.waitForResponse("**/api/story");
-    await page.getByRole("link", { name: "Live" }).click();
+    await page.getByRole("link", { name: "Store" }).click();
     await ended;
     assert(!existsSync(join(data, "playground-story")));
     assert.equal(await sandbox.run(["get", "playground/value"]), "mine\n");

@@ -46,6 +46,13 @@ export class Sandbox {
 
   /** Starts `quorate dev`, and returns the link that it prints. */
   async dev(): Promise<string> {
+    await this.prepare("dev");
+    const { output } = await this.start(["dev"], "Press Ctrl-C");
+    return /playground +(http\S+)/.exec(output)?.[1] ?? "";
+  }
+
+  /** Gives the store of `quorate dev` or `quorate demo` free ports. */
+  async prepare(command: "dev" | "demo"): Promise<void> {
     // A new cluster would take etcd's ports, which other programs may need.
     const ports = await freePorts(6);
     const members = [1, 2, 3].map((n) => ({
@@ -53,14 +60,12 @@ export class Sandbox {
       client_port: ports.pop(),
       peer_port: ports.pop(),
     }));
-    const data = join(this.directory, "quorate/dev");
+    const data = join(this.directory, "quorate", command);
     mkdirSync(data, { recursive: true });
     writeFileSync(
       join(data, "cluster.json"),
       JSON.stringify({ format: 1, token: "test", members }),
     );
-    const { output } = await this.start(["dev"], "Press Ctrl-C");
-    return /playground +(http\S+)/.exec(output)?.[1] ?? "";
   }
 
   /** Starts a cluster of `quorate server`, with members named m1, m2 and so on. */

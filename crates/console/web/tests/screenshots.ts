@@ -158,7 +158,7 @@ async function members() {
     ).origin;
     await playground(page);
     await story(page);
-    await page.getByRole("link", { name: "Live" }).click();
+    await page.getByRole("link", { name: "Store" }).click();
     await leader(page);
   });
   await visit(browser, `${url}/console`, (page) => overviewAndKeys(page, url));

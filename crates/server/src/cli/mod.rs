@@ -5,6 +5,7 @@ mod client;
 mod consul;
 mod dev;
 mod etcdctl;
+mod help;
 mod hints;
 mod import;
 mod progress;
@@ -22,10 +23,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::LazyLock;
 
-use clap::{CommandFactory as _, Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use quorate_member::config::flag_help;
 
-use crate::dev::DevOptions;
+use crate::dev::{DemoOptions, DevOptions};
 use crate::printing::{counted, say};
 pub(crate) use server::{read_flags, variables};
 pub(crate) use units::milliseconds;
@@ -53,11 +54,13 @@ static VERSION: LazyLock<String> =
 
 const EXAMPLES: &str = "\
 Examples:
-  quorate dev                   Run a local cluster; then, in another terminal:
+  quorate demo                  Run a local cluster with sample data; then, in another terminal:
+  quorate sql shell             Query the database
+  quorate dev stop n3           Kill one of its nodes
   quorate put greeting hello    Set a key
   quorate get greeting          Print its value";
 
-/// A replicated key-value store that speaks etcd's API and keeps every acknowledged write.
+/// A distributed SQL database with PostgreSQL's protocol, and a key-value store with etcd's API.
 #[derive(Debug, Parser)]
 #[command(name = "quorate", version = VERSION.as_str(), after_help = EXAMPLES)]
 struct Arguments {
@@ -82,6 +85,18 @@ enum Command {
     /// Only their owner can read the private keys. Existing keys are never replaced.
     #[command(alias = "certs", verbatim_doc_comment)]
     Cert(cert::CertArguments),
+    /// Run a local SQL database with a sample shop and a gentle load
+    ///
+    /// Starts three SQL nodes and the key-value store, and prints the links to the console and the
+    /// playground. Runs until interrupted with Ctrl-C, and keeps the data for the next start.
+    /// In another terminal:
+    ///
+    ///   quorate sql shell
+    ///   quorate dev stop n3
+    ///   quorate dev add
+    ///   quorate dev status
+    #[command(verbatim_doc_comment)]
+    Demo(DemoOptions),
     /// Run a local cluster for development and testing
     ///
     /// Runs until interrupted with Ctrl-C, and keeps the data for the next start. To see how the
@@ -175,7 +190,8 @@ pub fn run() -> ExitCode {
         Some(ETCDUTL) => return ExitCode::from(etcdctl::run_etcdutl(words.collect())),
         _ => {}
     }
-    let arguments = match Arguments::try_parse() {
+    let matches = help::grouped(Arguments::command()).try_get_matches();
+    let arguments = match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
         Ok(arguments) => arguments,
         Err(mut error) => {
             hints::add_hint(&mut error);
@@ -205,6 +221,7 @@ pub fn run() -> ExitCode {
             EXIT_DONE
         }
         Command::Cert(arguments) => finish("cert", cert::run(arguments)),
+        Command::Demo(options) => finish("demo", crate::dev::run(&options.into())),
         Command::Dev(options) => dev::run(options),
         Command::Import(import) => import::run(*import, arguments.client),
         Command::Recover(arguments) => finish("recover", recover::run(&arguments)),
@@ -263,6 +280,12 @@ mod tests {
     #[test]
     fn the_command_line_is_consistent() {
         Arguments::command().debug_assert();
+    }
+
+    #[test]
+    fn every_command_has_a_group() {
+        let help = help::grouped(Arguments::command()).render_help().to_string();
+        assert!(!help.contains("Commands:"), "{help}");
     }
 
     #[test]

@@ -279,7 +279,7 @@ impl Child {
     }
 }
 
-fn signal(pid: Option<u32>, signal: libc::c_int) {
+pub(super) fn signal(pid: Option<u32>, signal: libc::c_int) {
     if let Some(pid) = pid.and_then(|pid| libc::pid_t::try_from(pid).ok()) {
         // SAFETY: kill has no memory effects.
         unsafe { libc::kill(pid, signal) };

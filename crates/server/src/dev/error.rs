@@ -38,8 +38,10 @@ pub(crate) enum DevError {
          and choose new ports with --fresh"
     )]
     SqlPortTaken(u16),
-    #[error("this program was built without the feature `sql`: remove --sql")]
+    #[error("this program was built without the feature `sql`: run 'quorate dev' without --sql")]
     NoSql,
+    #[error("{} has a database that 'quorate demo' did not create: set another --data-dir", .0.display())]
+    NoDemo(PathBuf),
     #[error("the playground cannot listen on port {port} ({error}): set another --playground-port")]
     PlaygroundPort { port: u16, error: io::Error },
     #[error("no cluster runs in {}: start 'quorate dev', or set its --data-dir", .0.display())]

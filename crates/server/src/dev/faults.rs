@@ -1,5 +1,6 @@
 //! The buttons of the playground, which are also commands of `quorate dev`.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Subcommand;
@@ -8,11 +9,13 @@ use thiserror::Error;
 use tokio::time::timeout;
 use tonic::Code;
 
+use super::DevError;
 use super::cluster::{Cluster, KEY};
 use super::model::{Model, Wanted};
+use super::sql::{Database, NODES_MAX};
 
 const DELAY_MS_DEFAULT: u64 = 200;
-const DELAY_MS_MAX: u64 = 10_000;
+pub(super) const DELAY_MS_MAX: u64 = 10_000;
 /// How long an action waits for the members to follow it.
 const FOLLOW_PATIENCE: Duration = Duration::from_secs(5);
 /// How long a proposal waits for its commit.
@@ -22,40 +25,42 @@ const COMMIT_PATIENCE: Duration = Duration::from_secs(4);
 #[derive(Clone, Debug, Subcommand, Serialize, Deserialize)]
 #[serde(tag = "action", rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum Action {
-    /// Kill a member, and keep it down until `start` or `heal`
+    /// Add a node to the SQL database; ranges then move to it
+    Add {},
+    /// Kill a member or node, and keep it down until `start` or `heal`
     Stop {
-        /// Its name, such as m1.
+        /// Its name, such as m1, or n1 for a SQL node.
         member: String,
     },
-    /// Start a stopped member, or resume a paused one
+    /// Start a stopped member or node, or resume a paused one
     #[command(visible_alias = "resume")]
     Start {
-        /// Its name, such as m1.
+        /// Its name, such as m1, or n1 for a SQL node.
         member: String,
     },
-    /// Freeze the process of a member, until `start` or `heal`
+    /// Freeze the process of a member or node, until `start` or `heal`
     Pause {
-        /// Its name, such as m1.
+        /// Its name, such as m1, or n1 for a SQL node.
         member: String,
     },
-    /// Cut these members off from all others; this replaces an earlier partition
+    /// Cut these members or nodes off from all others; this replaces an earlier partition
     Partition {
-        /// Their names, such as m1 m2.
+        /// Their names, such as m1 m2, or n1 for a SQL node.
         #[arg(required = true, value_name = "MEMBER")]
         members: Vec<String>,
     },
     /// End the partition
     Reconnect {},
-    /// Delay all messages between a member and its peers
+    /// Delay all messages between a member or node and its peers
     Slow {
-        /// Its name, such as m1.
+        /// Its name, such as m1, or n1 for a SQL node.
         member: String,
         /// Delay in each direction, in milliseconds or as 1.5s, up to 10s; 0 ends the delay.
         #[arg(long, value_name = "MS", default_value_t = DELAY_MS_DEFAULT,
               visible_alias = "delay", value_parser = crate::cli::milliseconds)]
         delay_ms: u64,
     },
-    /// End all faults: start and resume all members, and end partitions and delays
+    /// End all faults: start and resume all processes, and end partitions and delays
     Heal {},
     /// Write a value to the key playground/value
     Propose {
@@ -72,6 +77,18 @@ pub(crate) enum Action {
 pub(super) enum ActionError {
     #[error("there is no member {name:?}: choose one of {known}")]
     UnknownMember { name: String, known: String },
+    #[error("there is no SQL node {name:?}: choose one of {known}")]
+    UnknownNode { name: String, known: String },
+    #[error(
+        "this cluster has no SQL nodes: start it with 'quorate dev --sql', or run 'quorate demo'"
+    )]
+    NoDatabase,
+    #[error("a local database can have at most {NODES_MAX} nodes, including removed ones")]
+    TooManyNodes,
+    #[error("{0} has not been ready yet: wait for it, or end the faults with 'quorate dev heal'")]
+    StillJoining(String),
+    #[error("cannot add a node: {0}")]
+    NotAdded(#[from] DevError),
     #[error("{0} is not running: start it first")]
     NotRunning(String),
     #[error("a partition needs members on both sides: name some of the members, but not all")]
@@ -88,7 +105,36 @@ pub(super) enum ActionError {
 
 impl Action {
     /// Returns what it did. An invalid action changes nothing.
-    pub(super) async fn run(&self, cluster: &Cluster) -> Result<String, ActionError> {
+    pub(super) async fn run(
+        &self,
+        cluster: &Cluster,
+        database: Option<&Arc<Database>>,
+    ) -> Result<String, ActionError> {
+        if self.is_for_nodes() {
+            return database.ok_or(ActionError::NoDatabase)?.act(self).await;
+        }
+        let done = self.run_on_store(cluster).await?;
+        match (self, database) {
+            (Self::Heal {} | Self::Reconnect {}, Some(database)) => database.act(self).await,
+            _ => Ok(done),
+        }
+    }
+
+    fn is_for_nodes(&self) -> bool {
+        let is_node =
+            |name: &String| name.strip_prefix('n').is_some_and(|it| it.parse::<u64>().is_ok());
+        match self {
+            Self::Add {} => true,
+            Self::Stop { member }
+            | Self::Start { member }
+            | Self::Pause { member }
+            | Self::Slow { member, .. } => is_node(member),
+            Self::Partition { members } => members.first().is_some_and(is_node),
+            Self::Reconnect {} | Self::Heal {} | Self::Propose { .. } => false,
+        }
+    }
+
+    async fn run_on_store(&self, cluster: &Cluster) -> Result<String, ActionError> {
         let mut done = Ok(String::new());
         match self {
             Self::Propose { value, member } => {
@@ -136,7 +182,7 @@ impl Action {
                 }
                 Ok("healed all faults".to_owned())
             }
-            Self::Propose { .. } => unreachable!("a proposal does not change the model"),
+            Self::Add {} | Self::Propose { .. } => unreachable!("they are no faults"),
         }
     }
 }
@@ -155,13 +201,18 @@ fn find(model: &Model, name: &str) -> Result<usize, ActionError> {
 
 fn partition(model: &mut Model, names: &[String]) -> Result<String, ActionError> {
     names.iter().try_for_each(|name| find(model, name).map(drop))?;
-    let all = model.members.iter().map(|member| member.name.clone());
-    let (apart, others): (Vec<_>, Vec<_>) = all.partition(|name| names.contains(name));
+    let done = divide(model.members.iter().map(|member| member.name.clone()).collect(), names)?;
+    for member in &mut model.members {
+        member.side = usize::from(names.contains(&member.name));
+    }
+    Ok(done)
+}
+
+/// Checks that a partition has two sides, and describes it.
+pub(super) fn divide(all: Vec<String>, names: &[String]) -> Result<String, ActionError> {
+    let (apart, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|name| names.contains(name));
     if apart.is_empty() || others.is_empty() {
         return Err(ActionError::OneSide);
-    }
-    for member in &mut model.members {
-        member.side = usize::from(apart.contains(&member.name));
     }
     Ok(format!("cut {} off from {}", apart.join(", "), others.join(", ")))
 }

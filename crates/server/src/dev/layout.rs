@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::DevError;
 use super::state::{io_error, replace};
 
-pub(super) const LOCK_FILE: &str = "quorate-dev.lock";
+pub(super) const LOCK_FILE: &str = quorate_service::doctor::DEV_LOCK_FILE;
 const LAYOUT_FILE: &str = "cluster.json";
 const FORMAT: u32 = 1;
 /// More members would only make a cluster slower.

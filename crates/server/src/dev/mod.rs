@@ -21,6 +21,7 @@
 mod child;
 mod cluster;
 mod control;
+mod demo;
 mod error;
 mod faults;
 mod layout;
@@ -33,8 +34,10 @@ mod scene;
 mod sql;
 mod state;
 mod stories;
+mod welcome;
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -48,24 +51,28 @@ use tokio::sync::mpsc;
 use crate::printing::{counted, say};
 use child::News;
 use cluster::Cluster;
-pub(crate) use control::control;
+pub(crate) use control::{control, diagnose_database};
+use demo::Demo;
+pub(crate) use demo::DemoOptions;
 pub(crate) use error::DevError;
 use layout::{Layout, MEMBERS_MAX};
 use link::PlaygroundLink;
 pub(crate) use member::attach_to_supervisor;
-use sql::SqlNodes;
-use state::EndpointsRecord;
+use sql::Database;
+use state::Record;
 use stories::Stage;
+use welcome::Welcome;
 
 /// Maximum number of events from members that wait to be printed.
 const NEWS_WAITING_MAX: usize = 64;
 
 /// The flags of `quorate dev`.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct DevOptions {
     /// Data directory of the cluster [default: ~/.local/state/quorate/dev]
     ///
-    /// If XDG_STATE_HOME is set, the default is $XDG_STATE_HOME/quorate/dev.
+    /// If XDG_STATE_HOME is set, the default is $XDG_STATE_HOME/quorate/dev. If no cluster
+    /// runs there, commands such as `stop` go to the running `quorate demo`.
     #[arg(long, value_name = "DIR", global = true, verbatim_doc_comment)]
     data_dir: Option<PathBuf>,
     /// Number of members, from 1 to 9 [default: 3, or that of the existing cluster].
@@ -87,6 +94,12 @@ pub(crate) struct DevOptions {
     #[arg(long, value_name = "NAME", requires = "sql")]
     #[cfg_attr(feature = "sql", arg(value_parser = quorate_sql_node::parse_locale))]
     locale: Option<String>,
+    /// SQL port of the first node, if it is free; 0 for any free ports [default: 5432].
+    #[arg(long, value_name = "PORT", requires = "sql")]
+    #[arg(value_parser = clap::value_parser!(u16).range(..=sql::FIRST_PORT_MAX))]
+    sql_port: Option<u16>,
+    #[arg(skip)]
+    demo: Option<Demo>,
     #[command(subcommand)]
     pub(crate) command: Option<DevCommand>,
 }
@@ -119,8 +132,22 @@ impl DevOptions {
     }
 
     fn directory(&self) -> Result<PathBuf, DevError> {
-        let default = || Some(state_directory(&|name| std::env::var_os(name))?.join("dev"));
+        let folder = if self.demo.is_some() { demo::DIRECTORY } else { "dev" };
+        let default = || Some(state_directory(&|name| std::env::var_os(name))?.join(folder));
         self.data_dir.clone().or_else(default).ok_or(DevError::NoStateDirectory)
+    }
+
+    /// The directory of the cluster that receives commands.
+    fn running_directory(&self) -> Result<PathBuf, DevError> {
+        let runs = |directory: &Path| {
+            // The link comes after the lock, so this test does not disturb a cluster that starts.
+            PlaygroundLink::load(directory).is_some()
+                && File::open(directory.join(layout::LOCK_FILE))
+                    .is_ok_and(|lock| lock.try_lock_shared().is_err())
+        };
+        let own = self.directory()?;
+        let demo = own.with_file_name(demo::DIRECTORY);
+        Ok(if self.data_dir.is_none() && !runs(&own) && runs(&demo) { demo } else { own })
     }
 }
 
@@ -161,14 +188,43 @@ pub(crate) fn run(options: &DevOptions) -> Result<(), DevError> {
         layout.add_consul()?;
     }
     let program = std::env::current_exe()?;
-    let sql = options
-        .sql
-        .then(|| SqlNodes::prepare(&program, &directory, options.locale.clone()))
-        .transpose()?;
+    if options.demo.is_some() {
+        demo::claim(&directory)?;
+    }
     // The system stops the members when the thread that started them ends, so this must be the main
     // thread.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(supervise(&program, &directory, &layout, listener, sql))
+    runtime.block_on(supervise(&program, &directory, &layout, listener, options))
+}
+
+fn start_database(
+    program: &Path,
+    directory: &Path,
+    layout: &Layout,
+    link: &PlaygroundLink,
+    options: &DevOptions,
+) -> Result<Arc<Database>, DevError> {
+    let record = Record::claim_for_database()?;
+    let database = Database::start(sql::Settings {
+        program: program.to_owned(),
+        directory: directory.join(sql::DIRECTORY),
+        locale: options.locale.clone(),
+        first_port: options.sql_port.unwrap_or(sql::FIRST_PORT),
+        zones: Default::default(),
+        prints_news: true,
+    })?;
+    let welcome = Welcome {
+        directory: directory.to_owned(),
+        playground: link.url(),
+        endpoints: layout.endpoints(),
+        is_recorded: record.is_some(),
+        demo: options.demo,
+    };
+    if let Some(record) = record {
+        database.spawn(Arc::clone(&database).keep_recorded(record));
+    }
+    database.spawn(welcome.print_when_up(Arc::clone(&database)));
+    Ok(database)
 }
 
 async fn supervise(
@@ -176,19 +232,26 @@ async fn supervise(
     directory: &Path,
     layout: &Layout,
     listener: TcpListener,
-    sql: Option<SqlNodes>,
+    options: &DevOptions,
 ) -> Result<(), DevError> {
-    let record = EndpointsRecord::claim_of_user()?;
+    let record = Record::claim_of_user()?;
     let link = PlaygroundLink::new(listener.local_addr()?.port())?;
+    let start = || start_database(program, directory, layout, &link, options);
+    let sql = options.sql.then(start).transpose()?;
     link.store(directory)?;
     let (cluster, stage) = (Cluster::new(layout, None), Stage::new(program, directory));
     let listener = tokio::net::TcpListener::from_std(listener)?;
-    tokio::spawn(playground::serve(listener, link.clone(), cluster.clone(), Arc::clone(&stage)));
+    tokio::spawn(playground::serve(
+        listener,
+        link.clone(),
+        cluster.clone(),
+        sql.clone(),
+        Arc::clone(&stage),
+    ));
     tokio::spawn(Arc::clone(&stage).end_abandoned());
     let (news, mut received) = mpsc::channel(NEWS_WAITING_MAX);
     let children = cluster.start(program, directory, |it| layout.flags(directory, it), &news);
     drop(news);
-    let sql = sql.map(SqlNodes::start);
     let members = counted(layout.members.len(), "member");
     say(format_args!("quorate dev: starting {members} in {}\n", directory.display()));
     for moved in layout.moved_ports() {
@@ -209,10 +272,13 @@ async fn supervise(
                 };
                 if !is_up && processes.len() == layout.members.len() {
                     is_up = true;
+                    cluster.change(|model| model.has_started = true);
                     if let Some(record) = &record {
                         record.write(&layout.endpoints())?;
                     }
-                    say(layout.welcome(directory, &processes, record.is_some(), &link.url()));
+                    if options.demo.is_none() {
+                        say(layout.welcome(directory, &processes, record.is_some(), &link.url()));
+                    }
                 }
             }
         }

@@ -25,6 +25,8 @@ pub(super) struct Model {
     pub(super) members: Vec<MemberModel>,
     /// `None` for the development cluster.
     pub(super) staging: Option<Staging>,
+    /// Whether all members have been ready, and clients can find them.
+    pub(super) has_started: bool,
     /// The number of open pages.
     pub(super) watchers: usize,
     /// The latest messages, and the number of all.
@@ -97,6 +99,12 @@ pub(super) struct Period {
 pub(super) struct Note {
     at_ms: u64,
     text: String,
+}
+
+impl Note {
+    pub(super) fn new(text: String) -> Self {
+        Self { at_ms: now_ms(), text }
+    }
 }
 
 impl MemberModel {
@@ -180,7 +188,7 @@ impl Model {
     }
 
     pub(super) fn note(&mut self, text: String) {
-        push(&mut self.notes, Note { at_ms: now_ms(), text }, NOTES_MAX);
+        push(&mut self.notes, Note::new(text), NOTES_MAX);
     }
 
     /// Begins a period for each member whose role or term has changed.
@@ -196,7 +204,7 @@ impl Model {
     }
 }
 
-fn push<T>(queue: &mut VecDeque<T>, item: T, length_max: usize) {
+pub(super) fn push<T>(queue: &mut VecDeque<T>, item: T, length_max: usize) {
     if queue.len() >= length_max {
         queue.pop_front();
     }

@@ -67,17 +67,22 @@ impl<'a> Scene<'a> {
         let mut text = String::from("MEMBER  ROLE           TERM  LAST      COMMIT    FAULTS\n");
         for Member { name, role, term, last, commit, side, delay_ms, .. } in &self.members {
             let apart = self.members.iter().filter(|other| other.side != *side);
-            let apart = Vec::from_iter(apart.map(|other| other.name)).join(" ");
-            let faults = [
-                (!apart.is_empty()).then(|| format!("cut off from {apart}")),
-                (*delay_ms > 0).then(|| format!("slowed by {delay_ms} ms")),
-            ];
-            let faults = Vec::from_iter(faults.into_iter().flatten()).join(", ");
+            let faults = faults(apart.map(|other| other.name), *delay_ms);
             let row = format!("{name:<7} {role:<14} {term:<5} {last:<9} {commit:<9} {faults}");
             text.extend([row.trim_end(), "\n"]);
         }
         text
     }
+}
+
+/// The faults of the network, in words. `apart` are the names on the other side of a partition.
+pub(super) fn faults<'a>(apart: impl Iterator<Item = &'a str>, delay_ms: u64) -> String {
+    let apart = Vec::from_iter(apart).join(" ");
+    let faults = [
+        (!apart.is_empty()).then(|| format!("cut off from {apart}")),
+        (delay_ms > 0).then(|| format!("slowed by {delay_ms} ms")),
+    ];
+    Vec::from_iter(faults.into_iter().flatten()).join(", ")
 }
 
 impl<'a> Member<'a> {

@@ -6,19 +6,19 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use quorate_client::record_path;
+use quorate_client::{record_path, state_directory};
 use quorate_disk::{Disk, DiskError, Lock, RealDisk};
 
 use super::DevError;
 
-/// The locked file with the comma-separated endpoints of this cluster. The system releases the lock
+/// The locked file with the addresses of this store or database. The system releases the lock
 /// even if the process is killed.
-pub(super) struct EndpointsRecord {
+pub(super) struct Record {
     path: PathBuf,
     _lock: Box<dyn Lock>,
 }
 
-impl EndpointsRecord {
+impl Record {
     /// Locks the record of this user. Returns `None` if the user has no state directory, or if
     /// another cluster owns the record.
     pub(super) fn claim_of_user() -> Result<Option<Self>, DevError> {
@@ -26,6 +26,12 @@ impl EndpointsRecord {
             Some(path) => Self::claim(path),
             None => Ok(None),
         }
+    }
+
+    /// The same for the database. Its readers ignore a record that is not locked.
+    pub(super) fn claim_for_database() -> Result<Option<Self>, DevError> {
+        let state = state_directory(&|name| std::env::var_os(name));
+        state.map_or(Ok(None), |state| Self::claim(state.join("database.json")))
     }
 
     fn claim(path: PathBuf) -> Result<Option<Self>, DevError> {
@@ -76,7 +82,7 @@ mod tests {
     fn a_record_is_removed_only_by_the_cluster_that_wrote_it() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("quorate/endpoints");
-        let record = EndpointsRecord::claim(path.clone()).expect("claimed").expect("free");
+        let record = Record::claim(path.clone()).expect("claimed").expect("free");
         record.remove("a:1").expect("nothing to remove");
         record.write("a:1,b:2").expect("written");
         assert_eq!(fs::read_to_string(&record.path).expect("there"), "a:1,b:2\n");
@@ -85,8 +91,8 @@ mod tests {
         record.remove("a:1,b:2").expect("ours");
         assert!(!record.path.exists());
 
-        assert!(EndpointsRecord::claim(path.clone()).expect("looked").is_none(), "it is held");
+        assert!(Record::claim(path.clone()).expect("looked").is_none(), "it is held");
         drop(record);
-        assert!(EndpointsRecord::claim(path).expect("looked").is_some(), "it was released");
+        assert!(Record::claim(path).expect("looked").is_some(), "it was released");
     }
 }

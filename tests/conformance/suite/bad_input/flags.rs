@@ -185,6 +185,6 @@ async fn help_begins_with_the_purpose_of_the_program() {
     assert_eq!((ended.status, ended.stderr.as_str()), (Some(0), ""));
     assert_contains(
         ended.stdout.lines().next().unwrap_or_default(),
-        &["replicated key-value store"],
+        &["SQL database", "key-value store"],
     );
 }

@@ -19,12 +19,30 @@ export function Findings({ frame }: { frame: Frame }) {
             </Badge>
             <b>{sentence(problem, frame)}</b>
             <p>
-              <WithCode text={sentence(remedy, frame)} />
+              <Remedy text={sentence(remedy, frame)} />
             </p>
           </li>
         ))}
       </ul>
     </section>
+  );
+}
+
+/** Links the pages of the manual, which the member serves. */
+function Remedy({ text }: { text: string }) {
+  const parts = text.split(/(?<=[ (])docs\/operating\/([a-z-]+)\.md/);
+  return (
+    <>
+      {parts.map((part, at) =>
+        at % 2 ? (
+          <a key={at} href={`/console/manual?${part}`}>
+            docs/operating/{part}.md
+          </a>
+        ) : (
+          <WithCode key={at} text={part} />
+        ),
+      )}
+    </>
   );
 }
 

@@ -3,7 +3,7 @@
 import { useRef, useState } from "preact/hooks";
 import { useStream } from "../shared/stream";
 import type { Moving } from "./network";
-import type { Scene } from "./scene";
+import type { DatabaseScene, Scene } from "./scene";
 
 const TOKEN = "quorate-playground-token";
 /** Real messages are too fast to see, so each is drawn for at least this long. */
@@ -25,15 +25,16 @@ export interface Progress {
 
 interface Line {
   scene: Scene | null;
+  database?: DatabaseScene;
   story: Progress | null;
 }
 
 /** Moves the token out of the address, so that it stays out of bookmarks and shared screens. */
 function takeToken(): boolean {
-  const token = /^#token=(\w+)$/.exec(location.hash)?.[1];
+  const [, token, page = "/"] = /^#token=(\w+)(\/\w+)?$/.exec(location.hash) ?? [];
   if (token) {
     sessionStorage.setItem(TOKEN, token);
-    history.replaceState(null, "", "#/");
+    history.replaceState(null, "", `#${page}`);
   }
   return token !== undefined;
 }

@@ -4,12 +4,14 @@ import { render } from "preact";
 import { Problem, Shell } from "../shared/layout";
 import { useRoute } from "../shared/route";
 import { hasToken, NO_TOKEN } from "./api";
+import { DatabasePage } from "./database";
 import { LivePage } from "./live";
 import { StoriesPage } from "./stories";
 import { TracePage } from "./trace";
 
 const PAGES: [string, string][] = [
-  ["", "Live"],
+  ["", "Store"],
+  ["database", "Database"],
   ["stories", "Stories"],
   ["trace", "Trace"],
 ];
@@ -25,6 +27,7 @@ function App() {
 
 function Page({ page, item }: { page: string; item: string }) {
   if (page === "trace") return <TracePage />;
+  if (hasToken && page === "database") return <DatabasePage />;
   if (hasToken) return page === "stories" ? <StoriesPage id={item} /> : <LivePage />;
   return (
     <>

@@ -75,3 +75,37 @@ export function roleOf({ role, seat }: Member): string {
   if (seat === "none") return "not a member";
   return seat === "learner" && !isDown(role) ? "learner" : role;
 }
+
+/** crates/server/src/dev/sql/report.rs sends it. Nodes are given by their position. */
+export interface DatabaseScene {
+  now_ms: number;
+  nodes: SqlNode[];
+  ranges: Range[];
+  /** Why the ranges could not be read. They are then the last known ones. */
+  problem: string | null;
+  notes: Scene["notes"];
+  /** What the database has answered to a story. */
+  answers: Scene["notes"];
+}
+
+export interface SqlNode {
+  name: string;
+  zone: string;
+  console: string;
+  /** The state of its process: running, starting, paused, stopped or removed. */
+  role: string;
+  /** Its state in `quorate.nodes`. */
+  reported: string | null;
+  side: number;
+  delay_ms: number;
+}
+
+export interface Range {
+  id: string;
+  table: string;
+  replicas: number[];
+  learners: number[];
+  leader: number | null;
+  bytes: number;
+  health: string;
+}

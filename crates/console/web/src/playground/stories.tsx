@@ -3,6 +3,7 @@
 import { useEffect, useState } from "preact/hooks";
 import { Card, ConnectionBadge, Problem } from "../shared/layout";
 import { HEADERS, NO_TOKEN, type Progress, post, useScenes } from "./api";
+import { DatabaseStory } from "./database";
 import { ClusterView, Events } from "./view";
 
 interface Story {
@@ -12,6 +13,8 @@ interface Story {
   steps: { title: string; look_for: string }[];
   lesson: string;
 }
+
+type Library = Record<"database" | "raft", Story[]>;
 
 /** Requests leave in order, so that the end of one story cannot overtake the next one's start. */
 let lastRequest: Promise<unknown> = Promise.resolve();
@@ -23,15 +26,20 @@ function request(body: object) {
 }
 
 export function StoriesPage({ id }: { id: string }) {
-  const [stories, setStories] = useState<Story[] | null>([]);
+  const [library, setLibrary] = useState<Library | null>();
   useEffect(() => {
     fetch("/api/stories", { headers: HEADERS })
       .then((response) => (response.ok ? response.json() : null))
-      .then(setStories, () => setStories(null));
+      .then(setLibrary, () => setLibrary(null));
   }, []);
+  const isRaft = library?.raft.some((story) => story.id === id) ?? false;
+  const stories = isRaft ? library?.raft : library?.database;
   const position = stories?.findIndex((story) => story.id === id) ?? -1;
   const story = stories?.[position];
-  if (story) return <StoryPage key={id} story={story} next={stories?.[position + 1]} />;
+  if (story)
+    return (
+      <StoryPage key={id} story={story} next={stories?.[position + 1]} hasSlowMotion={isRaft} />
+    );
   return (
     <>
       <div class="title">
@@ -41,13 +49,24 @@ export function StoriesPage({ id }: { id: string }) {
           is.
         </p>
       </div>
-      <Problem>{stories === null && NO_TOKEN}</Problem>
+      <Problem>{library === null && NO_TOKEN}</Problem>
+      <Shelf heading="The SQL database" stories={library?.database} />
+      <Shelf heading="Raft" stories={library?.raft} />
+    </>
+  );
+}
+
+function Shelf({ heading, stories }: { heading: string; stories: Story[] | undefined }) {
+  if (!stories?.length) return null;
+  return (
+    <>
+      <h2>{heading}</h2>
       <ol class="grid stories">
-        {stories?.map(({ id, title, summary }) => (
+        {stories.map(({ id, title, summary }) => (
           <li key={id} class="card span-4">
-            <h2>
+            <h3>
               <a href={`#/stories/${id}`}>{title}</a>
-            </h2>
+            </h3>
             <p class="quiet">{summary}</p>
           </li>
         ))}
@@ -56,7 +75,13 @@ export function StoriesPage({ id }: { id: string }) {
   );
 }
 
-function StoryPage({ story, next }: { story: Story; next: Story | undefined }) {
+interface StoryProps {
+  story: Story;
+  next: Story | undefined;
+  hasSlowMotion: boolean;
+}
+
+function StoryPage({ story, next, hasSlowMotion }: StoryProps) {
   const { line, moving, connection } = useScenes("/api/story/stream");
   const [attempt, setAttempt] = useState(0);
   const [begun, setBegun] = useState<{ attempt: number; problem: string }>();
@@ -79,9 +104,11 @@ function StoryPage({ story, next }: { story: Story; next: Story | undefined }) {
         <Guide
           story={story}
           next={next}
+          hasSlowMotion={hasSlowMotion}
           progress={progress}
           restart={() => setAttempt(attempt + 1)}
         />
+        {progress && line?.database && <DatabaseStory scene={line.database} />}
         {progress && line?.scene && (
           <>
             <ClusterView scene={line.scene} moving={moving} isNarrow />
@@ -93,14 +120,12 @@ function StoryPage({ story, next }: { story: Story; next: Story | undefined }) {
   );
 }
 
-interface GuideProps {
-  story: Story;
-  next: Story | undefined;
+interface GuideProps extends StoryProps {
   progress: Progress | null;
   restart: () => void;
 }
 
-function Guide({ story, next, progress, restart }: GuideProps) {
+function Guide({ story, next, hasSlowMotion, progress, restart }: GuideProps) {
   const [isSlowMotion, setIsSlowMotion] = useState(true);
   const done = progress?.steps_done ?? 0;
   const step = story.steps[done];
@@ -110,7 +135,7 @@ function Guide({ story, next, progress, restart }: GuideProps) {
     if (step) void request({ action: "step", step: done, is_slow_motion: isSlowMotion });
     else location.hash = `#/stories/${next?.id ?? ""}`;
   };
-  const state = progress?.is_prepared ? "Running" : "Starting the members";
+  const state = progress?.is_prepared ? "Running" : "Preparing the cluster";
   const end = next ? `Next story: ${next.title}` : "All stories";
   return (
     <Card
@@ -125,14 +150,16 @@ function Guide({ story, next, progress, restart }: GuideProps) {
         <button type="button" onClick={restart}>
           Start again
         </button>
-        <label class="row">
-          <input
-            type="checkbox"
-            checked={isSlowMotion}
-            onChange={(event) => setIsSlowMotion(event.currentTarget.checked)}
-          />
-          Slow motion
-        </label>
+        {hasSlowMotion && (
+          <label class="row">
+            <input
+              type="checkbox"
+              checked={isSlowMotion}
+              onChange={(event) => setIsSlowMotion(event.currentTarget.checked)}
+            />
+            Slow motion
+          </label>
+        )}
         <span role="status" class="quiet">
           {progress ? progress.is_busy && `${state}…` : "This story has no running cluster."}
         </span>

@@ -34,7 +34,7 @@ export function ClusterView({ scene, moving, standing, windowMs = 60_000, isNarr
   );
 }
 
-export function Events({ scene, span }: { scene: Scene; span: 4 | 12 }) {
+export function Events({ scene, span }: { scene: Pick<Scene, "notes">; span: 4 | 5 | 12 }) {
   return (
     <Card title="Events" span={span}>
       <div class="short">

@@ -5,7 +5,7 @@ use super::moves::Fact::*;
 use super::moves::Move::{self, *};
 use super::{Step, Story};
 
-pub(in crate::dev) static STORIES: &[Story] =
+pub(super) static STORIES: &[Story] =
     &[FIRST_ELECTION, LOST_LEADER, SPLIT_VOTE, MINORITY, FIGURE_8, MEMBERSHIP, DAMAGED_DISK];
 
 /// Prepares a cluster that m1 leads.

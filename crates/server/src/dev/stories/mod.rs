@@ -1,6 +1,7 @@
 //! Guided stories. Each runs on a new cluster of real members, so that it begins with empty logs and
 //! leaves the development cluster alone. A step ends when the members report what its text describes.
 
+mod database;
 mod library;
 mod moves;
 
@@ -11,15 +12,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use thiserror::Error;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
+use super::DevError;
 use super::cluster::{Cluster, Processes};
 use super::layout::Layout;
 use super::model::{Staging, Wanted};
-pub(super) use library::STORIES;
+use super::sql::{self, Database};
 use moves::Move;
 
 /// The data of a story's cluster, in the data directory of `quorate dev`.
@@ -34,7 +37,8 @@ const FLAGS: [&str; 3] = [
 ];
 
 #[derive(Debug, Serialize)]
-pub(super) struct Story {
+#[serde(bound = "")]
+struct Story<M: 'static = Move> {
     id: &'static str,
     title: &'static str,
     summary: &'static str,
@@ -43,17 +47,46 @@ pub(super) struct Story {
     members: (usize, usize),
     /// Prepares the cluster, at full speed.
     #[serde(skip)]
-    prologue: &'static [Move],
-    steps: &'static [Step],
+    prologue: &'static [M],
+    steps: &'static [Step<M>],
     lesson: &'static str,
 }
 
 #[derive(Debug, Serialize)]
-struct Step {
+#[serde(bound = "")]
+struct Step<M: 'static> {
     title: &'static str,
     look_for: &'static str,
     #[serde(skip)]
-    moves: &'static [Move],
+    moves: &'static [M],
+}
+
+/// Makes the moves of one kind of story.
+trait Cast: Send + 'static {
+    type Move: Sync + 'static;
+
+    /// The error says why the story cannot go on.
+    fn play(&mut self, moves: &[Self::Move]) -> impl Future<Output = Result<(), String>> + Send;
+}
+
+impl Cast for moves::Actors {
+    type Move = Move;
+
+    async fn play(&mut self, moves: &[Move]) -> Result<(), String> {
+        self.make(moves).await.map_err(|error| error.to_string())
+    }
+}
+
+/// The cluster that a page shows.
+#[derive(Clone)]
+pub(super) enum Subject {
+    Store(Cluster),
+    Database(Arc<Database>),
+}
+
+/// The texts of all stories.
+pub(super) fn list() -> Value {
+    json!({ "raft": library::STORIES, "database": database::STORIES })
 }
 
 /// A request of the page.
@@ -80,6 +113,8 @@ pub(super) enum StoryError {
     OutOfTurn(usize),
     #[error("cannot create the story's cluster: {0}")]
     Create(#[from] io::Error),
+    #[error("cannot create the story's database: {0}")]
+    Database(#[from] DevError),
 }
 
 /// How far the current story is.
@@ -99,12 +134,18 @@ pub(super) struct Stage {
     program: PathBuf,
     directory: PathBuf,
     /// Locked while a story begins or ends.
-    running: Mutex<Option<(Processes, JoinHandle<()>)>>,
+    running: Mutex<Option<Running>>,
     current: watch::Sender<Option<Current>>,
 }
 
+struct Running {
+    /// A database owns its processes.
+    members: Option<Processes>,
+    telling: JoinHandle<()>,
+}
+
 struct Current {
-    cluster: Cluster,
+    subject: Subject,
     progress: Progress,
     steps: usize,
     watched_at: Instant,
@@ -118,12 +159,12 @@ impl Stage {
     }
 
     /// The current story, for a page that shows it.
-    pub(super) fn watch(&self) -> Option<(Cluster, Option<Progress>)> {
+    pub(super) fn watch(&self) -> Option<(Subject, Progress)> {
         let mut shown = None;
         self.current.send_if_modified(|current| {
             if let Some(current) = current {
                 current.watched_at = Instant::now();
-                shown = Some((current.cluster.clone(), Some(current.progress.clone())));
+                shown = Some((current.subject.clone(), current.progress.clone()));
             }
             false
         });
@@ -133,7 +174,10 @@ impl Stage {
     pub(super) async fn handle(self: &Arc<Self>, request: StoryRequest) -> Result<(), StoryError> {
         match request {
             StoryRequest::Begin { story: id } => {
-                let story = STORIES.iter().find(|story| story.id == id);
+                if let Some(story) = database::STORIES.iter().find(|story| story.id == id) {
+                    return self.begin_on_database(story).await;
+                }
+                let story = library::STORIES.iter().find(|story| story.id == id);
                 self.begin(story.ok_or(StoryError::Unknown(id))?).await
             }
             StoryRequest::Step { step, is_slow_motion } => self.request(step, is_slow_motion),
@@ -158,17 +202,29 @@ impl Stage {
         }
     }
 
-    async fn clear(&self, running: &mut Option<(Processes, JoinHandle<()>)>) -> io::Result<()> {
-        if let Some(Current { cluster, .. }) = self.current.send_replace(None)
-            && let Some((processes, telling)) = running.take()
+    async fn clear(&self, running: &mut Option<Running>) -> io::Result<()> {
+        if let Some(Current { subject, .. }) = self.current.send_replace(None)
+            && let Some(Running { members, telling }) = running.take()
         {
             telling.abort();
             // Their data is deleted, so they need no time to stop.
-            cluster.change(|model| {
-                model.members.iter_mut().for_each(|it| it.wanted = Wanted::Stopped);
-            });
-            cluster.until(|model| model.members.iter().all(|it| !it.has_process)).await;
-            processes.stop().await;
+            match subject {
+                Subject::Store(cluster) => {
+                    cluster.change(|model| {
+                        model.members.iter_mut().for_each(|it| it.wanted = Wanted::Stopped);
+                    });
+                    cluster.until(|model| model.members.iter().all(|it| !it.has_process)).await;
+                }
+                Subject::Database(database) => {
+                    database.change(|model| {
+                        model.nodes.iter_mut().for_each(|it| it.wanted = Wanted::Stopped);
+                    });
+                    database.stop().await;
+                }
+            }
+            if let Some(members) = members {
+                members.stop().await;
+            }
         }
         match fs::remove_dir_all(&self.directory) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
@@ -195,25 +251,60 @@ impl Stage {
         // The terminal shows only the news of the development cluster.
         let (news, _) = mpsc::channel(1);
         let processes = cluster.start(&self.program, &self.directory, flags, &news);
+        let subject = Subject::Store(cluster.clone());
+        let actors = moves::Actors { cluster, layout, directory: self.directory.clone() };
+        *running =
+            Some(Running { members: Some(processes), telling: self.open(story, subject, actors) });
+        Ok(())
+    }
+
+    async fn begin_on_database(
+        self: &Arc<Self>,
+        story: &'static Story<database::Move>,
+    ) -> Result<(), StoryError> {
+        let mut running = self.running.lock().await;
+        self.clear(&mut running).await?;
+        let nodes = Database::start(sql::Settings {
+            program: self.program.clone(),
+            directory: self.directory.clone(),
+            locale: Some("C.UTF-8".to_owned()),
+            first_port: 0,
+            zones: database::ZONES,
+            prints_news: false,
+        })?;
+        let actors = database::Actors::new(Arc::clone(&nodes));
+        let telling = self.open(story, Subject::Database(nodes), actors);
+        *running = Some(Running { members: None, telling });
+        Ok(())
+    }
+
+    /// Makes this story the current one.
+    fn open<C: Cast>(
+        self: &Arc<Self>,
+        story: &'static Story<C::Move>,
+        subject: Subject,
+        cast: C,
+    ) -> JoinHandle<()> {
         let (id, failure) = (story.id, None);
         self.current.send_replace(Some(Current {
-            cluster: cluster.clone(),
+            subject,
             progress: Progress { id, is_prepared: false, steps_done: 0, is_busy: true, failure },
             steps: story.steps.len(),
             watched_at: Instant::now(),
         }));
-        *running = Some((processes, tokio::spawn(Arc::clone(self).tell(story, cluster, layout))));
-        Ok(())
+        tokio::spawn(Arc::clone(self).tell(story, cast))
     }
 
     fn request(&self, step: usize, is_slow_motion: bool) -> Result<(), StoryError> {
         let is_accepted = self.current.send_if_modified(|current| {
-            let Some(Current { cluster, progress, steps, .. }) = current else { return false };
+            let Some(Current { subject, progress, steps, .. }) = current else { return false };
             let waits = !progress.is_busy && progress.failure.is_none();
             let is_next = waits && step == progress.steps_done && step < *steps;
             if is_next {
                 progress.is_busy = true;
-                moves::restage(cluster, |staging| staging.is_slow_motion = is_slow_motion);
+                if let Subject::Store(cluster) = subject {
+                    moves::restage(cluster, |staging| staging.is_slow_motion = is_slow_motion);
+                }
             }
             is_next
         });
@@ -221,20 +312,19 @@ impl Stage {
     }
 
     /// Runs the prologue, and then each step when the page requests it.
-    async fn tell(self: Arc<Self>, story: &'static Story, cluster: Cluster, layout: Layout) {
-        let actors = moves::Actors { cluster, layout, directory: self.directory.clone() };
+    async fn tell<C: Cast>(self: Arc<Self>, story: &'static Story<C::Move>, mut cast: C) {
         let mut current = self.current.subscribe();
         for steps_done in 0..=story.steps.len() {
             let _ = current.wait_for(|it| it.as_ref().is_some_and(|it| it.progress.is_busy)).await;
             let moves =
                 steps_done.checked_sub(1).map_or(story.prologue, |at| story.steps[at].moves);
-            let made = actors.make(moves).await;
+            let made = cast.play(moves).await;
             self.current.send_modify(|current| {
                 let Some(Current { progress, .. }) = current else { return };
                 progress.is_busy = false;
                 match made {
                     Ok(()) => (progress.is_prepared, progress.steps_done) = (true, steps_done),
-                    Err(error) => progress.failure = Some(error.to_string()),
+                    Err(error) => progress.failure = Some(error),
                 }
             });
         }

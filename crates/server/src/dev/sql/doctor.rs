@@ -1,0 +1,76 @@
+//! What `quorate doctor` reports about the database of `quorate dev`.
+
+use std::process::Stdio;
+
+use quorate_service::doctor::{Finding, quoted};
+use serde::{Deserialize, Serialize};
+
+use super::ports::address;
+use super::{Database, process};
+use crate::dev::model::Wanted;
+
+/// A part of the JSON output of `quorate sql doctor`.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Diagnosis {
+    pub(crate) summary: String,
+    findings: Vec<Entry>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Entry {
+    failure: bool,
+    problem: String,
+    remedy: String,
+}
+
+impl Diagnosis {
+    pub(in crate::dev) fn failed(problem: String) -> Self {
+        let remedy = "run `quorate sql doctor`, and read the logs of the nodes".to_owned();
+        Self {
+            summary: "not examined".into(),
+            findings: vec![Entry { failure: true, problem, remedy }],
+        }
+    }
+
+    pub(crate) fn findings(self) -> impl Iterator<Item = Finding> {
+        self.findings.into_iter().map(|Entry { failure, problem, remedy }| Finding {
+            is_failure: failure,
+            problem: format!("database: {problem}"),
+            remedy,
+        })
+    }
+}
+
+impl Database {
+    /// Runs `quorate sql doctor`, and adds the faults that the supervisor causes.
+    pub(in crate::dev) async fn diagnose(&self) -> Diagnosis {
+        let mut diagnosis = self.run_doctor().await.unwrap_or_else(Diagnosis::failed);
+        let directory = &self.settings.directory;
+        let directory = quoted(&directory.parent().unwrap_or(directory).to_string_lossy());
+        for node in self.read(|model| model.nodes.clone()).iter().filter(|node| !node.has_left) {
+            let (fault, command) = match node.wanted {
+                Wanted::Stopped | Wanted::Paused => (node.state(), format!("start {}", node.name)),
+                Wanted::Running if node.side != 0 => ("cut off", "reconnect".to_owned()),
+                Wanted::Running if node.delay_ms > 0 => ("slowed", "heal".to_owned()),
+                Wanted::Running => continue,
+            };
+            diagnosis.findings.push(Entry {
+                failure: false,
+                problem: format!("quorate dev has {fault} {}", node.name),
+                remedy: format!("run `quorate dev {command} --data-dir {directory}`"),
+            });
+        }
+        diagnosis
+    }
+
+    async fn run_doctor(&self) -> Result<Diagnosis, String> {
+        let peer =
+            self.read(|model| model.by_health().first().map(|node| address(node.ports.inner)));
+        let peer = peer.ok_or("all nodes have left")?;
+        let mut doctor = process::command(self, &["doctor", "-o", "json", "--peer-address", &peer]);
+        let output = doctor.stdout(Stdio::piped()).stderr(Stdio::piped()).output().await;
+        let output = output.map_err(|error| error.to_string())?;
+        serde_json::from_slice(&output.stdout)
+            .map_err(|_| String::from_utf8_lossy(&output.stderr).trim().to_owned())
+    }
+}
