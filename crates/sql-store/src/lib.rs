@@ -37,8 +37,8 @@ pub use notifications::Notification;
 pub use past::ReadMode;
 pub use past_rights::{PastRights, Reader};
 pub use placement::{
-    BackupSettings, ClusterSetting, KeyNames, MoveRow, NodeRow, Quantity, Retention, SpanName,
-    Unit, check_rule_count, cluster_rule, node_rows, rule_options, table_rule,
+    BackupSettings, ClusterSetting, DroppedData, KeyNames, MoveRow, NodeRow, Quantity, Retention,
+    Sizes, SpanName, Unit, check_rule_count, cluster_rule, node_rows, rule_options, table_rule,
 };
 pub use quorate_range_placement::FormatLevel;
 pub use quorate_range_txn::Isolation;
@@ -47,8 +47,9 @@ pub use schema::Claim;
 pub use sequences::Position;
 pub use services::{IndexProgram, PlainFormat, Services};
 pub use sessions::{
-    Activity, Connection, Effect, LockReport, LockTarget, Permit, SessionReport, SessionState,
-    Signal, StatementKey, StatementTotals, Traffic, Visitor,
+    Activity, ClusterEvent, Connection, Contention, Effect, LockReport, LockTarget, Permit,
+    Recorded, ResourceUse, SessionReport, SessionState, Signal, StatementKey, StatementTotals,
+    Traffic, Visitor,
 };
 pub use slots::{
     Lsn, SLOTS_MAX, Slot, SlotFigures, SlotLoss, SlotOptions, SlotProgress, SlotUse, Slots,

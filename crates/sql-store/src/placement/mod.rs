@@ -5,6 +5,7 @@ mod names;
 mod policy;
 mod report;
 mod settings;
+mod sizes;
 
 pub use backups::{BackupSettings, Retention};
 pub(crate) use names::storage_of;
@@ -12,3 +13,4 @@ pub use names::{KeyNames, SpanName};
 pub use policy::{check_rule_count, cluster_rule, rule_options, table_rule};
 pub use report::{MoveRow, NodeRow, node_rows};
 pub use settings::{ClusterSetting, Quantity, Unit};
+pub use sizes::{DroppedData, Sizes};

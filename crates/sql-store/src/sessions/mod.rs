@@ -1,5 +1,7 @@
 //! The sessions of a node, as the whole cluster can see and interrupt them.
 
+mod contention;
+mod recent;
 mod report;
 mod statistics;
 mod traffic;
@@ -18,6 +20,9 @@ pub(crate) use quorate_sql_types::work::lock;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 use serde::{Deserialize, Serialize};
 
+pub use self::contention::Contention;
+pub(crate) use self::recent::Recent;
+pub use self::recent::{ClusterEvent, Recorded, ResourceUse};
 pub use self::report::{LockReport, LockTarget, Permit, SessionReport};
 pub(crate) use self::report::{SessionAnswer, SessionQuestion};
 pub(crate) use self::statistics::Statements;
@@ -81,6 +86,9 @@ pub struct Activity {
     pub fingerprint: Option<i64>,
     /// Present while it streams from a slot.
     pub stream: Option<StreamReport>,
+    /// Where the waits and retries of its latest statement count. Only its own node knows it.
+    #[serde(skip)]
+    pub statement: Option<StatementKey>,
 }
 
 impl Activity {

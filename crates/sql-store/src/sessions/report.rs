@@ -6,14 +6,15 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use futures_util::future::{Either, join_all, select};
-use quorate_range_placement::NodeNumber;
+use quorate_range_placement::{FormatLevel, NodeNumber, RangeId, Span};
 use quorate_range_txn::TransactionId;
 use quorate_sql_schema::{AdvisoryKey, TableLock};
 use quorate_sql_types::Oid;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Activity, IDS_PER_NODE, Signal, StatementKey, StatementTotals, Traffic, first_id, lock,
+    Activity, ClusterEvent, Contention, IDS_PER_NODE, ResourceUse, Signal, StatementKey,
+    StatementTotals, Traffic, first_id, lock,
 };
 use crate::locks::CATALOG;
 use crate::message::{Answer, Question};
@@ -80,6 +81,11 @@ pub(crate) enum SessionQuestion {
     Statements { slowest: usize },
     Traffic { slots: Range<u64>, unix_ms: u64 },
     ResetStatements(StatementKey),
+    // The following go to other nodes only from format level 2 on.
+    Contention,
+    Resources { within_ms: u64 },
+    Events,
+    Measure { range: RangeId, span: Span },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -90,6 +96,10 @@ pub(crate) enum SessionAnswer {
     Traffic(Vec<(u64, Traffic)>),
     Done,
     Refused,
+    Contention(Vec<(StatementKey, Contention)>),
+    Resources(Vec<(u64, ResourceUse)>),
+    Events(Vec<(u64, ClusterEvent)>),
+    Measured { bytes: u64, rest: Span },
 }
 
 impl Store {
@@ -171,7 +181,31 @@ impl Store {
         Vec::from_iter(self.node().roster().members().map(|node| node.number)).into_iter()
     }
 
-    async fn ask(&self, node: NodeNumber, question: SessionQuestion) -> Option<SessionAnswer> {
+    /// Asks all nodes, or only this one while others may not know the question.
+    pub(super) async fn ask_at_level_two(
+        &self,
+        question: impl Fn() -> SessionQuestion,
+    ) -> Vec<(NodeNumber, SessionAnswer)> {
+        let nodes = match self.node().format_level() >= FormatLevel::TWO {
+            true => Vec::from_iter(self.nodes()),
+            false => vec![self.node().process().node],
+        };
+        let asked = Vec::from_iter(nodes.iter().map(|node| {
+            select(Box::pin(self.ask(*node, question())), self.shared.sleep(TRAFFIC_PATIENCE_MS))
+        }));
+        let answers = join_all(asked).await.into_iter().zip(nodes);
+        let timely = answers.filter_map(|(answer, node)| match answer {
+            Either::Left((answer, _)) => Some((node, answer?)),
+            Either::Right(_) => None,
+        });
+        timely.collect()
+    }
+
+    pub(crate) async fn ask(
+        &self,
+        node: NodeNumber,
+        question: SessionQuestion,
+    ) -> Option<SessionAnswer> {
         match self.shared.ask(node, &Question::Sessions(question)).await? {
             Answer::Sessions(answer) => Some(answer),
             _ => None,
@@ -208,6 +242,18 @@ impl Shared {
             SessionQuestion::ResetStatements(pattern) => {
                 lock(&self.statements).reset(pattern);
                 SessionAnswer::Done
+            }
+            SessionQuestion::Contention => {
+                SessionAnswer::Contention(lock(&self.statements).list_contention())
+            }
+            SessionQuestion::Resources { within_ms } => {
+                SessionAnswer::Resources(lock(&self.resources).with_ages(self.now_ms(), within_ms))
+            }
+            SessionQuestion::Events => {
+                SessionAnswer::Events(lock(&self.cluster_events).with_ages(self.now_ms(), u64::MAX))
+            }
+            SessionQuestion::Measure { range, span } => {
+                self.measure_slice(range, span).unwrap_or(SessionAnswer::Refused)
             }
         }
     }
@@ -251,7 +297,7 @@ impl Shared {
     }
 
     /// The requests of this node's transactions.
-    fn table_locks(&self) -> BTreeMap<TransactionId, Vec<LockReport>> {
+    pub(super) fn table_locks(&self) -> BTreeMap<TransactionId, Vec<LockReport>> {
         let state = self.state();
         let strong =
             state.own_requests.iter().filter(|(id, _)| id.object != CATALOG).map(|(id, it)| {

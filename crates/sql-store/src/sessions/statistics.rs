@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_sql_types::Oid;
 use serde::{Deserialize, Serialize};
 
-use super::{Effect, lock, shortened};
+use super::{Contention, Effect, lock, shortened};
 use crate::Store;
 
 /// The entries of a node.
@@ -64,7 +64,11 @@ impl StatementTotals {
 }
 
 #[derive(Default)]
-pub(crate) struct Statements(BTreeMap<StatementKey, Entry>);
+pub(crate) struct Statements {
+    entries: BTreeMap<StatementKey, Entry>,
+    /// A statement can wait before its first success gives it an entry.
+    contention: BTreeMap<StatementKey, Contention>,
+}
 
 struct Entry {
     totals: StatementTotals,
@@ -74,22 +78,35 @@ struct Entry {
 
 impl Statements {
     pub(super) fn list(&self, slowest: usize) -> Vec<(StatementKey, StatementTotals)> {
-        let mut all = Vec::from_iter(self.0.iter().map(|(key, entry)| (*key, &entry.totals)));
+        let mut all = Vec::from_iter(self.entries.iter().map(|(key, entry)| (*key, &entry.totals)));
         all.sort_by(|(_, one), (_, other)| other.mean_ms().total_cmp(&one.mean_ms()));
         all.into_iter().take(slowest).map(|(key, totals)| (key, totals.clone())).collect()
     }
 
     pub(super) fn reset(&mut self, StatementKey { fingerprint, user, database }: StatementKey) {
-        self.0.retain(|key, _| {
+        let stays = |key: &StatementKey| {
             !([0, key.fingerprint].contains(&fingerprint)
                 && [0, key.user].contains(&user)
                 && [0, key.database].contains(&database))
-        });
+        };
+        self.entries.retain(|key, _| stays(key));
+        self.contention.retain(|key, _| stays(key));
+    }
+
+    pub(super) fn list_contention(&self) -> Vec<(StatementKey, Contention)> {
+        self.contention.iter().map(|(key, it)| (*key, *it)).collect()
+    }
+
+    pub(super) fn contention_of(&mut self, key: StatementKey) -> &mut Contention {
+        if self.contention.len() >= STATEMENTS_MAX + EVICTED {
+            self.contention.retain(|key, _| self.entries.contains_key(key));
+        }
+        self.contention.entry(key).or_default()
     }
 
     /// Returns false if the statement has no entry.
     fn count(&mut self, key: StatementKey, run: &StatementTotals) -> bool {
-        let Some(entry) = self.0.get_mut(&key) else { return false };
+        let Some(entry) = self.entries.get_mut(&key) else { return false };
         entry.totals.add(run);
         entry.usage += 1;
         true
@@ -99,13 +116,16 @@ impl Statements {
         if self.count(key, &totals) {
             return;
         }
-        if self.0.len() >= STATEMENTS_MAX {
-            let mut keys = Vec::from_iter(self.0.keys().copied());
-            keys.sort_by_cached_key(|key| self.0[key].usage);
-            keys[..EVICTED].iter().for_each(|key| drop(self.0.remove(key)));
-            self.0.values_mut().for_each(|entry| entry.usage = entry.usage * 9 / 10);
+        if self.entries.len() >= STATEMENTS_MAX {
+            let mut keys = Vec::from_iter(self.entries.keys().copied());
+            keys.sort_by_cached_key(|key| self.entries[key].usage);
+            for key in &keys[..EVICTED] {
+                self.entries.remove(key);
+                self.contention.remove(key);
+            }
+            self.entries.values_mut().for_each(|entry| entry.usage = entry.usage * 9 / 10);
         }
-        self.0.insert(key, Entry { totals, usage: 1 });
+        self.entries.insert(key, Entry { totals, usage: 1 });
     }
 }
 
@@ -161,8 +181,8 @@ mod tests {
         };
         [2, 6].repeat(50).into_iter().for_each(|ms| run(0, ms));
         (1..2 * STATEMENTS_MAX).for_each(|other| run(other as i64, 1));
-        assert!(statements.0.len() <= STATEMENTS_MAX);
-        let kept = &statements.0[&StatementKey::default()].totals;
+        assert!(statements.entries.len() <= STATEMENTS_MAX);
+        let kept = &statements.entries[&StatementKey::default()].totals;
         assert_eq!(
             [kept.min_ms, kept.mean_ms(), kept.max_ms, kept.deviation_ms()],
             [2.0, 4.0, 6.0, 2.0]

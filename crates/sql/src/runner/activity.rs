@@ -36,6 +36,7 @@ impl Runner<'_> {
             user: environment.user(),
             database: environment.path.database,
         };
+        activity.statement = Some(key);
         Measurement { key, began: environment.service.platform.clock() }
     }
 

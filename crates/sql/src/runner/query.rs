@@ -256,6 +256,7 @@ impl Runner<'_> {
                 return Err(error);
             }
             count(&self.environment.service.counters.retries);
+            self.environment.connection.count_retry();
             self.environment.interrupt.permit();
             self.undo();
         }

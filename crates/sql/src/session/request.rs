@@ -65,6 +65,7 @@ impl Session {
     fn fail(&mut self, error: &SqlError, client: &mut dyn Client) -> Result<()> {
         count(&self.environment.service.counters.errors);
         self.environment.service.store.count_error();
+        self.environment.connection.count_failure(error);
         self.runner().abort();
         self.phase = Phase::Skipping;
         // Any other error, such as the unknown outcome of a commit, must reach the client first.
