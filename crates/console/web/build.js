@@ -18,8 +18,15 @@ function licence(name) {
   return `/*! ${name}\n${readFileSync(`node_modules/${name}/LICENSE`, "utf8").trim()}\n*/\n`;
 }
 
+/** The packages that have code in a built file. */
+function libraries({ inputs }) {
+  const used = Object.keys(inputs).filter((path) => inputs[path].bytesInOutput > 0);
+  const names = used.flatMap((path) => /node_modules\/((@[^/]+\/)?[^/]+)/.exec(path)?.[1] ?? []);
+  return [...new Set(names)].sort();
+}
+
 async function pages() {
-  const { outputFiles } = await build({
+  const { outputFiles, metafile } = await build({
     entryPoints: {
       console: "src/console/main.tsx",
       playground: "src/playground/main.tsx",
@@ -35,18 +42,15 @@ async function pages() {
     format: "esm",
     target: ["chrome123", "firefox124", "safari17.5"],
     write: false,
+    metafile: true,
   });
-  const libraries = {
-    "console.js": ["preact", "uplot"],
-    "playground.js": ["preact"],
-    "ui.js": ["preact"],
-    "style.css": ["uplot"],
-    "sql.js": ["preact", "uplot"],
-    "sql-style.css": ["uplot"],
-  };
   const files = new Map();
   for (const { path, text } of outputFiles) {
-    files.set(pathOf(basename(path)), libraries[basename(path)].map(licence).join("") + text);
+    const name = basename(path);
+    files.set(
+      pathOf(name),
+      libraries(metafile.outputs[`${DIST}/${name}`]).map(licence).join("") + text,
+    );
   }
   for (const name of readdirSync("public")) {
     files.set(pathOf(name), readFileSync(`public/${name}`, "utf8"));

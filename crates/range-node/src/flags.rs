@@ -56,7 +56,7 @@ pub struct StartFlags {
     range_max_bytes: u64,
     /// Time for which old versions stay readable.
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration)]
-    history: Duration,
+    pub(crate) history: Duration,
     /// Free space below which the disk counts as full [default: 1/8 of the disk, from 64MiB to 1GiB].
     #[arg(long, value_name = "SIZE", value_parser = size)]
     pub(crate) disk_reserve: Option<u64>,

@@ -120,6 +120,11 @@ impl Premises {
         &self.0.data_dir
     }
 
+    /// How long old versions and dropped data stay at least.
+    pub fn history(&self) -> Duration {
+        self.0.history
+    }
+
     /// The budget of the whole node.
     pub fn memory_bytes(&self) -> usize {
         self.0.memory()

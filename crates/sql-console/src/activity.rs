@@ -91,7 +91,7 @@ impl Work {
     }
 }
 
-fn may_watch(rights: &Rights<'_>, user: Oid) -> bool {
+pub(crate) fn may_watch(rights: &Rights<'_>, user: Oid) -> bool {
     rights.acts_as(user) || rights.acts_as(oids::READ_ALL_STATS)
 }
 

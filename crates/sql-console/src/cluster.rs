@@ -12,6 +12,8 @@ use quorate_sql_types::Oid;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::sizes::Measured;
+
 /// The ranges of one page.
 const PAGE_RANGES: usize = 48;
 const TABLES_MAX: usize = 100;
@@ -107,7 +109,12 @@ impl Picture {
         })
     }
 
-    pub(crate) fn ranges(&self, selection: &Selection, rights: &Rights<'_>) -> Value {
+    pub(crate) fn ranges(
+        &self,
+        selection: &Selection,
+        rights: &Rights<'_>,
+        sizes: &Measured,
+    ) -> Value {
         let search = selection.search.trim().to_lowercase();
         let matches = |it: &&Totals| {
             format!("{}.{}", it.place, it.table.name).to_lowercase().contains(&search)
@@ -125,18 +132,18 @@ impl Picture {
         let chosen = self.tables.iter().find(|it| Some(it.table.oid) == selection.table);
         let rule = cluster_rule(&self.catalog);
         json!({
-            "tables": Vec::from_iter(tables.iter().take(TABLES_MAX).map(|it| it.to_json())),
+            "tables": Vec::from_iter(tables.iter().take(TABLES_MAX).map(|it| it.to_json(sizes))),
             "table_count": tables.len(),
-            "table": chosen.map(Totals::to_json),
+            "table": chosen.map(|it| it.to_json(sizes)),
             "rule": chosen.map(|it| table_rule(&rule, &it.table)).unwrap_or(rule),
             "count": pieces.len(),
             "page": page,
             "page_size": PAGE_RANGES,
-            "rows": Vec::from_iter(shown.map(|piece| self.range(piece, keys.as_ref()))),
+            "rows": Vec::from_iter(shown.map(|piece| self.range(piece, keys.as_ref(), sizes))),
         })
     }
 
-    fn range(&self, piece: &Piece, keys: Option<&KeyNames<'_>>) -> Value {
+    fn range(&self, piece: &Piece, keys: Option<&KeyNames<'_>>, sizes: &Measured) -> Value {
         let report = piece.report.as_ref();
         json!({
             "id": report.map(|it| it.descriptor.id),
@@ -147,6 +154,7 @@ impl Picture {
             "learners": report.map_or(&[][..], |it| &it.descriptor.learners),
             "leader": report.and_then(|it| it.leader),
             "bytes": report.map(|it| it.bytes),
+            "dropped": report.and_then(|it| sizes.dropped(it.descriptor.id)),
             "requests_per_second": report.map(|it| it.requests_per_second),
         })
     }
@@ -198,14 +206,14 @@ impl Totals {
         }
     }
 
-    fn to_json(&self) -> Value {
+    fn to_json(&self, sizes: &Measured) -> Value {
         json!({
             "oid": self.table.oid,
             "name": self.table.name,
             "place": self.place,
             "health": self.health.to_string(),
             "ranges": self.ranges,
-            "bytes": self.bytes,
+            "bytes": sizes.table(&self.table).unwrap_or(self.bytes),
         })
     }
 }
@@ -340,8 +348,9 @@ mod tests {
     #[test]
     fn a_large_cluster_fits_into_a_small_frame() {
         let picture = large();
-        let seen_by =
-            |role, selection| picture.ranges(&selection, &picture.catalog.rights(role, 0));
+        let seen_by = |role, selection| {
+            picture.ranges(&selection, &picture.catalog.rights(role, 0), &Measured::default())
+        };
         assert_eq!(
             picture.counts(),
             json!({ "unavailable": 102, "under-replicated": 100, "misplaced": 0, "healthy": 9800 })

@@ -62,7 +62,7 @@ pub(crate) async fn open(
     place: OwnedSemaphorePermit,
 ) -> Result<Reply, Refusal> {
     let request = wish.request();
-    let session = open_session(&service, &ticket, wish.database, peer).await?;
+    let session = open_session(&service, &ticket, wish.database, peer, &[]).await?;
     let (body, mut parts) = mpsc::channel(1);
     let mut lines = Lines { service, ticket, queue: String::new(), body, _place: place };
     let work = async move {

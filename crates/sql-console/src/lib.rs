@@ -4,12 +4,18 @@
 mod activity;
 mod catalogs;
 mod cluster;
+mod errands;
+mod events;
 mod feed;
 mod guard;
 mod logins;
 mod query;
+mod recorder;
 mod reply;
+mod reports;
 mod samples;
+mod sizes;
+mod statements;
 mod stream;
 mod throttle;
 
@@ -31,9 +37,11 @@ use tokio::time::timeout;
 use self::catalogs::Catalogs;
 pub use self::guard::Exposure;
 use self::logins::Logins;
+pub use self::recorder::record;
 use self::reply::Refusal;
 pub use self::reply::Reply;
 use self::samples::Samples;
+use self::sizes::Measurer;
 
 const STREAMS_MAX: usize = 64;
 /// Their sessions do not count towards `--max-connections`.
@@ -63,11 +71,15 @@ pub struct Console {
     samples: Mutex<Weak<Samples>>,
     streams: Arc<Semaphore>,
     queries: Semaphore,
+    /// Apart from the queries, so that an operator can still end those.
+    errands: Semaphore,
+    backups: Arc<Semaphore>,
+    measurer: Arc<Measurer>,
 }
 
 impl Console {
-    /// A console that checks passwords as the SQL port does.
-    pub fn new(authenticator: Arc<Authenticator>, exposure: Exposure) -> Self {
+    /// A console that checks passwords as the SQL port does. `history` is the flag `--history`.
+    pub fn new(authenticator: Arc<Authenticator>, exposure: Exposure, history: Duration) -> Self {
         Self {
             exposure,
             logins: Logins::new(authenticator),
@@ -75,6 +87,9 @@ impl Console {
             samples: Mutex::default(),
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
             queries: Semaphore::new(QUERIES_MAX),
+            errands: Semaphore::new(QUERIES_MAX),
+            backups: Arc::new(Semaphore::new(1)),
+            measurer: Arc::new(Measurer::new(history)),
         }
     }
 
@@ -96,8 +111,11 @@ impl Console {
 
     /// Refuses new queries, and waits a while for the running ones.
     pub async fn drain(&self, patience: Duration) {
-        let _all = timeout(patience, self.queries.acquire_many(QUERIES_MAX as u32)).await;
+        let [queries, errands] =
+            [&self.queries, &self.errands].map(|it| it.acquire_many(QUERIES_MAX as u32));
+        let _all = timeout(patience, futures_util::future::join(queries, errands)).await;
         self.queries.close();
+        self.errands.close();
     }
 
     async fn route(
@@ -143,6 +161,17 @@ impl Console {
                 let query = read(body, QUERY_BYTES_MAX).await?;
                 Ok(reply::json(&query::run(&service, &ticket, query, peer, turn).await?))
             }
+            "errand" => {
+                let _turn = ticket.errands.acquire().await;
+                let _place = self.errands.try_acquire().map_err(|_| Refusal::TooManyQueries)?;
+                let errand = read(body, QUERY_BYTES_MAX).await?;
+                let run = errands::run(&service, &ticket, errand, peer, &self.backups);
+                Ok(reply::json(&Box::pin(run).await?))
+            }
+            "report" => {
+                let (_place, report) = (self.stream_place()?, read(body, FORM_BYTES_MAX).await?);
+                Ok(reply::json(&reports::make(report, &self.samples(service), &ticket).await?))
+            }
             "cancel" => {
                 ticket.cancel_query();
                 Ok(reply::json(&json!({})))
@@ -158,8 +187,9 @@ impl Console {
     fn samples(&self, service: Arc<Service>) -> Arc<Samples> {
         let mut shared = lock(&self.samples);
         let current = shared.upgrade().filter(|it| Arc::ptr_eq(&it.service, &service));
-        let samples =
-            current.unwrap_or_else(|| Arc::new(Samples::new(service, Arc::clone(&self.catalogs))));
+        let samples = current.unwrap_or_else(|| {
+            Arc::new(Samples::new(service, Arc::clone(&self.catalogs), Arc::clone(&self.measurer)))
+        });
         *shared = Arc::downgrade(&samples);
         samples
     }

@@ -29,6 +29,7 @@ const LIFETIME: Duration = Duration::from_secs(12 * 3600);
 /// A further login ends the oldest one of its role, or of the node.
 const ROLE_LOGINS_MAX: usize = 64;
 const LOGINS_MAX: usize = 4096;
+const ERRANDS_MAX: usize = 2;
 /// After this wait for the current roles, the node's copy decides. Operators need the console most
 /// when the catalog has no quorum. Queries always confirm the role.
 const QUORUM_PATIENCE: Duration = Duration::from_secs(2);
@@ -62,6 +63,8 @@ pub(crate) struct Ticket {
     has_ended: AtomicBool,
     /// Its running query holds the only receiver.
     cancel: Mutex<watch::Sender<()>>,
+    /// Further errands wait, so that one login cannot take all places of the node.
+    pub(crate) errands: Semaphore,
 }
 
 impl Logins {
@@ -105,6 +108,7 @@ impl Logins {
             began: Instant::now(),
             has_ended: AtomicBool::new(false),
             cancel: Mutex::default(),
+            errands: Semaphore::new(ERRANDS_MAX),
         };
         ticket.check(service, &catalog).map_err(|_| Refusal::NoLogin)?;
         self.add(ticket);

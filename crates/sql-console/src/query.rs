@@ -44,13 +44,16 @@ pub(crate) async fn open_session(
     ticket: &Ticket,
     database: String,
     peer: Peer,
+    settings: &[(&str, &str)],
 ) -> Result<Result<Session, SqlError>, Refusal> {
+    let common = [("application_name", "quorate console"), ("client_encoding", "UTF8")];
     let login = Login {
         database,
-        settings: vec![
-            ("application_name".into(), "quorate console".into()),
-            ("client_encoding".into(), "UTF8".into()),
-        ],
+        settings: common
+            .iter()
+            .chain(settings)
+            .map(|&(name, it)| (name.into(), it.into()))
+            .collect(),
         client: Some(peer.address),
         ..Login::new(&ticket.user)
     };
@@ -70,7 +73,7 @@ pub(crate) async fn run(
     peer: Peer,
     cancel: watch::Receiver<()>,
 ) -> Result<Value, Refusal> {
-    let opened = open_session(service, ticket, query.database, peer).await?;
+    let opened = open_session(service, ticket, query.database, peer, &[]).await?;
     let (mut output, began) = (Output::default(), Instant::now());
     match opened {
         Ok(session) => Box::pin(converse(session, &query.text, &mut output, cancel)).await,
@@ -115,7 +118,9 @@ async fn converse(
 }
 
 #[derive(Default)]
-struct Output {
+pub(crate) struct Output {
+    /// It is also among the items.
+    pub(crate) error: Option<SqlError>,
     items: Vec<Value>,
     /// The items beyond the limit.
     omitted: usize,
@@ -132,6 +137,10 @@ struct Rows {
 }
 
 impl Output {
+    pub(crate) fn into_json(self) -> Value {
+        json!({ "items": self.items, "omitted": self.omitted })
+    }
+
     fn add_row<'a>(&mut self, fields: impl Iterator<Item = Option<&'a [u8]>>) {
         self.current.count += 1;
         if self.current.kept.len() < ROWS_MAX && self.bytes < BYTES_MAX {
@@ -173,6 +182,7 @@ impl Client for Output {
             Response::Notice(notice) => self.add(report(notice.severity.as_str(), &notice.report)),
             Response::Error(error) => {
                 self.end_statement(None);
+                self.error = Some(error.clone());
                 self.items.push(report("ERROR", error));
             }
             _ => {}

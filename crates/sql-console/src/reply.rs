@@ -48,6 +48,10 @@ pub(crate) enum Refusal {
     TooManyQueries,
     #[error("another query of this login is still running")]
     StillRunning,
+    #[error("another backup from this node's console is still running")]
+    BackupRuns,
+    #[error("this needs {0}")]
+    NoRight(&'static str),
 }
 
 impl Refusal {
@@ -55,14 +59,16 @@ impl Refusal {
         let mut reply = json(&json!({ "message": self.to_string() }));
         *reply.status_mut() = match self {
             Self::Host => StatusCode::MISDIRECTED_REQUEST,
-            Self::Plaintext | Self::OtherPage => StatusCode::FORBIDDEN,
+            Self::Plaintext | Self::OtherPage | Self::NoRight(_) => StatusCode::FORBIDDEN,
             Self::NoRoute => StatusCode::NOT_FOUND,
             Self::Body { .. } | Self::Invalid(_) => StatusCode::BAD_REQUEST,
             Self::Starting | Self::NoCatalog => StatusCode::SERVICE_UNAVAILABLE,
             Self::Password | Self::NoLogin | Self::LoggedOut => StatusCode::UNAUTHORIZED,
-            Self::Throttled | Self::TooManyPages | Self::TooManyQueries | Self::StillRunning => {
-                StatusCode::TOO_MANY_REQUESTS
-            }
+            Self::Throttled
+            | Self::TooManyPages
+            | Self::TooManyQueries
+            | Self::StillRunning
+            | Self::BackupRuns => StatusCode::TOO_MANY_REQUESTS,
         };
         reply
     }

@@ -14,6 +14,9 @@ use tokio::sync::Mutex;
 use crate::activity::Work;
 use crate::catalogs::Catalogs;
 use crate::cluster::Picture;
+use crate::events;
+use crate::sizes::{Measured, Measurer};
+use crate::statements::Workload;
 
 /// A sample lasts this many times as long as it took, so a large or busy cluster is asked less often.
 const REST_FACTOR: u32 = 10;
@@ -27,6 +30,9 @@ pub(crate) struct Samples {
     pub(crate) catalogs: Arc<Catalogs>,
     picture: Sample<Picture>,
     work: Sample<Work>,
+    workload: Sample<Workload>,
+    events: Sample<Value>,
+    measurer: Arc<Measurer>,
     /// The points of the charts, by their slots.
     points: Mutex<BTreeMap<u64, Value>>,
 }
@@ -52,9 +58,22 @@ impl<T> Sample<T> {
 }
 
 impl Samples {
-    pub(crate) fn new(service: Arc<Service>, catalogs: Arc<Catalogs>) -> Self {
-        let (picture, work, points) = Default::default();
-        Self { service, catalogs, picture: Sample(picture), work: Sample(work), points }
+    pub(crate) fn new(
+        service: Arc<Service>,
+        catalogs: Arc<Catalogs>,
+        measurer: Arc<Measurer>,
+    ) -> Self {
+        let (picture, work, workload, events, points) = Default::default();
+        Self {
+            service,
+            catalogs,
+            picture: Sample(picture),
+            work: Sample(work),
+            workload: Sample(workload),
+            events: Sample(events),
+            measurer,
+            points,
+        }
     }
 
     pub(crate) async fn picture(&self, catalog: &Arc<Catalog>) -> Arc<Picture> {
@@ -84,6 +103,18 @@ impl Samples {
 
     pub(crate) async fn work(&self) -> Arc<Work> {
         self.work.get(Work::of(self.service.store())).await
+    }
+
+    pub(crate) async fn workload(&self) -> Arc<Workload> {
+        self.workload.get(Workload::of(self.service.store())).await
+    }
+
+    pub(crate) async fn events(&self) -> Arc<Value> {
+        self.events.get(async { events::merged(&self.service.store().recent_events().await) }).await
+    }
+
+    pub(crate) async fn sizes(&self) -> Measured {
+        self.measurer.latest(self.service.store()).await
     }
 
     /// The points from this slot on. Moves it to the last point, which a node with a late clock may

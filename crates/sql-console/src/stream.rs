@@ -80,7 +80,8 @@ impl Page {
                 frame["points"] = self.samples.points(&mut self.slot).await.into();
             }
             Wish::Ranges(selection) if is_monitor => {
-                frame["ranges"] = picture.ranges(selection, &rights);
+                let sizes = samples.sizes().await;
+                frame["ranges"] = picture.ranges(selection, &rights, &sizes);
             }
             Wish::Activity => frame["activity"] = samples.work().await.seen_with(&catalog, &rights),
             _ => {}

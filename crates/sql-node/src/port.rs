@@ -124,7 +124,7 @@ impl SqlPort {
         let server = Server::new(settings);
         Ok(Open {
             refuses_first_user,
-            console: Arc::new(Console::new(server.authenticator(), exposure)),
+            console: Arc::new(Console::new(server.authenticator(), exposure, premises.history())),
             server,
             limits: limits(memory, connections_max, descriptors),
             descriptors,
@@ -249,6 +249,7 @@ impl Guest for SqlPort {
             *self.backups() = Arc::downgrade(&agent);
             service.enable_backups(agent);
             *self.serving() = Some(Serving::on_this_runtime(&service));
+            tokio::spawn(quorate_sql_console::record(service.store().clone()));
             if open.refuses_first_user {
                 tokio::spawn(warn_if_locked_out(Arc::clone(&service)));
             }

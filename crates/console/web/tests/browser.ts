@@ -5,6 +5,7 @@ import { existsSync } from "node:fs";
 import { basename, delimiter, join } from "node:path";
 import axe from "axe-core";
 import { type Browser, chromium, type Locator, type Page } from "playwright-core";
+import { photograph } from "./photograph";
 import { PATIENCE_MS } from "./programs";
 
 export const WIDE = { width: 1280, height: 860 };
@@ -96,6 +97,7 @@ export async function checkPage(page: Page): Promise<void> {
       );
     assert.equal(hidden, 0, "a table is cut off");
   }
+  await photograph(page, `${Date.now()}-${new URL(page.url()).hash.split("/")[1] ?? "home"}`);
 }
 
 /** Presses Tab until the element has the focus. */

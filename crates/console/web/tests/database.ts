@@ -2,6 +2,8 @@
 
 import type { ChildProcess } from "node:child_process";
 import { join } from "node:path";
+import type { Page } from "playwright-core";
+import { card, shows } from "./browser";
 import { freePorts, type Sandbox } from "./programs";
 
 export interface SqlNode {
@@ -44,4 +46,12 @@ export async function sqlNodes(
   const nodes = await Promise.all(started);
   if (!member) await sandbox.run(["sql", "init", `--peer-address=${peers[0]}`]);
   return nodes;
+}
+
+/** Runs a text on the query page. */
+export async function run(page: Page, text: string, expected?: string | RegExp) {
+  await page.getByLabel("SQL").press("ControlOrMeta+a");
+  await page.keyboard.insertText(text);
+  await page.keyboard.press("Control+Enter");
+  if (expected) await shows(card(page, "Results"), expected);
 }

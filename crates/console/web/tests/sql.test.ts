@@ -7,7 +7,7 @@ import { after, before, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import type { Browser, Page } from "playwright-core";
 import { button, card, checkPage, launch, logIn, open, shows, visit } from "./browser";
-import { type SqlNode, sqlNodes } from "./database";
+import { run, type SqlNode, sqlNodes } from "./database";
 import { PATIENCE_MS, Sandbox } from "./programs";
 
 const MARKUP = "<img src=x onerror=alert(1)>";
@@ -43,12 +43,6 @@ function visitAs(
     (page) => logIn(page, user, password).then(() => use(page)),
     expected,
   );
-}
-
-async function run(page: Page, text: string, expected?: string | RegExp) {
-  await page.getByLabel("SQL").fill(text);
-  await page.keyboard.press("Control+Enter");
-  if (expected) await shows(card(page, "Results"), expected);
 }
 
 /** Calls the first node as its page would, and reads the first line. `fetch` cannot set the host. */
@@ -99,7 +93,7 @@ test("only the console's own page gets in, and only with a current login", async
     (await fetch(first.url)).headers.get("content-security-policy") ?? "",
     /frame-ancestors 'none'/,
   );
-  for (const path of ["query", "stream", "feed", "cancel"])
+  for (const path of ["query", "stream", "feed", "cancel", "errand", "report"])
     assert.equal((await call(path, query)).status, 401);
 
   const guest = { user: "guest", password: "x" };
@@ -169,9 +163,12 @@ test("a role runs queries with its own rights, and gets text", () =>
       await logIn(page, "ada", "pässword");
       await run(page, `TABLE "${MARKUP}"`, `42501: permission denied for table ${MARKUP}`);
       assert.deepEqual(await page.getByRole("navigation").getByRole("link").allTextContents(), [
+        "Schema",
+        "Statements",
         "Activity",
         "Query",
         "Feed",
+        "Settings",
       ]);
       await run(page, "BEGIN; DELETE FROM orders", /DELETE 1.*rolled back/);
       await run(page, "COPY orders TO STDOUT; COPY orders FROM STDIN", /COPY 1.*0A000/);
@@ -213,8 +210,9 @@ test("a lock wait names its blocker, and a query ends by cancel or with its logi
       assert.doesNotMatch(await page.locator("main").innerText(), /pg_sleep|CREATE/);
       await first.sql("GRANT pg_read_all_stats TO ada");
       await shows(card(page, "Lock waits"), "pg_sleep(80)");
-      await shows(card(page, "Slowest statements"), "CREATE DATABASE");
       await checkPage(page);
+      await open(page, "Statements");
+      await shows(card(page, "Workload"), "CREATE DATABASE");
       await open(page, "Query");
       await button(page, "Cancel").click();
       await shows(card(page, "Results"), "due to user request");

@@ -18,8 +18,16 @@ const AXIS = {
 };
 /** Sizes have their ticks at powers of two. */
 const BYTE_STEPS = Array.from({ length: 50 }, (_, power) => 2 ** power);
+const LOGARITHMIC: UPlot.Scale = {
+  distr: 3,
+  range: (_, min, max) =>
+    max > 0 ? [10 ** Math.floor(Math.log10(min)), 10 ** Math.floor(Math.log10(max) + 1)] : [1, 10],
+};
 
 export type Format = (value: number | null | undefined) => string;
+
+/** On a logarithmic scale, one outlier does not flatten the other values. */
+type Scale = "linear" | "logarithmic";
 
 export interface Line<Point> {
   name: string;
@@ -45,16 +53,22 @@ interface ChartProps<Point> {
   title: string;
   lines: Line<Point>[];
   format: Format;
+  scale?: Scale;
 }
 
-export function Chart<Point extends Timed>({ title, lines, format }: ChartProps<Point>) {
+export function Chart<Point extends Timed>({
+  title,
+  lines,
+  format,
+  scale = "linear",
+}: ChartProps<Point>) {
   const holder = useRef<HTMLDivElement>(null);
   const plot = useRef<UPlot | null>(null);
   const lineCount = lines.length;
   useLayoutEffect(() => {
     const element = holder.current;
     if (!element) return;
-    const chart = new UPlot(options(lineCount, format, element.clientWidth), [[]], element);
+    const chart = new UPlot(options(lineCount, format, scale, element.clientWidth), [[]], element);
     const sizes = new ResizeObserver(() =>
       chart.setSize({ width: element.clientWidth, height: HEIGHT }),
     );
@@ -64,7 +78,7 @@ export function Chart<Point extends Timed>({ title, lines, format }: ChartProps<
       sizes.disconnect();
       chart.destroy();
     };
-  }, [lineCount, format]);
+  }, [lineCount, format, scale]);
   useLayoutEffect(() => {
     plot.current?.setData(UPlot.join(lines.map(columns)));
   }, [lines]);
@@ -103,7 +117,11 @@ function columns<Point extends Timed>({ points, read }: Line<Point>): UPlot.Alig
   return [times, values];
 }
 
-function options(lineCount: number, format: Format, width: number): UPlot.Options {
+function powersOfTen(_plot: UPlot, _axis: number, min: number, max: number): number[] {
+  return Array.from({ length: Math.round(Math.log10(max / min)) + 1 }, (_, at) => min * 10 ** at);
+}
+
+function options(lineCount: number, format: Format, scale: Scale, width: number): UPlot.Options {
   const colours = Array.from({ length: lineCount }, (_, line) => COLOURS[line % COLOURS.length]);
   return {
     width,
@@ -113,7 +131,10 @@ function options(lineCount: number, format: Format, width: number): UPlot.Option
     cursor: { show: false },
     scales: {
       x: { range: (_, first, last) => [Math.min(first, last - WINDOW_S_MIN), last] },
-      y: { range: (_, _min, max) => [0, max ? max * 1.15 : 4] },
+      y:
+        scale === "logarithmic"
+          ? LOGARITHMIC
+          : { range: (_, _min, max) => [0, max ? max * 1.15 : 4] },
     },
     axes: [
       { ...AXIS, size: 24, space: 80, values: (_, ticks) => ticks.map((it) => clock(it * 1000)) },
@@ -121,6 +142,7 @@ function options(lineCount: number, format: Format, width: number): UPlot.Option
         ...AXIS,
         size: 60,
         ...(format === bytes && { incrs: BYTE_STEPS }),
+        ...(scale === "logarithmic" && { splits: powersOfTen, filter: (_, ticks) => ticks }),
         values: (_, ticks) => ticks.map((it) => format(it)),
       },
     ],

@@ -1,16 +1,39 @@
-// Lock waits, open work and slow statements on all nodes.
+// Lock waits and open work on all nodes.
 
-import { age, count, counted, duration } from "../shared/format";
+import { ActionButton } from "../console/actions";
+import { age, counted, duration } from "../shared/format";
 import { Badge, Card, Table } from "../shared/layout";
-import type { Activity, Session, Statement } from "./frame";
+import { endSession } from "./actions";
+import type { Activity, Session } from "./frame";
 
-export function ActivityPage({ activity }: { activity: Activity }) {
+export function ActivityPage({ activity, database }: { activity: Activity; database: string }) {
+  const end = (session: Session) => (
+    <ActionButton
+      key={session.pid}
+      about={`session ${session.pid}`}
+      action={() => endSession(database, session)}
+    >
+      End
+    </ActionButton>
+  );
+  const waiting = new Set(activity.waits.map((it) => it.waiter.pid));
+  const blocker = (it: Session) => (
+    <div key={it.pid} class="blocker">
+      <Text of={it} />
+      {waiting.has(it.pid) ? (
+        <Badge tone="plain">waits too</Badge>
+      ) : (
+        it.state && <Badge tone="warning">{it.state}</Badge>
+      )}
+      {end(it)}
+    </div>
+  );
   const waits = activity.waits.map(({ waiter, lock, blockers }) => [
     <Text key="waiter" of={waiter} />,
     <span key="lock" class="text">
       {lock}
     </span>,
-    blockers.map((it) => <Text key={it.pid} of={it} />),
+    blockers.map(blocker),
     time(waiter),
   ]);
   const running = activity.running.map((it) => [
@@ -22,13 +45,7 @@ export function ActivityPage({ activity }: { activity: Activity }) {
       {it.state}
     </Badge>,
     time(it),
-  ]);
-  const slowest = activity.slowest.map((it) => [
-    <Text key="text" of={it} />,
-    count(it.calls),
-    count(it.rows),
-    duration(it.mean_ms),
-    duration(it.max_ms),
+    end(it),
   ]);
   return (
     <>
@@ -38,7 +55,7 @@ export function ActivityPage({ activity }: { activity: Activity }) {
           <Badge tone="warning">{counted(activity.wait_count, "lock wait")}</Badge>
         )}
       </div>
-      <Card title="Lock waits" note="pg_terminate_backend(pid) ends a session">
+      <Card title="Lock waits" note="Who blocks whom">
         <Table
           label="lock waits"
           columns={["Statement", "Waits for", "Blocked by", "#Running for"]}
@@ -50,21 +67,9 @@ export function ActivityPage({ activity }: { activity: Activity }) {
       <Card title="Open statements and transactions" note="The oldest first">
         <Table
           label="sessions"
-          columns={["Latest statement", "Application", "State", "#For"]}
+          columns={["Latest statement", "Application", "State", "#For", "#Session"]}
           rows={running}
           empty="All sessions that you may see are idle."
-          isWide
-        />
-      </Card>
-      <Card
-        title="Slowest statements"
-        note="By mean time, since the start or pg_stat_statements_reset()"
-      >
-        <Table
-          label="statements"
-          columns={["Statement", "#Calls", "#Rows", "#Mean", "#Longest"]}
-          rows={slowest}
-          empty="No statement has ended yet."
           isWide
         />
       </Card>
@@ -72,7 +77,7 @@ export function ActivityPage({ activity }: { activity: Activity }) {
   );
 }
 
-function Text({ of }: { of: Statement | Session }) {
+function Text({ of }: { of: Session }) {
   return (
     <span class="lines text">
       {of.text === null ? (
@@ -83,8 +88,7 @@ function Text({ of }: { of: Statement | Session }) {
         </code>
       )}
       <small class="quiet">
-        {of.user ?? "a dropped role"} in {of.database ?? "a dropped database"}
-        {"pid" in of && `, pid ${of.pid}`}
+        {of.user ?? "a dropped role"} in {of.database ?? "a dropped database"}, pid {of.pid}
       </small>
     </span>
   );

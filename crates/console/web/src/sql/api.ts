@@ -14,11 +14,15 @@ export function headers(): Record<string, string> {
 }
 
 /** Throws the node's refusal. */
-export async function call<T>(path: string, request: object = {}): Promise<T> {
+export async function call<T>(
+  path: string,
+  request: object = {},
+  signal?: AbortSignal,
+): Promise<T> {
   const lost = () => {
     throw new NoAnswer("the node did not answer");
   };
-  const post = { method: "POST", headers: headers(), body: JSON.stringify(request) };
+  const post = { method: "POST", headers: headers(), body: JSON.stringify(request), signal };
   const response = await fetch(`/console/api/${path}`, post).catch(lost);
   const answer = await response.json().catch(lost);
   if (!response.ok) throw new Error(answer.message ?? response.statusText);

@@ -3,8 +3,8 @@
 import type { Frame } from "./frame";
 
 /** As in psql, the database with the user's name comes first. */
-export function defaultDatabase({ databases, user }: Frame): string | undefined {
-  return databases.includes(user) ? user : databases[0];
+export function defaultDatabase({ databases, user }: Frame): string {
+  return databases.includes(user) ? user : (databases[0] ?? user);
 }
 
 export function DatabasePicker({

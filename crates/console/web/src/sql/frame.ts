@@ -101,6 +101,8 @@ export interface Range {
   learners: number[];
   leader: number | null;
   bytes: number | null;
+  /** What DROP, TRUNCATE and rewrites have left in it. */
+  dropped: { bytes: number; kept_until_ms: number } | null;
   requests_per_second: number | null;
 }
 

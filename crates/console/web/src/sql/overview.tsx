@@ -65,7 +65,12 @@ export function Overview({
           lines={lines("reads", "writes", "others")}
           format={rate}
         />
-        <Chart title="Latency" lines={lines("p50", "p90", "p99")} format={duration} />
+        <Chart
+          title="Latency"
+          lines={lines("p50", "p90", "p99")}
+          format={duration}
+          scale="logarithmic"
+        />
         <Chart title="Errors per second" lines={lines("errors")} format={rate} />
       </div>
       <Zones cluster={cluster} />

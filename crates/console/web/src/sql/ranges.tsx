@@ -4,7 +4,10 @@ import { bytes, count, counted } from "../shared/format";
 import { Badge, Card, Table, type Tone } from "../shared/layout";
 import { type Cluster, HEALTHS, type Health, type Range, type Ranges } from "./frame";
 import { nameOf, RangeMap } from "./map";
+import { moment } from "./parts";
 
+/** Without its table, a key is only bytes. */
+const OWNERLESS_KEY = /^\/[\da-f]+$/;
 const TONES: Record<Health, Tone> = {
   unavailable: "bad",
   "under-replicated": "warning",
@@ -152,8 +155,16 @@ function List({ ranges }: { ranges: Range[] }) {
   const rows = ranges.map((range) => [
     nameOf(range),
     <span key="contents" class="lines text">
-      {range.contents || "no table"}
-      <code class="quiet clamped">{range.start_key}</code>
+      {range.contents || (!range.dropped && "no table")}
+      {range.dropped && (
+        <span class="quiet">
+          {bytes(range.dropped.bytes)} of dropped data, erased after{" "}
+          {moment(range.dropped.kept_until_ms)}
+        </span>
+      )}
+      {!OWNERLESS_KEY.test(range.start_key ?? "") && (
+        <code class="quiet clamped">{range.start_key}</code>
+      )}
     </span>,
     <HealthBadge key="health" health={range.health} />,
     range.voters.join(", ") || "–",

@@ -1,11 +1,17 @@
 // The rows, notices and error of a run. Every value is PostgreSQL's text form.
 
+import { useState } from "preact/hooks";
+import { download } from "../console/download";
 import { count, counted } from "../shared/format";
 import { Notice, Scroll } from "../shared/layout";
+import { csv, xlsx } from "./export";
+import { Json } from "./json";
 
 /** The characters on each side of an error's position. */
 const CONTEXT = 60;
-const OUTCOME_UNKNOWN = "40003";
+/** The end of a value that the node has cut. */
+const CUT = /… \(\d+ bytes\)$/;
+export const OUTCOME_UNKNOWN = "40003";
 
 export interface Output {
   items: (Rows | Report)[];
@@ -69,9 +75,12 @@ function Result({
       <div class="heading">
         <h2>{tag ?? "Before the error"}</h2>
         {columns.length > 0 && (
-          <span class="quiet">
-            {part}
-            {counted(row_count, "row")}
+          <span class="row">
+            <span class="quiet">
+              {part}
+              {counted(row_count, "row")}
+            </span>
+            <Export {...{ columns, rows, row_count }} />
           </span>
         )}
       </div>
@@ -92,7 +101,7 @@ function Result({
                 <tr key={at}>
                   {row.map((value, at) => (
                     <td key={at} class={kind(at)}>
-                      {value ?? <i class="quiet">NULL</i>}
+                      {value === null ? <i class="quiet">NULL</i> : <Json value={value} />}
                     </td>
                   ))}
                 </tr>
@@ -102,6 +111,32 @@ function Result({
         </Scroll>
       )}
     </div>
+  );
+}
+
+function Export({ columns, rows, row_count }: Omit<Rows, "tag">) {
+  const [note, setNote] = useState("");
+  const save = (extension: string, write: typeof csv | typeof xlsx) => {
+    download("result", extension, [write([columns.map((it) => it.name), ...rows])]);
+    const isPartial = rows.length < row_count || rows.flat().some((it) => CUT.test(it ?? ""));
+    setNote(
+      isPartial ? "The file has only what this page shows. For all, use \\copy in a shell." : "",
+    );
+  };
+  return (
+    <>
+      {note && (
+        <span class="notice" role="status">
+          {note}
+        </span>
+      )}
+      <button type="button" onClick={() => save("xlsx", xlsx)}>
+        Export XLSX
+      </button>
+      <button type="button" onClick={() => save("csv", csv)}>
+        Export CSV
+      </button>
+    </>
   );
 }
 
