@@ -30,6 +30,14 @@ impl Address {
         self.0.bind_address().is_some_and(|(ip, _)| ip.is_loopback())
     }
 
+    /// Replaces a wildcard with the host of another address of the same machine.
+    pub(crate) fn seen_like(&self, other: &Self) -> String {
+        match (self.0.bind_address(), other.to_string().rsplit_once(':')) {
+            (Some((_, port)), Some((host, _))) if self.is_wildcard() => format!("{host}:{port}"),
+            _ => self.to_string(),
+        }
+    }
+
     pub(crate) fn is_wildcard(&self) -> bool {
         self.0.bind_address().is_some_and(|(ip, _)| ip.is_unspecified())
     }

@@ -15,7 +15,8 @@ use crate::error::NodeError;
 use crate::hello::Dialer;
 use crate::tasks::THREADS_MAX;
 
-pub(crate) const PEER_ADDRESS: &str = "127.0.0.1:5480";
+/// The default of `--peer-address`.
+pub const PEER_ADDRESS: &str = "127.0.0.1:5480";
 /// These two limits bound the size of a handshake.
 pub(crate) const FOUNDERS_MAX: usize = 64;
 const ZONE_BYTES_MAX: usize = 64;
@@ -91,14 +92,12 @@ pub struct StartFlags {
 /// The flags of `quorate sql init`.
 #[derive(Debug, Args)]
 pub struct InitFlags {
-    /// Peer address of any of the nodes.
-    #[arg(long, value_name = "HOST:PORT", default_value = PEER_ADDRESS)]
-    pub(crate) peer_address: Address,
     /// Time to wait for nodes that do not answer yet.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
     pub(crate) wait: Duration,
+    /// The nodes.
     #[command(flatten)]
-    pub(crate) security: Security,
+    pub cluster: crate::ClusterFlags,
 }
 
 #[derive(Debug, Args)]

@@ -47,6 +47,11 @@ pub trait Guest: Send + Sync {
     /// the data, it drops this task and all that it has spawned.
     fn run(self: Arc<Self>, node: Node) -> Task<()>;
 
+    /// Where it listens for clients.
+    fn address(&self) -> Option<Address> {
+        None
+    }
+
     /// Why it cannot serve, although the node could.
     fn obstacle(&self) -> Option<&'static str> {
         None
@@ -123,6 +128,11 @@ impl Premises {
     /// How long old versions and dropped data stay at least.
     pub fn history(&self) -> Duration {
         self.0.history
+    }
+
+    /// Where others reach the peer port.
+    pub fn peer_address(&self) -> &Address {
+        self.0.advertised()
     }
 
     /// The budget of the whole node.

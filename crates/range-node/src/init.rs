@@ -14,11 +14,12 @@ use crate::hello::Request;
 const REQUEST_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) async fn run(flags: &InitFlags) -> Result<(), NodeError> {
-    let address = &flags.peer_address;
-    let dialer = flags.security.dialer(std::slice::from_ref(address))?;
+    let mut addresses = flags.cluster.addresses();
+    let dialer = flags.cluster.security.dialer(&addresses)?;
     let deadline = Instant::now() + flags.wait;
     let mut outcome = "was already founded";
     loop {
+        let address = &addresses[0];
         let answer = dialer.call(address, &Request::Init).await;
         let is_late = Instant::now() >= deadline;
         match answer.map(|(profile, _)| profile.standing) {
@@ -33,7 +34,7 @@ pub(crate) async fn run(flags: &InitFlags) -> Result<(), NodeError> {
                 return Err(NodeError::NotFounded(obstacles));
             }
             Ok(Standing::Waiting { .. }) => outcome = "is founded",
-            Err(error) if error.is_absence() && !is_late => {}
+            Err(error) if error.is_absence() && !is_late => addresses.rotate_left(1),
             Err(error) => return Err(NodeError::Unreachable { address: address.clone(), error }),
         }
         sleep(REQUEST_INTERVAL).await;

@@ -49,9 +49,12 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 pub use crate::address::{Address, AddressError};
-pub use crate::admin::flags::{AdminCommand, DecommissionFlags, DoctorFlags, RecoverFlags};
+pub use crate::admin::flags::{
+    AdminCommand, ClusterFlags, DecommissionFlags, DoctorFlags, RecoverFlags,
+};
+pub use crate::admin::roll_call::{Attendance, cluster_at, roll_call};
 use crate::error::{EXIT_FAULT, NodeError};
-pub use crate::flags::{InitFlags, StartFlags, local_address};
+pub use crate::flags::{InitFlags, PEER_ADDRESS, StartFlags, local_address};
 pub use crate::guest::{Guest, GuestError, Premises, SpanName, Warning, contain_panic};
 pub use crate::http::{HttpBody, HttpRequest, HttpResponse};
 pub use crate::metrics::MetricsPage;
@@ -73,13 +76,12 @@ pub fn init(flags: &InitFlags) -> ExitCode {
 
 /// Runs a command against a cluster, and prints the result.
 pub fn administer(command: &AdminCommand) -> ExitCode {
-    match command {
-        AdminCommand::Decommission(flags) => {
-            finish("decommission", block_on(admin::decommission::run(flags)))
-        }
-        AdminCommand::Recover(flags) => finish("recover", block_on(admin::recover::run(flags))),
-        AdminCommand::Doctor(flags) => finish("doctor", block_on(admin::doctor::run(flags))),
-    }
+    let result = match command {
+        AdminCommand::Decommission(flags) => block_on(admin::decommission::run(flags)),
+        AdminCommand::Recover(flags) => block_on(admin::recover::run(flags)),
+        AdminCommand::Doctor(flags) => block_on(admin::doctor::run(flags)),
+    };
+    finish(command.name(), result)
 }
 
 fn finish(name: &str, result: Result<(), NodeError>) -> ExitCode {

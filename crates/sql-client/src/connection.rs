@@ -23,7 +23,7 @@ pub type Row = Vec<Option<String>>;
 
 /// A session on a server.
 pub struct Connection {
-    host: Url,
+    pub(crate) host: Url,
     stream: Stream,
     input: BytesMut,
     output: BytesMut,
@@ -54,6 +54,11 @@ impl Connection {
         Self { host, stream, input: BytesMut::new(), output: BytesMut::new(), key: None }
     }
 
+    /// The host and port that have answered.
+    pub fn address(&self) -> String {
+        self.host.address().to_string()
+    }
+
     /// Queues a message. Fails if it is too large.
     pub fn send(&mut self, message: &Frontend) -> Result<(), ClientError> {
         Ok(message.encode(&mut self.output)?)
@@ -63,6 +68,30 @@ impl Connection {
     pub async fn flush(&mut self) -> Result<(), ClientError> {
         self.stream.write_all_buf(&mut self.output).await?;
         Ok(self.stream.flush().await?)
+    }
+
+    /// Sends the queued messages, unless a message arrives first. A server that cannot get rid of its
+    /// notices reads no more data of COPY.
+    pub async fn flush_or_receive(&mut self) -> Result<Option<Backend>, ClientError> {
+        let context = DecodeContext::new(ProtocolVersion::PROTOCOL3_0);
+        let (mut reader, mut writer) = tokio::io::split(&mut self.stream);
+        loop {
+            if let Some(message) = Backend::decode(&mut self.input, &context)? {
+                return Ok(Some(message));
+            }
+            self.input.reserve(READ_BYTES);
+            let flush = async {
+                writer.write_all_buf(&mut self.output).await?;
+                writer.flush().await
+            };
+            tokio::select! {
+                biased;
+                count = reader.read_buf(&mut self.input) => if count? == 0 {
+                    return Err(io::Error::other("the server has closed it").into());
+                },
+                flushed = flush => return Ok(flushed.map(|()| None)?),
+            }
+        }
     }
 
     /// Flushes, and returns the next message. Dropping the future loses nothing.

@@ -74,7 +74,9 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [severity, message, code] = b"SMC".map(|letter| self.field(letter).unwrap_or_default());
         write!(f, "{severity}: {message} ({code})")?;
-        for (letter, label) in [(b'D', "DETAIL"), (b'H', "HINT"), (b'W', "CONTEXT")] {
+        for (letter, label) in
+            [(b'D', "DETAIL"), (b'H', "HINT"), (b'q', "QUERY"), (b'W', "CONTEXT")]
+        {
             if let Some(text) = self.field(letter) {
                 write!(f, "\n{label}: {text}")?;
             }

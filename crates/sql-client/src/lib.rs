@@ -3,11 +3,13 @@
 
 mod connection;
 mod error;
+mod identity;
 mod login;
 mod target;
 
 pub use connection::{Answer, Canceller, Connection, Row, fields_of};
 pub use error::{ClientError, Report};
+pub use identity::Identity;
 pub use pgwire::messages::{
     self, PgWireBackendMessage as Backend, PgWireFrontendMessage as Frontend,
 };

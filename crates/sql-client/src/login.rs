@@ -1,6 +1,7 @@
 //! Opens a connection: TLS, the startup message, and SCRAM.
 
 use std::io;
+use std::time::Duration;
 
 use bytes::BytesMut;
 use pgwire::messages::Message as _;
@@ -12,10 +13,14 @@ use quorate_net::tls::{ClientTlsOptions, Stream, TlsClient};
 use quorate_net::url::Url;
 use quorate_sql_scram::{Claim, MECHANISM, preparations};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 
 use crate::target::Encryption;
 use crate::{Backend, ClientError, Connection, Frontend, PROTOCOL_NAME, Report, Target};
 
+/// The time for a host to answer before the next is tried too.
+const HEAD_START: Duration = Duration::from_secs(2);
 const NONCE_BYTES: usize = 18;
 const INVALID_PASSWORD: &str = "28P01";
 
@@ -25,22 +30,8 @@ impl Connection {
     /// # Errors
     /// A refusal of the user. Otherwise the answer of a node, which says more than a silent host.
     pub async fn open(target: &Target) -> Result<Self, ClientError> {
-        let mut errors = Vec::new();
-        for host in &target.hosts {
-            let opened = tokio::time::timeout(target.timeout, Self::open_at(host, target)).await;
-            match opened.unwrap_or(Err(ClientError::Lost(io::ErrorKind::TimedOut.into()))) {
-                Err(ClientError::Lost(error)) => {
-                    errors
-                        .push(ClientError::Connect { address: host.address().to_string(), error });
-                }
-                // Class 5 has the troubles of one node, such as a start or too many connections.
-                Err(error) if error.sqlstate().is_some_and(|code| code.starts_with('5')) => {
-                    errors.insert(0, error);
-                }
-                decided => return decided,
-            }
-        }
-        Err(errors.swap_remove(0))
+        first_answer(target, |host, target| async move { Self::open_at(&host, &target).await })
+            .await
     }
 
     /// A few passwords have two preparations, and the server's verifier can have either.
@@ -113,7 +104,40 @@ impl Connection {
     }
 }
 
-async fn connect(host: &Url, target: &Target) -> Result<Stream, ClientError> {
+/// Asks the hosts in order. A frozen one delays the next only by [`HEAD_START`].
+pub(crate) async fn first_answer<T, F>(
+    target: &Target,
+    ask: fn(Url, Target) -> F,
+) -> Result<T, ClientError>
+where
+    T: Send + 'static,
+    F: Future<Output = Result<T, ClientError>> + Send + 'static,
+{
+    let (mut hosts, mut attempts, mut errors) = (target.hosts.iter(), JoinSet::new(), Vec::new());
+    loop {
+        if let Some(host) = hosts.next() {
+            let address = host.address().to_string();
+            let attempt = timeout(target.timeout, ask(host.clone(), target.clone()));
+            attempts.spawn(async move { (address, attempt.await) });
+        }
+        let ended = tokio::select! {
+            ended = attempts.join_next() => ended,
+            () = sleep(HEAD_START), if hosts.len() > 0 => continue,
+        };
+        let Some(ended) = ended else { return Err(errors.swap_remove(0)) };
+        let (address, answer) = ended.map_err(io::Error::from)?;
+        match answer.unwrap_or(Err(ClientError::Lost(io::ErrorKind::TimedOut.into()))) {
+            Err(ClientError::Lost(error)) => errors.push(ClientError::Connect { address, error }),
+            // Class 5 has the troubles of one node, such as a start or too many connections.
+            Err(error) if error.sqlstate().is_some_and(|code| code.starts_with('5')) => {
+                errors.insert(0, error);
+            }
+            decided => return decided,
+        }
+    }
+}
+
+pub(crate) async fn connect(host: &Url, target: &Target) -> Result<Stream, ClientError> {
     let mut socket = Socket::connect(host).await?;
     socket.send_at_once()?;
     if target.encryption == Encryption::Disable {

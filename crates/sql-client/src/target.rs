@@ -46,6 +46,9 @@ pub enum TargetError {
          %2F %3F %23 %25"
     )]
     Syntax,
+    /// A list of hosts or ports is invalid.
+    #[error("expected host names or IP addresses (no Unix socket), with one port or one for each")]
+    Hosts,
     /// `sslmode` has another value.
     #[error("sslmode must be disable, prefer, require or verify-full")]
     Mode,
@@ -100,7 +103,46 @@ impl Target {
         Ok(target)
     }
 
-    fn set(&mut self, name: &str, value: String) -> Result<(), TargetError> {
+    /// Each host with its port.
+    pub fn addresses(&self) -> Vec<String> {
+        self.hosts.iter().map(|host| host.address().to_string()).collect()
+    }
+
+    /// Replaces the hosts. Both are lists as in `PGHOST` and `PGPORT`, and may be empty.
+    pub fn set_hosts(&mut self, hosts: &str, ports: &str) -> Result<(), TargetError> {
+        let [hosts, ports] = [hosts, ports].map(|it| Vec::from_iter(it.split(',').map(str::trim)));
+        if ![1, hosts.len()].contains(&ports.len()) {
+            return Err(TargetError::Hosts);
+        }
+        let pairs = hosts.iter().zip(ports.iter().cycle()).map(|(&name, &port)| {
+            let port = if port.is_empty() { PORT } else { port.parse().ok()? };
+            match name {
+                _ if name.contains(['/', '@']) => None,
+                _ if name.contains(':') => host(&format!("[{name}]:{port}")).ok(),
+                _ => host(&format!("{name}:{port}")).ok(),
+            }
+        });
+        self.hosts = pairs.collect::<Option<_>>().ok_or(TargetError::Hosts)?;
+        Ok(())
+    }
+
+    /// Tries the host with this address last from now on.
+    pub fn demote(&mut self, address: &str) {
+        self.hosts.sort_by_key(|host| host.address().to_string() == address);
+    }
+
+    /// The role that logs in.
+    pub fn user(&self) -> &str {
+        self.parameters.get("user").map_or("", String::as_str)
+    }
+
+    /// By default, it has the name of the user.
+    pub fn database(&self) -> &str {
+        self.parameters.get("database").map_or(self.user(), String::as_str)
+    }
+
+    /// Sets a parameter of the URL, such as `dbname`.
+    pub fn set(&mut self, name: &str, value: String) -> Result<(), TargetError> {
         match name {
             "password" => self.password = Some(value),
             "sslrootcert" => self.authorities = Some(value.into()),

@@ -1,10 +1,17 @@
 //! Runs a command of a client, and turns its result into an exit status.
 
 use std::fmt::Display;
-use std::io;
+use std::io::{self, Write as _};
 use std::process::ExitCode;
 
-use crate::shell::complain;
+use crate::table::printable;
+
+/// Prints to standard error.
+pub(crate) fn complain(message: impl Display) {
+    for line in message.to_string().lines() {
+        let _ = writeln!(io::stderr(), "{}", printable(line));
+    }
+}
 
 /// The error of a command.
 pub(crate) trait Failure: Display + From<io::Error> {

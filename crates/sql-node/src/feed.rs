@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use clap::Args;
 use quorate_sql_client::messages::simplequery::Query;
-use quorate_sql_client::{
-    Backend, ClientError, Connection, Frontend, Report, Row, Target, fields_of,
-};
+use quorate_sql_client::{Backend, ClientError, Connection, Frontend, Report, Row, fields_of};
 use quorate_sql_types::quote_literal;
 use tokio::time::{sleep, timeout};
 
-use crate::flags::{URL, URL_VARIABLE};
-use crate::shell::{complain, log_in};
+use crate::cluster::{Choice, ClusterError, log_in};
+use crate::exit::complain;
+use crate::flags::UrlFlag;
 
 const PROGRESS_SECONDS: u64 = 2;
 /// After this long without a row, another node may do better. A large backlog is silent too, so each
@@ -29,9 +28,8 @@ pub struct FeedFlags {
     /// The tables, named as in SQL [default: all tables of the database].
     #[arg(value_name = "TABLE")]
     tables: Vec<String>,
-    /// The database. The URL may list several nodes, separated by commas.
-    #[arg(long, default_value = URL, env = URL_VARIABLE, hide_env_values = true)]
-    url: String,
+    #[command(flatten)]
+    cluster: UrlFlag,
     /// Resume after the position of this commit or progress line [default: now].
     #[arg(long, value_name = "POSITION")]
     after: Option<u64>,
@@ -59,6 +57,8 @@ enum End {
 enum FeedError {
     #[error(transparent)]
     Client(#[from] ClientError),
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
     #[error("cannot print: {0}")]
     Output(#[from] io::Error),
     #[error("the node has sent nothing for {} s", .0.as_secs())]
@@ -77,7 +77,7 @@ impl FeedError {
             Self::Client(error) => {
                 matches!(error.sqlstate(), Some("40001" | "53300" | "57P01" | "57P03" | "58000"))
             }
-            Self::Output(_) | Self::End => false,
+            Self::Cluster(_) | Self::Output(_) | Self::End => false,
         }
     }
 }
@@ -98,8 +98,7 @@ pub(crate) fn run(flags: &FeedFlags) -> ExitCode {
 
 /// Only the first connection must succeed, so that a wrong URL is an error.
 async fn follow(flags: &FeedFlags) -> Result<(), FeedError> {
-    let mut target =
-        Target::parse(&flags.url, |name| std::env::var(name).ok()).map_err(ClientError::from)?;
+    let mut target = Choice::for_sql(flags.cluster.url.as_deref())?.target;
     target.parameters.entry("application_name".into()).or_insert("quorate sql feed".into());
     let mut first = log_in(&mut target).await?;
     let mut printer = Printer::new(flags, &mut first).await?;

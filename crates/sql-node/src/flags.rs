@@ -4,12 +4,12 @@ use std::num::NonZeroU16;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use quorate_range_node::{Address, AdminCommand, InitFlags, StartFlags, local_address};
+use quorate_range_node::{
+    Address, AdminCommand, ClusterFlags, InitFlags, StartFlags, local_address,
+};
 
-use crate::{BackupFlags, BackupsFlags, RestoreFlags};
-
-pub(crate) const URL: &str = "postgres://postgres@127.0.0.1:5432/postgres";
-pub(crate) const URL_VARIABLE: &str = "QUORATE_SQL_URL";
+use crate::table::{Format, Style};
+use crate::{BackupFlags, BackupsFlags, RestoreFlags, ShellFlags};
 
 /// The commands below `quorate sql`.
 #[derive(Debug, Subcommand)]
@@ -26,9 +26,9 @@ pub enum SqlCommand {
     /// All nodes of the list must run. It is safe to repeat this command, on any of them.
     #[command(verbatim_doc_comment)]
     Init(Box<InitFlags>),
-    /// Run SQL statements, on a machine without psql
+    /// Run SQL statements, at a prompt or from files
     ///
-    /// Reads statements from standard input, unless -c is given. Outside a terminal, it stops at
+    /// Reads statements from standard input, unless -c or -f is given. Outside a terminal, it stops at
     /// the first error. The password comes from the URL, PGPASSWORD or a prompt.
     #[command(verbatim_doc_comment)]
     Shell(ShellFlags),
@@ -38,8 +38,11 @@ pub enum SqlCommand {
     /// any node of the URL, and neither skips nor repeats a line.
     #[command(verbatim_doc_comment)]
     Feed(Box<crate::FeedFlags>),
-    /// List the nodes, with their state and size.
-    Nodes(ListFlags),
+    /// List the nodes, with their state and size
+    ///
+    /// With --peer-address, or without a quorum, it lists their addresses, and which of them answer.
+    #[command(verbatim_doc_comment)]
+    Nodes(Box<NodesFlags>),
     /// List the ranges, with their table, nodes and size.
     Ranges(ListFlags),
     /// Back up all databases, while the cluster serves
@@ -100,30 +103,48 @@ pub fn parse_locale(name: &str) -> Result<String, String> {
         .map_err(|error| error.hint.clone().unwrap_or_default())
 }
 
-/// The flags of `quorate sql shell`.
 #[derive(Debug, Args)]
-pub struct ShellFlags {
-    /// The database. The URL may list several nodes, separated by commas.
-    #[arg(default_value = URL, env = URL_VARIABLE, hide_env_values = true)]
-    pub(crate) url: String,
-    /// The same as URL, as the other commands take it.
-    #[arg(long = "url", value_name = "URL")]
-    pub(crate) url_flag: Option<String>,
-    /// Run these statements, and exit. May be repeated.
-    #[arg(short, long, value_name = "SQL", allow_hyphen_values = true)]
-    pub(crate) command: Vec<String>,
-    /// Print rows as CSV.
+pub(crate) struct UrlFlag {
+    /// The cluster: a URL with one or more nodes, `dev`, or `env` for PGHOST and PGPORT [default:
+    /// QUORATE_SQL_URL, else at a terminal `env` or `dev`, else this machine].
     #[arg(long)]
-    pub(crate) csv: bool,
+    pub(crate) url: Option<String>,
 }
 
-/// The flags of `quorate sql nodes` and `quorate sql ranges`.
 #[derive(Debug, Args)]
-pub struct ListFlags {
-    /// The cluster. The URL may list several nodes, separated by commas.
-    #[arg(long, default_value = URL, env = URL_VARIABLE, hide_env_values = true)]
-    pub(crate) url: String,
+pub(crate) struct FormatFlags {
     /// Print rows as CSV.
     #[arg(long)]
-    pub(crate) csv: bool,
+    csv: bool,
+    /// Print each row as a JSON object on one line.
+    #[arg(long, conflicts_with = "csv")]
+    json: bool,
+}
+
+impl FormatFlags {
+    pub(crate) fn style(&self) -> Style {
+        Style::new(match (self.csv, self.json) {
+            (true, _) => Format::Csv,
+            (_, true) => Format::Json,
+            _ => Format::Aligned,
+        })
+    }
+}
+
+/// The flags of `quorate sql ranges`.
+#[derive(Debug, Args)]
+pub struct ListFlags {
+    #[command(flatten)]
+    pub(crate) cluster: UrlFlag,
+    #[command(flatten)]
+    pub(crate) format: FormatFlags,
+}
+
+/// The flags of `quorate sql nodes`.
+#[derive(Debug, Args)]
+pub struct NodesFlags {
+    #[command(flatten)]
+    pub(crate) format: FormatFlags,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterFlags,
 }

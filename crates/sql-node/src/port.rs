@@ -12,7 +12,7 @@ use quorate_net::rate_limit::RateLimit;
 use quorate_net::socket::{Listener, Socket};
 use quorate_range_cluster::Node;
 use quorate_range_node::{
-    Guest, GuestError, HttpRequest, HttpResponse, MetricsPage, Premises, SpanName, Warning,
+    Address, Guest, GuestError, HttpRequest, HttpResponse, MetricsPage, Premises, SpanName, Warning,
 };
 use quorate_range_placement::{FormatLevel, Span};
 use quorate_range_txn::Task;
@@ -122,6 +122,7 @@ impl SqlPort {
         };
         let refuses_first_user = matches!(settings.first_user, FirstUser::Refused);
         let server = Server::new(settings);
+        server.identify_as(&premises.peer_address().to_string(), None);
         Ok(Open {
             refuses_first_user,
             console: Arc::new(Console::new(server.authenticator(), exposure, premises.history())),
@@ -241,6 +242,10 @@ impl Guest for SqlPort {
     fn run(self: Arc<Self>, node: Node) -> Task<()> {
         Box::pin(async move {
             let open = self.opened();
+            open.server.identify_as(
+                &open.premises.peer_address().to_string(),
+                Some(node.roster().cluster),
+            );
             let system = System::new(open.premises.clone());
             let system = CloseOnDrop(Arc::new(system));
             let service = Service::start(node, Arc::<System>::clone(&system.0), open.limits);
@@ -264,6 +269,10 @@ impl Guest for SqlPort {
             let serving = self.current_serving().unwrap_or_else(Serving::closed);
             Some(crate::console::respond(console, asked, &serving).await)
         })
+    }
+
+    fn address(&self) -> Option<Address> {
+        Some(self.flags.sql_address.clone())
     }
 
     fn obstacle(&self) -> Option<&'static str> {

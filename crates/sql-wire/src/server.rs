@@ -2,12 +2,12 @@
 
 use std::io;
 use std::net::TcpStream;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use pgwire::messages::startup::{Authentication, BackendKeyData, SecretKey};
+use pgwire::messages::startup::{Authentication, BackendKeyData, ParameterStatus, SecretKey};
 use quorate_net::rate_limit::RateLimit;
 use quorate_net::socket::Socket;
 use quorate_net::tls::ProtocolServer;
@@ -57,6 +57,7 @@ pub struct Server {
     sessions: Registry,
     is_draining: AtomicBool,
     warnings: RateLimit,
+    identity: Mutex<String>,
 }
 
 /// A connection before its login.
@@ -73,8 +74,17 @@ impl Server {
             sessions: Registry::default(),
             is_draining: AtomicBool::new(false),
             warnings: RateLimit::default(),
+            identity: Mutex::default(),
             settings,
         }
+    }
+
+    /// Sets the answer to the startup parameter `quorate.identify`. With it, commands find the peer
+    /// port from a URL, also while logins fail for lack of a quorum.
+    pub fn identify_as(&self, peer_address: &str, cluster: Option<u64>) {
+        let cluster = cluster.map(|id| format!(" {id:016x}")).unwrap_or_default();
+        *self.identity.lock().expect("nothing panics under this lock") =
+            format!("{peer_address}{cluster}");
     }
 
     /// Lets another port admit the same users.
@@ -143,7 +153,7 @@ impl Server {
         result
     }
 
-    /// `None` if the client only wanted to cancel a statement.
+    /// `None` if the client wants no session.
     async fn admit(
         &self,
         visitor: &mut Visitor,
@@ -155,6 +165,15 @@ impl Server {
         {
             Wish::LogIn { login, minor_version: LATEST_MINOR_VERSION } => (login, 32),
             Wish::LogIn { login, .. } => (login, 4),
+            Wish::Identify => {
+                let identity =
+                    self.identity.lock().expect("nothing panics under this lock").clone();
+                visitor
+                    .connection
+                    .output
+                    .push(&ParameterStatus::new("quorate.identify".into(), identity));
+                return Ok(None);
+            }
             Wish::Cancel(request) => {
                 // Behind a load balancer, this request can reach any node.
                 if let Some(service) = service {

@@ -37,7 +37,12 @@ pub(crate) struct Opened {
 
 pub(crate) enum Wish {
     Cancel(CancelRequest),
-    LogIn { login: Login, minor_version: u16 },
+    /// Asks which node this is, without a login.
+    Identify,
+    LogIn {
+        login: Login,
+        minor_version: u16,
+    },
 }
 
 pub(crate) async fn open(mut socket: Socket, tls: Option<&ProtocolServer>) -> Result<Opened> {
@@ -102,6 +107,9 @@ pub(crate) fn decode(packet: BytesMut, output: &mut Output) -> Result<Wish> {
     }
 
     let mut take = |name| parameters.remove(name).filter(|value| !value.is_empty());
+    if take("quorate.identify").is_some() {
+        return Ok(Wish::Identify);
+    }
     let Some(user) = take("user") else {
         return Err(SqlError::new(
             SqlState::INVALID_AUTHORIZATION_SPECIFICATION,

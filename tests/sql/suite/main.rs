@@ -22,6 +22,7 @@ mod resources;
 #[cfg(target_os = "linux")]
 mod scale;
 mod scripts;
+mod shell;
 #[cfg(target_os = "linux")]
 mod sickness;
 mod tools;

@@ -15,14 +15,22 @@ pub(super) struct Client {
     dialer: Dialer,
     /// Those of the flags, and then those of the roster. The last one that has served comes first.
     addresses: Vec<Address>,
-    /// The cluster of the first node that has answered.
+    /// The cluster of the URL, or of the first node that has answered.
     cluster: Option<u64>,
 }
 
 impl Client {
     pub(super) fn new(flags: &ClusterFlags) -> Result<Self, NodeError> {
-        let dialer = flags.security.dialer(&flags.peer_address)?;
-        Ok(Self { dialer, addresses: flags.peer_address.clone(), cluster: None })
+        let addresses = flags.addresses();
+        Ok(Self { dialer: flags.security.dialer(&addresses)?, addresses, cluster: flags.id })
+    }
+
+    /// Names the cluster that has answered. Standard output belongs to scripts.
+    pub(super) fn announce(&self) {
+        if let Some(cluster) = self.cluster {
+            let _ =
+                writeln!(io::stderr(), "reached cluster {cluster:016x} at {}", self.addresses[0]);
+        }
     }
 
     /// Asks one node after the other, until one serves. The first may be the node that leaves.

@@ -112,6 +112,7 @@ pub(crate) async fn run(flags: &DecommissionFlags) -> Result<(), NodeError> {
     let order = |action| Order::Decommission(action, flags.nodes.clone());
     let named = listed("node", &flags.nodes);
     let progress: Progress = client.ask(&order(Action::Watch)).await?;
+    client.announce();
     if flags.cancel {
         client.ask::<Progress>(&order(Action::Cancel)).await?;
         if progress.iter().all(|it| it.state == NodeState::Active) {

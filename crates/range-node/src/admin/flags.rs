@@ -30,13 +30,52 @@ pub enum AdminCommand {
     Doctor(Box<DoctorFlags>),
 }
 
+impl AdminCommand {
+    /// The word on the command line.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Decommission(_) => "decommission",
+            Self::Recover(_) => "recover",
+            Self::Doctor(_) => "doctor",
+        }
+    }
+
+    /// The flags that name the cluster.
+    pub fn cluster_mut(&mut self) -> &mut ClusterFlags {
+        match self {
+            Self::Decommission(flags) => &mut flags.cluster,
+            Self::Recover(flags) => &mut flags.cluster,
+            Self::Doctor(flags) => &mut flags.cluster,
+        }
+    }
+}
+
+/// The way to a cluster's peer ports. The guest's commands turn `url` into the next two fields.
 #[derive(Debug, Args)]
-pub(crate) struct ClusterFlags {
-    /// Peer address of any node, or several separated by commas.
-    #[arg(long, value_name = "HOST:PORT", default_value = PEER_ADDRESS, value_delimiter = ',')]
-    pub(super) peer_address: Vec<Address>,
+pub struct ClusterFlags {
+    /// The cluster: a URL with one or more nodes, `dev`, or `env` for PGHOST and PGPORT [default:
+    /// QUORATE_SQL_URL, else at a terminal `env` or `dev`, else this machine].
+    #[arg(long, conflicts_with = "peer_address")]
+    pub url: Option<String>,
+    /// Peer address of any node, or several separated by commas [default: that of the URL's node,
+    /// else 127.0.0.1:5480].
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
+    pub peer_address: Vec<Address>,
+    /// If set, nodes of other clusters refuse the command.
+    #[arg(skip)]
+    pub id: Option<u64>,
     #[command(flatten)]
-    pub(super) security: Security,
+    pub(crate) security: Security,
+}
+
+impl ClusterFlags {
+    /// At least one.
+    pub(crate) fn addresses(&self) -> Vec<Address> {
+        match &self.peer_address[..] {
+            [] => vec![PEER_ADDRESS.parse().expect("a valid address")],
+            named => named.to_vec(),
+        }
+    }
 }
 
 /// The flags of `quorate sql decommission`.

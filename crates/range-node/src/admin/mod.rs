@@ -8,6 +8,7 @@ pub(crate) mod decommission;
 pub(crate) mod doctor;
 pub(crate) mod flags;
 pub(crate) mod recover;
+pub(crate) mod roll_call;
 mod words;
 
 use std::sync::Arc;

@@ -130,6 +130,7 @@ pub(crate) async fn run(flags: &RecoverFlags) -> Result<(), NodeError> {
     let mut client = Client::new(&flags.cluster)?;
     // The plan comes first in any case: if the recovery is interrupted, its repetition finds less.
     let cost: Cost = client.ask(&Order::Recover(Action::Plan, flags.nodes.clone())).await?;
+    client.announce();
     let plan = &cost.report;
     let (lost, numbers) = (listed("node", &plan.lost), join(&plan.lost, " "));
     if plan.lost.is_empty() {

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use crate::flags::{ListFlags, URL, URL_VARIABLE};
+use crate::flags::{ListFlags, UrlFlag};
 
 /// The flags of `quorate sql backup`.
 #[derive(Debug, Args)]
@@ -12,9 +12,8 @@ pub struct BackupFlags {
     /// Copy all rows, even if the changes since the last backup would do.
     #[arg(long)]
     pub(super) full: bool,
-    /// The cluster. The URL may list several nodes, separated by commas.
-    #[arg(long, default_value = URL, env = URL_VARIABLE, hide_env_values = true)]
-    pub(super) url: String,
+    #[command(flatten)]
+    pub(super) cluster: UrlFlag,
 }
 
 /// The flags of `quorate sql backups`.
@@ -55,7 +54,6 @@ pub struct RestoreFlags {
     /// Only verify the backups, and check that they fit this cluster.
     #[arg(long)]
     pub(super) dry_run: bool,
-    /// The cluster. The URL may list several nodes, separated by commas.
-    #[arg(long, default_value = URL, env = URL_VARIABLE, hide_env_values = true)]
-    pub(super) url: String,
+    #[command(flatten)]
+    pub(super) cluster: UrlFlag,
 }

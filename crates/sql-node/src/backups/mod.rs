@@ -12,10 +12,11 @@ use quorate_sql_client::{self as client, ClientError, Connection, Row};
 use quorate_sql_types::quote_literal;
 
 use self::flags::{BackupFlags, BackupsFlags, RestoreFlags};
-use crate::exit::{Failure, finish};
-use crate::shell::table::{Style, Table, printable};
-use crate::shell::{self, complain};
-use crate::{ListFlags, ShellFlags};
+use crate::cluster::{Choice, ClusterError, announce, log_in};
+use crate::exit::{Failure, complain, finish};
+use crate::flags::UrlFlag;
+use crate::lists;
+use crate::table::{Column, Style, Table, printable};
 
 /// A role's defaults must not end hours of work, or hide its result.
 const SETTINGS: &str = "SET statement_timeout = 0; SET transaction_timeout = 0; \
@@ -31,6 +32,8 @@ enum CommandError {
         "{0}. The work has either ended completely, or has no effect: check, and repeat the command"
     )]
     Lost(ClientError),
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
     #[error(transparent)]
     Backup(#[from] BackupError),
     #[error(transparent)]
@@ -52,7 +55,7 @@ type Result<T = ()> = std::result::Result<T, CommandError>;
 pub(crate) fn back_up(flags: &BackupFlags) -> ExitCode {
     finish::<CommandError>("backup", async {
         let arguments = [location(&flags.location)?, (!flags.full).to_string()];
-        call(&flags.url, "backup", &arguments).await
+        call(&flags.cluster, "backup", &arguments).await
     })
 }
 
@@ -61,23 +64,21 @@ pub(crate) fn restore(flags: &RestoreFlags) -> ExitCode {
         let mut arguments = vec![location(&flags.location)?];
         arguments.extend([&flags.database, &flags.new_name, &flags.at, &flags.series].map(literal));
         arguments.extend([!flags.no_placement, flags.dry_run].map(|flag| flag.to_string()));
-        call(&flags.url, "restore", &arguments).await
+        call(&flags.cluster, "restore", &arguments).await
     })
 }
 
 pub(crate) fn list(flags: BackupsFlags) -> ExitCode {
-    let ListFlags { url, csv } = flags.list;
     let Some(location) = flags.location else {
-        let command = vec!["TABLE quorate.backups".into()];
-        return shell::run("backups", &ShellFlags { url, url_flag: None, command, csv });
+        return lists::query("backups", &flags.list, "TABLE quorate.backups");
     };
     finish::<CommandError>("backups", async {
         let target = Target::new(parse_location(&location)?)?;
-        let style = if csv { Style::Csv } else { Style::Aligned };
+        let style = flags.list.format.style();
         match (flags.drops, flags.verify) {
-            (true, _) => list_drops(&target, style).await,
-            (_, true) => list_backups(&target, Depth::Data, style).await,
-            (_, false) => list_backups(&target, Depth::Manifests, style).await,
+            (true, _) => list_drops(&target, &style).await,
+            (_, true) => list_backups(&target, Depth::Data, &style).await,
+            (_, false) => list_backups(&target, Depth::Manifests, &style).await,
         }
     })
 }
@@ -93,10 +94,10 @@ fn location(text: &Option<String>) -> Result<String> {
 }
 
 /// If this program ends, the node ends the statement.
-async fn call(url: &str, function: &str, arguments: &[String]) -> Result {
-    let mut target =
-        client::Target::parse(url, |name| std::env::var(name).ok()).map_err(ClientError::from)?;
-    let mut connection = shell::log_in(&mut target).await?;
+async fn call(cluster: &UrlFlag, function: &str, arguments: &[String]) -> Result {
+    let mut target = Choice::for_sql(cluster.url.as_deref())?.target;
+    let mut connection = log_in(&mut target).await?;
+    announce(&connection, &target).await;
     connection.query(SETTINGS).await?;
     let statement = format!("SELECT quorate.{function}({})", arguments.join(", "));
     let answer = tokio::select! {
@@ -149,7 +150,7 @@ fn progress_line(row: &Row) -> Option<String> {
     )
 }
 
-async fn list_backups(target: &Target, depth: Depth, style: Style) -> Result {
+async fn list_backups(target: &Target, depth: Depth, style: &Style) -> Result {
     let backups = target.backups(depth).await?;
     let rows = backups.iter().map(|it| {
         let (kind, problem) = (it.kind.name().into(), it.problem.clone().unwrap_or_default());
@@ -174,18 +175,15 @@ async fn list_backups(target: &Target, depth: Depth, style: Style) -> Result {
     backups.iter().any(|it| it.state == "complete").then_some(()).ok_or(CommandError::NoBackup)
 }
 
-async fn list_drops(target: &Target, style: Style) -> Result {
+async fn list_drops(target: &Target, style: &Style) -> Result {
     let rows = target.losses().await?.into_iter().map(|it| {
         vec![it.series, it.table, it.event.into(), time(it.before), it.before.to_string()]
     });
     print(style, &["series", "table", "event", "time", "position_before"], rows.collect())
 }
 
-fn print(style: Style, columns: &[&str], rows: Vec<Vec<String>>) -> Result {
-    let (mut table, out) = (Table::new(style), &mut io::stdout().lock());
-    table.push(columns.iter().map(|name| Some(name.to_string())).collect(), out)?;
-    for row in rows {
-        table.push(row.into_iter().map(Some).collect(), out)?;
-    }
-    Ok(table.finish(out)?)
+fn print(style: &Style, columns: &[&str], rows: Vec<Vec<String>>) -> Result {
+    let columns = columns.iter().map(|name| Column::text(name)).collect();
+    let rows = rows.into_iter().map(|row| row.into_iter().map(Some).collect());
+    Ok(Table::new(style, columns).print(rows, &mut io::stdout().lock())?)
 }

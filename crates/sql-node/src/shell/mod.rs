@@ -1,263 +1,241 @@
-//! `quorate sql shell`: sends statements, and prints their results.
+//! `quorate sql shell`.
+//!
+//! `input` reads lines, and `script` cuts them into statements and backslash commands. `statement`
+//! runs the former on the `session`, and `commands` the latter.
 
+mod commands;
+mod copy;
+mod describe;
+mod error;
+pub(crate) mod flags;
+mod input;
+mod output;
 mod script;
-pub(crate) mod table;
+mod session;
+mod statement;
 
-use std::io::{self, BufWriter, IsTerminal as _, Stdout, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
+use std::path::Path;
 use std::process::ExitCode;
 
-use quorate_sql_client::messages::copy::{CopyData, CopyDone, CopyFail};
 use quorate_sql_client::messages::response::TransactionStatus;
-use quorate_sql_client::messages::simplequery::Query;
-use quorate_sql_client::{Backend, ClientError, Connection, Frontend, Report, Target, fields_of};
-use tokio::io::{AsyncBufReadExt as _, BufReader, Stdin};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use self::script::Script;
-use self::table::{Style, Table, printable};
-use crate::ShellFlags;
-use crate::exit::{Failure, finish};
+use self::copy::Channel;
+use self::error::{Result, ShellError};
+use self::flags::{ShellFlags, Step};
+use self::input::{Input, Reading};
+use self::output::Output;
+use self::script::{Item, Script};
+use self::session::Session;
+use crate::cluster::Choice;
+use crate::exit::{complain, finish};
+use crate::table::Style;
 
-const HELP: &str =
-    "End a statement with a semicolon. \\dt lists tables, \\l lists databases, \\q quits.";
-const TABLES: &str = "SELECT nspname AS schema, relname AS name FROM pg_class \
-    JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind = 'r' \
-    AND nspname NOT IN ('pg_catalog', 'information_schema') ORDER BY 1, 2";
-const DATABASES: &str = "SELECT datname AS name FROM pg_database ORDER BY 1";
-/// The size of a message of COPY.
-const COPY_BYTES: usize = 64 << 10;
+const HINT: &str =
+    "End a statement with a semicolon. \\d lists tables, \\? lists commands, \\q quits.";
 
-#[derive(Debug, thiserror::Error)]
-enum ShellError {
-    #[error(transparent)]
-    Client(#[from] ClientError),
-    #[error(transparent)]
-    Terminal(#[from] io::Error),
-    #[error("the input is not UTF-8: convert it with iconv")]
-    Encoding,
-    #[error("unknown command {0}. {HELP}")]
-    Unknown(String),
-    #[error("interrupted")]
-    Interrupted,
-    #[error("the transaction has no COMMIT, so it was rolled back")]
-    Uncommitted,
-}
-
-impl Failure for ShellError {
-    fn is_closed_pipe(&self) -> bool {
-        matches!(self, Self::Terminal(error) if error.kind() == io::ErrorKind::BrokenPipe)
-    }
-}
-
-type Result<T = ()> = std::result::Result<T, ShellError>;
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Source {
-    Terminal,
-    File,
+/// What flags and backslash commands can change.
+struct Settings {
+    style: Style,
+    is_quiet: bool,
+    is_timing: bool,
+    stops_on_error: bool,
+    shows_carets: bool,
+    /// The key of `\restrict`.
+    restriction: Option<String>,
 }
 
 struct Shell {
-    connection: Connection,
-    input: BufReader<Stdin>,
-    output: BufWriter<Stdout>,
+    session: Session,
+    input: Input,
+    output: Output,
     interrupts: Signal,
-    style: Style,
-    /// Whether statements come from the input too, so that `\.` must end the data of COPY.
-    reads_script: bool,
-    lines_read: u64,
-    status: TransactionStatus,
+    settings: Settings,
+    is_interactive: bool,
+    is_single_transaction: bool,
+    /// The last statement, for `\g`, `\e` and `\watch`.
+    previous: String,
+    /// The errors that a script has passed over.
+    failures: u64,
 }
 
-pub(crate) fn run(name: &str, flags: &ShellFlags) -> ExitCode {
-    finish(name, converse(flags))
-}
-
-pub(crate) fn complain(message: impl std::fmt::Display) {
-    for line in message.to_string().lines() {
-        let _ = writeln!(io::stderr(), "{}", printable(line));
-    }
-}
-
-/// At a terminal, it asks for a missing password, and keeps that in the target.
-pub(crate) async fn log_in(target: &mut Target) -> std::result::Result<Connection, ClientError> {
-    match Connection::open(target).await {
-        Err(ClientError::NoPassword) if io::stdin().is_terminal() => {
-            target.password = rpassword::prompt_password("Password: ").ok();
-            Connection::open(target).await
-        }
-        opened => opened,
-    }
+pub(crate) fn run(flags: &ShellFlags) -> ExitCode {
+    finish("shell", converse(flags))
 }
 
 async fn converse(flags: &ShellFlags) -> Result {
-    let url = flags.url_flag.as_ref().unwrap_or(&flags.url);
-    let mut target =
-        Target::parse(url, |name| std::env::var(name).ok()).map_err(ClientError::from)?;
-    let connection = log_in(&mut target).await?;
+    let steps = &flags.steps.0;
+    let has_file = steps.iter().any(|step| matches!(step, Step::File(_)));
     let mut shell = Shell {
-        connection,
-        input: BufReader::new(tokio::io::stdin()),
-        output: BufWriter::new(io::stdout()),
+        session: Session::open(Choice::for_sql(flags.url())?.target).await?,
+        input: Input::new(),
+        output: Output::new(),
         interrupts: signal(SignalKind::interrupt())?,
-        style: if flags.csv { Style::Csv } else { Style::Aligned },
-        reads_script: flags.command.is_empty(),
-        lines_read: 0,
-        status: TransactionStatus::Idle,
+        settings: Settings {
+            style: flags.style(),
+            is_quiet: flags.quiet,
+            is_timing: false,
+            stops_on_error: !flags.keep_going,
+            shows_carets: has_file || io::stderr().is_terminal(),
+            restriction: None,
+        },
+        is_interactive: steps.is_empty() && io::stdin().is_terminal(),
+        is_single_transaction: flags.single_transaction,
+        previous: String::new(),
+        failures: 0,
     };
-    for command in &flags.command {
-        shell.execute(command).await?;
+    if shell.is_interactive { shell.interact().await } else { shell.run_steps(steps).await }?;
+    shell.output.flush()?;
+    match shell.failures {
+        _ if shell.session.status != TransactionStatus::Idle => Err(ShellError::Uncommitted),
+        1.. if !shell.is_interactive => Err(ShellError::Failures(shell.failures)),
+        _ => Ok(()),
     }
-    if shell.reads_script {
-        shell.follow_input().await?;
-    }
-    if shell.status == TransactionStatus::Idle { Ok(()) } else { Err(ShellError::Uncommitted) }
 }
 
 impl Shell {
-    /// At a terminal, a mistake or Ctrl-C ends only the statement.
-    async fn follow_input(&mut self) -> Result {
-        if !io::stdin().is_terminal() {
-            let result = self.run_script(Source::File).await;
-            return result
-                .inspect_err(|_| complain(format_args!("stopped at line {}", self.lines_read)));
+    /// At a terminal, a mistake or Ctrl-C ends only the statement, and the rest of a paste.
+    async fn interact(&mut self) -> Result {
+        if self.is_single_transaction {
+            return Err(ShellError::Impossible("--single-transaction needs -c, -f or a pipe"));
         }
-        writeln!(self.output, "{HELP}")?;
+        writeln!(self.output, "{}\n{HINT}", self.session)?;
         loop {
-            match self.run_script(Source::Terminal).await {
-                Err(ShellError::Client(ClientError::Server(error))) => complain(error),
-                Err(error @ (ShellError::Unknown(_) | ShellError::Encoding)) => complain(error),
-                Err(ShellError::Interrupted) => writeln!(self.output)?,
-                ended => return ended,
+            let result = self.run_script().await;
+            self.output.end_page()?;
+            match result {
+                Ok(()) | Err(ShellError::Terminal(_)) => return result,
+                Err(ShellError::Interrupted) => {}
+                Err(ShellError::Lost(cause, fate)) => {
+                    complain(ShellError::Lost(cause, fate));
+                    self.reconnect().await.unwrap_or_else(complain);
+                }
+                Err(error) => complain(error),
             }
+            self.input.drop_paste();
+            // A dump that has failed never reaches its `\unrestrict`.
+            self.settings.restriction = None;
         }
     }
 
-    async fn run_script(&mut self, source: Source) -> Result {
+    async fn run_steps(&mut self, steps: &[Step]) -> Result {
+        if self.is_single_transaction {
+            self.ask("BEGIN").await?;
+        }
+        let standard_input = [Step::File("-".into())];
+        for step in if steps.is_empty() { &standard_input } else { steps } {
+            match step {
+                Step::File(path) => self.run_file(path).await?,
+                Step::Command(text) => {
+                    let result = self.run_argument(text).await;
+                    self.forgive(result)?;
+                }
+            }
+        }
+        if self.is_single_transaction {
+            self.ask("COMMIT").await?;
+        }
+        Ok(())
+    }
+
+    /// The statements of one `-c` are one request, and so one transaction.
+    async fn run_argument(&mut self, text: &str) -> Result {
+        if !text.starts_with('\\') {
+            return self.execute(text, Channel::Standard).await;
+        }
+        for item in Script::split(text) {
+            self.run_item(item, &mut Script::default()).await?;
+        }
+        Ok(())
+    }
+
+    async fn run_file(&mut self, path: &Path) -> Result {
+        self.input.enter(path).await?;
+        let result = Box::pin(self.run_script()).await;
+        if let (Err(_), Some(place)) = (&result, self.input.place()) {
+            complain(format_args!("stopped at {place}"));
+        }
+        self.input.leave();
+        result
+    }
+
+    async fn run_script(&mut self) -> Result {
         let mut script = Script::default();
-        loop {
-            self.output.write_all(match self.status {
-                _ if source == Source::File => b"",
-                _ if !script.is_blank() => b"...> ",
-                TransactionStatus::Idle => b"sql> ",
-                TransactionStatus::Transaction => b"sql*> ",
-                TransactionStatus::Error => b"sql!> ",
-            })?;
-            self.output.flush()?;
-            let line =
-                String::from_utf8(self.read_line().await?).map_err(|_| ShellError::Encoding)?;
+        'lines: loop {
+            let prompt = match self.session.status {
+                _ if !script.is_blank() => &script.prompt(),
+                TransactionStatus::Idle => "sql> ",
+                TransactionStatus::Transaction => "sql*> ",
+                TransactionStatus::Error => "sql!> ",
+            };
+            let line = String::from_utf8(self.read_line(Reading::Sql { prompt }).await?).ok();
+            // UTF-16 has zeros, which would end the statement early.
+            let line = line.filter(|line| !line.contains('\0')).ok_or(ShellError::Encoding)?;
             match line.trim() {
                 _ if line.is_empty() => break,
                 _ if !script.is_blank() => script.push(&line),
-                "\\q" | "quit" | "exit" => break,
-                "\\?" | "help" => writeln!(self.output, "{HELP}")?,
-                command if command.starts_with('\\') => self.execute(command).await?,
+                "quit" | "exit" => break,
+                "help" => script.push("\\?\n"),
                 _ => script.push(line.trim_start_matches('\u{feff}')),
             }
-            while let Some(statement) = script.next_statement() {
-                self.execute(&statement).await?;
+            while let Some(item) = script.next_item() {
+                if matches!(&item, Item::Command(command) if commands::is_quit(command))
+                    && self.settings.restriction.is_none()
+                {
+                    break 'lines;
+                }
+                let result = self.run_item(item, &mut script).await;
+                self.forgive(result)?;
             }
         }
         // At a terminal, an unfinished DELETE must not run because the user quits.
-        match script.into_rest().filter(|_| source == Source::File) {
-            Some(rest) => self.execute(&rest).await,
-            None => Ok(()),
+        let Some(rest) = script.take().filter(|_| !self.input.is_typed()) else { return Ok(()) };
+        let result = self.run_item(rest, &mut script).await;
+        self.forgive(result)
+    }
+
+    async fn run_item(&mut self, item: Item, script: &mut Script) -> Result {
+        match item {
+            Item::Command(command) => self.obey(&command, script).await,
+            Item::Statement(text, shape) if shape.is_copy_in() => self.copy_inline(&text).await,
+            Item::Statement(text, _) => self.execute(&text, Channel::Script).await,
+        }
+    }
+
+    /// Only the server's refusals can be passed over. After a failed `\c`, for example, the rest would
+    /// run in the wrong database.
+    fn forgive(&mut self, result: Result) -> Result {
+        match result {
+            Err(ShellError::Refused(error)) if !self.settings.stops_on_error => {
+                let place = self.input.place().map(|place| place + ": ").unwrap_or_default();
+                complain(format_args!("{place}{error}"));
+                self.failures += 1;
+                Ok(())
+            }
+            other => other,
         }
     }
 
     /// Empty at the end of the input.
-    async fn read_line(&mut self) -> Result<Vec<u8>> {
-        let mut line = Vec::new();
-        self.lines_read += 1;
-        tokio::select! {
-            read = self.input.read_until(b'\n', &mut line) => Ok(read.map(|_| line)?),
-            _ = self.interrupts.recv() => Err(ShellError::Interrupted),
+    async fn read_line(&mut self, reading: Reading<'_>) -> Result<Vec<u8>> {
+        self.output.flush()?;
+        if self.input.is_typed() {
+            // A Ctrl-C for the pager must not cancel the next statement.
+            tokio::task::yield_now().await;
+            self.interrupts = signal(SignalKind::interrupt())?;
         }
+        let line = self.input.read_line(reading);
+        unless_interrupted(&mut self.interrupts, line).await?
     }
+}
 
-    async fn execute(&mut self, command: &str) -> Result {
-        let text = match command {
-            "\\dt" => TABLES,
-            "\\l" => DATABASES,
-            _ if command.starts_with('\\') => return Err(ShellError::Unknown(command.into())),
-            _ => command,
-        };
-        self.connection.send(&Frontend::Query(Query::new(text.into())))?;
-        let (mut table, mut has_output, mut result) = (Table::new(self.style), false, Ok(()));
-        loop {
-            match self.receive(&mut result).await? {
-                Backend::RowDescription(columns) => {
-                    has_output = true;
-                    let names = columns.fields.into_iter().map(|column| Some(column.name));
-                    table.push(names.collect(), &mut self.output)?;
-                }
-                Backend::DataRow(row) => table.push(fields_of(&row)?, &mut self.output)?,
-                Backend::CopyOutResponse(_) => has_output = true,
-                Backend::CopyData(copied) => self.output.write_all(&copied.data)?,
-                Backend::CopyInResponse(_) => {
-                    let end = match self.send_data().await {
-                        Ok(()) => Frontend::CopyDone(CopyDone::new()),
-                        Err(error) => Frontend::CopyFail(CopyFail::new(error.to_string())),
-                    };
-                    self.connection.send(&end)?;
-                }
-                Backend::CommandComplete(_) if std::mem::take(&mut has_output) => {
-                    std::mem::replace(&mut table, Table::new(self.style))
-                        .finish(&mut self.output)?;
-                }
-                Backend::CommandComplete(done) => writeln!(self.output, "{}", done.tag)?,
-                Backend::NotificationResponse(it) => complain(format_args!(
-                    "NOTIFY {} from session {}: {}",
-                    it.channel, it.pid, it.payload
-                )),
-                Backend::NoticeResponse(notice) => complain(Report(notice.fields)),
-                Backend::ErrorResponse(error) => {
-                    result = Err(ClientError::Server(Report(error.fields)).into());
-                }
-                Backend::ReadyForQuery(ready) => {
-                    self.status = ready.status;
-                    return result.and(self.output.flush().map_err(Into::into));
-                }
-                _ => {}
-            }
-        }
-    }
-
-    /// Ctrl-C cancels the statement, and fails its `result` even if it comes too late, so that a
-    /// script stops. A second one ends the program.
-    async fn receive(&mut self, result: &mut Result) -> Result<Backend> {
-        loop {
-            tokio::select! {
-                message = self.connection.receive() => {
-                    if let (Err(_), Err(reason)) = (&message, result) {
-                        complain(reason);
-                    }
-                    return Ok(message?);
-                }
-                _ = self.interrupts.recv() => {}
-            }
-            if std::mem::replace(result, Err(ShellError::Interrupted)).is_err() {
-                return Err(io::Error::from(io::ErrorKind::Interrupted).into());
-            }
-            let canceller = self.connection.canceller()?;
-            tokio::spawn(async move { canceller.cancel().await.map_err(complain) });
-        }
-    }
-
-    async fn send_data(&mut self) -> Result {
-        let mut data = Vec::new();
-        loop {
-            let line = self.read_line().await?;
-            let is_end = line.is_empty() || (self.reads_script && line.trim_ascii_end() == b"\\.");
-            if is_end || data.len() >= COPY_BYTES {
-                let message = CopyData::new(std::mem::take(&mut data).into());
-                self.connection.send(&Frontend::CopyData(message))?;
-                self.connection.flush().await?;
-            }
-            if is_end {
-                return Ok(());
-            }
-            data.extend(line);
-        }
+async fn unless_interrupted<T>(
+    interrupts: &mut Signal,
+    work: impl Future<Output = T>,
+) -> Result<T> {
+    tokio::select! {
+        done = work => Ok(done),
+        _ = interrupts.recv() => Err(ShellError::Interrupted),
     }
 }

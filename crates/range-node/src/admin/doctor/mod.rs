@@ -24,7 +24,7 @@ use crate::guest::Guest;
 use crate::node_file::HEALING_DAYS;
 use crate::shared::Shared;
 use crate::tasks::unix_ms;
-use crate::{health, hello};
+use crate::{Address, health, hello};
 
 /// Also marks a node's own finding about clocks.
 const CLOCKS_REMEDY: &str = "synchronise the clocks (NTP): now() and certificates depend on them";
@@ -56,6 +56,10 @@ pub(crate) struct Description {
     /// The ranges whose replicas have lost rows, and wait for a copy.
     #[serde(deserialize_with = "hello::appended")]
     fenced: Vec<RangeId>,
+    #[serde(deserialize_with = "hello::appended")]
+    pub(super) guest_address: Option<String>,
+    #[serde(deserialize_with = "hello::appended")]
+    pub(super) http_address: Option<String>,
 }
 
 /// The answer of a node's peer port.
@@ -138,7 +142,14 @@ impl Description {
         findings.extend(salvages(shared));
         let replicas = node.iter().flat_map(|node| node.status().replicas);
         let fenced = replicas.filter(|it| it.is_fenced).map(|it| it.descriptor.id).collect();
-        Self { report: SelfReport::of(shared), findings, fenced }
+        let shown = |address: &Address| address.seen_like(shared.flags.advertised());
+        Self {
+            report: SelfReport::of(shared),
+            findings,
+            fenced,
+            guest_address: shared.guest.address().as_ref().map(shown),
+            http_address: Some(shown(&shared.flags.http_address)),
+        }
     }
 }
 
@@ -225,7 +236,7 @@ async fn visit(shared: &Shared, cluster: u64, node: &NodeRecord) -> Result<Visit
     let address = node.address.parse().map_err(|_| Refusal::UnknownNode(node.number))?;
     let sent = unix_ms();
     let reply = super::ask(&shared.dialer, &address, Some(cluster), &Order::Describe).await;
-    let Description { report, findings, fenced } =
+    let Description { report, findings, fenced, .. } =
         reply.map_err(|error| Refusal::Failed(error.to_string()))?.result?;
     // The node has read its clock at some moment of the call.
     let closest = report.unix_ms.max(sent).min(unix_ms());
@@ -255,8 +266,9 @@ fn examine(facts: &Facts<'_>, stopping: &[NodeNumber]) -> Diagnosis {
 
 pub(crate) async fn run(flags: &DoctorFlags) -> Result<(), NodeError> {
     let order = Order::Examine(flags.can_stop.clone());
+    let mut client = Client::new(&flags.cluster)?;
     let diagnosis =
-        Client::new(&flags.cluster)?.ask(&order).await.or_else(|error| match error {
+        client.ask(&order).await.inspect(|_| client.announce()).or_else(|error| match error {
             NodeError::Unreachable { .. } | NodeError::Refused(Refusal::Closed { .. }) => {
                 let remedy = "start the nodes, or name a running one in --peer-address";
                 let findings = vec![Finding::failure(error.to_string(), remedy)];

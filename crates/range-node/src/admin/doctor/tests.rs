@@ -176,7 +176,7 @@ fn one_wrong_clock_is_one_problem() {
 
 #[test]
 fn the_report_of_an_older_program_has_no_findings() {
-    let Description { report, findings, fenced } =
+    let Description { report, findings, fenced, .. } =
         postcard::from_bytes(&[0, 9, 0, 0, 0, 0, 0]).unwrap();
     assert!(report.unix_ms == 9 && findings.is_empty() && fenced.is_empty());
 }
