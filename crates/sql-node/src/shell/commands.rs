@@ -229,6 +229,7 @@ impl Shell {
             ));
         }
         let target = next_target(&self.session.target, arguments)?;
+        self.input.release_terminal();
         self.session = unless_interrupted(&mut self.interrupts, Session::open(target)).await??;
         self.confirm(&self.session.to_string())
     }
@@ -236,6 +237,7 @@ impl Shell {
     /// The unfinished statement, or else the last one.
     fn current(&mut self, script: &mut Script) -> String {
         let Some(Item::Statement(text, _)) = script.take() else { return self.previous.clone() };
+        self.input.remember(&text);
         text
     }
 
@@ -268,6 +270,7 @@ impl Shell {
             .into_iter()
             .find_map(variable)
             .unwrap_or("vi".into());
+        self.input.release_terminal();
         let edited = tempfile::NamedTempFile::with_suffix(".sql").and_then(|file| {
             fs::write(&file, &text)?;
             let line = format!("{editor} \"$0\"");

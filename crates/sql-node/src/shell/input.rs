@@ -4,9 +4,12 @@ use std::collections::VecDeque;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 
+use quorate_sql_client::Target;
 use tokio::fs::File;
 use tokio::io::{AsyncBufReadExt as _, BufReader, Stdin};
 
+use super::editor::Editor;
+use super::output::Screen;
 use super::{Result, ShellError};
 use crate::exit::complain;
 
@@ -38,6 +41,7 @@ pub(super) struct Input {
     is_terminal: bool,
     /// The scripts that run, the innermost last.
     sources: Vec<Source>,
+    editor: Option<Editor>,
     /// The further lines of a paste.
     pasted: VecDeque<String>,
 }
@@ -48,8 +52,14 @@ impl Input {
             stdin: BufReader::with_capacity(READ_BYTES, tokio::io::stdin()),
             is_terminal: io::stdin().is_terminal(),
             sources: Vec::new(),
+            editor: None,
             pasted: VecDeque::new(),
         }
+    }
+
+    /// Starts the line editor, if the terminal can show one.
+    pub(super) fn attend(&mut self) -> Result {
+        Editor::open().map(|editor| self.editor = editor)
     }
 
     /// Whether the next line comes from a person.
@@ -95,6 +105,22 @@ impl Input {
         Some(format!("line {lines_read}{name}"))
     }
 
+    pub(super) fn remember(&mut self, entry: &str) {
+        if let (Some(editor), []) = (&mut self.editor, &self.sources[..]) {
+            editor.remember(entry);
+        }
+    }
+
+    /// `None` within a file, which should not wait for a pager.
+    pub(super) fn screen(&mut self) -> Option<Screen> {
+        self.editor.as_mut().filter(|_| self.sources.is_empty())?.screen()
+    }
+
+    /// Gives the terminal its usual mode until the next prompt.
+    pub(super) fn release_terminal(&self) {
+        self.editor.iter().for_each(Editor::release);
+    }
+
     /// Makes this text the next lines from the keyboard.
     pub(super) fn paste(&mut self, text: &str) {
         let lines = text.strip_suffix('\n').unwrap_or(text).rsplit('\n');
@@ -107,7 +133,11 @@ impl Input {
         }
     }
 
-    pub(super) async fn read_line(&mut self, reading: Reading<'_>) -> Result<Vec<u8>> {
+    pub(super) async fn read_line(
+        &mut self,
+        reading: Reading<'_>,
+        target: &Target,
+    ) -> Result<Vec<u8>> {
         let mut line = Vec::new();
         if let (Some(source), Reading::Sql { .. } | Reading::Rows) =
             (self.sources.last_mut(), reading)
@@ -120,6 +150,10 @@ impl Input {
                 source.lines_read -= u64::from(line.is_empty());
                 return Ok(line);
             }
+        }
+        if let Some(editor) = self.editor.as_mut().filter(|_| self.pasted.is_empty()) {
+            let Some(text) = editor.read(reading, target)? else { return Ok(line) };
+            self.paste(&text);
         }
         if let Some(line) = self.pasted.pop_front() {
             return Ok(line.into());

@@ -6,6 +6,7 @@
 mod commands;
 mod copy;
 mod describe;
+mod editor;
 mod error;
 pub(crate) mod flags;
 mod input;
@@ -100,6 +101,7 @@ impl Shell {
         if self.is_single_transaction {
             return Err(ShellError::Impossible("--single-transaction needs -c, -f or a pipe"));
         }
+        self.input.attend()?;
         writeln!(self.output, "{}\n{HINT}", self.session)?;
         loop {
             let result = self.run_script().await;
@@ -196,6 +198,11 @@ impl Shell {
     }
 
     async fn run_item(&mut self, item: Item, script: &mut Script) -> Result {
+        let (Item::Statement(text, _) | Item::Command(text)) = &item;
+        self.input.remember(text);
+        let screen = self.input.screen();
+        self.settings.style.screen_width = screen.map(|screen| screen.width);
+        self.output.screen = screen;
         match item {
             Item::Command(command) => self.obey(&command, script).await,
             Item::Statement(text, shape) if shape.is_copy_in() => self.copy_inline(&text).await,
@@ -225,7 +232,7 @@ impl Shell {
             tokio::task::yield_now().await;
             self.interrupts = signal(SignalKind::interrupt())?;
         }
-        let line = self.input.read_line(reading);
+        let line = self.input.read_line(reading, &self.session.target);
         unless_interrupted(&mut self.interrupts, line).await?
     }
 }

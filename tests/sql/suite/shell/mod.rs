@@ -3,6 +3,7 @@
 mod beside_psql;
 mod clusters;
 mod files;
+mod keyboard;
 mod reconnection;
 mod terminal;
 
