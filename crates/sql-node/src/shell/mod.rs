@@ -3,6 +3,7 @@
 //! `input` reads lines, and `script` cuts them into statements and backslash commands. `statement`
 //! runs the former on the `session`, and `commands` the latter.
 
+mod built_in;
 mod commands;
 mod copy;
 mod describe;

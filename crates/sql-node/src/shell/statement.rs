@@ -6,6 +6,7 @@ use std::time::Instant;
 use quorate_sql_client::messages::simplequery::Query;
 use quorate_sql_client::{Answer, Backend, ClientError, Frontend, Report, fields_of};
 
+use super::built_in::qualified;
 use super::copy::Channel;
 use super::error::explain;
 use super::{Result, Shell, ShellError};
@@ -71,7 +72,8 @@ impl Shell {
 
     /// Runs a query of the shell itself.
     pub(super) async fn ask(&mut self, text: &str) -> Result<Answer> {
-        let mut exchange = Exchange::new(text, Channel::Script);
+        let text = qualified(text);
+        let mut exchange = Exchange::new(&text, Channel::Script);
         exchange.answer = Some(Answer::default());
         self.perform(&mut exchange).await?;
         Ok(exchange.answer.unwrap_or_default())

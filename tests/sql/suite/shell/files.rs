@@ -35,6 +35,8 @@ async fn scripts_have_files_formats_and_descriptions() {
 }
 
 async fn describe(user: &User) {
+    let closer = "CREATE FUNCTION format(text, name, text) RETURNS text RETURN 'not built in'";
+    user.output(&[], closer).await;
     let text = user
         .output(&["-A"], &format!("{DESCRIPTIONS} \\dt+ \\l+ \\dx \\df+ \\d a_pkey \\dt;"))
         .await;

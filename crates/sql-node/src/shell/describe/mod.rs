@@ -10,6 +10,7 @@ use quorate_sql_client::Answer;
 use quorate_sql_types::quote_literal;
 
 use self::pattern::Filter;
+use super::built_in::qualified;
 use super::copy::Channel;
 use super::{Result, Shell, ShellError};
 use crate::table::{Column, Style, Table, printable_lines};
@@ -25,8 +26,12 @@ impl Shell {
         let unknown = || ShellError::Unknown(command.into());
         let is_for_script = !self.settings.style.is_terminal;
         match (command, arguments) {
-            ("dt", []) if is_for_script => return self.execute(TABLES, Channel::Script).await,
-            ("l", []) if is_for_script => return self.execute(DATABASES, Channel::Script).await,
+            ("dt", []) if is_for_script => {
+                return self.execute(&qualified(TABLES), Channel::Script).await;
+            }
+            ("l", []) if is_for_script => {
+                return self.execute(&qualified(DATABASES), Channel::Script).await;
+            }
             (_, [_, _, ..]) => return Err(unknown()),
             _ => {}
         }

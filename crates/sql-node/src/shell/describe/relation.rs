@@ -27,7 +27,7 @@ const SECTIONS: [Section; 9] = [
         query: r#"SELECT concat('"', relname, '" ', CASE WHEN indisprimary THEN 'PRIMARY KEY, '
             WHEN EXISTS (SELECT FROM pg_constraint WHERE conindid = c.oid AND contype = 'u')
             THEN 'UNIQUE CONSTRAINT, ' WHEN indisunique THEN 'UNIQUE, ' END,
-            substring(pg_get_indexdef(c.oid, 0, true) FROM ' USING (.*)'),
+            substring(pg_get_indexdef(c.oid, 0, true), ' USING (.*)'),
             CASE WHEN NOT indisvalid THEN ' INVALID' END)
             FROM pg_index JOIN pg_class c ON c.oid = indexrelid WHERE indrelid = $1
             ORDER BY indisprimary DESC, relname"#,
@@ -54,7 +54,7 @@ const SECTIONS: [Section; 9] = [
     Section {
         title: "Triggers",
         kinds: "rpv",
-        query: "SELECT concat(substring(pg_get_triggerdef(oid, true) FROM ' TRIGGER (.*)'),
+        query: "SELECT concat(substring(pg_get_triggerdef(oid, true), ' TRIGGER (.*)'),
             CASE tgenabled WHEN 'D' THEN ' (disabled)' WHEN 'R' THEN ' (on replicas only)'
             WHEN 'A' THEN ' (always)' END)
             FROM pg_trigger WHERE tgrelid = $1 AND NOT tgisinternal ORDER BY tgname",

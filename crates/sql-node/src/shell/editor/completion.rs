@@ -7,6 +7,7 @@ use quorate_sql_types::quote_literal;
 use rustyline::completion::{Completer, FilenameCompleter};
 use rustyline::{Context, Helper, highlight, hint, validate};
 
+use crate::shell::built_in::qualified;
 use crate::shell::commands::HELP;
 use crate::shell::script::is_word;
 
@@ -37,10 +38,10 @@ impl Completion {
     /// Uses a session of its own, so that Tab can neither fail a transaction nor take its snapshot.
     fn names(&self, query: &str, prefix: &str) -> Vec<String> {
         let prefix = if prefix.contains('"') { prefix.into() } else { prefix.to_ascii_lowercase() };
-        let query = format!(
+        let query = qualified(&format!(
             "SELECT DISTINCT name FROM ({query}) AS names (name) WHERE starts_with(name, {}) LIMIT 1000",
             quote_literal(&prefix)
-        );
+        ));
         let ask = || {
             let runtime =
                 tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
