@@ -44,10 +44,15 @@ pub(crate) enum ClusterError {
     #[error("the server at {0} does not name its peer port: pass --peer-address")]
     NoPeerPort(String),
     #[error(
-        "{URL_VARIABLE} names another cluster than the one at {PEER_ADDRESS}: choose with --url or \
-         --peer-address"
+        "a variable or `quorate dev` names another cluster than the one at {PEER_ADDRESS}: choose \
+         with --url or --peer-address"
     )]
     Ambiguous,
+    #[error(
+        "no cluster answers at {PEER_ADDRESS}. To change the cluster of {URL_VARIABLE} without a \
+         terminal, pass that URL as --url"
+    )]
+    Unconfirmed,
 }
 
 impl Failure for ClusterError {

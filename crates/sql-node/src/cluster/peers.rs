@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use quorate_range_node::{AdminCommand, ClusterFlags, InitFlags, PEER_ADDRESS, cluster_at};
 use quorate_sql_client::{ClientError, Identity, Target};
 
-use super::{ClusterError, Origin, Port, Result, Surroundings};
+use super::{Choice, ClusterError, Origin, Port, Result, Surroundings};
 use crate::exit::{complain, finish};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -13,6 +13,19 @@ enum Purpose {
     Found,
     Examine,
     Change,
+}
+
+#[derive(Clone, Copy)]
+enum Caller {
+    /// A person, or a script that has inherited the terminal.
+    Terminal,
+    Script,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Route {
+    Default,
+    Named,
 }
 
 pub(crate) fn init(mut flags: InitFlags) -> ExitCode {
@@ -38,32 +51,53 @@ async fn aim(flags: &mut ClusterFlags, purpose: Purpose) -> Result {
     }
     let choice = around.choose(flags.url.as_deref(), Port::Peer)?;
     choice.warning.iter().for_each(complain);
-    match choice.origin {
-        Origin::Default => {}
+    let is_implied = flags.url.is_none();
+    let caller = match choice.origin {
+        Origin::Default => return Ok(()),
         // `dev` founds its own cluster, so another one is meant.
-        Origin::Dev { .. } if purpose == Purpose::Found && flags.url.is_none() => {}
-        Origin::Dev { peers } => flags.peer_address = peers,
-        Origin::UrlVariable if !around.is_terminal => {
-            aim_script(flags, &choice.target, purpose).await?
-        }
-        _ => locate(flags, &choice.target).await?,
+        Origin::Dev { .. } if purpose == Purpose::Found && is_implied => return Ok(()),
+        Origin::UrlVariable if !around.is_terminal => Caller::Script,
+        _ if around.is_terminal && purpose == Purpose::Change && is_implied => Caller::Terminal,
+        _ => return follow(flags, choice).await,
+    };
+    let local = cluster_at(flags).await;
+    let followed = follow(flags, choice).await;
+    if followed.is_ok() && flags.id.is_none() {
+        flags.id = cluster_at(flags).await;
+    }
+    if route(purpose, caller, local, followed.map(|()| flags.id))? == Route::Default {
+        flags.peer_address.clear();
     }
     Ok(())
 }
 
-/// Earlier releases ignored the variable here. Their scripts must never change another cluster.
-async fn aim_script(flags: &mut ClusterFlags, target: &Target, purpose: Purpose) -> Result {
-    let Some(local) = cluster_at(flags).await else { return locate(flags, target).await };
-    match locate(flags, target).await {
-        // The script's flags may not suffice for the advertised address.
-        Ok(()) if flags.id == Some(local) => flags.peer_address.clear(),
-        Ok(()) if purpose == Purpose::Change => return Err(ClusterError::Ambiguous),
-        Err(error @ ClusterError::NoPeerPort(_)) => {
-            complain(format_args!("warning: using {PEER_ADDRESS}, since {error}"));
-        }
-        other => other?,
-    }
+async fn follow(flags: &mut ClusterFlags, choice: Choice) -> Result {
+    let Origin::Dev { peers } = choice.origin else { return locate(flags, &choice.target).await };
+    flags.peer_address = peers;
     Ok(())
+}
+
+/// Chooses between the `local` cluster at the default address, and the one that the surroundings have
+/// `named`. Earlier releases knew only the former, and their scripts must never change another.
+fn route(
+    purpose: Purpose,
+    caller: Caller,
+    local: Option<u64>,
+    named: Result<Option<u64>>,
+) -> Result<Route> {
+    match (named, purpose, caller) {
+        // The script's flags may not suffice for the advertised address.
+        (Ok(Some(id)), ..) if local == Some(id) => Ok(Route::Default),
+        (Ok(_), Purpose::Change, _) if local.is_some() => Err(ClusterError::Ambiguous),
+        (Ok(_), Purpose::Change, Caller::Script) => Err(ClusterError::Unconfirmed),
+        (Ok(_), ..) => Ok(Route::Named),
+        (Err(error), Purpose::Examine, Caller::Script)
+        | (Err(error @ ClusterError::NoPeerPort(_)), _, Caller::Script) => {
+            complain(format_args!("warning: using {PEER_ADDRESS} instead of the URL: {error}"));
+            Ok(Route::Default)
+        }
+        (Err(error), ..) => Err(error),
+    }
 }
 
 /// Also notes the cluster's ID: seen through a tunnel, the peer address can be another cluster's.
@@ -76,4 +110,27 @@ pub(crate) async fn locate(flags: &mut ClusterFlags, target: &Target) -> Result 
     flags.peer_address = vec![identity.peer_address.parse().map_err(|_| unknown())?];
     flags.id = identity.cluster;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn surroundings_do_not_redirect_a_change() {
+        let change = |caller, local| route(Purpose::Change, caller, local, Ok(Some(1))).ok();
+        assert_eq!(change(Caller::Script, Some(1)), Some(Route::Default));
+        assert_eq!(change(Caller::Script, Some(2)), None);
+        assert_eq!(change(Caller::Script, None), None);
+        assert_eq!(change(Caller::Terminal, Some(2)), None);
+        assert_eq!(change(Caller::Terminal, None), Some(Route::Named));
+    }
+
+    #[test]
+    fn only_the_doctor_passes_over_a_url_that_fails() {
+        let failed = || Err(ClusterError::Client(ClientError::Protocol));
+        let script = |purpose| route(purpose, Caller::Script, Some(1), failed()).ok();
+        assert_eq!(script(Purpose::Examine), Some(Route::Default));
+        assert_eq!(script(Purpose::Change), None);
+    }
 }
