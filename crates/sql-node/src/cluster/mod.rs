@@ -137,7 +137,7 @@ impl Surroundings {
             Some("env") => self.with_variables(self.local()?),
             Some(url) if flag.is_some() => self.parse(url, Origin::Flag),
             Some(url) => self.parse(url, Origin::UrlVariable),
-            None if self.is_terminal => self.with_variables(self.dev().or_else(|_| self.local())?),
+            None if self.is_terminal => self.for_terminal(port),
             None => self.for_script(port),
         }
     }
@@ -171,6 +171,17 @@ impl Surroundings {
             if let Some(value) = self.get(name) {
                 choice.target.set(parameter, value).map_err(|_| ClusterError::Variable(name))?;
             }
+        }
+        Ok(choice)
+    }
+
+    /// A script inherits its terminal, so a command does not leave the default in silence.
+    fn for_terminal(&self, port: Port) -> Result<Choice> {
+        let mut choice = self.with_variables(self.dev().or_else(|_| self.local())?)?;
+        let (hosts, database) = (choice.target.addresses(), choice.target.database());
+        let is_default = database == "postgres" && hosts.iter().any(|host| host == SQL_ADDRESS);
+        if port == Port::Sql && !is_default {
+            choice.warning = Some(format!("using database {database} at {}", hosts.join(",")));
         }
         Ok(choice)
     }
@@ -275,5 +286,7 @@ mod tests {
         let terminal = |variable| Surroundings { variable, dev: dev("d:1"), is_terminal: true };
         check(&terminal(postgres), "a:5432,[::1]:5432", None);
         check(&terminal(|_| None), "d:1", None);
+        let warning = terminal(postgres).choose(None, Port::Sql).unwrap().warning;
+        assert_eq!(warning.unwrap(), "using database postgres at a:5432,[::1]:5432");
     }
 }
