@@ -10,7 +10,7 @@ use tokio::io::AsyncReadExt as _;
 
 use super::commands::{first_argument, path_of};
 use super::input::Reading;
-use super::script::{is_word, unquoted};
+use super::script::{Item, Script, is_word, unquoted};
 use super::statement::{Exchange, show_aside};
 use super::{Result, Shell, ShellError, unless_interrupted};
 use crate::exit::complain;
@@ -94,7 +94,7 @@ impl Shell {
                     "\\copy runs no program: use a pipe and pstdin or pstdout",
                 ));
             }
-            "stdin" if is_import => return self.copy_inline(&statement).await,
+            "stdin" if is_import => Channel::Script,
             "stdin" | "stdout" | "pstdin" | "pstdout" => Channel::Standard,
             _ if is_import => {
                 let file =
@@ -107,14 +107,18 @@ impl Shell {
                 Channel::ToFile { path, file }
             }
         };
-        self.perform(&mut Exchange::new(&statement, channel)).await
+        self.perform_or_skip_rows(&statement, channel).await
     }
 
     /// If a script continues after a refusal, the rows must not run as statements.
-    pub(super) async fn copy_inline(&mut self, statement: &str) -> Result {
-        let mut exchange = Exchange::new(statement, Channel::Script);
+    pub(super) async fn perform_or_skip_rows(&mut self, text: &str, channel: Channel) -> Result {
+        let mut exchange = Exchange::new(text, channel);
         let result = self.perform(&mut exchange).await;
-        if matches!(result, Err(ShellError::Refused(_))) && !self.settings.stops_on_error {
+        let has_rows = |item| matches!(item, Item::Statement(_, shape) if shape.is_copy_in());
+        if matches!((&result, &exchange.channel), (Err(ShellError::Refused(_)), Channel::Script))
+            && !self.settings.stops_on_error
+            && Script::split(text).any(has_rows)
+        {
             while !exchange.has_read_rows && self.input.has_more() {
                 self.read_rows(&mut exchange).await?;
             }

@@ -147,8 +147,10 @@ impl Shell {
         if !text.starts_with('\\') {
             return self.execute(text, Channel::Standard).await;
         }
-        for item in Script::split(text) {
-            self.run_item(item, &mut Script::default()).await?;
+        let mut script = Script::default();
+        script.push(text);
+        while let Some(item) = script.next_item().or_else(|| script.take()) {
+            self.run_item(item, &mut script).await?;
         }
         Ok(())
     }
@@ -206,7 +208,6 @@ impl Shell {
         self.output.screen = screen;
         match item {
             Item::Command(command) => self.obey(&command, script).await,
-            Item::Statement(text, shape) if shape.is_copy_in() => self.copy_inline(&text).await,
             Item::Statement(text, _) => self.execute(&text, Channel::Script).await,
         }
     }

@@ -67,7 +67,7 @@ impl Shell {
     /// Runs the user's statements, and prints their results.
     pub(super) async fn execute(&mut self, text: &str, channel: Channel) -> Result {
         text.clone_into(&mut self.previous);
-        self.perform(&mut Exchange::new(text, channel)).await
+        self.perform_or_skip_rows(text, channel).await
     }
 
     /// Runs a query of the shell itself.

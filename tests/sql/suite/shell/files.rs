@@ -18,6 +18,7 @@ async fn scripts_have_files_formats_and_descriptions() {
     describe(user).await;
     copy(user).await;
     stop_or_continue(user).await;
+    run_nothing_else(user).await;
     let row = "SELECT 1.50 a, 'NaN'::float8 a, true b, NULL c, '[1,\n2]'::json d, '\"日本' e";
     let object = r#"{"a": 1.50, "a_2": "NaN", "b": true, "c": null, "d": [1, 2], "e": "\"日本"}"#;
     assert_eq!(user.output(&["--json"], &format!("BEGIN; {row}; END")).await.trim(), object);
@@ -84,4 +85,15 @@ async fn stop_or_continue(user: &User) {
     let ended = user.pipe(&["-At", "--keep-going", "-f", "bad"], "").await;
     assert_fails(&ended, "2 of the statements failed");
     assert_eq!(ended.stdout, "2\n");
+}
+
+async fn run_nothing_else(user: &User) {
+    let flags = ["-Atqc", "SELECT 1", "-c", r"\timing off \\ SELECT 2 \g \\ SELECT 3 \r"];
+    assert_eq!(user.output(&flags, "").await, "1\n2\n");
+    let script = "SELECT 1; COPY a FROM stdin;\n\\.\n\\g\n\\.\n";
+    assert_eq!(user.output(&["-At"], script).await, "1\nCOPY 0\nCOPY 0\n");
+    for copy in [r"RESET ALL \; COPY nope FROM stdin;", r"COPY nope FROM stdin \g"] {
+        let script = format!("{copy}\nSELECT 1;\n\\.\nSELECT 2;");
+        assert_eq!(user.pipe(&["-Atq", "--keep-going"], &script).await.stdout, "2\n");
+    }
 }
