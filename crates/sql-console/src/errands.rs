@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use quorate_sql::{Bind, Cause, Client as _, Named, Request, Response, Service, Session};
 use quorate_sql_store::ClusterEvent;
+use quorate_sql_types::SqlError;
 use quorate_sql_types::text::from_utf8;
-use quorate_sql_types::{SqlError, SqlState};
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::Semaphore;
@@ -23,6 +23,13 @@ use crate::{Peer, events};
 const LOCK_TIMEOUT: (&str, &str) = ("lock_timeout", "5s");
 /// No user's object can stand in for a built-in one.
 const BUILT_IN_NAMES: (&str, &str) = ("search_path", "pg_catalog");
+/// A role's defaults must not end hours of work.
+const BACKUP_SETTINGS: [(&str, &str); 4] = [
+    ("statement_timeout", "0"),
+    ("transaction_timeout", "0"),
+    ("default_transaction_isolation", "read committed"),
+    BUILT_IN_NAMES,
+];
 const TIME_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Deserialize)]
@@ -48,12 +55,12 @@ pub(crate) async fn run(
     peer: Peer,
     backups: &Arc<Semaphore>,
 ) -> Result<Value, Refusal> {
-    let settings = match work {
-        Work::Statement { .. } => [LOCK_TIMEOUT, BUILT_IN_NAMES],
-        Work::Plan { .. } => [LOCK_TIMEOUT, ("default_transaction_read_only", "on")],
-        Work::Backup { .. } => [("statement_timeout", "0"), BUILT_IN_NAMES],
+    let settings: &[(&str, &str)] = match work {
+        Work::Statement { .. } => &[LOCK_TIMEOUT, BUILT_IN_NAMES],
+        Work::Plan { .. } => &[LOCK_TIMEOUT, ("default_transaction_read_only", "on")],
+        Work::Backup { .. } => &BACKUP_SETTINGS,
     };
-    let mut session = match open_session(service, ticket, database, peer, &settings).await? {
+    let mut session = match open_session(service, ticket, database, peer, settings).await? {
         Ok(session) => Box::new(session),
         Err(error) => return Ok(failure(&error).into_json()),
     };
@@ -65,12 +72,14 @@ pub(crate) async fn run(
             let parameters = vec![location, Some(incremental.to_string())];
             let requests = with_parameters("SELECT quorate.backup($1, $2)", parameters);
             let (store, user) = (service.store().clone(), ticket.user.clone());
+            // A user without the right must not fill the list of events.
+            let has_right = service.is_superuser(&user);
             // It continues when the page closes, so its outcome is also an event.
             let backup = tokio::spawn(async move {
                 let (_place, output) = (place, converse(&mut session, requests).await);
-                backup_event(&user, &output)
-                    .into_iter()
-                    .for_each(|event| store.record_event(event));
+                if has_right {
+                    store.record_event(backup_event(&user, &output));
+                }
                 output.into_json()
             });
             return backup.await.map_err(|_| Refusal::Starting);
@@ -131,14 +140,12 @@ fn failure(error: &SqlError) -> Output {
     output
 }
 
-/// A user without the right cannot fill the list of events.
-fn backup_event(user: &str, output: &Output) -> Option<ClusterEvent> {
+fn backup_event(user: &str, output: &Output) -> ClusterEvent {
     match &output.error {
-        None => Some(events::news("backup", format!("A backup by {user} is complete"))),
-        Some(error) if error.code == SqlState::INSUFFICIENT_PRIVILEGE => None,
+        None => events::news("backup", format!("A backup by {user} is complete")),
         Some(error) => {
             let reason = shortened(error.message.as_bytes());
-            Some(events::trouble("backup", format!("A backup by {user} failed: {reason}")))
+            events::trouble("backup", format!("A backup by {user} failed: {reason}"))
         }
     }
 }

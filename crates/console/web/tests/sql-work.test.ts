@@ -187,6 +187,16 @@ test("a blocker is ended with the right to do so, and the wait and the conflict 
     await shows(card(page, "Plan"), "permission denied for table accounts");
   }));
 
+test("a role's time limit does not end its backup", async () => {
+  await first.sql("CREATE USER bo SUPERUSER PASSWORD 'x'");
+  await first.sql("ALTER USER bo SET transaction_timeout = 1");
+  await visitAs("bo", async (page) => {
+    await open(page, "Events");
+    const backup = { location: join(sandbox.directory, "unhurried"), incremental: false };
+    assert.match(await call(page, "errand", { database: "postgres", backup }), /SELECT 1/);
+  });
+});
+
 test("a superuser starts a backup, which outlasts its page", () =>
   visitAs(
     "postgres",
@@ -238,6 +248,8 @@ test("a monitor sees resources, roles and settings, but starts no backup", () =>
     const backup = { location: join(sandbox.directory, "refused"), incremental: false };
     assert.match(await call(page, "errand", { database: "postgres", backup }), /42501/);
     assert(!existsSync(backup.location));
+    await call(page, "errand", { database: "postgres", backup: { ...backup, location: "\0" } });
+    assert.doesNotMatch(await call(page, "report", { events: {} }), /backup by oncall/);
   }));
 
 test("a plain role gets nothing beyond its rights", () =>
