@@ -1,12 +1,10 @@
-//! Running statements, lock waits and slow statements, hidden as in `pg_stat_activity`.
+//! Running statements and lock waits, hidden as in `pg_stat_activity`.
 
 use std::collections::BTreeMap;
 
-use futures_util::future::{join, join_all};
+use futures_util::future::join_all;
 use quorate_sql_schema::{Catalog, Rights, oids};
-use quorate_sql_store::{
-    LockReport, LockTarget, SessionReport, SessionState, StatementKey, StatementTotals, Store,
-};
+use quorate_sql_store::{LockReport, LockTarget, SessionReport, SessionState, Store};
 use quorate_sql_types::{Oid, Timestamp};
 use serde_json::{Value, json};
 
@@ -22,12 +20,11 @@ pub(crate) struct Work {
     sessions: Vec<SessionReport>,
     /// For the sessions that have waited longest.
     blockers: BTreeMap<i32, Vec<i32>>,
-    slowest: Vec<(StatementKey, StatementTotals)>,
 }
 
 impl Work {
     pub(crate) async fn of(store: &Store) -> Self {
-        let (mut sessions, statements) = join(store.sessions(), store.statements(ROWS_MAX)).await;
+        let mut sessions = store.sessions().await;
         let now =
             Timestamp::from_unix_micros(store.node().runtime().unix_ms().cast_signed() * 1000);
         sessions.sort_by_key(|it| it.activity.state_changed);
@@ -36,10 +33,7 @@ impl Work {
         let asked = Vec::from_iter(waiting.iter().map(|it| store.blockers(it, &sessions)));
         let found = join_all(asked).await;
         let blockers = waiting.iter().map(|it| it.process_id).zip(found).collect();
-        let mut slowest = Vec::from_iter(statements);
-        slowest.sort_by(|(_, one), (_, other)| other.mean_ms().total_cmp(&one.mean_ms()));
-        slowest.truncate(ROWS_MAX);
-        Self { now, sessions, blockers, slowest }
+        Self { now, sessions, blockers }
     }
 
     pub(crate) fn seen_with(&self, catalog: &Catalog, rights: &Rights<'_>) -> Value {
@@ -57,23 +51,11 @@ impl Work {
             .sessions
             .iter()
             .filter(|it| it.activity.state != SessionState::Idle && may_watch(rights, it.user));
-        let slowest = self.slowest.iter().map(|(key, totals)| {
-            json!({
-                "text": may_watch(rights, key.user).then_some(&totals.text),
-                "user": catalog.role(key.user).map(|it| &it.name),
-                "database": catalog.database(key.database).map(|it| &it.name),
-                "calls": totals.calls,
-                "rows": totals.rows,
-                "mean_ms": totals.mean_ms(),
-                "max_ms": totals.max_ms,
-            })
-        });
         json!({
             "session_count": self.sessions.len(),
             "wait_count": self.sessions.iter().filter_map(awaited).count(),
             "waits": Vec::from_iter(waits),
             "running": Vec::from_iter(busy.take(ROWS_MAX).map(shown)),
-            "slowest": Vec::from_iter(slowest),
         })
     }
 

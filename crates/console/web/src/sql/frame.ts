@@ -111,7 +111,6 @@ export interface Activity {
   wait_count: number;
   waits: { waiter: Session; lock: string; blockers: Session[] }[];
   running: Session[];
-  slowest: (Statement & Record<"calls" | "rows" | "mean_ms" | "max_ms", number>)[];
 }
 
 export interface Statement {
