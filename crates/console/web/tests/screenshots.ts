@@ -140,6 +140,8 @@ async function growth(page: Page, node: SqlNode) {
   await shows(card(page, "Moves"), "Moves from");
   await save(page, "sql-console", "light", 960);
   await open(page, "Ranges");
+  // The first frames may still have estimated sizes.
+  await shows(card(page, "Tables"), /products[34]\d\d KiB/);
   await page.locator(".map .arriving").first().waitFor();
   await save(page, "sql-ranges", "dark", 760);
 }
