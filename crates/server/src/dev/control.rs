@@ -49,7 +49,7 @@ pub(crate) fn control(options: &DevOptions, control: &Control) -> Result<(), Dev
             Err(DevError::NotRunning(_) | DevError::NotDone(_))
                 if matches!(control, Control::Wait) && began.elapsed() < START_PATIENCE =>
             {
-                std::thread::sleep(START_PAUSE)
+                std::thread::sleep(START_PAUSE);
             }
             result => return result,
         }

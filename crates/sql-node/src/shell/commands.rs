@@ -148,7 +148,7 @@ impl Shell {
             ("copy" | "COPY", _) => self.copy(rest).await?,
             ("i" | "include", [file]) => self.run_file(&path_of(file)?).await?,
             ("ir" | "include_relative", [file]) => {
-                self.run_file(&self.input.beside(&path_of(file)?)).await?
+                self.run_file(&self.input.beside(&path_of(file)?)).await?;
             }
             ("echo" | "warn", words) => {
                 let words = words.iter().map(|word| unquote(word, &['\'']));
@@ -164,7 +164,7 @@ impl Shell {
             ("x" | "t" | "a" | "timing", value @ ([] | [_])) => self.set(name, value)?,
             ("pset", [setting, value @ ..]) if value.len() < 2 => self.set(setting, value)?,
             ("set", [setting @ "ON_ERROR_STOP", value @ ..]) if value.len() < 2 => {
-                self.set(setting, value)?
+                self.set(setting, value)?;
             }
             ("set" | "unset" | "gset", _) => {
                 return Err(ShellError::Impossible("the only variable is ON_ERROR_STOP: use psql"));

@@ -61,7 +61,7 @@ impl Shape {
             ")" => self.parentheses = self.parentheses.saturating_sub(1),
             _ if self.parentheses > 0 => {}
             _ if is("begin") && self.is_routine() || is("case") && self.blocks > 0 => {
-                self.blocks += 1
+                self.blocks += 1;
             }
             _ if is("end") => self.blocks = self.blocks.saturating_sub(1),
             _ => self.names_stdin |= is("stdin"),

@@ -92,7 +92,7 @@ impl Session {
         let mut connection = loop {
             match Connection::open(&self.target).await {
                 Err(error) if is_passing(&error) && Instant::now() < deadline => {
-                    sleep(RECONNECT_PAUSE).await
+                    sleep(RECONNECT_PAUSE).await;
                 }
                 opened => break opened?,
             }
