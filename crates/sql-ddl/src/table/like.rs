@@ -30,10 +30,10 @@ impl Editor<'_, '_> {
         included: &'a [Inclusion],
         sources: &mut Vec<Option<ValueSource>>,
     ) -> Result<Model<'a>> {
-        let relation = self
-            .context
-            .open_with(name, TableLock::AccessShare, Wait::Block, Some(Privileges::SELECT))
-            .await?;
+        let is_type = matches!(self.context.find(name)?, Relation::Composite(_));
+        let needed = if is_type { Privileges::USAGE } else { Privileges::SELECT };
+        let relation =
+            self.context.open_with(name, TableLock::AccessShare, Wait::Block, Some(needed)).await?;
         if !matches!(relation, Relation::Table(_) | Relation::View(_) | Relation::Composite(_)) {
             return Err(error!(
                 WRONG_OBJECT_TYPE,
