@@ -224,7 +224,11 @@ fn explain(tokens: &mut Tokens<'_>) -> Result<Utility> {
     if !tokens.peek_query() && !tokens.peek("execute") {
         return Err(tokens.syntax_error());
     }
-    Ok(Utility::Explain { options, statement: Box::new(tokens.statement()?) })
+    match tokens.statement()? {
+        // Such as SELECT INTO, which begins like a query.
+        Statement::Ddl(_) => Err(tokens.unsupported("EXPLAIN of this statement")),
+        statement => Ok(Utility::Explain { options, statement: statement.into() }),
+    }
 }
 
 fn option(tokens: &mut Tokens<'_>) -> Result<CommandOption> {
