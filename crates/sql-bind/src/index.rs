@@ -6,20 +6,47 @@ use quorate_sql_parser::ast::{self, Arbiter};
 use quorate_sql_plan::expr::{Expr, Op, Vars};
 use quorate_sql_plan::tree::{ComputedIndex, Definition, Kind, Node, Scan};
 use quorate_sql_schema::{Index, IndexKind, KeySource, Privileges, Table};
-use quorate_sql_types::Result;
+use quorate_sql_types::{Category, Result};
 
 use crate::names::Clause;
 use crate::target::Target;
 use crate::{Binder, Purpose, error};
 
+const UTC_NAMES: [&str; 4] = ["UTC", "Etc/UTC", "GMT", "Etc/GMT"];
+
 impl<'a> Binder<'a> {
     pub(crate) fn scan(&mut self, table: &'a Arc<Table>, alias: &str, row: Vars) -> Result<Node> {
         let mut scan = Scan::new(table, alias, row);
         if table.indexes.iter().any(Index::is_computed) && self.printer.is_none() {
-            scan.computed =
-                Some(self.without_running(|binder| binder.computed_indexes(table, row))?.into());
+            let mut computed =
+                self.without_running(|binder| binder.computed_indexes(table, row))?;
+            for (index, computed) in table.indexes.iter().zip(&mut computed) {
+                if self.may_depend_on_zone(index) {
+                    self.plan.is_cacheable = false;
+                    // Its keys were computed in UTC. No condition implies FALSE, so no plan uses it.
+                    if !UTC_NAMES.contains(&self.scope.format.settings().time_zone.name()) {
+                        computed.predicate = Expr::truth(false);
+                    }
+                }
+            }
+            scan.computed = Some(computed.into());
         }
         Ok(Node::leaf(Kind::Scan(scan.into())))
+    }
+
+    /// Applications often declare a function on times IMMUTABLE although it reads the session's zone.
+    fn may_depend_on_zone(&self, index: &Index) -> bool {
+        let keys = index.columns.iter().filter_map(|key| match &key.source {
+            KeySource::Expression(expression) => Some(&expression.sql),
+            KeySource::Column(_) => None,
+        });
+        let calls = keys.chain(&index.predicate).flat_map(|sql| &sql.routines);
+        calls.filter_map(|call| self.scope.catalog.routine(call.oid)).any(|routine| {
+            let mut types =
+                routine.parameters.iter().map(|parameter| parameter.ty).chain([routine.result]);
+            types.any(|ty| ty.leaf().category() == Category::DateTime)
+                && !routine.settings.iter().any(|setting| setting.name == "TimeZone")
+        })
     }
 
     fn computed_indexes(&mut self, table: &'a Table, row: Vars) -> Result<Vec<ComputedIndex>> {
