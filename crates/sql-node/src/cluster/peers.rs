@@ -91,8 +91,8 @@ fn route(
         (Ok(_), Purpose::Change, _) if local.is_some() => Err(ClusterError::Ambiguous),
         (Ok(_), Purpose::Change, Caller::Script) => Err(ClusterError::Unconfirmed),
         (Ok(_), ..) => Ok(Route::Named),
-        (Err(error), Purpose::Examine, Caller::Script)
-        | (Err(error @ ClusterError::NoPeerPort(_)), _, Caller::Script) => {
+        // A script runs `recover` just when hosts are down.
+        (Err(error), _, Caller::Script) => {
             complain(format_args!("warning: using {PEER_ADDRESS} instead of the URL: {error}"));
             Ok(Route::Default)
         }
@@ -127,10 +127,10 @@ mod tests {
     }
 
     #[test]
-    fn only_the_doctor_passes_over_a_url_that_fails() {
+    fn a_script_keeps_the_default_if_its_url_fails() {
         let failed = || Err(ClusterError::Client(ClientError::Protocol));
         let script = |purpose| route(purpose, Caller::Script, Some(1), failed()).ok();
         assert_eq!(script(Purpose::Examine), Some(Route::Default));
-        assert_eq!(script(Purpose::Change), None);
+        assert_eq!(script(Purpose::Change), Some(Route::Default));
     }
 }
