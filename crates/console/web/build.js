@@ -13,9 +13,16 @@ function pathOf(name) {
   return `${name.startsWith("sql") ? SQL_DIST : DIST}/${name}`;
 }
 
-/** The licence of a bundled library, as a comment. */
-function licence(name) {
-  return `/*! ${name}\n${readFileSync(`node_modules/${name}/LICENSE`, "utf8").trim()}\n*/\n`;
+/** The licences of bundled libraries, as comments. Equal terms stand once, after their copyrights. */
+function licences(names) {
+  const copyrights = new Map();
+  for (const name of names) {
+    const text = readFileSync(`node_modules/${name}/LICENSE`, "utf8").trim();
+    const start = Math.max(text.indexOf("Permission is hereby granted"), 0);
+    const terms = text.slice(start).replaceAll(/\s+/g, " ");
+    copyrights.set(terms, `${copyrights.get(terms) ?? ""}${name}\n${text.slice(0, start)}`);
+  }
+  return [...copyrights].map(([terms, holders]) => `/*! ${holders}${terms}\n*/\n`).join("");
 }
 
 /** The packages that have code in a built file. */
@@ -47,10 +54,7 @@ async function pages() {
   const files = new Map();
   for (const { path, text } of outputFiles) {
     const name = basename(path);
-    files.set(
-      pathOf(name),
-      libraries(metafile.outputs[`${DIST}/${name}`]).map(licence).join("") + text,
-    );
+    files.set(pathOf(name), licences(libraries(metafile.outputs[`${DIST}/${name}`])) + text);
   }
   for (const name of readdirSync("public")) {
     files.set(pathOf(name), readFileSync(`public/${name}`, "utf8"));

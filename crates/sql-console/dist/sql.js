@@ -3,341 +3,73 @@ MIT License
 
 Copyright (C) 2018-2021 by Marijn Haverbeke <marijn@haverbeke.berlin> and others
 
-Permission is hereby granted, free of charge, to any person obtaining a copy
-of this software and associated documentation files (the "Software"), to deal
-in the Software without restriction, including without limitation the rights
-to use, copy, modify, merge, publish, distribute, sublicense, and/or sell
-copies of the Software, and to permit persons to whom the Software is
-furnished to do so, subject to the following conditions:
-
-The above copyright notice and this permission notice shall be included in
-all copies or substantial portions of the Software.
-
-THE SOFTWARE IS PROVIDED "AS IS", WITHOUT WARRANTY OF ANY KIND, EXPRESS OR
-IMPLIED, INCLUDING BUT NOT LIMITED TO THE WARRANTIES OF MERCHANTABILITY,
-FITNESS FOR A PARTICULAR PURPOSE AND NONINFRINGEMENT. IN NO EVENT SHALL THE
-AUTHORS OR COPYRIGHT HOLDERS BE LIABLE FOR ANY CLAIM, DAMAGES OR OTHER
-LIABILITY, WHETHER IN AN ACTION OF CONTRACT, TORT OR OTHERWISE, ARISING FROM,
-OUT OF OR IN CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN
-THE SOFTWARE.
-*/
-/*! @codemirror/commands
+@codemirror/commands
 MIT License
 
 Copyright (C) 2018-2021 by Marijn Haverbeke <marijn@haverbeke.berlin> and others
 
-Permission is hereby granted, free of charge, to any person obtaining a copy
-of this software and associated documentation files (the "Software"), to deal
-in the Software without restriction, including without limitation the rights
-to use, copy, modify, merge, publish, distribute, sublicense, and/or sell
-copies of the Software, and to permit persons to whom the Software is
-furnished to do so, subject to the following conditions:
-
-The above copyright notice and this permission notice shall be included in
-all copies or substantial portions of the Software.
-
-THE SOFTWARE IS PROVIDED "AS IS", WITHOUT WARRANTY OF ANY KIND, EXPRESS OR
-IMPLIED, INCLUDING BUT NOT LIMITED TO THE WARRANTIES OF MERCHANTABILITY,
-FITNESS FOR A PARTICULAR PURPOSE AND NONINFRINGEMENT. IN NO EVENT SHALL THE
-AUTHORS OR COPYRIGHT HOLDERS BE LIABLE FOR ANY CLAIM, DAMAGES OR OTHER
-LIABILITY, WHETHER IN AN ACTION OF CONTRACT, TORT OR OTHERWISE, ARISING FROM,
-OUT OF OR IN CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN
-THE SOFTWARE.
-*/
-/*! @codemirror/lang-sql
+@codemirror/lang-sql
 MIT License
 
 Copyright (C) 2018-2021 by Marijn Haverbeke <marijn@haverbeke.berlin> and others
 
-Permission is hereby granted, free of charge, to any person obtaining a copy
-of this software and associated documentation files (the "Software"), to deal
-in the Software without restriction, including without limitation the rights
-to use, copy, modify, merge, publish, distribute, sublicense, and/or sell
-copies of the Software, and to permit persons to whom the Software is
-furnished to do so, subject to the following conditions:
-
-The above copyright notice and this permission notice shall be included in
-all copies or substantial portions of the Software.
-
-THE SOFTWARE IS PROVIDED "AS IS", WITHOUT WARRANTY OF ANY KIND, EXPRESS OR
-IMPLIED, INCLUDING BUT NOT LIMITED TO THE WARRANTIES OF MERCHANTABILITY,
-FITNESS FOR A PARTICULAR PURPOSE AND NONINFRINGEMENT. IN NO EVENT SHALL THE
-AUTHORS OR COPYRIGHT HOLDERS BE LIABLE FOR ANY CLAIM, DAMAGES OR OTHER
-LIABILITY, WHETHER IN AN ACTION OF CONTRACT, TORT OR OTHERWISE, ARISING FROM,
-OUT OF OR IN CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN
-THE SOFTWARE.
-*/
-/*! @codemirror/language
+@codemirror/language
 MIT License
 
 Copyright (C) 2018-2021 by Marijn Haverbeke <marijn@haverbeke.berlin> and others
 
-Permission is hereby granted, free of charge, to any person obtaining a copy
-of this software and associated documentation files (the "Software"), to deal
-in the Software without restriction, including without limitation the rights
-to use, copy, modify, merge, publish, distribute, sublicense, and/or sell
-copies of the Software, and to permit persons to whom the Software is
-furnished to do so, subject to the following conditions:
-
-The above copyright notice and this permission notice shall be included in
-all copies or substantial portions of the Software.
-
-THE SOFTWARE IS PROVIDED "AS IS", WITHOUT WARRANTY OF ANY KIND, EXPRESS OR
-IMPLIED, INCLUDING BUT NOT LIMITED TO THE WARRANTIES OF MERCHANTABILITY,
-FITNESS FOR A PARTICULAR PURPOSE AND NONINFRINGEMENT. IN NO EVENT SHALL THE
-AUTHORS OR COPYRIGHT HOLDERS BE LIABLE FOR ANY CLAIM, DAMAGES OR OTHER
-LIABILITY, WHETHER IN AN ACTION OF CONTRACT, TORT OR OTHERWISE, ARISING FROM,
-OUT OF OR IN CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN
-THE SOFTWARE.
-*/
-/*! @codemirror/state
+@codemirror/state
 MIT License
 
 Copyright (C) 2018-2021 by Marijn Haverbeke <marijn@haverbeke.berlin> and others
 
-Permission is hereby granted, free of charge, to any person obtaining a copy
-of this software and associated documentation files (the "Software"), to deal
-in the Software without restriction, including without limitation the rights
-to use, copy, modify, merge, publish, distribute, sublicense, and/or sell
-copies of the Software, and to permit persons to whom the Software is
-furnished to do so, subject to the following conditions:
-
-The above copyright notice and this permission notice shall be included in
-all copies or substantial portions of the Software.
-
-THE SOFTWARE IS PROVIDED "AS IS", WITHOUT WARRANTY OF ANY KIND, EXPRESS OR
-IMPLIED, INCLUDING BUT NOT LIMITED TO THE WARRANTIES OF MERCHANTABILITY,
-FITNESS FOR A PARTICULAR PURPOSE AND NONINFRINGEMENT. IN NO EVENT SHALL THE
-AUTHORS OR COPYRIGHT HOLDERS BE LIABLE FOR ANY CLAIM, DAMAGES OR OTHER
-LIABILITY, WHETHER IN AN ACTION OF CONTRACT, TORT OR OTHERWISE, ARISING FROM,
-OUT OF OR IN CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN
-THE SOFTWARE.
-*/
-/*! @codemirror/view
+@codemirror/view
 MIT License
 
 Copyright (C) 2018-2021 by Marijn Haverbeke <marijn@haverbeke.berlin> and others
 
-Permission is hereby granted, free of charge, to any person obtaining a copy
-of this software and associated documentation files (the "Software"), to deal
-in the Software without restriction, including without limitation the rights
-to use, copy, modify, merge, publish, distribute, sublicense, and/or sell
-copies of the Software, and to permit persons to whom the Software is
-furnished to do so, subject to the following conditions:
-
-The above copyright notice and this permission notice shall be included in
-all copies or substantial portions of the Software.
-
-THE SOFTWARE IS PROVIDED "AS IS", WITHOUT WARRANTY OF ANY KIND, EXPRESS OR
-IMPLIED, INCLUDING BUT NOT LIMITED TO THE WARRANTIES OF MERCHANTABILITY,
-FITNESS FOR A PARTICULAR PURPOSE AND NONINFRINGEMENT. IN NO EVENT SHALL THE
-AUTHORS OR COPYRIGHT HOLDERS BE LIABLE FOR ANY CLAIM, DAMAGES OR OTHER
-LIABILITY, WHETHER IN AN ACTION OF CONTRACT, TORT OR OTHERWISE, ARISING FROM,
-OUT OF OR IN CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN
-THE SOFTWARE.
-*/
-/*! @lezer/common
+@lezer/common
 MIT License
 
 Copyright (C) 2018 by Marijn Haverbeke <marijn@haverbeke.berlin> and others
 
-Permission is hereby granted, free of charge, to any person obtaining a copy
-of this software and associated documentation files (the "Software"), to deal
-in the Software without restriction, including without limitation the rights
-to use, copy, modify, merge, publish, distribute, sublicense, and/or sell
-copies of the Software, and to permit persons to whom the Software is
-furnished to do so, subject to the following conditions:
-
-The above copyright notice and this permission notice shall be included in
-all copies or substantial portions of the Software.
-
-THE SOFTWARE IS PROVIDED "AS IS", WITHOUT WARRANTY OF ANY KIND, EXPRESS OR
-IMPLIED, INCLUDING BUT NOT LIMITED TO THE WARRANTIES OF MERCHANTABILITY,
-FITNESS FOR A PARTICULAR PURPOSE AND NONINFRINGEMENT. IN NO EVENT SHALL THE
-AUTHORS OR COPYRIGHT HOLDERS BE LIABLE FOR ANY CLAIM, DAMAGES OR OTHER
-LIABILITY, WHETHER IN AN ACTION OF CONTRACT, TORT OR OTHERWISE, ARISING FROM,
-OUT OF OR IN CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN
-THE SOFTWARE.
-*/
-/*! @lezer/highlight
+@lezer/highlight
 MIT License
 
 Copyright (C) 2018 by Marijn Haverbeke <marijn@haverbeke.berlin> and others
 
-Permission is hereby granted, free of charge, to any person obtaining a copy
-of this software and associated documentation files (the "Software"), to deal
-in the Software without restriction, including without limitation the rights
-to use, copy, modify, merge, publish, distribute, sublicense, and/or sell
-copies of the Software, and to permit persons to whom the Software is
-furnished to do so, subject to the following conditions:
-
-The above copyright notice and this permission notice shall be included in
-all copies or substantial portions of the Software.
-
-THE SOFTWARE IS PROVIDED "AS IS", WITHOUT WARRANTY OF ANY KIND, EXPRESS OR
-IMPLIED, INCLUDING BUT NOT LIMITED TO THE WARRANTIES OF MERCHANTABILITY,
-FITNESS FOR A PARTICULAR PURPOSE AND NONINFRINGEMENT. IN NO EVENT SHALL THE
-AUTHORS OR COPYRIGHT HOLDERS BE LIABLE FOR ANY CLAIM, DAMAGES OR OTHER
-LIABILITY, WHETHER IN AN ACTION OF CONTRACT, TORT OR OTHERWISE, ARISING FROM,
-OUT OF OR IN CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN
-THE SOFTWARE.
-*/
-/*! @lezer/lr
+@lezer/lr
 MIT License
 
 Copyright (C) 2018 by Marijn Haverbeke <marijn@haverbeke.berlin> and others
 
-Permission is hereby granted, free of charge, to any person obtaining a copy
-of this software and associated documentation files (the "Software"), to deal
-in the Software without restriction, including without limitation the rights
-to use, copy, modify, merge, publish, distribute, sublicense, and/or sell
-copies of the Software, and to permit persons to whom the Software is
-furnished to do so, subject to the following conditions:
-
-The above copyright notice and this permission notice shall be included in
-all copies or substantial portions of the Software.
-
-THE SOFTWARE IS PROVIDED "AS IS", WITHOUT WARRANTY OF ANY KIND, EXPRESS OR
-IMPLIED, INCLUDING BUT NOT LIMITED TO THE WARRANTIES OF MERCHANTABILITY,
-FITNESS FOR A PARTICULAR PURPOSE AND NONINFRINGEMENT. IN NO EVENT SHALL THE
-AUTHORS OR COPYRIGHT HOLDERS BE LIABLE FOR ANY CLAIM, DAMAGES OR OTHER
-LIABILITY, WHETHER IN AN ACTION OF CONTRACT, TORT OR OTHERWISE, ARISING FROM,
-OUT OF OR IN CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN
-THE SOFTWARE.
-*/
-/*! @marijn/find-cluster-break
+@marijn/find-cluster-break
 MIT License
 
 Copyright (C) 2024 by Marijn Haverbeke <marijn@haverbeke.berlin>
 
-Permission is hereby granted, free of charge, to any person obtaining a copy
-of this software and associated documentation files (the "Software"), to deal
-in the Software without restriction, including without limitation the rights
-to use, copy, modify, merge, publish, distribute, sublicense, and/or sell
-copies of the Software, and to permit persons to whom the Software is
-furnished to do so, subject to the following conditions:
-
-The above copyright notice and this permission notice shall be included in
-all copies or substantial portions of the Software.
-
-THE SOFTWARE IS PROVIDED "AS IS", WITHOUT WARRANTY OF ANY KIND, EXPRESS OR
-IMPLIED, INCLUDING BUT NOT LIMITED TO THE WARRANTIES OF MERCHANTABILITY,
-FITNESS FOR A PARTICULAR PURPOSE AND NONINFRINGEMENT. IN NO EVENT SHALL THE
-AUTHORS OR COPYRIGHT HOLDERS BE LIABLE FOR ANY CLAIM, DAMAGES OR OTHER
-LIABILITY, WHETHER IN AN ACTION OF CONTRACT, TORT OR OTHERWISE, ARISING FROM,
-OUT OF OR IN CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN
-THE SOFTWARE.
-*/
-/*! fflate
+fflate
 MIT License
 
 Copyright (c) 2026 Arjun Barrett
 
-Permission is hereby granted, free of charge, to any person obtaining a copy
-of this software and associated documentation files (the "Software"), to deal
-in the Software without restriction, including without limitation the rights
-to use, copy, modify, merge, publish, distribute, sublicense, and/or sell
-copies of the Software, and to permit persons to whom the Software is
-furnished to do so, subject to the following conditions:
-
-The above copyright notice and this permission notice shall be included in all
-copies or substantial portions of the Software.
-
-THE SOFTWARE IS PROVIDED "AS IS", WITHOUT WARRANTY OF ANY KIND, EXPRESS OR
-IMPLIED, INCLUDING BUT NOT LIMITED TO THE WARRANTIES OF MERCHANTABILITY,
-FITNESS FOR A PARTICULAR PURPOSE AND NONINFRINGEMENT. IN NO EVENT SHALL THE
-AUTHORS OR COPYRIGHT HOLDERS BE LIABLE FOR ANY CLAIM, DAMAGES OR OTHER
-LIABILITY, WHETHER IN AN ACTION OF CONTRACT, TORT OR OTHERWISE, ARISING FROM,
-OUT OF OR IN CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN THE
-SOFTWARE.
-*/
-/*! preact
+preact
 The MIT License (MIT)
 
 Copyright (c) 2015-present Jason Miller
 
-Permission is hereby granted, free of charge, to any person obtaining a copy
-of this software and associated documentation files (the "Software"), to deal
-in the Software without restriction, including without limitation the rights
-to use, copy, modify, merge, publish, distribute, sublicense, and/or sell
-copies of the Software, and to permit persons to whom the Software is
-furnished to do so, subject to the following conditions:
-
-The above copyright notice and this permission notice shall be included in all
-copies or substantial portions of the Software.
-
-THE SOFTWARE IS PROVIDED "AS IS", WITHOUT WARRANTY OF ANY KIND, EXPRESS OR
-IMPLIED, INCLUDING BUT NOT LIMITED TO THE WARRANTIES OF MERCHANTABILITY,
-FITNESS FOR A PARTICULAR PURPOSE AND NONINFRINGEMENT. IN NO EVENT SHALL THE
-AUTHORS OR COPYRIGHT HOLDERS BE LIABLE FOR ANY CLAIM, DAMAGES OR OTHER
-LIABILITY, WHETHER IN AN ACTION OF CONTRACT, TORT OR OTHERWISE, ARISING FROM,
-OUT OF OR IN CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN THE
-SOFTWARE.
-*/
-/*! style-mod
+style-mod
 Copyright (C) 2018 by Marijn Haverbeke <marijn@haverbeke.berlin> and others
 
-Permission is hereby granted, free of charge, to any person obtaining a copy
-of this software and associated documentation files (the "Software"), to deal
-in the Software without restriction, including without limitation the rights
-to use, copy, modify, merge, publish, distribute, sublicense, and/or sell
-copies of the Software, and to permit persons to whom the Software is
-furnished to do so, subject to the following conditions:
-
-The above copyright notice and this permission notice shall be included in
-all copies or substantial portions of the Software.
-
-THE SOFTWARE IS PROVIDED "AS IS", WITHOUT WARRANTY OF ANY KIND, EXPRESS OR
-IMPLIED, INCLUDING BUT NOT LIMITED TO THE WARRANTIES OF MERCHANTABILITY,
-FITNESS FOR A PARTICULAR PURPOSE AND NONINFRINGEMENT. IN NO EVENT SHALL THE
-AUTHORS OR COPYRIGHT HOLDERS BE LIABLE FOR ANY CLAIM, DAMAGES OR OTHER
-LIABILITY, WHETHER IN AN ACTION OF CONTRACT, TORT OR OTHERWISE, ARISING FROM,
-OUT OF OR IN CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN
-THE SOFTWARE.
-*/
-/*! uplot
+uplot
 The MIT License (MIT)
 
 Copyright (c) 2022 Leon Sorokin
 
-Permission is hereby granted, free of charge, to any person obtaining a copy
-of this software and associated documentation files (the "Software"), to deal
-in the Software without restriction, including without limitation the rights
-to use, copy, modify, merge, publish, distribute, sublicense, and/or sell
-copies of the Software, and to permit persons to whom the Software is
-furnished to do so, subject to the following conditions:
-
-The above copyright notice and this permission notice shall be included in
-all copies or substantial portions of the Software.
-
-THE SOFTWARE IS PROVIDED "AS IS", WITHOUT WARRANTY OF ANY KIND, EXPRESS OR
-IMPLIED, INCLUDING BUT NOT LIMITED TO THE WARRANTIES OF MERCHANTABILITY,
-FITNESS FOR A PARTICULAR PURPOSE AND NONINFRINGEMENT. IN NO EVENT SHALL THE
-AUTHORS OR COPYRIGHT HOLDERS BE LIABLE FOR ANY CLAIM, DAMAGES OR OTHER
-LIABILITY, WHETHER IN AN ACTION OF CONTRACT, TORT OR OTHERWISE, ARISING FROM,
-OUT OF OR IN CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN
-THE SOFTWARE.
-*/
-/*! w3c-keyname
+w3c-keyname
 Copyright (C) 2016 by Marijn Haverbeke <marijn@haverbeke.berlin> and others
 
-Permission is hereby granted, free of charge, to any person obtaining a copy
-of this software and associated documentation files (the "Software"), to deal
-in the Software without restriction, including without limitation the rights
-to use, copy, modify, merge, publish, distribute, sublicense, and/or sell
-copies of the Software, and to permit persons to whom the Software is
-furnished to do so, subject to the following conditions:
-
-The above copyright notice and this permission notice shall be included in
-all copies or substantial portions of the Software.
-
-THE SOFTWARE IS PROVIDED "AS IS", WITHOUT WARRANTY OF ANY KIND, EXPRESS OR
-IMPLIED, INCLUDING BUT NOT LIMITED TO THE WARRANTIES OF MERCHANTABILITY,
-FITNESS FOR A PARTICULAR PURPOSE AND NONINFRINGEMENT. IN NO EVENT SHALL THE
-AUTHORS OR COPYRIGHT HOLDERS BE LIABLE FOR ANY CLAIM, DAMAGES OR OTHER
-LIABILITY, WHETHER IN AN ACTION OF CONTRACT, TORT OR OTHERWISE, ARISING FROM,
-OUT OF OR IN CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN
-THE SOFTWARE.
+Permission is hereby granted, free of charge, to any person obtaining a copy of this software and associated documentation files (the "Software"), to deal in the Software without restriction, including without limitation the rights to use, copy, modify, merge, publish, distribute, sublicense, and/or sell copies of the Software, and to permit persons to whom the Software is furnished to do so, subject to the following conditions: The above copyright notice and this permission notice shall be included in all copies or substantial portions of the Software. THE SOFTWARE IS PROVIDED "AS IS", WITHOUT WARRANTY OF ANY KIND, EXPRESS OR IMPLIED, INCLUDING BUT NOT LIMITED TO THE WARRANTIES OF MERCHANTABILITY, FITNESS FOR A PARTICULAR PURPOSE AND NONINFRINGEMENT. IN NO EVENT SHALL THE AUTHORS OR COPYRIGHT HOLDERS BE LIABLE FOR ANY CLAIM, DAMAGES OR OTHER LIABILITY, WHETHER IN AN ACTION OF CONTRACT, TORT OR OTHERWISE, ARISING FROM, OUT OF OR IN CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN THE SOFTWARE.
 */
 var ke,Ap,xw,Wi,Wc,Rl,Tp,Ol,Mp,$c,Vc,kw,yo=Symbol.for("pv"),Ll={},Bl=[],Sw=/^m(i|n|o|s|text|space)$/,Op=Array.isArray,Ep=Bl.slice,ws=Object.assign;function vs(i){i&&i.parentNode&&i.remove()}function El(i,e,t,n,s){var r={type:i,props:e,key:t,ref:n,__k:null,__:null,__b:0,__e:null,__c:null,constructor:yo,__v:s||++Ap,__i:-1,__u:0};return!s&&ke.vnode&&ke.vnode(r),r}function Z(i){return i.children}function Dl(i,e){this.props=i,this.context=e,this.__g=0}function xs(i,e){if(e!=null){for(var t;e<i.__k.length;e++)if((t=i.__k[e])&&t.__e)return t.__e;if(typeof i.type!="function"||i.props.__P)return null}return i.__&&xs(i.__,i.__i+1)}function Cp(i){(8&i.__g||(i.__g|=8,Wi.push(i),Rl++))&&Wc==ke.debounceRendering||((Wc=ke.debounceRendering)||queueMicrotask)(Dp)}function Dp(){try{for(var i,e,t,n,s,r,o,l=1;Wi.length;)if(ke.__k&&ke.__k(),Wi.length>l&&Wi.sort(Tp),i=Wi.shift(),l=Wi.length,i&&8&i.__g&&(s=i.__P)&&(n=(e=i.__v).__e,r=[],o=[],(t=ws({constructor:yo},e)).__v=e.__v+1,ke.vnode&&ke.vnode(t),qc(s,t,e,i.__n,s.namespaceURI,32&e.__u?[n]:null,r,n||xs(e),32&e.__u,o),t.__v=e.__v,t.__.__k[t.__i]=t,Bp(r,t,o),e.__=e.__e=null,t.__e!=n))for(;(t=t.__)&&t.__c&&!t.props.__P;)t.__e=null,t.__k.some(function(a){return a&&(t.__e=a.__e)})}finally{(Rl=Wi.length)&&(Wc||queueMicrotask)(Dp)}}function Pp(i,e,t,n,s,r,o,l,a,c,h){var f,u,p,g,b,w,k,S=n.__k||Bl;for(Op(e)||(e=[e]),a=Cw(t,e,S,a,w=e.length),f=0;f<w;f++)(p=t.__k[f])!=null&&(u=~p.__i&&S[p.__i]||Ll,p.__i=f,k=qc(i,p,u,s,r,o,l,a,c,h),g=p.__e,(u.ref!=p.ref||8&u.__u)&&(u.ref&&Uc(u.ref,null,p,u),p.ref&&h.push(p.ref,p.__c||g,p)),b=b||g,!(4&p.__u)||p.__v&&a&&a==u.__e&&typeof p.type=="function"?typeof p.type=="function"&&k!==void 0?a=k:g&&(a=g.nextSibling):a=Rp(p,a,i,!u.__v),u.__&&(u.__=u.__e=null),p.__u&=-21);return t.__e=b,a}function Cw(i,e,t,n,s){var r,o,l,a,c,h,f,u,p,g=t.length,b=g,w=0,k=0,S=i.__k=Array(s);for(r=0;r<s;r++)(o=e[r])!=null&&typeof o!="boolean"&&typeof o!="function"?(typeof o!="object"||o.constructor===String?o=S[r]=El(null,o):Op(o)?o=S[r]=El(Z,{children:o}):o.constructor===yo&&o.__b?o=S[r]=El(o.type,o.props,o.key,o.ref,o.__v):S[r]=o,a=r+w,o.__=i,o.__b=i.__b+1,l=null,~(c=o.__i=_w(o,t,a,b))&&(b--,(l=t[c])&&(l.__u|=2)),l&&l.__v?(o.__u|=16,c==a-1?w--:c==a+1?w++:c!=a&&(c>a?w--:w++,k=1)):(~c||(s>g?w--:s<g&&w++),typeof o.type!="function"&&(o.__u|=4))):S[r]=null;if(k){for(h=[],f=[],r=0;r<s;r++)if((o=S[r])&&16&o.__u){for(w=0,u=h.length;w<u;)h[p=w+u>>1]<o.__i?w=p+1:u=p;h[w]=o.__i,f[r]=w+1}for(w=h.length;r--;)f[r]&&(f[r]==w?w--:S[r].__u|=4)}if(b)for(r=0;r<g;r++)!(l=t[r])||2&l.__u||(l.__e==n&&(n=xs(l)),jc(l,l));return n}function Rp(i,e,t,n){var s,r,o,l,a;if(typeof i.type=="function"){if(i.props.__P)return e;if(s=i.__k)for(r=0;r<s.length;r++)(o=s[r])&&(o.__=i,e=Rp(o,e,t,!1));return e}for(e&&!e.parentNode&&(e=xs(i))&&!e.parentNode&&(e=null),l=i.__e,a=e;a&&a.nodeType==8;)a=a.nextSibling;for(l!=a&&(!n&&t.moveBefore&&l.parentNode?t.moveBefore(l,e):t.insertBefore(l,e||null)),e=l;(e=e&&e.nextSibling)&&e.nodeType==8&&!e.data.startsWith("$s"););return e}function _w(i,e,t,n){var s,r=i.key,o=i.type,l=e[t],a=l&&!(2&l.__u);if(l===null&&r==null||a&&r==l.key&&o==l.type)return t;if(n>(a?1:0)){for(s=t-1;s>=0;s--)if((l=e[s])&&!(2&l.__u)&&r==l.key&&o==l.type)return s;for(s=t+1;s<e.length;s++)if((l=e[s])&&!(2&l.__u)&&r==l.key&&o==l.type)return s}return-1}function _p(i,e,t){t==null&&(t=""),e[0]=="-"?i.setProperty(e,t):i[e]=t}function Ml(i,e,t,n,s){var r,o;if(e=="style")if(typeof t=="string")i.style.cssText=t;else{if(typeof n=="string"&&(i.style.cssText=n=""),n)for(e in n)t&&e in t||_p(i.style,e);if(t)for(e in t)n&&t[e]===n[e]||_p(i.style,e,t[e])}else if(e[0]=="o"&&e[1]=="n")typeof t!="function"&&(t=null),(i.__e||(i.__e={}))[e]=t,t&&typeof n=="function"||(o=Vc[e]||(Vc[e]=Aw(e)),(i.__a||(i.__a={}))[e]=$c,r=e!=(e=e.replace(Mp,"$1")),(e=e.slice(2))[0]<"a"&&(e=e.toLowerCase()),t?i.addEventListener(e,o,r):i.removeEventListener(e,o,r));else{if(s=="http://www.w3.org/2000/svg")e=e.replace(/xlink(H|:h)/,"h").replace(/sName$/,"s");else if(e!="width"&&e!="height"&&e!="href"&&e!="list"&&e!="form"&&e!="tabIndex"&&e!="download"&&e!="rowSpan"&&e!="colSpan"&&e!="role"&&e!="popover"&&e in i)try{return void(i[e]=t??"")}catch{}if(typeof t=="function")return;t==null||t===!1&&e[4]!="-"?i.removeAttribute(e):i.setAttribute(e,e=="popover"&&t==1?"":t)}}function Aw(i){return function(e){var t=this.__e;if(t){if(t=t[i],e[Ol]==null)e[Ol]=$c++;else if(e[Ol]<this.__a[i])return;return t(ke.event?ke.event(e):e)}}}function qc(i,e,t,n,s,r,o,l,a,c){var h,f,u,p,g,b,w,k,S,_,A,E,T,O,P,j,L,D,B=e.type;if(e.constructor!==yo)return null;128&t.__u&&(a=32&t.__u,h=t.__c.__z)&&(e.__u|=a,f=r=[],h.nodeType==8?l=Pl(h,r):r.push(h),l=r[0]||l),(h=ke.__b)&&h(e);e:if(typeof B=="function"){u=o.length;try{if(k=e.props,S=(h=B.prototype)&&h.render,_=(h=B.contextType)&&n[h.__c],A=h?_?_.props.value:h.__:n,(p=t.__c)?(e.__c=p,2&p.__g&&(p.__g|=1)):(S?e.__c=p=new B(k,A):(e.__c=p=new Dl(k,A),p.constructor=B,p.render=Mw),_&&_.sub(p),p.state||(p.state={}),p.__n=n,p.__g|=8,p.__h=[],p.__k=[]),S&&(p.__s||(p.__s=p.state),B.getDerivedStateFromProps&&(p.__s==p.state&&(p.__s=ws({},p.__s)),ws(p.__s,B.getDerivedStateFromProps(k,p.__s)))),g=p.props,b=p.state,p.__v=e,t.__c){if(k!==g&&S&&!B.getDerivedStateFromProps&&p.componentWillReceiveProps&&p.componentWillReceiveProps(k,A),e.__v==t.__v&&!(8&p.__g)||!(4&p.__g)&&p.shouldComponentUpdate&&p.shouldComponentUpdate(k,p.__s,A)===!1){e.__v!=t.__v&&(p.props=k,p.state=p.__s,p.__g&=-9),e.__e=t.__e,e.__k=t.__k,e.__k.some(function(I){I&&(I.__=e)}),Bl.push.apply(p.__h,p.__k),p.__k=[],p.__h.length&&o.push(p),l=xs(t);break e}p.componentWillUpdate&&p.componentWillUpdate(k,p.__s,A),S&&p.componentDidUpdate&&p.__h.push(function(){p.componentDidUpdate(g,b,w)})}else S&&!B.getDerivedStateFromProps&&p.componentWillMount&&p.componentWillMount(),S&&p.componentDidMount&&p.__h.push(p.componentDidMount);p.context=A,p.props=k,p.__P=i,p.__g&=-5,E=ke.__r,T=S?1:25;do p.__g&=-9,E&&E(e),h=p.render(p.props,p.state=p.__s,p.context);while(8&p.__g&&--T);S&&(Bl.push.apply(p.__h,p.__k),p.__k=[]),p.state=p.__s,p.getChildContext&&(n=ws({},n,p.getChildContext())),S&&t.__c&&p.getSnapshotBeforeUpdate&&(w=p.getSnapshotBeforeUpdate(g,b)),O=h&&h.type===Z&&h.key==null?h.props.children:h,k.__P&&(h=l,s=(i=k.__P).namespaceURI,a=r=null,t.props&&t.props.__P!=i&&(t.__k.some(function(I){I&&jc(I,I)}),t.__k=null),l=t.__k&&xs(t,0)),l=Pp(i,O,e,t,n,s,r,o,l,a,c),k.__P&&(e.__e=null,l=h),e.__u&=-161,f&&f.some(vs),p.__h.length&&o.push(p),1&p.__g&&(p.__g&=-4)}catch(I){if(o.length=u,e.__v=null,a||r)if(I&&I.then){if(e.__u|=128|a,r){for(~(L=r.indexOf(l||void 0))||(L=r.length);(D=r[L-1])&&D.nodeType==8;)L--;for(;L<r.length;L++)if(D=r[L])if(r[L]=null,P){if(D==j)break}else{if(D.nodeType!=8)break;D.data.startsWith("$s")&&(j=Pl(P=D))}}if(!P){for(;l&&l.nodeType==8&&l.nextSibling;)l=l.nextSibling;P=l}(h=Pl(P=e.__c.__z||(e.__c.__z=P)))?(e.__e=P,l=h):e.__e=l,l=l&&l.nextSibling}else r&&r.some(vs);else e.__e=t.__e;e.__k||(e.__k=t.__k||[]),e.__k.some(function(W){W&&(W.__=e)}),I&&I.then||Lp(e),(h=t.__c)&&h.__v!=e&&((e.__c=h).__v=e),ke.__e(I,e,t)}}else l=e.__e=Tw(t.__e,e,t,n,s,r,o,a,c,i);return(h=ke.diffed)&&h(e),l}function Pl(i,e){if(i&&i.nodeType==8&&i.data.startsWith("$s"))for(var t=1;i=i.nextSibling;){if(i.nodeType==8){if(i.data.startsWith("$s"))t++;else if(i.data.startsWith("/$s")&&!--t)return i}e&&e.push(i)}}function Lp(i){i&&(i.__c&&(i.__c.__g|=4),i.__k&&i.__k.some(Lp))}function Bp(i,e,t){for(var n=0;n<t.length;)Uc(t[n++],t[n++],t[n++]);ke.__c&&ke.__c(e,i),i.some(function(s){try{i=s.__h,s.__h=[],i.some(function(r){r.call(s)})}catch(r){ke.__e(r,s.__v)}})}function Tw(i,e,t,n,s,r,o,l,a,c){var h,f,u,p,g,b,w,k,S=t.props||Ll,_=e.props,A=e.type;if(A=="svg"?s="http://www.w3.org/2000/svg":A=="math"?s="http://www.w3.org/1998/Math/MathML":s||(s="http://www.w3.org/1999/xhtml"),r){for(h=0;h<r.length;h++)if((g=r[h])&&(A?g.localName==A:g.nodeType==3)){i=g,r[h]=null;break}}if(!i){if(k=c.ownerDocument||document,!A)return k.createTextNode(_);i=k.createElementNS(s,A,_.is?_:c),l&&(ke.__m&&ke.__m(e,r),l=!1),r=null}if(A){if(c=A=="template"&&i.content||i,r=A=="textarea"&&_.defaultValue!=null?null:r&&Ep.call(c.childNodes),!l&&r)for(S={},h=0;h<i.attributes.length;h++)S[(g=i.attributes[h]).name]=g.value;for(h in S)g=S[h],h=="dangerouslySetInnerHTML"?u=g:h=="children"||h in _||h=="value"&&"defaultValue"in _||h=="checked"&&"defaultChecked"in _||Ml(i,h,null,g,s);for(h in _)g=_[h],h=="children"?p=g:h=="dangerouslySetInnerHTML"?f=g:h=="value"?b=g:h=="checked"?w=g:l&&typeof g!="function"||S[h]===g||Ml(i,h,g,S[h],s);f?(l||u&&(f.__html==u.__html||f.__html==i.innerHTML)||(i.innerHTML=f.__html),e.__k=[]):(u&&(i.textContent=""),(A=="foreignObject"||s=="http://www.w3.org/1998/Math/MathML"&&Sw.test(A))&&(s="http://www.w3.org/1999/xhtml"),Pp(c,p,e,t,n,s,r,o,r?r[0]:t.__k&&xs(t,0),l,a),r&&r.some(vs)),l&&A!="textarea"||(h="value",A=="progress"&&b==null?i.removeAttribute(h):b==null||b===i[h]&&(A!="progress"||b)||Ml(i,h,b,S[h],s),h="checked",w!=null&&w!=i[h]&&Ml(i,h,w,S[h],s))}else S===_||l&&i.data==_||(i.data=_);return i}function Uc(i,e,t,n){try{typeof i=="function"?e?e.__x=i(e)||1:n&&(n=n.__c||n.__e)&&(e=n.__x)&&(n.__x=null,typeof e=="function"?e():i(null)):i.current=e}catch(s){ke.__e(s,t)}}function jc(i,e,t){var n,s,r,o;if(ke.unmount&&ke.unmount(i),!(n=i.ref)||n.current&&n.current!=i.__e||Uc(n,null,e,i),n=i.__c){if(n.componentWillUnmount)try{n.componentWillUnmount()}catch(l){ke.__e(l,e)}n.__P=n.__n=null}if(n=i.__k)for(o=0;o<n.length;o++)n[o]&&jc(n[o],e,typeof i.type!="function"||t&&!i.props.__P);t||((n=i.__c)&&(n=n.__z)&&(s=Pl(n,r=[]))&&(n==i.__e&&r.some(vs),vs(s),vs(n)),vs(i.__e)),i.__e=i.__c=i.__=null}function Mw(i,e,t){return this.constructor(i,t)}function Np(i,e){var t,n,s,r;ke.__&&ke.__(i,e),e.nodeType==9&&(e=e.documentElement),n=(t=i&&32&i.__u)?null:e.__k,e.__k=El(Z,{children:[i]}),s=[],r=[],qc(e,e.__k,n||Ll,Ll,e.namespaceURI,n?null:e.firstChild?Ep.call(e.childNodes):null,s,n?n.__e:e.firstChild,t,r),Bp(s,e.__k,r),e.__k.props.children=null}ke={__e:function(i,e,t,n){for(var s,r,o;e=e.__;)if((s=e.__c)&&(e=s.__v)&&!(1&s.__g)){s.__g|=4;try{if((o=(r=s.constructor)&&r.getDerivedStateFromError)&&s.setState(r.getDerivedStateFromError(i)),s.componentDidCatch&&(s.componentDidCatch(i,n||{}),o=1),o&&8&s.__g)return void(s.__g|=2)}catch(l){i=l}}throw Rl=0,i}},Ap=0,xw=function(i){return i!=null&&i.constructor===yo},Dl.prototype.setState=function(i,e){var t=this.__s;t&&t!=this.state||(t=this.__s=ws({},this.state)),typeof i=="function"&&(i=i(ws({},t),this.props)),i&&(ws(t,i),this.__v&&(e&&this.__k.push(e),Cp(this)))},Dl.prototype.forceUpdate=function(i){this.__v&&(this.__g|=4,i&&this.__h.push(i),Cp(this))},Dl.prototype.render=Z,Wi=[],Rl=0,Tp=function(i,e){return i.__v.__b-e.__v.__b},Ol=Symbol(),Mp=/(PointerCapture)$|Capture$/i,$c=0,Vc={},kw=0;var qp,Kt,Ip,Kc=Object.is,vo=0,Up=[],Nl=[],bt=ke,Fp=bt.__r,zp=bt.diffed,Hp=bt.__c,Wp=bt.unmount;function wo(i){var e=qp++;bt.__h&&bt.__h(Kt,e,vo||i),vo=0;var t=Kt.__H||(Kt.__H={__:[],__h:[]});return t.__[e]||(t.__[e]={})}function ee(i){return vo=1,Ow(Gp,i)}function Ow(i,e,t){var n,s=wo(2);return s.t=i,s.__c||(s.__=[t?t(e):Gp(void 0,e),function(r){var o=(s.__N||s.__)[0],l=s.t(o,r);Kc(o,l)||(s.__N=[l,s.__[1]],s.__c.setState({}))}],s.__c=Kt,Kt.__f||(Kt.__f=!0,Kt.shouldComponentUpdate=(n=Kt.shouldComponentUpdate,function(r,o,l){var a=this.__H;if(!a)return!0;var c=!1,h=this.props!=r;if(a.__.some(function(u){u.__N&&(c=!0,Kc(u.__[0],u.__N[0])||(h=!0))}),n){var f=n.call(this,r,o,l);return c?f||h:f}return!c||h}))),s.__}function Xe(i,e){var t=wo(3);!bt.__s&&Qc(t.__H,e)&&(t.__P=!0,t.__=i,t.u=e,Kt.__H.__h.push(t))}function Nt(i,e){var t=wo(4);!bt.__s&&Qc(t.__H,e)&&(t.__P=!1,t.__=i,t.u=e,Kt.__h.push(t))}function nt(i){return vo=5,Vi(function(){return{current:i}},[])}function Vi(i,e){var t=wo(7);return Qc(t.__H,e)&&(t.__=i(),t.__H=e),t.__}function jp(i,e){return vo=8,Vi(function(){return i},e)}function Il(){for(var i=wo(11),e=Kt.__v;!i.__;){var t=e.__c||e,n=t.__m||!e.__&&(t.__m=["P0",0]);n&&(i.__=n[0]+"-"+n[1]++),e=e.__}return i.__}function Kp(i){for(var e,t=[],n=function(){try{bo(e)}catch(s){i?bt.__e(s,{__:(e=e.__P)&&e.__v}):(e.__c=function(){throw s},t.push(e))}};e=Nl.shift();)n();Nl=t}function Ew(){var i;do for(Kp(1);i=Up.shift();){var e=i.__H;if(i.__P&&e)try{e.__h.some(bo),e.__h.some(Gc),e.__h=[]}catch(t){e.__h=[],bt.__e(t,i.__v)}}while(Nl.length)}bt.__k=Kp,bt.__r=function(i){Fp&&Fp(i);var e=i.__c,t=e.__H;t&&(Kt==e?e.__h=[]:(t.__h.some(bo),t.__h.some(Gc)),t.__h=[],t.__.some(function(n){n.__N&&(n.__=n.__N),n.u=n.__N=void 0})),Kt=e,qp=0},bt.diffed=function(i){zp&&zp(i);var e=i.__c;e&&e.__H&&(e.__H.__h.length&&$p(Up.push(e)),e.__H.__.some(function(t){t.u&&(t.__H=t.u)})),Kt=null},bt.__c=function(i,e){e.some(function(t){try{t.__h.some(bo),t.__h=t.__h.filter(function(n){return!n.__||Gc(n)})}catch(n){t.__h=[function(){throw n}]}}),Hp&&Hp(i,e)},bt.unmount=function(i){Wp&&Wp(i);var e,t,n=i.__c;n&&n.__H&&(n.__H.__.some(function(s){try{if(s.__P&&s.__c){if(t===void 0){for(t=i.__;t&&(!t.__c||!t.__c.__P);)t=t.__;t=t&&t.__c}s.__P=t,$p(Nl.push(s))}else bo(s)}catch(r){e=r}}),n.__H=void 0,e&&bt.__e(e,n.__v))};var Vp=typeof requestAnimationFrame=="function";function Dw(i){var e=function(){clearTimeout(t),Vp&&cancelAnimationFrame(n),setTimeout(i)},t=setTimeout(e,35),n=Vp&&requestAnimationFrame(e)}function $p(i){i!=1&&Ip==bt.requestAnimationFrame||((Ip=bt.requestAnimationFrame)||Dw)(Ew)}function bo(i){var e=i.__c;typeof e=="function"&&(i.__c=void 0,e())}function Gc(i){i.__c=i.__()}function Qc(i,e){return!i||i.length!=e.length||e.some(function(t,n){return!Kc(t,i[n])})}function Gp(i,e){return typeof e=="function"?e(i):e}function Se(i){return i==null?"\u2013":Math.round(i).toLocaleString("en-US")}function ks(i){return i!=null&&i<10?String(Number(i.toFixed(1))):Se(i)}function Le(i,e){return`${Se(i)} ${e}${i===1?"":"s"}`}function Oe(i){if(i==null)return"\u2013";let e=["B","KiB","MiB","GiB","TiB"],t=Math.min(Math.floor(Math.log2(Math.max(i,1))/10),e.length-1),n=i/1024**t;return`${n.toFixed(t>0&&n<100?1:0)} ${e[t]}`}function bi(i){return i==null?"\u2013":i>=1e3?`${(i/1e3).toFixed(1)} s`:`${Number(i.toPrecision(i<100?2:3))} ms`}function mr(i){if(i===void 0)return"\u2013";let e=Math.floor(i/1e3),[t,n]=[Math.floor(e/60),Math.floor(e/3600)];return n>=24?`${Math.floor(n/24)} d ${n%24} h`:n>0?`${n} h ${t%60} min`:t>0?`${t} min`:`${e} s`}function gr(i){return new Date(i).toLocaleTimeString("en-GB")}function ni(i){return i instanceof Error?i.message:String(i)}var Pw=Symbol.for("pv"),Rw=0;function d(i,e,t,n,s,r){e||(e={});var o,l,a=e;if("ref"in a&&typeof i!="function")for(l in a={},e)l=="ref"?o=e[l]:a[l]=e[l];var c={type:i,props:a,key:t,ref:o,__k:null,__:null,__b:0,__e:null,__c:null,constructor:Pw,__v:--Rw,__i:-1,__u:0};return(s||r)&&(c.__source=s,c.__self=r),ke.vnode&&ke.vnode(c),c}var Qp="quorate-theme",Lw={connecting:["plain","Connecting"],live:["good","Live"],lost:["bad","Reconnecting"],full:["warning","Too many open pages"],refused:["bad","No access"]};function Yc({name:i,icon:e,pages:t,current:n,aside:s,children:r}){return d(Z,{children:[d("header",{class:"top",children:[d("span",{class:"brand",children:[d("img",{src:e,alt:"",width:"26",height:"26"}),d("b",{children:"Quorate"})," ",i]}),d("nav",{"aria-label":"Pages",children:t.map(([o,l])=>d("a",{href:`#/${o}`,"aria-current":o===n?"page":void 0,children:l},o))}),d("span",{class:"row",children:[s,d(Bw,{})]})]}),d("main",{children:r})]})}function Bw(){let[i,e]=ee(localStorage.getItem(Qp));return Nt(()=>{i!==null&&(document.documentElement.style.colorScheme=i,localStorage.setItem(Qp,i))},[i]),d("button",{type:"button",class:"icon","aria-label":"Switch between light and dark",onClick:()=>{let n=i?i==="dark":matchMedia("(prefers-color-scheme: dark)").matches;e(n?"light":"dark")},children:d("svg",{viewBox:"0 0 16 16",width:"16",height:"16","aria-hidden":"true",children:[d("circle",{cx:"8",cy:"8",r:"6.5",fill:"none",stroke:"currentColor","stroke-width":"1.5"}),d("path",{d:"M8 1.5a6.5 6.5 0 0 1 0 13z",fill:"currentColor"})]})})}function Ee({tone:i,children:e}){return d("span",{class:`badge ${i}`,children:e})}function Yp({connection:i}){let[e,t]=Lw[i];return d("span",{role:"status",children:d(Ee,{tone:e,children:t})})}function Ue({title:i,note:e,span:t=12,children:n}){let s=Il();return d("section",{class:`card span-${t}`,"aria-labelledby":s,children:[d("div",{class:"heading",children:[d("h2",{id:s,children:i}),e&&d("span",{class:"quiet",children:e})]}),n]})}function vi({label:i,children:e}){return d("section",{class:"scroll",tabIndex:0,"aria-label":i,children:e})}function It({label:i,columns:e,rows:t,empty:n,isWide:s}){if(t.length===0)return d("p",{class:"quiet",children:n});let r=o=>e[o]?.startsWith("#")?"number":void 0;return d(vi,{label:`Table of ${i}`,children:d("table",{class:s?"wide":void 0,children:[d("thead",{children:d("tr",{children:e.map((o,l)=>d("th",{scope:"col",class:r(l),children:o.replace("#","")},o))})}),d("tbody",{children:t.map(([o,...l],a)=>d("tr",{children:[d("th",{scope:"row",children:o}),l.map((c,h)=>d("td",{class:r(h+1),"data-label":e[h+1]?.replace("#",""),children:c},h))]},a))})]})})}function ii({children:i}){return i?d("p",{class:"problem",role:"alert",children:i}):null}function rn({children:i}){return i?d("p",{class:"notice",children:i}):null}function yr({figures:i}){return d("dl",{class:"figures",children:i.map(([e,t])=>d("div",{class:"card",children:[d("dt",{children:e}),d("dd",{children:t})]},e))})}function Jc({text:i}){return d(Z,{children:i.split("`").map((e,t)=>t%2?d("code",{children:e},t):e)})}var Nw=6e4,Xc=new Set;function Jp(){for(let i of Xc)i()}function Xp(i,e,t){let[n,s]=ee({}),r=nt(()=>{}),[o,l]=ee(0);Xe(()=>{let c=()=>l(h=>h+1);return Xc.add(c),()=>{Xc.delete(c)}},[]),Xe(()=>{let[c,h,f]=[!1,!1,!1],u=async()=>{if(f=h,h||c)return;h=!0;let p=performance.now(),g=await i().then(w=>({value:w,problem:void 0}),w=>({problem:ni(w)}));c||s(w=>({...w,...g}));let b=Math.min((performance.now()-p)*t,Nw);setTimeout(()=>{h=!1,f&&u()},b)};return r.current=u,u(),()=>{c=!0}},[i,t,o]);let a=nt(e);return Xe(()=>{a.current!==e&&r.current(),a.current=e},[e]),n}var Iw=8e3,Zp=()=>{};function br({children:i,about:e,disabled:t,action:n}){let s=e===void 0?void 0:`${i} ${e}`;return d("button",{type:"button","aria-label":s,disabled:t,onClick:()=>Zp(n()),children:i})}function em(){let[i,e]=ee(),[t,n]=ee();return Zp=e,Xe(()=>{let s=t&&setTimeout(()=>n(void 0),Iw);return()=>clearTimeout(s)},[t]),d(Z,{children:[i&&d(Fw,{action:i,onOutcome:s=>n({text:s}),onClosed:()=>e(void 0)}),d("p",{role:"status",class:"toast",children:t?.text})]})}function Fw({action:i,onOutcome:e,onClosed:t}){let[n,s]=[nt(null),Il()],[r]=ee(new AbortController),[o,l]=ee({});Nt(()=>(n.current?.showModal(),()=>r.abort()),[n,r]);let a=async h=>{let[f,{signal:u}]=[p=>l({progress:p}),r];f("Working\u2026");try{let p=b=>String(h.get(b)??""),g=await i.run({field:p,report:f,signal:u});typeof g=="string"?(e(g),n.current?.close()):l({next:g})}catch(p){let g=zw(p,i);u.aborted?i.effect!=="reads"&&e(g):l({problem:g})}Jp()},c=!o.next&&(!o.progress||i.effect==="reads");return d("dialog",{ref:n,"aria-labelledby":s,onClose:t,children:d("form",{class:"stack",onSubmit:h=>{h.preventDefault(),o.progress||a(new FormData(h.currentTarget))},children:[d("h2",{id:s,class:"text",children:i.title}),o.next??i.body,d(ii,{children:o.problem}),d("p",{class:"row buttons",children:[d("span",{role:"status",class:"quiet",children:o.progress}),d("button",{type:"button",onClick:()=>n.current?.close(),children:c?"Cancel":"Close"}),!o.next&&d("button",{type:"submit",class:`primary ${i.effect}`,"aria-disabled":!!o.progress,children:i.label})]})]})})}function zw(i,{effect:e}){let t=ni(i);return e!=="reads"&&/timed out|took too long|did not answer/.test(t)?`The outcome is unknown: ${t}. Check it before you try again.`:`Failed: ${t}.`}function tm({label:i,name:e,initial:t,placeholder:n,kind:s="required"}){let r={name:e,placeholder:n,defaultValue:t,required:s!=="optional"};return d("label",{children:[i,s==="password"?d("input",{type:"password",autocomplete:"new-password",...r}):d("input",{autocomplete:"off",autocapitalize:"none",spellcheck:!1,...r})]})}function nm({note:i,obstacle:e,logIn:t,onDone:n}){let[s,r]=ee(""),o=l=>{let a=new FormData(l);t(String(a.get("user")),String(a.get("password"))).then(n,h=>r(ni(h)))};return d("form",{class:"card login",onSubmit:l=>{l.preventDefault(),o(l.currentTarget)},children:[d("h1",{children:"Log in"}),d("p",{class:"quiet",children:i}),d("label",{children:["User",d("input",{name:"user",autocomplete:"username",required:!0})]}),d("label",{children:["Password",d("input",{name:"password",type:"password",autocomplete:"current-password"})]}),d(ii,{children:e??s}),d("button",{type:"submit",class:"primary",disabled:e!==void 0,children:"Log in"})]})}var Zc=null;function Hw(){return Zc&&!confirm("Discard your unsaved changes?")?!1:(Zc?.(),!0)}addEventListener("beforeunload",i=>Zc&&i.preventDefault());function im(){let[i,e]=ee(location.hash);Nt(()=>{let s=({oldURL:r})=>Hw()?e(location.hash):history.pushState(null,"",r);return addEventListener("hashchange",s),()=>removeEventListener("hashchange",s)},[]);let[,t="",...n]=i.split("/");return[t,n.join("/")]}var eh=1e3,Ww=5e3;function sm(i,e,t,n){let[s,r]=ee("connecting"),o=Vw(),l=nt(t);return l.current=t,Xe(()=>{if(!o)return;let a=new AbortController,c,h=async()=>{let u=await th(i,{headers:e,body:n,method:n===void 0?"GET":"POST"},a.signal,p=>{r("live"),l.current(p)});a.signal.aborted||(r(u),u!=="refused"&&(c=window.setTimeout(h,eh)))};return h(),()=>{a.abort(),clearTimeout(c)}},[i,e,n,o]),s}async function th(i,e,t,n){let s=new AbortController,r=()=>window.setTimeout(()=>s.abort(),Ww),o=r();try{let l=await fetch(i,{...e,signal:AbortSignal.any([t,s.signal])});if(l.status===401)return"refused";if(l.status===429)return"full";if(!l.ok||!l.body)return"lost";let a=l.body.pipeThrough(new TextDecoderStream).getReader(),c="";for(let h=await a.read();!h.done;h=await a.read()){clearTimeout(o),o=r();let f=(c+h.value).split(`
 `);c=f.pop()??"";for(let u of f)n(JSON.parse(u))}return"lost"}catch{return"lost"}finally{clearTimeout(o)}}function Vw(){let[i,e]=ee(!document.hidden);return Xe(()=>{let t=()=>e(!document.hidden);return document.addEventListener("visibilitychange",t),()=>document.removeEventListener("visibilitychange",t)},[]),i}var Fl="quorate-sql-token",xo=class extends Error{};function rm(){return sessionStorage.getItem(Fl)!==null}function ko(){return{"Quorate-Console":"1",Authorization:sessionStorage.getItem(Fl)??""}}async function si(i,e={},t){let n=()=>{throw new xo("the node did not answer")},s={method:"POST",headers:ko(),body:JSON.stringify(e),signal:t},r=await fetch(`/console/api/${i}`,s).catch(n),o=await r.json().catch(n);if(!r.ok)throw new Error(o.message??r.statusText);return o}async function om(i,e){let{token:t}=await si("login",{user:i,password:e});sessionStorage.setItem(Fl,t)}function lm(){si("logout").catch(()=>{}),sessionStorage.removeItem(Fl)}var $w=6e4;function am(i,e,t){let n=new Blob(t,{type:"application/octet-stream"}),s=new Date().toISOString().replace(/[-:]|\.\d+/g,""),r=document.createElement("a");return r.href=URL.createObjectURL(n),r.download=`${i}-${s}.${e}`,r.click(),setTimeout(()=>URL.revokeObjectURL(r.href),$w),`Downloaded ${r.download} (${Oe(n.size)}).`}var _t=Uint8Array,on=Uint16Array,lh=Int32Array,ah=new _t([0,0,0,0,0,0,0,0,1,1,1,1,2,2,2,2,3,3,3,3,4,4,4,4,5,5,5,5,0,0,0,0]),ch=new _t([0,0,0,0,1,1,2,2,3,3,4,4,5,5,6,6,7,7,8,8,9,9,10,10,11,11,12,12,13,13,0,0]),cm=new _t([16,17,18,0,8,7,9,6,10,5,11,4,12,3,13,2,14,1,15]),mm=function(i,e){for(var t=new on(31),n=0;n<31;++n)t[n]=e+=1<<i[n-1];for(var s=new lh(t[30]),n=1;n<30;++n)for(var r=t[n];r<t[n+1];++r)s[r]=r-t[n]<<5|n;return{b:t,r:s}},gm=mm(ah,2),qw=gm.b,ih=gm.r;qw[28]=258,ih[258]=28;var ym=mm(ch,0),UM=ym.b,hm=ym.r,sh=new on(32768);for(Ce=0;Ce<32768;++Ce)wi=(Ce&43690)>>1|(Ce&21845)<<1,wi=(wi&52428)>>2|(wi&13107)<<2,wi=(wi&61680)>>4|(wi&3855)<<4,sh[Ce]=((wi&65280)>>8|(wi&255)<<8)>>1;var wi,Ce,_o=(function(i,e,t){for(var n=i.length,s=0,r=new on(e);s<n;++s)i[s]&&++r[i[s]-1];var o=new on(e);for(s=1;s<e;++s)o[s]=o[s-1]+r[s-1]<<1;var l;if(t){l=new on(1<<e);var a=15-e;for(s=0;s<n;++s)if(i[s])for(var c=s<<4|i[s],h=e-i[s],f=o[i[s]-1]++<<h,u=f|(1<<h)-1;f<=u;++f)l[sh[f]>>a]=c}else for(l=new on(n),s=0;s<n;++s)i[s]&&(l[s]=sh[o[i[s]-1]++]>>15-i[s]);return l}),Ss=new _t(288);for(Ce=0;Ce<144;++Ce)Ss[Ce]=8;var Ce;for(Ce=144;Ce<256;++Ce)Ss[Ce]=9;var Ce;for(Ce=256;Ce<280;++Ce)Ss[Ce]=7;var Ce;for(Ce=280;Ce<288;++Ce)Ss[Ce]=8;var Ce,zl=new _t(32);for(Ce=0;Ce<32;++Ce)zl[Ce]=5;var Ce,Uw=_o(Ss,9,0);var jw=_o(zl,5,0);var bm=function(i){return(i+7)/8|0},vm=function(i,e,t){return(e==null||e<0)&&(e=0),(t==null||t>i.length)&&(t=i.length),new _t(i.subarray(e,t))};var Kw=["unexpected EOF","invalid block type","invalid length/literal","invalid distance","stream finished","no stream handler",,"no callback","invalid UTF-8 data","invalid extra field","date not in range 1980-2099","filename too long","stream finishing","invalid zip data","comment too long"],vr=function(i,e,t){var n=new Error(e||Kw[i]);if(n.code=i,Error.captureStackTrace&&Error.captureStackTrace(n,vr),!t)throw n;return n};var xi=function(i,e,t){t<<=e&7;var n=e/8|0;i[n]|=t,i[n+1]|=t>>8},So=function(i,e,t){t<<=e&7;var n=e/8|0;i[n]|=t,i[n+1]|=t>>8,i[n+2]|=t>>16},nh=function(i,e){for(var t=[],n=0;n<i.length;++n)i[n]&&t.push({s:n,f:i[n]});var s=t.length,r=t.slice();if(s<=1){var o=s&&t[0].s,l=new _t(o+1);return l[o]=1,{t:l,l:1}}t.sort(function(T,O){return T.f-O.f}),t.push({s:-1,f:25001});var a=t[0],c=t[1],h=0,f=1,u=2;for(t[0]={s:-1,f:a.f+c.f,l:a,r:c};f!=s-1;)a=t[t[h].f<t[u].f?h++:u++],c=t[h!=f&&t[h].f<t[u].f?h++:u++],t[f++]={s:-1,f:a.f+c.f,l:a,r:c};for(var p=r[0].s,n=1;n<s;++n)r[n].s>p&&(p=r[n].s);var g=new on(p+1),b=rh(t[f-1],g,0);if(b>e){var n=0,w=0,k=b-e,S=1<<k;for(r.sort(function(O,P){return g[P.s]-g[O.s]||O.f-P.f});n<s;++n){var _=r[n].s;if(g[_]>e)w+=S-(1<<b-g[_]),g[_]=e;else break}for(w>>=k;w>0;){var A=r[n].s;g[A]<e?w-=1<<e-g[A]++-1:++n}for(;n>=0&&w;--n){var E=r[n].s;g[E]==e&&(--g[E],++w)}b=e}return{t:new _t(g),l:b}},rh=function(i,e,t){return i.s==-1?Math.max(rh(i.l,e,t+1),rh(i.r,e,t+1)):e[i.s]=t},fm=function(i){for(var e=i.length;e&&!i[--e];);for(var t=new on(++e),n=0,s=i[0],r=1,o=function(a){t[n++]=a},l=1;l<=e;++l)if(i[l]==s&&l!=e)++r;else{if(!s&&r>2){for(;r>138;r-=138)o(32754);r>2&&(o(r>10?r-11<<5|28690:r-3<<5|12305),r=0)}else if(r>3){for(o(s),--r;r>6;r-=6)o(8304);r>2&&(o(r-3<<5|8208),r=0)}for(;r--;)o(s);r=1,s=i[l]}return{c:t.subarray(0,n),n:e}},Co=function(i,e){for(var t=0,n=0;n<e.length;++n)t+=i[n]*e[n];return t},wm=function(i,e,t){var n=t.length,s=bm(e+2);i[s]=n,i[s+1]=n>>8,i[s+2]=i[s]^255,i[s+3]=i[s+1]^255;for(var r=0;r<n;++r)i[s+r+4]=t[r];return(s+4+n)*8},um=function(i,e,t,n,s,r,o,l,a,c,h){xi(e,h++,t),++s[256];for(var f=nh(s,15),u=f.t,p=f.l,g=nh(r,15),b=g.t,w=g.l,k=fm(u),S=k.c,_=k.n,A=fm(b),E=A.c,T=A.n,O=new on(19),P=0;P<S.length;++P)++O[S[P]&31];for(var P=0;P<E.length;++P)++O[E[P]&31];for(var j=nh(O,7),L=j.t,D=j.l,B=19;B>4&&!L[cm[B-1]];--B);var I=c+5<<3,W=Co(s,Ss)+Co(r,zl)+o,z=Co(s,u)+Co(r,b)+o+14+3*B+Co(O,L)+2*O[16]+3*O[17]+7*O[18];if(a>=0&&I<=W&&I<=z)return wm(e,h,i.subarray(a,a+c));var se,V,Me,ce;if(xi(e,h,1+(z<W)),h+=2,z<W){se=_o(u,p,0),V=u,Me=_o(b,w,0),ce=b;var de=_o(L,D,0);xi(e,h,_-257),xi(e,h+5,T-1),xi(e,h+10,B-4),h+=14;for(var P=0;P<B;++P)xi(e,h+3*P,L[cm[P]]);h+=3*B;for(var oe=[S,E],ne=0;ne<2;++ne)for(var K=oe[ne],P=0;P<K.length;++P){var fe=K[P]&31;xi(e,h,de[fe]),h+=L[fe],fe>15&&(xi(e,h,K[P]>>5&127),h+=K[P]>>12)}}else se=Uw,V=Ss,Me=jw,ce=zl;for(var P=0;P<l;++P){var he=n[P];if(he>255){var fe=he>>18&31;So(e,h,se[fe+257]),h+=V[fe+257],fe>7&&(xi(e,h,he>>23&31),h+=ah[fe]);var me=he&31;So(e,h,Me[me]),h+=ce[me],me>3&&(So(e,h,he>>5&8191),h+=ch[me])}else So(e,h,se[he]),h+=V[he]}return So(e,h,se[256]),h+V[256]},Gw=new lh([65540,131080,131088,131104,262176,1048704,1048832,2114560,2117632]),Qw=new _t(0),Yw=function(i,e,t,n,s,r){var o=r.z==null?i.length:r.z,l=new _t(n+o+5*(1+Math.ceil(o/7e3))+s),a=l.subarray(n,l.length-s),c=r.l,h=(r.r||0)&7,f=r.w||0;if(e){h&&(a[0]=r.r>>3);for(var u=Gw[e-1],p=u>>13,g=u&8191,b=(1<<t)-1,w=r.p||new on(32768),k=r.h||new on(b+1),S=Math.ceil(t/3),_=2*S,A=function(Qn){return(i[Qn]^i[Qn+1]<<S^i[Qn+2]<<_)&b},E=new lh(25e3),T=new on(288),O=new on(32),P=0,j=0,L=r.i||0,D=0,B=f;L+2<o;++L){var I=A(L),W=L&32767,z=k[I];if(w[W]=z,k[I]=W,f<=L){var se=o-L;if((P>7e3||D>24576)&&(se>423||!c)){h=um(i,a,0,E,T,O,j,D,B,L-B,h),D=P=j=0,B=L;for(var V=0;V<286;++V)T[V]=0;for(var V=0;V<30;++V)O[V]=0}var Me=2,ce=0,de=g,oe=W-z&32767;if(se>2&&I==A(L-oe))for(var ne=Math.min(p,se)-1,K=Math.min(32767,L),fe=Math.min(258,se);oe<=K&&--de&&W!=z;){if(i[L+Me]==i[L+Me-oe]){for(var he=0;he<fe&&i[L+he]==i[L+he-oe];++he);if(he>Me){if(Me=he,ce=oe,he>ne)break;for(var me=Math.min(oe,he-2),pe=0,V=0;V<me;++V){var ft=L-oe+V&32767,Dt=w[ft],ze=ft-Dt&32767;ze>pe&&(pe=ze,z=ft)}}}W=z,z=w[W],oe+=W-z&32767}if(ce){E[D++]=268435456|ih[Me]<<18|hm[ce];var Zt=ih[Me]&31,yn=hm[ce]&31;j+=ah[Zt]+ch[yn],++T[257+Zt],++O[yn],f=L+Me,++P}else E[D++]=i[L],++T[i[L]]}}for(L=Math.max(L,f);L<o;++L)E[D++]=i[L],++T[i[L]];h=um(i,a,c,E,T,O,j,D,B,L-B,h),c||(r.r=h&7|a[h/8|0]<<3,h-=7,r.h=k,r.p=w,r.i=L)}else{for(var qt=Math.max(o,f+c),L=f;L<qt;L+=65535){var bn=L+65535;bn>=o&&(a[h/8|0]=c,bn=o),h=wm(a,h+1,i.subarray(L,bn))}r.i=o}return vm(l,0,n+bm(h)+s)},Jw=(function(){for(var i=new Int32Array(256),e=0;e<256;++e){for(var t=e,n=9;--n;)t=(t&1&&-306674912)^t>>>1;i[e]=t}return i})(),Xw=function(){var i=-1;return{p:function(e){for(var t=i,n=0;n<e.length;++n)t=Jw[t&255^e[n]]^t>>>8;i=t},d:function(){return~i}}};var Zw=function(i,e,t,n,s){if(!s&&(s={l:1},e.dictionary)){var r=e.dictionary.subarray(-32768),o=new _t(r.length+i.length);o.set(r),o.set(i,r.length),i=o,s.w=r.length}return Yw(i,e.level==null?6:e.level,e.mem==null?s.l?Math.ceil(Math.max(8,Math.min(13,Math.log(i.length)))*1.5):20:12+e.mem,t,n,s)},hh=function(i,e){var t={};for(var n in i)t[n]=i[n];for(var n in e)t[n]=e[n];return t};var lt=function(i,e,t){for(;t;++e)i[e]=t,t>>>=8},$i=function(i,e,t){for(;t;++e)t-=i[e]=t%256,t/=256};function ex(i,e){return Zw(i,e||{},0,0)}var xm=function(i,e,t,n){for(var s in i){var r=i[s],o=e+s,l=n;Array.isArray(r)&&(l=hh(n,r[1]),r=r[0]),ArrayBuffer.isView(r)?t[o]=[r,l]:(t[o+="/"]=[new _t(0),l],xm(r,o,t,n))}},dm=typeof TextEncoder<"u"&&new TextEncoder,tx=typeof TextDecoder<"u"&&new TextDecoder,nx=0;try{tx.decode(Qw,{stream:!0}),nx=1}catch{}function Hl(i,e){if(e){for(var t=new _t(i.length),n=0;n<i.length;++n)t[n]=i.charCodeAt(n);return t}if(dm)return dm.encode(i);for(var s=i.length,r=new _t(i.length+(i.length>>1)),o=0,l=function(h){r[o++]=h},n=0;n<s;++n){if(o+5>r.length){var a=new _t(o+8+(s-n<<1));a.set(r),r=a}var c=i.charCodeAt(n);c<128||e?l(c):c<2048?(l(192|c>>6),l(128|c&63)):c>55295&&c<57344?(c=65536+((c&1023)<<10)|i.charCodeAt(++n)&1023,l(240|c>>18),l(128|c>>12&63),l(128|c>>6&63),l(128|c&63)):(l(224|c>>12),l(128|c>>6&63),l(128|c&63))}return vm(r,0,o)}var km=function(i){var e=0;if(i)for(var t in i){var n=i[t].length;e+=n+4}return e>65535&&vr(9),e},oh=function(i,e,t){return Math.max(i,e,t)>4294967295?t<0?20:28:0},pm=function(i,e,t,n,s,r,o,l){var a=n.length,c=l&&l.length,h=t.extra,f=t.size;h&&h[1]&&vr(9),lt(i,e,o>=0?33639248:67324752),e+=4,o>=0&&(i[e++]=20,i[e++]=t.os),i[e]=20,e+=2,i[e++]=t.flag<<1|(r<0&&8),i[e++]=s&&8,i[e++]=t.compression,i[e++]=t.compression>>8;var u=new Date(t.mtime==null?Date.now():t.mtime),p=u.getFullYear()-1980;if((p<0||p>119)&&vr(10),lt(i,e,p<<25|u.getMonth()+1<<21|u.getDate()<<16|u.getHours()<<11|u.getMinutes()<<5|u.getSeconds()>>1),e+=4,r>=0){var g=oh(f,r,o);if(g){var b=new _t(g-4);h=hh(h||{},{1:b}),$i(b,0,f),$i(b,8,r),o>=0&&($i(b,16,o),o=4294967295),f=r=4294967295}lt(i,e,t.crc),lt(i,e+4,r),lt(i,e+8,f)}lt(i,e+12,a),lt(i,e+14,km(h)),e+=16,o>=0&&(lt(i,e,c),lt(i,e+6,t.attrs),lt(i,e+10,o),e+=14),i.set(n,e),e+=a;for(var w in h){var k=h[w],S=k.length;lt(i,e,+w),lt(i,e+2,S),i.set(k,e+4),e+=4+S}return c&&(i.set(l,e),e+=c),e},ix=function(i,e){return i>65535||e>4294967295?98:22},sx=function(i,e,t,n,s,r){(n>65535||r>4294967295)&&(lt(i,e,101075792),i[e+4]=44,i[e+12]=i[e+14]=45,$i(i,e+24,n),$i(i,e+32,n),$i(i,e+40,s),$i(i,e+48,r),lt(i,e+56,117853008),$i(i,e+64,e+t),i[e+72]=1,n=65535,s=r=4294967295,e+=76),lt(i,e,101010256),lt(i,e+8,n),lt(i,e+10,n),lt(i,e+12,s),lt(i,e+16,r)};function Sm(i,e){e||(e={});var t=Object.create(null),n=[];xm(i,"",t,e);var s=0,r=0;for(var o in t){var l=t[o],a=l[0],c=l[1],h=c.level==0?0:8,f=Hl(o),u=f.length,p=c.comment,g=p&&Hl(p),b=g?g.length:0,w=km(c.extra);u>65535&&vr(11),b>65535&&vr(15);var k=h?ex(a,c):a,S=k.length,_=Xw();_.p(a),n.push(hh(c,{size:a.length,crc:_.d(),c:k,f,m:g,u:u!=o.length||g&&p.length!=b,o:s,compression:h}));var A=30+u+w+oh(a.length,S,-1)+S;r+=A+46+u+w+oh(a.length,S,s)+b,s+=A}for(var E=new _t(r+ix(n.length,s)),T=s,O=r-s,P=0;P<n.length;++P){var f=n[P];E.set(f.c,pm(E,f.o,f,f.f,f.u,f.c.length,-1)),s=pm(E,s,f,f.f,f.u,f.c.length,f.o,f.m)}return sx(E,s,0,n.length,O,T),E}var rx=/^-\d+(\.\d+)?(e[-+]?\d+)?$/,ox=/^(\s*[=+\-@＝＋－＠]|[\t\r\n])/,Wl="http://schemas.openxmlformats.org",Cm=`${Wl}/officeDocument/2006/relationships`,_m=`${Wl}/spreadsheetml/2006/main`,Am="application/vnd.openxmlformats-";function Tm(i){let e=t=>t===null?"":`"${ox.test(t)&&!rx.test(t)?"'":""}${t.replaceAll('"','""')}"`;return`\uFEFF${i.map(t=>`${t.map(e).join(",")}\r
