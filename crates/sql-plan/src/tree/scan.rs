@@ -49,7 +49,7 @@ pub struct Scan {
 pub struct ComputedIndex {
     /// The variable of an expression only names it: no operator sets it. Equal ones share it.
     pub keys: Vec<Definition>,
-    /// TRUE for an index on all rows.
+    /// TRUE for an index on all rows. FALSE if this statement must not read the index.
     pub predicate: Expr,
 }
 
@@ -189,8 +189,12 @@ impl Scan {
 
     /// The condition of a partial index.
     pub(crate) fn predicate(&self, index: usize) -> Option<&Expr> {
-        self.table.indexes[index].predicate.as_ref()?;
-        Some(&self.computed.as_ref().expect("the binder supplies predicates")[index].predicate)
+        if !self.table.indexes[index].is_computed() {
+            return None;
+        }
+        let predicate =
+            &self.computed.as_ref().expect("the binder supplies predicates")[index].predicate;
+        (*predicate != Expr::truth(true)).then_some(predicate)
     }
 
     /// Whether the index has all needed columns.
