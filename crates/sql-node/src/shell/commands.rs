@@ -230,7 +230,8 @@ impl Shell {
         }
         let target = next_target(&self.session.target, arguments)?;
         self.input.release_terminal();
-        self.session = unless_interrupted(&mut self.interrupts, Session::open(target)).await??;
+        let opened = unless_interrupted(&mut self.interrupts, Session::open(target)).await?;
+        self.session = opened.inspect_err(|_| complain("The previous connection stays open."))?;
         self.confirm(&self.session.to_string())
     }
 
