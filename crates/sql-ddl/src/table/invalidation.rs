@@ -23,6 +23,11 @@ impl Context<'_> {
             ));
         }
         let plan = self.begin_query(query).await?;
+        let target = plan.relations.first().and_then(|used| self.catalog().relation(used.oid));
+        if !matches!(target, Some(Relation::Virtual(_))) {
+            return Err(SqlError::unsupported("this UPDATE of a table that hides pg_constraint")
+                .with_hint("Qualify the table with its schema."));
+        }
         let arguments = self.arguments(&plan)?;
         let (mut execution, mut constraints) = (Execution::new(plan.into(), arguments), Vec::new());
         while let Some(rows) = self.next_rows(&mut execution).await? {

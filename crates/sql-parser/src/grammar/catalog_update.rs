@@ -3,7 +3,7 @@
 use crate::ast::{Action, Alias, Assignment, Body, Change, Expr, ExprKind, FromItem, Identifier};
 use crate::ast::{Query, Select, SelectItem, Source};
 
-/// For `UPDATE pg_catalog.pg_constraint SET convalidated = false`, the query for the OIDs of its rows.
+/// For `UPDATE pg_constraint SET convalidated = false`, the query for the OIDs of its rows.
 pub(super) fn invalidated_constraints(query: &Query) -> Option<Query> {
     let Body::Change(change) = &query.body else { return None };
     let Change { table, alias, action: Action::Update(assignments, search), returning: None } =
@@ -12,7 +12,7 @@ pub(super) fn invalidated_constraints(query: &Query) -> Option<Query> {
         return None;
     };
     let [Assignment::Column(target, value)] = &assignments[..] else { return None };
-    let invalidates = table.schema.as_deref() == Some("pg_catalog")
+    let invalidates = table.schema.as_deref().is_none_or(|schema| schema == "pg_catalog")
         && table.name == "pg_constraint"
         && target.column.name == "convalidated"
         && target.steps.is_empty()
