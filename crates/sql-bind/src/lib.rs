@@ -118,7 +118,7 @@ pub enum Parameters<'a> {
     None,
     /// Any number. Their use decides the types that are not given here.
     Inferred(&'a [Option<Type>]),
-    /// The variables of a routine. Each one that the statement reads becomes a parameter.
+    /// The variables of a routine. Each variable that the statement reads becomes a parameter.
     Variables(&'a dyn Variables),
 }
 

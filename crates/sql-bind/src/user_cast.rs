@@ -1,4 +1,4 @@
-//! The casts that users have created. A stored text sees only those that it has used from the start.
+//! The casts that users have created. A stored text sees only the casts that it has used from the start.
 
 use std::sync::Arc;
 

@@ -25,7 +25,7 @@ pub struct StoredSql {
     pub user_types: Vec<Oid>,
     /// The extensions whose functions it calls.
     pub extensions: Vec<String>,
-    /// The PRIMARY KEY constraints on which its GROUP BY relies, and those that ON CONFLICT names.
+    /// The PRIMARY KEY constraints on which its GROUP BY relies, and the keys that ON CONFLICT names.
     pub keys: Vec<Oid>,
     /// The format level that its newest function needs. Level 1 cannot store this field, so
     /// commits and restores refuse such a text until the level has risen.

@@ -90,7 +90,7 @@ impl Transaction {
         statement
     }
 
-    /// The open statement, for a later one that must see the same.
+    /// The open statement, so that a later statement can see the same.
     pub fn copy_statement(&self) -> Option<Statement> {
         Some(Statement { began: Some(self.statement.clone()?), snapshot: self.snapshot })
     }
