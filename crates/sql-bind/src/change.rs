@@ -159,8 +159,9 @@ impl<'a> Binder<'a> {
             Action::Delete => (target.old, 0..1),
             _ => (target.new, 0..count.min(1)),
         };
-        let [shown, before, after] =
+        let [mut shown, before, after] =
             [shown, target.old, target.new].map(|row| self.target_entry(target, row));
+        shown.handles.replaced = matches!(action, Action::Insert(..)).then(|| target.old.last());
         let level = self.level();
         level.clause = Clause::Returning;
         level.entries.splice(replaced, [shown]);

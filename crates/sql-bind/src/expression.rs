@@ -16,6 +16,7 @@ impl Binder<'_> {
         self.spend(1)?;
         let mut bound = self.nested(|binder| binder.dispatch(expr)).map_err(at(expr.position))?;
         self.check_explicit(bound.collation).map_err(at(expr.position))?;
+        self.check_use_of_xmin(&bound).map_err(at(expr.position))?;
         self.keep_fields(&mut bound);
         let inner = [bound.position, bound.args.first().map_or(0, |first| first.position)];
         bound.position = inner.into_iter().filter(|inner| *inner > 0).fold(expr.position, u32::min);

@@ -10,6 +10,7 @@ use quorate_sql_types::{Result, Type};
 
 use crate::names::{Entry, EntryKind, Whole, open_columns, relation_columns, rename_columns};
 use crate::stored::Found;
+use crate::system_column::Handles;
 use crate::{Binder, Column, Rows, error};
 
 const SEQUENCE_COLUMNS: [(&str, Type); 3] =
@@ -108,6 +109,7 @@ impl<'a> Binder<'a> {
             Relation::Table(table) => {
                 let vars = self.row_vars(table);
                 entry.kind = EntryKind::Table(table);
+                entry.handles = Handles::of_stored_row(vars.last());
                 entry.columns = columns(&mut vars.iter());
                 self.scan(table, alias, vars)?
             }

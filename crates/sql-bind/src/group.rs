@@ -199,7 +199,7 @@ impl<'a> Binder<'a> {
         let mut name = None;
         for entry in &self.level().entries {
             let column = entry.columns.iter().find(|column| column.expr.as_var() == Some(var));
-            if column.is_some() || entry.presence == Some(var) {
+            if column.is_some() || [entry.presence, entry.handles.own].contains(&Some(var)) {
                 if let Some(key) = grouped_key(entry) {
                     if let (Some(sql), Some(oid)) = (self.recorded(), key.constraint) {
                         add_once(&mut sql.keys, oid);

@@ -43,6 +43,7 @@ mod signature;
 mod statement;
 mod stored;
 mod subquery;
+mod system_column;
 mod table_function;
 mod target;
 mod trigger;

@@ -12,10 +12,9 @@ use quorate_sql_types::{Oid, Result, SqlError, Type, Value};
 use crate::record::Field;
 use crate::stored::{add_once, as_stored};
 use crate::subquery::KnownSubquery;
+use crate::system_column::{Handles, SYSTEM_COLUMNS};
 use crate::window::BoundWindow;
-use crate::{Binder, Column, error, unsupported};
-
-const SYSTEM_COLUMNS: [&str; 5] = ["ctid", "xmin", "xmax", "cmin", "cmax"];
+use crate::{Binder, Column, error};
 
 /// One open query.
 pub(crate) struct Level<'a> {
@@ -100,6 +99,7 @@ pub(crate) struct Entry<'a> {
     pub(crate) range: Option<usize>,
     /// The value of `tableoid`.
     pub(crate) table_oid: Option<Oid>,
+    pub(crate) handles: Handles,
     /// The relation's own columns, if aliases or a stored text give them other names.
     pub(crate) present: Option<Vec<Column<'a>>>,
     pub(crate) columns: Vec<Column<'a>>,
@@ -368,7 +368,7 @@ impl<'a> Binder<'a> {
         }
         if name == "tableoid"
             && let Some(entry @ &Entry { table_oid: Some(oid), range, .. }) =
-                self.only_table(table, position)?
+                self.only_table(table, name, position)?
         {
             let mut oid = entry.if_present(Expr::constant(Value::Oid(oid), Type::OID));
             self.print(|out| out.attach(&mut oid, Term::Name(range, name.into())));
@@ -380,13 +380,15 @@ impl<'a> Binder<'a> {
             let row = self.whole_row(table)?;
             return Ok(Column::new(name.to_owned(), self.call_with(&call, vec![row], Vec::new())?));
         }
+        if SYSTEM_COLUMNS.contains(&name)
+            && let Some(column) = self.system_column(table, name, position)?
+        {
+            return Ok(column);
+        }
         let as_table = QualifiedName { database: None, schema: None, name: name.into(), position };
         Err(match table {
             None if self.find_entry(&as_table)?.is_some() => {
                 return Ok(Column::new(name.to_owned(), self.whole_row(&as_table)?));
-            }
-            _ if SYSTEM_COLUMNS.contains(&name) => {
-                unsupported(format_args!("system column \"{name}\""), position)
             }
             None => error!(UNDEFINED_COLUMN, position, "column \"{name}\" does not exist"),
             Some(table) => {
@@ -399,7 +401,8 @@ impl<'a> Binder<'a> {
     pub(crate) fn names_column(&self, table: Option<&QualifiedName>, name: &str) -> bool {
         let has_column = |entry: &Entry<'_>| {
             entry.columns.iter().any(|column| column.name == name)
-                || name == "tableoid" && entry.table_oid.is_some()
+                || (name == "tableoid" || SYSTEM_COLUMNS.contains(&name))
+                    && entry.table_oid.is_some()
         };
         if let Some(table) = table {
             return matches!(self.find_entry(table), Ok(Some(entry)) if has_column(entry));
@@ -408,10 +411,11 @@ impl<'a> Binder<'a> {
         entries.any(|entry| entry.is_named(name) || !entry.needs_qualifier && has_column(entry))
     }
 
-    /// The entry whose `tableoid` a reference means.
-    fn only_table(
+    /// The entry whose system column a reference means.
+    pub(crate) fn only_table(
         &self,
         table: Option<&QualifiedName>,
+        name: &str,
         position: u32,
     ) -> Result<Option<&Entry<'a>>> {
         if let Some(table) = table {
@@ -423,7 +427,7 @@ impl<'a> Binder<'a> {
             match (found.next(), found.next()) {
                 (None, _) => {}
                 (only, None) => return Ok(only),
-                _ => return Err(ambiguous("tableoid", position)),
+                _ => return Err(ambiguous(name, position)),
             }
         }
         Ok(None)

@@ -14,6 +14,7 @@ use quorate_sql_types::{Result, SqlError, Type};
 
 use crate::names::{Clause, Entry, relation_columns, rename_columns};
 use crate::stored::Found;
+use crate::system_column::Handles;
 use crate::trigger::has_row_trigger;
 use crate::view::{is_on, option};
 use crate::{Binder, Parameters, Rows, Scope, error, unsupported};
@@ -304,7 +305,11 @@ impl<'a> Binder<'a> {
     fn base_entry(&self, target: &Target<'a>, row: Vars) -> Entry<'a> {
         let (base, mention) = (target.base, Some(target.mention));
         match target.table() {
-            Some(table) => self.table_entry(table, row, mention),
+            Some(table) => {
+                let is_stored = [target.old.first, target.new.first].contains(&row.first);
+                let handles = Handles { own: is_stored.then(|| row.last()), replaced: None };
+                Entry { handles, ..self.table_entry(table, row, mention) }
+            }
             None => Entry {
                 name: Some(base.name().into()),
                 schema: Some(self.schema_name(base.schema())),

@@ -51,6 +51,8 @@ pub struct Plan {
     pub writes: bool,
     /// Whether its result depends on more of the catalog than its relations.
     pub reads_catalog: bool,
+    /// Whether it reads `ctid`, `xmin` or `xmax` of a stored row.
+    pub reads_system_columns: bool,
     /// Whether it reads a feed, so that any time may pass between two rows.
     pub has_feed: bool,
     /// False if the meaning of a literal depends on the time or on settings.

@@ -47,6 +47,30 @@ pub struct Index {
 }
 
 impl Index {
+    /// Stands for the table itself in a plan that finds rows by their `ctid`. It has no entries.
+    pub fn on_ctid() -> Self {
+        let source = KeySource::Expression(Box::new(KeyExpression {
+            sql: StoredSql::default(),
+            ty: Type::TID,
+            typmod: Typmod::NONE,
+            name: "ctid".into(),
+            collation: None,
+        }));
+        Self {
+            name: "ctid".into(),
+            kind: IndexKind::Unique,
+            method: IndexMethod::Hash,
+            columns: vec![IndexColumn { source, ..IndexColumn::new(0, Order::ASC) }],
+            is_readable: true,
+            ..Self::default()
+        }
+    }
+
+    /// Whether it comes from [`Self::on_ctid`]. No other hash index is unique.
+    pub fn is_on_ctid(&self) -> bool {
+        self.method == IndexMethod::Hash && self.kind == IndexKind::Unique
+    }
+
     /// Whether the rows are stored under its key. A deferrable primary key has entries instead.
     pub fn is_primary(&self) -> bool {
         self.kind == IndexKind::Primary && !self.deferral.is_deferrable()

@@ -20,6 +20,7 @@ mod publication;
 mod references;
 mod relation;
 mod routine;
+mod row_header;
 mod row_type;
 mod rules;
 mod sample;
@@ -55,6 +56,7 @@ pub use routine::{
     AggregateSteps, Parallel, ParameterMode, Routine, RoutineBody, RoutineKind, RoutineParameter,
     RoutineSetting, StateAccess, UserAggregate, UserCast,
 };
+pub use row_header::{RowHeader, RowId, SystemColumn, key_in_ctid};
 pub use row_type::{Composite, FormerColumns};
 pub use rules::{NamedRule, Rule};
 pub use sample::{CommonValue, Distribution, IndexSample, Sample, TableStatistics};

@@ -87,6 +87,11 @@ pub trait Storage: Any + Send {
     /// Those of `check_is_current`.
     fn hold(&mut self, table: &Arc<Table>, write: RowWrite) -> Result<bool>;
 
+    /// The handle that the batch's last row will have after its insert or update.
+    fn held_handle(&mut self) -> Result<Value> {
+        Ok(Value::Null)
+    }
+
     /// Writes the batch, in its order.
     fn flush(&mut self) -> Pending<'_, ()>;
 

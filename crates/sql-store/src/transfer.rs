@@ -9,7 +9,7 @@ use quorate_sql_schema::{Catalog, Object, StorageId};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
 
 use crate::errors::{Attempt, Fault};
-use crate::format::row::{Header, convert_values};
+use crate::format::row::{Header, convert_values, without_update_count};
 use crate::format::{descriptor, keys, record};
 use crate::schema::Head;
 use crate::sequences::counter::{self, Counter};
@@ -56,14 +56,19 @@ pub fn moved_key(key: &[u8], to: StorageId) -> Option<Bytes> {
 /// Fails if the value is damaged.
 pub fn moved_value(
     key: &[u8],
-    value: Bytes,
+    mut value: Bytes,
+    level: crate::FormatLevel,
     conversion: Option<Conversion<'_>>,
     row_number: &mut u64,
 ) -> Result<Bytes> {
     if keys::split(key).is_some_and(|(_, rest)| rest.is_empty()) {
         return Ok(record::encode(&Counter { owner: None, ..record::decode(&value)? }));
     }
-    *row_number = Header::of(&value)?.id.number.max(*row_number);
+    let header = Header::of(&value)?;
+    *row_number = header.id.number.max(*row_number);
+    if header.updates > 0 && level < crate::FormatLevel::TWO {
+        value = without_update_count(&value)?;
+    }
     match conversion {
         Some(convert) => convert_values(&value, convert),
         None => Ok(value),

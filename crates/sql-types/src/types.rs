@@ -183,6 +183,7 @@ types! {
     REGPROC = 24, "regproc", "regproc", 4, Numeric, oid::OidOps, REGPROC_ARRAY = 1008;
     TEXT = 25, "text", "text", -1, String, string::TextOps, TEXT_ARRAY = 1009;
     OID = 26, "oid", "oid", 4, Numeric, oid::OidOps, OID_ARRAY = 1028;
+    TID = 27, "tid", "tid", 6, User, bytea::ByteaOps, TID_ARRAY = 1010;
     XID = 28, "xid", "xid", 4, User, oid::OidOps, XID_ARRAY = 1011;
     OIDVECTOR = 30, "oidvector", "oidvector", -1, Array, array::ArrayOps, OIDVECTOR_ARRAY = 1013;
     JSON = 114, "json", "json", -1, User, json::JsonOps, JSON_ARRAY = 199;
@@ -238,7 +239,7 @@ const UNSUPPORTED: &str = "\
     int4multirange int4range int8multirange int8range internal language_handler line lseg \
     macaddr macaddr8 money nummultirange numrange path pg_brin_bloom_summary \
     pg_brin_minmax_multi_summary pg_ddl_command pg_dependencies pg_mcv_list pg_ndistinct \
-    pg_snapshot point polygon table_am_handler tid tsm_handler tsmultirange \
+    pg_snapshot point polygon table_am_handler tsm_handler tsmultirange \
     tsquery tsrange tstzmultirange tstzrange tsvector txid_snapshot varbit xml";
 
 impl Type {
@@ -258,7 +259,7 @@ impl Type {
 
     /// Whether it is a type of `pg_catalog` that a node of format level 1 does not know.
     pub fn is_since_level_2(self) -> bool {
-        matches!(self.leaf(), Self::REFCURSOR | Self::TRIGGER)
+        matches!(self.leaf(), Self::REFCURSOR | Self::TRIGGER | Self::TID)
             || self.is_polymorphic() && self != Self::ANYARRAY
     }
 

@@ -108,9 +108,10 @@ impl<'a> Loader<'a> {
         };
         let convert: Conversion<'_> = &|value| renumbered_value(value, &|oid| numbering.oid(oid));
         let conversion = self.converted.contains(&old).then_some(convert);
-        let value = entry
-            .value
-            .map(|value| transfer::moved_value(&key, value, conversion, &mut self.row_number));
+        let level = self.job.store.node().format_level();
+        let value = entry.value.map(|value| {
+            transfer::moved_value(&key, value, level, conversion, &mut self.row_number)
+        });
         self.batch.pop_if(|last| last.key == key);
         self.batch.push(Entry { key, at: entry.at, value: value.transpose()? });
         Ok(())

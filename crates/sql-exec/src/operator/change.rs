@@ -183,7 +183,11 @@ impl Writer<'_> {
         // The triggers of a view have made the change themselves.
         let Some(table) = self.change.table() else { return Ok(false) };
         let triggers = Triggers::of(self.change, write.operation());
+        let needs_handle = run.plan.reads_system_columns && write.operation() != Operation::Delete;
         let is_full = run.storage.hold(table, write)?;
+        if needs_handle {
+            run.state.row.set(self.change.new.last(), run.storage.held_handle()?);
+        }
         self.holds_rows = true;
         if let Some(triggers) = triggers {
             Box::pin(triggers.after_row(run)).await?;

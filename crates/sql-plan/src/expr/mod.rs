@@ -17,6 +17,7 @@ use std::sync::Arc;
 use quorate_sql_functions::{
     Cast, CastContext, Comparison, Function, FunctionKind, Role, SqlJson, Volatility,
 };
+use quorate_sql_schema::SystemColumn;
 use quorate_sql_types::key::Order;
 use quorate_sql_types::work;
 use quorate_sql_types::{Collating, Collation, Oid, SqlError, Type, Typmod, Value};
@@ -206,6 +207,8 @@ pub enum Op {
     Identity(Oid),
     /// `[name]`: the handle of this table's row on which that cursor stands.
     CurrentRow(Oid),
+    /// `[handle]`.
+    System(SystemColumn),
     /// `[value]`: the value with a sort key for each string, so that it compares by a collation.
     Collate(Collating),
     /// `[value]`: undoes an [`Op::Collate`] with the same collation.
@@ -250,6 +253,11 @@ impl Default for Expr {
 }
 
 impl Expr {
+    /// That column of the row with this handle.
+    pub fn system_column(column: SystemColumn, handle: Var) -> Self {
+        Self::new(Op::System(column), vec![Self::var(handle, Type::BYTEA)], column.ty())
+    }
+
     /// An expression without a type modifier. A string has the collation of its arguments.
     pub fn new(op: Op, args: Vec<Self>, ty: Type) -> Self {
         // The first argument of `Let` counts only where the body uses it.

@@ -14,6 +14,7 @@ mod choose;
 mod complete;
 mod correlation;
 mod cost;
+mod ctid_index;
 mod estimate;
 mod goal;
 mod groups;
@@ -112,6 +113,9 @@ impl Planner<'_> {
         self.pruner.simplify(&mut tree, self.plan.var_count, self.rules);
         if self.rules.allow(Rule::MergeSubquery) {
             self.merge_subqueries(&mut tree.root);
+        }
+        if self.plan.reads_system_columns {
+            ctid_index::add_to_scans(&mut tree.root, self.plan);
         }
         self.estimator.learn(&tree.root);
         tree.root = self.choose(tree.root, Vec::new(), goal)?.node;

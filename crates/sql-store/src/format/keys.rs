@@ -28,9 +28,9 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use quorate_range_placement::Span;
-use quorate_range_txn::NOTE_MARK;
+use quorate_range_txn::{KEY_BYTES_MAX, NOTE_MARK};
 use quorate_sql_schema::{
-    AdvisoryLock, Index, IndexKind, IndexMethod, KeySpan, ObjectId, StorageId, Table,
+    AdvisoryLock, Index, IndexKind, IndexMethod, KeySpan, ObjectId, StorageId, Table, key_in_ctid,
 };
 use quorate_sql_types::key::{self, Order};
 use quorate_sql_types::{Result, SqlError, UserTypes, Value};
@@ -317,6 +317,17 @@ pub(crate) fn decode(
             )
         })
         .collect()
+}
+
+/// The rows of this table that may have these values of `ctid`. Disjoint and ascending.
+pub(crate) fn of_ctids(table: &Table, wanted: &[KeySpan]) -> Vec<Span> {
+    let rows = all_rows(table);
+    let keys = wanted.iter().filter_map(|span| key_in_ctid(span.prefix.first()?));
+    let mut keys =
+        Vec::from_iter(keys.filter(|key| key.len() <= KEY_BYTES_MAX && rows.contains(key)));
+    keys.sort_unstable();
+    keys.dedup();
+    keys.into_iter().map(Span::of_key).collect()
 }
 
 /// Disjoint and ascending. Without an index, all rows of the table.

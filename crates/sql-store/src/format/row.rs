@@ -1,55 +1,17 @@
 //! The values of rows and index entries.
 //!
-//! ```text
-//! format   varint(2 * epoch + has moved)   varint(number)   values
-//! ```
+//! Each is a [`Header`], followed by values.
 //!
 //! A row has one value for each column ID that its table had at the time, with NULL for dropped
 //! columns. An entry has the columns that its index covers. Both repeat the columns of their key,
 //! because keys lose details such as the scale of a number.
 
 use bytes::Bytes;
-use quorate_range_placement::Timestamp;
+use quorate_range_placement::{FormatLevel, Timestamp};
 use quorate_sql_schema::{Index, IndexMethod, Row, Table};
+pub(crate) use quorate_sql_schema::{RowHeader as Header, RowId};
 use quorate_sql_types::{Result, SqlError, Value, codec};
 use serde::{Deserialize, Serialize};
-
-use super::record::{FORMAT, body};
-
-/// Names a row from its insertion to its deletion, through all updates.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct RowId {
-    /// The epoch of the inserting node, which no other node has.
-    pub(crate) epoch: u64,
-    pub(crate) number: u64,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Header {
-    pub(crate) id: RowId,
-    /// Whether its primary key has ever changed, so that it has a forward. False in entries.
-    pub(crate) has_moved: bool,
-}
-
-impl Header {
-    pub(crate) fn of(stored: &[u8]) -> Result<Self> {
-        Self::take(&mut body(stored)?)
-    }
-
-    #[inline]
-    fn take(input: &mut &[u8]) -> Result<Self> {
-        let (first, number) = (codec::take_varint(input)?, codec::take_varint(input)?);
-        Ok(Self { id: RowId { epoch: first >> 1, number }, has_moved: first & 1 == 1 })
-    }
-
-    fn begin(self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(128);
-        bytes.push(FORMAT);
-        codec::put_varint(self.id.epoch << 1 | u64::from(self.has_moved), &mut bytes);
-        codec::put_varint(self.id.number, &mut bytes);
-        bytes
-    }
-}
 
 pub(crate) fn encode_row(table: &Table, header: Header, row: &[Value]) -> Bytes {
     let (mut bytes, mut next_id) = (header.begin(), 1);
@@ -62,7 +24,7 @@ pub(crate) fn encode_row(table: &Table, header: Header, row: &[Value]) -> Bytes 
 }
 
 pub(crate) fn encode_entry(table: &Table, index: &Index, id: RowId, row: &[Value]) -> Bytes {
-    let mut bytes = Header { id, has_moved: false }.begin();
+    let mut bytes = Header::new(id).begin();
     // A scan of an inverted index takes the key of the row from that of the entry.
     if index.method != IndexMethod::Gin {
         covered(table, index).for_each(|position| codec::encode(&row[position], &mut bytes));
@@ -72,11 +34,18 @@ pub(crate) fn encode_entry(table: &Table, index: &Index, id: RowId, row: &[Value
 
 /// Replaces each value of a row or an entry.
 pub(crate) fn convert_values(stored: &[u8], convert: &dyn Fn(&Value) -> Value) -> Result<Bytes> {
-    let mut input = body(stored)?;
+    let mut input = stored;
     let mut bytes = Header::take(&mut input)?.begin();
     while !input.is_empty() {
         codec::encode(&convert(&codec::decode(&mut input)?), &mut bytes);
     }
+    Ok(bytes.into())
+}
+
+/// The same row in the format of level 1.
+pub(crate) fn without_update_count(mut stored: &[u8]) -> Result<Bytes> {
+    let mut bytes = Header { updates: 0, ..Header::take(&mut stored)? }.begin();
+    bytes.extend_from_slice(stored);
     Ok(bytes.into())
 }
 
@@ -145,7 +114,7 @@ impl Projection {
 
     /// Fills an empty row, or reuses the last row of this projection. Leaves room for a handle.
     pub(crate) fn read(&self, stored: &[u8], row: &mut Row) -> Result<Header> {
-        let mut input = body(stored)?;
+        let mut input = stored;
         let header = Header::take(&mut input)?;
         if row.is_empty() {
             row.reserve(usize::from(self.width) + 1);
@@ -190,10 +159,16 @@ impl Handle {
         let Value::Bytea(bytes) = value else {
             return Err(SqlError::internal("a row has no handle"));
         };
-        let mut input = body(bytes)?;
+        let mut input = &bytes[..];
         let header = Header::take(&mut input)?;
         let read_at = Timestamp(codec::take_varint(&mut input)?);
         Ok(Self { header, read_at, key: Bytes::copy_from_slice(input) })
+    }
+
+    /// The header of the row's next version. A row with a count proves that the level has risen.
+    pub(crate) fn next_header(&self, level: FormatLevel) -> Header {
+        let is_counted = level >= FormatLevel::TWO || self.header.updates > 0;
+        Header { updates: self.header.updates + u64::from(is_counted), ..self.header }
     }
 
     pub(crate) fn of_row(table: &Table, row: &[Value]) -> Result<Self> {

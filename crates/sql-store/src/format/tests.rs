@@ -8,16 +8,17 @@ use quorate_sql_schema::*;
 use quorate_sql_types::key::Order;
 use quorate_sql_types::{EnumLabel, Type, Typmod, Value};
 
-use super::row::{Header, Projection, RowId, encode_entry, encode_row};
+use super::row::{Handle, Header, Projection, RowId, encode_entry, encode_row};
 use super::{descriptor, keys, record};
 use crate::advisory::Place;
 use crate::rows::PushedReader;
 use crate::schema::Head;
 use crate::sequences::counter::Counter;
 use crate::slots::{Lsn, Owner, Slot, SlotLoss, SlotOptions, SlotProgress};
+use crate::transfer::moved_value;
 use crate::{Claim, FormatLevel, Position};
 
-const HEADER: Header = Header { id: RowId { epoch: 3, number: 300 }, has_moved: true };
+const HEADER: Header = Header { id: RowId { epoch: 3, number: 300 }, has_moved: true, updates: 0 };
 
 fn index(kind: IndexKind, position: usize, order: Order) -> Index {
     Index {
@@ -377,9 +378,24 @@ fn fuzz_descriptors() {
 
 #[test]
 fn a_newer_format_is_refused_by_its_number() {
-    for error in [record::decode::<Head>(&[2]).unwrap_err(), Header::of(&[2, 0, 0]).unwrap_err()] {
-        assert_eq!(error.message, "data of format 2 is not supported");
+    for error in [record::decode::<Head>(&[3]).unwrap_err(), Header::of(&[3, 0, 0]).unwrap_err()] {
+        assert_eq!(error.message, "data of format 3 is not supported");
     }
+}
+
+#[test]
+fn only_level_2_counts_updates() {
+    let handle = Handle { header: HEADER, read_at: Timestamp(9), key: "k".into() };
+    assert_eq!(handle.next_header(FormatLevel::ONE), HEADER);
+    let header = handle.next_header(FormatLevel::TWO);
+    assert_eq!(header.begin(), [2, 7, 0xac, 2, 1]);
+    assert_eq!(Header::of(&header.begin()).unwrap(), header);
+    assert_eq!(Handle { header, ..handle }.next_header(FormatLevel::ONE).updates, 2);
+
+    let stored = |header| encode_row(&table(), header, &[Value::Int(1), "c".into()]);
+    let restored = |level| moved_value(b"k", stored(header), level, None, &mut 0).unwrap();
+    assert_eq!(restored(FormatLevel::ONE), stored(HEADER));
+    assert_eq!(restored(FormatLevel::TWO), stored(header));
 }
 
 #[test]

@@ -7,6 +7,7 @@ use quorate_sql_schema::{Index, IndexState, Row, RowChange, Table};
 use quorate_sql_types::{Result, SqlError, SqlState, Value, work};
 
 use super::indexer::{Entries, Indexer};
+use crate::FormatLevel;
 use crate::format::row::{Handle, Header, RowId, encode_entry, encode_row};
 use crate::format::{keys, record};
 
@@ -62,7 +63,7 @@ impl<'a> Edits<'a> {
     /// Returns the key of the row.
     pub(super) fn insert(&mut self, id: RowId, row: &[Value]) -> Result<Bytes> {
         let key = keys::row(self.table, id, row);
-        self.put_row(key.clone(), Header { id, has_moved: false }, row, self.row_vacancy(row))?;
+        self.put_row(key.clone(), Header::new(id), row, self.row_vacancy(row))?;
         self.index(id, row, &key).map(|()| key)
     }
 
@@ -86,9 +87,15 @@ impl<'a> Edits<'a> {
     }
 
     /// Returns the new key of the row.
-    pub(super) fn update(&mut self, RowChange { old, new }: &RowChange) -> Result<Bytes> {
+    pub(super) fn update(
+        &mut self,
+        RowChange { old, new }: &RowChange,
+        level: FormatLevel,
+    ) -> Result<Bytes> {
         let table = self.table;
-        let Handle { mut header, key: old_key, .. } = Handle::of_row(table, old)?;
+        let handle = Handle::of_row(table, old)?;
+        let mut header = handle.next_header(level);
+        let old_key = handle.key;
         let differs = |index: &Index| !index.has_same_key(old, new);
         let (mut key, mut need) = (old_key.clone(), Need::Nothing);
         if table.primary_key().is_some_and(differs) {

@@ -4,13 +4,16 @@
 
 use std::sync::Arc;
 
+use quorate_range_placement::Timestamp;
 use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::{Operation, Row, RowChange, RowWrite, Table};
-use quorate_sql_types::{Result, SqlError};
+use quorate_sql_types::{Result, SqlError, Value};
 
 use crate::SqlTransaction;
 use crate::errors::Attempt;
 use crate::events::{Event, RowTrigger};
+use crate::format::keys;
+use crate::format::row::{Handle, Header, RowId};
 
 /// The most rows in a batch.
 const HELD_ROWS_MAX: usize = 1024;
@@ -21,6 +24,8 @@ pub(crate) struct HeldRows {
     target: Option<(Arc<Table>, Operation)>,
     /// Rows to insert, or to delete.
     rows: Vec<Row>,
+    /// The IDs of the first rows to insert, if RETURNING has needed them.
+    drawn_ids: Vec<RowId>,
     updates: Vec<RowChange>,
     /// They enter the queue together with the events that the write leaves to constraints.
     triggers: Vec<RowTrigger>,
@@ -61,6 +66,23 @@ impl SqlTransaction {
         Ok(held.count() >= HELD_ROWS_MAX || held.memory.is_full_batch(&self.share))
     }
 
+    pub(super) fn handle_of_last_held(&mut self) -> Result<Value> {
+        while self.held.drawn_ids.len() < self.held.rows.len() {
+            let id = self.new_row_id();
+            self.held.drawn_ids.push(id);
+        }
+        let HeldRows { target, rows, drawn_ids, updates, .. } = &self.held;
+        let (table, _) = target.as_ref().expect("a row is held");
+        let (header, row) = match updates.last() {
+            Some(RowChange { old, new }) => {
+                (Handle::of_row(table, old)?.next_header(self.format_level()), new)
+            }
+            None => (Header::new(drawn_ids[rows.len() - 1]), &rows[rows.len() - 1]),
+        };
+        let key = keys::row(table, header.id, row);
+        Ok(Handle { header, key, read_at: Timestamp::default() }.to_value())
+    }
+
     /// Attaches an event to the last held row.
     pub(crate) fn hold_trigger(&mut self, name: &str, event: Event) -> Result<()> {
         self.held.memory.grow(size_of::<RowTrigger>() + event.memory_size(), &self.share)?;
@@ -75,7 +97,9 @@ impl SqlTransaction {
         self.nesting.check_is_writable(table)?;
         let is_replica = std::mem::replace(&mut self.events.is_replica, held.is_replica);
         let written = match operation {
-            Operation::Insert => self.insert_rows(table, &held.rows, held.triggers).await,
+            Operation::Insert => {
+                self.insert_rows(table, &held.rows, &held.drawn_ids, held.triggers).await
+            }
             Operation::Update => self.update_rows(table, &held.updates, held.triggers).await,
             _ => self.delete_rows(table, &held.rows, held.triggers).await,
         };

@@ -95,7 +95,7 @@ impl Storage for SqlTransaction {
     }
 
     fn insert<'a>(&'a mut self, table: &'a Arc<Table>, rows: &'a [Row]) -> Pending<'a, ()> {
-        pending!(self.insert_rows(table, rows, Vec::new()))
+        pending!(self.insert_rows(table, rows, &[], Vec::new()))
     }
 
     fn delete<'a>(&'a mut self, table: &'a Arc<Table>, rows: &'a [Row]) -> Pending<'a, ()> {
@@ -104,6 +104,10 @@ impl Storage for SqlTransaction {
 
     fn hold(&mut self, table: &Arc<Table>, write: RowWrite) -> Result<bool> {
         self.hold_row(table, write)
+    }
+
+    fn held_handle(&mut self) -> Result<Value> {
+        self.handle_of_last_held()
     }
 
     fn flush(&mut self) -> Pending<'_, ()> {

@@ -102,6 +102,9 @@ impl Access {
         else {
             return (Self::Direct, table.primary_key());
         };
+        if index.is_on_ctid() {
+            return (Self::Direct, None);
+        }
         if index.method == IndexMethod::Gin {
             let search = TermSearch::new(table, index, scan.spans);
             return (search.map(Source::Terms).map_or(Self::Direct, fetch), None);
@@ -224,6 +227,9 @@ impl SqlTransaction {
         };
         let spans = match (scan.index, index) {
             _ if skips => Vec::new(),
+            (Some(place), _) if table.indexes[place].is_on_ctid() => {
+                keys::of_ctids(table, scan.spans)
+            }
             (Some(_), None) => vec![keys::all_rows(table)],
             _ => keys::spans(table, index, scan.spans)?,
         };

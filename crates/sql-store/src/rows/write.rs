@@ -18,10 +18,16 @@ use crate::{Extent, SqlTransaction};
 const BULK_ROWS_MIN: usize = 200;
 
 impl SqlTransaction {
+    pub(super) fn new_row_id(&self) -> RowId {
+        RowId { epoch: self.epoch().0, number: self.shared.new_number() }
+    }
+
+    /// `drawn_ids` are those of the first rows.
     pub(super) async fn insert_rows(
         &mut self,
         table: &Arc<Table>,
         mut rows: &[Row],
+        mut drawn_ids: &[RowId],
         triggers: Vec<RowTrigger>,
     ) -> Attempt {
         self.written.entry(table.storage).or_default().note_inserts(rows.len());
@@ -37,7 +43,7 @@ impl SqlTransaction {
         while !rows.is_empty() {
             let mut edits = Edits::new(table, &indexers, &self.share);
             while let Some(row) = edits.admit(&mut rows) {
-                let id = RowId { epoch: self.epoch().0, number: self.shared.new_number() };
+                let id = drawn_ids.split_off_first().copied().unwrap_or_else(|| self.new_row_id());
                 recorder.insert(row, &edits.insert(id, row)?);
             }
             self.write_new(table, edits).await?;
@@ -74,10 +80,11 @@ impl SqlTransaction {
         self.written.entry(table.storage).or_default().note_updates(changes.len());
         let indexers = self.shared.indexers(self.catalog(), table)?;
         let mut recorder = Recorder::of_updates(self, table, changes);
+        let level = self.format_level();
         while !changes.is_empty() {
             let mut edits = Edits::new(table, &indexers, &self.share);
             while let Some(change) = edits.admit(&mut changes) {
-                recorder.update(table, change, &edits.update(change)?)?;
+                recorder.update(table, change, &edits.update(change, level)?)?;
             }
             self.write_checked(edits).await?;
         }

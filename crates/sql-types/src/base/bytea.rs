@@ -1,10 +1,10 @@
-//! `bytea`.
+//! `bytea` and `tid`.
 
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use super::{ALLOCATION, Io, Operations};
+use super::{ALLOCATION, Io, Operations, tid};
 use crate::codec::{BYTEA, put_bytes};
 use crate::key::{KeyReader, put_string};
 use crate::text::put;
@@ -31,20 +31,32 @@ impl Operations for ByteaOps {
         bytes.len() / work::BYTES_PER_STEP
     }
 
-    fn read_text(text: &str, _: Io<'_>) -> Result<Value> {
+    fn read_text(text: &str, io: Io<'_>) -> Result<Value> {
+        if io.ty == Type::TID {
+            return tid::read_text(text);
+        }
         text.strip_prefix("\\x").map_or_else(|| parse_escaped(text), parse_hex).map(Value::from)
     }
 
     fn write_text(bytes: &Arc<[u8]>, io: Io<'_>, out: &mut Vec<u8>) -> Result<()> {
-        write_bytea(bytes, io.context.settings().bytea_output, out);
+        match io.ty {
+            Type::TID => tid::write_text(bytes, out),
+            _ => write_bytea(bytes, io.context.settings().bytea_output, out),
+        }
         Ok(())
     }
 
-    fn read_binary(input: &mut &[u8], _: Io<'_>) -> Result<Value> {
+    fn read_binary(input: &mut &[u8], io: Io<'_>) -> Result<Value> {
+        if io.ty == Type::TID {
+            return Err(tid::no_binary_form());
+        }
         Ok(std::mem::take(input).into())
     }
 
-    fn write_binary(bytes: &Arc<[u8]>, _: Io<'_>, out: &mut Vec<u8>) -> Result<()> {
+    fn write_binary(bytes: &Arc<[u8]>, io: Io<'_>, out: &mut Vec<u8>) -> Result<()> {
+        if io.ty == Type::TID {
+            return Err(tid::no_binary_form());
+        }
         out.extend_from_slice(bytes);
         Ok(())
     }

@@ -20,6 +20,7 @@ pub(crate) mod oid;
 pub(crate) mod record;
 pub(crate) mod string;
 pub(crate) mod temporal;
+mod tid;
 pub(crate) mod uuid;
 
 use std::cmp::Ordering;

@@ -1,0 +1,131 @@
+//! `ctid`, `xmin` and `xmax`, for the uses in which they act as in PostgreSQL.
+//!
+//! A stored row counts its updates, and does not know its transaction. So `xmin` can only tell whether
+//! one row has changed, and `xmax` only whether an upsert has updated.
+
+use quorate_sql_functions::{Comparison, Volatility};
+use quorate_sql_parser::ast::QualifiedName;
+use quorate_sql_plan::expr::{Expr, Op, Var};
+use quorate_sql_print::Term;
+use quorate_sql_schema::{Privileges, Relation, SystemColumn};
+use quorate_sql_types::{Category, Result, SqlError, Type, Value};
+
+use crate::names::Entry;
+use crate::{Binder, Column, unsupported};
+
+pub(crate) const SYSTEM_COLUMNS: [&str; 5] = ["ctid", "xmin", "xmax", "cmin", "cmax"];
+
+/// The variables from which the system columns of an entry follow.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Handles {
+    /// `None` unless the row is stored.
+    pub(crate) own: Option<Var>,
+    /// In the RETURNING of INSERT: that of the row which ON CONFLICT has updated, or NULL.
+    pub(crate) replaced: Option<Var>,
+}
+
+impl Handles {
+    pub(crate) fn of_stored_row(handle: Var) -> Self {
+        Self { own: Some(handle), replaced: None }
+    }
+}
+
+impl<'a> Binder<'a> {
+    /// `None` if the reference means no table.
+    pub(crate) fn system_column(
+        &mut self,
+        table: Option<&QualifiedName>,
+        name: &str,
+        position: u32,
+    ) -> Result<Option<Column<'a>>> {
+        let entry = self.only_table(table, name, position)?;
+        let Some(entry) = entry.filter(|entry| entry.table_oid.is_some()) else { return Ok(None) };
+        let mut value = self.system_value(entry, name).ok_or_else(|| refusal(name, position))?;
+        let range = entry.range;
+        // A `ctid` shows the primary key, and an `xmin` the changes of any column.
+        for column in &entry.present.as_ref().unwrap_or(&entry.columns).clone() {
+            self.need_on(column, Privileges::SELECT);
+        }
+        self.plan.reads_system_columns |= value.any(&|part| matches!(part.op, Op::System(_)));
+        self.note_new_syntax();
+        self.print(|out| out.attach(&mut value, Term::Name(range, name.into())));
+        Ok(Some(Column::new(name.to_owned(), value)))
+    }
+
+    fn system_value(&self, entry: &Entry<'a>, name: &str) -> Option<Expr> {
+        let xid = |number| Expr::constant(Value::Oid(number), Type::XID);
+        match name {
+            // Any change of a definition raises the version, and ends this plan.
+            "xmin" if matches!(entry.relation, Some(Relation::Virtual(_))) => {
+                Some(entry.if_present(xid(self.scope.catalog.version().committed as u32)))
+            }
+            "ctid" => Some(Expr::system_column(SystemColumn::Ctid, entry.handles.own?)),
+            "xmin" => Some(Expr::system_column(SystemColumn::Xmin, entry.handles.own?)),
+            "xmax" if self.printer.is_some() => Some(xid(0)),
+            "xmax" => {
+                let is_new = Expr::var(entry.handles.replaced?, Type::BYTEA).test(Op::IsNull);
+                let own = Expr::system_column(SystemColumn::Xmin, entry.handles.own?);
+                Some(Expr::new(Op::Case, vec![is_new, xid(0), own], Type::XID))
+            }
+            _ => None,
+        }
+    }
+
+    /// Refuses an operation that takes an `xmin` for a transaction ID, such as a search for new rows.
+    pub(crate) fn check_use_of_xmin(&self, expr: &Expr) -> Result<()> {
+        if self.plan.reads_system_columns && expr.any(&misuses_xmin) {
+            return Err(not_a_transaction());
+        }
+        Ok(())
+    }
+
+    /// The same for a key that sorts rows.
+    pub(crate) fn check_key_is_not_xmin(&self, key: &Expr) -> Result<()> {
+        if self.plan.reads_system_columns && is_xmin(key) {
+            Err(not_a_transaction())
+        } else {
+            Ok(())
+        }
+    }
+}
+
+fn is_xmin(expr: &Expr) -> bool {
+    match expr.op {
+        Op::Cast(_) | Op::Fit(..) | Op::Collate(_) => is_xmin(&expr.args[0]),
+        _ => expr.op == Op::System(SystemColumn::Xmin),
+    }
+}
+
+fn misuses_xmin(expr: &Expr) -> bool {
+    let mut others = expr.args.iter().filter(|argument| !is_xmin(argument));
+    if others.clone().count() == expr.args.len() {
+        return false;
+    }
+    // Such a function, as `txid_current()`, cannot return an earlier `xmin` of the row.
+    let asks_session = |part: &Expr| {
+        matches!(&part.op, Op::Call(function)
+            if function.volatility() != Volatility::Immutable && part.args.is_empty())
+    };
+    match &expr.op {
+        Op::Compare(Comparison::Eq | Comparison::Ne) | Op::IsDistinct => {
+            others.next().is_none_or(|other| other.any(&asks_session))
+        }
+        Op::Compare(_) | Op::Greatest | Op::Least => true,
+        // Arithmetic, `age` and `max` are wrong, while building a string or a document is not.
+        Op::Call(_) | Op::Aggregate { .. } | Op::Window(..) => {
+            expr.ty.category() == Category::Numeric
+        }
+        _ => false,
+    }
+}
+
+fn not_a_transaction() -> SqlError {
+    SqlError::unsupported("xmin as a transaction ID")
+        .with_detail("It can only be compared with an earlier xmin of the same row.")
+        .with_hint("To find changed rows, use a feed or a replication slot.")
+}
+
+fn refusal(name: &str, position: u32) -> SqlError {
+    let error = unsupported(format_args!("system column \"{name}\" in this place"), position);
+    if name == "xmax" { error.with_hint("Only the RETURNING of INSERT has it.") } else { error }
+}

@@ -1,0 +1,155 @@
+//! The beginning of each stored row, index entry and handle, and the system columns that follow from it.
+//!
+//! ```text
+//! 1   varint(2 * epoch + has moved)   varint(number)
+//! 2   varint(2 * epoch + has moved)   varint(number)   varint(updates)
+//! ```
+//!
+//! A handle continues with the varint of a timestamp, and the row's key.
+
+use quorate_sql_types::key::{self, Order};
+use quorate_sql_types::{Result, SqlError, Type, Value, codec};
+
+const PLAIN_FORMAT: u8 = 1;
+/// Since level 2.
+const UPDATED_FORMAT: u8 = 2;
+/// Lower transaction IDs have special meanings in PostgreSQL.
+const FIRST_XID: u64 = 3;
+/// Many applications keep an `xmin` in a signed integer.
+const XID_COUNT: u64 = (1 << 31) - FIRST_XID;
+
+/// Names a row from its insertion to its deletion, through all updates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RowId {
+    /// The epoch of the inserting node, which no other node has.
+    pub epoch: u64,
+    /// Unique within that epoch.
+    pub number: u64,
+}
+
+/// Names one version of a row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RowHeader {
+    /// The same in all versions.
+    pub id: RowId,
+    /// Whether its primary key has ever changed, so that it has a forward. False in entries.
+    pub has_moved: bool,
+    /// How often it was updated at format level 2 or later. 0 in entries.
+    pub updates: u64,
+}
+
+impl RowHeader {
+    /// For a new row, or an entry.
+    pub fn new(id: RowId) -> Self {
+        Self { id, has_moved: false, updates: 0 }
+    }
+
+    /// Fails if the bytes are damaged, or come from a newer release.
+    pub fn of(mut stored: &[u8]) -> Result<Self> {
+        Self::take(&mut stored)
+    }
+
+    /// The same, and advances the input.
+    #[inline]
+    pub fn take(input: &mut &[u8]) -> Result<Self> {
+        let format = match input.split_off_first().copied() {
+            Some(format @ (PLAIN_FORMAT | UPDATED_FORMAT)) => format,
+            other => return Err(unknown_format(other.unwrap_or(0))),
+        };
+        let first = codec::take_varint(input)?;
+        let id = RowId { epoch: first >> 1, number: codec::take_varint(input)? };
+        let updates = if format == UPDATED_FORMAT { codec::take_varint(input)? } else { 0 };
+        Ok(Self { id, has_moved: first & 1 == 1, updates })
+    }
+
+    /// Its bytes, with room for a small row.
+    pub fn begin(self) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(128);
+        bytes.push(if self.updates > 0 { UPDATED_FORMAT } else { PLAIN_FORMAT });
+        codec::put_varint(self.id.epoch << 1 | u64::from(self.has_moved), &mut bytes);
+        codec::put_varint(self.id.number, &mut bytes);
+        if self.updates > 0 {
+            codec::put_varint(self.updates, &mut bytes);
+        }
+        bytes
+    }
+
+    /// Each row starts at a scattered number, so that a row which replaces a deleted one does not
+    /// repeat its values. Clients keep the result, so this formula must not change.
+    fn xmin(self) -> u32 {
+        const SCATTER: u64 = 0x9E37_79B9_7F4A_7C15;
+        let start = (self.id.epoch.rotate_left(40) ^ self.id.number).wrapping_mul(SCATTER) >> 33;
+        (FIRST_XID + start.wrapping_add(self.updates) % XID_COUNT) as u32
+    }
+
+    /// The ID comes first, so that the rows of one node sort in the order of their insertion.
+    fn ctid(self, row_key: &[u8]) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(16 + row_key.len());
+        for part in [self.id.epoch, self.id.number, self.updates] {
+            key::encode(&Value::Int(part.cast_signed()), Order::ASC, &mut bytes);
+        }
+        bytes.extend_from_slice(row_key);
+        bytes
+    }
+}
+
+#[cold]
+fn unknown_format(format: u8) -> SqlError {
+    if format < PLAIN_FORMAT {
+        return SqlError::corrupt("record");
+    }
+    SqlError::unsupported(format_args!("data of format {format}"))
+        .with_detail(format!("This release reads formats up to {UPDATED_FORMAT}."))
+}
+
+/// The key in a `ctid`. A client can send any bytes, so it may lie outside the table.
+pub fn key_in_ctid(ctid: &Value) -> Option<&[u8]> {
+    let Value::Bytea(bytes) = ctid else { return None };
+    let mut rest = &bytes[..];
+    for _ in 0..3 {
+        key::decode(&mut rest, Type::INT8, Order::ASC).ok()?;
+    }
+    Some(rest)
+}
+
+/// A column that is computed from a row's handle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SystemColumn {
+    /// Names one version of one row, and leads to its key.
+    Ctid,
+    /// Changes with each update of the row.
+    Xmin,
+}
+
+impl SystemColumn {
+    /// Its name in SQL.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Ctid => "ctid",
+            Self::Xmin => "xmin",
+        }
+    }
+
+    /// The type of its values.
+    pub fn ty(self) -> Type {
+        match self {
+            Self::Ctid => Type::TID,
+            Self::Xmin => Type::XID,
+        }
+    }
+
+    /// Fails for the placeholder of a row that is not stored.
+    pub fn value(self, handle: &Value) -> Result<Value> {
+        let mut rest = match handle {
+            Value::Null => return Ok(Value::Null),
+            Value::Bytea(bytes) => &bytes[..],
+            _ => return Err(SqlError::unsupported(format_args!("{} in this place", self.name()))),
+        };
+        let header = RowHeader::take(&mut rest)?;
+        let _read_at = codec::take_varint(&mut rest)?;
+        Ok(match self {
+            Self::Ctid => header.ctid(rest).into(),
+            Self::Xmin => Value::Oid(header.xmin()),
+        })
+    }
+}
