@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_sql_parser::{Sourced, Statement, ast, parse, parse_body_statement, parse_expression};
 use quorate_sql_plan::{RoutineCall, Variable};
-use quorate_sql_schema::{ColumnId, ColumnName, Index, Routine, RoutineBody, StoredSql};
+use quorate_sql_schema::{Index, Routine, RoutineBody, StoredSql};
 use quorate_sql_types::{Result, SqlError, Type, Typmod, Value};
 
 use crate::body_result::check_final_statement;
@@ -37,8 +37,8 @@ impl Arguments {
 
     /// The name that can qualify an argument. A stored body keeps it after a rename.
     fn label(&self) -> &str {
-        let former = self.stored().and_then(|sql| sql.row.first());
-        former.map_or(&self.call.routine.name, |label| &label.name)
+        let former = self.stored().and_then(|sql| sql.routine_name.as_ref());
+        former.unwrap_or(&self.call.routine.name)
     }
 }
 
@@ -170,7 +170,7 @@ fn describe_statement(
         let shaped = arguments.result().map_or(Ok(()), |call| binder.shape_result(&mut rows, call));
         shaped.map_err(|error| error.within(format_args!("SQL function \"{name}\"")))
     })?;
-    recording.sql.row.insert(0, ColumnName { id: 0, name: name.into() });
+    recording.sql.routine_name = Some(name.into());
     Ok(recording.store(text))
 }
 
@@ -180,7 +180,8 @@ impl Binder<'_> {
         let index = indexes.iter().find(|index| index.name == name);
         if let (Some(sql), Some(oid)) = (self.recorded(), index.and_then(|index| index.constraint))
         {
-            sql.row.push(ColumnName { id: sql.keys.len() as ColumnId, name: name.into() });
+            sql.key_names.resize(sql.keys.len(), String::new());
+            sql.key_names.push(name.into());
             sql.keys.push(oid);
         }
     }
@@ -192,9 +193,9 @@ impl Binder<'_> {
         written: &'t str,
     ) -> &'t str {
         let Some(sql) = self.text.stored else { return written };
-        let known = sql.row.iter().skip(1).filter(|known| known.name == written);
-        let mut oids = known.filter_map(|known| sql.keys.get(known.id as usize));
-        oids.find_map(|oid| indexes.iter().find(|index| index.constraint == Some(*oid)))
+        let mut named = sql.keys.iter().zip(&sql.key_names).filter(|(_, name)| *name == written);
+        named
+            .find_map(|(oid, _)| indexes.iter().find(|index| index.constraint == Some(*oid)))
             .map_or(written, |index| &index.name)
     }
 }

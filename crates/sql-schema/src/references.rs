@@ -457,7 +457,7 @@ impl<'a> Walk<'a> {
         let StoredSql {
             bindings, types, literals, user_types, extensions, keys, collations, row_types,
             routines, casts,
-            text: _, row: _, default_collation: _, function_level: _,
+            text: _, row: _, default_collation: _, function_level: _, key_names: _, routine_name: _,
         } = sql;
         for CollationBinding { id, name: _ } in collations {
             self.needs_collation(id);

@@ -13,9 +13,6 @@ pub struct StoredSql {
     /// The relations that it names, also in `regclass` constants.
     pub bindings: Vec<Binding>,
     /// The columns that an expression reads from its own table.
-    ///
-    /// A routine's statement has no such table, and keeps other names here: first the routine's, which
-    /// can qualify an argument, and then each one after ON CONSTRAINT, with its place in `keys`.
     pub row: Vec<ColumnName>,
     /// The user types that it names.
     pub types: Vec<TypeBinding>,
@@ -27,6 +24,10 @@ pub struct StoredSql {
     pub extensions: Vec<String>,
     /// The PRIMARY KEY constraints on which its GROUP BY relies, and the keys that ON CONFLICT names.
     pub keys: Vec<Oid>,
+    /// For each place in `keys`, the name after ON CONSTRAINT. Other keys have an empty name, or none.
+    pub key_names: Vec<String>,
+    /// In a routine's body, the name that can qualify an argument.
+    pub routine_name: Option<String>,
     /// The format level that its newest function needs. Level 1 cannot store this field, so
     /// commits and restores refuse such a text until the level has risen.
     pub function_level: Option<u32>,

@@ -262,6 +262,10 @@ structs! {
         13 routines: Vec<RoutineBinding> [message, repeated],
         #[serde(skip)]
         14 casts: Vec<u32> [uint32, repeated],
+        #[serde(skip)]
+        20 key_names: Vec<String> [string, repeated],
+        #[serde(skip)]
+        21 routine_name: Option<String> [string, optional],
     }
     Binding {
         1 name: Vec<String> [string, repeated],
