@@ -75,6 +75,7 @@ impl Enforcer<'_> {
     }
 
     async fn handle_round(&mut self) -> Result<()> {
+        let view = self.transaction.statement_view();
         loop {
             let mut batch = Batch::default();
             let has_more = self.fill(&mut batch)?;
@@ -83,6 +84,10 @@ impl Enforcer<'_> {
                     Some(queued) => Box::pin(self.fire_queued(queued)).await?,
                     None if event.rows.is_empty() => {}
                     None => self.enforce(event, &mut batch).await?,
+                }
+                // A check is a new statement, but a STABLE trigger sees what the firing one saw.
+                if let Some(view) = &view {
+                    self.transaction.enter_view(view);
                 }
             }
             if !has_more {
