@@ -59,6 +59,9 @@ impl Printer<'_> {
                 list(self.terms(args), ", "),
                 ")"
             ]),
+            _ if call.has_keywords => {
+                Kind::Call.of(pieces!["COLLATION FOR (", given[0].term.clone(), ")"])
+            }
             _ => Kind::Call.of(pieces![
                 Piece::name(&call.name.name),
                 "(",

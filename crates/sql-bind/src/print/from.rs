@@ -3,7 +3,7 @@
 use quorate_sql_functions::Role;
 use quorate_sql_parser::ast::{self, JoinCondition, JoinKind};
 use quorate_sql_plan::expr::{Expr, Op};
-use quorate_sql_print::{Join, Piece, Source, Term, list, pieces};
+use quorate_sql_print::{Join, Kind, Piece, Source, Term, list, pieces};
 use quorate_sql_schema::Relation;
 use quorate_sql_types::Oid;
 
@@ -98,8 +98,19 @@ impl Printer<'_> {
         );
         let is_unnest =
             matches!(&call.op, Op::Call(function) if function.role() == Some(Role::Unnest));
+        // FROM takes only what looks like a call.
+        let term = match self.term(call) {
+            term @ Term::Form(Kind::Call | Kind::CallLike | Kind::Constructor, _) => term,
+            term => Kind::Call.of(pieces![
+                "CAST(",
+                term,
+                " AS ",
+                self.type_name(call.ty, call.typmod),
+                ")"
+            ]),
+        };
         let function = TableFunction {
-            call: self.term(call),
+            call: term,
             unnested: is_unnest.then(|| self.term(&call.args[0])),
             fields,
         };
