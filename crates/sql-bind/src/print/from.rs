@@ -100,7 +100,7 @@ impl Printer<'_> {
             matches!(&call.op, Op::Call(function) if function.role() == Some(Role::Unnest));
         // FROM takes only what looks like a call.
         let term = match self.term(call) {
-            term @ Term::Form(Kind::Call | Kind::CallLike | Kind::Constructor, _) => term,
+            term @ Term::Form(Kind::Call | Kind::CallLike, _) => term,
             term => Kind::Call.of(pieces![
                 "CAST(",
                 term,
