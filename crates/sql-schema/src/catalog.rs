@@ -15,7 +15,8 @@ use crate::{
     Database, ForeignKey, Object, ObjectId, Relation, Role, Schema, Sequence, Settings, Statistics,
 };
 use crate::{
-    Enum, Privileges, Properties, Publication, Securable, StorageId, Table, VirtualTable, oids,
+    Enum, Partitions, Privileges, Properties, Publication, Securable, StorageId, Table,
+    VirtualTable, oids,
 };
 
 /// On one node, catalogs with equal versions are equal.
@@ -50,6 +51,8 @@ pub struct Catalog {
     users: SetS<(Oid, Oid)>,
     /// Pairs of the name of a constraint, and its table.
     constraints: SetS<(Arc<str>, Oid)>,
+    /// By the partitioned table.
+    pub(crate) partitions: BTreeMap<Oid, Arc<Partitions>>,
     statistics: MapS<StorageId, Statistics>,
     settings: Arc<Settings>,
     pub(crate) directory: OnceLock<Arc<Directory>>,
@@ -515,6 +518,7 @@ impl Catalog {
         let names = self.names.entry(relation.schema()).or_default();
         names.insert_cow(relation.name().into(), relation.oid());
         if let Relation::Table(table) = &relation {
+            self.add_partition(table);
             for name in table.constraint_names() {
                 self.constraints.insert_cow((name.as_str().into(), table.oid));
             }
@@ -534,6 +538,7 @@ impl Catalog {
             }
         }
         if let Relation::Table(table) = relation {
+            self.remove_partition(&table);
             for name in table.constraint_names() {
                 self.constraints.remove_cow(&(name.as_str().into(), oid));
             }

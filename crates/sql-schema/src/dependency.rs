@@ -28,6 +28,8 @@ pub enum DependencyKind {
     Automatic = b'a',
     /// The dependent implements it, and cannot be dropped alone.
     Internal = b'i',
+    /// The dependent is a partition's copy of it, and cannot be dropped alone.
+    PartitionOf = b'P',
 }
 
 impl Catalog {

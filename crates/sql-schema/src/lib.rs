@@ -15,6 +15,7 @@ mod index;
 mod lock;
 mod object;
 mod page;
+mod partition;
 mod properties;
 mod publication;
 mod references;
@@ -48,6 +49,10 @@ pub use object::{
     Database, Extension, Object, ObjectId, Sampling, Schema, Settings, Statistics, oids,
 };
 pub use page::RowPage;
+pub use partition::{
+    HashBound, HashSlot, Inherited, ListBound, ListSlot, Partition, PartitionBound, PartitionKey,
+    PartitionStrategy, Partitions, RangeBound, RangeLimit, RangeSlot,
+};
 pub use properties::{DefaultAcl, Properties, SessionDefault};
 pub use publication::{Listing, Message, Operation, Publication, PublishedSchema, ReplicaIdentity};
 pub use references::{names_objects, renumbered_value};

@@ -4,6 +4,7 @@
 //! restore. Each function destructures its struct without `..`, so a new field fails to compile
 //! until it has a line here.
 
+mod partition;
 mod routine;
 
 use std::mem::take;
@@ -261,7 +262,7 @@ impl<'a> Walk<'a> {
         #[rustfmt::skip]
         let Table {
             oid, schema, owner, columns, indexes, checks, foreign_keys, replica_identity, listings,
-            materialized, triggers,
+            materialized, triggers, partition_key, partition,
             name: _, last_column: _, is_unlogged: _, on_commit: _, options: _, storage: _,
             valid_from: _,
         } = table;
@@ -277,6 +278,8 @@ impl<'a> Walk<'a> {
         foreign_keys.iter_mut().for_each(|key| self.foreign_key(key));
         indexes.iter_mut().for_each(|index| self.index(index, &ids));
         triggers.iter_mut().for_each(|trigger| self.trigger(trigger));
+        partition_key.iter_mut().for_each(|key| self.partition_key(key));
+        partition.iter_mut().for_each(|partition| self.partition(partition));
         if let ReplicaIdentity::Index(index) = replica_identity {
             self.renumber([index]);
         }
@@ -358,6 +361,11 @@ impl<'a> Walk<'a> {
             self.at.part = Part::Index(*oid);
             self.needs_columns(self.at.object, &used, Automatic);
         }
+        self.key_columns(columns);
+        predicate.iter_mut().for_each(|sql| self.sql(sql));
+    }
+
+    fn key_columns(&mut self, columns: &mut [IndexColumn]) {
         for IndexColumn { source, order: _, class: _, collation, key_collation: _ } in columns {
             collation.iter_mut().for_each(|id| self.needs_collation(id));
             if let KeySource::Expression(expression) = source {
@@ -367,7 +375,6 @@ impl<'a> Walk<'a> {
                 self.sql(sql);
             }
         }
-        predicate.iter_mut().for_each(|sql| self.sql(sql));
     }
 
     fn listing(&mut self, Listing { oid, publication, columns, filter }: &mut Listing) {

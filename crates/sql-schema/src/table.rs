@@ -4,8 +4,8 @@ use quorate_sql_types::{CollationId, Oid, Type, Typmod, Value};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Check, Constraint, ForeignKey, Index, IndexColumn, IndexKind, IndexMethod, Listing,
-    ReplicaIdentity, StoredSql, Trigger, View,
+    Check, Constraint, ForeignKey, Index, IndexColumn, IndexKind, IndexMethod, Listing, Partition,
+    PartitionKey, ReplicaIdentity, StoredSql, Trigger, View,
 };
 
 /// PostgreSQL's `attnum`. It counts from 1, and a table never uses one twice.
@@ -65,6 +65,10 @@ pub struct Table {
     pub valid_from: ValidFrom,
     /// Present if it is a materialized view.
     pub materialized: Option<Materialized>,
+    /// Present if its rows are in partitions.
+    pub partition_key: Option<PartitionKey>,
+    /// Present if it is a partition.
+    pub partition: Option<Partition>,
     /// Ordered by name.
     pub triggers: Vec<Trigger>,
 }
@@ -120,6 +124,7 @@ impl Table {
         of_columns
             .chain(self.checks.iter().map(|check| &check.condition))
             .chain(of_indexes)
+            .chain(self.partition_key.iter().flat_map(PartitionKey::stored_sql))
             .chain(filters)
     }
 

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::conversion::{Stored, narrow};
 use super::macros::{enums, pairs, structs};
+use super::partition_forms::{Partition, PartitionKey};
 use super::routine_forms::{Routine, RoutineBinding, Trigger, UserCast};
 
 mod working {
@@ -310,6 +311,10 @@ structs! {
         17 materialized: Option<Materialized> [message, optional],
         #[serde(skip)]
         18 triggers: Vec<Trigger> [message, repeated],
+        #[serde(skip)]
+        30 partition_key: Option<PartitionKey> [message, optional],
+        #[serde(skip)]
+        31 partition: Option<Partition> [message, optional],
     }
     Materialized {
         1 query: StoredSql [message, required],

@@ -6,6 +6,7 @@
 mod conversion;
 mod forms;
 mod macros;
+mod partition_forms;
 mod routine_forms;
 
 use prost::Message;
@@ -46,6 +47,8 @@ impl StoredObject {
             forms::VARIANT_TAGS,
             routine_forms::FIELD_TAGS,
             routine_forms::VARIANT_TAGS,
+            partition_forms::FIELD_TAGS,
+            partition_forms::VARIANT_TAGS,
         ]
         .concat()
     }

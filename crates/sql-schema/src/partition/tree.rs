@@ -1,0 +1,97 @@
+//! Walks up and down a tree of partitions.
+
+use std::sync::Arc;
+
+use quorate_sql_types::Oid;
+
+use super::Partitions;
+use crate::{Catalog, Table};
+
+impl Catalog {
+    /// The direct partitions of a table, by their bounds. Empty for any other OID.
+    pub fn partitions(&self, parent: Oid) -> &Partitions {
+        static NONE: Partitions = Partitions::NONE;
+        self.partitions.get(&parent).map_or(&NONE, |partitions| partitions)
+    }
+
+    /// Its parent, that table's parent, and so on.
+    pub fn ancestors<'a>(
+        &'a self,
+        table: &Table,
+    ) -> impl Iterator<Item = &'a Arc<Table>> + use<'a> {
+        let parent = table.parent().and_then(|parent| self.table(parent));
+        std::iter::successors(parent, |table| self.table(table.parent()?))
+    }
+
+    /// Its direct partitions, including one that is being detached.
+    pub fn children(&self, parent: Oid) -> Vec<Oid> {
+        let partitions = self.partitions(parent);
+        let mut children = partitions.in_order();
+        children.extend(partitions.detaching);
+        children
+    }
+
+    /// The table and all [children](Self::children) below it, level by level.
+    pub fn partition_tree(&self, root: Oid) -> Vec<Oid> {
+        let (mut tree, mut visited) = (vec![root], 0);
+        while let Some(&table) = tree.get(visited) {
+            tree.extend(self.children(table));
+            visited += 1;
+        }
+        tree
+    }
+
+    /// The tables that hold the rows of a table, in the order of their bounds.
+    pub fn leaves(&self, root: Oid) -> Vec<&Arc<Table>> {
+        let (mut leaves, mut pending) = (Vec::new(), vec![root]);
+        while let Some(oid) = pending.pop() {
+            leaves.extend(self.table(oid).filter(|table| !table.is_partitioned()));
+            pending.extend(self.partitions(oid).in_order().into_iter().rev());
+        }
+        leaves
+    }
+
+    /// Follows an index, constraint or trigger of a table upwards: its own OID, the OID of the
+    /// parent's part that it implements, and so on.
+    pub fn lineage<'a>(&'a self, table: &'a Table, part: Oid) -> impl Iterator<Item = Oid> {
+        let steps = std::iter::successors(Some((table, part)), |(table, part)| {
+            let parent = &**self.table(table.parent()?)?;
+            Some((parent, source_of(table, *part, parent)?))
+        });
+        steps.map(|(_, part)| part)
+    }
+
+    pub(crate) fn add_partition(&mut self, table: &Table) {
+        let Some(partition) = &table.partition else { return };
+        let siblings = Arc::make_mut(self.partitions.entry(partition.parent).or_default());
+        if partition.is_detaching {
+            siblings.detaching = Some(table.oid);
+        } else {
+            siblings.add(table.oid, partition);
+        }
+    }
+
+    pub(crate) fn remove_partition(&mut self, table: &Table) {
+        let Some(parent) = table.parent() else { return };
+        let siblings = Arc::make_mut(self.partitions.entry(parent).or_default());
+        siblings.remove(table.oid);
+        if siblings.is_empty() {
+            self.partitions.remove(&parent);
+        }
+    }
+}
+
+/// The constraint of a key or a trigger follows the tie of that index or trigger.
+fn source_of(table: &Table, part: Oid, parent: &Table) -> Option<Oid> {
+    if let Some(tie) = table.inheritance_of(part) {
+        return Some(tie.from);
+    }
+    if let Some(index) = table.indexes.iter().find(|index| index.constraint == Some(part)) {
+        let from = table.inheritance_of(index.oid)?.from;
+        return parent.indexes.iter().find(|index| index.oid == from)?.constraint;
+    }
+    let constraint_of = |trigger: &crate::Trigger| trigger.constraint.as_ref().map(|own| own.oid);
+    let trigger = table.triggers.iter().find(|trigger| constraint_of(trigger) == Some(part))?;
+    let from = table.inheritance_of(trigger.oid)?.from;
+    constraint_of(parent.triggers.iter().find(|trigger| trigger.oid == from)?)
+}
