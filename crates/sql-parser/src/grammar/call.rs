@@ -126,7 +126,7 @@ impl Tokens<'_> {
             "nullif" => {
                 ExprKind::NullIf(self.expression_before(",")?.into(), self.expression()?.into())
             }
-            "collation" => built_in("pg_collation_for", vec![self.expression()?], position),
+            "collation" => with_keywords("pg_collation_for", vec![self.expression()?], position),
             "extract" => {
                 let field = self.eat_string().map_or_else(|| self.identifier(), Ok)?;
                 self.expect("from")?;
