@@ -15,6 +15,7 @@ pub mod inverted;
 pub mod json;
 pub mod key;
 mod numeric;
+pub mod search;
 mod settings;
 mod state;
 pub mod text;

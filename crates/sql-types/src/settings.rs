@@ -22,6 +22,9 @@ pub trait FormatContext {
     fn user_types(&self) -> Option<&dyn UserTypes> {
         None
     }
+
+    /// Passes a notice to the client, if there is one.
+    fn report(&self, _notice: crate::Notice) {}
 }
 
 /// The default is that of PostgreSQL in UTC.

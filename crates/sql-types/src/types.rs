@@ -218,6 +218,8 @@ types! {
     UUID = 2950, "uuid", "uuid", 16, User, uuid::UuidOps, UUID_ARRAY = 2951;
     PG_LSN = 3220, "pg_lsn", "pg_lsn", 8, User, lsn::LsnOps, PG_LSN_ARRAY = 3221;
     ANYENUM = 3500, "anyenum", "anyenum", 4, Pseudo, string::TextOps;
+    TSVECTOR = 3614, "tsvector", "tsvector", -1, User, search::TsVectorOps, TSVECTOR_ARRAY = 3643;
+    TSQUERY = 3615, "tsquery", "tsquery", -1, User, search::TsQueryOps, TSQUERY_ARRAY = 3645;
     REGCONFIG = 3734, "regconfig", "regconfig", 4, Numeric, oid::OidOps, REGCONFIG_ARRAY = 3735;
     REGDICTIONARY = 3769, "regdictionary", "regdictionary", 4, Numeric, oid::OidOps, REGDICTIONARY_ARRAY = 3770;
     JSONB = 3802, "jsonb", "jsonb", -1, User, json::JsonbOps, JSONB_ARRAY = 3807;
@@ -240,7 +242,7 @@ const UNSUPPORTED: &str = "\
     macaddr macaddr8 money nummultirange numrange path pg_brin_bloom_summary \
     pg_brin_minmax_multi_summary pg_ddl_command pg_dependencies pg_mcv_list pg_ndistinct \
     pg_snapshot point polygon table_am_handler tsm_handler tsmultirange \
-    tsquery tsrange tstzmultirange tstzrange tsvector txid_snapshot varbit xml";
+    tsrange tstzmultirange tstzrange txid_snapshot varbit xml";
 
 impl Type {
     /// Whether each call of a routine decides what it stands for.
@@ -260,6 +262,7 @@ impl Type {
     /// Whether it is a type of `pg_catalog` that a node of format level 1 does not know.
     pub fn is_since_level_2(self) -> bool {
         matches!(self.leaf(), Self::REFCURSOR | Self::TRIGGER | Self::TID)
+            || matches!(self.leaf(), Self::TSVECTOR | Self::TSQUERY)
             || self.is_polymorphic() && self != Self::ANYARRAY
     }
 

@@ -1,5 +1,6 @@
 //! What text and binary forms need of the definitions of users' types.
 
+use crate::search::{DictionarySettings, Mapping};
 use crate::{EnumLabel, FormatContext, Oid, Result, SqlError, SqlState, Type, Typmod};
 
 /// The catalog implements this. Each method returns `None` if the type no longer exists.
@@ -15,6 +16,16 @@ pub trait UserTypes {
 
     /// The type beneath a domain and all its parents, with its modifier.
     fn domain_base(&self, ty: Type) -> Option<(Type, Typmod)>;
+
+    /// What a user's `regconfig` stands for.
+    fn search_mappings(&self, _configuration: Oid) -> Option<&[Mapping]> {
+        None
+    }
+
+    /// What a user's `regdictionary` stands for.
+    fn search_dictionary(&self, _dictionary: Oid) -> Option<&DictionarySettings> {
+        None
+    }
 }
 
 /// A field of a row type.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crate::base::{self, Io, Operations};
 use crate::json::path::JsonPath;
+use crate::search::{TsQuery, TsVector};
 use crate::{Array, Date, EnumValue, Interval, Numeric, Oid, Record, Result, SqlError, SqlState};
 use crate::{Inet, Jsonb, Time, TimeTz, Timestamp, Type, codec, work};
 
@@ -219,6 +220,10 @@ variants! {
     Jsonb(Jsonb) = base::json::JsonbOps, [JSONB];
     /// `jsonpath`. SQL cannot compare it.
     JsonPath(Arc<JsonPath>) = base::json::JsonPathOps, [JSONPATH];
+    /// `tsvector`.
+    TsVector(TsVector) = base::search::TsVectorOps, [TSVECTOR];
+    /// `tsquery`.
+    TsQuery(TsQuery) = base::search::TsQueryOps, [TSQUERY];
     /// `inet` and `cidr`.
     Inet(Inet) = base::network::InetOps, [INET];
     /// `pg_lsn`.
@@ -367,6 +372,8 @@ conversions! {
     Record => Record,
     Jsonb => Jsonb,
     JsonPath => JsonPath,
+    TsVector => TsVector,
+    TsQuery => TsQuery,
     Inet => Inet,
 }
 

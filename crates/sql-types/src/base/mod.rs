@@ -18,6 +18,7 @@ pub(crate) mod network;
 pub(crate) mod numeric;
 pub(crate) mod oid;
 pub(crate) mod record;
+pub(crate) mod search;
 pub(crate) mod string;
 pub(crate) mod temporal;
 mod tid;
