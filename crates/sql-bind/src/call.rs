@@ -79,6 +79,10 @@ impl Binder<'_> {
         if let Some(sql) = self.recorded() {
             sql.function_level = sql.function_level.max(function.since_level());
         }
+        function = function.with_first_argument(args.first().and_then(Expr::as_constant));
+        self.plan.reads_catalog |= function.reads_search_objects();
+        self.plan.calls_routines |= function.query_runner().is_some();
+        self.plan.calls_volatile_routines |= function.query_runner().is_some();
         self.plan.has_feed |= function.is_feed();
         self.plan.reads_catalog |= !function.is_operator() && function.reads_catalog();
         self.check_explicit(Derivation::of_all(&args))?;

@@ -274,6 +274,10 @@ impl Binder<'_> {
             CollationUse::Equality => Compared::Equality,
             CollationUse::Order => Compared::Order,
             CollationUse::PatternOrder => Compared::Patterns,
+            CollationUse::Locale => {
+                *function = function.with_collation(self.default_collation());
+                return Ok(Collating::Whole(Collation::C));
+            }
             CollationUse::Search | CollationUse::Case | CollationUse::Pattern => {
                 *function = function.with_collation(self.collation_of_call(args, function.name())?);
                 return Ok(Collating::Whole(Collation::C));

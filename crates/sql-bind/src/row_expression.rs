@@ -75,6 +75,12 @@ impl Purpose<'_> {
     /// A filter runs outside any transaction, where no routine can run.
     fn check_routines(self, expr: &Expr) -> Result<()> {
         let place = match self {
+            Self::RowFilter if expr.reads_search_objects() => {
+                return Err(unsupported(
+                    "a user-defined text search configuration in a row filter",
+                    0,
+                ));
+            }
             _ if !expr.calls_routine() => return Ok(()),
             Self::FeedFilter => "a feed filter",
             Self::RowFilter => "a row filter",

@@ -162,7 +162,12 @@ impl<'a> Binder<'a> {
             let (catalog, row_types) = (self.scope.catalog, self.row_types_within(ty));
             let fields = row_types.iter().filter_map(|own| own.definition());
             for part in fields.flat_map(|oid| catalog.type_parts(oid)).chain([ty]) {
-                self.note_text_form(part);
+                // A search should not wait for the latest catalog to learn what 'english' means.
+                if !(part == Type::REGCONFIG
+                    && matches!(value, Value::Oid(..quorate_sql_schema::oids::FIRST_FREE)))
+                {
+                    self.note_text_form(part);
+                }
                 // A time can be `now`, or depend on the session's zone.
                 self.plan.is_cacheable &= text::input_is_immutable(part)
                     || part.leaf().is_oid_alias()

@@ -64,8 +64,7 @@ impl<'a> Binder<'a> {
                 group.keeps_old_rows |= trigger.old_table.is_some();
                 group.keeps_new_rows |= trigger.new_table.is_some();
                 if operation != Operation::Update
-                    || trigger.columns.is_empty()
-                    || trigger.columns.iter().any(|column| updated.contains(column))
+                    || trigger.follows_update(&updated, target.base.columns())
                 {
                     let bind = |sql| self.stored_trigger_condition(sql, target.base, rows);
                     let condition = trigger.condition.as_ref().map(bind).transpose()?;

@@ -165,6 +165,10 @@ impl Viewer<'_> {
                 self.relation(oid).map(|it| self.is_visible(it.schema(), it.name()))
             }
             Searched::Function => self.is_routine_visible(oid),
+            Searched::SearchConfiguration => self.is_search_object_visible(Type::REGCONFIG, oid),
+            Searched::SearchDictionary => self.is_search_object_visible(Type::REGDICTIONARY, oid),
+            Searched::SearchParser => (oid == quorate_sql_search::built_in::PARSER).then_some(true),
+            Searched::SearchTemplate => self.is_search_template_visible(oid),
             Searched::Collation => {
                 let name = &self.collation(CollationId(oid))?.name;
                 Some(self.catalog.resolve_collation(self.path, None, name) == Ok(CollationId(oid)))

@@ -1,7 +1,7 @@
 //! The names of objects, and the text forms of `regclass` and its kin.
 
 use quorate_sql_bind::{RoutineSignature, resolve_type};
-use quorate_sql_functions::{EXTENSIONS, Extension, functions};
+use quorate_sql_functions::{Extension, functions};
 use quorate_sql_schema::{ColumnId, Relation};
 use quorate_sql_types::CollationId;
 use quorate_sql_types::{
@@ -45,7 +45,7 @@ impl<'a> Viewer<'a> {
                     .is_none_or(|it| it == self.path.database)
                     .then(|| quoted(&schema.name))
             }
-            Type::REGDICTIONARY => self.dictionary_name(oid),
+            Type::REGCONFIG | Type::REGDICTIONARY => self.search_object_name(ty, oid),
             Type::REGROLE => self.catalog.role(oid).map(|it| quoted(&it.name)),
             Type::REGCOLLATION => {
                 self.collation(CollationId(oid))?;
@@ -74,7 +74,7 @@ impl<'a> Viewer<'a> {
                 [] => Err(missing(SqlState::UNDEFINED_FUNCTION, "function", text)),
             },
             (Type::REGNAMESPACE, [name]) => self.schema_oid(name),
-            (Type::REGDICTIONARY, [_, ..]) => self.dictionary_oid(&parts),
+            (Type::REGCONFIG | Type::REGDICTIONARY, [_, ..]) => self.search_object_oid(ty, &parts),
             (Type::REGROLE, [name]) => self.role_oid(name),
             (Type::REGCOLLATION, [_, ..]) => {
                 let (schema, name) = self.catalog.split_name(self.path.database, &parts)?;
@@ -83,6 +83,8 @@ impl<'a> Viewer<'a> {
             (
                 Type::REGCOLLATION
                 | Type::REGCLASS
+                | Type::REGCONFIG
+                | Type::REGDICTIONARY
                 | Type::REGPROC
                 | Type::REGNAMESPACE
                 | Type::REGROLE,
@@ -96,35 +98,6 @@ impl<'a> Viewer<'a> {
     pub(crate) fn extension_schema(self, extension: &Extension) -> Option<Oid> {
         let installed = self.extensions().iter().find(|installed| installed.name == extension.name);
         installed.map(|installed| installed.schema)
-    }
-
-    fn dictionary_name(self, oid: Oid) -> Option<String> {
-        let extension = EXTENSIONS.iter().find(|extension| extension.dictionary == Some(oid))?;
-        Some(match self.extension_schema(extension) {
-            Some(schema) if !self.path.schemas.contains(&schema) => {
-                self.qualified_name(schema, extension.name)
-            }
-            _ => extension.name.into(),
-        })
-    }
-
-    /// Like the functions of an extension, its dictionary is always there without a schema.
-    fn dictionary_oid(self, parts: &[String]) -> Result<Oid> {
-        let (schema, name) = self.catalog.split_name(self.path.database, parts)?;
-        let Some((extension, oid)) =
-            Extension::named(name).and_then(|found| Some((found, found.dictionary?)))
-        else {
-            return Err(SqlError::unsupported(format_args!("text search dictionary \"{name}\"")));
-        };
-        let home = self.extension_schema(extension).map(|schema| self.schema_name(schema));
-        if schema.is_some() && schema != home {
-            return Err(missing(
-                SqlState::UNDEFINED_OBJECT,
-                "text search dictionary",
-                &parts.join("."),
-            ));
-        }
-        Ok(oid)
     }
 
     /// Without a schema, the functions of extensions are there even outside the path.

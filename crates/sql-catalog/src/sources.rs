@@ -48,8 +48,8 @@ const EMPTY: &str = "pg_amop pg_amproc pg_conversion pg_event_trigger \
     pg_replication_origin pg_replication_origin_status pg_rules pg_seclabel \
     pg_seclabels pg_shseclabel pg_stat_subscription pg_stat_user_functions \
     pg_stat_wal_receiver pg_statistic pg_statistic_ext pg_statistic_ext_data pg_stats_ext \
-    pg_subscription pg_subscription_rel pg_transform pg_ts_config pg_ts_config_map \
-    pg_ts_dict pg_ts_parser pg_ts_template pg_user_mapping pg_user_mappings \
+    pg_subscription pg_subscription_rel pg_transform \
+    pg_user_mapping pg_user_mappings \
     column_options foreign_data_wrappers foreign_servers foreign_tables user_mappings";
 
 fn source(table: &str) -> Option<Source> {
@@ -79,6 +79,11 @@ fn source(table: &str) -> Option<Source> {
         "pg_enum" => Whole(types::labels),
         "pg_proc" => Whole(crate::pg::routines::functions),
         "pg_collation" => Whole(collations::collations),
+        "pg_ts_config" => Whole(crate::pg::search::configurations),
+        "pg_ts_config_map" => Whole(crate::pg::search::mappings),
+        "pg_ts_dict" => Whole(crate::pg::search::dictionaries),
+        "pg_ts_parser" => Whole(crate::pg::search::parsers),
+        "pg_ts_template" => Whole(crate::pg::search::templates),
         "collations" => Whole(collations::standard_collations),
         "pg_database" => Whole(cluster::databases),
         "pg_namespace" => Whole(cluster::schemas),

@@ -18,7 +18,7 @@ struct CompiledIndex {
     parts: Vec<Expr>,
     predicate: Option<Expr>,
     label: String,
-    /// Present if an expression calls a routine.
+    /// Present if an expression calls a routine, or may use a user's text search configuration.
     runtimes: Option<Runtimes>,
 }
 
@@ -46,7 +46,8 @@ pub fn compile_index(
     let predicate =
         index.predicate.as_ref().map(|sql| compile(catalog, table, sql, Purpose::IndexPredicate));
     let predicate = predicate.transpose()?;
-    let runtimes = parts.iter().chain(&predicate).any(Expr::calls_routine).then(|| Runtimes {
+    let needs_catalog = |expr: &Expr| expr.calls_routine() || expr.reads_search_objects();
+    let runtimes = parts.iter().chain(&predicate).any(needs_catalog).then(|| Runtimes {
         catalog: Arc::new(catalog.clone()),
         table: table.clone(),
         idle: Mutex::default(),

@@ -19,6 +19,9 @@ impl Context<'_> {
                 ObjectKind::Collation => {
                     self.open_collation(name).await.map(|oid| Some(Address::of(oid)))
                 }
+                kind @ (ObjectKind::SearchConfiguration | ObjectKind::SearchDictionary) => {
+                    self.open_search_object(kind, name).await.map(|oid| Some(Address::of(oid)))
+                }
                 ObjectKind::Schema => {
                     self.open_schema(&name.name).await.map(|schema| Some(Address::of(schema.oid)))
                 }

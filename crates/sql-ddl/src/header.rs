@@ -3,7 +3,7 @@
 
 use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::ddl::{HeaderChange, Persistence, RoleName};
-use quorate_sql_schema::{Class, HeaderMut, ObjectId};
+use quorate_sql_schema::{Class, HeaderMut, ObjectId, SearchKind};
 use quorate_sql_types::{Oid, Result, SqlError};
 
 use crate::Context;
@@ -85,6 +85,12 @@ impl HeaderEditor<'_, '_> {
         match self.context.header(self.object)?.class {
             Class::Relation => self.context.reserve(schema, name).await,
             Class::Type => self.context.reserve_type_name(schema, name).await,
+            Class::SearchConfiguration => {
+                self.context.reserve_search_name(SearchKind::Configuration, schema, name).await
+            }
+            Class::SearchDictionary => {
+                self.context.reserve_search_name(SearchKind::Dictionary, schema, name).await
+            }
             Class::Collation => self.context.reserve_collation_name(schema, name).await,
             Class::Routine => self.context.reserve_routine_name(self.object, schema, name).await,
             other => unreachable!("no {other:?} is in a schema"),

@@ -26,6 +26,7 @@ mod publication;
 mod removal;
 mod rename;
 mod routine;
+mod search;
 mod sequence;
 mod table;
 mod trigger;
@@ -88,6 +89,7 @@ fn start<'a>(ddl: &'a Ddl, context: &'a mut Context<'_>, tag: &'a mut String) ->
         Ddl::Access(statement) => access::start(statement, context),
         Ddl::CreateSchema(create) => Box::pin(context.create_schema(create)),
         Ddl::CreateCollation(create) => Box::pin(context.create_collation(create)),
+        Ddl::Search(statement) => Box::pin(context.search_statement(statement)),
         Ddl::AlterCollation(name, change) => Box::pin(context.alter_collation(name, change)),
         Ddl::CreateTable(create) => Box::pin(context.create_table(create)),
         Ddl::CreateTableAs(create) => Box::pin(context.create_table_as(create, tag)),

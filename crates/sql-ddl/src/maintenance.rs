@@ -153,7 +153,7 @@ impl Context<'_> {
     }
 
     /// The primary index has no entries to build.
-    async fn rebuild_indexes(&mut self, table: Oid, only: Option<usize>) -> Result<()> {
+    pub(crate) async fn rebuild_indexes(&mut self, table: Oid, only: Option<usize>) -> Result<()> {
         let mut editor = self.edit(table)?;
         for place in only.map_or(0..editor.table.indexes.len(), |place| place..place + 1) {
             let index = &editor.table.indexes[place];

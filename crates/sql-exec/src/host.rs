@@ -149,6 +149,11 @@ pub trait Host: FunctionContext + Send {
     /// The bytes that one operator may hold before it spills.
     fn work_mem(&self) -> usize;
 
+    /// The locale of the database, for built-in triggers.
+    fn locale(&self) -> quorate_sql_types::Collation {
+        quorate_sql_types::Collation::C
+    }
+
     /// The session's part of the node's memory and temporary files.
     fn share(&self) -> &Share;
 

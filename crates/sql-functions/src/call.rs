@@ -1,6 +1,7 @@
 //! The arguments of one call, as implementations read them.
 
 use quorate_sql_types::json::Node;
+use quorate_sql_types::search::{TsQuery, TsVector};
 use quorate_sql_types::{
     Array, Collation, Date, Inet, Interval, Numeric, Result, SqlError, SqlState, Time, TimeTz,
     Timestamp, Value,
@@ -48,6 +49,8 @@ impl<'a> Call<'a> {
         interval -> Interval { Value::Interval(interval) => *interval }
         inet -> Inet { Value::Inet(inet) => *inet }
         jsonb -> Node<'a> { Value::Jsonb(document) => document.root() }
+        tsvector -> &'a TsVector { Value::TsVector(vector) => vector }
+        tsquery -> &'a TsQuery { Value::TsQuery(query) => query }
         array -> &'a Array { Value::Array(array) => array }
     }
 

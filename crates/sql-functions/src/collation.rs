@@ -21,6 +21,8 @@ pub enum CollationUse {
     Case,
     /// It has a pattern, which can use case or classes of characters. The call has the collation.
     Pattern,
+    /// It follows the letters and the case of the database, whatever its arguments have.
+    Locale,
 }
 
 impl Function {
@@ -45,7 +47,9 @@ impl Function {
     pub fn with_collation(mut self, collation: Collation) -> Self {
         self.collation = match self.collation_use() {
             CollationUse::Search => collation.for_equality(),
-            CollationUse::Case | CollationUse::Pattern => collation.for_case(),
+            CollationUse::Case | CollationUse::Pattern | CollationUse::Locale => {
+                collation.for_case()
+            }
             _ => Collation::C,
         };
         self
@@ -59,7 +63,7 @@ impl Function {
             (CollationUse::Pattern, Some(pattern)) => {
                 SIGNS.iter().any(|sign| pattern.contains(sign))
             }
-            (other, _) => other == CollationUse::Case,
+            (other, _) => matches!(other, CollationUse::Case | CollationUse::Locale),
         }
     }
 }

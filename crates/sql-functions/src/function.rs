@@ -29,6 +29,8 @@ pub struct Function {
     pub(crate) spreads: bool,
     /// It is no part of the serial form.
     pub(crate) collation: Collation,
+    /// It follows from the arguments, so comparisons of calls ignore it.
+    pub(crate) reads_search_objects: bool,
 }
 
 /// How the executor runs a function.
@@ -58,6 +60,7 @@ impl Function {
             result,
             spreads: false,
             collation: Collation::C,
+            reads_search_objects: false,
         })
     }
 
@@ -111,7 +114,7 @@ impl Function {
     /// How to run it.
     pub fn kind(&self) -> FunctionKind {
         match self.definition.body {
-            Body::Catalog(_) if self.entry.class == Class::SetReturning => {
+            Body::Catalog(_) | Body::Effect(_) if self.entry.class == Class::SetReturning => {
                 FunctionKind::SetReturning
             }
             Body::Comparison(_)
@@ -138,7 +141,7 @@ impl Function {
     /// As in PostgreSQL, except where it declares a function immutable that reads the session's
     /// time zone, or the names of roles. Immutable functions run without a session here.
     pub fn volatility(&self) -> Volatility {
-        if self.definition.reads_zone || self.reads_catalog() {
+        if self.definition.reads_zone || self.reads_catalog() || self.reads_search_objects {
             Volatility::Stable
         } else if self.only_casts_to_text() {
             let given = self.types.iter().filter(|ty| **ty != Type::VOID);

@@ -42,7 +42,8 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     rows("regexp_matches", |c| pattern::all_matches(c).map(elements)).uses(Pattern),
 ];
 
-pub(crate) fn elements(array: Value) -> Rows {
+/// The elements of an array as rows. NULL has none.
+pub fn elements(array: Value) -> Rows {
     Box::new(
         (0..).map_while(move |at: usize| array.as_array()?.elements().get(at).cloned().map(Ok)),
     )

@@ -5,6 +5,7 @@ mod cache;
 mod detached;
 mod plpgsql;
 mod runtime;
+mod search;
 mod sql;
 
 use std::sync::Arc;
@@ -19,6 +20,7 @@ pub use cache::Programs;
 pub use detached::Detached;
 pub use plpgsql::{ExtraCheck, locate_in_statement};
 pub use runtime::{Ending, PreparedStatement, Results, Runtime, Subtransaction};
+pub use search::{count_lexemes, rewrite_search};
 
 /// Runs a procedure, or a function that returns one value. The caller has handled STRICT.
 pub async fn call(

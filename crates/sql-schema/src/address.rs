@@ -72,6 +72,14 @@ pub enum Class {
     Extension = 3079,
     /// `pg_collation`.
     Collation = 3456,
+    /// `pg_ts_config`.
+    SearchConfiguration = 3602,
+    /// `pg_ts_dict`.
+    SearchDictionary = 3600,
+    /// `pg_ts_parser`.
+    SearchParser = 3601,
+    /// `pg_ts_template`.
+    SearchTemplate = 3764,
     /// `pg_publication`.
     Publication = 6104,
     /// `pg_publication_rel`.
@@ -211,6 +219,12 @@ impl Catalog {
                 Class::Type => of_type(self.type_defined_by(object)?),
                 Class::Collation => {
                     format!("collation {}", self.format_collation(path, CollationId(object))?)
+                }
+                Class::SearchConfiguration => {
+                    self.describe_search_object(path, crate::SearchKind::Configuration, object)?
+                }
+                Class::SearchDictionary => {
+                    self.describe_search_object(path, crate::SearchKind::Dictionary, object)?
                 }
                 Class::Routine => {
                     format!("function {}", self.format_routine(path, self.routine(object)?))

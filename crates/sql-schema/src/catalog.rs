@@ -470,6 +470,8 @@ impl Catalog {
             Object::Enum(ref member) => drop(self.members.insert_cow(member.oid, object)),
             Object::Domain(ref member) => drop(self.members.insert_cow(member.oid, object)),
             Object::Composite(composite) => self.add_relation(Relation::Composite(composite)),
+            Object::SearchConfiguration(ref own) => drop(self.members.insert_cow(own.oid, object)),
+            Object::SearchDictionary(ref own) => drop(self.members.insert_cow(own.oid, object)),
             Object::NamedCollation(ref member) => drop(self.members.insert_cow(member.oid, object)),
             Object::Routine(routine) => self.callables.add_routine(routine),
             Object::Cast(cast) => self.callables.add_cast(cast),

@@ -106,6 +106,8 @@ headers! {
     Composite: Relation, "type", Some(Securable::Type);
     Enum: Type, "type", Some(Securable::Type);
     Domain: Type, "type", Some(Securable::Type);
+    SearchConfiguration: SearchConfiguration, "text search configuration", None;
+    SearchDictionary: SearchDictionary, "text search dictionary", None;
     NamedCollation: Collation, "collation", None;
 }
 

@@ -25,6 +25,7 @@ mod row_header;
 mod row_type;
 mod rules;
 mod sample;
+mod search;
 mod storage;
 mod stored;
 mod table;
@@ -65,6 +66,7 @@ pub use row_header::{RowHeader, RowId, SystemColumn, key_in_ctid};
 pub use row_type::{Composite, FormerColumns};
 pub use rules::{NamedRule, Rule};
 pub use sample::{CommonValue, Distribution, IndexSample, Sample, TableStatistics};
+pub use search::{SearchConfiguration, SearchDictionary, SearchKind, SearchObject, UNACCENT};
 pub use storage::{
     Conflict, Cursor, Direction, Evaluator, KeySpan, Locked, Locking, Pending, Program, Pushed,
     Reads, Row, RowChange, Scan, Storage,

@@ -78,6 +78,10 @@ pub enum Object {
     Domain(Arc<Domain>),
     /// A composite type.
     Composite(Arc<Composite>),
+    /// A text search configuration.
+    SearchConfiguration(Arc<crate::SearchConfiguration>),
+    /// A text search dictionary.
+    SearchDictionary(Arc<crate::SearchDictionary>),
     /// A collation.
     NamedCollation(Arc<NamedCollation>),
     /// A function, a procedure or an aggregate.
@@ -113,6 +117,8 @@ impl Object {
             Self::Domain(domain) => domain.oid,
             Self::Composite(composite) => composite.oid,
             Self::Publication(it) => it.oid,
+            Self::SearchConfiguration(own) => own.oid,
+            Self::SearchDictionary(own) => own.oid,
             Self::NamedCollation(collation) => collation.oid,
             Self::Routine(routine) => routine.oid,
             Self::Cast(cast) => cast.oid,

@@ -6,6 +6,7 @@
 
 mod partition;
 mod routine;
+mod search;
 
 use std::mem::take;
 use std::sync::Arc;
@@ -87,6 +88,8 @@ pub fn names_objects(ty: Type) -> bool {
             | Type::REGNAMESPACE
             | Type::REGROLE
             | Type::REGCOLLATION
+            | Type::REGCONFIG
+            | Type::REGDICTIONARY
             | Type::REGPROC
             | Type::REGPROCEDURE
     )
@@ -223,6 +226,8 @@ impl<'a> Walk<'a> {
             Object::Publication(publication) => self.publication(Arc::make_mut(publication)),
             Object::Routine(routine) => self.routine(Arc::make_mut(routine)),
             Object::Cast(cast) => self.cast(Arc::make_mut(cast)),
+            Object::SearchConfiguration(own) => self.search_configuration(Arc::make_mut(own)),
+            Object::SearchDictionary(own) => self.search_dictionary(Arc::make_mut(own)),
             Object::NamedCollation(collation) => {
                 let NamedCollation { oid, schema, owner, name: _, locale: _ } =
                     Arc::make_mut(collation);
@@ -508,6 +513,9 @@ impl<'a> Walk<'a> {
     fn literal(&mut self, Literal { ty, value, text: _, typmod: _ }: &mut Literal) {
         // As in PostgreSQL, the elements of an array are no dependencies.
         match (ty.base(), value.as_oid()) {
+            (Type::REGCONFIG | Type::REGDICTIONARY, Some(mut oid)) => {
+                self.needs_search_object(&mut oid)
+            }
             (Type::REGTYPE, Some(mut oid)) => self.type_oid(&mut oid),
             (
                 Type::REGNAMESPACE | Type::REGCOLLATION | Type::REGPROC | Type::REGPROCEDURE,

@@ -36,10 +36,29 @@ pub struct Trigger {
 }
 
 impl Trigger {
-    /// The OID of `suppress_redundant_updates_trigger`, the only built-in function for triggers.
+    /// The OID of `suppress_redundant_updates_trigger`.
     pub const SUPPRESS_REDUNDANT_UPDATES: Oid = 1291;
+    /// The OID of `tsvector_update_trigger`.
+    pub const UPDATE_TSVECTOR: Oid = 3752;
+    /// The OID of `tsvector_update_trigger_column`.
+    pub const UPDATE_TSVECTOR_BY_COLUMN: Oid = 3753;
     /// PostgreSQL enforces foreign keys with triggers whose names begin so.
     pub const FOREIGN_KEY_PREFIX: &str = "RI_ConstraintTrigger_";
+
+    /// Whether an UPDATE of these columns fires it. A vector follows only the columns of its text.
+    pub fn follows_update(&self, updated: &[ColumnId], columns: &[crate::Column]) -> bool {
+        let may_change = |name: &String| {
+            let source = columns.iter().find(|column| column.name == *name);
+            source.is_none_or(|column| updated.contains(&column.id))
+        };
+        let has_work = match (self.function, &self.arguments[..]) {
+            (Self::UPDATE_TSVECTOR | Self::UPDATE_TSVECTOR_BY_COLUMN, [_, _, _, ..]) => {
+                self.arguments[2..].iter().any(may_change)
+            }
+            _ => true,
+        };
+        has_work && (self.columns.is_empty() || self.columns.iter().any(|id| updated.contains(id)))
+    }
 }
 
 /// The moment at which a trigger fires.

@@ -1,5 +1,6 @@
 //! The types and extensions that users create.
 
+use quorate_sql_types::search::{DictionarySettings, Mapping};
 use quorate_sql_types::{Attribute, NAME_BYTES_MAX, UserTypes, quote_identifier, truncate_name};
 use quorate_sql_types::{EnumLabel, Oid, Result, SqlError, SqlState, Type, Typmod};
 
@@ -164,6 +165,16 @@ impl UserTypes for Catalog {
         let Some(definition) = ty.definition() else { return Some(ty) };
         let element = self.type_defined_by(definition)?;
         [element].into_iter().chain(element.array()).find(|found| found.oid() == oid)
+    }
+
+    fn search_mappings(&self, configuration: Oid) -> Option<&[Mapping]> {
+        let Object::SearchConfiguration(own) = self.member(configuration)? else { return None };
+        Some(&own.mappings)
+    }
+
+    fn search_dictionary(&self, dictionary: Oid) -> Option<&DictionarySettings> {
+        let Object::SearchDictionary(own) = self.member(dictionary)? else { return None };
+        Some(&own.settings)
     }
 
     fn labels(&self, ty: Type) -> Option<&[EnumLabel]> {

@@ -297,6 +297,10 @@ impl Environment {
 }
 
 impl FormatContext for Environment {
+    fn report(&self, notice: quorate_sql_types::Notice) {
+        self.notify_once(notice);
+    }
+
     fn settings(&self) -> &FormatSettings {
         &self.format
     }
@@ -451,6 +455,10 @@ impl Host for Environment {
 
     fn sequences(&mut self) -> &mut SequenceValues {
         &mut self.sequences
+    }
+
+    fn locale(&self) -> quorate_sql_types::Collation {
+        self.catalog.default_collation(self.path.database)
     }
 
     fn work_mem(&self) -> usize {

@@ -66,6 +66,20 @@ impl Environment {
             SessionFunction::ResetStatements => {
                 return Err(denied("to reset statistics", "SUPERUSER"));
             }
+            SessionFunction::CountLexemes => {
+                Box::pin(quorate_sql_routines::count_lexemes(
+                    arguments,
+                    &mut self.reader_on(storage)?,
+                ))
+                .await?
+            }
+            SessionFunction::RewriteSearch => {
+                Box::pin(quorate_sql_routines::rewrite_search(
+                    arguments,
+                    &mut self.reader_on(storage)?,
+                ))
+                .await?
+            }
             SessionFunction::EmitMessage => self.emit_message(arguments, storage).await?,
             SessionFunction::Slot(action) => self.slot_function(action, arguments).await?,
             SessionFunction::CurrentLsn => Value::Lsn(self.slots.current_position().await?.0),

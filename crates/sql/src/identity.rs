@@ -114,6 +114,16 @@ impl Environment {
             self.follow(Arc::clone(&self.catalog));
             return self.settings.set(name, Some(&self.position_of(moment)?.to_string()), scope);
         }
+        if let Some(value) =
+            value.filter(|_| name.eq_ignore_ascii_case("default_text_search_config"))
+        {
+            let qualified = self.view().qualified_configuration(value).ok_or_else(|| {
+                quorate_sql_types::SqlError::invalid_parameter(format!(
+                    "invalid value for parameter \"{name}\": \"{value}\""
+                ))
+            })?;
+            return self.settings.set(name, Some(&qualified), scope);
+        }
         if !names_a_role(name) {
             return self.settings.set(name, value, scope);
         }

@@ -16,6 +16,9 @@ use quorate_sql_types::{Notice, Report, Result, Severity};
 use crate::environment::Environment;
 use crate::{Client, Response};
 
+/// Built-in functions add nothing to a longer queue.
+const UNSENT_MAX: usize = 16;
+
 /// Only its session's task uses it, so the flags need no ordering.
 #[derive(Default)]
 pub(crate) struct Outbox {
@@ -75,6 +78,17 @@ impl Environment {
             memory.record(memory.bytes() + size_of::<Report>() + bytes, &self.share);
             notices.push(notice);
             self.outbox.has_notices.store(true, Relaxed);
+        }
+    }
+
+    /// For a built-in function, which may run for each row, and cannot wait for the client.
+    pub(crate) fn notify_once(&self, notice: Notice) {
+        let queue = work::lock(&self.outbox.queue);
+        let is_wanted = queue.notices.len() < UNSENT_MAX
+            && queue.notices.iter().all(|known| known.report.message != notice.report.message);
+        drop(queue);
+        if is_wanted {
+            self.notify(notice);
         }
     }
 

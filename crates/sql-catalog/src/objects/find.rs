@@ -11,7 +11,7 @@ const OTHER_KINDS: &str = "access method,cast,conversion,default acl,event trigg
     foreign table,foreign table column,foreign-data wrapper,function of access method,language,\
     large object,operator,operator class,operator family,operator of access method,parameter ACL,\
     policy,publication namespace,server,statistics object,subscription,tablespace,\
-    text search configuration,text search dictionary,text search parser,text search template,\
+    text search parser,text search template,\
     transform,user mapping";
 
 fn texts(values: &[Value]) -> Result<Vec<String>> {
@@ -52,6 +52,14 @@ impl Viewer<'_> {
                     self.catalog.resolve_collation(self.path, schema, name)?.0,
                 )
             }
+            "text search configuration" => whole(
+                Class::SearchConfiguration as Oid,
+                self.search_object_oid(Type::REGCONFIG, &names)?,
+            ),
+            "text search dictionary" => whole(
+                Class::SearchDictionary as Oid,
+                self.search_object_oid(Type::REGDICTIONARY, &names)?,
+            ),
             "function" | "procedure" | "aggregate" => {
                 let name =
                     Vec::from_iter(names.iter().map(|part| quote_identifier(part))).join(".");

@@ -23,6 +23,8 @@ const CLASSES: &[(Oid, &str)] = &[
     (Class::Constraint as Oid, "constraint"),
     (Class::Schema as Oid, "schema"),
     (Class::Collation as Oid, "collation"),
+    (Class::SearchConfiguration as Oid, "text search configuration"),
+    (Class::SearchDictionary as Oid, "text search dictionary"),
     (Class::Rule as Oid, "rule"),
     (Class::Extension as Oid, "extension"),
     (Class::Publication as Oid, "publication"),

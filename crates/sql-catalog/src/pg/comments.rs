@@ -45,6 +45,7 @@ impl<'a> Viewer<'a> {
                 let row = CatalogRow { class: Class::Extension, oid: extension.oid, column: 0 };
                 Some((row, quorate_sql_functions::Extension::named(&extension.name)?.comment))
             })
+            .chain(super::search::comments())
     }
 
     /// The properties that would hold a comment on this object.

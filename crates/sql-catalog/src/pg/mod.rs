@@ -11,5 +11,6 @@ pub(crate) mod publications;
 pub(crate) mod relations;
 pub(crate) mod roles;
 pub(crate) mod routines;
+pub(crate) mod search;
 pub(crate) mod triggers;
 pub(crate) mod types;

@@ -127,7 +127,11 @@ pub(crate) fn memberships(viewer: Viewer<'_>, out: &mut Sink<'_>) {
         let functions = quorate_sql_functions::functions().filter(is_member);
         let types = Type::of_extension(&installed.name)
             .map(|ty| (quorate_sql_schema::Class::Type as Oid, ty.oid()));
-        for (class, member) in functions.map(|entry| (FUNCTION_CLASS, entry.oid)).chain(types) {
+        for (class, member) in functions
+            .map(|entry| (FUNCTION_CLASS, entry.oid))
+            .chain(types)
+            .chain(super::search::members_of(&installed.name))
+        {
             emit!(
                 out,
                 classid = class,

@@ -86,6 +86,13 @@ impl Context<'_> {
         match self.catalog().routine(oid).map(|routine| routine.result) {
             Some(Type::TRIGGER) => self.keep(&[oid]).await.map(|()| oid),
             None if oid == Trigger::SUPPRESS_REDUNDANT_UPDATES => Ok(oid),
+            None if matches!(
+                oid,
+                Trigger::UPDATE_TSVECTOR | Trigger::UPDATE_TSVECTOR_BY_COLUMN
+            ) =>
+            {
+                Ok(oid)
+            }
             None if built_in.is_some_and(|entry| entry.result == Type::TRIGGER.oid()) => {
                 Err(SqlError::unsupported(format_args!("function {name}")))
             }

@@ -72,6 +72,15 @@ impl Expanding {
                     self.sets.push(Set::Feed(run.host.open_feed(&arguments).await?));
                     continue;
                 }
+                Op::Call(function)
+                    if expr.returns_set()
+                        && let Some(runner) = function.query_runner() =>
+                {
+                    let arguments = run.values(&expr.args).await?;
+                    let rows = run.host.session_function(runner, &arguments, run.storage).await?;
+                    let bytes = rows.memory_size();
+                    (quorate_sql_functions::elements(rows), bytes)
+                }
                 op @ (Op::Call(_) | Op::Json(..)) if expr.returns_set() => {
                     let arguments = if expand.stored.contains(var) {
                         stored_arguments(*var, expr, run).await?

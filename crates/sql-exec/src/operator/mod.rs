@@ -19,6 +19,7 @@ mod order;
 pub(crate) mod read_ahead;
 mod reduction;
 mod scan;
+mod search_trigger;
 mod simple;
 mod system_scan;
 mod transition;

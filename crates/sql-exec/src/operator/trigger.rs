@@ -14,6 +14,9 @@ impl Context<'_> {
     pub async fn fire(&mut self, firing: Firing<'_>) -> Result<Option<Row>> {
         match firing.trigger.function {
             Trigger::SUPPRESS_REDUNDANT_UPDATES => suppress_redundant_update(&firing),
+            Trigger::UPDATE_TSVECTOR | Trigger::UPDATE_TSVECTOR_BY_COLUMN => {
+                super::search_trigger::update_vector(&firing, &*self.host).map(Some)
+            }
             _ => self.host.fire_trigger(firing, self.storage).await,
         }
     }

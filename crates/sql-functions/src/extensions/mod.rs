@@ -2,8 +2,6 @@
 //!
 //! Their functions are always in the registry. CREATE EXTENSION only gives them a schema.
 
-use quorate_sql_types::Oid;
-
 use crate::registry::Definition;
 
 /// Declares each module, and lists its `EXTENSION`.
@@ -35,8 +33,6 @@ pub struct Extension {
     pub comment: &'static str,
     /// The format level that it and its functions need. `None` if every release has it.
     pub since_level: Option<u32>,
-    /// The OID of its text search dictionary, which has the name of the extension.
-    pub dictionary: Option<Oid>,
     /// Its functions and operators, as lines of `postgres/signatures.txt`. Their OIDs lie between
     /// 15000 and 16383, and never change, because `regproc` values can be stored.
     pub(crate) signatures: &'static [&'static str],
@@ -52,7 +48,6 @@ impl Extension {
         version: "",
         comment: "",
         since_level: None,
-        dictionary: None,
         signatures: &[],
         casts: &[],
         definitions: &[],

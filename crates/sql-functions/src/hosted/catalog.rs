@@ -62,6 +62,14 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     catalog("pg_opclass_is_visible", CatalogFunction::IsVisible(Searched::OperatorClass)),
     catalog("pg_opfamily_is_visible", CatalogFunction::IsVisible(Searched::OperatorFamily)),
     catalog("pg_table_is_visible", CatalogFunction::IsVisible(Searched::Relation)),
+    catalog("pg_ts_config_is_visible", CatalogFunction::IsVisible(Searched::SearchConfiguration))
+        .since_level(2),
+    catalog("pg_ts_dict_is_visible", CatalogFunction::IsVisible(Searched::SearchDictionary))
+        .since_level(2),
+    catalog("pg_ts_parser_is_visible", CatalogFunction::IsVisible(Searched::SearchParser))
+        .since_level(2),
+    catalog("pg_ts_template_is_visible", CatalogFunction::IsVisible(Searched::SearchTemplate))
+        .since_level(2),
     catalog("pg_type_is_visible", CatalogFunction::IsVisible(Searched::Type)),
     catalog("_pg_char_max_length", CatalogFunction::TypeSize(TypeSize::Characters)),
     catalog("_pg_char_octet_length", CatalogFunction::TypeSize(TypeSize::Bytes)),
@@ -204,6 +212,14 @@ pub enum Searched {
     OperatorFamily,
     /// `pg_table_is_visible`
     Relation,
+    /// `pg_ts_config_is_visible`
+    SearchConfiguration,
+    /// `pg_ts_dict_is_visible`
+    SearchDictionary,
+    /// `pg_ts_parser_is_visible`
+    SearchParser,
+    /// `pg_ts_template_is_visible`
+    SearchTemplate,
     /// `pg_type_is_visible`
     Type,
 }

@@ -103,6 +103,10 @@ pub enum SessionFunction {
     TransactionId,
     /// `pg_logical_emit_message`
     EmitMessage,
+    /// `ts_stat`. It returns its rows as an array.
+    CountLexemes,
+    /// `ts_rewrite` with a query.
+    RewriteSearch,
     /// `pg_current_wal_lsn`, `pg_current_wal_flush_lsn`, `pg_current_wal_insert_lsn`
     CurrentLsn,
     /// `pg_sequence_last_value`

@@ -17,7 +17,7 @@ use std::sync::LazyLock;
 use quorate_sql_types::{CastContext, Oid, Type, work};
 
 use crate::extensions::{EXTENSIONS, Extension};
-use crate::{Volatility, aggregate, comparison, hosted, json, scalar, sets, template};
+use crate::{Volatility, aggregate, comparison, hosted, json, scalar, search, sets, template};
 pub use definition::Role;
 pub(crate) use definition::{Body, Definition, aggregate, define, rows, scalar};
 pub use entry::{Class, Entry, Home};
@@ -53,6 +53,7 @@ const BUILT_IN: &[&[Definition]] = &[
     scalar::syntax::DEFINITIONS,
     scalar::time::DEFINITIONS,
     scalar::transition::DEFINITIONS,
+    search::DEFINITIONS,
     sets::DEFINITIONS,
     template::DEFINITIONS,
 ];

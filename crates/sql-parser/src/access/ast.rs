@@ -207,6 +207,8 @@ pub enum Subject {
     Extension(String),
     /// A publication.
     Publication(String),
+    /// A text search configuration or dictionary.
+    Search(crate::ddl::ObjectKind, QualifiedName),
     /// A collation.
     Collation(QualifiedName),
     /// A routine.

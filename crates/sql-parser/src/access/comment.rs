@@ -23,6 +23,9 @@ fn subject(tokens: &mut Tokens<'_>) -> Result<Subject> {
     if let Some(class) = routine::class(tokens) {
         return Ok(Subject::Routine(class, routine::name_of(tokens, class)?));
     }
+    if let Some(kind) = crate::ddl::search::kind(tokens, "COMMENT ON ")? {
+        return Ok(Subject::Search(kind, tokens.qualified_name()?));
+    }
     let class = match &*tokens.label()? {
         "database" => Class::Database,
         "schema" => Class::Schema,

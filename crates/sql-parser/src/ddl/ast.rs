@@ -25,6 +25,8 @@ pub enum Ddl {
     CreateSchema(CreateSchema),
     /// `CREATE COLLATION`.
     CreateCollation(CreateCollation),
+    /// `CREATE` or `ALTER TEXT SEARCH`.
+    Search(super::SearchStatement),
     /// `ALTER COLLATION`.
     AlterCollation(QualifiedName, CollationChange),
     /// `CREATE TABLE`.
@@ -105,6 +107,7 @@ impl Ddl {
             Self::CreateDatabase(..) => "CREATE DATABASE",
             Self::Access(access) => access.command(),
             Self::CreateCollation(_) => "CREATE COLLATION",
+            Self::Search(statement) => statement.command(),
             Self::AlterCollation(..) => "ALTER COLLATION",
             Self::CreateSchema(_) => "CREATE SCHEMA",
             Self::CreateTable(_) => "CREATE TABLE",
@@ -184,6 +187,8 @@ object_kinds! {
     Type: "type" "TYPE",
     Domain: "domain" "DOMAIN",
     Extension: "extension" "EXTENSION",
+    SearchConfiguration: "text search configuration" "TEXT SEARCH CONFIGURATION",
+    SearchDictionary: "text search dictionary" "TEXT SEARCH DICTIONARY",
     Publication: "publication" "PUBLICATION",
     Collation: "collation" "COLLATION",
 }

@@ -13,6 +13,7 @@ mod materialized;
 mod object;
 mod publication;
 pub(crate) mod routine;
+pub(crate) mod search;
 mod sequence;
 mod table;
 mod trigger;
@@ -29,6 +30,7 @@ pub use publication::{
     CreatePublication, PublicationChange, PublishedObjects, PublishedTable, ReplicaIdentity,
 };
 use quorate_sql_types::{Result, SqlError, SqlState};
+pub use search::{MappingChange, SearchAction, SearchOption, SearchStatement};
 pub use trigger::{CreateTrigger, TriggerChoice, TriggerEvent, TriggerSwitch, TriggerTiming};
 pub use user_type::{AttributeChange, CreateExtension, HeaderChange, LabelPlace, TypeChange};
 
@@ -39,7 +41,7 @@ const UNSUPPORTED_OBJECTS: &str = "access method,\
     conversion,default conversion,event trigger,foreign data wrapper,\
     foreign table,language,large object,operator,policy,\
     procedural language,recursive view,rule,server,statistics,\
-    subscription,tablespace,text search,transform,user mapping";
+    subscription,tablespace,transform,user mapping";
 const UNSUPPORTED_COMMANDS: &str = "cluster,import foreign schema,security label";
 
 /// Returns `None` if the statement belongs to another grammar.
@@ -90,6 +92,9 @@ fn create(tokens: &mut Tokens<'_>) -> Result<Ddl> {
         ObjectKind::Sequence => sequence::create(tokens, persistence),
         ObjectKind::MaterializedView => materialized::create(tokens),
         ObjectKind::Collation => collation::create(tokens),
+        kind @ (ObjectKind::SearchConfiguration | ObjectKind::SearchDictionary) => {
+            search::create(tokens, kind)
+        }
         ObjectKind::Type => user_type::create(tokens),
         ObjectKind::Domain => domain::create(tokens),
         ObjectKind::Extension => user_type::create_extension(tokens),
@@ -133,6 +138,9 @@ fn alter(tokens: &mut Tokens<'_>) -> Result<Ddl> {
             Ok(Ddl::AlterOwner(kind, name, object::role_name(tokens)?))
         }
         ObjectKind::Collation => collation::alter(tokens),
+        kind @ (ObjectKind::SearchConfiguration | ObjectKind::SearchDictionary) => {
+            search::alter(tokens, kind)
+        }
         ObjectKind::Type => user_type::alter(tokens),
         ObjectKind::Domain => domain::alter(tokens),
         ObjectKind::Publication => publication::alter(tokens),
@@ -175,6 +183,9 @@ fn drop(tokens: &mut Tokens<'_>) -> Result<Ddl> {
 fn object_kind(tokens: &mut Tokens<'_>, verb: &str) -> Result<ObjectKind> {
     if tokens.eat_all(&["materialized", "view"]) {
         return Ok(ObjectKind::MaterializedView);
+    }
+    if let Some(kind) = search::kind(tokens, verb)? {
+        return Ok(kind);
     }
     let kind = match tokens.symbol(0) {
         "collation" => ObjectKind::Collation,

@@ -127,6 +127,8 @@ impl Folder {
             return expr;
         }
         match Evaluator::new(&[], &[], &mut self.context).immediate(&expr) {
+            // Only a session can send the notice that the search has nothing but stop words.
+            Ok(Value::TsQuery(query)) if query.root().is_none() => expr,
             Ok(value) => {
                 self.folded_bytes += value.memory_size();
                 Expr::constant(value, expr.ty)

@@ -28,6 +28,11 @@ impl Expr {
         found
     }
 
+    /// Whether it needs the catalog, for a text search configuration or dictionary.
+    pub fn reads_search_objects(&self) -> bool {
+        self.any(&|part| matches!(&part.op, Op::Call(function) if function.reads_search_objects()))
+    }
+
     /// Whether this is a call of a routine that has the same result for all rows.
     pub(crate) fn is_fixed_call(&self) -> bool {
         matches!(self.op, Op::Routine(_))
@@ -52,6 +57,7 @@ impl Op {
     pub fn declared_volatility(&self) -> Volatility {
         match self {
             Self::Routine(call) => call.routine.volatility,
+            Self::Call(function) if function.reads_search_objects() => function.entry().volatility,
             Self::Guard(guards) => {
                 let mut volatility = Volatility::Immutable;
                 if let [Guard::Elements(each)] = guards.steps()

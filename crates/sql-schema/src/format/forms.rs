@@ -10,6 +10,7 @@ use super::conversion::{Stored, narrow};
 use super::macros::{enums, pairs, structs};
 use super::partition_forms::{Partition, PartitionKey};
 use super::routine_forms::{Routine, RoutineBinding, Trigger, UserCast};
+use super::search_forms::{SearchConfiguration, SearchDictionary};
 
 mod working {
     pub(super) use quorate_sql_types::EnumLabel;
@@ -447,6 +448,10 @@ enums! {
         16 Routine(content: Routine) [message],
         #[serde(skip)]
         17 Cast(content: UserCast) [message],
+        #[serde(skip)]
+        20 SearchConfiguration(content: SearchConfiguration) [message],
+        #[serde(skip)]
+        21 SearchDictionary(content: SearchDictionary) [message],
     }
     Part in part {
         1 Whole [message],

@@ -8,6 +8,7 @@ mod forms;
 mod macros;
 mod partition_forms;
 mod routine_forms;
+mod search_forms;
 
 use prost::Message;
 use serde::{Deserialize, Serialize};
@@ -49,6 +50,7 @@ impl StoredObject {
             routine_forms::VARIANT_TAGS,
             partition_forms::FIELD_TAGS,
             partition_forms::VARIANT_TAGS,
+            search_forms::FIELD_TAGS,
         ]
         .concat()
     }

@@ -90,7 +90,7 @@ impl<'a> Activation<'a> {
         Ok(activation)
     }
 
-    fn push(runner: Runner<'a>, volatility: Volatility, caller: Caller) -> Result<Self> {
+    pub(super) fn push(runner: Runner<'a>, volatility: Volatility, caller: Caller) -> Result<Self> {
         work::spend(4);
         let savepoint_count = runner.savepoint_count();
         let environment = &mut *runner.environment;

@@ -41,6 +41,18 @@ impl Environment {
         Runner { environment: self, transaction: Slot::Borrowed(transaction) }
     }
 
+    /// Lets a built-in function run a query, as a STABLE routine would.
+    pub(crate) fn reader_on<'a>(
+        &'a mut self,
+        storage: &'a mut dyn Storage,
+    ) -> Result<Activation<'a>> {
+        Activation::push(
+            self.runner_on(storage),
+            quorate_sql_types::Volatility::Stable,
+            Caller::Statement,
+        )
+    }
+
     pub(crate) async fn run_function(
         &mut self,
         call: &Arc<RoutineCall>,

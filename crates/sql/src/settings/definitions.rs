@@ -102,6 +102,7 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         setting("default_table_access_method", "heap", OnlyDefault, NO_EFFECT),
         setting("default_tablespace", "", OnlyDefault, NO_EFFECT),
         setting("default_toast_compression", "pglz", Choice(&["pglz", "lz4"]), NO_EFFECT),
+        setting("default_text_search_config", "pg_catalog.english", Text, "The configuration of text search functions that name none."),
         setting("default_transaction_deferrable", "off", Bool, "The mode of new transactions."),
         setting("default_transaction_isolation", "read committed", LEVELS, "The level of new transactions."),
         setting("default_transaction_read_only", "off", Bool, "The mode of new transactions."),

@@ -1,0 +1,196 @@
+//! CREATE and ALTER TEXT SEARCH CONFIGURATION and DICTIONARY.
+
+mod configuration;
+mod dictionary;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use quorate_range_placement::FormatLevel;
+use quorate_sql_parser::QualifiedName;
+use quorate_sql_parser::ddl::{
+    ObjectKind, Persistence, SearchAction, SearchOption, SearchStatement,
+};
+use quorate_sql_schema::{Address, Index, Object, ObjectId, Relation, SearchConfiguration};
+use quorate_sql_schema::{SearchDictionary, SearchKind, Table, UNACCENT, oids};
+use quorate_sql_search::built_in::{UNACCENT_DICTIONARY, UNACCENT_TEMPLATE};
+use quorate_sql_store::Claim;
+use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, UserTypes};
+
+use crate::Context;
+use crate::context::vanished;
+
+fn kind_of(kind: ObjectKind) -> SearchKind {
+    if kind == ObjectKind::SearchDictionary {
+        SearchKind::Dictionary
+    } else {
+        SearchKind::Configuration
+    }
+}
+
+fn value_of(SearchOption { name, value }: &SearchOption) -> Result<&QualifiedName> {
+    value.as_ref().ok_or_else(|| error!(SYNTAX_ERROR, "{name} requires a parameter"))
+}
+
+impl Context<'_> {
+    pub(crate) async fn search_statement(&mut self, statement: &SearchStatement) -> Result<()> {
+        let SearchStatement { kind, name, action } = statement;
+        if let SearchAction::Create(options) = action {
+            return self.create_search_object(kind_of(*kind), name, options).await;
+        }
+        let oid = self.open_search_object(*kind, name).await?;
+        let mut object = self.catalog().object(ObjectId::Oid(oid)).ok_or_else(|| vanished(oid))?;
+        match (action, &mut object) {
+            (SearchAction::Header(change), _) => return self.edit_header(oid).apply(change).await,
+            (SearchAction::Options(options), Object::SearchDictionary(own)) => {
+                dictionary::change_options(&mut Arc::make_mut(own).settings, options)?;
+            }
+            (SearchAction::Mapping(token_types, change), Object::SearchConfiguration(own)) => {
+                self.change_mappings(&mut Arc::make_mut(own).mappings, token_types, change).await?;
+            }
+            _ => unreachable!("the parser pairs each action with its kind"),
+        }
+        self.transaction.put(object);
+        self.rebuild_search_indexes(oid).await
+    }
+
+    async fn create_search_object(
+        &mut self,
+        kind: SearchKind,
+        name: &QualifiedName,
+        options: &[SearchOption],
+    ) -> Result<()> {
+        let schema = self.creation_schema(name, Persistence::Permanent).await?;
+        self.transaction.require_level(FormatLevel::TWO, "CREATE TEXT SEARCH").await?;
+        // PostgreSQL leaves this check to a unique index of its catalog, and migrations catch that code.
+        self.reserve_search_name(kind, schema, &name.name).await.map_err(|error| {
+            match error.code {
+                SqlState::DUPLICATE_OBJECT => error!(UNIQUE_VIOLATION, "{}", error.message),
+                _ => error,
+            }
+        })?;
+        let (oid, name, owner) =
+            (self.transaction.new_oid().await?, name.name.clone(), self.user());
+        let object = match kind {
+            SearchKind::Configuration => {
+                let mappings = self.first_mappings(options).await?;
+                Object::SearchConfiguration(
+                    SearchConfiguration { oid, schema, name, owner, mappings }.into(),
+                )
+            }
+            SearchKind::Dictionary => {
+                let settings = self.dictionary_settings(options)?;
+                self.keep_search_object(settings.template).await?;
+                Object::SearchDictionary(
+                    SearchDictionary { oid, schema, name, owner, settings }.into(),
+                )
+            }
+        };
+        self.transaction.put(object);
+        Ok(())
+    }
+
+    pub(crate) async fn reserve_search_name(
+        &mut self,
+        kind: SearchKind,
+        schema: Oid,
+        name: &str,
+    ) -> Result<()> {
+        self.transaction.claim(&[Claim::NameIn(schema, name)]).await?;
+        if self.catalog().search_object_named(self.database, kind, schema, name).is_none() {
+            return Ok(());
+        }
+        let (noun, schema) = (kind.noun(), self.header(schema)?.name);
+        Err(error!(DUPLICATE_OBJECT, "{noun} \"{name}\" already exists in schema \"{schema}\""))
+    }
+
+    fn find_search_object(&self, kind: SearchKind, name: &QualifiedName) -> Result<Oid> {
+        self.stated_schema(name)?;
+        self.catalog().resolve_search_object(&self.path(), kind, name.schema.as_deref(), &name.name)
+    }
+
+    /// Finds a configuration or a dictionary of the user's.
+    pub(crate) fn own_search_object(&self, kind: ObjectKind, name: &QualifiedName) -> Result<Oid> {
+        let (noun, oid) = (kind.noun(), self.find_search_object(kind_of(kind), name)?);
+        let found = self.catalog().search_object(self.database, kind_of(kind), oid);
+        self.check_owner(found.ok_or_else(|| vanished(oid))?.owner, noun, &name.name)?;
+        if oid < oids::FIRST_FREE {
+            return Err(SqlError::unsupported(format_args!(
+                "changing the built-in {noun} \"{name}\""
+            ))
+            .with_hint("Create your own, and change that."));
+        }
+        Ok(oid)
+    }
+
+    /// The same, and claims its definition.
+    pub(crate) async fn open_search_object(
+        &mut self,
+        kind: ObjectKind,
+        name: &QualifiedName,
+    ) -> Result<Oid> {
+        let mut claimed = None;
+        loop {
+            let oid = self.own_search_object(kind, name)?;
+            if claimed.replace(oid) == Some(oid) {
+                return Ok(oid);
+            }
+            self.transaction.claim(&[Claim::Definition(oid)]).await?;
+        }
+    }
+
+    /// Keeps a dictionary or a template until the transaction ends.
+    async fn keep_search_object(&mut self, oid: Oid) -> Result<()> {
+        match oid {
+            UNACCENT_DICTIONARY | UNACCENT_TEMPLATE => {
+                let extension = self.find_extension(UNACCENT)?;
+                self.transaction.depend_on(&[extension]).await
+            }
+            oids::FIRST_FREE.. => self.keep(&[oid]).await,
+            _ => Ok(()),
+        }
+    }
+
+    /// A write finds the old entries of a row by computing them again, so an index must follow its
+    /// configuration. The claims wait for indexes that are being created.
+    async fn rebuild_search_indexes(&mut self, changed: Oid) -> Result<()> {
+        let (mut waiting, mut users) = (vec![changed], BTreeSet::new());
+        while let Some(oid) = waiting.pop() {
+            self.transaction.claim(&[Claim::Existence(oid)]).await?;
+            for user in
+                self.catalog().dependents(Address::of(oid)).into_iter().map(|need| need.dependent)
+            {
+                if users.insert(user) && self.catalog().search_mappings(user.object).is_some() {
+                    waiting.push(user.object);
+                }
+            }
+        }
+        // Any user can change some configuration, which must not stall the tables of others.
+        let is_affected = |relation: &&Relation| match relation {
+            Relation::Index(table, place) => {
+                users.contains(&relation.address())
+                    || reads_configuration(table, &table.indexes[*place])
+                        && self.acts_as(table.owner)
+            }
+            _ => false,
+        };
+        let affected = self.catalog().relations(self.database).filter(is_affected);
+        for (table, index) in
+            Vec::from_iter(affected.map(|index| (index.address().object, index.oid())))
+        {
+            if self.seize(table).await?.is_some() {
+                self.transaction.remove_unfinished_indexes(table).await?;
+            }
+            if let Some(&Relation::Index(_, place)) = self.catalog().relation(index) {
+                self.rebuild_indexes(table, Some(place)).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether each row can name its own.
+fn reads_configuration(table: &Table, index: &Index) -> bool {
+    let mut read = table.columns.iter().filter(|column| index.reads.contains(&column.id));
+    read.any(|column| matches!(column.ty.leaf(), Type::REGCONFIG | Type::REGDICTIONARY))
+}
