@@ -1,7 +1,7 @@
 //! Calls of functions.
 
 use quorate_sql_functions::{Argument, FunctionKind, Home, Resolved, Role, arrange_arguments};
-use quorate_sql_functions::{CallShape, Resolver, extension_with, home_of, resolve_function};
+use quorate_sql_functions::{CallShape, Resolver, extensions_with, home_of, resolve_function};
 use quorate_sql_parser::ast;
 use quorate_sql_plan::expr::{Aggregator, Derivation, Expr, Op};
 use quorate_sql_schema::{Extension, RoutineKind};
@@ -31,7 +31,7 @@ pub(crate) fn installed_extension<'a>(
     let has_user_schema = name.schema.as_ref().is_some_and(|schema| schema != "pg_catalog");
     let wanted = match home_of(&name.name) {
         Home::Extension(extension) => extension,
-        Home::Catalog if has_user_schema => extension_with(&name.name)?,
+        Home::Catalog if has_user_schema => extensions_with(&name.name).next()?,
         Home::Catalog | Home::InformationSchema => return None,
     };
     let installed = &scope.catalog.database(scope.path.database)?.extensions;
@@ -75,7 +75,7 @@ impl Binder<'_> {
         if function.casts_to_text() && self.printer.is_none() {
             function = self.follow_casts_to_text(function, &mut args)?;
         }
-        self.plan.changes_settings |= function.name() == "set_config";
+        self.plan.changes_settings |= matches!(function.name(), "set_config" | "set_limit");
         if let Some(sql) = self.recorded() {
             sql.function_level = sql.function_level.max(function.since_level());
         }

@@ -1,12 +1,14 @@
 //! Operators, and the comparisons that are built from them.
 
 use quorate_sql_functions::Comparison;
+use quorate_sql_functions::{Resolved, extensions_with};
 use quorate_sql_parser::ast::{self, ExprKind, Quantifier};
 use quorate_sql_plan::expr::{Expr, Op};
+use quorate_sql_schema::Extension;
 use quorate_sql_types::{Result, Type};
 
-use crate::call::installed_extension;
 use crate::coerce::array_of;
+use crate::stored::add_once;
 use crate::{Binder, error, too_complex, unsupported};
 
 /// Each field of `(a, b) < (c, d)` adds two levels to the expression. An index has no more columns.
@@ -34,10 +36,8 @@ impl Binder<'_> {
             self.check_same_fields(&left, &right)?;
         }
         let are_alike = left.ty.base() == right.ty.base() && self.is_ordered_row(left.ty.base());
-        let mut bound = self.apply(
-            &self.resolver().operator(operator, Some(left.ty), right.ty)?,
-            vec![left, right],
-        )?;
+        let resolved = self.resolve_infix(left.ty, operator, right.ty)?;
+        let mut bound = self.apply(&resolved, vec![left, right])?;
         // Such rows need no look at the types of their fields, so indexes and hashes can serve.
         if let Some(comparison) = Comparison::from_symbol(operator).filter(|_| are_alike) {
             bound.op = Op::Compare(comparison);
@@ -45,19 +45,39 @@ impl Binder<'_> {
         Ok(bound)
     }
 
+    fn extensions(&self) -> &[Extension] {
+        self.scope.catalog.database(self.scope.path.database).map_or(&[], |own| &own.extensions)
+    }
+
+    /// An extension's operators compete only where it is installed. A stored text keeps its choice.
+    fn resolve_infix(&mut self, left: Type, operator: &str, right: Type) -> Result<Resolved> {
+        let is_offered = |name: &str| {
+            [left, right].iter().any(|ty| ty.leaf().extension() == Some(name))
+                || match &self.text.stored {
+                    Some(sql) => sql.extensions.iter().any(|own| own == name),
+                    None => self.extensions().iter().any(|own| own.name == name),
+                }
+        };
+        let resolved = self
+            .resolver()
+            .operator_among(operator, Some(left), right, &|own| is_offered(own.name))?;
+        if let Some(extension) = resolved.function.entry().extension()
+            && let Some(sql) = self.recorded()
+        {
+            add_once(&mut sql.extensions, extension.name.into());
+        }
+        Ok(resolved)
+    }
+
     /// Removes the schema from `OPERATOR(schema.symbol)`, if an extension there has that operator.
     pub(crate) fn operator_symbol<'t>(&self, written: &'t str) -> &'t str {
         let Some((schema, symbol)) = written.rsplit_once('.') else { return written };
-        let name = ast::QualifiedName {
-            database: None,
-            schema: Some(schema.into()),
-            name: symbol.into(),
-            position: 0,
+        let has_it = |own: &Extension| {
+            self.schema_name(own.schema) == schema
+                && extensions_with(symbol).any(|known| known.name == own.name)
         };
-        let installed = installed_extension(&name, &self.scope);
         // A stored text may be older than the schema's name.
-        let exists = self.text.stored.is_some()
-            || installed.is_some_and(|own| self.schema_name(own.schema) == schema);
+        let exists = self.text.stored.is_some() || self.extensions().iter().any(has_it);
         if exists { symbol } else { written }
     }
 
@@ -262,7 +282,7 @@ impl Binder<'_> {
             Type::UNKNOWN => Type::UNKNOWN,
             ty => ty.element().ok_or_else(|| requires("array on right side"))?,
         };
-        let resolved = self.resolver().operator(operator, Some(left.ty), element)?;
+        let resolved = self.resolve_infix(left.ty, operator, element)?;
         if resolved.result != Type::BOOL {
             return Err(requires("operator to yield boolean"));
         }

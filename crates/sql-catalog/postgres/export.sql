@@ -20,14 +20,14 @@ SELECT lower(name) FROM pg_settings ORDER BY 1 \g settings.txt
 -- The names of operators can contain `|`.
 \pset fieldsep ':'
 \o rows.txt
-SELECT 'pg_am', * FROM pg_am WHERE amname IN ('heap', 'btree', 'hash', 'gin') ORDER BY oid;
+SELECT 'pg_am', * FROM pg_am ORDER BY oid;
 SELECT 'pg_cast', * FROM pg_cast ORDER BY oid;
 SELECT 'pg_language', * FROM pg_language WHERE lanname <> 'c' ORDER BY oid;
-SELECT 'pg_opclass', * FROM pg_opclass WHERE opcmethod IN (403, 405, 2742) ORDER BY oid;
+SELECT 'pg_opclass', * FROM pg_opclass ORDER BY oid;
 SELECT 'pg_operator', oid, oprname, oprnamespace, oprowner, oprkind, oprcanmerge, oprcanhash,
     oprleft, oprright, oprresult, oprcom, oprnegate, oprcode::oid, 0, 0
 FROM pg_operator ORDER BY oid;
-SELECT 'pg_opfamily', * FROM pg_opfamily WHERE opfmethod IN (403, 405, 2742) ORDER BY oid;
+SELECT 'pg_opfamily', * FROM pg_opfamily ORDER BY oid;
 SELECT 'pg_tablespace', * FROM pg_tablespace ORDER BY oid;
 SELECT 'pg_type', * FROM pg_type WHERE oid < 10000 AND typtype IN ('b', 'p')
   AND typelem NOT IN (SELECT reltype FROM pg_class WHERE reltype <> 0) ORDER BY oid;

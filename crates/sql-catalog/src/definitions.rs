@@ -195,11 +195,11 @@ impl<'a> Viewer<'a> {
             when(index.kind != IndexKind::Plain, "UNIQUE "),
             quote_identifier(&index.name),
             self.styled_name(table.schema, &table.name, style),
-            index.method.name(),
+            index.declared_method().name(),
             join(index.columns.iter().map(|it| Ok(key(it)? + &key_options(self, table, it))))?,
             included(table, index),
             when(index.has_nulls_not_distinct(), " NULLS NOT DISTINCT"),
-            clause(" WITH (", &storage_options(index), ")"),
+            clause(" WITH (", &storage_options(&index.options), ")"),
             clause(" WHERE ", &predicate.transpose()?.unwrap_or_default(), ""),
         )))
     }
@@ -277,19 +277,25 @@ fn key_options(viewer: Viewer<'_>, table: &Table, key: &IndexColumn) -> String {
         (true, false) => " DESC NULLS LAST",
     };
     let collation = key.collation.and_then(|id| viewer.catalog.format_collation(viewer.path, id));
-    // A class lies in the schema of its type.
-    let schema =
-        viewer.catalog.extension_schema(viewer.path.database, key.compared_type(table).base());
+    let schema = match key.class_oid {
+        Some(oid) => crate::pg::operator_classes::schema_of(viewer, oid),
+        None => {
+            viewer.catalog.extension_schema(viewer.path.database, key.compared_type(table).base())
+        }
+    };
     let class =
         match (&key.class, schema.filter(|own| viewer.path.searched().all(|oid| oid != *own))) {
             (Some(class), Some(hidden)) => viewer.qualified_name(hidden, class),
             (class, _) => class.as_deref().map(quote_identifier).unwrap_or_default().into(),
         };
-    clause(" COLLATE ", &collation.unwrap_or_default(), "") + &clause(" ", &class, "") + order
+    clause(" COLLATE ", &collation.unwrap_or_default(), "")
+        + &clause(" ", &class, "")
+        + &clause(" (", &storage_options(&key.class_options), ")")
+        + order
 }
 
-fn storage_options(index: &Index) -> String {
-    let options = index.options.iter().filter_map(|it| it.split_once('=')).map(|(name, value)| {
+fn storage_options(options: &[String]) -> String {
+    let options = options.iter().filter_map(|it| it.split_once('=')).map(|(name, value)| {
         match quote_identifier(value) == value {
             true => format!("{name}={value}"),
             false => format!("{name}={}", quote_literal(value)),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use quorate_sql_functions::function_oids;
-use quorate_sql_schema::{Column, Constraint, IndexMethod, Row, VirtualTable, oids};
+use quorate_sql_schema::{Column, Constraint, DeclaredMethod, Row, VirtualTable, oids};
 use quorate_sql_types::work;
 use quorate_sql_types::{CollationId, FormatSettings, Oid, Type, TypeKind, Typmod, Value, text};
 
@@ -137,6 +137,8 @@ pub(crate) fn model(ty: Type) -> Oid {
     let model = match (plain.is_array(), plain.leaf().kind()) {
         _ if plain.is_in_pg_catalog() => plain,
         // An extension's type.
+        (true, TypeKind::Base) if !plain.is_collatable() => Type::BYTEA_ARRAY,
+        (false, TypeKind::Base) if !plain.is_collatable() => Type::BYTEA,
         (true, TypeKind::Base) => Type::TEXT_ARRAY,
         (false, TypeKind::Base) => Type::TEXT,
         (true, TypeKind::Composite) => Type::RECORD_ARRAY,
@@ -163,12 +165,12 @@ pub(crate) fn access_method(name: &str) -> Oid {
 }
 
 /// The OID of the named operator class, or else of the type's default one.
-pub(crate) fn operator_class(method: IndexMethod, ty: Type, name: Option<&String>) -> Oid {
+pub(crate) fn operator_class(method: DeclaredMethod, ty: Type, name: Option<&String>) -> Oid {
     let (classes, method) =
         (Fixed::of("pg_opclass"), ("opcmethod", Value::Oid(access_method(method.name()))));
     let ty = ty.base();
     let indexed = match (name, ty) {
-        // `pg_opclass` lacks the classes of extensions.
+        // `pg_opclass` lacks the classes of `citext`.
         _ if ty.extension().is_some() && !ty.is_array() => Type::TEXT,
         (Some(name), _) => return classes.find([("opcname", Value::text(name)), method]),
         _ if ty.is_array() => Type::ANYARRAY,

@@ -159,6 +159,10 @@ impl Viewer<'_> {
     }
 
     fn visibility(self, kind: Searched, oid: Oid) -> Option<bool> {
+        let is_class_searched = || {
+            let schema = crate::pg::operator_classes::schema_of(self, oid)?;
+            Some(self.path.searched().any(|searched| searched == schema))
+        };
         let is_fixed = |table| Fixed::of(table).rows.get(&oid).map(|_| true);
         match kind {
             Searched::Relation => {
@@ -173,9 +177,9 @@ impl Viewer<'_> {
                 let name = &self.collation(CollationId(oid))?.name;
                 Some(self.catalog.resolve_collation(self.path, None, name) == Ok(CollationId(oid)))
             }
-            Searched::OperatorClass => is_fixed("pg_opclass"),
+            Searched::OperatorClass => is_fixed("pg_opclass").or_else(is_class_searched),
             Searched::Operator => is_fixed("pg_operator"),
-            Searched::OperatorFamily => is_fixed("pg_opfamily"),
+            Searched::OperatorFamily => is_fixed("pg_opfamily").or_else(is_class_searched),
             Searched::Type => is_fixed("pg_type").or_else(|| {
                 let ty = self.catalog.type_with_oid(self.path.database, oid)?;
                 let (_, name) = self.catalog.type_name(self.path.database, ty)?;

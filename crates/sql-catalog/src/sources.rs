@@ -96,8 +96,11 @@ fn source(table: &str) -> Option<Source> {
         "pg_auth_members" => Whole(roles::memberships),
         "pg_default_acl" => Whole(roles::default_privileges),
         "pg_init_privs" => Whole(roles::initial_privileges),
-        "pg_am" | "pg_language" | "pg_opclass" | "pg_operator" | "pg_opfamily"
-        | "pg_tablespace" => Whole(|_, out| fixed::emit_rows(out)),
+        "pg_am" | "pg_language" | "pg_operator" | "pg_tablespace" => {
+            Whole(|_, out| fixed::emit_rows(out))
+        }
+        "pg_opclass" => Whole(crate::pg::operator_classes::classes),
+        "pg_opfamily" => Whole(crate::pg::operator_classes::families),
         "pg_trigger" => Relations(crate::pg::triggers::triggers),
         _ => return standard_source(table),
     })

@@ -67,7 +67,7 @@ impl Enforcer<'_> {
             let wanted = Vec::from_iter(keys.iter().map(sought));
             let mut missing = BTreeSet::from_iter(wanted.iter().flatten().cloned());
             let spans = Vec::from_iter(
-                missing.iter().map(|key| KeySpan { prefix: key.clone(), range: None }),
+                missing.iter().map(|key| KeySpan { prefix: key.clone(), range: None, search: None }),
             );
             let scan = Scan {
                 index: Some(link.place),

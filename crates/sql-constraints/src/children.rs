@@ -61,8 +61,7 @@ impl Enforcer<'_> {
             None => vec![KeySpan::default()],
             Some((_, leading)) => Vec::from_iter(models.iter().map(|model| KeySpan {
                 prefix: leading.iter().map(|position| model[*position].clone()).collect(),
-                range: None,
-            })),
+                range: None, search: None })),
         };
         let (index, columns) = (best.map(|(place, _)| place), link.child_columns());
         let scan =

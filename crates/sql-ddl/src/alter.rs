@@ -166,7 +166,7 @@ impl Context<'_> {
             Relation::View(view) => (Holder::View, &mut Arc::make_mut(view).options),
             Relation::Index(table, place) => {
                 let index = &mut Arc::make_mut(table).indexes[*place];
-                (Holder::Index(index.method), &mut index.options)
+                (Holder::Index(index.declared_method()), &mut index.options)
             }
             other => return Err(wrong_kind(other, "table, view or index")),
         };

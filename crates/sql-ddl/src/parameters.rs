@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use quorate_sql_parser::ddl::Parameter;
-use quorate_sql_schema::IndexMethod;
+use quorate_sql_schema::DeclaredMethod;
 use quorate_sql_store::ClusterSetting;
 use quorate_sql_types::{Result, SqlError, text};
 
@@ -16,8 +16,17 @@ const UNSUPPORTED: &str =
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Holder {
     Table,
-    Index(IndexMethod),
+    Index(DeclaredMethod),
+    Class(Summary),
     View,
+}
+
+/// What an operator class with parameters stores in PostgreSQL.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Summary {
+    Signature,
+    Bloom,
+    Intervals,
 }
 
 /// The values of a parameter.
@@ -29,16 +38,23 @@ enum Domain {
 }
 
 fn domain(holder: Holder, name: &str) -> Option<Domain> {
-    use IndexMethod::{Btree, Gin, Hash};
+    use DeclaredMethod::{Brin, Btree, Gin, Gist, Hash, SpGist};
     Some(match (holder, name) {
-        (Holder::Table | Holder::Index(Btree | Hash), "fillfactor") => {
+        (Holder::Table | Holder::Index(Btree | Hash | Gist | SpGist), "fillfactor") => {
             Domain::Integer(10.0..=100.0)
         }
         (Holder::Index(Btree), "deduplicate_items")
         | (Holder::Index(Gin), "fastupdate")
+        | (Holder::Index(Brin), "autosummarize")
         | (Holder::Table, "autovacuum_enabled" | "vacuum_truncate")
         | (Holder::View, "security_barrier" | "security_invoker") => Domain::Boolean,
         (Holder::Index(Gin), "gin_pending_list_limit") => Domain::Integer(64.0..=INTEGER_MAX),
+        (Holder::Index(Gist), "buffering") => Domain::Words(&["auto", "on", "off"]),
+        (Holder::Index(Brin), "pages_per_range") => Domain::Integer(1.0..=131_072.0),
+        (Holder::Class(Summary::Signature), "siglen") => Domain::Integer(1.0..=2024.0),
+        (Holder::Class(Summary::Bloom), "n_distinct_per_range") => Domain::Real(-1.0..=INTEGER_MAX),
+        (Holder::Class(Summary::Bloom), "false_positive_rate") => Domain::Real(0.0001..=0.25),
+        (Holder::Class(Summary::Intervals), "values_per_range") => Domain::Integer(8.0..=256.0),
         (Holder::View, "check_option") => Domain::Words(&["local", "cascaded"]),
         (Holder::Table, "parallel_workers") => Domain::Integer(0.0..=1024.0),
         (Holder::Table, "toast_tuple_target") => Domain::Integer(128.0..=8160.0),
@@ -112,6 +128,31 @@ pub(crate) fn storage_options(holder: Holder, parameters: &[Parameter]) -> Resul
             _ => return Err(unrecognized(name)),
         }
         options.push(format!("{name}={value}"));
+    }
+    Ok(options)
+}
+
+/// The same for the parameters of an operator class.
+pub(crate) fn class_options(
+    method: DeclaredMethod,
+    class: &str,
+    parameters: &[Parameter],
+) -> Result<Vec<String>> {
+    let summary = match class {
+        "tsvector_ops" | "gist_trgm_ops" | "gist_ltree_ops" | "gist__ltree_ops"
+            if method == DeclaredMethod::Gist =>
+        {
+            Summary::Signature
+        }
+        _ if class.ends_with("_bloom_ops") => Summary::Bloom,
+        _ if class.ends_with("_minmax_multi_ops") => Summary::Intervals,
+        _ => return Err(error!(INVALID_PARAMETER_VALUE, "operator class {class} has no options")),
+    };
+    let options = storage_options(Holder::Class(summary), parameters)?;
+    let is_aligned =
+        |length: &Parameter| length.value.parse().is_ok_and(|bytes: u32| bytes.is_multiple_of(4));
+    if class == "gist_ltree_ops" && !parameters.iter().all(is_aligned) {
+        return Err(error!(INVALID_PARAMETER_VALUE, "siglen value must be a multiple of 4"));
     }
     Ok(options)
 }

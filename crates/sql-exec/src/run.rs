@@ -36,6 +36,8 @@ pub(crate) struct State {
     pub(crate) rows_affected: u64,
     pub(crate) spilled_bytes: u64,
     pub(crate) is_feed_drained: bool,
+    /// Whether an inverted index vouches for the row that a scan has just yielded.
+    pub(crate) is_scanned_row_exact: bool,
     /// How often a common table has been replaced.
     pub(crate) generations: i64,
     /// By node ID. Empty unless the execution is analyzed.

@@ -13,6 +13,7 @@ mod context;
 mod extensions;
 mod function;
 mod hosted;
+mod index_test;
 mod json;
 mod named;
 mod polymorphic;
@@ -39,6 +40,7 @@ pub use hosted::effect::{
     AdvisoryAction, AdvisoryMode, Effect, Measure, SessionFunction, SlotAction,
 };
 pub use hosted::window::WindowFunction;
+pub use index_test::IndexTest;
 pub use json::path::{check_patterns, has_datetime_template};
 pub use json::standard::{Fallback, JsonQuery, JsonTable, JsonVariable, NestedPath};
 pub use json::standard::{Occasion, Outcome, SqlJson, blames_value};
@@ -46,7 +48,7 @@ pub use named::{Argument, arrange_arguments};
 pub use polymorphic::Binding;
 pub use quorate_sql_types::{CastContext, Volatility};
 pub use registry::{Class, Entry, Home, Role};
-pub use registry::{entries, entry_with_oid, extension_with, function_oids, functions, home_of};
+pub use registry::{entries, entry_with_oid, extensions_with, function_oids, functions, home_of};
 pub use resolve::{Resolved, Resolver, resolve_function, resolve_operator};
 pub use scalar::random::SeededRandom;
 pub use sets::{Rows, elements};

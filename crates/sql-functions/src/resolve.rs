@@ -2,6 +2,7 @@
 
 use quorate_sql_types::{Result, SqlError, SqlState, Type};
 
+use crate::Extension;
 use crate::Function;
 use crate::candidate::{CallShape, Candidate, Source};
 use crate::comparison::check_comparable;
@@ -68,7 +69,8 @@ impl Resolver {
         {
             return Ok(cast);
         }
-        match &exact.map_or_else(|| self.best(name, arguments), |found| vec![found])[..] {
+        match &exact.map_or_else(|| self.best(name, arguments, &|_| true), |found| vec![found])[..]
+        {
             [only] => {
                 self.instantiate(only, arguments)?.ok_or_else(|| SqlError::unsupported(call()))
             }
@@ -118,6 +120,17 @@ impl Resolver {
     /// # Errors
     /// As for [`Self::function`].
     pub fn operator(&self, name: &str, left: Option<Type>, right: Type) -> Result<Resolved> {
+        self.operator_among(name, left, right, &|_| true)
+    }
+
+    /// The same, but of the operators of extensions only the offered ones compete.
+    pub fn operator_among(
+        &self,
+        name: &str,
+        left: Option<Type>,
+        right: Type,
+        is_offered: &dyn Fn(&Extension) -> bool,
+    ) -> Result<Resolved> {
         let name = if name == "!=" { "<>" } else { name };
         let both = [left.unwrap_or(right), right];
         let arguments = &both[usize::from(left.is_none())..];
@@ -129,8 +142,9 @@ impl Resolver {
             [Type::UNKNOWN, known] | [known, Type::UNKNOWN] => exact(name, &[known, known]),
             _ => exact(name, arguments),
         };
-        let resolved = match &exact.map_or_else(|| self.best(name, arguments), |found| vec![found])
-            [..]
+        let exact = exact.filter(|found| matches!(found.source, Source::BuiltIn(entry) if entry.extension().is_none_or(is_offered)));
+        let resolved = match &exact
+            .map_or_else(|| self.best(name, arguments, is_offered), |found| vec![found])[..]
         {
             [only] => self.instantiate(only, arguments)?,
             [] => {
@@ -153,10 +167,17 @@ impl Resolver {
     }
 
     /// The built-in overloads that remain after all rules.
-    fn best(&self, name: &str, arguments: &[Type]) -> Vec<Candidate> {
+    fn best(
+        &self,
+        name: &str,
+        arguments: &[Type],
+        is_offered: &dyn Fn(&Extension) -> bool,
+    ) -> Vec<Candidate> {
         let call = CallShape::positional(arguments);
-        let candidates =
-            overloads(name).iter().filter_map(|entry| Candidate::of_entry(entry, 0, call));
+        let candidates = overloads(name)
+            .iter()
+            .filter(|entry| entry.extension().is_none_or(is_offered))
+            .filter_map(|entry| Candidate::of_entry(entry, 0, call));
         self.narrow(self.fitting(candidates, arguments), arguments)
     }
 

@@ -7,7 +7,9 @@ use quorate_sql_types::inverted::TermClass;
 use quorate_sql_types::key::Order;
 use quorate_sql_types::{Collation, CollationId, Oid, Type, Typmod, Value};
 
-use crate::{ColumnId, Deferral, StorageId, StoredSql, Table, ValidFrom};
+use crate::{
+    ColumnId, DeclaredMethod, Deferral, OperatorClass, StorageId, StoredSql, Table, ValidFrom,
+};
 
 /// An index. Entries with equal keys follow the order of the table's rows.
 #[derive(Clone, Debug, Default)]
@@ -47,6 +49,16 @@ pub struct Index {
 }
 
 impl Index {
+    /// The method that its definition names.
+    pub fn declared_method(&self) -> DeclaredMethod {
+        match (self.columns.first().and_then(IndexColumn::listed_class), self.method) {
+            (Some(class), _) => class.method,
+            (None, IndexMethod::Btree) => DeclaredMethod::Btree,
+            (None, IndexMethod::Hash) => DeclaredMethod::Hash,
+            (None, IndexMethod::Gin) => DeclaredMethod::Gin,
+        }
+    }
+
     /// Stands for the table itself in a plan that finds rows by their `ctid`. It has no entries.
     pub fn on_ctid() -> Self {
         let source = KeySource::Expression(Box::new(KeyExpression {
@@ -170,19 +182,8 @@ pub enum IndexMethod {
     Btree,
     /// By a hash of its one value, which is not NULL.
     Hash,
-    /// By the terms of documents or arrays.
+    /// By the terms of its values, in any of its columns.
     Gin,
-}
-
-impl IndexMethod {
-    /// The word after USING.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Btree => "btree",
-            Self::Hash => "hash",
-            Self::Gin => "gin",
-        }
-    }
 }
 
 /// The steps of CONCURRENTLY. Running transactions are at most one step apart.
@@ -208,6 +209,10 @@ pub struct IndexColumn {
     pub order: Order,
     /// Its operator class, unless that is the default one.
     pub class: Option<String>,
+    /// Its [`OperatorClass`], even the default one. `None` for the classes of format level 1.
+    pub class_oid: Option<Oid>,
+    /// The parameters of its class, each as `name=value`.
+    pub class_options: Vec<String>,
     /// The collation after COLLATE, unless the column or the expression has it anyway.
     pub collation: Option<CollationId>,
     /// How the entries compare strings. That also depends on the method and the operator class.
@@ -221,6 +226,8 @@ impl IndexColumn {
             source: KeySource::Column(position),
             order,
             class: None,
+            class_oid: None,
+            class_options: Vec::new(),
             collation: None,
             key_collation: Collation::C,
         }
@@ -279,8 +286,16 @@ impl IndexColumn {
         })
     }
 
+    /// See [`class_oid`](Self::class_oid).
+    pub fn listed_class(&self) -> Option<&'static OperatorClass> {
+        OperatorClass::with_oid(self.class_oid?)
+    }
+
     /// How an inverted index divides its values.
     pub fn term_class(&self, table: &Table) -> TermClass {
+        if let Some(class) = self.listed_class() {
+            return class.terms(self.key_collation);
+        }
         match self.class.as_deref() {
             Some("jsonb_path_ops") => TermClass::JsonbPath,
             _ if self.ty(table).base() == Type::JSONB => TermClass::Jsonb,

@@ -14,6 +14,7 @@ mod header;
 mod index;
 mod lock;
 mod object;
+mod operator_class;
 mod page;
 mod partition;
 mod properties;
@@ -29,6 +30,7 @@ mod search;
 mod storage;
 mod stored;
 mod table;
+mod term_sample;
 mod trigger;
 mod user_type;
 
@@ -49,6 +51,7 @@ pub use lock::{
 pub use object::{
     Database, Extension, Object, ObjectId, Sampling, Schema, Settings, Statistics, oids,
 };
+pub use operator_class::{DeclaredMethod, OperatorClass};
 pub use page::RowPage;
 pub use partition::{
     HashBound, HashSlot, Inherited, ListBound, ListSlot, Partition, PartitionBound, PartitionKey,
@@ -69,7 +72,7 @@ pub use sample::{CommonValue, Distribution, IndexSample, Sample, TableStatistics
 pub use search::{SearchConfiguration, SearchDictionary, SearchKind, SearchObject, UNACCENT};
 pub use storage::{
     Conflict, Cursor, Direction, Evaluator, KeySpan, Locked, Locking, Pending, Program, Pushed,
-    Reads, Row, RowChange, Scan, Storage,
+    Reads, Row, RowChange, Scan, Storage, TermSpan,
 };
 pub use storage::{RowWrite, TriggerEvent};
 pub use stored::{
@@ -79,5 +82,6 @@ pub use table::{
     Column, ColumnId, Generated, Generation, Identity, Materialized, OnCommit, StorageId, Table,
     ValidFrom,
 };
+pub use term_sample::{ListedTerm, TermSample};
 pub use trigger::{Enabled, Transition, Trigger, TriggerConstraint, TriggerLevel, TriggerTiming};
 pub use user_type::Enum;

@@ -17,13 +17,15 @@ pub struct RowPage {
     values: Vec<Value>,
     count: usize,
     taken: usize,
+    /// Whether an inverted index vouches for each row: see [`crate::TermSpan::is_exact`].
+    pub is_exact: bool,
 }
 
 impl RowPage {
     /// An empty page with room for this many rows. The positions ascend, and lie below the width.
     pub fn new(width: usize, positions: Vec<usize>, capacity: usize) -> Self {
         let values = Vec::with_capacity(capacity * positions.len());
-        Self { width, positions, values, count: 0, taken: 0 }
+        Self { width, positions, values, count: 0, taken: 0, is_exact: false }
     }
 
     /// A page with all columns of rows of one width.

@@ -371,7 +371,15 @@ impl<'a> Walk<'a> {
     }
 
     fn key_columns(&mut self, columns: &mut [IndexColumn]) {
-        for IndexColumn { source, order: _, class: _, collation, key_collation: _ } in columns {
+        for column in columns {
+            if let Some(extension) = column.listed_class().and_then(|class| class.extension) {
+                self.needs_extension(extension);
+            }
+            #[rustfmt::skip]
+            let IndexColumn {
+                source, collation,
+                order: _, class: _, class_oid: _, class_options: _, key_collation: _,
+            } = column;
             collation.iter_mut().for_each(|id| self.needs_collation(id));
             if let KeySource::Expression(expression) = source {
                 let KeyExpression { sql, ty, collation, typmod: _, name: _ } = &mut **expression;

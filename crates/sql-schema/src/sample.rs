@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_sql_types::{Collation, Oid, Value};
 use serde::{Deserialize, Serialize};
 
-use crate::{Column, ColumnId, Index};
+use crate::{Column, ColumnId, Index, TermSample};
 
 /// The statistics of one table.
 #[derive(Clone, Debug, Default)]
@@ -70,6 +70,8 @@ pub struct IndexSample {
     pub prefix_distinct: Vec<f64>,
     /// One for each key part. `None` for a plain column.
     pub expressions: Vec<Option<Distribution>>,
+    /// Only an inverted index has them.
+    pub terms: Option<TermSample>,
 }
 
 impl Sample {
@@ -91,7 +93,10 @@ impl Sample {
 
     /// About the bytes of memory that it takes.
     pub fn memory_size(&self) -> usize {
-        let indexes = self.indexes.values().map(|index| size_of_val(&index.expressions[..]));
+        let indexes = self.indexes.values().map(|index| {
+            size_of_val(&index.expressions[..])
+                + index.terms.as_ref().map_or(0, TermSample::memory_size)
+        });
         self.distributions().map(Distribution::memory_size).chain(indexes).sum()
     }
 }

@@ -5,6 +5,7 @@ use std::ops::Bound;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use quorate_sql_types::inverted::Search;
 use quorate_sql_types::{Oid, Result, Value};
 use serde::{Deserialize, Serialize};
 
@@ -174,7 +175,7 @@ pub struct Scan<'a> {
 impl<'a> Scan<'a> {
     /// These columns of all rows.
     pub fn all(table: &'a Arc<Table>, columns: &'a [usize]) -> Self {
-        static ALL: [KeySpan; 1] = [KeySpan { prefix: Vec::new(), range: None }];
+        static ALL: [KeySpan; 1] = [KeySpan { prefix: Vec::new(), range: None, search: None }];
         Self {
             table,
             index: None,
@@ -201,15 +202,17 @@ pub struct KeySpan {
     /// The next column is not NULL, and lies between the lower and the upper bound. The bounds
     /// follow the order of values, also in a descending column, and are not NULL.
     pub range: Option<(Bound<Value>, Bound<Value>)>,
+    /// In an inverted index, this replaces the other two.
+    pub search: Option<Box<TermSpan>>,
 }
 
-impl KeySpan {
-    /// The rows that have all these terms in one part of an inverted index's key. Without a term,
-    /// all rows of the table.
-    pub fn of_terms(part: usize, terms: &[u64]) -> Self {
-        let numbers = [part as u64].into_iter().chain(terms.iter().copied());
-        Self { prefix: numbers.map(|it| Value::Int(it.cast_signed())).collect(), range: None }
-    }
+/// Rows of an inverted index. A scan may return further rows, also beyond the index's predicate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TermSpan {
+    /// Its terms begin with [the places of their columns](Search::in_part).
+    pub search: Search,
+    /// Whether each row that has the right terms also matches the caller's `tsquery`.
+    pub is_exact: bool,
 }
 
 /// The order of a scan.

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use quorate_sql_constraints::compile_index;
 use quorate_sql_schema::{
     Index, IndexKind, IndexMethod, KeySpan, Privileges, Relation, RelationUse, Row, Scan, Storage,
-    Table, TableLock, oids,
+    Table, TableLock, TermSpan, oids,
 };
 use quorate_sql_store::{Begun, Extent, Isolation, SqlTransaction, Store};
+use quorate_sql_types::inverted::Search;
 use quorate_sql_types::{Oid, Result, Value};
 
 use crate::league::NUMBERS;
@@ -60,7 +61,7 @@ async fn check_table(transaction: &mut SqlTransaction, table: &Arc<Table>) -> Re
             );
         }
         for (prefix, mut rows) in probes(table, index, expected) {
-            let spans = &[KeySpan { prefix, range: None }];
+            let spans = &[span(index, prefix)];
             let scan = Scan { index: Some(place), spans, ..Scan::all(table, &covered) };
             rows.sort();
             assert_eq!(
@@ -74,6 +75,17 @@ async fn check_table(transaction: &mut SqlTransaction, table: &Arc<Table>) -> Re
     Ok(())
 }
 
+fn span(index: &Index, prefix: Row) -> KeySpan {
+    match (index.method, &prefix[..]) {
+        (IndexMethod::Gin, [Value::Bytea(term)]) => {
+            let terms =
+                TermSpan { search: Search::Term(term.to_vec()).in_part(0), is_exact: false };
+            KeySpan { search: Some(terms.into()), ..KeySpan::default() }
+        }
+        _ => KeySpan { prefix, ..KeySpan::default() },
+    }
+}
+
 /// Where a scan must find the row that has this key.
 fn prefixes(table: &Table, index: &Index, key: Row) -> Vec<Row> {
     match index.method {
@@ -81,7 +93,7 @@ fn prefixes(table: &Table, index: &Index, key: Row) -> Vec<Row> {
         IndexMethod::Btree | IndexMethod::Hash => vec![key],
         IndexMethod::Gin => {
             let terms = index.columns[0].term_class(table).terms(&key[0]).into_iter();
-            terms.map(|term| KeySpan::of_terms(0, &[term]).prefix).collect()
+            terms.map(|term| vec![Value::from(term)]).collect()
         }
     }
 }

@@ -9,8 +9,9 @@
 //! 0x10..=0x17  one varint: integer, oid, "char", date, time, timestamp, timestamptz, pg_lsn
 //! 0x20..=0x21  two varints: numeric (scale, units), timetz (time, offset)
 //! 0x28         three varints: interval (months, days, microseconds)
-//! 0x2D..=0x3E  a length, and so many bytes:
+//! 0x29..=0x3E  a length, and so many bytes:
 //!                tsvector (see `search/vector.rs`), tsquery (its binary form)
+//!                ltree (its text), lquery (0, its text), ltxtquery (1, its text)
 //!                string with a sort key (value, key), which no row holds
 //!                text, bytea, real, double precision, uuid, json, jsonb, jsonpath
 //!                inet (length of the prefix, address)
@@ -54,6 +55,8 @@ pub(crate) const LSN: u8 = 0x17;
 pub(crate) const NUMERIC: u8 = 0x20;
 pub(crate) const TIMETZ: u8 = 0x21;
 pub(crate) const INTERVAL: u8 = 0x28;
+pub(crate) const LTREE: u8 = 0x29;
+pub(crate) const LTREE_QUERY: u8 = 0x2A;
 pub(crate) const TSVECTOR: u8 = 0x2D;
 pub(crate) const TSQUERY: u8 = 0x2E;
 pub(crate) const COLLATED: u8 = 0x2F;
@@ -136,7 +139,7 @@ pub fn skip(input: &mut &[u8]) -> Result<()> {
         INT..=LSN => (1, 0),
         NUMERIC | TIMETZ => (2, 0),
         INTERVAL => (3, 0),
-        TSVECTOR..=ENUM => (0, take_varint(input)? as usize),
+        LTREE..=ENUM => (0, take_varint(input)? as usize),
         tag @ SHORT_TEXT..SMALL_INT => (0, usize::from(tag - SHORT_TEXT)),
         _ => return Err(damaged()),
     };
@@ -227,8 +230,8 @@ pub(crate) fn put_body(tag: u8, out: &mut Vec<u8>, write: &dyn Fn(&mut Vec<u8>))
 pub(crate) fn take_value(input: &mut &[u8], depth: usize) -> Option<Value> {
     let tag = *input.split_off_first()?;
     let length = match tag {
-        TSVECTOR..SHORT_TEXT if depth >= DEPTH_MAX => return None,
-        TSVECTOR..SHORT_TEXT => take_varint(input).ok()? as usize,
+        LTREE..SHORT_TEXT if depth >= DEPTH_MAX => return None,
+        LTREE..SHORT_TEXT => take_varint(input).ok()? as usize,
         SHORT_TEXT..SMALL_INT => usize::from(tag - SHORT_TEXT),
         _ => return Value::read_stored(tag, input, depth),
     };

@@ -231,6 +231,9 @@ types! {
     ANYCOMPATIBLE = 5077, "anycompatible", "anycompatible", 4, Pseudo, string::TextOps;
     ANYCOMPATIBLEARRAY = 5078, "anycompatiblearray", "anycompatiblearray", -1, Pseudo, string::TextOps;
     ANYCOMPATIBLENONARRAY = 5079, "anycompatiblenonarray", "anycompatiblenonarray", 4, Pseudo, string::TextOps;
+    LTREE = 15200, "ltree", "ltree", -1, User, ltree::PathOps, LTREE_ARRAY = 15201 { extension: Some("ltree") };
+    LQUERY = 15202, "lquery", "lquery", -1, User, ltree::QueryOps, LQUERY_ARRAY = 15203 { extension: Some("ltree") };
+    LTXTQUERY = 15204, "ltxtquery", "ltxtquery", -1, User, ltree::QueryOps, LTXTQUERY_ARRAY = 15205 { extension: Some("ltree") };
     CITEXT = 15900, "citext", "citext", -1, String, string::TextOps, CITEXT_ARRAY = 15901 { extension: Some("citext"), ignores_case: true };
 }
 
@@ -498,6 +501,8 @@ impl Type {
                 | Self::ACLITEM
                 | Self::JSON
                 | Self::JSONPATH
+                | Self::LQUERY
+                | Self::LTXTQUERY
                 | Self::REFCURSOR
                 | Self::TRIGGER
         )

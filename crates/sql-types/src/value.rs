@@ -226,6 +226,10 @@ variants! {
     TsQuery(TsQuery) = base::search::TsQueryOps, [TSQUERY];
     /// `inet` and `cidr`.
     Inet(Inet) = base::network::InetOps, [INET];
+    /// `ltree`.
+    Ltree(Arc<str>) = base::ltree::PathOps, [LTREE];
+    /// `lquery` and `ltxtquery`. SQL cannot compare them.
+    LtreeQuery(Arc<crate::ltree::Query>) = base::ltree::QueryOps, [LTREE_QUERY];
     /// `pg_lsn`.
     Lsn(u64) = base::lsn::LsnOps, [LSN];
     /// A value of any enum.

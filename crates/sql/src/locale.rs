@@ -6,6 +6,7 @@ use quorate_sql_plan::expr::{Derivation, Expr, Op};
 use quorate_sql_schema::{Catalog, Database, Locale, Object, Relation, SearchPath, Settings};
 use quorate_sql_schema::{StoredSql, Table, oids};
 use quorate_sql_store::{Claim, ClusterSetting, Isolation, PlainFormat};
+use quorate_sql_types::inverted::TermClass;
 use quorate_sql_types::{Collation, Oid, Result};
 
 use crate::Service;
@@ -109,8 +110,9 @@ fn user_of_case(catalog: &Catalog, table: &Table) -> Option<String> {
     let index = table.indexes.iter().find(|index| {
         // A type such as `citext` compares in lower case.
         let lowers = |rules: Collation| !rules.is_deterministic() && rules.language().is_none();
-        index.columns.iter().any(|key| lowers(key.key_collation))
-            || index.stored_sql().any(|sql| uses_case(sql, Purpose::IndexKey))
+        index.columns.iter().any(|key| {
+            lowers(key.key_collation) || matches!(key.term_class(table), TermClass::Trigrams(_))
+        }) || index.stored_sql().any(|sql| uses_case(sql, Purpose::IndexKey))
     });
     let check = || table.checks.iter().find(|check| uses_case(&check.condition, Purpose::Check));
     let column = || {

@@ -37,11 +37,12 @@ pub(crate) fn indexes(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Resul
             indisreplident = table.replica_identity == ReplicaIdentity::Index(index.oid),
             indkey = Value::from(Array::vector(ids.collect())),
             indcollation = each_key(&|key| collation(key.ty(table), key.declared_collation(table))),
-            indclass = each_key(&|key| Value::Oid(operator_class(
-                index.method,
-                key.compared_type(table),
-                key.class.as_ref()
-            ))),
+            indclass =
+                each_key(&|key| Value::Oid(key.class_oid.unwrap_or_else(|| operator_class(
+                    index.declared_method(),
+                    key.compared_type(table),
+                    key.class.as_ref()
+                )))),
             indoption = each_key(&|key| Value::Int(
                 i64::from(key.order.descending) | i64::from(key.order.nulls_first) << 1
             )),

@@ -7,6 +7,7 @@ use crate::{Sink, Viewer, emit};
 
 pub(crate) fn all(viewer: Viewer<'_>, out: &mut Sink<'_>) {
     super::routines::memberships(viewer, out);
+    super::operator_classes::memberships(viewer, out);
     let catalog = viewer.catalog;
     let relations = viewer.candidates(out).into_iter().map(Relation::oid);
     let members = catalog.members().filter_map(Object::header);

@@ -7,6 +7,7 @@ pub(crate) mod columns;
 pub(crate) mod comments;
 pub(crate) mod constraints;
 pub(crate) mod dependencies;
+pub(crate) mod operator_classes;
 pub(crate) mod publications;
 pub(crate) mod relations;
 pub(crate) mod roles;

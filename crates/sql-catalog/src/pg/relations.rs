@@ -13,7 +13,7 @@ pub(crate) fn class(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>)
         Relation::Table(table) if table.materialized.is_none() => (b'r', "heap", &table.options),
         Relation::Table(table) => (b'm', "heap", &table.options),
         Relation::Index(table, place) => {
-            (b'i', table.indexes[*place].method.name(), &table.indexes[*place].options)
+            (b'i', table.indexes[*place].declared_method().name(), &table.indexes[*place].options)
         }
         Relation::Sequence(_) => (b'S', "", &[]),
         Relation::Composite(_) => (b'c', "", &[]),

@@ -1,27 +1,28 @@
 //! The methods and operator classes of indexes.
 
-use quorate_sql_parser::ddl::{IndexDefinition, Uniqueness};
-use quorate_sql_schema::IndexMethod;
+use quorate_range_placement::FormatLevel;
+use quorate_sql_parser::ddl::{IndexDefinition, KeyColumn, Uniqueness};
+use quorate_sql_schema::DeclaredMethod::{self, Btree, Gist, Hash, SpGist};
+use quorate_sql_schema::{IndexColumn, OperatorClass, Table};
+use quorate_sql_types::inverted::TermClass;
 use quorate_sql_types::{Collation, Result, SqlError, Type};
 
-pub(super) fn method_of(definition: &IndexDefinition) -> Result<IndexMethod> {
-    let method = match definition.method.as_deref() {
-        None | Some("btree") => return Ok(IndexMethod::Btree),
-        Some("hash") => IndexMethod::Hash,
-        Some("gin") => IndexMethod::Gin,
-        Some(name @ ("gist" | "spgist" | "brin")) => {
-            return Err(SqlError::unsupported(format_args!("USING {name}")));
-        }
-        Some(name) => {
-            return Err(error!(UNDEFINED_OBJECT, "access method \"{name}\" does not exist"));
-        }
+use crate::Context;
+use crate::parameters::class_options;
+
+pub(super) fn method_of(definition: &IndexDefinition) -> Result<DeclaredMethod> {
+    let name = definition.method.as_deref().unwrap_or(Btree.name());
+    let method = match DeclaredMethod::named(name) {
+        Some(Btree) => return Ok(Btree),
+        Some(method) => method,
+        None => return Err(error!(UNDEFINED_OBJECT, "access method \"{name}\" does not exist")),
     };
     let feature =
         if !matches!(definition.uniqueness, Uniqueness::None | Uniqueness::NoneNotDistinct) {
             "unique indexes"
-        } else if !definition.included.is_empty() {
+        } else if !definition.included.is_empty() && !matches!(method, Gist | SpGist) {
             "included columns"
-        } else if method == IndexMethod::Hash && definition.columns.len() > 1 {
+        } else if matches!(method, Hash | SpGist) && definition.columns.len() > 1 {
             "multicolumn indexes"
         } else if definition.columns.iter().any(|column| column.order.is_some()) {
             "ASC/DESC options"
@@ -35,13 +36,86 @@ pub(super) fn method_of(definition: &IndexDefinition) -> Result<IndexMethod> {
     ))
 }
 
-/// Checks the class of a key, and returns it unless it is the default.
-pub(super) fn class_for(
-    method: IndexMethod,
-    ty: Type,
-    class: Option<&str>,
-) -> Result<Option<String>> {
-    let (family, method_name) = (family(method, ty.base()), method.name());
+impl Context<'_> {
+    /// Gives a part of a key its operator class, and the rules by which its entries compare strings.
+    pub(super) async fn set_class(
+        &mut self,
+        column: &mut IndexColumn,
+        table: &Table,
+        method: DeclaredMethod,
+        written: &KeyColumn,
+    ) -> Result<()> {
+        let (ty, name) = (column.ty(table), written.class.as_deref());
+        let (listed, default) =
+            (self.listed_class(method, ty, name), self.listed_class(method, ty, None));
+        column.class = match listed {
+            Some(class) if !class.accepts(ty) => return Err(mismatch(class.name, ty)),
+            Some(class) => {
+                default.is_none_or(|usual| usual.oid != class.oid).then(|| class.name.into())
+            }
+            None => class_of_type(method, ty, name)?,
+        };
+        if !written.class_parameters.is_empty() {
+            column.class_options =
+                class_options(method, name.unwrap_or_default(), &written.class_parameters)?;
+            column.class.clone_from(&written.class);
+        }
+        self.check_indexable_fields(ty)?;
+        let rules = self.order_of(column.compared_type(table), column.declared_collation(table))?;
+        let Some(class) = listed else {
+            column.key_collation = key_collation(method, column.class.as_deref(), rules)?;
+            return Ok(());
+        };
+        column.key_collation =
+            match class.terms(self.catalog().default_collation(self.database).for_case()) {
+                // Level 1 has these classes.
+                TermClass::Jsonb | TermClass::JsonbPath | TermClass::Array => {
+                    column.key_collation = rules.for_equality();
+                    return Ok(());
+                }
+                TermClass::Trigrams(locale) => locale,
+                // Its purpose is to find prefixes.
+                _ if method == SpGist => rules.for_equality(),
+                _ => rules,
+            };
+        column.class_oid = Some(class.oid);
+        self.transaction
+            .require_level(FormatLevel::TWO, &format!("operator class {}", class.name))
+            .await?;
+        match class.extension {
+            Some(extension) => self.keep_extension(extension).await,
+            None => Ok(()),
+        }
+    }
+
+    /// The class with this name, or else the default one. A type prefers its own.
+    fn listed_class(
+        &self,
+        method: DeclaredMethod,
+        ty: Type,
+        name: Option<&str>,
+    ) -> Option<&'static OperatorClass> {
+        let fitting = OperatorClass::all().iter().filter(|class| {
+            class.method == method
+                && name.map_or_else(
+                    || class.is_default && class.accepts(ty),
+                    |name| class.name == name,
+                )
+                && class.extension.is_none_or(|extension| self.find_extension(extension).is_ok())
+        });
+        fitting.min_by_key(|class| class.input != ty.base().name())
+    }
+}
+
+fn mismatch(class: &str, ty: Type) -> SqlError {
+    error!(DATATYPE_MISMATCH, "operator class \"{class}\" does not accept data type {ty}")
+}
+
+/// Checks a class that is not listed, and returns it unless it is the default. Only `btree` and `hash`
+/// have such classes.
+fn class_of_type(method: DeclaredMethod, ty: Type, class: Option<&str>) -> Result<Option<String>> {
+    let (has_any, method_name) = (matches!(method, Btree | Hash), method.name());
+    let family = family(ty.base()).filter(|_| has_any);
     let Some(class) = class else {
         let missing = || {
             error!(
@@ -52,23 +126,15 @@ pub(super) fn class_for(
         return family.map(|_| None).ok_or_else(missing);
     };
     let stem = class.strip_suffix("_ops").unwrap_or_default();
-    let accepted = match (method, stem) {
-        (_, "array") => Some("array"),
-        (IndexMethod::Gin, "jsonb" | "jsonb_path") => Some("jsonb"),
-        (IndexMethod::Gin, "gin_trgm" | "tsvector") => {
-            return Err(SqlError::unsupported(format_args!("operator class {class}")));
-        }
-        (IndexMethod::Gin, _) => None,
-        (_, "enum") => Some("enum"),
-        (_, "record") => Some("record"),
-        (_, "text_pattern" | "varchar_pattern") => Some("text"),
-        (_, "bpchar_pattern") => Some("bpchar"),
-        _ if ty.base().extension().is_some()
-            && family == Some(stem.trim_end_matches("_pattern")) =>
-        {
+    let accepted = match stem {
+        _ if !has_any => None,
+        "array" | "enum" | "record" => Some(stem),
+        "text_pattern" | "varchar_pattern" => Some("text"),
+        "bpchar_pattern" => Some("bpchar"),
+        _ if ty.is_string_of_extension() && family == Some(stem.trim_end_matches("_pattern")) => {
             family
         }
-        _ => Type::from_name(stem).ok().and_then(|ty| self::family(method, ty)),
+        _ => Type::from_name(stem).ok().and_then(self::family),
     };
     match accepted {
         None => Err(error!(
@@ -77,16 +143,13 @@ pub(super) fn class_for(
         )),
         _ if accepted == family => Ok((family != Some(stem)).then(|| class.to_owned())),
         Some("text") if ty.is_string_of_extension() => Ok(Some(class.to_owned())),
-        _ => Err(error!(
-            DATATYPE_MISMATCH,
-            "operator class \"{class}\" does not accept data type {ty}"
-        )),
+        _ => Err(mismatch(class, ty)),
     }
 }
 
 /// How the entries of an index compare strings whose own order has these rules.
-pub(super) fn key_collation(
-    method: IndexMethod,
+fn key_collation(
+    method: DeclaredMethod,
     class: Option<&str>,
     rules: Collation,
 ) -> Result<Collation> {
@@ -95,17 +158,16 @@ pub(super) fn key_collation(
             let problem = "nondeterministic collations are not supported for operator class";
             error!(FEATURE_NOT_SUPPORTED, "{problem} \"{class}\"")
         }),
-        None if method == IndexMethod::Btree => Ok(rules),
+        None if method == Btree => Ok(rules),
         None => Ok(rules.for_equality()),
     }
 }
 
 /// The default class of a type, without `_ops`.
-fn family(method: IndexMethod, ty: Type) -> Option<&'static str> {
+fn family(ty: Type) -> Option<&'static str> {
     match ty {
         _ if !ty.is_ordered() => None,
         _ if ty.is_array() => Some("array"),
-        _ if method == IndexMethod::Gin && ty != Type::JSONB => None,
         _ if ty.is_enum() => Some("enum"),
         _ if ty.is_oid_alias() => Some("oid"),
         Type::VARCHAR => Some("text"),

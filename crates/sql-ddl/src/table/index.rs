@@ -5,7 +5,7 @@ use quorate_sql_bind::{Described, Purpose, resolve_collation};
 use quorate_sql_parser::ast::ExprKind;
 use quorate_sql_parser::ddl::{CreateIndex, IndexDefinition, KeyColumn, KeyPart, Uniqueness};
 use quorate_sql_schema::{
-    Index, IndexColumn, IndexKind, IndexMethod, KeyExpression, KeySource, NamedCollation, Table,
+    DeclaredMethod, Index, IndexColumn, IndexKind, KeyExpression, KeySource, NamedCollation, Table,
     TableLock,
 };
 use quorate_sql_store::Claim;
@@ -13,7 +13,7 @@ use quorate_sql_types::key::Order;
 use quorate_sql_types::{Category, CollationId, Result, SqlError, SqlState};
 
 use super::Editor;
-use super::classes::{class_for, key_collation, method_of};
+use super::classes::method_of;
 use super::column::derived_collation;
 use crate::Context;
 use crate::names::column_list;
@@ -49,6 +49,7 @@ impl Context<'_> {
                 part,
                 collation: column.collation.map(|id| self.name_of_collation(id)).transpose()?,
                 class: column.class.clone(),
+                class_parameters: parameters_of(&column.class_options),
                 order,
             })
         });
@@ -64,7 +65,7 @@ impl Context<'_> {
             },
             columns: columns.collect::<Result<_>>()?,
             included: index.included.iter().map(|it| table.columns[*it].name.clone()).collect(),
-            method: Some(index.method.name().into()),
+            method: Some(index.declared_method().name().into()),
             predicate: predicate.transpose()?,
             parameters: parameters_of(&index.options),
         })
@@ -123,7 +124,7 @@ impl Editor<'_, '_> {
                 "cannot use more than {KEY_COLUMNS_MAX} columns in an index"
             ));
         }
-        index.method = method_of(definition)?;
+        let method = method_of(definition)?;
         // The clause changes nothing, so level 1 accepts it, although it cannot store it.
         index.says_nulls_not_distinct = definition.uniqueness == Uniqueness::NoneNotDistinct
             && self.context.transaction.format_level() >= FormatLevel::TWO;
@@ -135,8 +136,9 @@ impl Editor<'_, '_> {
         };
         index.columns.clear();
         for column in &definition.columns {
-            index.columns.push(self.key_column(column, index.method).await?);
+            index.columns.push(self.key_column(column, method).await?);
         }
+        index.method = method.built_as(&index.columns, &self.table);
         index.included =
             definition.included.iter().map(|it| find(&self.table, it)).collect::<Result<_>>()?;
         if let Some(predicate) = &definition.predicate {
@@ -150,7 +152,7 @@ impl Editor<'_, '_> {
         index.reads = index.stored_sql().flat_map(|sql| &sql.row).map(|it| it.id).collect();
         index.reads.sort_unstable();
         index.reads.dedup();
-        index.options = storage_options(Holder::Index(index.method), &definition.parameters)?;
+        index.options = storage_options(Holder::Index(method), &definition.parameters)?;
         // PostgreSQL could not restore a dump with such an index.
         let is_virtual =
             |it: usize| self.table.columns[it].generation.as_ref().is_some_and(|it| it.is_virtual);
@@ -163,7 +165,7 @@ impl Editor<'_, '_> {
     async fn key_column(
         &mut self,
         written: &KeyColumn,
-        method: IndexMethod,
+        method: DeclaredMethod,
     ) -> Result<IndexColumn> {
         let (source, outermost) = self.key_source(written).await?;
         let order = written.order.unwrap_or(Order::ASC);
@@ -176,11 +178,7 @@ impl Editor<'_, '_> {
             .map(|name| context.bind(|scope| resolve_collation(name, ty, scope)));
         column.collation = chosen.transpose()?.or(outermost).filter(|id| *id != own);
         context.use_collation(column.collation).await?;
-        column.class = class_for(method, ty, written.class.as_deref())?;
-        context.check_indexable_fields(ty)?;
-        let compared = column.compared_type(&self.table);
-        let rules = context.order_of(compared, column.declared_collation(&self.table))?;
-        column.key_collation = key_collation(method, column.class.as_deref(), rules)?;
+        context.set_class(&mut column, &self.table, method, written).await?;
         Ok(column)
     }
 

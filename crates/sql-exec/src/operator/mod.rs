@@ -22,6 +22,7 @@ mod scan;
 mod search_trigger;
 mod simple;
 mod system_scan;
+mod term_search;
 mod transition;
 pub(crate) mod trigger;
 mod window;

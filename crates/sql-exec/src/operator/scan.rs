@@ -4,13 +4,12 @@ use std::cmp::Ordering;
 use std::ops::Bound;
 
 use quorate_sql_plan::expr::Vars;
-use quorate_sql_plan::tree::{Access, KeyBound, KeyMatch, KeyRange, Scan, TermSearch};
+use quorate_sql_plan::tree::{Access, KeyBound, KeyMatch, KeyRange, Scan};
 use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::{self as schema, KeySpan, Pending, Reads, RowPage, Sequence};
-use quorate_sql_types::inverted::Search;
 use quorate_sql_types::{Result, Value};
 
-use super::{Pull, ready};
+use super::{Pull, ready, term_search};
 use crate::program;
 use crate::run::Run;
 
@@ -32,6 +31,7 @@ impl Scanning {
     }
 
     fn advance(&mut self, scan: &Scan, run: &mut Run<'_>) -> bool {
+        run.state.is_scanned_row_exact = self.page.is_exact;
         let Some(row) = self.page.take_row() else { return false };
         match &scan.aggregate {
             None => {
@@ -92,7 +92,9 @@ pub(super) async fn add_spans(
     for KeyRange { prefix, bounds, searches } in &scan.ranges {
         run.pace().await;
         if !searches.is_empty() {
-            spans.extend(Box::pin(term_spans(searches, run)).await?);
+            let terms = Box::pin(term_search::span(scan, searches, run)).await?;
+            memory.grow(terms.search.memory_size(), run.host.share())?;
+            spans.push(KeySpan { search: Some(terms.into()), ..KeySpan::default() });
             continue;
         }
         let Some(span) = bounded_span(bounds, run).await? else { continue };
@@ -116,7 +118,11 @@ pub(super) async fn add_spans(
                                     size_of::<KeySpan>() + row_size(&prefix),
                                     run.host.share(),
                                 )?;
-                                spans.push(KeySpan { prefix, range: span.range.clone() });
+                                spans.push(KeySpan {
+                                    prefix,
+                                    range: span.range.clone(),
+                                    search: None,
+                                });
                             }
                             run.pace().await;
                         }
@@ -127,27 +133,6 @@ pub(super) async fn add_spans(
         }
     }
     Ok(())
-}
-
-/// Spans of an inverted index that have at least the rows that pass all searches.
-async fn term_spans(searches: &[TermSearch], run: &mut Run<'_>) -> Result<Vec<KeySpan>> {
-    let (mut required, mut alternatives) = (Vec::new(), None);
-    for TermSearch { class, operator, operand, .. } in searches {
-        let operand = run.value(operand).await?;
-        if operand.is_null() {
-            return Ok(Vec::new());
-        }
-        match class.search(*operator, &operand) {
-            Search::All(terms) => required.extend(terms),
-            Search::Any(terms) => alternatives = Some(terms),
-            Search::Everything => {}
-        }
-    }
-    let span = |terms: &[u64]| KeySpan::of_terms(searches[0].part, terms);
-    Ok(match alternatives {
-        Some(terms) if required.is_empty() => terms.chunks(1).map(span).collect(),
-        _ => vec![span(&required)],
-    })
 }
 
 /// A span with the tightest of the bounds, or `None` if one of them is NULL.
@@ -173,7 +158,11 @@ async fn bounded_span(bounds: &[KeyBound], run: &mut Run<'_>) -> Result<Option<K
             *end = if is_strict { Bound::Excluded(value) } else { Bound::Included(value) };
         }
     }
-    Ok(Some(KeySpan { prefix: Vec::new(), range: (!bounds.is_empty()).then_some((lower, upper)) }))
+    Ok(Some(KeySpan {
+        prefix: Vec::new(),
+        range: (!bounds.is_empty()).then_some((lower, upper)),
+        search: None,
+    }))
 }
 
 /// Reads the one row of a primary key.

@@ -1,7 +1,7 @@
 //! The operators that hold no rows. Those without a state share the cursor of their input.
 
 use quorate_sql_plan::expr::{Expr, Vars};
-use quorate_sql_plan::tree::Definition;
+use quorate_sql_plan::tree::{Definition, Kind};
 use quorate_sql_types::Result;
 
 use super::{Cursor, Pull};
@@ -27,7 +27,11 @@ pub(super) async fn filter(
     run: &mut Run<'_>,
 ) -> Result<bool> {
     while run.pull(pull.input(), input, pull.demand.loose()).await? {
-        if run.holds(conditions).await? {
+        let open = match &pull.node.inputs[0].kind {
+            Kind::Scan(scan) if run.state.is_scanned_row_exact => scan.undecided(conditions),
+            _ => conditions,
+        };
+        if run.holds(open).await? {
             return Ok(true);
         }
     }

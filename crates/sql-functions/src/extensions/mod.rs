@@ -15,8 +15,12 @@ macro_rules! extensions {
 }
 
 extensions! {
+    btree_gin,
+    btree_gist,
     citext,
+    ltree,
     pg_stat_statements,
+    pg_trgm,
     pgcrypto,
     plpgsql,
     unaccent,

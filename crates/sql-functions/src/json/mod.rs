@@ -75,7 +75,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         .role(Role::Search(Operator::Contains)),
     scalar("<@, jsonb_contained(jsonb, jsonb)", |c| contain::contains(c.jsonb(1)?, c.jsonb(0)?))
         .cheap()
-        .role(Role::ContainedBy),
+        .role(Role::SearchRight(Operator::Contains)),
     scalar("?, jsonb_exists", |c| {
         Ok(c.jsonb(0)?.names().any(|name| Some(name) == c.optional_text(1)).into())
     })
@@ -100,7 +100,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     // Paths.
     scalar("@?", path::exists).role(Role::Search(Operator::PathExists)).uses(Pattern),
     scalar("@@(jsonb, jsonpath)", path::matches)
-        .role(Role::Search(Operator::PathMatches))
+        .role(Role::Search(Operator::Matches))
         .uses(Pattern),
     scalar("jsonb_path_exists, jsonb_path_exists_tz", path::exists).uses(Pattern),
     scalar("jsonb_path_match, jsonb_path_match_tz", path::matches).uses(Pattern),

@@ -10,12 +10,14 @@ mod parse;
 mod run;
 mod screen;
 mod set;
+mod trigrams;
 mod verify;
 
 use quorate_sql_types::{Collation, Result, SqlError, SqlState};
 
 pub(crate) use compile::Regex;
 pub(crate) use run::Matcher;
+pub(crate) use trigrams::required_trigrams;
 
 #[derive(Clone, Copy, Default, PartialEq)]
 pub(crate) struct Flags {

@@ -55,8 +55,8 @@ pub enum Role {
     RegexMatch,
     /// An operator that an inverted index on its left side can serve.
     Search(Operator),
-    /// `<@`, the mirror image of [`Operator::Contains`].
-    ContainedBy,
+    /// The same operator with its sides exchanged.
+    SearchRight(Operator),
     /// `unnest`, whose rows have the fields of the array's elements.
     Unnest,
     /// Adds one element to the end of an array. PL/pgSQL can do that in place.

@@ -146,10 +146,10 @@ pub fn home_of(name: &str) -> Home {
     overloads(name).first().map_or(Home::Catalog, |entry| entry.home)
 }
 
-/// The extension that has a function of this name, even if `pg_catalog` has one too.
-pub fn extension_with(name: &str) -> Option<&'static Extension> {
-    let copies = REGISTRY.copies.iter().filter(|entry| entry.name == name);
-    overloads(name).iter().chain(copies).find_map(Entry::extension)
+/// The extensions that have a function or operator of this name, even if `pg_catalog` has one too.
+pub fn extensions_with(name: &str) -> impl Iterator<Item = &'static Extension> {
+    let copies = REGISTRY.copies.iter().filter(move |entry| entry.name == name);
+    overloads(name).iter().chain(copies).filter_map(Entry::extension)
 }
 
 pub(crate) fn overloads(name: &str) -> &'static [Entry] {

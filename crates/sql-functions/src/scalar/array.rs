@@ -36,7 +36,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     .compares_elements()
     .uses(Equality)
     .cheap()
-    .role(Role::ContainedBy),
+    .role(Role::SearchRight(Operator::Contains)),
     scalar("&&(anyarray, anyarray)", |c| {
         Ok(found_in(c.array(0)?, c.array(1)?).any(|found| found).into())
     })

@@ -32,7 +32,7 @@ fn finish(call: &Call<'_>, bytes: &[u8]) -> Result<Value> {
     Ok(super::integer::wrap(bits as i64, call.function.result))
 }
 
-fn hash(bytes: &[u8], seed: u64) -> u64 {
+pub(crate) fn hash(bytes: &[u8], seed: u64) -> u64 {
     let words =
         |block: &[u8; 12]| std::array::from_fn(|at| u32::from_le_bytes(block.as_chunks().0[at]));
     let mut state = [(0x9E37_79B9_u32 + 3_923_095).wrapping_add(bytes.len() as u32); 3];

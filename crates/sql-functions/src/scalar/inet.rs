@@ -2,20 +2,26 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+use quorate_sql_types::inverted::Operator;
 use quorate_sql_types::{Inet, Result, SqlError, Type, Value, text};
 
 use crate::call::Call;
-use crate::registry::{Definition, scalar};
+use crate::registry::{Definition, Role, scalar};
 
 pub(crate) const DEFINITIONS: &[Definition] = &[
-    scalar("<<(inet, inet)", |c| Ok(holds_smaller(c.inet(1)?, c.inet(0)?).into())),
-    scalar("<<=", |c| Ok(holds(c.inet(1)?, c.inet(0)?).into())),
-    scalar(">>(inet, inet)", |c| Ok(holds_smaller(c.inet(0)?, c.inet(1)?).into())),
-    scalar(">>=", |c| Ok(holds(c.inet(0)?, c.inet(1)?).into())),
+    scalar("<<(inet, inet)", |c| Ok(holds_smaller(c.inet(1)?, c.inet(0)?).into()))
+        .role(Role::Search(Operator::Subnet)),
+    scalar("<<=", |c| Ok(holds(c.inet(1)?, c.inet(0)?).into()))
+        .role(Role::Search(Operator::Subnet)),
+    scalar(">>(inet, inet)", |c| Ok(holds_smaller(c.inet(0)?, c.inet(1)?).into()))
+        .role(Role::Search(Operator::Supernet)),
+    scalar(">>=", |c| Ok(holds(c.inet(0)?, c.inet(1)?).into()))
+        .role(Role::Search(Operator::Supernet)),
     scalar("&&(inet|cidr, ..)", |c| {
         Ok((holds(c.inet(0)?, c.inet(1)?) || holds(c.inet(1)?, c.inet(0)?)).into())
     })
-    .cheap(),
+    .cheap()
+    .role(Role::Search(Operator::Overlaps)),
     scalar("~(inet|cidr, ..)", |c| c.inet(0).map(|it| it.with_bits(!it.bits()).into())),
     scalar("&(inet|cidr, ..)", |c| {
         both(c).map(|[short, long]| long.with_bits(short.bits() & long.bits()).into())

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_sql_types::inverted::Operator;
 use quorate_sql_types::{Collation, Result, SqlError, SqlState, work};
 
 use super::bytes::as_latin1;
@@ -18,7 +19,10 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         .role(Role::Like)
         .uses(Search),
     scalar("!~~(string, text)", |c| Ok((!like_text(c)?).into())).cheap().uses(Search),
-    scalar("~~*", |c| Ok(like_ignoring_case(c)?.into())).cheap().uses(Case),
+    scalar("~~*", |c| Ok(like_ignoring_case(c)?.into()))
+        .cheap()
+        .role(Role::Search(Operator::LikeIgnoringCase))
+        .uses(Case),
     scalar("!~~*", |c| Ok((!like_ignoring_case(c)?).into())).cheap().uses(Case),
 ];
 

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::rc::Rc;
 
+use quorate_sql_types::inverted::Operator;
 use quorate_sql_types::{Collation, Result, SqlError, SqlState, Value, check_size};
 
 use super::bytes::as_latin1;
@@ -26,7 +27,9 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         .uses(Pattern),
     scalar("regexp_like", |c| Ok(is_match(c, &*regex(c, 2)?)?.into())).uses(Pattern),
     scalar("!~", |c| Ok((!is_match(c, &*regex(c, 2)?)?).into())).uses(Pattern),
-    scalar("~*", |c| Ok(is_match_ignoring_case(c)?.into())).uses(Case),
+    scalar("~*", |c| Ok(is_match_ignoring_case(c)?.into()))
+        .role(Role::Search(Operator::RegexIgnoringCase))
+        .uses(Case),
     scalar("!~*", |c| Ok((!is_match_ignoring_case(c)?).into())).uses(Case),
     scalar("substring(text, text, ..)", substring).uses(Pattern),
     scalar("regexp_match", first_match).uses(Pattern),

@@ -5,11 +5,12 @@ mod inspect;
 mod vector;
 
 use quorate_sql_search::{Analyzer, QuerySyntax, Ranking, Rewriter, built_in, matches, queries};
+use quorate_sql_types::inverted::Operator;
 use quorate_sql_types::search::{Connective, TsQuery, TsVector};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
 
 use crate::call::{Call, Scalar};
-use crate::registry::{Body, Definition, define, rows, scalar};
+use crate::registry::{Body, Definition, Role, define, rows, scalar};
 use crate::{CollationUse, Effect, Function, SessionFunction};
 
 const fn plain(selectors: &'static str, body: Scalar) -> Definition {
@@ -26,8 +27,12 @@ const fn querying(selectors: &'static str, function: SessionFunction) -> Definit
 }
 
 pub(crate) const DEFINITIONS: &[Definition] = &[
-    plain("@@, @@@(tsvector, tsquery)", vector_matches).cheap(),
-    plain("@@, @@@(tsquery, tsvector)", query_matches).cheap(),
+    plain("@@, @@@(tsvector, tsquery)", vector_matches)
+        .cheap()
+        .role(Role::Search(Operator::Matches)),
+    plain("@@, @@@(tsquery, tsvector)", query_matches)
+        .cheap()
+        .role(Role::SearchRight(Operator::Matches)),
     plain("ts_match_vq", vector_matches),
     plain("ts_match_qv", query_matches),
     analyzing("@@(text, text|tsquery); ts_match_tq, ts_match_tt", text_matches),
@@ -49,10 +54,12 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     plain("!!, tsquery_not(tsquery)", |c| queries::negate(c.tsquery(0)?).map(Value::from)),
     plain("@>, tsq_mcontains(tsquery, _)", |c| {
         Ok(queries::contains(c.tsquery(0)?, c.tsquery(1)?).into())
-    }),
+    })
+    .role(Role::Search(Operator::Contains)),
     plain("<@, tsq_mcontained(tsquery, _)", |c| {
         Ok(queries::contains(c.tsquery(1)?, c.tsquery(0)?).into())
-    }),
+    })
+    .role(Role::Search(Operator::ContainedBy)),
     plain("numnode", |c| Ok((c.tsquery(0)?.node_count() as i64).into())),
     plain("querytree", |c| queries::indexable_text(c.tsquery(0)?).map(Value::from)),
     plain("ts_rewrite(_, _, _)", |c| {

@@ -5,6 +5,7 @@ mod handles; // serial forms and partial aggregates
 mod manual; // the list of functions comes from the registry
 mod regex; // the library against our matcher
 mod robustness; // extreme arguments, and fuzzing of patterns and templates
+mod searches; // an inverted index finds all that its operators accept
 
 use quorate_sql_functions::Entry;
 use quorate_sql_types::{FormatSettings, Type, Typmod, Value, text};

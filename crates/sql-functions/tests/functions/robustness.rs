@@ -5,7 +5,7 @@ use quorate_sql_functions::{
     CastContext, Function, FunctionKind, Role, entries, find_cast, resolve_function,
     resolve_operator,
 };
-use quorate_sql_types::inverted::{Search, TermClass};
+use quorate_sql_types::inverted::TermClass;
 use quorate_sql_types::{
     FormatSettings, Result, SqlState, TimeZone, Timestamp, Type, Typmod, Value, binary, text,
 };
@@ -35,6 +35,10 @@ const EXTREMES: &[(Type, &str)] = &[
     (Type::INET, "0.0.0.0/0|255.255.255.255|::|ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff/0"),
     (Type::CIDR, "0/0|::/0|::ffff:0:0/97|::1"),
     (Type::TEXT_ARRAY, "{}|{NULL}|{-2147483648}|{0,é}|{{2147483647,a}}"),
+    (Type::LTREE, "|a|é.b_c.a"),
+    (Type::LTREE_ARRAY, "{}|{NULL}|{a,a.b}|{{a}}"),
+    (Type::LQUERY, "*{65535}|!a%@*{,}.*"),
+    (Type::LTXTQUERY, "_%|!(a & é@*)"),
     (Type::UUID, "ffffffff-ffff-1fff-bfff-ffffffffffff"),
     (
         Type::INT4_ARRAY,
@@ -157,12 +161,7 @@ fn fuzz_paths_and_their_terms() {
         for class in [TermClass::Jsonb, TermClass::JsonbPath] {
             let stored = class.terms(&both[0]);
             assert!(
-                !holds
-                    || match class.search(operator, &both[1]) {
-                        Search::All(terms) => terms.iter().all(|it| stored.contains(it)),
-                        Search::Any(terms) => terms.iter().any(|it| stored.contains(it)),
-                        Search::Everything => true,
-                    },
+                !holds || class.search(operator, &both[1]).finds(&stored),
                 "{class:?} misses {parts:?}"
             );
         }

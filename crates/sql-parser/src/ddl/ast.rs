@@ -194,7 +194,7 @@ object_kinds! {
 }
 
 /// `name = value`.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Parameter {
     /// With dots between its parts.
     pub name: String,

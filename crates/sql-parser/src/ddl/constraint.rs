@@ -72,8 +72,13 @@ fn key(tokens: &mut Tokens<'_>, uniqueness: Uniqueness, column: Option<&str>) ->
             (names, included(tokens)?)
         }
     };
-    let plain =
-        |name| KeyColumn { part: KeyPart::Column(name), collation: None, class: None, order: None };
+    let plain = |name| KeyColumn {
+        part: KeyPart::Column(name),
+        collation: None,
+        class: None,
+        class_parameters: Vec::new(),
+        order: None,
+    };
     let columns = names.into_iter().map(plain).collect();
     let parameters = storage_parameters(tokens)?;
     if tokens.symbol(2) == "tablespace" && tokens.eat_all(&["using", "index"]) {

@@ -55,9 +55,8 @@ fn key_column(tokens: &mut Tokens<'_>) -> Result<KeyColumn> {
     let collation = collation(tokens)?;
     let has_class = tokens.peek_identifier() && !tokens.peek("nulls");
     let class = has_class.then(|| tokens.qualified_name()).transpose()?.map(|it| it.name);
-    if has_class && tokens.peek("(") {
-        return Err(tokens.unsupported("an operator class with parameters"));
-    }
+    let class_parameters =
+        if has_class && tokens.peek("(") { super::parameter_list(tokens)? } else { Vec::new() };
     let mut order = tokens
         .eat_any(&["asc", "desc"])
         .map(|it| if it == "desc" { Order::DESC } else { Order::ASC });
@@ -65,5 +64,5 @@ fn key_column(tokens: &mut Tokens<'_>) -> Result<KeyColumn> {
         order.get_or_insert(Order::ASC).nulls_first =
             tokens.expect_any(&["first", "last"])? == "first";
     }
-    Ok(KeyColumn { part, collation, class, order })
+    Ok(KeyColumn { part, collation, class, class_parameters, order })
 }

@@ -242,7 +242,13 @@ impl Names<'_> {
         });
         let tests =
             matches.chain(bounds).enumerate().map(|(place, test)| (place.min(prefix.len()), test));
-        let searches = searches.iter().map(|it| (it.part, test(it.operator.symbol(), &it.operand)));
+        let searches = searches.iter().map(|search| {
+            let quantifier = if search.test.takes_list { " ANY" } else { "" };
+            (
+                search.part,
+                test(&[search.test.operator.symbol(), quantifier].concat(), &search.operand),
+            )
+        });
         Vec::from_iter(
             tests.chain(searches).map(|(part, test)| format!("{} {test}", columns[part])),
         )

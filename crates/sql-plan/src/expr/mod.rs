@@ -8,6 +8,7 @@ mod guard;
 mod imply;
 mod inline;
 mod routines;
+mod search;
 mod sql_json;
 
 use std::num::NonZeroU32;

@@ -3,6 +3,10 @@
 //! The constants for rows, spans and hash tables follow measured processor times, and the others are
 //! judged: see docs/internals/sql-optimizer.md. Only a request also counts a wait.
 
+use quorate_sql_functions::Role;
+use quorate_sql_types::Type;
+use quorate_sql_types::inverted::Operator::Similar;
+
 use crate::expr::{Expr, Op};
 use crate::tree::{BATCH_ROWS_MAX, Cost};
 
@@ -32,6 +36,10 @@ pub(super) const PROBE: f64 = 0.2;
 pub(super) const BATCHED_ROW: f64 = 0.5;
 const COMPARISON: f64 = 0.04;
 const OPERATION: f64 = 0.06;
+/// Turning a short text into a `tsvector`.
+const PARSED_DOCUMENT: f64 = 20.0;
+/// Comparing the trigrams of two short texts.
+const SIMILARITY: f64 = 3.0;
 /// One run of a correlated subquery. Its own plan is made later.
 const SUBQUERY: f64 = 10.0;
 /// Writing a row to a temporary file, and reading it back.
@@ -84,6 +92,8 @@ pub(super) struct Reading {
 pub(super) enum Source {
     Table,
     Index,
+    /// An inverted index leads to the rows, in their order. It usually reads more than one list.
+    Terms,
     /// The index leads to the rows. From -1 to 1: how closely its order follows theirs.
     Fetch {
         correlation: f64,
@@ -96,6 +106,7 @@ impl Reading {
         let (requests, each_row) = match self.source {
             Source::Table => (1.0, bytes),
             Source::Index => (1.0, 0.0),
+            Source::Terms => (2.1, bytes + SCATTERED_FETCH),
             Source::Fetch { correlation } => {
                 let saving = correlation.powi(2) * (SCATTERED_FETCH - ADJACENT_FETCH);
                 (2.0, bytes + SCATTERED_FETCH - saving)
@@ -118,6 +129,19 @@ pub(super) fn evaluation<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> f64 {
             Op::Routine(_) if part.is_fixed_call() => cost += OPERATION,
             Op::Routine(call) => cost += OPERATION * f64::from(call.routine.cost),
             _ if part.args.is_empty() => {}
+            Op::Call(_)
+                if part.ty == Type::TSVECTOR && !part.args.iter().any(|arg| arg.ty == part.ty) =>
+            {
+                cost += PARSED_DOCUMENT
+            }
+            Op::Call(function)
+                if matches!(
+                    function.role(),
+                    Some(Role::Search(Similar(_)) | Role::SearchRight(Similar(_)))
+                ) =>
+            {
+                cost += SIMILARITY
+            }
             Op::Subquery(_) => cost += SUBQUERY,
             _ => cost += OPERATION,
         });

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use quorate_sql_functions::IndexTest;
 use quorate_sql_schema::{Direction, Index, IndexColumn, Locking, Table};
-use quorate_sql_types::inverted::{Operator, TermClass};
+use quorate_sql_types::inverted::TermClass;
 
 use super::{Aggregate, Definition};
 use crate::expr::{Expr, Var, Vars};
@@ -85,7 +86,7 @@ pub struct KeyRange {
     pub prefix: Vec<KeyMatch>,
     /// Bounds on the next column, which must all hold.
     pub bounds: Vec<KeyBound>,
-    /// In an inverted index, these replace the other two. They concern one part of its key.
+    /// In an inverted index, these replace the other two.
     pub searches: Vec<TermSearch>,
 }
 
@@ -97,7 +98,7 @@ pub struct TermSearch {
     /// How that part divides values into terms.
     pub class: TermClass,
     /// Such as `@>`.
-    pub operator: Operator,
+    pub test: IndexTest,
     /// The right side.
     pub operand: Expr,
 }
@@ -201,6 +202,33 @@ impl Scan {
     pub(crate) fn is_covered_by(&self, index: &Index) -> bool {
         (!self.needs_handle || self.derives_handles)
             && self.columns.iter().all(|&position| self.table.covers(index, position))
+    }
+
+    /// The conditions that remain for a row of an [exact](quorate_sql_schema::TermSpan::is_exact)
+    /// search. Skipping `to_tsvector(…) @@ …` saves far more than the search costs.
+    pub fn undecided<'e>(&self, mut conditions: &'e [Expr]) -> &'e [Expr] {
+        let (Some(index), [range], Access::Snapshot | Access::Only) =
+            (self.index, &self.ranges[..], self.access)
+        else {
+            return conditions;
+        };
+        let is_decided = |condition: &Expr| {
+            condition.searched_sides().any(|side| {
+                range.searches.iter().any(|search| {
+                    search.class == TermClass::Lexemes
+                        && search.operand == *side.operand
+                        && self.keys(index).nth(search.part).map(|(key, _)| key)
+                            == self.key_for(side.indexed)
+                })
+            })
+        };
+        loop {
+            conditions = match conditions {
+                [first, rest @ ..] if is_decided(first) => rest,
+                [rest @ .., last] if is_decided(last) => rest,
+                _ => return conditions,
+            };
+        }
     }
 
     /// Whether it has a [`KeyMatch::Skip`].

@@ -105,6 +105,10 @@ structs! {
         4 collation: Option<String> [string, optional],
         #[serde(skip)]
         5 key_collation: String [string],
+        #[serde(skip)]
+        6 class_oid: Option<u32> [uint32, optional],
+        #[serde(skip)]
+        7 class_options: Vec<String> [string, repeated],
     }
     KeyExpression {
         1 sql: StoredSql [message, required],

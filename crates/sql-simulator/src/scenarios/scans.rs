@@ -36,7 +36,8 @@ async fn check(transaction: &mut SqlTransaction, plain: Scan<'_>, place: usize) 
     assert_eq!((&rest.rows[..], rest.read), (&all[250..], 300 + 50 * fetches));
 
     let wanted = [Value::Int(48), Value::Int(1)];
-    let spans = &wanted.clone().map(|value| KeySpan { prefix: vec![value], range: None });
+    let spans =
+        &wanted.clone().map(|value| KeySpan { prefix: vec![value], range: None, search: None });
     let matching =
         |rows: Vec<Row>| Vec::from_iter(rows.into_iter().filter(|row| wanted.contains(&row[0])));
     let (skipping, expected) = (Scan { spans, skips_first_column: true, ..plain }, matching(all));

@@ -16,7 +16,7 @@
 //! 0x10 storage columns         a row, or an entry of a unique index
 //! 0x10 storage columns row     any other entry, which ends with the columns of its row's key
 //! 0x10 storage hash row        an entry of a hash index; the hash is an integer column
-//! 0x10 storage part term row   an entry of an inverted index; one byte, and eight
+//! 0x10 storage part term row   an entry of an inverted index; the part is one byte
 //! 0x10 storage 0xff row ID     the present key of a row whose primary key has changed
 //! 0x10 storage 0xff 0xfd place an entry in the change log of a published table, with data
 //! 0x10 storage 0xff 0xfe place the same without data, which a full disk still takes
@@ -32,6 +32,7 @@ use quorate_range_txn::{KEY_BYTES_MAX, NOTE_MARK};
 use quorate_sql_schema::{
     AdvisoryLock, Index, IndexKind, IndexMethod, KeySpan, ObjectId, StorageId, Table, key_in_ctid,
 };
+use quorate_sql_types::inverted::after_ordered_term;
 use quorate_sql_types::key::{self, Order};
 use quorate_sql_types::{Result, SqlError, UserTypes, Value};
 use serde::Serialize;
@@ -51,13 +52,12 @@ const LEDGER: u8 = 0x09;
 const LAST_RIGHTS: u8 = 0x0a;
 const SAMPLE: u8 = 0x0b;
 const DATA: u8 = quorate_range_txn::FIRST_DATA_BYTE;
-const AFTER_COLUMNS: u8 = 0xff;
+pub(crate) const AFTER_COLUMNS: u8 = 0xff;
 /// These follow `AFTER_COLUMNS`. No row ID begins with them.
 const LOGGED_DATA: u8 = 0xfd;
 const LOGGED_ORDER: u8 = NOTE_MARK[1];
 const _: () = assert!(NOTE_MARK[0] == AFTER_COLUMNS && LOGGED_ORDER == LOGGED_DATA + 1);
 const PREFIX_BYTES: usize = 5;
-const TERM_BYTES: usize = 1 + size_of::<u64>();
 
 /// The counter of OIDs and storages. It lies in the catalog, so that TRUNCATE works on a full disk.
 pub(crate) const OID_COUNTER: StorageId = StorageId(0);
@@ -240,17 +240,22 @@ pub(crate) fn with_row(mut bytes: Vec<u8>, row_key: &[u8]) -> Bytes {
     bytes.into()
 }
 
-/// The beginning of the entries of one term.
-pub(crate) fn of_term(index: &Index, part: u8, term: u64) -> Vec<u8> {
+/// The beginning of the entries of one term, which begins with its part.
+pub(crate) fn of_term(index: &Index, term: &[u8]) -> Vec<u8> {
     let mut bytes = prefix(index.storage);
-    bytes.push(part);
-    bytes.extend(term.to_be_bytes());
+    bytes.extend_from_slice(term);
     bytes
 }
 
-/// The row of an entry in an inverted index.
-pub(crate) fn row_of_term(table: &Table, entry: &[u8]) -> Bytes {
-    [&prefix(table.storage), &entry[PREFIX_BYTES + TERM_BYTES..]].concat().into()
+/// The columns of the row's key, in an entry with an ordered term.
+pub(crate) fn row_after_term(entry: &[u8]) -> Option<&[u8]> {
+    after_ordered_term(entry.get(PREFIX_BYTES + 1..)?)
+}
+
+/// The span of the row whose key has these encoded columns.
+pub(crate) fn row_span(table: &Table, columns: &[u8]) -> Span {
+    let end = Bytes::from([&[DATA], &table.storage.0.to_be_bytes()[..], columns, &[0]].concat());
+    Span { start: end.slice(..end.len() - 1), end }
 }
 
 pub(crate) fn all_rows(table: &Table) -> Span {

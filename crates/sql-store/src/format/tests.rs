@@ -153,6 +153,8 @@ fn objects() -> Vec<Object> {
             source: KeySource::Expression(expression.into()),
             order: Order::ASC,
             class: Some("o".into()),
+            class_oid: None,
+            class_options: Vec::new(),
             collation: Some(quorate_sql_types::CollationId::C),
             key_collation: quorate_sql_types::Collation::C,
         }],
@@ -266,7 +268,9 @@ fn every_kind_of_row_keeps_its_bytes() {
     for method in [IndexMethod::Hash, IndexMethod::Gin] {
         let index = Index { method, ..index(IndexKind::Plain, 1, Order::ASC) };
         let entry = match method {
-            IndexMethod::Gin => keys::with_row(keys::of_term(&index, 1, 77), &key),
+            IndexMethod::Gin => {
+                keys::with_row(keys::of_term(&index, &[1, 0, 0, 0, 0, 0, 0, 0, 77]), &key)
+            }
             _ => keys::entry(&index, &["x".into()], &key),
         };
         rows.push((entry, encode_entry(&table, &index, HEADER.id, &[5.into(), "x".into()])));
@@ -411,8 +415,8 @@ fn a_span_has_exactly_the_entries_between_its_bounds() {
         let order = Order { descending: variant & 1 > 0, nulls_first: variant & 2 > 0 };
         let index = index([IndexKind::Plain, IndexKind::Unique][variant / 4], 1, order);
         let wanted = [
-            KeySpan { prefix: Vec::new(), range: Some(range.clone()) },
-            KeySpan { prefix: vec![values[1].clone()], range: None },
+            KeySpan { prefix: Vec::new(), range: Some(range.clone()), search: None },
+            KeySpan { prefix: vec![values[1].clone()], range: None, search: None },
         ];
         let spans = keys::spans(&table, Some(&index), &wanted).unwrap();
         for value in values.iter().chain([&Value::Null]) {

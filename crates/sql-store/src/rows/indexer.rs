@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_sql_schema::{Catalog, Index, IndexMethod, Row, StorageId, Table};
+use quorate_sql_types::inverted::Term;
 use quorate_sql_types::{Result, Value};
 
 use crate::IndexProgram;
@@ -99,6 +100,15 @@ impl Indexer<'_> {
         Ok(values.map(|values| keys::of_values(self.index, &values).into()))
     }
 
+    /// The terms for these values of an inverted index's key, ascending. Each begins with its part.
+    pub(crate) fn terms(&self, values: &[Value]) -> impl Iterator<Item = Term> {
+        self.index.columns.iter().zip(values).zip(0..).flat_map(|((column, value), part)| {
+            let mut terms = column.term_class(self.table).terms(&column.key(value));
+            terms.iter_mut().for_each(|term| term.insert(0, part));
+            terms
+        })
+    }
+
     pub(crate) fn entries(&self, row: &[Value], row_key: &[u8]) -> Result<Entries> {
         let (index, Some(values)) = (self.index, self.values(row)?) else {
             return Ok(Entries::default());
@@ -106,14 +116,10 @@ impl Indexer<'_> {
         let keys = match index.method {
             IndexMethod::Hash if values[0].is_null() => Vec::new(),
             IndexMethod::Btree | IndexMethod::Hash => vec![keys::entry(index, &values, row_key)],
-            IndexMethod::Gin => {
-                let parts = index.columns.iter().zip(&values).zip(0..);
-                let terms = parts.flat_map(|((column, value), part)| {
-                    let terms = column.term_class(self.table).terms(&column.key(value)).into_iter();
-                    terms.map(move |term| keys::of_term(index, part, term))
-                });
-                terms.map(|term| keys::with_row(term, row_key)).collect()
-            }
+            IndexMethod::Gin => self
+                .terms(&values)
+                .map(|term| keys::with_row(keys::of_term(index, &term), row_key))
+                .collect(),
         };
         Ok(Entries { keys, unique: keys::is_unique(index, &values).then_some(values) })
     }

@@ -159,8 +159,11 @@ impl SqlTransaction {
             ascending(wanted.iter().map(|key| keys::of_values(&table.indexes[place], key).into()));
         let locked = self.inner.lock_all(&bare, LockMode::Update, Purpose::Newest).await;
         locked.map_err(|error| self.explain(error))?;
-        let spans =
-            Vec::from_iter(wanted.into_iter().map(|prefix| KeySpan { prefix, range: None }));
+        let spans = Vec::from_iter(wanted.into_iter().map(|prefix| KeySpan {
+            prefix,
+            range: None,
+            search: None,
+        }));
         self.refuse_duplicates(table, place, &spans).await
     }
 

@@ -10,13 +10,13 @@ use quorate_sql_resources::{BATCH_BYTES_MAX, Need, Reservation, Share, row_size}
 use quorate_sql_schema::{Cursor, Direction, Index, IndexMethod, Reads, Row, RowPage, Scan, Table};
 use quorate_sql_types::{Result, SqlError, SqlState, Value};
 
-use super::inverted::TermSearch;
+use super::inverted::{Candidates, Round, TermSearch};
 use super::reader::{Reader, Recipe, Work, page_length};
 use super::skip_scan::SkipScan;
-use crate::SqlTransaction;
 use crate::errors::Attempt;
 use crate::format::row::{Handle, Projection};
 use crate::format::{keys, record};
+use crate::{OwnRows, SqlTransaction};
 
 /// The first page of a scan that may stop early has at least this many rows.
 const FIRST_PAGE_ROWS_MIN: usize = 16;
@@ -79,7 +79,7 @@ enum Source {
     /// The cursor reads entries.
     Entries(Projection),
     /// The cursor only stands for the statement's snapshot.
-    Terms(TermSearch),
+    Terms(Box<TermSearch>),
 }
 
 struct Fetch {
@@ -92,7 +92,7 @@ struct Fetch {
 
 impl Access {
     /// Also returns the index whose keys the cursor reads.
-    fn of<'a>(scan: &Scan<'a>) -> (Self, Option<&'a Index>) {
+    fn of<'a>(scan: &Scan<'a>, transaction: &SqlTransaction) -> (Self, Option<&'a Index>) {
         let table = scan.table;
         let fetch = |source| {
             Self::Fetch(Fetch { source, keys: VecDeque::new(), batch_rows: FETCHED_ROWS_MAX })
@@ -106,7 +106,9 @@ impl Access {
             return (Self::Direct, None);
         }
         if index.method == IndexMethod::Gin {
-            let search = TermSearch::new(table, index, scan.spans);
+            let sample = transaction.statistics(&OwnRows::default()).sample(table);
+            let terms = sample.as_ref().and_then(|sample| sample.index(index)?.terms.as_ref());
+            let search = TermSearch::new(scan, index, terms).map(Box::new);
             return (search.map(Source::Terms).map_or(Self::Direct, fetch), None);
         }
         // A lock returns whole rows, so their size must bound a batch of handles.
@@ -212,7 +214,7 @@ impl SqlTransaction {
 
     pub(super) fn open_scan(&mut self, scan: &Scan<'_>, work: Work) -> Attempt<OpenScan> {
         let Scan { table, with_handles, skips_first_column: skips, .. } = *scan;
-        let (access, index) = Access::of(scan);
+        let (access, index) = Access::of(scan, self);
         let derives_handles = with_handles
             && matches!((&access, index), (Access::Direct, Some(index)) if !index.is_primary());
         let row_key = table.primary_key().filter(|_| derives_handles);
@@ -312,16 +314,25 @@ impl SqlTransaction {
         if let Access::Fetch(fetch) = &mut scan.access
             && !fetch.keys.is_empty()
         {
+            if let Source::Terms(_) = fetch.source {
+                // A round can find far more rows than the caller wants.
+                fetch.batch_rows = fetch.batch_rows.min(scan.page_rows);
+                scan.page_rows = scan.page_rows.saturating_mul(PAGE_GROWTH);
+            }
             let page = self.fetch(&scan.table, fetch, &scan.cursor).await?;
-            return Ok(Some(scan.reader.read(&page, scan.rows_left)?));
+            let mut rows = scan.reader.read(&page, scan.rows_left)?;
+            rows.is_exact = matches!(&fetch.source, Source::Terms(search) if search.is_round_exact);
+            return Ok(Some(rows));
         }
         if let Access::Fetch(Fetch { source: Source::Terms(search), keys, .. }) = &mut scan.access {
-            let Some(found) = Box::pin(self.search_terms(&scan.table, search)).await? else {
-                return Ok(None);
-            };
-            keys.extend(
-                after_offset(found, &mut scan.offset_left).iter().map(|key| Span::of_key(key)),
-            );
+            let round = Round { transaction: self, search, moment: &mut scan.cursor };
+            match Box::pin(round.run()).await? {
+                Candidates::Rows(rows) => {
+                    keys.extend(rows.iter().map(|row| keys::row_span(&scan.table, row)))
+                }
+                Candidates::AllFrom(row) => self.continue_in_table(scan, &row)?,
+                Candidates::End => return Ok(None),
+            }
             return Ok(Some(RowPage::default()));
         }
         let rows_max = scan.page_rows.saturating_add(scan.offset_left);
@@ -345,6 +356,17 @@ impl SqlTransaction {
         };
         keys.extend(rows_of_entries(&scan.table, entries, &page)?);
         Ok(Some(RowPage::default()))
+    }
+
+    /// Leaves an inverted index, and reads all rows from this one on.
+    fn continue_in_table(&mut self, scan: &mut OpenScan, row: &[u8]) -> Attempt {
+        let rest =
+            Span { start: keys::row_span(&scan.table, row).start, ..keys::all_rows(&scan.table) };
+        let mut cursor =
+            self.inner.open(vec![rest], ScanOptions::default(), Snapshot::Statement)?;
+        cursor.align_with(&scan.cursor);
+        (scan.cursor, scan.access) = (cursor, Access::Direct);
+        Ok(())
     }
 
     /// The rows of the next entries, in their order. After an empty result, the next batch is smaller.

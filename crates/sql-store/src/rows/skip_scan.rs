@@ -71,6 +71,7 @@ impl SkipScan {
         let complete = |span: &KeySpan| KeySpan {
             prefix: [value, &span.prefix].concat(),
             range: span.range.clone(),
+            search: None,
         };
         keys::spans(table, Some(index), &Vec::from_iter(self.wanted.iter().map(complete)))
     }

@@ -19,6 +19,7 @@ mod reservoir;
 mod sampler;
 mod stored;
 mod summary;
+mod terms;
 mod view;
 
 pub(crate) use analyze::OwnSamples;

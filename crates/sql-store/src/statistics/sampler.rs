@@ -5,7 +5,9 @@ use std::sync::Arc;
 use quorate_range_placement::Span;
 use quorate_range_txn::{Direction, ScanOptions, Snapshot, Transaction};
 use quorate_sql_resources::Share;
-use quorate_sql_schema::{Catalog, Column, Distribution, IndexSample, Row, Sample, Table};
+use quorate_sql_schema::{
+    Catalog, Column, Distribution, Index, IndexMethod, IndexSample, Row, Sample, Table,
+};
 use quorate_sql_types::key::{self, Order};
 use quorate_sql_types::work::{self, yield_now};
 use quorate_sql_types::{Collation, CollationId, Result, Type, Value};
@@ -14,6 +16,7 @@ use super::lottery::{self, ALL_LOTS, Drawn};
 use super::reservoir::{Cell, Cells, Reservoir};
 use super::stored::{SampledPart, StoredSample};
 use super::summary::{Coverage, Detail, summarize};
+use super::terms::TermReservoir;
 use crate::errors::Attempt;
 use crate::format::keys;
 use crate::format::row::Projection;
@@ -75,6 +78,7 @@ struct SampledIndex<'a> {
     indexer: Indexer<'a>,
     /// An expression can fail on a row while the index is being built.
     has_failed: bool,
+    terms: Option<TermReservoir>,
 }
 
 struct Block {
@@ -156,9 +160,12 @@ impl<'a> Sampler<'a> {
         limit: u64,
     ) -> Attempt<Pass<'a>> {
         let mut indexes = Vec::new();
+        let is_inverted = |index: &&Index| index.method == IndexMethod::Gin;
+        let inverted = self.table.indexes.iter().filter(is_inverted).count();
         for index in &self.table.indexes {
             let indexer = self.shared.indexer(self.catalog, self.table, index)?;
-            indexes.push(SampledIndex { indexer, has_failed: false });
+            let terms = is_inverted(&index).then(|| TermReservoir::new(inverted));
+            indexes.push(SampledIndex { indexer, has_failed: false, terms });
         }
         let reservoir = Reservoir::new(limit, self.rows_max());
         let mut pass = Pass { reservoir, indexes, rows: 0, bytes: 0, is_complete: true };
@@ -196,7 +203,7 @@ impl<'a> Sampler<'a> {
             self.columns.iter().for_each(|&position| cells.push(Some(&row[position])));
             steps += row.len() + picked.stored.len() / work::BYTES_PER_STEP;
             for index in &mut pass.indexes {
-                steps += index.add_cells(&row, &mut cells);
+                steps += index.add(&row, picked.lot, &mut cells, self.share);
             }
             pass.reservoir.add(picked.lot, &mut cells, self.share);
             if steps > STEPS_PER_TURN {
@@ -224,8 +231,11 @@ impl<'a> Sampler<'a> {
             }
             yield_now().await;
         }
-        for SampledIndex { indexer: Indexer { index, .. }, has_failed } in pass.indexes {
+        for SampledIndex { indexer: Indexer { index, .. }, has_failed, terms } in pass.indexes {
             let mut summary = IndexSample::default();
+            if let Some(terms) = terms {
+                summary.terms = terms.summary(pass.reservoir.limit()).await;
+            }
             for part in &index.columns {
                 let checksums = pass.reservoir.take_cells()?;
                 summary.fraction = checksums.len() as f64 / sampled_rows;
@@ -268,13 +278,20 @@ impl<'a> Sampler<'a> {
 
 impl SampledIndex<'_> {
     /// Returns the steps that this took.
-    fn add_cells(&mut self, row: &[Value], cells: &mut Cells) -> usize {
+    fn add(&mut self, row: &[Value], lot: u64, cells: &mut Cells, share: &Share) -> usize {
         let (mut steps_left, mut values) = (INDEX_STEPS_MAX, None);
         if !self.has_failed {
             match work::within_steps(&mut steps_left, || self.indexer.values(row)) {
                 Some(Ok(key)) => values = key,
                 _ => self.has_failed = true,
             }
+        }
+        if let (Some(reservoir), Some(values)) = (&mut self.terms, &values)
+            && reservoir.wants(lot)
+            && let Some(terms) =
+                work::within_steps(&mut steps_left, || Vec::from_iter(self.indexer.terms(values)))
+        {
+            reservoir.add(lot, &terms, share);
         }
         let (parts, mut prefix) = (&self.indexer.index.columns, Vec::new());
         for (place, part) in parts.iter().enumerate() {

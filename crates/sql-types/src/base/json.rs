@@ -14,7 +14,7 @@ use crate::key::{END, KeyReader, put_integer, put_string};
 use crate::{Jsonb, Result, Type, Value, work};
 
 /// Precedes the text in the binary form of a `jsonb` or `jsonpath`.
-const BINARY_VERSION: u8 = 1;
+pub(super) const BINARY_VERSION: u8 = 1;
 
 pub(crate) struct JsonOps;
 
@@ -188,7 +188,7 @@ impl Operations for JsonPathOps {
     }
 }
 
-fn check_version(input: &mut &[u8], ty: Type) -> Result<()> {
+pub(super) fn check_version(input: &mut &[u8], ty: Type) -> Result<()> {
     match take(input)? {
         [BINARY_VERSION] => Ok(()),
         _ => Err(invalid(&format!("unsupported {ty} version number"))),

@@ -14,6 +14,7 @@ pub(crate) mod float;
 pub(crate) mod integer;
 pub(crate) mod json;
 pub(crate) mod lsn;
+pub(crate) mod ltree;
 pub(crate) mod network;
 pub(crate) mod numeric;
 pub(crate) mod oid;

@@ -28,6 +28,7 @@ pub(crate) const SAMPLES: &[(Type, &str)] = &[
     (Type::TEXT_ARRAY, r#"{""}<{"NULL"}<{ a b ,"c\"\\"}"#),
     (Type::NUMERIC_ARRAY, "{-1.5,2}~{-1.50,2}<{0}"),
     (Type::INT2VECTOR, "<1 2"),
+    (Type::LTREE, "<a<a.b<a-b"),
     (Type::PG_LSN, "0/0<0/FFFFFFFF<1/0<ffffffff/1"),
     (Type::INET, "0.0.0.0/0<10.0.0.2/8<10.0/9<10.0.0.1~10.0.0.1/32<::<::1.2.3.4<ffff::1/64"),
     (Type::CIDR, "10~0x0a<10.0<192.168<::/0"),

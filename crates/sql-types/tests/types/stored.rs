@@ -119,7 +119,9 @@ fn version_1_keeps_its_bytes() {
         (TermClass::JsonbPath, &document),
         (TermClass::Array, &array),
     ] {
-        found += &format!("terms {class:?} {:x?}\n", class.terms(value));
+        let hashes =
+            class.terms(value).into_iter().map(|term| u64::from_be_bytes(term.try_into().unwrap()));
+        found += &format!("terms {class:?} {:x?}\n", Vec::from_iter(hashes));
     }
     assert!(found == include_str!("version-1.txt"), "the bytes are now:\n{found}");
 }

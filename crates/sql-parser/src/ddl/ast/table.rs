@@ -233,6 +233,8 @@ pub struct KeyColumn {
     pub collation: Option<QualifiedName>,
     /// The operator class.
     pub class: Option<String>,
+    /// Its parameters.
+    pub class_parameters: Vec<Parameter>,
     /// Its direction and the place of NULL, if it states either.
     pub order: Option<Order>,
 }

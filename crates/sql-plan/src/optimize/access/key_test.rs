@@ -1,8 +1,7 @@
 //! Reads conditions as tests of single columns, from which key ranges can be built.
 
-use quorate_sql_functions::{Comparison, Role};
-use quorate_sql_schema::IndexColumn;
-use quorate_sql_types::inverted::Operator;
+use quorate_sql_functions::{Comparison, IndexTest, Role};
+use quorate_sql_schema::{IndexColumn, IndexMethod};
 use quorate_sql_types::{Collation, Type, Value};
 
 use crate::expr::{Expr, Op, Var, mirrored};
@@ -38,7 +37,7 @@ pub(crate) enum KeyPart {
     Match(KeyMatch),
     Bound(KeyBound),
     /// An operator and its right side, for an inverted index.
-    Search(Operator, Expr),
+    Search(IndexTest, Expr),
 }
 
 /// One way in which a condition can hold: all these tests pass.
@@ -81,7 +80,10 @@ pub(crate) fn branches(condition: &Expr, scan: &Scan) -> Vec<Branch> {
             .map(|arg| branches(arg, scan))
             .reduce(multiply)
             .unwrap_or_default(),
-        _ => vec![single(condition, scan).unwrap_or_default()],
+        _ => match (single(condition, scan), searched(condition, scan)) {
+            (Some(keyed), Some(searched)) => multiply(vec![keyed], vec![searched]),
+            (keyed, searched) => vec![keyed.or(searched).unwrap_or_default()],
+        },
     }
 }
 
@@ -103,11 +105,31 @@ fn multiply(mut left: Vec<Branch>, mut right: Vec<Branch>) -> Vec<Branch> {
     left
 }
 
+/// Both sides have the same collation, but a constant side has been folded.
+fn collation_of(condition: &Expr) -> Collation {
+    let mut compared_by = condition.args.iter().map(|side| side.without_collation().1);
+    compared_by.find(|side| !side.is_bytewise()).unwrap_or_default()
+}
+
+fn searched(condition: &Expr, scan: &Scan) -> Option<Branch> {
+    condition.searched_sides().find_map(|side| {
+        let key = scan.key_for(side.indexed.without_collation().0)?;
+        let has_inverted = scan.table.indexes.iter().any(|index| index.method == IndexMethod::Gin);
+        (has_inverted && side.operand.is_fixed_for(scan.vars)).then(|| {
+            let part = KeyPart::Search(side.test, side.operand.clone());
+            let tests = vec![KeyTest { key, part, collation: collation_of(condition) }];
+            Branch {
+                tests,
+                is_exact: true,
+                size: condition.size() + list_length(side.operand).unwrap_or(0),
+            }
+        })
+    })
+}
+
 fn single(condition: &Expr, scan: &Scan) -> Option<Branch> {
     let indexed = |expr: &Expr| scan.key_for(expr.without_collation().0);
-    // Both sides have the same collation, but a constant side has been folded.
-    let mut compared_by = condition.args.iter().map(|side| side.without_collation().1);
-    let collation = compared_by.find(|side| !side.is_bytewise()).unwrap_or_default();
+    let collation = collation_of(condition);
     let fixed = |value: &Expr| value.is_fixed_for(scan.vars).then(|| value.clone());
     let (key, part) = match (&condition.op, &condition.args[..]) {
         _ if indexed(condition).is_some() => {
@@ -134,18 +156,6 @@ fn single(condition: &Expr, scan: &Scan) -> Option<Branch> {
                 && like.collation().is_deterministic() =>
         {
             return like_prefix(indexed(column)?, pattern.as_constant()?.as_str()?);
-        }
-        (Op::Call(operator), [left, right]) if operator.is_operator() => {
-            match (indexed(left), operator.role()?) {
-                (Some(key), Role::Search(search)) => (key, KeyPart::Search(search, fixed(right)?)),
-                (None, Role::ContainedBy) => {
-                    (indexed(right)?, KeyPart::Search(Operator::Contains, fixed(left)?))
-                }
-                (None, Role::Search(Operator::Overlaps)) => {
-                    (indexed(right)?, KeyPart::Search(Operator::Overlaps, fixed(left)?))
-                }
-                _ => return None,
-            }
         }
         _ => return None,
     };

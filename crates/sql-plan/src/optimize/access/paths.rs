@@ -263,9 +263,8 @@ impl<'p, 't> Paths<'p, 't> {
             (keys * ranges.iter().map(|tests| span_count(tests)).sum::<f64>()).min(rows.max(keys));
         let source = match self.scan.keys(place).next() {
             _ if index.is_primary() => Source::Table,
-            _ if self.scan.is_covered_by(index) && index.method != IndexMethod::Gin => {
-                Source::Index
-            }
+            _ if index.method == IndexMethod::Gin => Source::Terms,
+            _ if self.scan.is_covered_by(index) => Source::Index,
             first => Source::Fetch {
                 correlation: first
                     .zip(table)

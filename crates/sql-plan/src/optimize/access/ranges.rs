@@ -1,15 +1,19 @@
 //! Builds the key range of an index from tests of single columns.
 
+use quorate_sql_functions::IndexTest;
 use quorate_sql_schema::{Index, IndexColumn, IndexMethod};
+use quorate_sql_types::inverted::Operator;
 
 use super::key_test::{KeyPart, KeyTest, list_length};
-use crate::expr::Var;
-use crate::tree::{KeyMatch, KeyRange, Scan, TermSearch};
+use crate::expr::{Expr, Var};
+use crate::tree::{KeyBound, KeyMatch, KeyRange, Scan, TermSearch};
 
 /// The most keys that several IN lists may multiply to.
 const COMBINATIONS_MAX: usize = 10_000;
 /// The most bounds in one range. Further ones remain filters.
 const BOUNDS_MAX: usize = 8;
+/// The same for the conditions that an inverted index serves.
+const SEARCHES_MAX: usize = 16;
 
 pub(super) fn is_one_key(index: &Index, tests: &[&KeyTest]) -> bool {
     index.is_unique()
@@ -35,24 +39,30 @@ pub(super) fn usable_tests<'t>(
         IndexMethod::Gin => {
             let served =
                 tests.iter().copied().filter(|test| term_search(scan, place, test).is_some());
-            let key = served.clone().next().map(|first| first.key);
-            served.filter(|test| Some(test.key) == key).take(BOUNDS_MAX).collect()
+            served.take(SEARCHES_MAX).collect()
         }
     }
 }
 
-fn term_search(scan: &Scan, place: usize, test: &KeyTest) -> Option<TermSearch> {
-    let KeyPart::Search(operator, operand) = &test.part else { return None };
-    let (part, (_, key)) = scan
-        .keys(place)
-        .enumerate()
-        .find(|(_, (var, column))| *var == test.key && test.suits(column))?;
-    let class = key.term_class(&scan.table);
-    class.serves(*operator).then(|| TermSearch {
-        part,
-        class,
-        operator: *operator,
-        operand: operand.clone(),
+fn term_search(scan: &Scan, place: usize, key_test: &KeyTest) -> Option<TermSearch> {
+    let (plain, null) = (IndexTest::new, Expr::default());
+    let (test, operand) = match &key_test.part {
+        KeyPart::Search(test, operand) => (*test, operand),
+        KeyPart::Match(KeyMatch::Equal(value)) => (plain(Operator::Equal), value),
+        KeyPart::Match(KeyMatch::AnyOf(list)) => {
+            (IndexTest { takes_list: true, ..plain(Operator::Equal) }, list)
+        }
+        KeyPart::Match(KeyMatch::Null) => (plain(Operator::Is), &null),
+        KeyPart::Bound(KeyBound::Above(end)) => (plain(Operator::Above), end),
+        KeyPart::Bound(KeyBound::AtLeast(end)) => (plain(Operator::AtLeast), end),
+        KeyPart::Bound(KeyBound::Below(end)) => (plain(Operator::Below), end),
+        KeyPart::Bound(KeyBound::AtMost(end)) => (plain(Operator::AtMost), end),
+        KeyPart::Match(KeyMatch::Skip) | KeyPart::Bound(KeyBound::NotNull) => return None,
+    };
+    scan.keys(place).enumerate().find_map(|(part, (var, column))| {
+        let class = (var == key_test.key && key_test.suits(column))
+            .then(|| column.term_class(&scan.table))?;
+        test.suits(class).then(|| TermSearch { part, class, test, operand: operand.clone() })
     })
 }
 
@@ -92,14 +102,13 @@ pub(super) fn leading_tests<'t, 'k>(
 }
 
 pub(super) fn key_range(scan: &Scan, index: Option<usize>, tests: &[&KeyTest]) -> KeyRange {
+    let inverted = index.filter(|place| scan.table.indexes[*place].method == IndexMethod::Gin);
     let mut range = KeyRange::default();
     for test in tests {
-        match test.part.clone() {
-            KeyPart::Match(part) => range.prefix.push(part),
-            KeyPart::Bound(bound) => range.bounds.push(bound),
-            KeyPart::Search(..) => {
-                range.searches.extend(index.and_then(|place| term_search(scan, place, test)));
-            }
+        match (&test.part, inverted) {
+            (KeyPart::Match(part), None) => range.prefix.push(part.clone()),
+            (KeyPart::Bound(bound), None) => range.bounds.push(bound.clone()),
+            _ => range.searches.extend(inverted.and_then(|place| term_search(scan, place, test))),
         }
     }
     range

@@ -6,6 +6,7 @@
 mod column;
 mod join;
 mod selectivity;
+mod terms;
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;

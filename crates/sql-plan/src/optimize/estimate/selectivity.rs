@@ -104,6 +104,7 @@ impl<'e> Conjunction<'e> {
         }
         self.others *= self
             .known(condition)
+            .or_else(|| self.searched(condition))
             .or_else(|| self.tried(condition))
             .unwrap_or_else(|| guess(condition));
     }
@@ -120,7 +121,10 @@ impl<'e> Conjunction<'e> {
             }
             KeyPart::Match(KeyMatch::Null) => return self.others *= column.nulls(),
             KeyPart::Bound(KeyBound::NotNull) => return self.others *= 1.0 - column.nulls(),
-            KeyPart::Search(..) => return self.others *= NARROW,
+            KeyPart::Search(test, operand) => {
+                return self.others *=
+                    self.estimator.candidates(column, *test, operand).unwrap_or(NARROW);
+            }
             KeyPart::Match(KeyMatch::Skip) => return,
         };
         self.compare(column, comparison, value, test.collation);
@@ -183,6 +187,17 @@ impl<'e> Conjunction<'e> {
             Op::Any(operator) if operator.comparison() != Some(Comparison::Eq) => return None,
             Op::Any(_) | Op::InSorted => self.listed(first()?, &condition.args[1]),
             _ => return None,
+        })
+    }
+
+    /// For a condition that an inverted index narrows.
+    fn searched(&self, condition: &Expr) -> Option<f64> {
+        condition.searched_sides().find_map(|side| {
+            let column =
+                self.estimator.column(side.indexed).filter(|own| own.table.vars == self.row)?;
+            self.estimator
+                .candidates(column, side.test, side.operand)
+                .filter(|fraction| *fraction < 1.0)
         })
     }
 

@@ -1,0 +1,11 @@
+//! `btree_gin`. It only brings operator classes, which `quorate-sql-schema` lists.
+
+use super::Extension;
+
+pub(super) const EXTENSION: Extension = Extension {
+    name: "btree_gin",
+    version: "1.3",
+    comment: "support for indexing common datatypes in GIN",
+    since_level: Some(2),
+    ..Extension::EMPTY
+};
