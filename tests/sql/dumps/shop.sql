@@ -165,6 +165,18 @@ CREATE TABLE suppliers (email citext PRIMARY KEY CHECK (email LIKE '%@%'), name 
     town text COLLATE "sv-x-icu", shelf shelf, aliases citext[] DEFAULT '{}');
 CREATE INDEX ON suppliers (town COLLATE "de-x-icu" DESC, lower(town COLLATE pg_c_utf8)) WHERE email <> 'Nobody@';
 CREATE INDEX ON suppliers (email citext_pattern_ops);
+
+CREATE EXTENSION btree_gin;
+CREATE EXTENSION btree_gist;
+CREATE EXTENSION ltree;
+CREATE EXTENSION pg_trgm;
+CREATE TABLE aisles (path ltree PRIMARY KEY CHECK (path ~ 'shop.*'), name varchar(40), opened date, neighbours lquery DEFAULT '*.garden{1,2}');
+CREATE INDEX ON aisles USING gist (path gist_ltree_ops (siglen = 16), opened);
+CREATE INDEX ON aisles USING gin (opened, lower(name) gin_trgm_ops);
+CREATE INDEX ON aisles USING brin (opened) WITH (pages_per_range = 4);
+CREATE INDEX ON aisles USING spgist (name);
+CREATE VIEW garden_aisles AS SELECT nlevel(path), name <-> 'garden' AS distance FROM aisles WHERE name % 'garden' OR path <@ 'shop.garden';
+INSERT INTO aisles VALUES ('shop.garden.tools', 'Garden tools', '2020-03-01');
 INSERT INTO suppliers VALUES ('Ann@Example.org', 'Ånn', 'Örebro', 'a10'), ('bob@example.org', 'Bob', 'Ystad', 'a9');
 CREATE VIEW known_suppliers AS SELECT max(email) AS email, string_agg(town, ' ' ORDER BY town COLLATE "de-x-icu") AS towns, min(shelf) AS shelf
     FROM suppliers WHERE email IN ('ANN@example.org', 'BOB@example.org') AND name <> 'CY';
