@@ -35,9 +35,9 @@ fn operations(action: &ast::Action) -> Vec<Operation> {
 
 impl<'a> Binder<'a> {
     pub(crate) fn change(&mut self, change: &ast::Change) -> Result<Rows<'a>> {
-        let ast::Change { table, alias, action, returning } = change;
-        let target = &self.target(table, alias.as_deref(), &operations(action))?;
-        let (input, action) = match action {
+        let ast::Change { table, alias, action: written, returning } = change;
+        let target = &self.target(table, alias.as_deref(), &operations(written))?;
+        let (mut input, action) = match written {
             ast::Action::Insert(insert) => self.insert(target, insert)?,
             ast::Action::Update(set, search) => {
                 (self.search(target, search)?, Action::Update(self.assignments(target, set)?))
@@ -56,6 +56,7 @@ impl<'a> Binder<'a> {
             change.returning =
                 Some(columns.iter_mut().map(|column| self.extract(&mut column.expr)).collect());
         }
+        self.secure_change(target, written, &mut input, &mut change)?;
         Ok(Rows {
             node: input.then(Kind::Change(change)),
             columns,
@@ -81,6 +82,7 @@ impl<'a> Binder<'a> {
             generated: Vec::new(),
             checks: Vec::new(),
             view_checks: target.view_checks(),
+            policy_checks: Vec::new(),
             returning: None,
             shows_failing_row: true,
         });

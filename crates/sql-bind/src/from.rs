@@ -111,7 +111,8 @@ impl<'a> Binder<'a> {
                 entry.kind = EntryKind::Table(table);
                 entry.handles = Handles::of_stored_row(vars.last());
                 entry.columns = columns(&mut vars.iter());
-                self.scan(table, alias, vars)?
+                let scan = self.scan(table, alias, vars)?;
+                self.visible_rows(scan, mention, vars)?
             }
             Relation::View(view) if self.printer.is_some() => {
                 entry.kind = EntryKind::Query;

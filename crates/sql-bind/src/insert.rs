@@ -258,6 +258,11 @@ impl<'a> Binder<'a> {
                 .with_hint("To enable copying to a view, provide an INSTEAD OF INSERT trigger."));
         }
         let target = &self.target(name, None, &[Operation::Insert])?;
+        if self.secured(target.mention)?.is_some() {
+            let refusal =
+                error!(FEATURE_NOT_SUPPORTED, 0, "COPY FROM not supported with row-level security");
+            self.plan.refusal = Some(refusal.with_hint("Use INSERT statements instead."));
+        }
         let base = target.base.columns();
         let named = Vec::from_iter(names.iter().map(|name| ast::Target {
             column: ast::Identifier { name: name.clone(), position: 0 },

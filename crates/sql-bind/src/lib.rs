@@ -30,6 +30,7 @@ mod merge;
 mod names;
 mod order;
 mod overload;
+mod policy;
 mod print;
 mod procedural;
 mod record;
@@ -62,7 +63,7 @@ use std::collections::BTreeMap;
 use quorate_sql_plan::expr::{Expr, Guards, Op, Var};
 use quorate_sql_plan::tree::{Definition, Kind, Node};
 use quorate_sql_plan::{Plan, Tree, too_complex};
-use quorate_sql_schema::{Catalog, ColumnRef, SearchPath, StoredSql};
+use quorate_sql_schema::{Catalog, ColumnRef, SearchPath, StoredSql, Table};
 use quorate_sql_types::{CastContext, FormatContext, Oid, Result, SqlError, Type, work};
 
 pub use body::{Arguments, StandardBody, check_query, describe_body, parse_body};
@@ -149,6 +150,8 @@ struct Binder<'a> {
     /// The result so far. A parameter has the type `unknown` until a use decides it.
     plan: Plan,
     takes_parameters: bool,
+    /// False if the text is only checked or printed.
+    applies_policies: bool,
     /// Whether an assignment to a part follows the rules of PL/pgSQL.
     converts_through_text: bool,
     text: Text<'a>,
@@ -193,8 +196,10 @@ struct Text<'a> {
     /// Present once the stored text has needed that decision.
     twins: Option<twins::Twins>,
     view_owner: Option<Oid>,
-    /// The views that lead to this text.
-    open_views: Vec<Oid>,
+    /// The views, and the tables of the policies, that lead to this text.
+    open_relations: Vec<Oid>,
+    /// Present if the text is a policy, and another policy of that table leads to it.
+    reentered_table: Option<&'a Table>,
     /// Present if the text is on its way into the catalog.
     recording: Option<Box<stored::Recording>>,
 }
@@ -259,6 +264,7 @@ impl<'a> Binder<'a> {
             },
             mentions: Vec::new(),
             converts_through_text: false,
+            applies_policies: true,
             printer: None,
             record_fields: Vec::new(),
             has_collated_record: false,

@@ -58,11 +58,11 @@ impl<'a> Binder<'a> {
         let mut lock = Lock::default();
         collect_targets(&rows.node, &demands, &mut lock.targets)?;
         for place in 0..self.mentions.len() {
-            if lock
-                .targets
-                .iter()
-                .any(|target| self.mentions[place].vars.contains(target.vars.last()))
+            let vars = self.mentions[place].vars;
+            if let Some(target) =
+                lock.targets.iter().find(|target| vars.contains(target.vars.last()))
             {
+                self.secure_lock(&mut rows.node, place, target.vars)?;
                 self.need(place, Privileges::UPDATE).mode = TableLock::RowShare;
                 self.plan.writes = true;
             }

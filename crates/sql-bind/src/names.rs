@@ -60,6 +60,8 @@ pub(crate) enum Clause {
     Default,
     /// An expression on a table's row, with its name in messages.
     OfRow(&'static str),
+    /// Like `OfRow`, but it can have subqueries.
+    Policy,
     Arguments,
 }
 
@@ -83,6 +85,7 @@ impl Clause {
             Self::Returning => "RETURNING",
             Self::Default => "DEFAULT expressions",
             Self::OfRow(name) => name,
+            Self::Policy => "policy expressions",
             Self::Arguments => "EXECUTE parameters",
         }
     }
@@ -522,8 +525,11 @@ impl<'a> Binder<'a> {
             return entry.check_allowed(*position).map(Some);
         }
         // An expression on a row has only one table, which may have been renamed since.
-        let check =
-            self.text.levels.first().filter(|level| matches!(level.clause, Clause::OfRow(_)));
+        let check = self
+            .text
+            .levels
+            .first()
+            .filter(|level| matches!(level.clause, Clause::OfRow(_) | Clause::Policy));
         Ok(self.text.stored.and(check).and_then(|level| level.entries.first()))
     }
 

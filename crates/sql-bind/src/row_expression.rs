@@ -25,6 +25,8 @@ pub enum Purpose<'a> {
     Check,
     /// A CHECK of a domain. The table is [`Domain::as_table`](quorate_sql_schema::Domain::as_table).
     DomainCheck,
+    /// USING or WITH CHECK of a policy.
+    Policy,
     /// A part of an index's key.
     IndexKey,
     /// The WHERE of a partial index.
@@ -49,6 +51,7 @@ impl Purpose<'_> {
     fn clause(self) -> Clause {
         match self {
             Self::Default(_) => Clause::Default,
+            Self::Policy => Clause::Policy,
             Self::Generated(_) => Clause::OfRow("column generation expressions"),
             Self::Using(_) => Clause::OfRow("transform expressions"),
             Self::Check | Self::DomainCheck => Clause::OfRow("check constraints"),
@@ -91,7 +94,9 @@ impl Purpose<'_> {
 
     fn check(self, expr: &Expr, table: &Table) -> Result<()> {
         let message = match self {
-            Self::Default(_) | Self::Using(_) | Self::Check | Self::DomainCheck => return Ok(()),
+            Self::Default(_) | Self::Using(_) | Self::Check | Self::DomainCheck | Self::Policy => {
+                return Ok(());
+            }
             Self::Generated(_) => "generation expression is not immutable",
             Self::IndexKey => "functions in index expression must be marked IMMUTABLE",
             Self::IndexPredicate => "functions in index predicate must be marked IMMUTABLE",
@@ -217,11 +222,20 @@ impl<'a> Binder<'a> {
         row: Vars,
         purpose: Purpose<'_>,
     ) -> Result<Expr> {
+        self.within(sql, |binder| binder.expression_of_text(sql, table, row, purpose))
+    }
+
+    /// The same, if the binder is already within that text.
+    pub(crate) fn expression_of_text(
+        &mut self,
+        sql: &StoredSql,
+        table: &'a Table,
+        row: Vars,
+        purpose: Purpose<'_>,
+    ) -> Result<Expr> {
         let whole_row =
             if sql.uses_row_type(table.oid) { WholeRow::Typed } else { WholeRow::Frozen };
-        self.within(sql, |binder| {
-            binder.row_expression(&parse_expression(&sql.text)?, table, row, purpose, whole_row)
-        })
+        self.row_expression(&parse_expression(&sql.text)?, table, row, purpose, whole_row)
     }
 
     fn row_expression(
@@ -239,7 +253,10 @@ impl<'a> Binder<'a> {
         }
         self.print(|out| _ = out.add_range(&table.name, 0, None, &mut entry));
         match (whole_row, purpose) {
-            (WholeRow::Typed, Purpose::Check | Purpose::IndexKey | Purpose::IndexPredicate) => {
+            (
+                WholeRow::Typed,
+                Purpose::Check | Purpose::Policy | Purpose::IndexKey | Purpose::IndexPredicate,
+            ) => {
                 entry.whole = Whole::OwnRow;
             }
             _ => (entry.present, entry.row_type) = (None, None),
@@ -270,6 +287,7 @@ impl<'a> Binder<'a> {
                 self.assign(value, column, column.ty)
             }
             Purpose::Check | Purpose::DomainCheck => self.require(value, Type::BOOL, "CHECK"),
+            Purpose::Policy => self.require(value, Type::BOOL, "POLICY"),
             Purpose::IndexPredicate | Purpose::FeedFilter | Purpose::RowFilter => {
                 self.require(value, Type::BOOL, "WHERE")
             }

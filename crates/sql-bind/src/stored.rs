@@ -51,6 +51,7 @@ pub(crate) fn record<'a, T>(
     bind: impl FnOnce(&mut Binder<'a>) -> Result<T>,
 ) -> Result<(Recording, T)> {
     let mut binder = Binder::new(scope, Parameters::None);
+    binder.applies_policies = false;
     let sql = StoredSql { default_collation: binder.default_collation(), ..StoredSql::default() };
     binder.text.recording = Some(Box::new(Recording { sql, ..Recording::default() }));
     let bound = bind(&mut binder)?;

@@ -187,6 +187,7 @@ impl<'a> Binder<'a> {
             let place = clause.name().trim_end_matches('s');
             return Err(error!(FEATURE_NOT_SUPPORTED, 0, "cannot use subquery in {place}"));
         }
+        self.check_policy_recursion()?;
         self.text.subquery_depth += 1;
         let mut rows = self.query(query)?;
         self.text.subquery_depth -= 1;

@@ -24,7 +24,8 @@ pub(crate) struct Target<'a> {
     pub(crate) base: &'a Relation,
     pub(crate) old: Vars,
     pub(crate) new: Vars,
-    mention: usize,
+    /// That of the base.
+    pub(crate) mention: usize,
     /// From the view on the table to the view that the statement names.
     layers: Vec<Layer<'a>>,
     alias: Option<String>,
@@ -57,6 +58,7 @@ impl Layer<'_> {
 /// Triggers do not count.
 pub fn updatable_columns(relation: &Relation, scope: &Scope<'_>) -> Option<Vec<bool>> {
     let mut binder = Binder::new(scope, Parameters::None);
+    binder.applies_policies = false;
     let target = binder.target_of(relation, None).ok()?;
     Some(
         (0..target.columns().len())
@@ -69,6 +71,11 @@ impl<'a> Target<'a> {
     /// The name of the outermost relation.
     fn name(&self) -> &'a str {
         self.layers.last().map_or(self.base.name(), |it| &it.view.name)
+    }
+
+    /// The mention of the outermost relation.
+    pub(crate) fn named_mention(&self) -> usize {
+        self.layers.last().map_or(self.mention, |layer| layer.mention)
     }
 
     /// `None` if triggers make the changes.
@@ -342,6 +349,10 @@ impl<'a> Binder<'a> {
     /// The rows that the outermost relation shows.
     pub(crate) fn target_rows(&mut self, target: &Target<'a>) -> Result<Node> {
         let mut node = self.base_rows(target)?;
+        if self.secured(target.mention)?.is_some() {
+            // `secure_change` puts the policies below it.
+            node = node.then(Kind::Barrier);
+        }
         for Layer { view, filter, .. } in &target.layers {
             node = node.then(Kind::Filter(filter.clone()));
             if is_on(view, "security_barrier") {

@@ -40,7 +40,7 @@ impl<'a> Binder<'a> {
             return Ok(Twins::Merged);
         }
         // A trial binds the views below again. Without their decisions, a chain would be exponential.
-        let view = self.text.open_views.last().copied();
+        let view = self.text.open_relations.last().copied();
         if let Some(known) = self.text.twins.or_else(|| self.view_twins.get(&view?).copied()) {
             return Ok(known);
         }
@@ -49,7 +49,7 @@ impl<'a> Binder<'a> {
         (trial.view_twins, trial.depth) = (std::mem::take(&mut self.view_twins), self.depth);
         let bound = trial.within(sql, |trial| {
             trial.text.twins = Some(Twins::Separate);
-            trial.text.open_views.clone_from(&self.text.open_views);
+            trial.text.open_relations.clone_from(&self.text.open_relations);
             trial.query(&parse_query(&sql.text)?)
         });
         let twins = match bound {

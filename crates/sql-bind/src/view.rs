@@ -56,15 +56,15 @@ impl<'a> Binder<'a> {
         view: &'a View,
         bind: impl FnOnce(&mut Self, &ast::Query) -> Result<T>,
     ) -> Result<T> {
-        let mut open_views = self.text.open_views.clone();
-        if open_views.contains(&view.oid) {
+        let mut open_relations = self.text.open_relations.clone();
+        if open_relations.contains(&view.oid) {
             let problem = "infinite recursion detected in rules for relation";
             return Err(error!(INVALID_OBJECT_DEFINITION, 0, "{problem} \"{}\"", view.name));
         }
-        open_views.push(view.oid);
+        open_relations.push(view.oid);
         self.within(&view.query, |binder| {
             binder.text.view_owner = (!is_security_invoker(view)).then_some(view.owner);
-            binder.text.open_views = open_views;
+            binder.text.open_relations = open_relations;
             bind(binder, &parse_query(&view.query.text)?)
         })
     }

@@ -22,12 +22,14 @@ pub(crate) enum Tree {
     Keys,
     Predicate,
     Filter,
+    Using,
+    WithCheck,
     Body,
     Condition,
 }
 
 impl Tree {
-    /// `part` is the number of a column, or the OID of a constraint, index or publication.
+    /// `part` is the number of a column, or the OID of a constraint, index, policy or publication.
     pub(crate) fn of(self, table: &Table, part: impl Display) -> String {
         format!("{self:?} {} {part}", table.oid)
     }
@@ -76,6 +78,12 @@ impl<'a> Viewer<'a> {
                 Some(self.condition(table, table.checks.iter().find(|it| it.oid == oid)?, style))
             }
             "Filter" => Some(print(table.listing(oid)?.filter.as_ref()?, Purpose::RowFilter)),
+            "Using" => {
+                Some(print(self.catalog.policy(table.oid, oid)?.using.as_ref()?, Purpose::Policy))
+            }
+            "WithCheck" => {
+                Some(print(self.catalog.policy(table.oid, oid)?.check.as_ref()?, Purpose::Policy))
+            }
             "Predicate" => Some(print(index?.predicate.as_ref()?, Purpose::IndexPredicate)),
             _ => {
                 let expressions = index?.columns.iter().filter_map(IndexColumn::expression);

@@ -112,6 +112,7 @@ impl Viewer<'_> {
                 table.and_then(|table| table.identity_index()).map(|index| index.oid).value()
             }
             F::RoleName => self.role_name(oid).into(),
+            F::RowSecurityActive => self.is_row_security_active(&values[0])?.into(),
             F::RuleDefinition => self.rule_definition(oid, style)?.into(),
             F::SerialSequence => self.serial_sequence(text(0), text(1))?.into(),
             F::TemporarySchema => Value::Oid(self.path.temporary.unwrap_or(0)),

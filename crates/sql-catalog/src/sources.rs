@@ -44,7 +44,7 @@ pub(crate) enum Key {
 const EMPTY: &str = "pg_amop pg_amproc pg_conversion pg_event_trigger \
     pg_foreign_data_wrapper pg_foreign_server pg_foreign_table pg_inherits pg_largeobject \
     pg_largeobject_metadata pg_parameter_acl \
-    pg_partitioned_table pg_policies pg_policy pg_prepared_xacts pg_range \
+    pg_partitioned_table pg_prepared_xacts pg_range \
     pg_replication_origin pg_replication_origin_status pg_rules pg_seclabel \
     pg_seclabels pg_shseclabel pg_stat_subscription pg_stat_user_functions \
     pg_stat_wal_receiver pg_statistic pg_statistic_ext pg_statistic_ext_data pg_stats_ext \
@@ -69,6 +69,8 @@ fn source(table: &str) -> Option<Source> {
         "pg_constraint" => Constraints(constraints::constraints, constraints::of_domain),
         "pg_depend" => Whole(dependencies::all),
         "pg_description" | "pg_shdescription" => Whole(comments::descriptions),
+        "pg_policy" => Tables(crate::pg::policies::policies),
+        "pg_policies" => Tables(crate::pg::policies::summary),
         "pg_publication" => Whole(publications::publications),
         "pg_publication_namespace" => Whole(publications::schemas),
         "pg_publication_rel" => Tables(publications::listings),
@@ -168,6 +170,8 @@ pub(crate) fn indexes(table: &str) -> &'static [(&'static str, Key)] {
         "pg_enum" => &[("enumtypid", Oid)],
         "pg_namespace" | "pg_opclass" | "pg_proc" | "pg_type" => &[("oid", Oid)],
         "pg_trigger" => &[("tgrelid", Oid)],
+        "pg_policy" => &[("polrelid", Oid)],
+        "pg_policies" => &[("tablename", Name)],
         "triggers" => &[("event_object_table", Name)],
         "pg_collation" => &[("oid", Oid), ("collname", Name)],
         "collations" => &[("collation_name", Name)],

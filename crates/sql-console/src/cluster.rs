@@ -127,7 +127,9 @@ impl Picture {
         }));
         let page = selection.page.min(pieces.len().saturating_sub(1) / PAGE_RANGES);
         // The borders of ranges are values from all tables.
-        let keys = rights.acts_as(oids::READ_ALL_DATA).then(|| KeyNames::of(&self.catalog));
+        let keys = rights
+            .acts_as(oids::READ_ALL_DATA)
+            .then(|| KeyNames::of(&self.catalog).seen_with(rights));
         let shown = pieces.iter().skip(page * PAGE_RANGES).take(PAGE_RANGES);
         let chosen = self.tables.iter().find(|it| Some(it.table.oid) == selection.table);
         let rule = cluster_rule(&self.catalog);

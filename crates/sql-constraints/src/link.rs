@@ -138,13 +138,15 @@ impl Enforcer<'_> {
         SqlError::new(code, message).with_schema(schema).with_table(&table.name)
     }
 
-    /// Shows the key only to a user who may read its columns.
+    /// Shows the key only to a user who may read its columns in all rows.
     fn describe(&self, table: &Arc<Table>, ids: &[ColumnId], values: &[Value]) -> String {
         let rights = self
             .transaction
             .catalog()
             .rights_near(self.transaction.user(), &Relation::Table(table.clone()));
-        if rights.require_columns(table.oid, Privileges::SELECT, ids).is_err() {
+        if rights.require_columns(table.oid, Privileges::SELECT, ids).is_err()
+            || self.transaction.catalog().is_under_policies(self.transaction.user(), table)
+        {
             return "Key".to_owned();
         }
         let parts = ids.iter().zip(values).map(|(id, value)| {

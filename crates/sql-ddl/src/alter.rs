@@ -264,6 +264,7 @@ impl Editor<'_, '_> {
             Action::DropExpression(part) => done(self.drop_expression(part)),
             Action::SetDeferral(name, deferral) => done(self.change_deferral(name, *deferral)),
             Action::Validate(name) => Box::pin(self.validate_constraint(name)),
+            Action::SwitchRowSecurity(switch) => Box::pin(self.switch_row_security(*switch)),
             Action::SetReplicaIdentity(identity) => done(self.set_replica_identity(identity)),
             Action::SetType(_) => {
                 let changes = group

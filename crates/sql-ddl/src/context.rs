@@ -29,6 +29,8 @@ pub struct Context<'a> {
     pub session_user: Oid,
     /// The names in the setting `search_path`.
     pub search_path: &'a [String],
+    /// Whether the setting `row_security` is off.
+    pub refuses_policies: bool,
     /// The name of the session's temporary schema, which need not exist yet.
     pub temporary_schema: &'a str,
     /// For the query of CREATE TABLE AS.
@@ -76,12 +78,13 @@ impl Context<'_> {
     }
 
     pub(crate) fn path(&self) -> SearchPath {
-        self.catalog().search_path(
+        let path = self.catalog().search_path(
             self.database,
             self.user(),
             self.temporary_schema,
             self.search_path,
-        )
+        );
+        SearchPath { refuses_policies: self.refuses_policies, ..path }
     }
 
     pub(crate) fn visible_name(&self, relation: &Relation) -> String {

@@ -116,6 +116,7 @@ fn start<'a>(ddl: &'a Ddl, context: &'a mut Context<'_>, tag: &'a mut String) ->
         Ddl::CreateTrigger(create) => Box::pin(context.create_trigger(create)),
         Ddl::RenameTrigger(relation, names) => Box::pin(context.rename_trigger(relation, names)),
         Ddl::DropTrigger(relation, part) => Box::pin(context.drop_trigger(relation, part)),
+        Ddl::Policy(statement) => Box::pin(context.change_policy(statement)),
         Ddl::AlterType(name, change) => Box::pin(context.alter_type(name, change)),
         Ddl::AlterRelation(alter) => Box::pin(context.alter_relation(alter)),
         Ddl::AlterOwner(ObjectKind::Database, name, owner) => {

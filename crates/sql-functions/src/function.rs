@@ -174,6 +174,11 @@ impl Function {
             && !self.types.iter().any(|ty| ty.is_array())
     }
 
+    /// Whether it reveals nothing about its arguments except through its result.
+    pub fn is_leakproof(&self) -> bool {
+        self.entry.is_leakproof || !self.can_fail()
+    }
+
     /// Whether some arguments may cause an error.
     pub fn can_fail(&self) -> bool {
         self.comparison().is_none()

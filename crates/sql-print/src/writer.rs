@@ -65,10 +65,17 @@ impl Writer {
         }
     }
 
-    /// A default, a condition, or another expression on a row.
+    /// An expression without subqueries.
     pub fn expression(mut self, term: &Term) -> Result<String> {
         self.term(term, Casts::Explicit);
         self.finish()
+    }
+
+    /// An expression on the row of the first range. Its subqueries qualify all their columns.
+    pub fn row_expression(mut self, term: &Term) -> Result<String> {
+        self.open_ranges.push(0);
+        self.open_items.push(Vec::new());
+        self.expression(term)
     }
 
     /// An expression on several rows, such as OLD and NEW.

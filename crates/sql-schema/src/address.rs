@@ -40,6 +40,8 @@ pub enum Part {
     ArrayType,
     /// A trigger of a table or view.
     Trigger(Oid),
+    /// A policy of a table.
+    Policy(Oid),
 }
 
 /// The table of `pg_catalog` that lists a kind of object. Each has that table's OID.
@@ -70,6 +72,8 @@ pub enum Class {
     Trigger = 2620,
     /// `pg_extension`.
     Extension = 3079,
+    /// `pg_policy`.
+    Policy = 3256,
     /// `pg_collation`.
     Collation = 3456,
     /// `pg_ts_config`.
@@ -168,6 +172,7 @@ impl Catalog {
                 row(Class::Default, part_oid(object, id))
             }
             Part::Listing(oid) => row(Class::Listing, self.listing(object, oid)?.oid),
+            Part::Policy(oid) => row(Class::Policy, self.policy(object, oid)?.oid),
             Part::Trigger(oid) => row(Class::Trigger, self.trigger(object, oid)?.oid),
             Part::Rule => {
                 self.relation(object)?.query().map(|_| row(Class::Rule, part_oid(object, 0)))?
@@ -196,8 +201,9 @@ impl Catalog {
         let parts = self.all_relations().flat_map(|relation| {
             let (object, own) = (relation.oid(), part_oid(relation.oid(), 0));
             let default = ColumnId::try_from(oid.wrapping_sub(own)).ok().map(Part::Default);
-            let parts =
-                [Part::Rule, Part::Listing(oid), Part::Trigger(oid)].into_iter().chain(default);
+            let parts = [Part::Rule, Part::Listing(oid), Part::Trigger(oid), Part::Policy(oid)]
+                .into_iter()
+                .chain(default);
             parts.map(move |part| Address { object, part })
         });
         let candidates =
@@ -263,6 +269,9 @@ impl Catalog {
             }
             Part::Trigger(oid) => {
                 format!("trigger {} on {}", self.trigger(object, oid)?.name, within(Part::Whole)?)
+            }
+            Part::Policy(oid) => {
+                format!("policy {} on {}", self.policy(object, oid)?.name, within(Part::Whole)?)
             }
             Part::Rule => format!("rule _RETURN on {}", within(Part::Whole)?),
             Part::RowType => of_type(self.type_defined_by(object)?),

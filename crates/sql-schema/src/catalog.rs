@@ -67,8 +67,11 @@ pub struct SearchPath {
     pub schemas: Vec<Oid>,
     /// The session's temporary schema, once it exists.
     pub temporary: Option<Oid>,
-    /// The role that needs USAGE on the schema of a qualified name. `None` for a superuser.
+    /// The role whose policies apply, and which needs USAGE on the schema of a qualified name.
+    /// `None` for a superuser.
     pub user: Option<Oid>,
+    /// The setting `row_security` is off: a statement fails if a policy would apply to it.
+    pub refuses_policies: bool,
 }
 
 impl SearchPath {
@@ -289,6 +292,7 @@ impl Catalog {
             schemas: Vec::new(),
             temporary: self.schema_named(database, temporary).map(|schema| schema.oid),
             user: Some(user).filter(|user| !self.is_superuser(*user)),
+            refuses_policies: false,
         };
         for name in names {
             let own = self.role(user).filter(|_| name == "$user");

@@ -17,6 +17,7 @@ mod object;
 mod operator_class;
 mod page;
 mod partition;
+mod policy;
 mod properties;
 mod publication;
 mod references;
@@ -57,6 +58,7 @@ pub use partition::{
     HashBound, HashSlot, Inherited, ListBound, ListSlot, Partition, PartitionBound, PartitionKey,
     PartitionStrategy, Partitions, RangeBound, RangeLimit, RangeSlot,
 };
+pub use policy::{Policy, PolicyCommand};
 pub use properties::{DefaultAcl, Properties, SessionDefault};
 pub use publication::{Listing, Message, Operation, Publication, PublishedSchema, ReplicaIdentity};
 pub use references::{names_objects, renumbered_value};

@@ -5,6 +5,7 @@
 //! until it has a line here.
 
 mod partition;
+mod policy;
 mod routine;
 mod search;
 
@@ -266,6 +267,7 @@ impl<'a> Walk<'a> {
         let ids = Vec::from_iter(table.columns.iter().map(|column| column.id));
         #[rustfmt::skip]
         let Table {
+            policies, has_row_security: _, forces_row_security: _,
             oid, schema, owner, columns, indexes, checks, foreign_keys, replica_identity, listings,
             materialized, triggers, partition_key, partition,
             name: _, last_column: _, is_unlogged: _, on_commit: _, options: _, storage: _,
@@ -279,6 +281,7 @@ impl<'a> Walk<'a> {
         }
         columns.iter_mut().for_each(|column| self.column(column));
         listings.iter_mut().for_each(|listing| self.listing(listing));
+        policies.iter_mut().for_each(|policy| self.policy(policy));
         checks.iter_mut().for_each(|check| self.check(check));
         foreign_keys.iter_mut().for_each(|key| self.foreign_key(key));
         indexes.iter_mut().for_each(|index| self.index(index, &ids));
@@ -559,6 +562,7 @@ impl<'a> Walk<'a> {
                 | Part::Constraint(oid)
                 | Part::Extension(oid)
                 | Part::Trigger(oid)
+                | Part::Policy(oid)
                 | Part::Listing(oid) => self.renumber([oid]),
                 Part::Whole | Part::Column(_) | Part::Default(_) => {}
                 Part::Rule | Part::RowType | Part::ArrayType => {}

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Check, Constraint, ForeignKey, Index, IndexColumn, IndexKind, IndexMethod, Listing, Partition,
-    PartitionKey, ReplicaIdentity, StoredSql, Trigger, View,
+    PartitionKey, Policy, ReplicaIdentity, StoredSql, Trigger, View,
 };
 
 /// PostgreSQL's `attnum`. It counts from 1, and a table never uses one twice.
@@ -49,6 +49,12 @@ pub struct Table {
     pub checks: Vec<Check>,
     /// Oldest first, which is the order in which PostgreSQL enforces them.
     pub foreign_keys: Vec<ForeignKey>,
+    /// ENABLE ROW LEVEL SECURITY.
+    pub has_row_security: bool,
+    /// Whether row security also applies to the owner.
+    pub forces_row_security: bool,
+    /// Ordered by name.
+    pub policies: Vec<Policy>,
     /// Declared as UNLOGGED. Its rows are replicated like all others.
     pub is_unlogged: bool,
     /// How a subscriber finds its rows.

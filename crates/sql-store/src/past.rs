@@ -89,6 +89,15 @@ impl SqlTransaction {
         self.inner.import_snapshot(at).await.map_err(|error| self.explain(error))
     }
 
+    /// A reader of the past needs its rights both now and then.
+    pub(crate) fn check_present_rights(&self, relations: &[RelationUse]) -> Result<()> {
+        let (user, present) = (self.user(), self.shared.catalog());
+        present.check_rights(user, relations)?;
+        relations
+            .iter()
+            .try_for_each(|used| present.check_planned_policies(user, used, self.catalog()))
+    }
+
     /// Checks the rights of a plan from the chosen moment to the present.
     pub(crate) async fn check_past_rights(&mut self, relations: &[RelationUse]) -> Result<()> {
         // Without table locks, nothing else tells the node of a REVOKE in time.

@@ -211,7 +211,8 @@ impl PastRights {
                     "The view has changed since that moment, so only its owner may read it there.";
                 return Err(planned.rights(reader.user, 0).refusal(used.oid).with_detail(detail));
             }
-            stage.catalog.check_rights(reader.user, &read)
+            stage.catalog.check_rights(reader.user, &read)?;
+            stage.check_policies(reader.user, used, planned)
         })
     }
 
@@ -316,6 +317,23 @@ impl Change {
 }
 
 impl Stage<'_> {
+    /// The rows of another table or the body of a routine can also take a right away. The replay does not
+    /// see those changes, so it accepts only policies that depend on neither.
+    fn check_policies(&self, user: Oid, used: &RelationUse, planned: &Catalog) -> Result<()> {
+        let policies = self.catalog.read_policies(user, used).unwrap_or_default();
+        let mut conditions = policies.iter().flat_map(|policy| &policy.using);
+        if let Some(Relation::Table(table)) = self.relation
+            && conditions.any(|sql| {
+                !(sql.bindings.is_empty() && sql.routines.is_empty() && sql.casts.is_empty())
+            })
+        {
+            let detail =
+                "A policy that reads tables or calls routines applies only to the present.";
+            return Err(table.policy_refusal().with_detail(detail));
+        }
+        self.catalog.check_planned_policies(user, used, planned)
+    }
+
     /// The owner and the options decide whose rights the query has, so they belong to it.
     fn has_definition(&self, view: &View) -> bool {
         let Some(Relation::View(own)) = self.relation else { return false };

@@ -250,8 +250,7 @@ impl SqlTransaction {
         extent: Extent,
     ) -> Result<Begun> {
         if self.reads_past() {
-            // The user needs its privileges both now and then.
-            self.shared.catalog().check_rights(self.user, relations)?;
+            self.check_present_rights(relations)?;
         } else {
             let age = self.catalog_age_for(relations);
             self.lock_relations(relations, age).await.map_err(|fault| self.explain(fault))?;

@@ -183,6 +183,7 @@ impl Environment {
             self.connection.temporary_schema(),
             &values.search_path,
         );
+        self.path.refuses_policies = values.refuses_policies;
         self.format = FormatSettings { now: self.format.now, ..values.format.clone() };
         self.followed_user = self.user();
         self.scopes.enter(catalog.definitions_version(), &self.path, self.followed_user);

@@ -182,7 +182,7 @@ impl Environment {
         if error.is_raised { error } else { self.redact(error).name_types(self) }
     }
 
-    /// The detail of a violated constraint quotes a row. Only a reader of its table may see that.
+    /// The detail of a violated constraint quotes a row. Only a reader of all its rows may see that.
     fn redact(&self, mut error: SqlError) -> SqlError {
         let table = || {
             let schema = self.catalog.schema_named(self.path.database, error.schema.as_ref()?)?;
@@ -190,10 +190,18 @@ impl Environment {
         };
         let quotes_row =
             ROW_ERROR_CLASSES.iter().any(|class| error.code.to_string().starts_with(class));
+        // The detail for a foreign key leaves out hidden values by itself.
+        let is_secured = |oid| {
+            !matches!(error.code, SqlState::FOREIGN_KEY_VIOLATION | SqlState::RESTRICT_VIOLATION)
+                && self
+                    .catalog
+                    .table(oid)
+                    .is_some_and(|table| self.catalog.is_under_policies(self.user(), table))
+        };
         let rights = self.rights();
         if quotes_row
             && !table().map_or(rights.is_superuser(), |it| {
-                rights.on(it.oid()).contains(Privileges::SELECT)
+                rights.on(it.oid()).contains(Privileges::SELECT) && !is_secured(it.oid())
             })
         {
             error.detail = None;

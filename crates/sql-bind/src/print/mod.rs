@@ -37,7 +37,7 @@ pub fn print_expression(
 ) -> Result<String> {
     let (printer, expr) = watch_expression(sql, table, purpose, scope)?;
     let term = printer.term(&expr);
-    Writer::new(style, printer.ranges).expression(&term)
+    Writer::new(style, printer.ranges).row_expression(&term)
 }
 
 /// A part of a key as it stands in `pg_get_indexdef`, without its options. Fails like
@@ -87,10 +87,18 @@ fn watch_query<'a>(
     scope: &Scope<'a>,
     bind: impl Fn(&mut Binder<'a>) -> Result<Rows<'a>>,
 ) -> Result<Printer<'a>> {
-    let (printer, _) = watch(scope, Merges::default(), &bind)?;
+    watch_joins(scope, bind).map(|(printer, _)| printer)
+}
+
+/// For a text that can have joins, whose merged columns may need a second run.
+fn watch_joins<'a, T>(
+    scope: &Scope<'a>,
+    bind: impl Fn(&mut Binder<'a>) -> Result<T>,
+) -> Result<(Printer<'a>, T)> {
+    let (printer, bound) = watch(scope, Merges::default(), &bind)?;
     match printer.merges.for_second_run() {
-        Some(merges) => Ok(watch(scope, merges, &bind)?.0),
-        None => Ok(printer),
+        Some(merges) => watch(scope, merges, &bind),
+        None => Ok((printer, bound)),
     }
 }
 
@@ -100,7 +108,7 @@ fn watch_expression<'a>(
     purpose: Purpose<'_>,
     scope: &Scope<'a>,
 ) -> Result<(Printer<'a>, Expr)> {
-    watch(scope, Merges::default(), |binder| {
+    watch_joins(scope, |binder| {
         let row = binder.row_vars(table);
         binder.stored_expression(sql, table, row, purpose)
     })
@@ -112,6 +120,7 @@ fn watch<'a, T>(
     bind: impl FnOnce(&mut Binder<'a>) -> Result<T>,
 ) -> Result<(Printer<'a>, T)> {
     let mut binder = Binder::new(scope, Parameters::None);
+    binder.applies_policies = false;
     let (notes, ranges, row_types, open, finished, compared, compared_by) = Default::default();
     binder.printer = Some(
         Printer {

@@ -10,7 +10,7 @@ use crate::Viewer;
 const OTHER_KINDS: &str = "access method,cast,conversion,default acl,event trigger,\
     foreign table,foreign table column,foreign-data wrapper,function of access method,language,\
     large object,operator,operator class,operator family,operator of access method,parameter ACL,\
-    policy,publication namespace,server,statistics object,subscription,tablespace,\
+    publication namespace,server,statistics object,subscription,tablespace,\
     text search parser,text search template,\
     transform,user mapping";
 
@@ -88,9 +88,8 @@ impl Viewer<'_> {
                 }
                 relation.address()
             }
-            "table column" | "default value" | "table constraint" | "rule" | "trigger" => {
-                self.find_part(kind, names)?
-            }
+            "table column" | "default value" | "table constraint" | "rule" | "trigger"
+            | "policy" => self.find_part(kind, names)?,
             "schema" => Address::of(self.schema_oid(name()?)?),
             "role" => Address::of(self.role_oid(name()?)?),
             "database" => Address::of(self.database_oid(name()?)?),
@@ -149,6 +148,10 @@ impl Viewer<'_> {
             "trigger" => {
                 let found = relation.triggers().iter().find(|trigger| trigger.name == *name);
                 Part::Trigger(found.ok_or_else(|| missing(kind, name))?.oid)
+            }
+            "policy" => {
+                let found = self.catalog.table(object).and_then(|table| table.policy_named(name));
+                Part::Policy(found.ok_or_else(|| missing(kind, name))?.oid)
             }
             "rule" if name == "_RETURN" => Part::Rule,
             "rule" => return Err(missing(kind, name)),

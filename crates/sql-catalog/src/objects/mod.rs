@@ -30,6 +30,7 @@ const CLASSES: &[(Oid, &str)] = &[
     (Class::Publication as Oid, "publication"),
     (Class::Listing as Oid, "publication relation"),
     (Class::Trigger as Oid, "trigger"),
+    (Class::Policy as Oid, "policy"),
     (Class::Cast as Oid, "cast"),
     (PG_PROC, "routine"),
 ];
@@ -171,6 +172,10 @@ impl Viewer<'_> {
             Part::Trigger(oid) => {
                 let name = &catalog.trigger(object, oid)?.name;
                 Identity { schema: None, ..within(Part::Whole)?.part("trigger", name) }
+            }
+            Part::Policy(oid) => {
+                let name = &catalog.policy(object, oid)?.name;
+                Identity { schema: None, ..within(Part::Whole)?.part("policy", name) }
             }
             Part::Listing(oid) => {
                 let listing = catalog.table(object)?.listings.iter().find(|own| own.oid == oid)?;

@@ -33,6 +33,8 @@ pub(crate) fn class(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>)
             reltuples = viewer.catalog.row_count(table).map_or(-1.0, |rows| rows as f32),
             relhasindex = !table.indexes.is_empty(),
             relchecks = table.checks.len(),
+            relrowsecurity = table.has_row_security,
+            relforcerowsecurity = table.forces_row_security,
             relhastriggers = has_triggers(viewer, table),
             relreplident = table.replica_identity.letter(),
         );
@@ -85,7 +87,7 @@ pub(crate) fn summary(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_
             hasindexes = table.is_some_and(|it| !it.indexes.is_empty()),
             hasrules = false,
             hastriggers = table.is_some_and(|it| has_triggers(viewer, it)),
-            rowsecurity = false,
+            rowsecurity = table.is_some_and(|table| table.has_row_security),
         ),
         ("pg_views", "view", _) => emit!(
             out,

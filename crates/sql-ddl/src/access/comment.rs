@@ -5,6 +5,7 @@ use quorate_sql_parser::ddl::ObjectKind;
 use quorate_sql_schema::{Address, Extension, Part, Relation};
 use quorate_sql_types::{Oid, Result, SqlError};
 
+use super::policy::find_policy;
 use crate::Context;
 use crate::context::wrong_kind;
 use crate::trigger::find_trigger;
@@ -101,6 +102,10 @@ impl Context<'_> {
             Subject::Trigger(relation, name) => {
                 let relation = self.find(relation)?;
                 (relation.oid(), Part::Trigger(find_trigger(&relation, name)?.oid))
+            }
+            Subject::Policy(table, name) => {
+                let table = self.find(table)?;
+                (table.oid(), Part::Policy(find_policy(&table, name)?.oid))
             }
             Subject::Cast(types) => return Ok((self.own_cast(types)?, Part::Whole)),
             Subject::Search(kind, name) => (self.own_search_object(*kind, name)?, Part::Whole),

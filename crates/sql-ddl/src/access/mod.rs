@@ -8,6 +8,7 @@ mod defaults;
 mod grant;
 mod membership;
 mod owned;
+mod policy;
 mod role;
 
 use quorate_sql_parser::QualifiedName;

@@ -38,6 +38,7 @@ impl Context<'_> {
         }
         Removal::new(self).run(&targets, behavior).await?;
         for role in roles {
+            self.remove_from_policies(role).await?;
             self.revoke_everything(role).await?;
         }
         Ok(())
@@ -131,6 +132,11 @@ impl Context<'_> {
             if self.mentions(it, role) && owned.binary_search(&it.object).is_err() {
                 lines.extend(line("privileges for", it.object));
             }
+        }
+        for policy in self.policies_naming(role) {
+            let place =
+                self.other_database(policy.object).map(|name| format!(" in database {name}"));
+            lines.push(format!("target of {}{}", self.describe(policy), place.unwrap_or_default()));
         }
         for member in self.catalog().roles().filter(|it| it.oid != role) {
             if member.memberships.iter().any(|it| it.grantor == role) {

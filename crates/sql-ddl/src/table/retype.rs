@@ -181,6 +181,7 @@ impl Context<'_> {
                 Part::Column(_) => "a generated column",
                 Part::Listing(_) => "a publication",
                 Part::Trigger(_) => "a trigger definition",
+                Part::Policy(_) => "a policy definition",
                 Part::Whole if catalog.routine(user.object).is_some() => "a function or procedure",
                 Part::Whole
                     if catalog.relation(user.object).and_then(Relation::query).is_some() =>
@@ -190,7 +191,8 @@ impl Context<'_> {
                 _ if catalog.table(relation).is_none() => "a stored expression",
                 _ => continue,
             };
-            let preposition = if matches!(user.part, Part::Trigger(_)) { "in" } else { "by" };
+            let preposition =
+                if matches!(user.part, Part::Trigger(_) | Part::Policy(_)) { "in" } else { "by" };
             return Err(error!(
                 FEATURE_NOT_SUPPORTED,
                 "cannot alter type of a column used {preposition} {kind}"

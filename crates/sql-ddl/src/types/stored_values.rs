@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_sql_bind::{
-    Purpose, Scope, Style, compile_domain_check, compile_expression, print_body,
+    Purpose, Scope, Style, compile_domain_check, compile_expression, print_body, print_expression,
     print_trigger_condition, print_view,
 };
 use quorate_sql_constraints::Formula;
 use quorate_sql_plan::expr::Expr;
-use quorate_sql_schema::{Address, Relation, TableLock, View, Wait};
+use quorate_sql_schema::{Address, Policy, Relation, TableLock, View, Wait};
 use quorate_sql_schema::{Catalog, Column, ColumnId, Scan, Storage, StoredSql, Table};
 use quorate_sql_store::Claim;
 use quorate_sql_types::work::yield_now;
@@ -84,6 +84,9 @@ impl Affected {
                 .columns
                 .iter()
                 .filter_map(|column| Some((column.stored_sql()?, source_purpose(column))));
+            for sql in table.policies.iter().flat_map(Policy::conditions).filter(uses_one) {
+                print_expression(sql, table, Purpose::Policy, Style::Plain, scope)?;
+            }
             let checks = table.checks.iter().map(|check| (&check.condition, Purpose::Check));
             let mut texts = sources.chain(checks).filter(|(sql, _)| uses_one(sql));
             texts.try_for_each(|(sql, purpose)| {

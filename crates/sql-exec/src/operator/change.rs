@@ -1,19 +1,19 @@
 //! The one path on which rows change: for INSERT, UPDATE, DELETE, COPY, MERGE and cascades.
 //!
-//! Each row passes these steps: its values, BEFORE or INSTEAD OF triggers, generated columns, checks, the
+//! Each row passes these steps: its values, BEFORE or INSTEAD OF triggers, generated columns, policies, checks, the
 //! storage's batch, the queue of AFTER triggers, the check options of views, and RETURNING.
 
 use std::sync::Arc;
 
 use quorate_sql_plan::expr::Expr;
-use quorate_sql_plan::tree::{Action, Change, Definition, Node, OnConflict};
+use quorate_sql_plan::tree::{Action, Change, Definition, Node, OnConflict, PolicyMoment};
 use quorate_sql_schema::{Conflict, Operation, Row, RowChange, RowWrite, Table};
 use quorate_sql_types::{Result, SqlError, SqlState, Value};
 
 use super::draw::draws_per_row;
 use super::lock::Locker;
 use super::trigger::{self, Triggers};
-use super::{Cursor, Demand, Pull, constraint};
+use super::{Cursor, Demand, Pull, constraint, policy};
 use crate::run::Run;
 use crate::{BufferPosition, RowBuffer};
 
@@ -95,6 +95,10 @@ impl Writer<'_> {
         let demand = lookahead(input, run);
         while locker.lock_batch(lock, input, demand, run).await? {
             while locker.advance(lock, input, run).await? {
+                if policy::first_violated(self.change, PolicyMoment::AtCursor, run).await?.is_some()
+                {
+                    continue;
+                }
                 let count = self.count;
                 self.write(run).await?;
                 if self.count == count {
@@ -120,6 +124,7 @@ impl Writer<'_> {
             Action::Update(assignments) => self.update(assignments, run).await?,
             Action::Merge(_) => unreachable!("each row takes the action of an arm"),
             Action::Delete => {
+                policy::enforce(self.change, PolicyMoment::Deleting, run).await?;
                 let passes = self.passes_triggers(Operation::Delete, run).await?;
                 passes.then(|| RowWrite::Delete(run.state.row.slice(self.change.old).to_vec()))
             }
@@ -147,6 +152,7 @@ impl Writer<'_> {
             || change.returning.is_some()
             || !change.checks.is_empty()
             || !change.view_checks.is_empty()
+            || !change.policy_checks.is_empty()
         {
             run.state.row.load(change.new, row.iter().cloned().chain([true.into()]));
         }
@@ -157,6 +163,7 @@ impl Writer<'_> {
             run.define(&change.generated).await?;
             row.clone_from_slice(&run.state.row.slice(change.new)[..values.len()]);
         }
+        policy::enforce(change, PolicyMoment::Inserted, run).await?;
         constraint::check(change, &row, run).await.map(|()| Some(row))
     }
 
@@ -166,6 +173,7 @@ impl Writer<'_> {
         assignments: &[Definition],
         run: &mut Run<'_>,
     ) -> Result<Option<RowWrite>> {
+        policy::enforce(self.change, PolicyMoment::Updating, run).await?;
         let old = run.state.row.slice(self.change.old).to_vec();
         run.state.row.slice(self.change.new).clone_from_slice(&old);
         run.define(assignments).await?;
@@ -173,6 +181,7 @@ impl Writer<'_> {
             return Ok(None);
         }
         run.define(&self.change.generated).await?;
+        policy::enforce(self.change, PolicyMoment::Updated, run).await?;
         let new = run.state.row.slice(self.change.new).to_vec();
         constraint::check(self.change, &new, run).await?;
         Ok(Some(RowWrite::Update(RowChange { old, new })))
@@ -214,6 +223,7 @@ impl Writer<'_> {
             (Conflict::Locked(existing), Some(update)) => {
                 run.state.row.load(old, existing);
                 run.state.row.load(update.excluded, row);
+                policy::enforce(self.change, PolicyMoment::Conflicting, run).await?;
                 if !run.holds(&update.filter).await? {
                     return Ok(());
                 }

@@ -16,6 +16,7 @@ mod lookup;
 mod merge;
 mod merge_append;
 mod order;
+mod policy;
 pub(crate) mod read_ahead;
 mod reduction;
 mod scan;

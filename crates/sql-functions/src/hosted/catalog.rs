@@ -38,6 +38,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     catalog("pg_my_temp_schema", CatalogFunction::TemporarySchema),
     catalog("pg_options_to_table", CatalogFunction::OptionsToTable),
     catalog("pg_relation_is_publishable", CatalogFunction::IsPublishable),
+    catalog("row_security_active", CatalogFunction::RowSecurityActive).since_level(2),
     catalog("to_regtypemod", CatalogFunction::TypeModifier),
     catalog("to_regclass", CatalogFunction::FindOid(Type::REGCLASS)),
     catalog("to_regcollation", CatalogFunction::FindOid(Type::REGCOLLATION)).since_level(2),
@@ -152,6 +153,8 @@ pub enum CatalogFunction {
     SerialSequence,
     /// `pg_get_userbyid`
     RoleName,
+    /// `row_security_active`.
+    RowSecurityActive,
     /// `pg_get_viewdef`
     ViewDefinition,
     /// `pg_is_other_temp_schema`

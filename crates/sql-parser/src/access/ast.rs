@@ -215,6 +215,8 @@ pub enum Subject {
     Routine(RoutineClass, RoutineName),
     /// A trigger of a relation.
     Trigger(QualifiedName, String),
+    /// A policy of a table.
+    Policy(QualifiedName, String),
     /// A cast, by its source and its target.
     Cast(Box<[TypeName; 2]>),
 }

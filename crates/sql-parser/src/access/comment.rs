@@ -42,6 +42,11 @@ fn subject(tokens: &mut Tokens<'_>) -> Result<Subject> {
             tokens.expect("on")?;
             return Ok(Subject::Trigger(tokens.qualified_name()?, name));
         }
+        "policy" => {
+            let name = tokens.identifier()?;
+            tokens.expect("on")?;
+            return Ok(Subject::Policy(tokens.qualified_name()?, name));
+        }
         "constraint" => {
             let name = tokens.identifier()?;
             tokens.expect("on")?;

@@ -5,15 +5,15 @@ use quorate_sql_types::Result;
 use super::ast::*;
 use super::table::{column, identity, when_generated};
 use super::{
-    behavior, collation, constraint, dotted_name, if_exists, object, parameter_list, publication,
-    refuse, sequence, set_once, trigger, unknown,
+    behavior, collation, constraint, dotted_name, if_exists, object, parameter_list, policy,
+    publication, refuse, sequence, set_once, trigger, unknown,
 };
 use crate::Tokens;
 
 const UNSUPPORTED_ACTIONS: &str = "attach partition,cluster on,depends on,detach partition,\
-    disable row level security,disable rule,enable always rule,enable replica rule,\
-    enable row level security,enable rule,force row level security,inherit,\
-    no depends on,no force row level security,no inherit,not of,of,options,\
+    disable rule,enable always rule,enable replica rule,\
+    enable rule,inherit,\
+    no depends on,no inherit,not of,of,options,\
     set access method,set tablespace,\
     set without cluster,set without oids";
 const UNSUPPORTED_COLUMN_ACTIONS: &str = "options,reset,set (,set compression,set storage";
@@ -75,6 +75,9 @@ fn property(tokens: &mut Tokens<'_>) -> Result<Option<Action>> {
 }
 
 fn action(tokens: &mut Tokens<'_>, table: &str) -> Result<Action> {
+    if let Some(switch) = policy::switch(tokens)? {
+        return Ok(switch);
+    }
     if matches!(tokens.symbol(0), "enable" | "disable") {
         return trigger::switch(tokens);
     }

@@ -73,6 +73,8 @@ pub enum Ddl {
     RenameTrigger(QualifiedName, Renaming),
     /// `DROP TRIGGER`, with its relation.
     DropTrigger(QualifiedName, DropPart),
+    /// A statement about a policy.
+    Policy(Box<super::PolicyStatement>),
     /// `ALTER TYPE`.
     AlterType(QualifiedName, TypeChange),
     /// `ALTER TABLE`, `ALTER INDEX`, `ALTER VIEW` and `ALTER SEQUENCE`.
@@ -131,6 +133,7 @@ impl Ddl {
             Self::CreateTrigger(_) => "CREATE TRIGGER",
             Self::RenameTrigger(..) => "ALTER TRIGGER",
             Self::DropTrigger(..) => "DROP TRIGGER",
+            Self::Policy(statement) => statement.command(),
             Self::AlterType(..) => "ALTER TYPE",
             Self::AlterRelation(AlterRelation { kind, .. })
             | Self::AlterOwner(kind, ..)

@@ -11,6 +11,7 @@ mod index;
 mod maintenance;
 mod materialized;
 mod object;
+mod policy;
 mod publication;
 pub(crate) mod routine;
 pub(crate) mod search;
@@ -26,6 +27,7 @@ pub use cast::{CreateCast, DropCast};
 pub use collation::{CollationChange, CollationSource, CreateCollation};
 pub use domain::{CreateDomain, DomainChange, DomainConstraint};
 pub use materialized::{CreateMaterialized, Refresh};
+pub use policy::{PolicyChange, PolicyClauses, PolicyCommand, PolicyStatement, RowSecuritySwitch};
 pub use publication::{
     CreatePublication, PublicationChange, PublishedObjects, PublishedTable, ReplicaIdentity,
 };
@@ -39,7 +41,7 @@ use crate::{QualifiedName, Tokens};
 /// PostgreSQL's other objects. A longer name comes before its prefix.
 const UNSUPPORTED_OBJECTS: &str = "access method,\
     conversion,default conversion,event trigger,foreign data wrapper,\
-    foreign table,language,large object,operator,policy,\
+    foreign table,language,large object,operator,\
     procedural language,recursive view,rule,server,statistics,\
     subscription,tablespace,transform,user mapping";
 const UNSUPPORTED_COMMANDS: &str = "cluster,import foreign schema,security label";
@@ -47,6 +49,9 @@ const UNSUPPORTED_COMMANDS: &str = "cluster,import foreign schema,security label
 /// Returns `None` if the statement belongs to another grammar.
 pub(crate) fn parse(tokens: &mut Tokens<'_>) -> Result<Option<Ddl>> {
     let rule = match tokens.symbol(0) {
+        "create" | "alter" | "drop" if tokens.symbol(1) == "policy" => {
+            return policy::statement(tokens).map(Some);
+        }
         "create" => create,
         "alter" => alter,
         "drop" => drop,

@@ -7,6 +7,7 @@ mod fold;
 mod guard;
 mod imply;
 mod inline;
+mod leak;
 mod routines;
 mod search;
 mod sql_json;

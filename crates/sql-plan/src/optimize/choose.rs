@@ -56,13 +56,14 @@ impl Planner<'_> {
         if goal.order_scope == OrderScope::EachKey
             && !matches!(
                 node.kind,
-                Kind::Scan(_) | Kind::Filter(_) | Kind::Compute(_) | Kind::Join(_)
+                Kind::Scan(_) | Kind::Filter(_) | Kind::Compute(_) | Kind::Join(_) | Kind::Barrier
             )
         {
             goal = goal.unordered();
         }
         let cached = if goal.repeats > 1.0 { self.cached(&node, &filters, goal)? } else { None };
-        let is_table = matches!(node.kind, Kind::Scan(_));
+        let is_table =
+            matches!(node.kind, Kind::Scan(_) | Kind::Barrier) && node.base_scan().is_some();
         let direct = self.operator(node, filters, goal)?;
         let chosen = match cached {
             Some(cached) if is_table => self.scan_or_cache(direct, cached, goal),
@@ -148,8 +149,12 @@ impl Planner<'_> {
             }
             Kind::Window(window) => self.window(window, input, filters, goal)?,
             Kind::Barrier => {
-                let harmless = filters.extract_if(.., |test| !test.can_fail()).collect();
-                self.choose(input, harmless, self.goal_below(filters, goal))?.then(kind)
+                let hidden = input.defined();
+                let is_harmless = |test: &mut Expr| !test.can_leak(&|var| hidden.contains(&var));
+                let harmless = filters.extract_if(.., is_harmless).collect();
+                let input = self.choose(input, harmless, self.goal_below(filters, goal))?;
+                // Without the operator, an aggregate or a lock can still merge with the scan.
+                if filters.is_empty() { input } else { input.then(kind) }
             }
             Kind::Expand(expand) => self.expand(expand, input, filters, goal)?,
             Kind::Lock(mut lock) => {

@@ -7,7 +7,7 @@ use quorate_sql_schema::{
     Locking, Operation, Relation, RowLock, Table, Transition, Trigger, TriggerLevel, TriggerTiming,
 };
 
-use super::Definition;
+use super::{Definition, PolicyCheck};
 use crate::expr::{Expr, Var, Vars};
 
 /// Locks the stored rows from which an input row was made, and loads their newest versions.
@@ -63,6 +63,8 @@ pub struct Change {
     pub checks: Vec<Expr>,
     /// The views in which the new row must appear.
     pub view_checks: Vec<ViewCheck>,
+    /// Row security, in the order of testing.
+    pub policy_checks: Vec<PolicyCheck>,
     /// `None` yields no rows.
     pub returning: Option<Vec<Definition>>,
     /// For each of its operations that has triggers, in the order of [`Action::operations`].

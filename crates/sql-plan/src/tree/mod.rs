@@ -1,6 +1,7 @@
 //! The operators of a plan. The binder builds a tree of them, and the planner rewrites it.
 
 mod change;
+mod policy;
 mod scan;
 mod visit;
 mod window;
@@ -13,6 +14,7 @@ use quorate_sql_types::key::Order;
 
 pub use change::{Action, Change, ConflictUpdate, Lock, LockTarget, OnConflict, Recheck};
 pub use change::{Merge, MergeArm, OperationTriggers, PlannedTrigger, TransitionScan, ViewCheck};
+pub use policy::{PolicyCheck, PolicyMoment};
 pub(crate) use scan::ScanCorrelation;
 pub use scan::{Access, KeyBound, KeyMatch, KeyRange, PUSHED_DEPTH_MAX, Scan};
 pub use scan::{ComputedIndex, TermSearch};
@@ -92,7 +94,7 @@ pub enum Kind {
     SortedAggregate(Aggregate),
     /// Adds the results of window functions to each row.
     Window(Box<Window>),
-    /// Its input. A condition that can fail stays above it, so no error shows a hidden row.
+    /// Its input. A condition that [can leak](Expr::can_leak) stays above it.
     Barrier,
     /// The first row for each value of these keys, in any order.
     Distinct(Vec<Expr>),
@@ -386,7 +388,9 @@ impl Node {
     /// The operator below any filters and computations.
     pub(crate) fn base(&self) -> &Kind {
         match &self.kind {
-            Kind::Filter(_) | Kind::Gate(_) | Kind::Compute(_) => self.inputs[0].base(),
+            Kind::Filter(_) | Kind::Gate(_) | Kind::Compute(_) | Kind::Barrier => {
+                self.inputs[0].base()
+            }
             kind => kind,
         }
     }

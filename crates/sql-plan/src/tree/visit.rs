@@ -6,7 +6,7 @@ use super::{Action, Aggregate, AggregateCall, Cache, Change, CommonScan, Conflic
 use super::{Announcement, ScanCorrelation, ViewCheck, VirtualScan, Window, With};
 use super::{Definition, Expand, Frame, FrameEdge, HashKeys, Join, KeyBound, KeyMatch, KeyRange};
 use super::{Kind, Limit, Lock, Merge, MergeArm, Node, OnConflict, Recheck, Scan, TermSearch};
-use super::{OperationTriggers, PlannedTrigger, TransitionScan};
+use super::{OperationTriggers, PlannedTrigger, PolicyCheck, TransitionScan};
 use crate::expr::{Expr, Var};
 
 /// A part of a plan that holds expressions.
@@ -107,8 +107,8 @@ holders! {
         Self::Define(definition) => [definition],
     }
     Change {
-        Self { lock, action, generated, checks, view_checks, returning, triggers, .. } =>
-            [lock, action, generated, checks, view_checks, returning, triggers]
+        Self { lock, action, generated, checks, view_checks, policy_checks, returning, triggers, .. } =>
+            [lock, action, generated, checks, view_checks, policy_checks, returning, triggers]
     }
     OperationTriggers { Self { triggers, .. } => [triggers] }
     PlannedTrigger { Self { condition, .. } => [condition] }
@@ -124,6 +124,7 @@ holders! {
     }
     MergeArm { Self { conditions, action } => [conditions, action] }
     ViewCheck { Self { conditions, .. } => [conditions] }
+    PolicyCheck { Self { condition, .. } => [condition] }
     OnConflict { Self { update, .. } => [update] }
     ConflictUpdate { Self { filter, assignments, .. } => [filter, assignments] }
 }

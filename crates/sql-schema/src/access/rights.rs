@@ -33,14 +33,16 @@ impl Catalog {
         self.rights(user, self.schema(relation.schema()).and_then(|it| it.database).unwrap_or(0))
     }
 
-    /// Checks that the user may name a table, and read all its columns.
+    /// Checks that the user may name a table, and read all its columns and rows.
     ///
     /// # Errors
     /// 42501.
     pub fn check_table_rights(&self, user: Oid, table: &Relation) -> Result<()> {
         let rights = self.rights_near(user, table);
         rights.require(table.schema(), Privileges::USAGE)?;
-        rights.require(table.oid(), Privileges::SELECT)
+        rights.require(table.oid(), Privileges::SELECT)?;
+        let Relation::Table(table) = table else { return Ok(()) };
+        self.check_sees_all_rows(user, table)
     }
 
     /// Checks that the user may run a plan with these relations.
@@ -164,6 +166,12 @@ impl Rights<'_> {
     pub fn roles(&self) -> impl Iterator<Item = Oid> {
         let groups = self.inherited().iter().copied().filter(|role| *role != self.user);
         [self.user].into_iter().chain(groups)
+    }
+
+    /// The tables of all databases whose policies apply to it.
+    pub fn secured_tables(&self) -> impl Iterator<Item = Oid> {
+        let is_secured = |relation: &&Relation| matches!(relation, Relation::Table(table) if self.catalog.is_under_policies(self.user, table));
+        self.catalog.all_relations().filter(is_secured).map(Relation::oid)
     }
 
     /// Whether every check passes.

@@ -23,7 +23,7 @@ pub struct Role {
     pub inherits: bool,
     /// REPLICATION: it may use slots, and so read all published changes.
     pub can_replicate: bool,
-    /// BYPASSRLS. Dumps carry it, and nothing needs it.
+    /// BYPASSRLS. Members do not inherit it.
     pub bypasses_policies: bool,
     /// Its sessions on each node.
     pub connection_limit: Option<u32>,

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::conversion::{Stored, narrow};
 use super::macros::{enums, pairs, structs};
 use super::partition_forms::{Partition, PartitionKey};
+use super::policy_forms::Policy;
 use super::routine_forms::{Routine, RoutineBinding, Trigger, UserCast};
 use super::search_forms::{SearchConfiguration, SearchDictionary};
 
@@ -320,6 +321,12 @@ structs! {
         30 partition_key: Option<PartitionKey> [message, optional],
         #[serde(skip)]
         31 partition: Option<Partition> [message, optional],
+        #[serde(skip)]
+        50 has_row_security: bool [bool],
+        #[serde(skip)]
+        51 forces_row_security: bool [bool],
+        #[serde(skip)]
+        52 policies: Vec<Policy> [message, repeated],
     }
     Materialized {
         1 query: StoredSql [message, required],
@@ -475,6 +482,8 @@ enums! {
         10 ArrayType [message],
         #[serde(skip)]
         11 Trigger(content: u32) [uint32],
+        #[serde(skip)]
+        50 Policy(content: u32) [uint32],
     }
     Operation in operation {
         1 Insert [message],

@@ -7,6 +7,7 @@ mod conversion;
 mod forms;
 mod macros;
 mod partition_forms;
+mod policy_forms;
 mod routine_forms;
 mod search_forms;
 
@@ -51,6 +52,8 @@ impl StoredObject {
             partition_forms::FIELD_TAGS,
             partition_forms::VARIANT_TAGS,
             search_forms::FIELD_TAGS,
+            policy_forms::FIELD_TAGS,
+            policy_forms::VARIANT_TAGS,
         ]
         .concat()
     }

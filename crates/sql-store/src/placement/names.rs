@@ -5,9 +5,9 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use quorate_range_placement::{KEY_END, Span};
-use quorate_sql_schema::{Catalog, Index, IndexMethod, Relation, StorageId, Table};
+use quorate_sql_schema::{Catalog, Index, IndexMethod, Relation, Rights, StorageId, Table};
 use quorate_sql_types::key::{self, Order};
-use quorate_sql_types::{FormatSettings, Type, quote_identifier};
+use quorate_sql_types::{FormatSettings, Oid, Type, quote_identifier};
 
 use crate::errors;
 use crate::format::keys;
@@ -28,6 +28,8 @@ pub struct KeyNames<'a> {
     catalog: &'a Catalog,
     /// By the end of their keys.
     owners: BTreeMap<Bytes, Owner<'a>>,
+    /// The tables whose values the reader must not see.
+    hidden: BTreeSet<Oid>,
 }
 
 struct Owner<'a> {
@@ -62,7 +64,14 @@ impl<'a> KeyNames<'a> {
             let Span { start, end } = keys::all_of(storage);
             Some((end, Owner { start, storage, relation, index }))
         });
-        Self { catalog, owners: owners.collect() }
+        Self { catalog, owners: owners.collect(), hidden: BTreeSet::new() }
+    }
+
+    /// Hides the values of the tables whose policies apply to this role.
+    #[must_use]
+    pub fn seen_with(mut self, rights: &Rights<'_>) -> Self {
+        self.hidden.extend(rights.secured_tables());
+        self
     }
 
     /// The empty span stands for the system range.
@@ -125,6 +134,8 @@ impl<'a> KeyNames<'a> {
             return match &key[..] {
                 [] => "/min".to_owned(),
                 KEY_END => "/max".to_owned(),
+                // It may be left over from a hidden table, as after TRUNCATE.
+                _ if !self.hidden.is_empty() => "/hidden".to_owned(),
                 _ => format!("/{key:x}"),
             };
         };
@@ -132,6 +143,7 @@ impl<'a> KeyNames<'a> {
         let place = match rest.is_empty() {
             true => "min".to_owned(),
             false if key == end => "max".to_owned(),
+            false if self.hidden.contains(&owner.relation.oid()) => "hidden".to_owned(),
             false => owner.values(&rest).unwrap_or_else(|| format!("{rest:x}")),
         };
         let index = owner.index.map(|index| format!("/{}", index.name)).unwrap_or_default();

@@ -119,7 +119,8 @@ impl Draft {
                 matches!(object, Object::Table(_) | Object::View(_) | Object::Schema(_))
                     && (last.owner != committed.owner || last.parent != committed.parent)
             });
-            has_other_rights && self.catalog.header(oid).is_none()
+            let has_policies = matches!(object, Object::Table(table) if table.has_row_security);
+            (has_other_rights || has_policies) && self.catalog.header(oid).is_none()
         });
         last.into_values().collect()
     }

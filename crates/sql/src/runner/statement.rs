@@ -209,6 +209,7 @@ impl Runner<'_> {
             variables: invocation.and_then(|invocation| invocation.variables),
             rules: values.planning.rules,
             statistics_target: values.planning.statistics_target,
+            refuses_policies: values.refuses_policies,
             salt,
             notices,
             transaction: self.transaction.as_mut().expect("it was just prepared"),

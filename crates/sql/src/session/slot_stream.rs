@@ -2,6 +2,7 @@
 
 use std::future::pending;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,9 +10,10 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Either, select};
 use quorate_sql_feed::{Detail, Event, Feed, Options, Start};
 use quorate_sql_replication::{OutputOptions, Selection, Sender, SenderSettings};
+use quorate_sql_schema::Catalog;
 use quorate_sql_store::{Lsn, SlotUse};
 use quorate_sql_types::work::yield_now;
-use quorate_sql_types::{Result, SqlError, Timestamp};
+use quorate_sql_types::{Oid, Result, SqlError, Timestamp};
 
 use super::Session;
 use crate::environment::Environment;
@@ -28,6 +30,9 @@ struct Stream {
     slot: SlotUse,
     feed: Feed,
     sender: Sender,
+    user: Oid,
+    /// Decides whether the user may see all rows. Each tick renews it.
+    present: Arc<Catalog>,
 }
 
 enum Wake {
@@ -57,7 +62,8 @@ impl Session {
             yield_now().await;
             match stream.wait(&mut tick, client).await? {
                 Wake::Tick => {
-                    environment.require_replication(&service.store.catalog())?;
+                    stream.present = service.store.catalog();
+                    environment.require_replication(&stream.present)?;
                     if let Err(silence) = stream.sender.tick(TICK_MS) {
                         self.environment.interrupt.raise(Cause::Disconnected);
                         return Err(silence);
@@ -118,7 +124,13 @@ impl Stream {
             progress_ms: PROGRESS_MS,
             tables: Box::new(move |catalog| selection.tables(catalog)),
         };
-        Ok(Self { feed: environment.service.feeds().open(options).await?, slot, sender })
+        Ok(Self {
+            feed: environment.service.feeds().open(options).await?,
+            slot,
+            sender,
+            user: environment.user(),
+            present: Arc::clone(&environment.catalog),
+        })
     }
 
     /// Queues the messages that need no wait.
@@ -159,6 +171,12 @@ impl Stream {
     }
 
     async fn next_event(&mut self) -> Result<Event> {
-        Ok(self.feed.next().await?.expect("the feed has no end"))
+        let event = self.feed.next().await?.expect("the feed has no end");
+        if let Event::Row { table, .. } = &event {
+            for version in self.present.table(table.oid).into_iter().chain([table]) {
+                self.present.check_sees_all_rows(self.user, version)?;
+            }
+        }
+        Ok(event)
     }
 }

@@ -186,7 +186,7 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         cluster(ClusterSetting::Zones, "The zones that may have replicas; all, if it is empty."),
         setting("quote_all_identifiers", "off", OnlyDefault, "Whether definitions quote every name."),
         setting("role", "none", Text, "The role whose rights apply, if it is not the user."),
-        setting("row_security", "on", Bool, NO_EFFECT),
+        setting("row_security", "on", Bool, "If it is off, a statement fails where a policy would apply."),
         setting("search_path", "\"$user\", public", Text, "The schemas of names without a schema."),
         setting("server_encoding", "UTF8", ReadOnly, "The character set of all data."),
         setting("server_version", SERVER_VERSION, ReadOnly, "The version of PostgreSQL that Quorate follows."),

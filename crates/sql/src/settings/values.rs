@@ -31,6 +31,7 @@ pub(crate) struct Values {
     /// `None` if the client wants only errors.
     pub(crate) least_notice: Option<Severity>,
     pub(crate) is_replica: bool,
+    pub(crate) refuses_policies: bool,
     staleness_ms: Option<u64>,
     read_at: Option<Timestamp>,
 }
@@ -112,6 +113,7 @@ impl Values {
             default_modes: Modes::default(),
             least_notice: Some(Severity::Notice),
             is_replica: false,
+            refuses_policies: false,
             staleness_ms: None,
             read_at: None,
         }
@@ -171,6 +173,7 @@ impl Values {
             "wal_sender_timeout" => self.timeouts.silent_consumer = timeout(),
             "client_min_messages" => self.least_notice = severity_named(&text),
             REPLICATION_ROLE => self.is_replica = text == "replica",
+            "row_security" => self.refuses_policies = text == "off",
             "work_mem" => self.work_bytes = (definition.number(&text)? as usize) << 10,
             "extra_float_digits" => {
                 self.format.extra_float_digits = definition.number(&text)? as i32;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_range_placement::planner::{Health, health, plan};
 use quorate_range_placement::{NodeNumber, Span, Survey};
 use quorate_sql_catalog::{Sink, emit, fill};
-use quorate_sql_schema::{Catalog, Row, VirtualScan, VirtualTable, oids};
+use quorate_sql_schema::{Row, VirtualScan, VirtualTable, oids};
 use quorate_sql_store::{KeyNames, MoveRow, node_rows};
 use quorate_sql_types::{Oid, Type, Value};
 
@@ -70,13 +70,13 @@ pub(super) fn descriptors() -> [VirtualTable; 4] {
     ]
 }
 
-pub(super) fn rows(scan: VirtualScan<'_>, survey: &Survey, catalog: &Catalog) -> Vec<Row> {
+pub(super) fn rows(scan: VirtualScan<'_>, survey: &Survey, names: &KeyNames<'_>) -> Vec<Row> {
     let (oid, mut out) = (scan.table.oid, Sink::new(scan));
     match oid {
         NODES => nodes(survey, &mut out),
-        RANGES => ranges(survey, &KeyNames::of(catalog), &mut out),
-        MOVES => moves(survey, &KeyNames::of(catalog), &mut out),
-        _ => obstacles(survey, &KeyNames::of(catalog), &mut out),
+        RANGES => ranges(survey, names, &mut out),
+        MOVES => moves(survey, names, &mut out),
+        _ => obstacles(survey, names, &mut out),
     }
     out.finish()
 }

@@ -6,6 +6,7 @@ mod statistics;
 
 use quorate_sql_catalog::Sink;
 use quorate_sql_schema::{Catalog, Column, Row, Storage, VirtualScan, VirtualTable, oids};
+use quorate_sql_store::KeyNames;
 use quorate_sql_types::{Oid, Result, Type, Value};
 
 use crate::environment::Environment;
@@ -55,7 +56,13 @@ impl Environment {
             "backups" => self.backup_rows(scan).await,
             "backup_progress" => self.backup_progress_rows(scan).await,
             _ if scan.table.schema == oids::QUORATE => {
-                Ok(cluster::rows(scan, &self.service.store.node().survey().await, &self.catalog))
+                let survey = self.service.store.node().survey().await;
+                // A read of the past sees today's borders.
+                let present = self.service.store.catalog();
+                let names = KeyNames::of(&self.catalog)
+                    .seen_with(&self.rights())
+                    .seen_with(&present.rights(self.user(), self.path.database));
+                Ok(cluster::rows(scan, &survey, &names))
             }
             "pg_settings" => {
                 DEFINITIONS.iter().map(|it| self.setting_row(it, scan.table)).collect()

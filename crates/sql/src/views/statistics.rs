@@ -27,6 +27,9 @@ impl Environment {
             let rights = catalog.rights(self.user(), self.path.database);
             let granted = column.map_or(Privileges::NONE, |id| rights.on_column(table.oid, id));
             (rights.on(table.oid) | granted).contains(Privileges::SELECT)
+                && !catalog
+                    .table(table.oid)
+                    .is_some_and(|own| catalog.is_under_policies(self.user(), own))
         };
         let is_foreign =
             self.catalog.is_temporary(table.schema) && self.path.temporary != Some(table.schema);

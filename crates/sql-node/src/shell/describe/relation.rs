@@ -20,7 +20,7 @@ struct Section {
     query: &'static str,
 }
 
-const SECTIONS: [Section; 9] = [
+const SECTIONS: [Section; 11] = [
     Section {
         title: "Indexes",
         kinds: "rpm",
@@ -50,6 +50,24 @@ const SECTIONS: [Section; 9] = [
         query: r#"SELECT format('TABLE "%s" CONSTRAINT "%s" %s', conrelid::regclass::text, conname,
             pg_get_constraintdef(oid, true))
             FROM pg_constraint WHERE confrelid = $1 AND contype = 'f' ORDER BY conname"#,
+    },
+    Section {
+        title: "Row security",
+        kinds: "rp",
+        query: "SELECT CASE WHEN NOT relrowsecurity THEN 'disabled'
+            WHEN relforcerowsecurity THEN 'enabled, also for the owner' ELSE 'enabled' END
+            FROM pg_class WHERE oid = $1
+            AND (relrowsecurity OR EXISTS (SELECT FROM pg_policy WHERE polrelid = $1))",
+    },
+    Section {
+        title: "Policies",
+        kinds: "rp",
+        query: r#"SELECT concat('"', policyname, '" AS ', permissive, ' FOR ', cmd,
+            ' TO ', array_to_string(roles, ', '), ' USING (' || qual || ')',
+            ' WITH CHECK (' || with_check || ')')
+            FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+            JOIN pg_policies ON tablename = relname AND schemaname = nspname
+            WHERE c.oid = $1 ORDER BY policyname"#,
     },
     Section {
         title: "Triggers",

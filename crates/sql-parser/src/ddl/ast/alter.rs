@@ -4,7 +4,7 @@ use super::{
     Behavior, ColumnDefinition, Constraint, Deferral, ObjectKind, Parameter, Persistence, RoleName,
     SequenceOptions, ValueSource,
 };
-use crate::ddl::{ReplicaIdentity, TriggerChoice, TriggerSwitch};
+use crate::ddl::{ReplicaIdentity, RowSecuritySwitch, TriggerChoice, TriggerSwitch};
 use crate::{Expr, QualifiedName, Sourced, TypeName};
 
 /// `ALTER TABLE`, `ALTER INDEX`, `ALTER VIEW` or `ALTER SEQUENCE`.
@@ -69,6 +69,8 @@ pub enum Action {
     ResetParameters(Vec<String>),
     /// SET LOGGED or SET UNLOGGED.
     SetPersistence(Persistence),
+    /// An action that ends with ROW LEVEL SECURITY.
+    SwitchRowSecurity(RowSecuritySwitch),
     /// `REPLICA IDENTITY`.
     SetReplicaIdentity(ReplicaIdentity),
     /// ENABLE TRIGGER or DISABLE TRIGGER.
