@@ -118,6 +118,10 @@ impl<'a> Binder<'a> {
         }
         let totals = self.repeat_for_sets(rows, &mut grouping)?;
         let Grouping { mut keys, aggregates, .. } = grouping;
+        if keys.is_empty() && aggregates.is_empty() {
+            // The one group does not depend on any row.
+            rows.push(Kind::Filter(vec![Expr::truth(false)]));
+        }
         let plain_keys = self.collate_group_keys(&mut keys)?;
         let calls = aggregates.into_iter().map(|Definition { var, mut expr }| {
             let (Op::Aggregate { spec, .. }, Some(filter)) = (expr.op, expr.args.pop()) else {

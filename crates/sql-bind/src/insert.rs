@@ -1,19 +1,18 @@
-//! INSERT, ON CONFLICT and COPY FROM.
+//! INSERT and ON CONFLICT.
 
 use quorate_sql_parser::ast::{self, Body, Overriding};
-use quorate_sql_plan::expr::{Expr, Var};
+use quorate_sql_plan::expr::Expr;
 use quorate_sql_plan::tree::{Action, ConflictUpdate, Definition, Kind, Node, OnConflict};
-use quorate_sql_schema::{Column, Operation, Privileges, Relation, RowLock, TriggerTiming};
-use quorate_sql_types::{CastContext, Result};
+use quorate_sql_schema::{Column, Privileges, RowLock};
+use quorate_sql_types::Result;
 
 use crate::assign::{always_generated, is_always_generated};
 use crate::assign_part::part_has_no_default;
-use crate::names::{Clause, relation_columns};
+use crate::names::Clause;
 use crate::select::{check_column_count, check_same_length};
 use crate::stored::add_once;
 use crate::target::Target;
-use crate::trigger::has_row_trigger;
-use crate::{Binder, Reach, Rows, error};
+use crate::{Binder, Rows, error};
 
 /// The rows to insert.
 struct Supplied {
@@ -212,7 +211,7 @@ impl<'a> Binder<'a> {
         Ok(())
     }
 
-    fn with_defaults(
+    pub(crate) fn with_defaults(
         &mut self,
         target: &Target<'a>,
         mut values: Vec<Option<Expr>>,
@@ -242,63 +241,6 @@ impl<'a> Binder<'a> {
             (None, _) => self.default_of(column),
         });
         complete.collect()
-    }
-
-    /// COPY must supply the columns of the result.
-    pub(crate) fn copy_from(
-        &mut self,
-        name: &ast::QualifiedName,
-        names: &[String],
-    ) -> Result<Rows<'a>> {
-        let relation = self.find_relation(name)?.relation;
-        if matches!(relation, Relation::View(_))
-            && !has_row_trigger(relation, TriggerTiming::InsteadOf, Operation::Insert)
-        {
-            return Err(error!(WRONG_OBJECT_TYPE, 0, "cannot copy to view \"{}\"", name.name)
-                .with_hint("To enable copying to a view, provide an INSTEAD OF INSERT trigger."));
-        }
-        let target = &self.target(name, None, &[Operation::Insert])?;
-        if self.secured(target.mention)?.is_some() {
-            let refusal =
-                error!(FEATURE_NOT_SUPPORTED, 0, "COPY FROM not supported with row-level security");
-            self.plan.refusal = Some(refusal.with_hint("Use INSERT statements instead."));
-        }
-        let base = target.base.columns();
-        let named = Vec::from_iter(names.iter().map(|name| ast::Target {
-            column: ast::Identifier { name: name.clone(), position: 0 },
-            steps: Vec::new(),
-        }));
-        let mut places =
-            Vec::from_iter(destinations(target, &named)?.iter().map(|whole| whole.place));
-        let generated = places.extract_if(.., |place| base[*place].generation.is_some());
-        if let Some(place) = generated.last().filter(|_| !names.is_empty()) {
-            let name = &base[place].name;
-            return Err(error!(
-                INVALID_COLUMN_REFERENCE,
-                0, "column \"{name}\" is a generated column"
-            )
-            .with_detail("Generated columns cannot be used in COPY."));
-        }
-        let vars = self.plan.new_vars(places.len());
-        let (mut columns, mut values) = (Vec::new(), vec![None; base.len()]);
-        for (place, var) in places.into_iter().zip(vars.iter()) {
-            self.need_at(target, place, Privileges::INSERT);
-            columns.extend(relation_columns(
-                target.base.oid(),
-                &base[place..=place],
-                [var].into_iter(),
-                None,
-            ));
-            let read = Expr::var(var, base[place].ty);
-            values[place] = Some(self.guarded(read, CastContext::Assignment, Reach::Nested)?);
-        }
-        let values = self.with_defaults(target, values, Some(Overriding::System))?;
-        let change = self.checked_change(target, Action::Insert(values, None))?;
-        Ok(Rows {
-            node: Node::leaf(Kind::Fed(vars)).then(Kind::Change(change)),
-            columns,
-            first_var: Var(0),
-        })
     }
 
     fn on_conflict(&mut self, target: &Target<'a>, clause: &ast::OnConflict) -> Result<OnConflict> {

@@ -12,6 +12,7 @@ mod coerce;
 mod collation;
 mod compare;
 mod composite;
+mod copy;
 mod cursor;
 mod domain;
 mod expression;
@@ -47,6 +48,7 @@ mod subquery;
 mod system_column;
 mod table_function;
 mod target;
+mod tracking;
 mod trigger;
 mod trigger_condition;
 mod twins;
@@ -70,6 +72,7 @@ pub use body::{Arguments, StandardBody, check_query, describe_body, parse_body};
 pub use body_result::check_final_statement;
 pub use coerce::resolve_type;
 pub use collation::resolve_collation;
+pub use copy::{CopyFrom, plan_copy_from};
 pub use cursor::plan_cursor;
 pub use domain::{Reach, compile_domain_check, compile_guards};
 pub use key_action::{ChildChange, plan_key_action};
@@ -83,8 +86,7 @@ pub use routine::{describe_parameter_default, plan_call};
 pub use row_expression::{Described, Purpose, WholeRow, compile_expression, describe_expression};
 pub use signature::RoutineSignature;
 pub use statement::{
-    plan, plan_arguments, plan_copy_from, plan_default, plan_validation, plan_view,
-    relations_reached,
+    plan, plan_arguments, plan_default, plan_validation, plan_view, relations_reached,
 };
 pub use target::updatable_columns;
 pub use trigger::has_row_trigger;
@@ -185,6 +187,8 @@ struct Text<'a> {
     common_names: Vec<with::CommonName<'a>>,
     /// The number of open subqueries in expressions.
     subquery_depth: usize,
+    /// The columns that a star leaves out.
+    unexpanded: Vec<Var>,
     /// The names of the columns of scalar subqueries, by their position.
     subquery_names: BTreeMap<u32, Cow<'a, str>>,
     /// Present if the text comes from the catalog.

@@ -96,7 +96,13 @@ impl<'a> Binder<'a> {
             ExprKind::Star(Some(table)) if let Some(row) = self.row_variable(table)? => {
                 self.field_columns(&row).map(Some)
             }
-            ExprKind::Star(table) => self.star(table.as_deref(), expr.position).map(Some),
+            ExprKind::Star(table) => {
+                let mut columns = self.star(table.as_deref(), expr.position)?;
+                columns.retain(|column| {
+                    column.expr.as_var().is_none_or(|var| !self.text.unexpanded.contains(&var))
+                });
+                Ok(Some(columns))
+            }
             ExprKind::Field(record, None) => {
                 let record = self.expr(record)?;
                 self.field_columns(&record).map(Some)

@@ -21,10 +21,12 @@ impl<'a> Binder<'a> {
         }
         let mut left = self.query(left)?;
         let recursive = recursive.filter(|_| *operator == SetOperator::Union);
-        recursive.map_or(Ok(()), |name| self.open_working_table(name, &left))?;
+        recursive.map_or(Ok(()), |name| self.open_working_table(name, &mut left))?;
         let mut right = self.query(right)?;
         self.print(|out| out.set_operation(operation));
-        if let Some(working) = recursive.and_then(|name| self.close_working_table(name)) {
+        if let Some(name) = recursive
+            && let Some(working) = self.close_working_table(name, &left, &mut right)?
+        {
             return self.recursive_union(operation, [left, right], &working);
         }
         if *operator == SetOperator::Union {

@@ -53,21 +53,6 @@ fn in_order_of_locks(mentions: Vec<Mention>) -> Vec<RelationUse> {
     relations
 }
 
-/// Plans COPY FROM into these columns, or into all if there are none. Fails like [`plan`].
-pub fn plan_copy_from(
-    table: &ast::QualifiedName,
-    columns: &[String],
-    scope: &Scope<'_>,
-) -> Result<Plan> {
-    let mut binder = Binder::new(scope, Parameters::None);
-    let rows = binder.copy_from(table, columns)?;
-    Ok(Plan {
-        command: Command::Insert,
-        returns_rows: false,
-        ..binder.finish(rows, scope.catalog)?
-    })
-}
-
 /// Plans one row with the arguments of EXECUTE, cast to these types. Fails like [`plan`].
 pub fn plan_arguments(arguments: &[ast::Expr], types: &[Type], scope: &Scope<'_>) -> Result<Plan> {
     if arguments.len() != types.len() {

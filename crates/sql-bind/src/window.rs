@@ -197,6 +197,9 @@ impl<'a> Binder<'a> {
         let distance = match (unit, order) {
             (FrameUnit::Range, [(key, order)]) => {
                 let [wide, step] = range_types(key.ty)?;
+                if wide == Type::TIMETZ {
+                    self.note_new_syntax();
+                }
                 let operator = if precedes == order.descending { "+" } else { "-" };
                 measure = Measure::Key {
                     shift: resolve_operator(operator, Some(wide), step)?.function,
@@ -314,7 +317,9 @@ fn range_types(key: Type) -> Result<[Type; 2]> {
         Type::INT2 | Type::INT4 | Type::INT8 | Type::NUMERIC => [Type::NUMERIC; 2],
         Type::FLOAT4 | Type::FLOAT8 => [Type::FLOAT8; 2],
         Type::DATE => [Type::TIMESTAMP, Type::INTERVAL],
-        Type::TIME | Type::TIMESTAMP | Type::TIMESTAMPTZ | Type::INTERVAL => [key, Type::INTERVAL],
+        Type::TIME | Type::TIMETZ | Type::TIMESTAMP | Type::TIMESTAMPTZ | Type::INTERVAL => {
+            [key, Type::INTERVAL]
+        }
         _ => return Err(unsupported(format_args!("RANGE with an offset on type {key}"), 0)),
     })
 }

@@ -8,6 +8,7 @@ use quorate_sql_types::{Result, SqlError, Type, Typmod};
 
 use crate::collation::Compared;
 use crate::names::{Entry, rename_columns};
+use crate::tracking::{Tracker, added_names};
 use crate::{Binder, Column, Rows, error, unsupported};
 
 /// A name that WITH has introduced.
@@ -15,10 +16,17 @@ pub(crate) struct CommonName<'a> {
     alias: ast::Alias,
     meaning: Meaning<'a>,
     subquery_depth: usize,
+    /// The number of open queries around the one that has the WITH.
+    outer_levels: usize,
+    /// Whether all parts of that WITH are bound.
+    is_complete: bool,
+    /// The number of columns that SEARCH and CYCLE add.
+    added_columns: usize,
+    tracker: Option<Tracker>,
 }
 
 enum Meaning<'a> {
-    /// WITH RECURSIVE defines it further on.
+    /// WITH RECURSIVE defines it further on, and it reads this part in turn.
     Later,
     /// Its own query is being bound, outside the recursive term.
     Open,
@@ -36,6 +44,10 @@ pub(crate) struct Source<'a> {
     generation: Option<Var>,
 }
 
+fn not_recursive() -> SqlError {
+    error!(SYNTAX_ERROR, 0, "WITH query is not recursive")
+}
+
 fn misplaced_recursion(name: &str, place: &str, position: u32) -> SqlError {
     error!(
         INVALID_RECURSION,
@@ -47,14 +59,25 @@ impl<'a> Binder<'a> {
     /// Introduces the names. Returns an operator for each table that depends on an outer row.
     pub(crate) fn with(
         &mut self,
-        ast::With { recursive, tables }: &ast::With,
+        ast::With { recursive, is_reordered, tables }: &ast::With,
     ) -> Result<Vec<With>> {
         let (first, subquery_depth) = (self.text.common_names.len(), self.text.subquery_depth);
+        let outer_levels = self.text.levels.len();
         let name = |table: &ast::CommonTable, meaning| CommonName {
             alias: table.alias.clone(),
             meaning,
             subquery_depth,
+            outer_levels,
+            is_complete: false,
+            added_columns: table
+                .tracking
+                .as_deref()
+                .map_or(0, |clauses| added_names(clauses).count()),
+            tracker: None,
         };
+        if *is_reordered {
+            self.note_new_syntax();
+        }
         if *recursive {
             self.text.common_names.extend(tables.iter().map(|table| name(table, Meaning::Later)));
         }
@@ -77,6 +100,7 @@ impl<'a> Binder<'a> {
                 self.text.common_names.push(name(table, meaning));
             }
         }
+        self.text.common_names[first..].iter_mut().for_each(|common| common.is_complete = true);
         Ok(resets)
     }
 
@@ -86,15 +110,23 @@ impl<'a> Binder<'a> {
         recursive: Option<usize>,
         resets: &mut Vec<With>,
     ) -> Result<Meaning<'a>> {
-        let ast::CommonTable { alias, materialized, query } = definition;
+        let ast::CommonTable { alias, materialized, query, tracking } = definition;
         let change = if let Body::Change(change) = &query.body { Some(change) } else { None };
         if change.is_some() && self.depth > 1 {
             let message =
                 "WITH clause containing a data-modifying statement must be at the top level";
             return Err(error!(FEATURE_NOT_SUPPORTED, alias.table.position, "{message}"));
         }
+        let tracker = self.tracker(definition)?;
+        let marks = tracker.as_ref().map(|tracker| tracker.marks.clone());
+        if let Some(place) = recursive {
+            self.text.common_names[place].tracker = tracker;
+        }
         let rows = self.query_defining(query, recursive)?;
-        self.print(|out| out.common_table(definition));
+        if tracking.is_some() && rows.node.count(|kind| matches!(kind, Kind::Recursive(_))) == 0 {
+            return Err(not_recursive());
+        }
+        self.print(|out| out.common_table(definition, marks.as_ref()));
         let mut rows = self.compute_all(rows)?;
         rename_columns(&mut rows.columns, alias)?;
         let (columns, first_var) = (rows.columns.clone(), rows.first_var);
@@ -131,18 +163,16 @@ impl<'a> Binder<'a> {
         name: &ast::QualifiedName,
     ) -> Result<Option<(Node, Entry<'a>)>> {
         let ast::QualifiedName { schema: None, name, position, .. } = name else { return Ok(None) };
-        let Some(common) =
-            self.text.common_names.iter().rfind(|common| common.alias.table.name == *name)
+        let Some(place) =
+            self.text.common_names.iter().rposition(|common| common.alias.table.name == *name)
         else {
             return Ok(None);
         };
+        let common = &self.text.common_names[place];
         let misplaced = |place| Err(misplaced_recursion(name, place, *position));
         let Source { table, mut columns, generation } = match &common.meaning {
             Meaning::Later => {
-                return Err(unsupported(
-                    "a reference to a later part of WITH RECURSIVE",
-                    *position,
-                ));
+                return Err(unsupported("mutual recursion between parts of WITH", *position));
             }
             Meaning::Silent => {
                 return Err(error!(
@@ -170,13 +200,37 @@ impl<'a> Binder<'a> {
         for (column, var) in columns.iter_mut().zip(vars.iter()) {
             column.expr = column.expr.stand_in(var);
         }
+        self.note_added_columns(place, &columns);
         let generation = generation.map(|var| Expr::var(var, Type::INT8).into());
         let node = Node::leaf(Kind::Common(CommonScan { table, vars, generation }));
         Ok(Some((node, Entry { columns, ..Entry::default() }.renamed(name))))
     }
 
+    /// As in PostgreSQL, a star has the columns of SEARCH and CYCLE only in the query that has the WITH.
+    fn note_added_columns(&mut self, place: usize, columns: &[Column<'a>]) {
+        let common = &mut self.text.common_names[place];
+        let added =
+            columns[columns.len() - common.added_columns..].iter().map(|column| &column.expr);
+        let depth = self.text.levels.len() - common.outer_levels;
+        if !common.is_complete || depth > 1 {
+            self.text.unexpanded.extend(added.clone().filter_map(Expr::as_var));
+        }
+        // The UNION is one query, and its recursive term is the second.
+        if let Some(tracker) = common.tracker.as_mut().filter(|_| depth == 2) {
+            tracker.last = added.cloned().collect();
+        }
+    }
+
     /// Lets the second term of a UNION read rows like those of the first.
-    pub(crate) fn open_working_table(&mut self, place: usize, first_term: &Rows<'a>) -> Result<()> {
+    pub(crate) fn open_working_table(
+        &mut self,
+        place: usize,
+        first_term: &mut Rows<'a>,
+    ) -> Result<()> {
+        if let Some(tracker) = self.text.common_names[place].tracker.take() {
+            self.track_first_term(&tracker, first_term)?;
+            self.text.common_names[place].tracker = Some(tracker);
+        }
         let (table, generation) = (self.plan.common_tables.len(), Some(self.new_generation()));
         let mut columns =
             Vec::from_iter(first_term.columns.iter().map(|Column { name, expr, .. }| {
@@ -200,12 +254,23 @@ impl<'a> Binder<'a> {
     }
 
     /// Returns the working table if the second term has read it.
-    pub(crate) fn close_working_table(&mut self, place: usize) -> Option<Source<'a>> {
-        match std::mem::replace(&mut self.text.common_names[place].meaning, Meaning::Open) {
+    pub(crate) fn close_working_table(
+        &mut self,
+        place: usize,
+        first_term: &Rows<'a>,
+        second_term: &mut Rows<'a>,
+    ) -> Result<Option<Source<'a>>> {
+        let common = &mut self.text.common_names[place];
+        let tracker = common.tracker.take();
+        match std::mem::replace(&mut common.meaning, Meaning::Open) {
             Meaning::Working(source) if self.plan.common_tables[source.table].readers > 0 => {
-                Some(source)
+                if let Some(tracker) = tracker {
+                    self.track_recursive_term(&tracker, first_term, second_term)?;
+                }
+                Ok(Some(source))
             }
-            _ => None,
+            _ if tracker.is_some() => Err(not_recursive()),
+            _ => Ok(None),
         }
     }
 

@@ -142,8 +142,10 @@ impl Execution {
         let mut run =
             Run { plan, state: &mut self.state, storage: context.storage, host: context.host };
         run.pull(&plan.main.root, &mut Cursor::default(), Demand::All).await?;
-        // COPY also counts the rows for which an INSTEAD OF trigger returns NULL.
-        if matches!(&plan.main.root.kind, Kind::Change(change) if change.table().is_none()) {
+        // Without WHERE, COPY also counts the rows for which an INSTEAD OF trigger returns NULL.
+        if matches!(&plan.main.root.kind, Kind::Change(change) if change.table().is_none())
+            && matches!(plan.main.root.inputs[0].kind, Kind::Fed(_))
+        {
             self.state.rows_affected = count;
         }
         Ok(())

@@ -23,6 +23,8 @@ pub struct Tokens<'a> {
     depth: u32,
     /// The height of the tree that the innermost open rule has built so far.
     height: u32,
+    /// The tables in FROM that have no schema, from the first WITH RECURSIVE on.
+    pub(crate) read_tables: Option<Vec<String>>,
 }
 
 /// A place of the cursor.
@@ -31,7 +33,7 @@ pub struct Mark(usize);
 
 impl<'a> Tokens<'a> {
     pub(crate) fn new(source: &'a str, tokens: Vec<Token<'a>>) -> Self {
-        Self { source, tokens, at: 0, depth: 0, height: 0 }
+        Self { source, tokens, at: 0, depth: 0, height: 0, read_tables: None }
     }
 
     #[inline]

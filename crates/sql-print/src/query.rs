@@ -85,6 +85,8 @@ pub struct CommonTable {
     pub head: Piece,
     /// Its rows.
     pub query: Query,
+    /// SEARCH and CYCLE.
+    pub tail: Piece,
 }
 
 /// A column of a SELECT.

@@ -124,6 +124,7 @@ impl Writer {
             self.line(self.indent, "");
             self.query(&table.query, OWN_LABELS);
             self.line(self.indent, ")");
+            self.piece(&table.tail);
         }
         self.indent -= QUERY_INDENT;
         self.line(self.indent, "");

@@ -27,9 +27,3 @@ pub(crate) fn mistake(option: &CommandOption, problem: &str) -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, format!("option \"{}\" {problem}", option.name))
         .with_position(option.position)
 }
-
-pub(crate) fn unsupported(option: &CommandOption) -> SqlError {
-    let value = text(option).map(|text| format!(" {text}")).unwrap_or_default();
-    SqlError::unsupported(format_args!("the option {}{value}", option.name.to_ascii_uppercase()))
-        .with_position(option.position)
-}

@@ -88,7 +88,8 @@ impl Printer<'_> {
 
     pub(crate) fn common_table(
         &mut self,
-        ast::CommonTable { alias, materialized, .. }: &ast::CommonTable,
+        ast::CommonTable { alias, materialized, tracking, .. }: &ast::CommonTable,
+        marks: Option<&[Expr; 2]>,
     ) {
         let names = list(alias.columns.iter().map(|name| Piece::name(name)), ", ");
         let columns = (!alias.columns.is_empty()).then(|| pieces!["(", names, ")"]);
@@ -96,8 +97,48 @@ impl Printer<'_> {
         let table = CommonTable {
             head: pieces![Piece::name(&alias.table.name), columns, " AS ", choice],
             query: self.take_query(),
+            tail: tracking
+                .as_deref()
+                .zip(marks)
+                .map(|(clauses, marks)| self.tracking(clauses, marks))
+                .into(),
         };
         self.current().query.with.push(table);
+    }
+
+    fn tracking(
+        &self,
+        ast::Tracking { search, cycle }: &ast::Tracking,
+        marks: &[Expr; 2],
+    ) -> Piece {
+        let names = |keys: &[String]| list(keys.iter().map(|name| Piece::name(name)), ", ");
+        let search =
+            search.as_ref().map(|ast::SearchOrder { is_breadth_first, keys, sequence }| {
+                let order = if *is_breadth_first { "BREADTH" } else { "DEPTH" };
+                pieces![
+                    " SEARCH ",
+                    order,
+                    " FIRST BY ",
+                    names(keys),
+                    " SET ",
+                    Piece::name(sequence)
+                ]
+            });
+        let [closing, other] = marks.each_ref().map(|mark| Bare(self.term(mark)));
+        let values = (*marks != [true, false].map(Expr::truth))
+            .then(|| pieces![" TO ", closing, " DEFAULT ", other]);
+        let cycle = cycle.as_ref().map(|ast::Cycle { keys, mark, path, .. }| {
+            pieces![
+                " CYCLE ",
+                names(keys),
+                " SET ",
+                Piece::name(mark),
+                values,
+                " USING ",
+                Piece::name(path)
+            ]
+        });
+        pieces![search, cycle]
     }
 
     pub(crate) fn condition(&mut self, keyword: &'static str, conditions: &[Expr]) {

@@ -66,7 +66,9 @@ pub enum Body {
 pub struct With {
     /// Whether the tables see themselves and each other.
     pub recursive: bool,
-    /// In the order of the text.
+    /// Whether a table has moved behind a later one that it reads.
+    pub is_reordered: bool,
+    /// Otherwise in the order of the text.
     pub tables: Vec<CommonTable>,
 }
 
@@ -79,6 +81,41 @@ pub struct CommonTable {
     pub materialized: Option<bool>,
     /// Its rows.
     pub query: Query,
+    /// Present with `SEARCH` or `CYCLE`.
+    pub tracking: Option<Box<Tracking>>,
+}
+
+/// The clauses that record how a recursion has reached each row.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Tracking {
+    /// `SEARCH`.
+    pub search: Option<SearchOrder>,
+    /// `CYCLE`.
+    pub cycle: Option<Cycle>,
+}
+
+/// `SEARCH {BREADTH | DEPTH} FIRST BY keys SET sequence`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SearchOrder {
+    /// `BREADTH`.
+    pub is_breadth_first: bool,
+    /// The columns that order siblings.
+    pub keys: Vec<String>,
+    /// The new column to sort by.
+    pub sequence: String,
+}
+
+/// `CYCLE keys SET mark [TO value DEFAULT value] USING path`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Cycle {
+    /// The columns that identify a row.
+    pub keys: Vec<String>,
+    /// The new column that shows whether the row closes a cycle.
+    pub mark: String,
+    /// Its value if the row does, and if not. The default is TRUE and FALSE.
+    pub values: Option<[Expr; 2]>,
+    /// The new column with the keys of all rows on the way.
+    pub path: String,
 }
 
 /// `SELECT` up to `WINDOW`.

@@ -42,7 +42,7 @@ use crate::{QualifiedName, Tokens};
 const UNSUPPORTED_OBJECTS: &str = "access method,\
     conversion,default conversion,event trigger,foreign data wrapper,\
     foreign table,language,large object,operator,\
-    procedural language,recursive view,rule,server,statistics,\
+    procedural language,rule,server,statistics,\
     subscription,tablespace,transform,user mapping";
 const UNSUPPORTED_COMMANDS: &str = "cluster,import foreign schema,security label";
 
@@ -80,7 +80,7 @@ fn create(tokens: &mut Tokens<'_>) -> Result<Ddl> {
         _ => tokens.reset(start),
     }
     let persistence = persistence(tokens);
-    if tokens.peek("or") || tokens.peek("view") {
+    if matches!(tokens.symbol(0), "or" | "recursive" | "view") {
         tokens.reset(start);
         return object::create_view(tokens);
     }
@@ -307,6 +307,9 @@ mod tests {
         let samples = [
             "CREATE TABLE IF NOT EXISTS s.t (a serial PRIMARY KEY, b text NULL COLLATE \"C\")",
             "CREATE TABLE t (a int GENERATED ALWAYS AS IDENTITY (START -1), UNIQUE (a) INCLUDE (b))",
+            "CREATE POLICY p ON t AS RESTRICTIVE FOR ALL TO a, public USING (b) WITH CHECK (c)",
+            "ALTER POLICY p ON t RENAME TO q; DROP POLICY IF EXISTS q ON t CASCADE",
+            "ALTER TABLE t NO FORCE ROW LEVEL SECURITY; CREATE RECURSIVE VIEW v (a) AS TABLE v",
             "CREATE TABLE t (a) WITH (fillfactor = 9) AS SELECT 1 WITH NO DATA",
             "CREATE UNIQUE INDEX ON t USING btree (a DESC NULLS LAST) NULLS NOT DISTINCT",
             "ALTER TABLE t ADD CONSTRAINT c CHECK (a), DROP b CASCADE, ALTER a SET DEFAULT 1",

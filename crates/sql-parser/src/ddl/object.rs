@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use quorate_sql_types::Result;
+use quorate_sql_types::{Result, quote_identifier};
 
 use super::ast::*;
 use super::{
     UNSUPPORTED_OBJECTS, column_names, persistence, redundant, refuse, storage_parameters, unknown,
     value,
 };
-use crate::Tokens;
 pub(super) use crate::access::role_name;
+use crate::{Query, Sourced, Tokens, parse_query};
 
 pub(super) fn create_database(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     let (database, mut options) = (tokens.identifier()?, Vec::new());
@@ -42,13 +42,23 @@ pub(super) fn create_schema(tokens: &mut Tokens<'_>) -> Result<Ddl> {
 pub(super) fn create_view(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     let or_replace = tokens.eat_all(&["or", "replace"]);
     let persistence = persistence(tokens);
+    let is_recursive = tokens.eat("recursive");
     if !tokens.eat("view") {
         return Err(unknown(tokens, "CREATE ", UNSUPPORTED_OBJECTS));
     }
     let (name, columns) = (tokens.qualified_name()?, column_names(tokens)?);
+    if is_recursive && columns.is_empty() {
+        return Err(tokens.syntax_error());
+    }
     let mut parameters = storage_parameters(tokens)?;
     tokens.expect("as")?;
-    let query = tokens.sourced(Tokens::select)?;
+    let mut query = tokens.sourced(Tokens::select)?;
+    if is_recursive {
+        if tokens.peek("with") {
+            return Err(tokens.unsupported("WITH CHECK OPTION on a recursive view"));
+        }
+        query = recursive_query(&name.name, &columns, query)?;
+    }
     if tokens.eat("with") {
         let value = tokens.eat_any(&["local", "cascaded"]).unwrap_or("cascaded").into();
         tokens.expect_all(&["check", "option"])?;
@@ -57,4 +67,18 @@ pub(super) fn create_view(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     Ok(Ddl::CreateView(
         CreateView { name, or_replace, persistence, parameters, columns, query }.into(),
     ))
+}
+
+/// A recursive view is short for a view on WITH RECURSIVE.
+fn recursive_query(view: &str, columns: &[String], body: Sourced<Query>) -> Result<Sourced<Query>> {
+    let view = quote_identifier(view);
+    let columns = Vec::from_iter(columns.iter().map(|name| quote_identifier(name))).join(", ");
+    let text =
+        format!("WITH RECURSIVE {view}({columns}) AS ({}) SELECT {columns} FROM {view}", body.text);
+    let mut tree = parse_query(&text)?;
+    // Errors must point into the client's text.
+    if let Some(with) = &mut tree.with {
+        with.tables[0].query = body.tree;
+    }
+    Ok(Sourced { tree, text })
 }

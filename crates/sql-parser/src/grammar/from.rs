@@ -26,7 +26,11 @@ impl Tokens<'_> {
     }
 
     pub(super) fn named_source(&mut self) -> Result<Source> {
-        Ok(Source::Table { only: self.peek("only"), name: self.relation()? })
+        let (only, name) = (self.peek("only"), self.relation()?);
+        if let (Some(names), None) = (&mut self.read_tables, &name.schema) {
+            names.push(name.name.clone());
+        }
+        Ok(Source::Table { name, only })
     }
 
     pub(super) fn joined(&mut self) -> Result<FromItem> {

@@ -13,3 +13,4 @@ mod query;
 mod tests;
 mod type_name;
 mod window;
+mod with;

@@ -3,7 +3,7 @@
 use quorate_sql_types::Result;
 
 use super::catalog_update::invalidated_constraints;
-use crate::ast::{Body, CommonTable, ExprKind, FromItem, GroupItem, IntoTable, LockStrength};
+use crate::ast::{Body, ExprKind, FromItem, GroupItem, IntoTable, LockStrength};
 use crate::ast::{LockWait, Locking, OrderItem, Query, Select, SelectItem, SetOperation};
 use crate::ast::{SetOperator, With};
 use crate::ddl::{CreateTableAs, Ddl, NewName, Persistence, persistence};
@@ -105,22 +105,6 @@ impl Tokens<'_> {
 
     pub(super) fn subquery(&mut self) -> Result<Box<Query>> {
         self.parenthesized(Self::select).map(Box::new)
-    }
-
-    fn with(&mut self) -> Result<With> {
-        let recursive = !matches!(self.symbol(1), "as" | "(") && self.eat("recursive");
-        let tables = self.list(|tokens| {
-            let alias = tokens.alias()?;
-            tokens.expect("as")?;
-            let inlined = tokens.eat_all(&["not", "materialized"]);
-            let materialized = (inlined || tokens.eat("materialized")).then_some(!inlined);
-            let query = tokens.parenthesized(Self::query)?;
-            if matches!(tokens.symbol(0), "search" | "cycle") {
-                return Err(tokens.unsupported("SEARCH or CYCLE in WITH"));
-            }
-            Ok(CommonTable { alias, materialized, query })
-        })?;
-        Ok(With { recursive, tables })
     }
 
     /// Clauses outside parentheses belong to the query inside: `(SELECT …) ORDER BY x`.

@@ -54,7 +54,9 @@ impl Tokens<'_> {
         if self.eat_all(&["current", "row"]) {
             return Ok(FrameBound::Current);
         }
-        let offset = if self.eat("unbounded") { None } else { Some(self.expression()?) };
+        let is_keyword = matches!(self.symbol(1), "preceding" | "following");
+        let offset =
+            if is_keyword && self.eat("unbounded") { None } else { Some(self.expression()?) };
         Ok(match self.expect_any(&["preceding", "following"])? {
             "preceding" => FrameBound::Preceding(offset),
             _ => FrameBound::Following(offset),

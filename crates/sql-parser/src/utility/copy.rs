@@ -3,7 +3,7 @@
 use quorate_sql_types::Result;
 
 use super::{Argument, CommandOption, option, optional_list};
-use crate::{Identifier, QualifiedName, Query, Tokens};
+use crate::{Expr, Identifier, QualifiedName, Query, Tokens};
 
 /// Moves rows between the client and the database.
 #[derive(Clone, Debug)]
@@ -12,6 +12,8 @@ pub struct Copy {
     pub flow: CopyFlow,
     /// Still unchecked.
     pub options: Vec<CommandOption>,
+    /// WHERE, for COPY FROM.
+    pub filter: Option<Expr>,
 }
 
 /// The direction of a [`struct@Copy`].
@@ -64,10 +66,10 @@ pub(super) fn parse(tokens: &mut Tokens<'_>) -> Result<Copy> {
             options.push(older_option(tokens)?);
         }
     }
-    if tokens.peek("where") {
-        return Err(tokens.unsupported("COPY with WHERE"));
+    if tokens.peek("where") && !matches!(flow, CopyFlow::In { .. }) {
+        return Err(tokens.error("WHERE clause not allowed with COPY TO"));
     }
-    Ok(Copy { flow, options })
+    Ok(Copy { flow, options, filter: tokens.after("where", Tokens::expression)? })
 }
 
 fn older_option(tokens: &mut Tokens<'_>) -> Result<CommandOption> {

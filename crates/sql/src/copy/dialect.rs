@@ -4,8 +4,9 @@ use bytes::Bytes;
 use quorate_sql_parser::utility::{Argument, CommandOption};
 use quorate_sql_types::{Encoding, Result, SqlError, SqlState};
 
+use super::tolerance::Tolerance;
 use crate::Format;
-use crate::options::{flag, mistake, text, unsupported};
+use crate::options::{flag, mistake, text};
 
 /// Begins the binary format. Flags and the length of an extension follow, with 32 bits each.
 pub(super) const SIGNATURE: &[u8] = b"PGCOPY\n\xff\r\n\0";
@@ -49,6 +50,9 @@ pub(super) struct Dialect {
     pub(super) quote: u8,
     pub(super) escape: u8,
     pub(super) null: Vec<u8>,
+    /// The text that stands for a column's default.
+    pub(super) default: Option<Vec<u8>>,
+    pub(super) tolerance: Tolerance,
     /// That of the text formats. The binary format follows the session.
     pub(super) encoding: Encoding,
     /// One for each column.
@@ -83,7 +87,8 @@ impl Dialect {
         if named("escape").is_none() {
             dialect.escape = dialect.quote;
         }
-        dialect.check().map(|()| dialect)
+        dialect.check()?;
+        dialect.check_default().map(|()| dialect)
     }
 
     pub(super) fn plain(syntax: Syntax, columns: usize) -> Self {
@@ -96,6 +101,8 @@ impl Dialect {
             quote: b'"',
             escape: b'"',
             null: null.into(),
+            default: None,
+            tolerance: Tolerance::default(),
             encoding: Encoding::Utf8,
             forced,
         }
@@ -135,13 +142,13 @@ impl Dialect {
             {
                 refuse(SqlState::FEATURE_NOT_SUPPORTED, "requires CSV mode")?;
             }
-            ("delimiter" | "null", _) if self.syntax == Syntax::Binary => {
+            ("delimiter" | "null" | "default", _) if self.syntax == Syntax::Binary => {
                 refuse(SqlState::SYNTAX_ERROR, "cannot be used in BINARY mode")?;
             }
             ("force_quote", Direction::In) => {
                 refuse(SqlState::FEATURE_NOT_SUPPORTED, "cannot be used with COPY FROM")?;
             }
-            ("force_not_null" | "force_null" | "freeze", Direction::Out) => {
+            ("force_not_null" | "force_null" | "freeze" | "on_error", Direction::Out) => {
                 refuse(SqlState::INVALID_PARAMETER_VALUE, "cannot be used with COPY TO")?;
             }
             ("format", _) => {}
@@ -161,10 +168,11 @@ impl Dialect {
                 self.force(option, columns, |forced| forced.not_null = true)?;
             }
             ("force_null", _) => self.force(option, columns, |forced| forced.null = true)?,
-            ("on_error", Direction::In) if is("stop") => {}
-            ("default" | "on_error" | "reject_limit" | "log_verbosity", _) => {
-                return Err(unsupported(option));
+            ("default", Direction::In) => self.default = Some(text(option)?.into()),
+            ("default", Direction::Out) => {
+                refuse(SqlState::FEATURE_NOT_SUPPORTED, "cannot be used with COPY TO")?;
             }
+            ("on_error" | "reject_limit" | "log_verbosity", _) => self.tolerance.apply(option)?,
             _ => return Err(mistake(option, "not recognized")),
         }
         Ok(())
@@ -197,6 +205,12 @@ impl Dialect {
         if self.syntax == Syntax::Binary && self.header != Header::Absent {
             return Err(SqlError::unsupported("HEADER in BINARY mode"));
         }
+        if self.syntax == Syntax::Binary && self.tolerance.skips_rows {
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "only ON_ERROR STOP is allowed in BINARY mode",
+            ));
+        }
         let special = || self.null.iter().chain([&self.delimiter]);
         let is_in_escapes = matches!(self.delimiter, b'\\' | b'.' | b'a'..=b'z' | b'0'..=b'9');
         let problem = if special().any(|byte| b"\r\n".contains(byte)) {
@@ -207,9 +221,26 @@ impl Dialect {
             "COPY quote must not appear in the delimiter or the NULL specification"
         } else if self.syntax == Syntax::Text && is_in_escapes {
             "COPY delimiter cannot be a backslash, a dot, a digit or a lower-case letter"
+        } else if self.tolerance.limit.is_some() && !self.tolerance.skips_rows {
+            "COPY REJECT_LIMIT requires ON_ERROR to be set to IGNORE"
         } else {
             return Ok(());
         };
         Err(SqlError::invalid_parameter(problem))
+    }
+
+    fn check_default(&self) -> Result<()> {
+        let Some(marker) = &self.default else { return Ok(()) };
+        if marker.iter().any(|byte| b"\r\n".contains(byte)) {
+            return Err(SqlError::invalid_parameter(
+                "COPY DEFAULT cannot contain a newline or carriage return",
+            ));
+        }
+        let has_quote = self.syntax == Syntax::Csv && marker.contains(&self.quote);
+        if has_quote || marker.contains(&self.delimiter) || *marker == self.null {
+            let message = "COPY DEFAULT must differ from NULL, and have no delimiter or quote";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        Ok(())
     }
 }

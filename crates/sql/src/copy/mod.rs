@@ -1,14 +1,16 @@
 //! COPY streams rows between the client and one statement.
 
+mod decoder;
 mod dialect;
 mod reader;
 mod table;
+mod tolerance;
 mod writer;
 
 use std::pin::pin;
 use std::sync::Arc;
 
-use quorate_sql_bind::plan_copy_from;
+use quorate_sql_bind::{CopyFrom, plan_copy_from};
 use quorate_sql_exec::Execution;
 use quorate_sql_parser::utility::{Copy, CopyFlow};
 use quorate_sql_plan::{Plan, ResultColumn};
@@ -16,10 +18,11 @@ use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::Row;
 use quorate_sql_store::Extent;
 use quorate_sql_types::work::yield_now;
-use quorate_sql_types::{CastContext, Result, SqlError, Value, binary, check_size, text};
+use quorate_sql_types::{Result, SqlError, Value, check_size, text};
 
+use self::decoder::Decoder;
 use self::dialect::{Dialect, Direction, Forced, Header, SIGNATURE, Syntax};
-use self::reader::{Reader, malformed};
+use self::reader::Reader;
 use crate::environment::Environment;
 use crate::protocol::await_feed;
 use crate::runner::{Invocation, Runner};
@@ -27,19 +30,6 @@ use crate::{Client, Format, Formats, Response};
 
 /// The rows in a batch of COPY FROM. Other sessions run between two batches.
 const BATCH_ROWS_MAX: usize = 1000;
-
-/// The line that COPY FROM reads, for its errors.
-struct Place<'a> {
-    table: &'a str,
-    line: u64,
-}
-
-impl Place<'_> {
-    fn blame(&self, error: SqlError, column: Option<&ResultColumn>) -> SqlError {
-        let column = column.map(|column| format!(", column {}", column.name)).unwrap_or_default();
-        error.with_context(format!("COPY {}, line {}{column}", self.table, self.line))
-    }
-}
 
 impl Runner<'_> {
     /// Returns the number of rows.
@@ -55,8 +45,10 @@ impl Runner<'_> {
                 table::plan(table, columns, environment).map(Arc::new)
             }
             CopyFlow::In { table, columns } => {
-                let columns = Vec::from_iter(columns.iter().map(|column| column.name.clone()));
-                plan_copy_from(table, &columns, &environment.scope()).map(Arc::new)
+                let marks_defaults = copy.options.iter().any(|option| option.name == "default");
+                let from =
+                    CopyFrom { table, columns, filter: copy.filter.as_ref(), marks_defaults };
+                plan_copy_from(from, &environment.scope()).map(Arc::new)
             }
         };
         let plan = self.begin_after_migrations(invocation, &planner, Extent::Part).await?;
@@ -104,23 +96,24 @@ impl Runner<'_> {
         let mut execution = Execution::new(Arc::clone(plan), Vec::new());
         // The triggers BEFORE STATEMENT fire before the first line is read.
         self.insert_batch(&mut execution, Vec::new(), client).await?;
-        let (mut reader, mut place) = (Reader::new(dialect), Place { table, line: 1 });
+        let mut reader = Reader::new(dialect);
+        let mut decoder = Decoder::new(table, &plan.columns, dialect, self.environment)?;
         let (mut batch, share) = (Vec::new(), self.environment.share.clone());
         let [mut batch_memory, mut reader_memory] = [(); 2].map(|()| Reservation::default());
         loop {
             let data = client.copy_data().await?.map(|data| dialect.decode(data)).transpose()?;
             reader.push(data.as_deref());
             reader_memory.resize(reader.bytes(), &share)?;
-            while reader.advance().map_err(|error| place.blame(error, None))? {
-                if place.line > 1 || dialect.header == Header::Absent {
-                    let row = self.environment.read_row(&reader, dialect, &plan.columns, &place)?;
+            while reader.advance().map_err(|error| decoder.blame(error, None))? {
+                if let Some(row) = decoder.next(&reader, self.environment)? {
                     batch_memory.grow(row_size(&row), &share)?;
                     batch.push(row);
-                } else if dialect.header == Header::Matching {
-                    check_header(&reader, &plan.columns)
-                        .map_err(|error| place.blame(error, None))?;
+                } else {
+                    self.environment.outbox.send(client);
+                    if client.is_full() {
+                        client.flush().await?;
+                    }
                 }
-                place.line += 1;
                 if batch.len() >= BATCH_ROWS_MAX || batch_memory.is_full_batch(&share) {
                     self.insert_batch(&mut execution, std::mem::take(&mut batch), client).await?;
                     batch_memory = Reservation::default();
@@ -128,10 +121,8 @@ impl Runner<'_> {
                 }
             }
             if data.is_none() {
-                if place.line == 1 && dialect.header == Header::Matching {
-                    check_header(&reader, &plan.columns)?;
-                }
                 self.insert_batch(&mut execution, batch, client).await?;
+                decoder.finish(&reader, self.environment)?;
                 return Ok(execution.rows_affected());
             }
         }
@@ -182,38 +173,6 @@ impl Runner<'_> {
 }
 
 impl Environment {
-    fn read_row(
-        &self,
-        reader: &Reader<'_>,
-        dialect: &Dialect,
-        columns: &[ResultColumn],
-        place: &Place<'_>,
-    ) -> Result<Row> {
-        let mut fields = reader.fields();
-        if fields.len() > columns.len() {
-            return Err(place.blame(malformed("extra data after last expected column"), None));
-        }
-        let mut row = Vec::with_capacity(columns.len());
-        for column @ &ResultColumn { ty, typmod, .. } in columns {
-            let field = fields.next();
-            let value = match field {
-                None => Err(malformed(format!("missing data for column \"{}\"", column.name))),
-                Some(None) => Ok(Value::Null),
-                Some(Some(bytes)) if dialect.syntax == Syntax::Binary => {
-                    binary::input(bytes, ty, self)
-                        .and_then(|value| typmod.apply(value, CastContext::Assignment))
-                }
-                Some(Some(bytes)) => {
-                    text::from_utf8(bytes).and_then(|it| text::input(it, ty, typmod, self))
-                }
-            };
-            row.push(value.map_err(|error| {
-                place.blame(mention_mark(error, field.flatten()), Some(column))
-            })?);
-        }
-        Ok(row)
-    }
-
     fn write_line(
         &self,
         row: &[Value],
@@ -248,23 +207,4 @@ fn header(dialect: &Dialect, columns: &[ResultColumn]) -> Result<Vec<u8>> {
     line.pop();
     line.push(b'\n');
     dialect.encoding.encode_appended(&mut line, 0).map(|()| line)
-}
-
-fn check_header(reader: &Reader<'_>, columns: &[ResultColumn]) -> Result<()> {
-    let names = Vec::from_iter(columns.iter().map(|column| column.name.as_str()));
-    if reader.fields().eq(names.iter().map(|name| Some(name.as_bytes()))) {
-        return Ok(());
-    }
-    let error = malformed(format!("the header must name the columns {}", names.join(", ")));
-    Err(mention_mark(error, reader.fields().next().flatten()))
-}
-
-/// Spreadsheets begin files with a byte order mark, which no message would show.
-fn mention_mark(error: SqlError, field: Option<&[u8]>) -> SqlError {
-    match field {
-        Some([0xef, 0xbb, 0xbf, ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) => {
-            error.with_hint("The data begins with a byte order mark. Save it as UTF-8 without one.")
-        }
-        _ => error,
-    }
 }

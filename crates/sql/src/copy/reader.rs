@@ -25,6 +25,7 @@ pub(super) struct Reader<'a> {
     /// The last row, without quotes and escapes.
     row: Vec<u8>,
     fields: Vec<Option<Range<usize>>>,
+    default_marks: Vec<bool>,
 }
 
 pub(super) fn malformed(message: impl Into<String>) -> SqlError {
@@ -44,6 +45,7 @@ impl<'a> Reader<'a> {
             line_ending: None,
             row: Vec::new(),
             fields: Vec::new(),
+            default_marks: Vec::new(),
         }
     }
 
@@ -62,6 +64,7 @@ impl<'a> Reader<'a> {
     pub(super) fn advance(&mut self) -> Result<bool> {
         self.row.clear();
         self.fields.clear();
+        self.default_marks.clear();
         let has_row = match self.dialect.syntax {
             Syntax::Binary => self.binary_row()?,
             Syntax::Text | Syntax::Csv => self.line()?,
@@ -77,6 +80,11 @@ impl<'a> Reader<'a> {
     /// The fields of the row, but at most one too many. `None` is NULL.
     pub(super) fn fields(&self) -> impl ExactSizeIterator<Item = Option<&[u8]>> {
         self.fields.iter().map(|field| field.clone().map(|field| &self.row[field]))
+    }
+
+    /// Whether each field asks for its default. Empty without the option DEFAULT.
+    pub(super) fn default_marks(&self) -> &[bool] {
+        &self.default_marks
     }
 
     fn line(&mut self) -> Result<bool> {
@@ -101,6 +109,9 @@ impl<'a> Reader<'a> {
                 false => forced.null && self.row[start..] == self.dialect.null,
             };
             self.fields.push((!is_null).then_some(start..self.row.len()));
+            if let Some(marker) = &self.dialect.default {
+                self.default_marks.push(rest[..length] == *marker);
+            }
             let Some(next) = rest.get(length + 1..) else { break };
             rest = next;
         }

@@ -5,7 +5,9 @@ use std::ops::Range;
 
 use quorate_sql_plan::tree::{Frame, FrameEdge, Measure};
 use quorate_sql_types::key::Order;
-use quorate_sql_types::{Numeric, Result, SqlError, SqlState, Time, Value};
+use quorate_sql_types::{
+    Interval, Numeric, Result, SqlError, SqlState, Time, TimeTz, Timestamp, Value,
+};
 
 use super::partition::Partition;
 use super::{GROUP, KEY};
@@ -106,13 +108,20 @@ impl Framing {
                 }
                 Measure::Groups => group(steps),
                 Measure::Key { shift, order } => {
-                    let value = match [row[KEY].clone(), distances[side].clone()] {
-                        // The operator would wrap around at midnight.
+                    let operands = [row[KEY].clone(), distances[side].clone()];
+                    let sign = if *precedes == order.descending { 1 } else { -1 };
+                    let value = match &operands {
                         [Value::Time(time), Value::Interval(distance)] => {
-                            let sign = if *precedes == order.descending { 1 } else { -1 };
-                            Time(time.0.saturating_add(distance.micros.saturating_mul(sign))).into()
+                            shifted(*time, distance, sign).into()
                         }
-                        operands => shift.call(&operands, run.host)?,
+                        [Value::TimeTz(own), Value::Interval(distance)] => {
+                            TimeTz { time: shifted(own.time, distance, sign), ..*own }.into()
+                        }
+                        // Infinity minus infinity has no value. Such an edge lets all rows in.
+                        [key, distance] if is_infinite(distance, 1) && is_infinite(key, -sign) => {
+                            infinity(key, if (side == 0) == order.descending { 1 } else { -1 })
+                        }
+                        _ => shift.call(&operands, run.host)?,
                     };
                     Mark { column: KEY, order, value }
                 }
@@ -122,6 +131,32 @@ impl Framing {
         place.frame = parts(frame, ends[0]..ends[1], current, &place.peers);
         Ok(())
     }
+}
+
+/// Unlike the operators, it does not wrap around at midnight.
+fn shifted(time: Time, distance: &Interval, sign: i64) -> Time {
+    /// Three days: more than any two times are apart, in any zones.
+    const MICROS_MAX: i64 = 3 * 86_400_000_000;
+    Time(time.0 + sign * distance.micros.clamp(-MICROS_MAX, MICROS_MAX))
+}
+
+fn is_infinite(value: &Value, sign: i64) -> bool {
+    !value.is_null() && value.is_identical(&infinity(value, sign))
+}
+
+/// The infinity of a value's type, or NULL if the type has none.
+fn infinity(like: &Value, sign: i64) -> Value {
+    let [negative, positive] = match like {
+        Value::Float8(_) => [f64::NEG_INFINITY, f64::INFINITY].map(Value::Float8),
+        Value::Numeric(_) => [Numeric::NEG_INFINITY, Numeric::INFINITY].map(Value::from),
+        Value::Interval(_) => [Interval::NEG_INFINITY, Interval::INFINITY].map(Value::from),
+        Value::Timestamp(_) => [Timestamp::NEG_INFINITY, Timestamp::INFINITY].map(Value::Timestamp),
+        Value::TimestampTz(_) => {
+            [Timestamp::NEG_INFINITY, Timestamp::INFINITY].map(Value::TimestampTz)
+        }
+        _ => return Value::Null,
+    };
+    if sign < 0 { negative } else { positive }
 }
 
 fn parts(
@@ -149,20 +184,15 @@ pub(super) async fn distances(frame: &Frame, run: &mut Run<'_>) -> Result<[Value
         let error =
             |code, what| SqlError::new(code, format!("frame {name} offset must not be {what}"));
         distances[side] = run.value(&edge.distance).await?;
-        let (is_valid, is_finite) = match &distances[side] {
-            Value::Int(number) => (*number >= 0, true),
-            Value::Float8(number) => (*number >= 0.0, number.is_finite()),
-            Value::Numeric(number) => {
-                (*number >= Numeric::ZERO && !number.is_nan(), number.is_finite())
-            }
-            Value::Interval(interval) => (interval.span() >= 0, interval.is_finite()),
+        let is_valid = match &distances[side] {
+            Value::Int(number) => *number >= 0,
+            Value::Float8(number) => *number >= 0.0,
+            Value::Numeric(number) => *number >= Numeric::ZERO && !number.is_nan(),
+            Value::Interval(interval) => interval.span() >= 0,
             _ => return Err(error(SqlState::NULL_VALUE_NOT_ALLOWED, "null")),
         };
         if !is_valid {
             return Err(error(SqlState::INVALID_PRECEDING_OR_FOLLOWING_SIZE, "negative"));
-        }
-        if !is_finite {
-            return Err(SqlError::unsupported("an infinite frame offset"));
         }
     }
     Ok(distances)

@@ -92,6 +92,8 @@ fn fuzz_queries() {
         "SELECT a[1:2], (b).c, -$1::numeric(3,1)[], interval '1' day to second(2), x<>-1 -- end",
         "SELECT CASE a WHEN 1 THEN trim(FROM b) END, f(DISTINCT a ORDER BY b) FILTER (WHERE c)",
         "WITH RECURSIVE r (n) AS (VALUES (1) UNION TABLE r) SELECT FROM r LIMIT 1 FOR UPDATE OF r",
+        "WITH RECURSIVE a AS (TABLE b) SEARCH DEPTH FIRST BY n SET s, b AS (SELECT) TABLE a",
+        "WITH RECURSIVE a AS (TABLE a) CYCLE n, m SET c TO 1 DEFAULT 0 USING p TABLE a",
         "SELECT FROM ((SELECT) a LEFT JOIN f(1) WITH ORDINALITY b USING (c)) WHERE d NOT IN (1, 2)",
         "INSERT INTO t (a) VALUES (DEFAULT) ON CONFLICT (a) DO UPDATE SET (b) = ROW(1) RETURNING *",
         "UPDATE t SET a[1] = 2 FROM u WHERE a BETWEEN 1 AND 2; DELETE FROM ONLY t USING u",

@@ -1,0 +1,144 @@
+//! COPY FROM.
+
+use quorate_sql_parser::ast::{self, Overriding};
+use quorate_sql_plan::expr::{Expr, Op, Var};
+use quorate_sql_plan::tree::{Action, Definition, Kind, Limit, Node};
+use quorate_sql_plan::{Command, Plan};
+use quorate_sql_schema::{Operation, Privileges, Relation, TriggerTiming};
+use quorate_sql_types::{CastContext, Result, SqlError, Type};
+
+use crate::names::{Clause, Entry, relation_columns};
+use crate::target::Target;
+use crate::trigger::has_row_trigger;
+use crate::{Binder, Parameters, Reach, Rows, Scope, error};
+
+/// What decides the plan of a COPY FROM.
+#[derive(Clone, Copy)]
+pub struct CopyFrom<'a> {
+    /// The table.
+    pub table: &'a ast::QualifiedName,
+    /// Empty for all columns that are not generated.
+    pub columns: &'a [ast::Identifier],
+    /// WHERE.
+    pub filter: Option<&'a ast::Expr>,
+    /// Whether each row ends with a boolean for each field, which asks for the column's default.
+    pub marks_defaults: bool,
+}
+
+/// COPY must supply the columns of the result. Fails like [`plan`](crate::plan()).
+pub fn plan_copy_from(copy: CopyFrom<'_>, scope: &Scope<'_>) -> Result<Plan> {
+    let mut binder = Binder::new(scope, Parameters::None);
+    let rows = binder.copy_from(copy)?;
+    Ok(Plan {
+        command: Command::Insert,
+        returns_rows: false,
+        ..binder.finish(rows, scope.catalog)?
+    })
+}
+
+impl<'a> Binder<'a> {
+    fn copy_from(&mut self, copy: CopyFrom<'_>) -> Result<Rows<'a>> {
+        let target = &self.copy_target(copy.table)?;
+        let (base, places) = (target.base.columns(), copied_places(target, copy.columns)?);
+        let vars = self.plan.new_vars(places.len() * (1 + usize::from(copy.marks_defaults)));
+        let mut marks = vars.iter().skip(places.len());
+        let (mut columns, mut values) = (Vec::new(), vec![None; base.len()]);
+        for (place, var) in places.into_iter().zip(vars.iter()) {
+            self.need_at(target, place, Privileges::INSERT);
+            columns.extend(relation_columns(
+                target.base.oid(),
+                &base[place..=place],
+                [var].into_iter(),
+                None,
+            ));
+            let ty = base[place].ty;
+            let mut value =
+                self.guarded(Expr::var(var, ty), CastContext::Assignment, Reach::Nested)?;
+            if let Some(mark) = marks.next() {
+                let choice =
+                    vec![Expr::var(mark, Type::BOOL), self.default_of(&base[place])?, value];
+                value = Expr::new(Op::Case, choice, ty);
+            }
+            values[place] = Some(value);
+        }
+        let mut values = self.with_defaults(target, values, Some(Overriding::System))?;
+        let mut node = Node::leaf(Kind::Fed(vars));
+        if let Some(filter) = copy.filter {
+            node = self.filter_copied(node, target, &mut values, filter)?;
+        }
+        let change = self.checked_change(target, Action::Insert(values, None))?;
+        Ok(Rows { node: node.then(Kind::Change(change)), columns, first_var: Var(0) })
+    }
+
+    fn copy_target(&mut self, name: &ast::QualifiedName) -> Result<Target<'a>> {
+        let relation = self.find_relation(name)?.relation;
+        if matches!(relation, Relation::View(_))
+            && !has_row_trigger(relation, TriggerTiming::InsteadOf, Operation::Insert)
+        {
+            return Err(error!(WRONG_OBJECT_TYPE, 0, "cannot copy to view \"{}\"", name.name)
+                .with_hint("To enable copying to a view, provide an INSTEAD OF INSERT trigger."));
+        }
+        let target = self.target(name, None, &[Operation::Insert])?;
+        if self.secured(target.mention)?.is_some() {
+            let refusal =
+                error!(FEATURE_NOT_SUPPORTED, 0, "COPY FROM not supported with row-level security");
+            self.plan.refusal = Some(refusal.with_hint("Use INSERT statements instead."));
+        }
+        Ok(target)
+    }
+
+    /// WHERE sees the whole row with its defaults, so the values become variables.
+    fn filter_copied(
+        &mut self,
+        input: Node,
+        target: &Target<'a>,
+        values: &mut [Expr],
+        filter: &ast::Expr,
+    ) -> Result<Node> {
+        self.open_level(Clause::OfRow("COPY FROM WHERE conditions"));
+        let (base, row) =
+            (target.base, Vec::from_iter(values.iter_mut().map(|value| self.extract(value))));
+        let columns =
+            relation_columns(base.oid(), base.columns(), row.iter().map(|field| field.var), None);
+        self.level().entries.push(
+            Entry { columns, row_type: base.row_type(), ..Entry::default() }.renamed(base.name()),
+        );
+        let condition = self.condition(filter, "WHERE")?;
+        for (column, Definition { var, .. }) in base.columns().iter().zip(&row) {
+            if column.generation.is_some() && condition.reads(&|read| read == *var) {
+                return Err(generated_column(&column.name));
+            }
+        }
+        // No condition moves below a limit. So a rejected row still draws from sequences, and must
+        // still suit its domains.
+        let all = Limit { offset: Expr::default(), count: Expr::default(), ties: Vec::new() };
+        Ok(input
+            .then(Kind::Compute(row))
+            .then(Kind::Limit(all.into()))
+            .then(Kind::Filter(vec![condition])))
+    }
+}
+
+fn copied_places(target: &Target<'_>, named: &[ast::Identifier]) -> Result<Vec<usize>> {
+    let is_generated = |place: usize| target.columns()[place].generation.is_some();
+    let mut places = Vec::new();
+    for ast::Identifier { name, .. } in named {
+        let place = target.place_of(name, 0)?;
+        if is_generated(place) {
+            return Err(generated_column(name));
+        }
+        if places.contains(&place) {
+            return Err(error!(DUPLICATE_COLUMN, 0, "column \"{name}\" specified more than once"));
+        }
+        places.push(place);
+    }
+    if named.is_empty() {
+        places.extend((0..target.columns().len()).filter(|&place| !is_generated(place)));
+    }
+    Ok(places)
+}
+
+fn generated_column(name: &str) -> SqlError {
+    error!(INVALID_COLUMN_REFERENCE, 0, "column \"{name}\" is a generated column")
+        .with_detail("Generated columns cannot be used in COPY.")
+}
