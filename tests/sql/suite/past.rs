@@ -268,6 +268,58 @@ async fn a_feed_needs_the_right_from_just_before_each_change() {
 }
 
 #[tokio::test]
+async fn history_shows_no_row_that_a_policy_has_hidden_since() {
+    let enable = "ALTER TABLE s.t ENABLE ROW LEVEL SECURITY";
+    let disable = "ALTER TABLE s.t DISABLE ROW LEVEL SECURITY";
+    let open = "CREATE POLICY p ON s.t USING (id = 1)";
+    let narrow = "CREATE POLICY q ON s.t AS RESTRICTIVE USING (false)";
+    // The visible rows at that moment, and in its snapshot.
+    let stories: [(&[&str], &[&str], _); _] = [
+        (&[GRANT, enable, open], &["ALTER POLICY p ON s.t RENAME TO q"], ["1", "1"]),
+        (&[GRANT, enable], &[open], ["0", REFUSED]),
+        (&[GRANT, enable], &[disable], ["0", REFUSED]),
+        (&[GRANT, enable, open], &[narrow], [REFUSED, "0"]),
+        (&[GRANT], &[enable, disable], [REFUSED; 2]),
+        (&[GRANT, enable], &["ALTER ROLE app BYPASSRLS"], [REFUSED; 2]),
+        (&[GRANT, enable, "CREATE POLICY p ON s.t TO team USING (true)"], &[JOIN], [REFUSED; 2]),
+        (
+            &[GRANT, enable, "CREATE POLICY p ON s.t USING (EXISTS (TABLE pg_am))"],
+            &[],
+            [REFUSED; 2],
+        ),
+        (&[GRANT], &[&format!("{enable}; {DROP}")], [REFUSED, "42P01"]),
+    ];
+    let scene = &mut Scene::open(1).await;
+    for (before, after, expected) in stories {
+        let (at, count) = (scene.play(before, after).await, "SELECT count(*) FROM s.t");
+        let queries = [read_at(at, count), imported(at, count).replace("; END", "")];
+        for (sql, expected) in queries.into_iter().zip(expected) {
+            if matches!(expected, "0" | "1") {
+                assert_eq!(
+                    rows(&mut scene.log_in().await, &sql).await,
+                    [expected],
+                    "{after:?} {sql}"
+                );
+            } else {
+                scene.expect(expected, &[sql], [before, after]).await;
+            }
+        }
+        scene.expect(REFUSED, &[feed(at)], [before, after]).await;
+        scene.clear().await;
+    }
+
+    scene.play(&[GRANT], &[]).await;
+    let app = &mut scene.log_in().await;
+    rows(
+        app,
+        "BEGIN; DECLARE f CURSOR FOR SELECT FROM quorate.feed('s.t', progress => '1 h'); FETCH f",
+    )
+    .await;
+    rows(&mut scene.administrator, &format!("UPDATE s.t SET secret = 'a'; {enable}")).await;
+    assert_eq!(code(app.query("FETCH f").await), REFUSED);
+}
+
+#[tokio::test]
 async fn other_paths_to_the_past_keep_the_rule() {
     let scene = &mut Scene::open(1).await;
     let view = "CREATE MATERIALIZED VIEW s.m AS TABLE s.t; GRANT SELECT, MAINTAIN ON s.m TO app";

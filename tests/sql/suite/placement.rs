@@ -101,6 +101,20 @@ async fn an_emptied_catalog_repeats_no_storage_or_row_id() {
 }
 
 #[tokio::test]
+async fn row_security_hides_the_borders_of_ranges() {
+    let cluster = crate::start(1, &[]).await;
+    let session = &mut cluster.connect(0).await;
+    rows(session, "ALTER SYSTEM SET quorate.range_max_bytes = '16kB'").await;
+    rows(session, "CREATE TABLE t AS SELECT repeat('x', 1000) FROM generate_series(1, 40)").await;
+    let shown = "SELECT bool_or(start_key || end_key ~ '/t/[0-9]') FROM quorate.ranges";
+    rows(session, "SET ROLE pg_read_all_data").await;
+    becomes(session, shown, "t").await;
+    rows(session, "RESET ROLE; ALTER TABLE t ENABLE ROW LEVEL SECURITY").await;
+    rows(session, "SET ROLE pg_read_all_data").await;
+    becomes(session, shown, "f").await;
+}
+
+#[tokio::test]
 async fn a_node_that_has_left_loses_its_locks_and_temporary_tables() {
     let mut cluster = start(4, &[]).await;
     let (session, leaving) = (&mut cluster.connect(0).await, &mut cluster.connect(3).await);

@@ -104,6 +104,22 @@ async fn a_slot_needs_the_attribute_and_has_one_user() {
 }
 
 #[tokio::test]
+async fn row_security_stops_a_stream_until_its_role_is_exempt() {
+    let cluster = start(1, &[]).await;
+    let (port, session) = (cluster.nodes[0].port, &mut cluster.connect(0).await);
+    for sql in [SCHEMA, "CREATE USER app REPLICATION PASSWORD 'secret'", CREATE] {
+        rows(session, sql).await;
+    }
+    let mut consumer = Consumer::connect_as(port, "app").await.unwrap();
+    consumer.start("p").await.unwrap();
+    rows(session, "ALTER TABLE t ENABLE ROW LEVEL SECURITY; INSERT INTO t VALUES (1)").await;
+    assert_eq!(code(consumer.connection.answer().await), "42501");
+    rows(session, "ALTER USER app BYPASSRLS").await;
+    consumer.start("p").await.unwrap();
+    assert_eq!(consumer.transaction().await[1..], ["I N(1)"]);
+}
+
+#[tokio::test]
 async fn the_stream_begins_where_the_snapshot_ends() {
     let cluster = start(1, &[]).await;
     let (session, mut consumer) =
