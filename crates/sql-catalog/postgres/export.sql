@@ -15,7 +15,12 @@ GROUP BY c.oid ORDER BY 2, 3 \g tables.txt
 
 SELECT word, catcode, barelabel FROM pg_get_keywords() \g keywords.txt
 
-SELECT lower(name) FROM pg_settings ORDER BY 1 \g settings.txt
+-- Defaults that name PostgreSQL's files are left out.
+SELECT name, context, vartype, unit, min_val, max_val, array_to_string(enumvals, ','),
+    CASE WHEN vartype <> 'string' OR name !~ 'file|director' THEN boot_val END, category
+FROM pg_settings ORDER BY lower(name) COLLATE "C" \g settings.txt
+
+SELECT abbrev, is_dst FROM pg_timezone_abbrevs_abbrevs() ORDER BY 1 \g abbreviations.txt
 
 -- The names of operators can contain `|`.
 \pset fieldsep ':'

@@ -21,11 +21,6 @@ static TABLES: LazyLock<Vec<VirtualTable>> = LazyLock::new(|| {
     lines.map(|line| table(line).expect("the export is valid")).collect()
 });
 
-/// Whether PostgreSQL has a setting of this name.
-pub fn is_postgres_setting(name: &str) -> bool {
-    include_str!("../postgres/settings.txt").lines().any(|known| known.eq_ignore_ascii_case(name))
-}
-
 fn table(line: &str) -> Option<VirtualTable> {
     let [oid, schema, name, kind, access, columns] = line.split('|').collect::<Vec<_>>()[..] else {
         return None;

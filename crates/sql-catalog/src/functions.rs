@@ -97,6 +97,7 @@ impl Viewer<'_> {
             F::FunctionResult => self.function_result(oid).into(),
             F::HasPrivilege(subject) => self.has_privilege(subject, values)?.into(),
             F::IndexDefinition => self.index_definition(oid, number.unwrap_or(0), style)?.into(),
+            F::Inquiry(inquiry) => self.inquire(inquiry, values)?,
             F::IsOtherTemporarySchema => self.is_foreign_temporary(oid).into(),
             F::IsPublishable => {
                 let table = self.catalog.table(oid);
@@ -131,6 +132,9 @@ impl Viewer<'_> {
 
     /// `to_regclass` and the like return NULL for a missing object.
     fn find_oid(self, ty: Type, text: &str) -> Result<Value> {
+        if text.trim().is_empty() {
+            return Ok(Value::Null);
+        }
         match text.parse().or_else(|_| self.object_oid(ty, text)) {
             Err(error)
                 if matches!(
@@ -146,6 +150,9 @@ impl Viewer<'_> {
 
     /// The function `to_regtypemod`.
     fn type_modifier(self, text: &str) -> Result<Value> {
+        if text.trim().is_empty() {
+            return Ok(Value::Null);
+        }
         let name = parse_type_name(text)?;
         match resolve_type(&name, &self.scope()) {
             // PostgreSQL has this type. Only its modifiers have a meaning that we lack.
@@ -212,6 +219,9 @@ impl Viewer<'_> {
                     .chain(table.secondary_indexes().iter().map(|it| it.storage)),
             )
         };
+        if measure == Measure::Tablespace {
+            return self.tablespace_storages(&arguments[0]).map(Some);
+        }
         let oid = self.subject_oid(Subject::Database, &arguments[0])?;
         if measure == Measure::Database {
             if !self.rights().acts_as(oids::READ_ALL_STATS) {

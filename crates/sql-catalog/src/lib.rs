@@ -4,10 +4,12 @@
 mod definitions;
 mod fixed;
 mod functions;
+mod inquiries;
 mod names;
 mod objects;
 mod pg;
 mod privileges;
+mod settings;
 mod sink;
 mod sources;
 mod standard;
@@ -15,7 +17,8 @@ mod standard;
 use quorate_sql_schema::{Catalog, Domain, Enum, Relation, Rights, Schema, SearchPath, oids};
 use quorate_sql_types::{FormatContext, Oid};
 
-pub use fixed::{is_postgres_setting, virtual_tables};
+pub use fixed::virtual_tables;
+pub use settings::PostgresSetting;
 pub use sink::{Cell, Sink};
 
 /// The catalog as one session sees it. The objects of other databases are hidden.

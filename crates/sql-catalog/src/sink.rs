@@ -49,6 +49,18 @@ impl<'a> Sink<'a> {
         Some(&mut self.open_row()[position])
     }
 
+    /// Sets these numeric columns of the next row to zero.
+    pub fn fill_zeros(&mut self, is_zero: impl Fn(&str) -> bool) {
+        self.open_row();
+        for &(_, position) in self.wanted.iter().filter(|(name, _)| is_zero(name)) {
+            match self.scan.table.columns[position].ty {
+                Type::FLOAT8 => self.row[position] = Value::Float8(0.0),
+                ty if ty.is_integer() => self.row[position] = Value::Int(0),
+                _ => {}
+            }
+        }
+    }
+
     /// Keeps the row if it has the values that the scan asks for.
     pub fn end_row(&mut self) {
         work::spend(8 + self.wanted.len());
@@ -65,7 +77,7 @@ impl<'a> Sink<'a> {
     }
 
     /// The only value of this column that the scan asks for.
-    pub(crate) fn sought(&self, name: &str) -> Option<&'a Value> {
+    pub fn sought(&self, name: &str) -> Option<&'a Value> {
         let is_named = |position: usize| {
             self.scan.table.columns.get(position).is_some_and(|it| it.name == name)
         };

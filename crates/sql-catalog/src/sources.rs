@@ -8,7 +8,7 @@ use quorate_sql_types::{Result, SqlError, Value};
 
 use crate::pg::{
     aggregates, cluster, collations, columns, comments, constraints, dependencies, publications,
-    relations, roles, types,
+    relations, roles, server, types,
 };
 use crate::{Sink, Viewer, fixed, standard};
 
@@ -59,15 +59,12 @@ fn source(table: &str) -> Option<Source> {
         "pg_tables" | "pg_views" | "pg_matviews" | "pg_indexes" => Relations(relations::summary),
         "pg_sequence" | "pg_sequences" => Relations(relations::sequence),
         "pg_rewrite" => Relations(relations::rule),
-        "pg_stat_all_tables"
-        | "pg_stat_user_tables"
-        | "pg_statio_all_tables"
-        | "pg_statio_user_tables" => Tables(relations::table_statistics),
         "pg_attribute" => Relations(columns::attributes),
         "pg_attrdef" => Relations(columns::defaults),
         "pg_index" => Tables(constraints::indexes),
         "pg_constraint" => Constraints(constraints::constraints, constraints::of_domain),
         "pg_depend" => Whole(dependencies::all),
+        "pg_shdepend" => Whole(dependencies::on_roles),
         "pg_description" | "pg_shdescription" => Whole(comments::descriptions),
         "pg_policy" => Tables(crate::pg::policies::policies),
         "pg_policies" => Tables(crate::pg::policies::summary),
@@ -86,11 +83,15 @@ fn source(table: &str) -> Option<Source> {
         "pg_ts_dict" => Whole(crate::pg::search::dictionaries),
         "pg_ts_parser" => Whole(crate::pg::search::parsers),
         "pg_ts_template" => Whole(crate::pg::search::templates),
-        "collations" => Whole(collations::standard_collations),
+        "collations" | "collation_character_set_applicability" => {
+            Whole(collations::standard_collations)
+        }
         "pg_database" => Whole(cluster::databases),
         "pg_namespace" => Whole(cluster::schemas),
         "pg_extension" => Whole(cluster::extensions),
-        "pg_available_extensions" => Whole(cluster::available_extensions),
+        "pg_available_extensions" | "pg_available_extension_versions" => {
+            Whole(cluster::available_extensions)
+        }
         "pg_db_role_setting" => Whole(cluster::session_defaults),
         "pg_authid" | "pg_roles" => Whole(roles::roles),
         "pg_shadow" | "pg_user" => Whole(roles::users),
@@ -104,7 +105,36 @@ fn source(table: &str) -> Option<Source> {
         "pg_opclass" => Whole(crate::pg::operator_classes::classes),
         "pg_opfamily" => Whole(crate::pg::operator_classes::families),
         "pg_trigger" => Relations(crate::pg::triggers::triggers),
-        _ => return standard_source(table),
+        _ => return server_source(table).or_else(|| standard_source(table)),
+    })
+}
+
+/// These list PostgreSQL's files, memory, processes and foreign data, or its stored catalog.
+const ABSENT: &str = "pg_aios pg_backend_memory_contexts pg_config pg_file_settings pg_hba_file_rules \
+    pg_ident_file_mappings pg_shmem_allocations pg_shmem_allocations_numa pg_stat_io \
+    pg_stat_progress_basebackup pg_stat_progress_cluster pg_stat_progress_vacuum \
+    pg_stat_slru pg_stat_subscription_stats pg_stat_sys_indexes pg_stat_sys_tables \
+    pg_stat_xact_sys_tables pg_stat_xact_user_functions pg_statio_sys_indexes \
+    pg_statio_sys_sequences pg_statio_sys_tables pg_stats_ext_exprs \
+    foreign_data_wrapper_options foreign_server_options foreign_table_options transforms \
+    user_mapping_options";
+
+fn server_source(table: &str) -> Option<Source> {
+    use Source::{Relations, Whole};
+    Some(match table {
+        "pg_stat_archiver"
+        | "pg_stat_bgwriter"
+        | "pg_stat_checkpointer"
+        | "pg_stat_recovery_prefetch" => Whole(server::absent_process),
+        // Raft's log has other units, so the figures are NULL.
+        "pg_stat_wal" => Whole(|_, out| out.end_row()),
+        "pg_stat_database_conflicts" => Whole(server::recovery_conflicts),
+        "pg_timezone_abbrevs" => Whole(server::zone_abbreviations),
+        "pg_timezone_names" => Whole(server::time_zones),
+        "pg_wait_events" => Whole(server::wait_events),
+        _ if ABSENT.split(' ').any(|absent| absent == table) => Whole(|_, _| {}),
+        _ if table.starts_with("pg_statio_") => Relations(server::blocks),
+        _ => return None,
     })
 }
 
@@ -127,7 +157,15 @@ fn standard_source(table: &str) -> Option<Source> {
         "schemata" => Whole(standard::schemata),
         "character_sets" | "information_schema_catalog_name" => Whole(standard::database),
         "enabled_roles" => Whole(standard::enabled_roles),
-        "applicable_roles" => Whole(standard::applicable_roles),
+        "applicable_roles" | "administrable_role_authorizations" => {
+            Whole(standard::applicable_roles)
+        }
+        "usage_privileges" | "role_usage_grants" => Whole(standard::usage_privileges),
+        "udt_privileges" | "role_udt_grants" => Relations(standard::row_type_privileges),
+        "data_type_privileges" => Whole(standard::usage::type_descriptors),
+        "column_column_usage" => Relations(standard::usage::generated_columns),
+        "column_udt_usage" => Relations(standard::usage::column_types),
+        "view_column_usage" => Relations(standard::usage::view_columns),
         "tables" => Relations(standard::table),
         "views" => Relations(standard::view),
         "view_table_usage" => Relations(standard::view_tables),
@@ -165,6 +203,10 @@ pub(crate) fn indexes(table: &str) -> &'static [(&'static str, Key)] {
         }
         "pg_depend" => &[("refobjid", Needed)],
         "pg_description" | "pg_shdescription" => &[("objoid", Oid)],
+        "pg_stat_all_tables" | "pg_stat_user_tables" => &[("relid", Oid), ("relname", Name)],
+        "pg_stat_all_indexes" | "pg_stat_user_indexes" => {
+            &[("indexrelid", Oid), ("relid", Oid), ("relname", Name)]
+        }
         "pg_sequence" => &[("seqrelid", Oid)],
         "pg_rewrite" => &[("ev_class", Oid)],
         "pg_enum" => &[("enumtypid", Oid)],

@@ -1,9 +1,11 @@
 //! The functions that wait: sequences, `pg_sleep`, and the session's.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_sql_functions::{CatalogFunction, Effect, Subject};
+use quorate_sql_functions::{CatalogFunction, Effect, Fact, Function, Subject};
+use quorate_sql_schema::{Column, VirtualScan, VirtualTable, oids};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
 
 use crate::run::Run;
@@ -41,6 +43,47 @@ impl Run<'_> {
             .ok_or_else(|| not_yet_defined(&format!("currval of sequence \"{name}\"")))
     }
 
+    async fn sleep(&mut self, seconds: f64) -> Result<Value> {
+        let duration = Duration::try_from_secs_f64(seconds.clamp(0.0, SLEEP_SECONDS_MAX));
+        self.host.sleep(duration.unwrap_or_default()).await.map(|()| Value::void())
+    }
+
+    /// Runs a function that has a [view](Function::view). Views fill their columns by name.
+    pub(crate) async fn view_records(
+        &mut self,
+        function: &Function,
+        mut arguments: Vec<Value>,
+    ) -> Result<Vec<Value>> {
+        let outputs = function.columns();
+        let table = &VirtualTable {
+            oid: 0,
+            schema: oids::PG_CATALOG,
+            name: function.view().unwrap_or_default().into(),
+            columns: (1..)
+                .zip(&outputs)
+                .map(|(id, &(name, ty))| Column::new(id, name, ty))
+                .collect(),
+            is_view: true,
+            reader: oids::PUBLIC,
+            indexed: Vec::new(),
+        };
+        let process_id = arguments.pop().filter(|value| !value.is_null());
+        let equal =
+            Vec::from_iter(outputs.iter().position(|(name, _)| *name == "pid").zip(process_id));
+        let columns = Vec::from_iter(0..outputs.len());
+        let rows = self
+            .host
+            .virtual_rows(VirtualScan { table, equal: &equal, columns: &columns }, self.storage)
+            .await?;
+        let (names, types): (Vec<_>, Vec<_>) =
+            outputs.into_iter().map(|(name, ty)| (String::from(name), ty)).unzip();
+        let (names, types) = (Arc::<[String]>::from(names), Arc::<[Type]>::from(types));
+        Ok(rows
+            .into_iter()
+            .map(|row| Value::named_record(names.clone(), types.clone(), row))
+            .collect())
+    }
+
     pub(crate) async fn effect(&mut self, effect: Effect, arguments: Vec<Value>) -> Result<Value> {
         self.pace().await;
         match (effect, &arguments[..]) {
@@ -68,9 +111,13 @@ impl Run<'_> {
                     last.filter(|it| self.host.object_name(Type::REGCLASS, *it).is_some());
                 self.current_value(existing.ok_or_else(|| not_yet_defined("lastval"))?)
             }
-            (Effect::Sleep, &[Value::Float8(seconds)]) => {
-                let duration = Duration::try_from_secs_f64(seconds.clamp(0.0, SLEEP_SECONDS_MAX));
-                self.host.sleep(duration.unwrap_or_default()).await.map(|()| Value::void())
+            (Effect::Sleep, &[Value::Float8(seconds)]) => self.sleep(seconds).await,
+            (Effect::Sleep, &[Value::Interval(time)]) => self.sleep(time.span() as f64 / 1e6).await,
+            (Effect::Sleep, &[Value::TimestampTz(end)]) => {
+                let Value::TimestampTz(now) = self.host.fact(Fact::ClockTime)? else {
+                    return Err(SqlError::internal("the clock has no time"));
+                };
+                self.sleep(end.0.saturating_sub(now.0) as f64 / 1e6).await
             }
             (Effect::Session(function), _) => {
                 self.host.session_function(function, &arguments, self.storage).await

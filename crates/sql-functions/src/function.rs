@@ -122,10 +122,15 @@ impl Function {
             | Body::Scalar(_)
             | Body::Catalog(_) => FunctionKind::Scalar,
             Body::Aggregate(_) => FunctionKind::Aggregate,
-            Body::Set(_) | Body::Feed => FunctionKind::SetReturning,
+            Body::Set(_) | Body::Feed | Body::View(_) => FunctionKind::SetReturning,
             Body::Window(function) => FunctionKind::Window(function),
             Body::Effect(effect) => FunctionKind::Effect(effect),
         }
+    }
+
+    /// The view whose rows it returns, with its own choice of columns. An argument selects a `pid`.
+    pub fn view(&self) -> Option<&'static str> {
+        if let Body::View(name) = self.body() { Some(name) } else { None }
     }
 
     /// Whether the session supplies its rows, which may never end.

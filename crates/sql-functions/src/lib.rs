@@ -39,6 +39,8 @@ pub use hosted::catalog::{CatalogFunction, Searched, Subject, TypeSize};
 pub use hosted::effect::{
     AdvisoryAction, AdvisoryMode, Effect, Measure, SessionFunction, SlotAction,
 };
+pub use hosted::inquiry::Inquiry;
+pub use hosted::monitoring::CounterScope;
 pub use hosted::window::WindowFunction;
 pub use index_test::IndexTest;
 pub use json::path::{check_patterns, has_datetime_template};

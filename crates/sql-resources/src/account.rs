@@ -46,6 +46,10 @@ struct Holdings {
     memory: Holding,
     files: Holding,
     file_bytes: AtomicU64,
+    file_bytes_max: AtomicU64,
+    /// Since the last call of [`Share::take_spilled`].
+    new_files: AtomicU64,
+    new_file_bytes: AtomicU64,
     may_rest: AtomicBool,
 }
 
@@ -69,6 +73,9 @@ impl Account {
             memory: Holding::default(),
             files: Holding::default(),
             file_bytes: AtomicU64::new(0),
+            file_bytes_max: AtomicU64::new(u64::MAX),
+            new_files: AtomicU64::new(0),
+            new_file_bytes: AtomicU64::new(0),
             may_rest: AtomicBool::new(false),
         }))
     }
@@ -96,7 +103,30 @@ impl Drop for MayRest {
     }
 }
 
+/// What a session has written to temporary files.
+#[derive(Clone, Copy)]
+pub struct Spilled {
+    /// The files that it has created.
+    pub files: u64,
+    /// The bytes that it has appended.
+    pub bytes: u64,
+}
+
 impl Share {
+    /// Follows `temp_file_limit`.
+    pub fn limit_files(&self, bytes_max: Option<u64>) {
+        self.0.file_bytes_max.store(bytes_max.unwrap_or(u64::MAX), Relaxed);
+    }
+
+    /// What it has written since the last call.
+    pub fn take_spilled(&self) -> Option<Spilled> {
+        let Holdings { new_files, new_file_bytes, .. } = &*self.0;
+        (new_file_bytes.load(Relaxed) > 0).then(|| Spilled {
+            files: new_files.swap(0, Relaxed),
+            bytes: new_file_bytes.swap(0, Relaxed),
+        })
+    }
+
     /// The memory that the session holds.
     pub fn bytes(&self) -> usize {
         self.0.memory.amount()
@@ -153,6 +183,7 @@ impl Share {
         let file = totals.storage.create_file()?;
         totals.files.take(files, 1);
         totals.files_created.fetch_add(1, Relaxed);
+        self.0.new_files.fetch_add(1, Relaxed);
         Ok(CountedFile { file, share: self.clone(), bytes: 0, checked_bytes: 0 })
     }
 }
@@ -169,12 +200,18 @@ pub(crate) struct CountedFile {
 impl CountedFile {
     /// Fails before it writes if the disk has no room for the session.
     pub(crate) fn make_room(&mut self, bytes: usize) -> Result<()> {
+        let Holdings { totals, file_bytes, file_bytes_max, .. } = &*self.share.0;
+        let (own_bytes, limit) =
+            (file_bytes.load(Relaxed) + bytes as u64, file_bytes_max.load(Relaxed));
+        if own_bytes > limit {
+            let message =
+                format!("temporary file size exceeds \"temp_file_limit\" ({}kB)", limit >> 10);
+            return Err(SqlError::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, message));
+        }
         let end = self.bytes + bytes as u64;
         if end <= self.checked_bytes {
             return Ok(());
         }
-        let Holdings { totals, file_bytes, .. } = &*self.share.0;
-        let own_bytes = file_bytes.load(Relaxed) + bytes as u64;
         if own_bytes / FILE_BYTES_PER_SPARE_BYTE >= totals.storage.spare_bytes() {
             let message = "cannot use a temporary file in the data directory: no storage space";
             let detail = format!("The temporary files of this session need {own_bytes} bytes.");
@@ -187,6 +224,7 @@ impl CountedFile {
     pub(crate) fn append(&mut self, bytes: &[u8]) -> Result<()> {
         self.bytes += bytes.len() as u64;
         self.share.0.file_bytes.fetch_add(bytes.len() as u64, Relaxed);
+        self.share.0.new_file_bytes.fetch_add(bytes.len() as u64, Relaxed);
         self.file.append(bytes)
     }
 

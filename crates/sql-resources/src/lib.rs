@@ -7,7 +7,7 @@ mod reservation;
 mod spill;
 mod storage;
 
-pub use account::{Account, Budget, MayRest, Share};
+pub use account::{Account, Budget, MayRest, Share, Spilled};
 pub use pool::Need;
 pub use reservation::{BATCH_BYTES_MAX, Reservation, row_size};
 pub use spill::{SpillFile, SpillReader};

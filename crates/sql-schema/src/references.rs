@@ -360,6 +360,7 @@ impl<'a> Walk<'a> {
             included: _, name: _, kind: _, deferral: _, method: _, options: _, storage: _,
             valid_from: _, state: _, is_readable: _, says_nulls_not_distinct: _,
         } = index;
+        let has_only_expressions = used.is_empty();
         used.extend_from_slice(reads);
         self.renumber([&mut *oid]);
         if let Some(constraint) = constraint {
@@ -368,6 +369,9 @@ impl<'a> Walk<'a> {
         } else {
             self.at.part = Part::Index(*oid);
             self.needs_columns(self.at.object, &used, Automatic);
+            if has_only_expressions {
+                self.needs(Address::of(self.at.object), Automatic);
+            }
         }
         self.key_columns(columns);
         predicate.iter_mut().for_each(|sql| self.sql(sql));

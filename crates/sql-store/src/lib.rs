@@ -47,9 +47,10 @@ pub use schema::Claim;
 pub use sequences::Position;
 pub use services::{IndexProgram, PlainFormat, Services};
 pub use sessions::{
-    Activity, ClusterEvent, Connection, Contention, Effect, LockReport, LockTarget, Permit,
-    Recorded, ResourceUse, SessionReport, SessionState, Signal, StatementKey, StatementTotals,
-    Traffic, Visitor,
+    Activity, ClusterEvent, Connection, Contention, DatabaseUsage, Effect, Encryption, Ending,
+    LockReport, LockTarget, Permit, Recorded, RelationUsage, ResourceUse, SessionDetails,
+    SessionReport, SessionState, Signal, StateTimes, StatementKey, StatementTotals, Traffic, Usage,
+    UsageReset, Visitor,
 };
 pub use slots::{
     Lsn, SLOTS_MAX, Slot, SlotFigures, SlotLoss, SlotOptions, SlotProgress, SlotUse, Slots,

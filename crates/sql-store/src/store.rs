@@ -17,7 +17,9 @@ use crate::past::PastCatalog;
 use crate::rows::Programs;
 use crate::schema::Member;
 use crate::sequences::Counters;
-use crate::sessions::{ClusterEvent, History, Recent, ResourceUse, Sessions, Statements};
+use crate::sessions::{
+    ClusterEvent, History, NodeUsage, Recent, ResourceUse, Sessions, Statements,
+};
 use crate::slots::SlotState;
 use crate::statistics::{Growth, SampleCache};
 use crate::{Services, SqlTransaction};
@@ -40,6 +42,7 @@ impl Store {
         let shared = Arc::new(Shared {
             recovered: node.roster().recovered,
             traffic: Mutex::default(),
+            usage: Mutex::default(),
             resources: Mutex::default(),
             cluster_events: Mutex::default(),
             on_nudge: OnceLock::new(),
@@ -116,6 +119,7 @@ pub(crate) struct Shared {
     pub(crate) sessions: Mutex<Sessions>,
     pub(crate) statements: Mutex<Statements>,
     pub(crate) traffic: Mutex<History>,
+    pub(crate) usage: Mutex<NodeUsage>,
     pub(crate) resources: Mutex<Recent<ResourceUse>>,
     pub(crate) cluster_events: Mutex<Recent<ClusterEvent>>,
     pub(crate) tickets: Mutex<Tickets>,

@@ -210,6 +210,11 @@ impl SqlTransaction {
         self.user = user;
     }
 
+    /// Whether it has changed rows or the catalog, or has locked a table for DDL.
+    pub fn has_written(&self) -> bool {
+        !self.written.is_empty() || self.draft.change_count() > 0 || self.locks.has_strong()
+    }
+
     /// Whether it has left the table with more rows than it found.
     pub fn has_added_rows(&self, table: &Table) -> bool {
         self.written.get(&table.storage).is_some_and(|written| written.rows > 0)

@@ -10,6 +10,7 @@ use quorate_sql_schema::Relation;
 use crate::MESSAGES;
 use crate::errors::{Attempt, Fault};
 use crate::format::{keys, record};
+use crate::sessions::lock;
 use crate::store::Shared;
 
 /// Milliseconds between two rounds of each task.
@@ -46,6 +47,7 @@ impl Shared {
         }));
         state.growth.retain(|storage| used.contains(&storage));
         state.counters.retain(|storage| used.contains(&storage));
+        lock(&self.usage).forget_dropped(&state.catalog);
     }
 
     /// Runs on the node that collects old versions. Collection has resolved every intent from before

@@ -190,6 +190,8 @@ impl Server {
         let key = Vec::from_iter(rand::random_iter().take(key_bytes));
         (login.client, login.server) = (socket.peer_addr().ok(), socket.local_addr().ok());
         login.cancel_hash = Some(hash(&key));
+        login.offers_tls = self.settings.tls.is_some();
+        login.encryption = startup::encryption(&visitor.connection.stream);
         let reserved = if service.is_superuser(&login.user) { RESERVED_SESSIONS } else { 0 };
         let registration =
             self.sessions.register(socket, self.settings.connections_max + reserved)?;

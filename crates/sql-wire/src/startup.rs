@@ -7,7 +7,7 @@ use pgwire::messages::cancel::CancelRequest;
 use pgwire::messages::startup::{NegotiateProtocolVersion, Startup};
 use quorate_net::socket::Socket;
 use quorate_net::tls::{Accepted, HANDSHAKE_RECORD, ProtocolServer, Stream};
-use quorate_sql::Login;
+use quorate_sql::{Encryption, Login};
 use quorate_sql_types::text::{from_utf8, parse_bool};
 use quorate_sql_types::{Result, SqlError, SqlState, truncate_name};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
@@ -75,6 +75,15 @@ async fn accept(tls: &ProtocolServer, socket: Socket) -> Result<Accepted> {
 async fn encrypted(Accepted { mut stream, certificate, .. }: Accepted) -> Result<Opened> {
     let packet = read_packet(&mut stream).await?;
     Ok(Opened { stream, certificate: Some(certificate), packet })
+}
+
+/// For `pg_stat_ssl`.
+pub(crate) fn encryption(stream: &Stream) -> Option<Encryption> {
+    let Stream::Tls(stream) = stream else { return None };
+    let (_, state) = stream.get_ref();
+    let version = state.protocol_version()?.as_str()?.replace('_', ".");
+    let cipher = state.negotiated_cipher_suite()?.suite().as_str()?.replace("TLS13_", "TLS_");
+    Some(Encryption { version, bits: if cipher.contains("AES_128") { 128 } else { 256 }, cipher })
 }
 
 /// Reads no byte beyond the packet, so no plaintext can pass as a part of the encrypted stream.

@@ -19,7 +19,7 @@ use quorate_sql_schema::{
     Catalog, Pending, Rights, Role, Row, SearchPath, Storage, StorageId, Transition, VirtualScan,
 };
 use quorate_sql_store::{
-    Connection, OwnRows, ReadMode, SLOTS_MAX, SessionReport, Slots, SqlTransaction,
+    Connection, OwnRows, ReadMode, SLOTS_MAX, SessionReport, Slots, SqlTransaction, Usage,
 };
 use quorate_sql_types::{
     FormatContext, FormatSettings, Oid, Result, Timestamp, Type, UserTypes, Value, binary,
@@ -31,7 +31,7 @@ use crate::notices::Outbox;
 use crate::routines::{CallStack, Roles, Scopes};
 use crate::runner::{Block, Portal, PreparedStatements};
 use crate::service::Service;
-use crate::settings::{Definition, SERVER_VERSION, Settings, Values};
+use crate::settings::{Definition, SERVER_VERSION, Settings, Values, on_off};
 use crate::supervision::Supervision;
 use crate::{Client, Format, Formats, Interrupt, Login, Response, Status};
 
@@ -101,6 +101,7 @@ pub(crate) struct StepState {
     pub(crate) has_lasting_effect: bool,
     pub(crate) sessions: Option<Arc<[SessionReport]>>,
     pub(crate) sizes: Option<BTreeMap<StorageId, u64>>,
+    pub(crate) usage: Option<Arc<Usage>>,
 }
 
 impl Environment {
@@ -185,6 +186,7 @@ impl Environment {
         );
         self.path.refuses_policies = values.refuses_policies;
         self.format = FormatSettings { now: self.format.now, ..values.format.clone() };
+        self.share.limit_files(values.file_bytes_max);
         self.followed_user = self.user();
         self.scopes.enter(catalog.definitions_version(), &self.path, self.followed_user);
         (self.catalog, self.followed) = (catalog, Arc::clone(values));
@@ -219,13 +221,20 @@ impl Environment {
     }
 
     pub(crate) fn show(&self, name: &str) -> Result<String> {
-        if let Some(definition) = Definition::find(name)
+        let definition = Definition::find(name);
+        if let Some(definition) = definition
             && let Some(setting) = definition.of_cluster()
         {
             let store = &self.service.store;
             return Ok(definition.shown(store.setting(setting, &store.catalog())));
         }
-        self.settings.get(name).map(Into::into)
+        let Login { server, offers_tls, .. } = self.login;
+        match (definition.map(|definition| definition.name), server) {
+            (Some("listen_addresses"), Some(address)) => Ok(address.ip().to_string()),
+            (Some("port"), Some(address)) => Ok(address.port().to_string()),
+            (Some("ssl"), _) => Ok(on_off(offers_tls).into()),
+            _ => self.settings.get(name).map(Into::into),
+        }
     }
 
     /// Describes a result, unless the client's encoding cannot spell a column's name.

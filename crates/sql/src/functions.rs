@@ -1,5 +1,6 @@
 //! The functions that wait for the cluster: advisory locks, signals and sizes.
 
+use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use quorate_sql_schema::{
     AdvisoryCall, AdvisoryKey, AdvisoryLock, Privileges, Relation, Row, Storage, TableLock, Tenure,
     Wait, oids,
 };
-use quorate_sql_store::{Permit, ReadMode, SessionReport, Signal, StatementKey};
+use quorate_sql_store::{Permit, ReadMode, SessionReport, Signal, SqlTransaction, StatementKey};
 use quorate_sql_types::{Notice, Oid, Result, SqlError, SqlState, Type, Value};
 
 use crate::environment::Environment;
@@ -84,6 +85,11 @@ impl Environment {
             SessionFunction::Slot(action) => self.slot_function(action, arguments).await?,
             SessionFunction::CurrentLsn => Value::Lsn(self.slots.current_position().await?.0),
             SessionFunction::TransactionId => self.transaction_id().await?,
+            SessionFunction::AssignedTransactionId => self.assigned_transaction_id(storage).await?,
+            SessionFunction::Counter(scope, column) => self.counter(scope, column, oid(0)).await,
+            SessionFunction::ResetCounters => {
+                self.reset_counters(arguments.first().and_then(Value::as_oid)).await?
+            }
             SessionFunction::SequenceLastValue => self.last_value(oid(0), storage).await?,
             SessionFunction::SequenceData => {
                 let row = self.sequence_row(oid(0), Privileges::SELECT, storage).await?;
@@ -127,6 +133,16 @@ impl Environment {
         let is_taken = storage.advisory(AdvisoryCall::Lock(lock, tenure, wait)).await?;
         self.step.has_lasting_effect |= is_taken && tenure == Tenure::Session;
         Ok(if wait == Wait::NoWait { is_taken.into() } else { Value::void() })
+    }
+
+    /// NULL if the transaction has neither written nor asked for its ID.
+    pub(crate) async fn assigned_transaction_id(
+        &mut self,
+        storage: &mut dyn Storage,
+    ) -> Result<Value> {
+        let has_written =
+            (&*storage as &dyn Any).downcast_ref().is_some_and(SqlTransaction::has_written);
+        if has_written { self.transaction_id().await } else { Ok(self.drawn_id.into()) }
     }
 
     /// A statement sees one list, however often it asks.

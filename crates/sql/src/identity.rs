@@ -5,13 +5,15 @@ use std::sync::Arc;
 use quorate_sql_functions::SettingScope;
 use quorate_sql_parser::access::Access;
 use quorate_sql_parser::ddl::Ddl;
-use quorate_sql_schema::{Catalog, Privileges, Role, SessionDefault};
+use quorate_sql_schema::{Catalog, Privileges, Relation, RelationUse, Role, SessionDefault};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use crate::Login;
 use crate::environment::Environment;
 use crate::functions::denied;
-use crate::settings::{Definition, MAX_STALENESS, READ_AT, Settings, Values};
+use crate::settings::{
+    Context, Definition, MAX_STALENESS, READ_AT, Settings, Values, is_of_level_two,
+};
 
 /// The SQLSTATEs of constraints and of WITH CHECK OPTION.
 const ROW_ERROR_CLASSES: [&str; 2] = ["23", "44"];
@@ -21,6 +23,14 @@ pub(crate) const AUTHORIZATION: &str = "session_authorization";
 /// Whether changing this setting needs the current catalog.
 pub(crate) fn names_a_role(setting: &str) -> bool {
     [ROLE, AUTHORIZATION].iter().any(|it| it.eq_ignore_ascii_case(setting))
+}
+
+/// The setting that ALTER ROLE or ALTER DATABASE stores, if nodes of format level 1 lack it.
+pub(crate) fn new_stored_setting(ddl: &Ddl) -> Option<&str> {
+    let Ddl::Access(access) = ddl else { return None };
+    let Access::SetDefault(default) = &**access else { return None };
+    let assignment = default.assignment.as_ref()?;
+    (!assignment.values.is_empty() && is_of_level_two(&assignment.name)).then_some(&assignment.name)
 }
 
 /// The least specific come first.
@@ -82,13 +92,19 @@ impl Environment {
         self.assign(name, value, scope)
     }
 
-    /// Any user may choose the default, which is the safe value.
+    /// Any user may choose the default of Quorate's own settings, which is the safe value.
     fn admit_value(&self, name: &str, value: Option<&str>) -> Result<()> {
-        if let (Some(setting), Some(value)) = (Definition::find(name), value)
-            && setting.needs_superuser()
-            && !value.eq_ignore_ascii_case(setting.default)
-            && !self.rights().is_superuser()
+        let Some(setting) = Definition::find(name) else { return Ok(()) };
+        // Only the login runs outside a transaction.
+        if matches!(setting.context, Context::Login | Context::SuperuserLogin)
+            && self.block.is_some()
         {
+            let message = format!("parameter \"{name}\" cannot be set after connection start");
+            return Err(SqlError::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, message));
+        }
+        let is_safe = setting.context == Context::User
+            && value.is_none_or(|value| value.eq_ignore_ascii_case(setting.default));
+        if !is_safe && setting.needs_superuser() && !self.rights().is_superuser() {
             return Err(denied(&format!("to set parameter \"{}\"", setting.name), "SUPERUSER"));
         }
         Ok(())
@@ -175,6 +191,21 @@ impl Environment {
             assignment.name = self.check_stored_setting(&assignment.name, &value)?;
         }
         Ok(Some(Ddl::Access(Access::SetDefault(default).into())))
+    }
+
+    /// Follows `restrict_nonsystem_relation_kind`. With it, pg_dump runs no code of a user who replaces
+    /// a table by a view.
+    pub(crate) fn admit_views(&self, relations: &[RelationUse]) -> Result<()> {
+        if !self.settings.current.restricts_views {
+            return Ok(());
+        }
+        for used in relations {
+            if let Some(Relation::View(view)) = self.catalog.relation(used.oid) {
+                let message = format!("access to non-system view \"{}\" is restricted", view.name);
+                return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+            }
+        }
+        Ok(())
     }
 
     /// The error as a client or a handler may see it.

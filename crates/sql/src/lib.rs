@@ -33,6 +33,7 @@ pub use locale::{AsciiCase, check_locale, databases_with_ascii_case, is_stored_l
 pub use protocol::{Bind, Client, Format, Formats, Named, Request, Response, Status};
 pub use quorate_sql_plan::ResultColumn;
 pub use quorate_sql_schema::Pending;
+pub use quorate_sql_store::Encryption;
 pub use reads::{Moment, position_time};
 pub use runner::CHANGED_RESULT_TYPE;
 pub use service::{Counters, Limits, Password, Platform, Service};

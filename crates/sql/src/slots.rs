@@ -25,6 +25,7 @@ impl Environment {
     pub(crate) async fn transaction_id(&mut self) -> Result<Value> {
         if self.drawn_id.is_none() {
             self.drawn_id = Some(self.slots.current_position().await?.timestamp().0.cast_signed());
+            self.report_transaction_id();
         }
         Ok(self.drawn_id.into())
     }

@@ -123,7 +123,7 @@ impl Viewer<'_> {
     }
 
     /// Hides the objects of other databases.
-    fn visible_address(self, row: RowId) -> Option<Address> {
+    pub(crate) fn visible_address(self, row: RowId) -> Option<Address> {
         let address = self.catalog.address_of(row.class, row.oid, row.column.try_into().ok()?)?;
         let is_local =
             self.catalog.database_with(address.object).is_none_or(|own| own == self.path.database);

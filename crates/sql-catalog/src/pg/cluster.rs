@@ -9,7 +9,7 @@ use quorate_sql_types::{Oid, Value};
 use crate::{Sink, Viewer, emit, fill};
 
 pub(super) const UTF8: i64 = 6;
-const DEFAULT_TABLESPACE: Oid = 1663;
+pub(crate) const DEFAULT_TABLESPACE: Oid = 1663;
 /// CREATE DATABASE accepts these names. They take no connections.
 pub(crate) const TEMPLATES: [(Oid, &str); 2] = [(1, "template1"), (4, "template0")];
 
@@ -73,6 +73,9 @@ pub(crate) fn available_extensions(viewer: Viewer<'_>, out: &mut Sink<'_>) {
     for &quorate_sql_functions::Extension { name, version, comment, .. } in EXTENSIONS {
         let is_installed = name == Extension::always_present().name
             || viewer.extensions().iter().any(|it| it.name == name);
+        // For `pg_available_extension_versions`.
+        fill!(out, version = version, installed = is_installed);
+        fill!(out, superuser = true, trusted = true, relocatable = false);
         emit!(
             out,
             name = name,
@@ -101,6 +104,11 @@ pub(crate) fn session_defaults(viewer: Viewer<'_>, out: &mut Sink<'_>) {
 }
 
 impl<'a> Viewer<'a> {
+    /// The OID and name of each row of `pg_database`.
+    pub fn database_names(self) -> impl Iterator<Item = (Oid, &'a str)> {
+        self.catalog.databases().map(|database| (database.oid, &*database.name)).chain(TEMPLATES)
+    }
+
     pub(crate) fn extensions(self) -> &'a [Extension] {
         self.catalog.database(self.path.database).map_or(&[], |it| &it.extensions)
     }

@@ -17,7 +17,7 @@ impl Viewer<'_> {
     }
 
     /// Making all built-in ones takes a millisecond, so a lookup avoids it.
-    fn collations(self, out: &Sink<'_>, name_column: &str) -> Vec<Arc<NamedCollation>> {
+    pub(crate) fn collations(self, out: &Sink<'_>, name_column: &str) -> Vec<Arc<NamedCollation>> {
         let own = self.catalog.user_collations().filter(|own| self.is_listed(own.schema)).cloned();
         match (out.sought("oid"), out.sought(name_column).and_then(Value::as_str)) {
             (Some(&Value::Oid(oid)), _) => Vec::from_iter(self.collation(CollationId(oid))),
@@ -66,6 +66,7 @@ pub(crate) fn standard_collations(viewer: Viewer<'_>, out: &mut Sink<'_>) {
             collation_catalog = viewer.database_name(),
             collation_schema = viewer.schema_name(collation.schema),
             collation_name = &collation.name,
+            character_set_name = "UTF8",
             pad_attribute = "NO PAD"
         );
     }

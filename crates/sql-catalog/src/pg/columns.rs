@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use quorate_sql_schema::{
     Column, ColumnId, Constraint, Generated, Index, KeySource, Relation, Table, part_oid,
 };
-use quorate_sql_types::{NAME_BYTES_MAX, Result, Type, Value};
+use quorate_sql_types::{NAME_BYTES_MAX, Result, Type, Value, text};
 
 use crate::definitions::Tree;
 use crate::fixed::{collation, type_property};
@@ -96,6 +96,8 @@ pub(crate) fn attributes(
             attstorage = type_property(ty, "typstorage"),
             attnotnull = column.not_null.is_some(),
             atthasdef = column.stored_sql().is_some(),
+            atthasmissing = !column.missing.is_null(),
+            attmissingval = missing_value(viewer, column)?,
             attidentity = column.identity.map_or(0, |it| if it.generated == Generated::Always {
                 b'a'
             } else {
@@ -114,6 +116,15 @@ pub(crate) fn attributes(
         );
     }
     Ok(())
+}
+
+/// An `anyarray` with one element, which is its text form.
+fn missing_value(viewer: Viewer<'_>, column: &Column) -> Result<Option<String>> {
+    if column.missing.is_null() {
+        return Ok(None);
+    }
+    let element = text::to_string(&column.missing, column.ty, viewer.format)?;
+    text::to_string(&Value::array(vec![element.into()]), Type::TEXT_ARRAY, viewer.format).map(Some)
 }
 
 pub(crate) fn defaults(_: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) -> Result<()> {

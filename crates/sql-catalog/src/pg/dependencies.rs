@@ -1,9 +1,13 @@
 //! `pg_depend`, by which pg_dump orders objects, and ORMs find the sequence of a column.
 
-use quorate_sql_schema::{Dependency, Object, Relation};
-use quorate_sql_types::Value;
+use std::collections::BTreeSet;
 
-use crate::{Sink, Viewer, emit};
+use quorate_sql_schema::{Acl, Class, Dependency, Object, Relation, oids};
+use quorate_sql_types::{Oid, Value};
+
+use crate::{Sink, Viewer, emit, fill};
+
+const PG_DEFAULT_ACL: Oid = 826;
 
 pub(crate) fn all(viewer: Viewer<'_>, out: &mut Sink<'_>) {
     super::routines::memberships(viewer, out);
@@ -37,6 +41,48 @@ pub(crate) fn all(viewer: Viewer<'_>, out: &mut Sink<'_>) {
                 refobjsubid = needed.column,
                 deptype = kind as u8
             );
+        }
+    }
+}
+
+/// `pg_shdepend`: the roles that own objects or appear in their grants, in all databases.
+pub(crate) fn on_roles(viewer: Viewer<'_>, out: &mut Sink<'_>) {
+    let catalog = viewer.catalog;
+    for header in catalog.headers() {
+        if header.class == Class::Cast
+            || catalog.relation(header.oid).is_some_and(|own| !own.is_stored())
+        {
+            continue;
+        }
+        let (database, properties) =
+            (catalog.database_with(header.oid), catalog.properties(header.oid));
+        let mut list = |class: Oid, oid: Oid, column: i16, owner: Oid, acl: Option<&Acl>| {
+            let items = acl.into_iter().flat_map(|acl| &acl.0);
+            let mut roles =
+                BTreeSet::from_iter(items.flat_map(|item| [item.grantee, item.grantor]));
+            roles.insert(owner);
+            // Nothing can drop a built-in role, and a column has no owner of its own.
+            for &role in
+                roles.range(oids::FIRST_FREE..).filter(|role| column == 0 || **role != owner)
+            {
+                fill!(out, dbid = database.filter(|own| *own != oid).unwrap_or(0));
+                fill!(out, classid = class, objid = oid, objsubid = column);
+                emit!(
+                    out,
+                    refclassid = Class::Role,
+                    refobjid = role,
+                    deptype = if role == owner { b'o' } else { b'a' }
+                );
+            }
+        };
+        list(header.class as Oid, header.oid, 0, header.owner, properties.acl.as_ref());
+        for (&id, acl) in &properties.column_acls {
+            if catalog.column(header.oid, id).is_some() {
+                list(header.class as Oid, header.oid, id, header.owner, Some(acl));
+            }
+        }
+        for default in &properties.default_acls {
+            list(PG_DEFAULT_ACL, default.oid, 0, default.creator, Some(&default.acl));
         }
     }
 }

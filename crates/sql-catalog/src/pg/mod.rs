@@ -14,5 +14,6 @@ pub(crate) mod relations;
 pub(crate) mod roles;
 pub(crate) mod routines;
 pub(crate) mod search;
+pub(crate) mod server;
 pub(crate) mod triggers;
 pub(crate) mod types;

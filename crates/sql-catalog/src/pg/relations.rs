@@ -2,7 +2,7 @@
 
 use quorate_sql_bind::Style;
 use quorate_sql_schema::{Relation, Table, part_oid};
-use quorate_sql_types::{Result, Timestamp, Type, Value};
+use quorate_sql_types::{Oid, Result, Type};
 
 use super::columns;
 use crate::fixed::access_method;
@@ -46,6 +46,7 @@ pub(crate) fn class(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>)
         relnamespace = relation.schema(),
         reltype = relation.row_type().map_or(0, Type::oid),
         relowner = relation.owner(),
+        relfilenode = storage(relation).unwrap_or(0),
         relam = access_method(method),
         relpersistence = persistence(viewer, relation),
         relkind = kind,
@@ -56,6 +57,19 @@ pub(crate) fn class(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>)
         reloptions = options.to_vec(),
     );
     Ok(())
+}
+
+/// Stands for the number of a file: TRUNCATE and rewrites change it.
+pub(crate) fn storage(relation: &Relation) -> Option<Oid> {
+    match relation {
+        Relation::Table(table) => Some(table.storage.0),
+        Relation::Sequence(sequence) => Some(sequence.storage.0),
+        // A primary key has no entries apart from the rows.
+        Relation::Index(table, place) => Some(&table.indexes[*place])
+            .filter(|index| !index.is_primary())
+            .map(|index| index.storage.0),
+        _ => None,
+    }
 }
 
 fn persistence(viewer: Viewer<'_>, relation: &Relation) -> u8 {
@@ -165,31 +179,5 @@ pub(crate) fn rule(_: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) -> Re
             ev_action = "<>"
         );
     }
-    Ok(())
-}
-
-/// Quorate counts no scans or writes of tables, so those columns are NULL.
-pub(crate) fn table_statistics(
-    viewer: Viewer<'_>,
-    table: &Table,
-    out: &mut Sink<'_>,
-) -> Result<()> {
-    let statistics = viewer.catalog.statistics(table.storage).unwrap_or_default();
-    let sampling = statistics.sampling.unwrap_or_default();
-    let time = |unix_ms: u64| {
-        (unix_ms > 0)
-            .then(|| Value::TimestampTz(Timestamp::from_unix_micros(unix_ms.cast_signed() * 1000)))
-    };
-    emit!(
-        out,
-        relid = table.oid,
-        schemaname = viewer.schema_name(table.schema),
-        relname = &table.name,
-        n_live_tup = statistics.rows,
-        last_analyze = time(sampling.manual_unix_ms),
-        last_autoanalyze = time(sampling.automatic_unix_ms),
-        analyze_count = sampling.manual_count,
-        autoanalyze_count = sampling.automatic_count,
-    );
     Ok(())
 }

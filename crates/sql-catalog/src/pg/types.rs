@@ -1,5 +1,7 @@
 //! `pg_type` and `pg_enum`.
 
+use std::collections::BTreeMap;
+
 use quorate_sql_bind::Style;
 use quorate_sql_functions::function_oids;
 use quorate_sql_schema::{Enum, Object, Relation, Securable, oids};
@@ -98,16 +100,42 @@ fn describe_kind(viewer: Viewer<'_>, ty: Type, out: &mut Sink<'_>) {
 
 pub(crate) fn labels(viewer: Viewer<'_>, out: &mut Sink<'_>) {
     for it in enums(viewer, out.sought("enumtypid")) {
-        for (label, order) in it.labels.iter().zip(1..) {
+        for (label, order) in it.labels.iter().zip(sort_orders(it)) {
             emit!(
                 out,
                 oid = label.oid,
                 enumtypid = it.oid,
-                enumsortorder = order as f32,
+                enumsortorder = order,
                 enumlabel = &*label.name
             );
         }
     }
+}
+
+/// PostgreSQL numbers a new label between its neighbours. The OIDs tell in which order the labels came.
+fn sort_orders(Enum { labels, .. }: &Enum) -> impl Iterator<Item = f32> {
+    let mut places = Vec::from_iter(0..labels.len());
+    places.sort_by_key(|place| labels[*place].oid);
+    let mut orders = BTreeMap::<usize, f32>::new();
+    for place in places {
+        let order = loop {
+            match (orders.range(..place).next_back(), orders.range(place..).next()) {
+                (None, None) => break 1.0,
+                (Some((_, last)), None) => break last + 1.0,
+                (None, Some((_, first))) => break first - 1.0,
+                (Some((_, &low)), Some((_, &high))) => {
+                    let middle = low.midpoint(high);
+                    if low < middle && middle < high {
+                        break middle;
+                    }
+                }
+            }
+            // No number is left between them.
+            orders.values_mut().zip(1..).for_each(|(order, number)| *order = number as f32);
+        };
+        orders.insert(place, order);
+    }
+    orders.into_values()
 }
 
 /// The enum of this type, or else all.

@@ -1,6 +1,6 @@
 //! The user's roles, and the grants to and from them.
 
-use quorate_sql_schema::{Acl, Privileges, Relation, Routine, Securable, oids};
+use quorate_sql_schema::{Acl, AclItem, Privileges, Relation, Routine, Securable, oids};
 use quorate_sql_types::{Oid, Result};
 
 use super::yes_no;
@@ -15,8 +15,9 @@ pub(crate) fn enabled_roles(viewer: Viewer<'_>, out: &mut Sink<'_>) {
 
 pub(crate) fn applicable_roles(viewer: Viewer<'_>, out: &mut Sink<'_>) {
     let rights = viewer.rights();
+    let lists_all = out.scan.table.name == "applicable_roles";
     for role in viewer.catalog.roles().filter(|it| rights.acts_as(it.oid)) {
-        for it in &role.memberships {
+        for it in role.memberships.iter().filter(|own| lists_all || own.is_admin) {
             emit!(
                 out,
                 grantee = &role.name,
@@ -24,7 +25,9 @@ pub(crate) fn applicable_roles(viewer: Viewer<'_>, out: &mut Sink<'_>) {
                 is_grantable = yes_no(it.is_admin)
             );
         }
-        if viewer.catalog.database(viewer.path.database).is_some_and(|it| it.owner == role.oid) {
+        if lists_all
+            && viewer.catalog.database(viewer.path.database).is_some_and(|it| it.owner == role.oid)
+        {
             emit!(
                 out,
                 grantee = &role.name,
@@ -79,6 +82,51 @@ pub(crate) fn routine_privileges(
     Ok(())
 }
 
+/// Of domains, sequences and collations.
+pub(crate) fn usage_privileges(viewer: Viewer<'_>, out: &mut Sink<'_>) {
+    let name = |kind: &str, schema: Oid, name: &str, out: &mut Sink<'_>| {
+        fill!(out, object_catalog = viewer.database_name(), object_type = kind);
+        fill!(out, object_schema = viewer.schema_name(schema), object_name = name);
+    };
+    let sequences = viewer.relations().filter(|relation| matches!(relation, Relation::Sequence(_)));
+    let sequences = sequences.map(|sequence| ("SEQUENCE", sequence.oid()));
+    for (kind, oid) in viewer.domains().map(|domain| ("DOMAIN", domain.oid)).chain(sequences) {
+        let Some(header) = viewer.catalog.header(oid) else { continue };
+        // USAGE is the only privilege of a type.
+        list(viewer, header.owner, Securable::Type, &viewer.catalog.acl(oid), out, |out| {
+            name(kind, header.parent.unwrap_or(0), header.name, out);
+        });
+    }
+    for collation in viewer.collations(out, "object_name") {
+        let acl = Acl(vec![AclItem::new(oids::PUBLIC, collation.owner, Privileges::USAGE)]);
+        list(viewer, collation.owner, Securable::Type, &acl, out, |out| {
+            name("COLLATION", collation.schema, &collation.name, out);
+        });
+    }
+}
+
+pub(crate) fn row_type_privileges(
+    viewer: Viewer<'_>,
+    relation: &Relation,
+    out: &mut Sink<'_>,
+) -> Result<()> {
+    let acl = match relation {
+        Relation::Index(..) | Relation::Sequence(_) => return Ok(()),
+        Relation::Composite(composite) => viewer.catalog.acl(composite.oid),
+        _ => Acl::initial(Securable::Type, relation.owner()),
+    };
+    list(viewer, relation.owner(), Securable::Type, &acl, out, |out| {
+        fill!(
+            out,
+            udt_catalog = viewer.database_name(),
+            udt_schema = viewer.schema_name(relation.schema()),
+            udt_name = relation.name(),
+            privilege_type = "TYPE USAGE"
+        );
+    });
+    Ok(())
+}
+
 /// `name_object` fills the columns that name the object, in each row.
 fn list(
     viewer: Viewer<'_>,
@@ -100,12 +148,12 @@ fn list(
         }
         let is_owner = viewer.catalog.rights(item.grantee, viewer.path.database).acts_as(owner);
         for privilege in (item.privileges & standard).each() {
+            fill!(out, privilege_type = privilege.name());
             name_object(out);
             emit!(
                 out,
                 grantor = viewer.role_name(item.grantor),
                 grantee = if is_public { "PUBLIC".into() } else { viewer.role_name(item.grantee) },
-                privilege_type = privilege.name(),
                 is_grantable = yes_no(is_owner || item.grantable.contains(privilege)),
                 with_hierarchy = yes_no(privilege == Privileges::SELECT),
             );

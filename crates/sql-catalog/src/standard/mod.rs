@@ -7,6 +7,7 @@ mod objects;
 pub(crate) mod routines;
 pub(crate) mod triggers;
 mod types;
+pub(crate) mod usage;
 
 use quorate_sql_schema::{Privileges, Relation};
 
@@ -15,7 +16,8 @@ pub(crate) use self::constraints::{
     checks, foreign_keys, key_columns, table_constraints, used_columns, used_tables,
 };
 pub(crate) use self::grants::{
-    applicable_roles, column_privileges, enabled_roles, routine_privileges, table_privileges,
+    applicable_roles, column_privileges, enabled_roles, routine_privileges, row_type_privileges,
+    table_privileges, usage_privileges,
 };
 pub(crate) use self::objects::{database, schemata, sequence, table, view, view_tables};
 pub(crate) use self::types::{

@@ -13,13 +13,13 @@ use crate::definitions::routine::{language, source};
 use crate::{Sink, Viewer, emit, fill};
 
 /// The OID tells overloads apart, so the name yields to it.
-fn specific_name(Routine { name, oid, .. }: &Routine) -> String {
+pub(super) fn specific_name(Routine { name, oid, .. }: &Routine) -> String {
     let suffix = format!("_{oid}");
     name[..name.floor_char_boundary(NAME_BYTES_MAX - suffix.len())].to_owned() + &suffix
 }
 
 impl<'a> Viewer<'a> {
-    fn shows_routine(self, routine: &Routine) -> bool {
+    pub(super) fn shows_routine(self, routine: &Routine) -> bool {
         let rights = self.rights();
         rights.acts_as(routine.owner) || !rights.on(routine.oid).is_empty()
     }

@@ -8,7 +8,7 @@ use super::columns::{describe_collation, describe_type};
 use crate::{Sink, Viewer, emit, fill};
 
 impl Viewer<'_> {
-    fn may_use(self, definition: Oid, owner: Oid) -> bool {
+    pub(super) fn may_use(self, definition: Oid, owner: Oid) -> bool {
         self.rights().acts_as(owner) || self.rights().on(definition).contains(Privileges::USAGE)
     }
 
@@ -21,7 +21,7 @@ impl Viewer<'_> {
         );
     }
 
-    fn shows_composite(self, relation: &Relation) -> bool {
+    pub(super) fn shows_composite(self, relation: &Relation) -> bool {
         matches!(relation, Relation::Composite(_)) && self.may_use(relation.oid(), relation.owner())
     }
 }

@@ -81,6 +81,12 @@ impl Expanding {
                     let bytes = rows.memory_size();
                     (quorate_sql_functions::elements(rows), bytes)
                 }
+                Op::Call(function) if function.view().is_some() => {
+                    let arguments = run.values(&expr.args).await?;
+                    let records = run.view_records(function, arguments).await?;
+                    let bytes = row_size(&records);
+                    (Box::new(records.into_iter().map(Ok)), bytes)
+                }
                 op @ (Op::Call(_) | Op::Json(..)) if expr.returns_set() => {
                     let arguments = if expand.stored.contains(var) {
                         stored_arguments(*var, expr, run).await?

@@ -171,6 +171,8 @@ pub enum CatalogFunction {
     FindOid(Type),
     /// Tests the rights of a role.
     HasPrivilege(Subject),
+    /// Returns one fact about an object.
+    Inquiry(crate::Inquiry),
     /// Whether the search path finds an object.
     IsVisible(Searched),
     /// A helper of `information_schema`, which some drivers call.

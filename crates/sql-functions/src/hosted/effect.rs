@@ -1,5 +1,6 @@
 //! The functions that wait, and so cannot run inside the evaluator.
 
+use crate::CounterScope;
 use crate::registry::{Body, Definition, define};
 
 pub(crate) const DEFINITIONS: &[Definition] = &[
@@ -8,6 +9,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     define("currval", Body::Effect(Effect::CurrVal)),
     define("lastval", Body::Effect(Effect::LastVal)),
     define("pg_sleep", Body::Effect(Effect::Sleep)),
+    define("pg_sleep_for, pg_sleep_until", Body::Effect(Effect::Sleep)).since_level(2),
     define("quorate.feed", Body::Feed),
     session("pg_advisory_unlock_all", SessionFunction::AdvisoryUnlockAll),
     session("pg_blocking_pids", SessionFunction::BlockingPids),
@@ -15,6 +17,11 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     session("pg_terminate_backend", SessionFunction::TerminateBackend),
     session("pg_export_snapshot", SessionFunction::ExportSnapshot),
     session("pg_current_xact_id, txid_current", SessionFunction::TransactionId),
+    session(
+        "pg_current_xact_id_if_assigned, txid_current_if_assigned",
+        SessionFunction::AssignedTransactionId,
+    )
+    .since_level(2),
     session("pg_logical_emit_message", SessionFunction::EmitMessage),
     session(
         "pg_current_wal_lsn, pg_current_wal_flush_lsn, pg_current_wal_insert_lsn",
@@ -29,6 +36,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     session("pg_drop_replication_slot", SessionFunction::Slot(SlotAction::Drop)),
     session("pg_replication_slot_advance", SessionFunction::Slot(SlotAction::Advance)),
     session("pg_database_size", SessionFunction::Size(Measure::Database)),
+    session("pg_tablespace_size", SessionFunction::Size(Measure::Tablespace)).since_level(2),
     session("pg_indexes_size", SessionFunction::Size(Measure::Indexes)),
     session("pg_relation_size, pg_table_size", SessionFunction::Size(Measure::Relation)),
     session("pg_total_relation_size", SessionFunction::Size(Measure::Total)),
@@ -71,7 +79,7 @@ pub enum Effect {
     CurrVal,
     /// `lastval()`
     LastVal,
-    /// `pg_sleep(double precision)`, in seconds.
+    /// `pg_sleep(double precision)` in seconds, `pg_sleep_for` and `pg_sleep_until`.
     Sleep,
     /// The executor hands it to the session.
     Session(SessionFunction),
@@ -101,6 +109,12 @@ pub enum SessionFunction {
     ExportSnapshot,
     /// `pg_current_xact_id`, `txid_current`
     TransactionId,
+    /// `pg_current_xact_id_if_assigned`, `txid_current_if_assigned`
+    AssignedTransactionId,
+    /// Returns this column of an object's counters.
+    Counter(CounterScope, &'static str),
+    /// `pg_stat_reset`, `pg_stat_reset_single_table_counters`
+    ResetCounters,
     /// `pg_logical_emit_message`
     EmitMessage,
     /// `ts_stat`. It returns its rows as an array.
@@ -175,4 +189,6 @@ pub enum Measure {
     Relation,
     /// `pg_total_relation_size`
     Total,
+    /// `pg_tablespace_size`
+    Tablespace,
 }

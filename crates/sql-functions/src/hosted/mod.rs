@@ -5,4 +5,6 @@
 
 pub(crate) mod catalog;
 pub(crate) mod effect;
+pub(crate) mod inquiry;
+pub(crate) mod monitoring;
 pub(crate) mod window;

@@ -36,6 +36,8 @@ pub(crate) enum Body {
     /// A function that returns rows gets them from the catalog as an array.
     Catalog(CatalogFunction),
     Feed,
+    /// It returns the rows of this view of `pg_catalog`.
+    View(&'static str),
     Window(WindowFunction),
     Effect(Effect),
 }

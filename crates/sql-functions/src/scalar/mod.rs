@@ -19,6 +19,7 @@ pub(crate) mod make;
 pub(crate) mod numeric;
 pub(crate) mod pattern;
 pub(crate) mod random;
+pub(crate) mod server;
 pub(crate) mod session;
 pub(crate) mod string;
 pub(crate) mod syntax;

@@ -135,6 +135,7 @@ impl SqlTransaction {
             Some(known) if was_held && matches!(locking, Locking::Write(_)) => Some(known),
             _ => self.lock_if_present(table, &key, terms).await?,
         };
+        self.count_key_lookup(table, stored.as_ref());
         let Some(stored) = stored else {
             if !was_held && self.inner.holds(&key, terms.mode) {
                 self.inner.unlock(vec![key]);
@@ -365,6 +366,7 @@ impl SqlTransaction {
             let indexer = self.shared.indexer(self.catalog(), table, index)?;
             if let Some(key) = indexer.unique_key(row)? {
                 check_key(index, &key)?;
+                self.count_use(index.oid, |usage| usage.scans += 1);
                 candidates.push((indexer, key));
             }
         }

@@ -50,6 +50,7 @@ impl SqlTransaction {
         });
         let sought = sought.collect();
         self.pursue(table, index, sought, &mut found).await.map_err(|fault| self.explain(fault))?;
+        self.count_lookups(index.oid, wanted.len(), found.iter().filter(|exists| **exists).count());
         Ok(found)
     }
 

@@ -8,7 +8,7 @@ use quorate_range_placement::Span;
 use quorate_range_txn::{self as txn, Batch, KEY_BYTES_MAX, PageLimit, ScanOptions, Snapshot};
 use quorate_sql_resources::{BATCH_BYTES_MAX, Need, Reservation, Share, row_size};
 use quorate_sql_schema::{Cursor, Direction, Index, IndexMethod, Reads, Row, RowPage, Scan, Table};
-use quorate_sql_types::{Result, SqlError, SqlState, Value};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
 
 use super::inverted::{Candidates, Round, TermSearch};
 use super::reader::{Reader, Recipe, Work, page_length};
@@ -35,6 +35,8 @@ const PAGE_VALUES_MAX: usize = 1 << 17;
 
 pub(super) struct OpenScan {
     table: Arc<Table>,
+    /// The table or index for which its rows count.
+    counted: Oid,
     cursor: txn::Cursor,
     /// If present, it replaces the cursor whenever that ends.
     skip: Option<Box<SkipScan>>,
@@ -193,6 +195,7 @@ impl SqlTransaction {
         } else if self.has_touched(table) {
             self.verify_row(stored.as_ref()).await?;
         }
+        self.count_key_lookup(table, stored.as_ref());
         let Some(stored) = stored else { return Ok(None) };
         self.rows_read += 1;
         let mut row = Row::new();
@@ -261,6 +264,7 @@ impl SqlTransaction {
         let recipe = Recipe { projection, work, with_handles };
         Ok(OpenScan {
             table: table.clone(),
+            counted: self.count_scan(scan),
             cursor,
             skip: skips.then(|| SkipScan::new(scan, direction)).transpose()?,
             access,
@@ -320,6 +324,7 @@ impl SqlTransaction {
                 scan.page_rows = scan.page_rows.saturating_mul(PAGE_GROWTH);
             }
             let page = self.fetch(&scan.table, fetch, &scan.cursor).await?;
+            self.count_use(scan.counted, |usage| usage.fetched += page.len() as u64);
             let mut rows = scan.reader.read(&page, scan.rows_left)?;
             rows.is_exact = matches!(&fetch.source, Source::Terms(search) if search.is_round_exact);
             return Ok(Some(rows));
@@ -328,7 +333,8 @@ impl SqlTransaction {
             let round = Round { transaction: self, search, moment: &mut scan.cursor };
             match Box::pin(round.run()).await? {
                 Candidates::Rows(rows) => {
-                    keys.extend(rows.iter().map(|row| keys::row_span(&scan.table, row)))
+                    self.count_use(scan.counted, |usage| usage.read += rows.len() as u64);
+                    keys.extend(rows.iter().map(|row| keys::row_span(&scan.table, row)));
                 }
                 Candidates::AllFrom(row) => self.continue_in_table(scan, &row)?,
                 Candidates::End => return Ok(None),
@@ -344,6 +350,13 @@ impl SqlTransaction {
         };
         let length = page_length(&batch)?;
         self.rows_read += length as u64;
+        self.count_use(scan.counted, |usage| {
+            usage.read += length as u64;
+            // The entries of a primary key are the rows themselves.
+            if scan.table.primary_key().is_some_and(|key| key.oid == scan.counted) {
+                usage.fetched += length as u64;
+            }
+        });
         // An old queue begins with empty ranges, which say nothing about how many rows it needs.
         scan.page_rows = scan.page_rows.max(length.saturating_sub(scan.offset_left) * PAGE_GROWTH);
         let page = match batch {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_range_txn::{Existing, Isolation, LockMode, Purpose};
-use quorate_sql_schema::{Operation, Row, RowChange, Table, TriggerTiming};
+use quorate_sql_schema::{Operation, Row, RowChange, Table, TriggerTiming, ValidFrom};
 
 use super::edits::{Edit, Edits, Need};
 use super::lock::ascending;
@@ -31,6 +31,10 @@ impl SqlTransaction {
         triggers: Vec<RowTrigger>,
     ) -> Attempt {
         self.written.entry(table.storage).or_default().note_inserts(rows.len());
+        // A rewrite only copies the rows.
+        if !self.statement.is_ddl || table.valid_from != ValidFrom::Commit {
+            self.count_use(table.oid, |usage| usage.inserted += rows.len() as u64);
+        }
         self.statement.inserted_rows += rows.len();
         self.log_inserts(table);
         let indexers = self.shared.indexers(self.catalog(), table)?;
@@ -78,6 +82,7 @@ impl SqlTransaction {
         self.outdate(table, &changes.iter().map(|change| &change.old))?;
         self.log_changes(table, changes.iter().map(|change| &change.old)).await?;
         self.written.entry(table.storage).or_default().note_updates(changes.len());
+        self.count_use(table.oid, |usage| usage.updated += changes.len() as u64);
         let indexers = self.shared.indexers(self.catalog(), table)?;
         let mut recorder = Recorder::of_updates(self, table, changes);
         let level = self.format_level();
@@ -101,6 +106,7 @@ impl SqlTransaction {
         self.outdate(table, &rows.iter())?;
         self.log_changes(table, rows.iter()).await?;
         self.written.entry(table.storage).or_default().note_deletes(rows.len());
+        self.count_use(table.oid, |usage| usage.deleted += rows.len() as u64);
         let indexers = self.shared.indexers(self.catalog(), table)?;
         let mut recorder = Recorder::of_deletes(self, table);
         while !rows.is_empty() {

@@ -34,6 +34,9 @@ impl Connection {
         if [SqlState::SERIALIZATION_FAILURE, SqlState::DEADLOCK_DETECTED].contains(&error.code) {
             self.count(|sum| sum.conflicts += 1);
         }
+        if error.code == SqlState::DEADLOCK_DETECTED && !error.is_raised {
+            lock(&self.store.shared.usage).database(self.database()).deadlocks += 1;
+        }
     }
 
     fn count(&self, add: impl FnOnce(&mut Contention)) {

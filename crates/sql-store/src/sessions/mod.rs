@@ -1,10 +1,12 @@
 //! The sessions of a node, as the whole cluster can see and interrupt them.
 
 mod contention;
+mod details;
 mod recent;
 mod report;
 mod statistics;
 mod traffic;
+mod usage;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -21,6 +23,7 @@ use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 use serde::{Deserialize, Serialize};
 
 pub use self::contention::Contention;
+pub use self::details::{Encryption, SessionDetails};
 pub(crate) use self::recent::Recent;
 pub use self::recent::{ClusterEvent, Recorded, ResourceUse};
 pub use self::report::{LockReport, LockTarget, Permit, SessionReport};
@@ -29,6 +32,8 @@ pub(crate) use self::statistics::Statements;
 pub use self::statistics::{StatementKey, StatementTotals};
 pub(crate) use self::traffic::History;
 pub use self::traffic::{Effect, Traffic};
+pub(crate) use self::usage::NodeUsage;
+pub use self::usage::{DatabaseUsage, Ending, RelationUsage, StateTimes, Usage, UsageReset};
 use crate::advisory::SessionLocks;
 use crate::locks::HeldLocks;
 use crate::{SqlTransaction, Store, StreamReport};
@@ -89,9 +94,28 @@ pub struct Activity {
     /// Where the waits and retries of its latest statement count. Only its own node knows it.
     #[serde(skip)]
     pub statement: Option<StatementKey>,
+    /// The time that its database's counts do not include yet. Only its own node knows it.
+    #[serde(skip)]
+    pub times: StateTimes,
+    /// It travels beside the report, so it is unknown for another node's session at level 1.
+    #[serde(skip)]
+    pub details: Option<SessionDetails>,
 }
 
 impl Activity {
+    /// Ends the present state at this time.
+    pub fn enter(&mut self, state: SessionState, time: i64) {
+        let total = match self.state {
+            SessionState::Active => &mut self.times.active,
+            SessionState::Idle => &mut self.times.idle,
+            SessionState::IdleInTransaction | SessionState::Aborted => {
+                &mut self.times.idle_in_transaction
+            }
+        };
+        *total += u64::try_from(time - self.state_changed).unwrap_or(0);
+        (self.state, self.state_changed) = (state, time);
+    }
+
     /// Keeps the start of the text.
     pub fn set_query(&mut self, text: &str) {
         shortened(text).clone_into(&mut self.query);
@@ -139,6 +163,7 @@ pub(crate) struct Session {
     cancel_hash: Option<[u8; 32]>,
     pub(crate) on_signal: Box<dyn Fn(Signal) + Send + Sync>,
     activity: Mutex<Activity>,
+    tally: Mutex<usage::Tally>,
     /// Its latest transaction, which may have ended.
     pub(crate) transaction: Mutex<Option<TransactionId>>,
     pub(crate) advisory: Mutex<SessionLocks>,
@@ -166,6 +191,7 @@ impl Store {
             transaction.lock_object(database, TableLock::AccessShare, Wait::Block).await?;
             if transaction.catalog().database(database).is_some_and(|it| it.name == name) {
                 let session = self.register(visitor, database)?;
+                lock(&self.shared.usage).database(database).sessions += 1;
                 return Ok(Connection { store: self.clone(), session, _locks: transaction.locks });
             }
         }
@@ -206,6 +232,7 @@ impl Store {
             cancel_hash: visitor.cancel_hash,
             on_signal: visitor.on_signal,
             activity: Mutex::new(visitor.activity),
+            tally: Mutex::default(),
             transaction: Mutex::default(),
             advisory: Mutex::default(),
             has_lost_locks: AtomicBool::new(false),
@@ -274,6 +301,7 @@ impl Connection {
 impl Drop for Connection {
     fn drop(&mut self) {
         self.unlock_all();
+        self.store.shared.collect_times(&self.session);
         lock(&self.store.shared.sessions).open.remove(&self.session.process_id);
     }
 }

@@ -13,8 +13,8 @@ use quorate_sql_types::Oid;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Activity, ClusterEvent, Contention, IDS_PER_NODE, ResourceUse, Signal, StatementKey,
-    StatementTotals, Traffic, first_id, lock,
+    Activity, ClusterEvent, Contention, DatabaseUsage, IDS_PER_NODE, RelationUsage, ResourceUse,
+    SessionDetails, Signal, StatementKey, StatementTotals, Traffic, UsageReset, first_id, lock,
 };
 use crate::locks::CATALOG;
 use crate::message::{Answer, Question};
@@ -86,6 +86,9 @@ pub(crate) enum SessionQuestion {
     Resources { within_ms: u64 },
     Events,
     Measure { range: RangeId, span: Span },
+    Usage { database: Oid },
+    ResetUsage(UsageReset),
+    DetailedList { from: i32 },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -100,6 +103,8 @@ pub(crate) enum SessionAnswer {
     Resources(Vec<(u64, ResourceUse)>),
     Events(Vec<(u64, ClusterEvent)>),
     Measured { bytes: u64, rest: Span },
+    Usage { databases: Vec<(Oid, DatabaseUsage)>, relations: Vec<(Oid, RelationUsage)> },
+    DetailedPage { sessions: Vec<(SessionReport, Option<SessionDetails>)>, next: Option<i32> },
 }
 
 impl Store {
@@ -111,12 +116,28 @@ impl Store {
 
     async fn sessions_of(&self, node: NodeNumber) -> Vec<SessionReport> {
         let (mut all, mut rest) = (Vec::new(), Some(0));
-        while let Some(from) = rest
-            && let Some(SessionAnswer::Page { sessions, next }) =
-                self.ask(node, SessionQuestion::List { from }).await
-        {
-            all.extend(sessions);
-            rest = next;
+        let has_details =
+            self.node().format_level() >= FormatLevel::TWO || node == self.node().process().node;
+        while let Some(from) = rest {
+            let question = if has_details {
+                SessionQuestion::DetailedList { from }
+            } else {
+                SessionQuestion::List { from }
+            };
+            rest = match self.ask(node, question).await {
+                Some(SessionAnswer::Page { sessions, next }) => {
+                    all.extend(sessions);
+                    next
+                }
+                Some(SessionAnswer::DetailedPage { sessions, next }) => {
+                    for (mut session, details) in sessions {
+                        session.activity.details = details;
+                        all.push(session);
+                    }
+                    next
+                }
+                _ => None,
+            };
         }
         all
     }
@@ -216,7 +237,23 @@ impl Store {
 impl Shared {
     pub(crate) async fn answer_about_sessions(&self, question: SessionQuestion) -> SessionAnswer {
         match question {
-            SessionQuestion::List { from } => self.page(from),
+            SessionQuestion::List { from } => {
+                let (sessions, next) = self.page(from);
+                SessionAnswer::Page { sessions, next }
+            }
+            SessionQuestion::DetailedList { from } => {
+                let (sessions, next) = self.page(from);
+                let sessions = sessions.into_iter().map(|mut session| {
+                    let details = session.activity.details.take();
+                    (session, details)
+                });
+                SessionAnswer::DetailedPage { sessions: sessions.collect(), next }
+            }
+            SessionQuestion::Usage { database } => self.report_usage(database),
+            SessionQuestion::ResetUsage(reset) => {
+                self.reset_usage(reset);
+                SessionAnswer::Done
+            }
             SessionQuestion::Blockers(id) => {
                 SessionAnswer::Blockers(self.node.transactions().blockers(id).await)
             }
@@ -258,7 +295,8 @@ impl Shared {
         }
     }
 
-    fn page(&self, from: i32) -> SessionAnswer {
+    /// Also returns where the next page begins.
+    fn page(&self, from: i32) -> (Vec<SessionReport>, Option<i32>) {
         let open =
             Vec::from_iter(lock(&self.sessions).open.range(from..).map(|(_, it)| it.clone()));
         let (mut of_tables, mut advisory) = (self.table_locks(), lock(&self.tickets).reports());
@@ -266,7 +304,7 @@ impl Shared {
         for session in open {
             let (process_id, transaction) = (session.process_id, *lock(&session.transaction));
             if items >= PAGE_ITEMS {
-                return SessionAnswer::Page { sessions, next: Some(process_id) };
+                return (sessions, Some(process_id));
             }
             let mut locks = advisory.remove(&process_id).unwrap_or_default();
             if let Some(id) = transaction {
@@ -293,7 +331,7 @@ impl Shared {
                 transaction,
             });
         }
-        SessionAnswer::Page { sessions, next: None }
+        (sessions, None)
     }
 
     /// The requests of this node's transactions.

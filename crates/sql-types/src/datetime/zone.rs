@@ -158,6 +158,20 @@ impl TimeZone {
         }
     }
 
+    /// The zones that have a name in IANA's database.
+    pub fn all() -> Vec<Self> {
+        TimeZoneDatabase::bundled()
+            .available()
+            .filter_map(|name| Self::named(name.as_str()))
+            .collect()
+    }
+
+    /// Whether daylight saving time applies at an instant.
+    pub fn is_daylight_saving(&self, utc: Timestamp) -> bool {
+        let Rules::Changing { zone, .. } = &self.0 else { return false };
+        zone.to_offset_info(instant(utc)).dst().is_dst()
+    }
+
     /// The offset at an instant.
     pub fn offset_at(&self, utc: Timestamp) -> i32 {
         match &self.0 {

@@ -4,17 +4,34 @@ use std::time::Duration;
 
 use quorate_sql_parser::ddl::Ddl;
 use quorate_sql_parser::{Statement, without_constants};
-use quorate_sql_store::{Effect, SessionState, StatementKey};
+use quorate_sql_store::{Effect, Ending, SessionState, StatementKey};
 
 use super::{Runner, tag_count};
 use crate::Status;
 use crate::cache::Source;
+use crate::environment::Environment;
 
 /// A statement that has begun.
 #[derive(Clone, Copy)]
 pub(crate) struct Measurement {
     key: StatementKey,
     began: Duration,
+}
+
+impl Environment {
+    /// Ends and counts the block, if there is one.
+    pub(crate) fn close_block(&mut self, ending: Ending) {
+        if self.block.take().is_some() {
+            self.connection.count_transaction(ending, self.statement_time.0, &self.share);
+        }
+        if self.drawn_id.take().is_some() {
+            self.report_transaction_id();
+        }
+    }
+
+    pub(crate) fn report_transaction_id(&self) {
+        self.connection.activity().details.get_or_insert_default().transaction_id = self.drawn_id;
+    }
 }
 
 impl Runner<'_> {
@@ -26,8 +43,7 @@ impl Runner<'_> {
         let masked = is_secret.then(|| without_constants(&source.text));
         let mut activity = environment.connection.activity();
         activity.set_query(masked.as_ref().unwrap_or(&source.text));
-        (activity.state, activity.state_changed) =
-            (SessionState::Active, environment.statement_time.0);
+        activity.enter(SessionState::Active, environment.statement_time.0);
         activity.query_started = Some(environment.statement_time.0);
         activity.transaction_started = Some(environment.format.now.0);
         activity.fingerprint = Some(fingerprint);
@@ -61,12 +77,12 @@ impl Runner<'_> {
 
     pub(crate) fn report_ready(&self) {
         let mut activity = self.environment.connection.activity();
-        activity.state = match self.environment.status {
+        let state = match self.environment.status {
             Status::Idle => SessionState::Idle,
             Status::InBlock => SessionState::IdleInTransaction,
             Status::Failed => SessionState::Aborted,
         };
-        activity.state_changed = self.environment.service.now().0;
+        activity.enter(state, self.environment.service.now().0);
         activity.transaction_started.take_if(|_| self.environment.status == Status::Idle);
     }
 }

@@ -132,6 +132,7 @@ impl Runner<'_> {
             }
             match self.storage().begin_statement(&plan.relations, version, extent).await? {
                 Begun::Ready => {
+                    self.environment.admit_views(&plan.relations)?;
                     if plan.returns_rows && changes_rows(&plan) {
                         self.storage().forget_locked_rows();
                     }

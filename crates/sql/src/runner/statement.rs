@@ -11,6 +11,7 @@ use quorate_sql_parser::Statement;
 use quorate_sql_parser::ddl::Ddl;
 use quorate_sql_parser::utility::{Assignment, Discard, Set, Utility};
 use quorate_sql_plan::{Plan, ResultColumn};
+use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Notice, Result, Severity, SqlError, SqlState, Value};
 
 use super::Runner;
@@ -18,10 +19,10 @@ use super::rows::{Rows, text_columns};
 use super::statements::{Prepared, PreparedStatements};
 use super::transaction::needs_block;
 use crate::cache::Source;
-use crate::identity::{AUTHORIZATION, names_a_role};
+use crate::identity::{AUTHORIZATION, names_a_role, new_stored_setting};
 use crate::routines::Running;
 use crate::service::count;
-use crate::settings::{DEFINITIONS, Definition};
+use crate::settings::Definition;
 use crate::{Client, Response, Status};
 
 /// A statement with all that it needs to run once.
@@ -166,6 +167,9 @@ impl Runner<'_> {
         let (checked, mut notices) = (self.environment.with_checked_default(ddl)?, Vec::new());
         self.enter_read_mode().await?;
         self.storage();
+        if let Some(name) = new_stored_setting(ddl) {
+            self.storage().require_level(FormatLevel::TWO, name).await?;
+        }
         let tag =
             self.execute_ddl(checked.as_ref().unwrap_or(ddl), Some(invocation), &mut notices).await;
         notices.into_iter().for_each(|notice| self.environment.notify(notice));
@@ -318,7 +322,7 @@ impl Runner<'_> {
         };
         let rows = match name {
             Some(name) => vec![vec![Value::text(self.environment.show(name)?)]],
-            None => DEFINITIONS.iter().map(described).collect::<Result<_>>()?,
+            None => Definition::all().into_iter().map(described).collect::<Result<_>>()?,
         };
         Ok(Outcome::Rows(Rows::listed(show_columns(name), rows, "SHOW".into())))
     }

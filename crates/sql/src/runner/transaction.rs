@@ -11,7 +11,7 @@ use quorate_sql_parser::utility::{Chain, Control, Utility};
 use quorate_sql_plan::Plan;
 use quorate_sql_resources::{Need, Reservation};
 use quorate_sql_schema::TableLock;
-use quorate_sql_store::{ReadMode, Savepoint, SqlTransaction};
+use quorate_sql_store::{Ending, ReadMode, Savepoint, SqlTransaction};
 use quorate_sql_types::{Notice, Result, SqlError, SqlState};
 
 use super::{Portal, Runner};
@@ -76,7 +76,6 @@ impl Runner<'_> {
     pub(crate) fn enter_transaction(&mut self) -> &mut Block {
         if self.environment.block.is_none() {
             self.environment.format.now = self.environment.statement_time;
-            self.environment.drawn_id = None;
             let (began, before) = (self.environment.service.platform.clock(), self.mark());
             self.environment.block =
                 Some(Block { began, statements: 0, before, savepoints: Vec::new() });
@@ -281,7 +280,8 @@ impl Runner<'_> {
                 }
             })?;
         }
-        (self.environment.block, self.environment.lock_holder) = (None, None);
+        self.environment.lock_holder = None;
+        self.environment.close_block(Ending::Commit);
         self.environment.settings.end_transaction();
         if uses_channels {
             Box::pin(self.environment.settle_channels()).await;
@@ -304,7 +304,7 @@ impl Runner<'_> {
     pub(crate) fn abort(&mut self) {
         self.undo();
         if self.environment.status == Status::Idle {
-            self.environment.block = None;
+            self.environment.close_block(Ending::Rollback);
             self.environment.settings.end_transaction();
         } else {
             self.environment.status = Status::Failed;

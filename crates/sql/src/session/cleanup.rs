@@ -4,6 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use quorate_sql_schema::{Schema, oids};
+use quorate_sql_store::{Ending, SessionState};
 
 use super::{Login, Session};
 use crate::Service;
@@ -14,7 +15,9 @@ const CLEANUP_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Drop for Session {
     fn drop(&mut self) {
+        self.environment.close_block(Ending::Rollback);
         let service = &self.environment.service;
+        self.environment.connection.activity().enter(SessionState::Idle, service.now().0);
         if let Some(schema) =
             self.environment.path.temporary.and_then(|it| self.environment.catalog.schema(it))
         {

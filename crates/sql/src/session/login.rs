@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use quorate_sql_schema::{Privileges, Role};
-use quorate_sql_store::{Activity, Visitor};
+use quorate_sql_store::{Activity, Encryption, SessionDetails, Visitor};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use super::{Phase, Session};
@@ -24,6 +24,10 @@ pub struct Login {
     pub client: Option<SocketAddr>,
     /// The address that it has reached.
     pub server: Option<SocketAddr>,
+    /// Whether that port offers TLS.
+    pub offers_tls: bool,
+    /// Present if it uses TLS.
+    pub encryption: Option<Encryption>,
     /// With this, [`Service::cancel`] ends its statement.
     pub cancel_hash: Option<[u8; 32]>,
     /// Whether it has asked for a replication connection.
@@ -73,6 +77,10 @@ impl Session {
                 client: login.client,
                 started,
                 state_changed: started,
+                details: Some(SessionDetails {
+                    encryption: login.encryption.clone(),
+                    ..SessionDetails::default()
+                }),
                 ..Activity::default()
             },
             cancel_hash: login.cancel_hash,

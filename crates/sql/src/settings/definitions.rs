@@ -1,10 +1,14 @@
 //! The settings that exist, and how their values read and print.
 
+use std::sync::LazyLock;
+
 use quorate_sql_store::{ClusterSetting, Quantity, Unit};
 use quorate_sql_types::text::parse_bool;
-use quorate_sql_types::{Result, SqlError, SqlState};
+use quorate_sql_types::{NAME_BYTES_MAX, Result, SqlError, SqlState};
 
 use super::planning::DISABLED_RULES;
+use super::postgres;
+use super::units::{BYTES, MEMORY, SECONDS, TIME, Units, real_with_unit, with_unit};
 
 pub(crate) const SERVER_VERSION: &str = concat!("18.0 (Quorate ", env!("CARGO_PKG_VERSION"), ")");
 
@@ -17,6 +21,19 @@ pub(crate) struct Definition {
     pub(crate) default: &'static str,
     pub(crate) kind: Kind,
     pub(crate) description: &'static str,
+    pub(crate) context: Context,
+}
+
+/// Who can change a setting, and when.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Context {
+    User,
+    Superuser,
+    /// Only the options of a new connection.
+    Login,
+    SuperuserLogin,
+    /// PostgreSQL takes it from its build or its files.
+    Server,
 }
 
 #[derive(Clone, Copy)]
@@ -29,6 +46,11 @@ pub(crate) enum Kind {
         max: i64,
         units: Units,
     },
+    Real {
+        min: f64,
+        max: f64,
+        units: Units,
+    },
     /// PostgreSQL has other values, but Quorate only the default.
     OnlyDefault,
     ReadOnly,
@@ -36,16 +58,6 @@ pub(crate) enum Kind {
     Cluster(ClusterSetting),
 }
 
-/// Each unit with its size in the base unit, largest first.
-type Units = &'static [(&'static str, f64)];
-
-const TIME: Units =
-    &[("d", 864e5), ("h", 36e5), ("min", 6e4), ("s", 1e3), ("ms", 1.0), ("us", 1e-3)];
-const SECONDS: Units = &[("d", 86_400.0), ("h", 3600.0), ("min", 60.0), ("s", 1.0)];
-const KIB: f64 = 1024.0;
-const MEMORY: Units =
-    &[("TB", KIB * KIB * KIB), ("GB", KIB * KIB), ("MB", KIB), ("kB", 1.0), ("B", 1.0 / KIB)];
-const BYTES: Units = &[("GB", KIB * KIB * KIB), ("MB", KIB * KIB), ("kB", KIB), ("B", 1.0)];
 const TIMEOUT: Kind = Kind::Integer { min: 0, max: i32::MAX as i64, units: TIME };
 const POSITIVE: Kind = Kind::Integer { min: 1, max: i32::MAX as i64, units: &[] };
 const LEVELS: Kind =
@@ -53,7 +65,7 @@ const LEVELS: Kind =
 const SEVERITIES: Kind = Kind::Choice(&[
     "debug5", "debug4", "debug3", "debug2", "debug1", "log", "notice", "warning", "error",
 ]);
-const NO_EFFECT: &str = "Has no effect, since Quorate lacks what it controls.";
+pub(super) const NO_EFFECT: &str = "Has no effect, since Quorate lacks what it controls.";
 
 /// The server reports each change of these to the client.
 pub(crate) const REPORTED: [&str; 14] = [
@@ -79,7 +91,7 @@ const fn setting(
     kind: Kind,
     description: &'static str,
 ) -> Definition {
-    Definition { name, default, kind, description }
+    Definition { name, default, kind, description, context: Context::User }
 }
 
 const fn cluster(which: ClusterSetting, description: &'static str) -> Definition {
@@ -202,7 +214,7 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         setting("transaction_isolation", "", LEVELS, "The level of this transaction."),
         setting("transaction_read_only", "", Bool, "Whether this transaction refuses writes."),
         setting("transaction_timeout", "0", TIMEOUT, "Ends a session whose transaction takes longer."),
-        setting("vacuum_cost_delay", "0", Integer { min: 0, max: 100, units: TIME }, NO_EFFECT),
+        setting("vacuum_cost_delay", "0", Kind::Real { min: 0.0, max: 100.0, units: TIME }, NO_EFFECT),
         setting("wal_level", "logical", ReadOnly, "Logical replication is always available."),
         setting("wal_sender_timeout", "1min", TIMEOUT, "Ends the stream of a silent consumer."),
         setting("work_mem", "4MB", Integer { min: 64, max: i32::MAX as i64, units: MEMORY }, "The memory of a sort, join or aggregate before it uses the disk."),
@@ -210,14 +222,33 @@ pub(crate) static DEFINITIONS: &[Definition] = {
     ]
 };
 
+/// Routines and policies read settings very often. Few names have the same length, and Quorate's
+/// own come first.
+static BY_LENGTH: LazyLock<Vec<Vec<&Definition>>> = LazyLock::new(|| {
+    let mut groups = vec![Vec::new(); NAME_BYTES_MAX + 1];
+    for definition in DEFINITIONS.iter().chain(postgres::OTHERS.iter()) {
+        groups[definition.name.len()].push(definition);
+    }
+    groups
+});
+
 impl Definition {
     pub(crate) fn find(name: &str) -> Option<&'static Self> {
-        DEFINITIONS.iter().find(|definition| definition.name.eq_ignore_ascii_case(name))
+        let mut candidates = BY_LENGTH.get(name.len())?.iter().copied();
+        candidates.find(|definition| definition.name.eq_ignore_ascii_case(name))
     }
 
-    /// Whether it can switch off constraints, or change the meaning of another user's routine.
+    /// Ordered by name.
+    pub(crate) fn all() -> Vec<&'static Self> {
+        let mut all = Vec::from_iter(DEFINITIONS.iter().chain(postgres::OTHERS.iter()));
+        all.sort_by_cached_key(|definition| definition.name.to_ascii_lowercase());
+        all
+    }
+
+    /// The named ones can switch off constraints, or change the meaning of another user's routine.
     pub(crate) fn needs_superuser(&self) -> bool {
         matches!(self.name, REPLICATION_ROLE | "plpgsql.variable_conflict")
+            || matches!(self.context, Context::Superuser | Context::SuperuserLogin)
     }
 
     pub(crate) fn of_cluster(&self) -> Option<ClusterSetting> {
@@ -240,6 +271,7 @@ impl Definition {
     pub(crate) fn shown(&self, value: String) -> String {
         match (self.values(), value.parse()) {
             (Kind::Integer { units, .. }, Ok(number)) => with_unit(number, units),
+            (Kind::Real { units, .. }, Ok(number)) => real_with_unit(number as f64, units),
             _ => value,
         }
     }
@@ -249,6 +281,7 @@ impl Definition {
         let name = self.name;
         let word = parse_bool(text).map_or(text, |is_on| on_off(is_on));
         match self.kind {
+            _ if self.context == Context::Server => Err(self.unchangeable()),
             Kind::Text => Ok(text.into()),
             Kind::Bool => parse_bool(text).map(|_| word.into()).ok_or_else(|| {
                 SqlError::invalid_parameter(format!(
@@ -266,13 +299,10 @@ impl Definition {
                     .with_hint(format!("Available values: {}.", words.join(", ")))),
             },
             Kind::Integer { units, .. } => Ok(with_unit(self.number(text)?, units)),
+            Kind::Real { units, .. } => Ok(real_with_unit(self.real(text)?, units)),
             Kind::OnlyDefault if word.eq_ignore_ascii_case(self.default) => Ok(self.default.into()),
             Kind::OnlyDefault => Err(SqlError::unsupported(format_args!("{name} = \"{text}\""))),
-            Kind::ReadOnly => Err(SqlError::new(
-                SqlState::CANT_CHANGE_RUNTIME_PARAM,
-                format!("parameter \"{name}\" cannot be changed"),
-            )
-            .with_detail(self.description)),
+            Kind::ReadOnly => Err(self.unchangeable()),
             Kind::Cluster(_) => Err(SqlError::new(
                 SqlState::CANT_CHANGE_RUNTIME_PARAM,
                 format!("parameter \"{name}\" cannot be changed now"),
@@ -286,16 +316,7 @@ impl Definition {
         let Kind::Integer { min, max, units } = self.values() else {
             return Err(self.invalid(text));
         };
-        let digits = text.trim().trim_end_matches(|c: char| c.is_ascii_alphabetic());
-        let unit = &text.trim()[digits.len()..];
-        let size = units.iter().chain(&[("", 1.0)]).find(|known| known.0 == unit);
-        let (Ok(number), Some((_, size))) = (digits.trim().parse::<f64>(), size) else {
-            let names = Vec::from_iter(units.iter().rev().map(|unit| unit.0)).join(", ");
-            let mut error = self.invalid(text);
-            error.hint = (!units.is_empty()).then(|| format!("Valid units: {names}."));
-            return Err(error);
-        };
-        let number = (number * size).round_ties_even();
+        let number = self.in_base_unit(text, units)?.round_ties_even();
         if !(min as f64..=max as f64).contains(&number) {
             return Err(SqlError::invalid_parameter(format!(
                 "{text} is outside the valid range for parameter \"{}\" ({} .. {})",
@@ -305,6 +326,38 @@ impl Definition {
             )));
         }
         Ok(number as i64)
+    }
+
+    /// The same for a setting that can have a fraction.
+    pub(crate) fn real(&self, text: &str) -> Result<f64> {
+        let Kind::Real { min, max, units } = self.kind else { return Err(self.invalid(text)) };
+        let number = self.in_base_unit(text, units)?;
+        if !(min..=max).contains(&number) {
+            let [min, max] = [min, max].map(|bound| real_with_unit(bound, units));
+            return Err(SqlError::invalid_parameter(format!(
+                "{text} is outside the valid range for parameter \"{}\" ({min} .. {max})",
+                self.name
+            )));
+        }
+        Ok(number)
+    }
+
+    fn in_base_unit(&self, text: &str, units: Units) -> Result<f64> {
+        let digits = text.trim().trim_end_matches(|c: char| c.is_ascii_alphabetic());
+        let unit = &text.trim()[digits.len()..];
+        let size = units.iter().chain(&[("", 1.0)]).find(|known| known.0 == unit);
+        let (Ok(number), Some((_, size))) = (digits.trim().parse::<f64>(), size) else {
+            let names = Vec::from_iter(units.iter().rev().map(|unit| unit.0)).join(", ");
+            let mut error = self.invalid(text);
+            error.hint = (!units.is_empty()).then(|| format!("Valid units: {names}."));
+            return Err(error);
+        };
+        Ok(number * size)
+    }
+
+    fn unchangeable(&self) -> SqlError {
+        let message = format!("parameter \"{}\" cannot be changed", self.name);
+        SqlError::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, message).with_detail(self.description)
     }
 
     pub(crate) fn base_unit(&self) -> Option<&'static str> {
@@ -320,12 +373,4 @@ impl Definition {
 
 pub(crate) fn on_off(is_on: bool) -> &'static str {
     if is_on { "on" } else { "off" }
-}
-
-/// Uses the largest unit that leaves a whole number.
-fn with_unit(number: i64, units: Units) -> String {
-    match units.iter().find(|(_, size)| number > 0 && number as f64 % size == 0.0) {
-        Some((unit, size)) => format!("{}{unit}", number / *size as i64),
-        None => number.to_string(),
-    }
 }

@@ -4,18 +4,23 @@ mod definitions;
 mod identity;
 mod overrides;
 mod planning;
+mod postgres;
+mod units;
 mod values;
 
 use std::sync::Arc;
 
 pub(crate) use definitions::{
-    DEFINITIONS, Definition, Kind, MAX_STALENESS, READ_AT, REPORTED, SERVER_VERSION, on_off,
+    Context, DEFINITIONS, Definition, Kind, MAX_STALENESS, READ_AT, REPORTED, SERVER_VERSION,
+    on_off,
 };
 use identity::Identity;
 pub(crate) use overrides::Overrides;
 pub(crate) use planning::PlanCacheMode;
+pub(crate) use postgres::is_of_level_two;
 use quorate_sql_functions::SettingScope;
 use quorate_sql_types::{Result, SqlError, SqlState};
+pub(crate) use units::six_digits;
 use values::unrecognized;
 pub(crate) use values::{Modes, Values};
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use quorate_range_placement::Timestamp;
-use quorate_sql_catalog::is_postgres_setting;
 use quorate_sql_store::{Isolation, ReadMode};
 use quorate_sql_types::{
     ByteaOutput, DateStyle, Encoding, FormatSettings, IntervalStyle, Result, Severity, SqlError,
@@ -13,6 +12,7 @@ use quorate_sql_types::{
 use super::Identity;
 use super::definitions::{Definition, MAX_STALENESS, READ_AT, REPLICATION_ROLE, on_off};
 use super::planning::{PlanCacheMode, Planning, decides_rules, rules_with};
+use super::postgres::RESTRICTED_KINDS;
 
 /// The names and values of all settings of a session, which include those of its application.
 const TEXT_BYTES_MAX: usize = 64 << 10;
@@ -26,6 +26,8 @@ pub(crate) struct Values {
     pub(crate) search_path: Vec<String>,
     pub(crate) timeouts: Timeouts,
     pub(crate) work_bytes: usize,
+    pub(crate) file_bytes_max: Option<u64>,
+    pub(crate) restricts_views: bool,
     pub(crate) planning: Planning,
     pub(crate) default_modes: Modes,
     /// `None` if the client wants only errors.
@@ -109,6 +111,8 @@ impl Values {
             search_path: vec!["$user".into(), "public".into()],
             timeouts: Timeouts { silent_consumer: Some(60_000), ..Timeouts::default() },
             work_bytes: 4 << 20,
+            file_bytes_max: None,
+            restricts_views: false,
             planning: Planning::default(),
             default_modes: Modes::default(),
             least_notice: Some(Severity::Notice),
@@ -175,6 +179,9 @@ impl Values {
             REPLICATION_ROLE => self.is_replica = text == "replica",
             "row_security" => self.refuses_policies = text == "off",
             "work_mem" => self.work_bytes = (definition.number(&text)? as usize) << 10,
+            "temp_file_limit" => {
+                self.file_bytes_max = (definition.number(&text)? << 10).try_into().ok();
+            }
             "extra_float_digits" => {
                 self.format.extra_float_digits = definition.number(&text)? as i32;
             }
@@ -228,6 +235,15 @@ impl Values {
             "plpgsql.extra_errors" | "plpgsql.extra_warnings" if !names_checks(text) => {
                 return Err(definition.invalid(text));
             }
+            RESTRICTED_KINDS => {
+                let is_kind = |kind: &String| kind == "view" || kind == "foreign-table";
+                let kinds = split_identifiers(text, ',').filter(|kinds| kinds.iter().all(is_kind));
+                self.restricts_views = kinds
+                    .ok_or_else(|| definition.invalid(text))?
+                    .iter()
+                    .any(|kind| kind == "view");
+                text.into()
+            }
             "application_name" => truncate_name(text).into(),
             _ => return Ok(None),
         }))
@@ -259,11 +275,7 @@ fn is_plain_identifier(part: &str) -> bool {
 }
 
 pub(crate) fn unrecognized(name: &str) -> SqlError {
-    let error = if !name.contains('.') && is_postgres_setting(name) {
-        SqlError::unsupported(format_args!("the setting \"{name}\""))
-    } else {
-        let message = format!("unrecognized configuration parameter \"{name}\"");
-        SqlError::new(SqlState::UNDEFINED_OBJECT, message)
-    };
-    error.with_hint("SHOW ALL lists the settings that Quorate has.")
+    let message = format!("unrecognized configuration parameter \"{name}\"");
+    SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+        .with_hint("SHOW ALL lists the settings that Quorate has.")
 }

@@ -2,12 +2,17 @@
 
 use quorate_sql_catalog::{Sink, emit, fill};
 use quorate_sql_schema::{AdvisoryKey, Row, oids};
-use quorate_sql_store::{LockTarget, SessionReport, SessionState};
+use quorate_sql_store::{Encryption, LockTarget, SessionReport, SessionState};
 use quorate_sql_types::{Oid, Timestamp, Value};
 
 use crate::environment::Environment;
 
 const HIDDEN: &str = "<insufficient privilege>";
+
+/// As an `xid`, which has 32 bits.
+fn transaction_id(session: &SessionReport) -> Option<Oid> {
+    Some(session.activity.details.as_ref()?.transaction_id? as Oid)
+}
 
 impl Environment {
     fn may_watch(&self, user: Oid) -> bool {
@@ -26,6 +31,7 @@ impl Environment {
                 datname = self.catalog.database(session.database).map(|it| &it.name),
                 pid = session.process_id,
                 usesysid = session.user,
+                backend_xid = transaction_id(session),
                 usename = self.catalog.role(session.user).map(|it| &it.name),
                 application_name = &session.activity.application,
             );
@@ -61,6 +67,15 @@ impl Environment {
             query = &activity.query,
             backend_type = activity.stream.map_or("client backend", |_| "walsender"),
         );
+        // `pg_stat_get_activity` has other names for the columns of `pg_stat_gssapi` and `pg_stat_ssl`.
+        fill!(out, gss_authenticated = false, encrypted = false, credentials_delegated = false);
+        fill!(out, gss_auth = false, gss_enc = false, gss_delegation = false);
+        let Some(details) = &activity.details else { return };
+        fill!(out, ssl = details.encryption.is_some());
+        if let Some(Encryption { version, cipher, bits }) = &details.encryption {
+            fill!(out, version = version, cipher = cipher, bits = i32::from(*bits));
+            fill!(out, sslversion = version, sslcipher = cipher, sslbits = i32::from(*bits));
+        }
     }
 
     fn lock_type(&self, target: LockTarget) -> &'static str {
@@ -75,6 +90,20 @@ impl Environment {
     pub(super) async fn lock_rows(&mut self, mut out: Sink<'_>) -> Vec<Row> {
         for session in &*self.sessions().await {
             let began = session.activity.transaction_started.unwrap_or(0);
+            let name_holder = |out: &mut Sink<'_>| {
+                fill!(out, virtualtransaction = format!("{}/{began}", session.process_id));
+                fill!(out, pid = session.process_id, fastpath = false);
+            };
+            if let Some(id) = transaction_id(session) {
+                name_holder(&mut out);
+                emit!(
+                    out,
+                    locktype = "transactionid",
+                    transactionid = id,
+                    mode = "ExclusiveLock",
+                    granted = true
+                );
+            }
             for lock in &session.locks {
                 let kind = self.lock_type(lock.target);
                 match lock.target {
@@ -88,15 +117,13 @@ impl Environment {
                         fill!(out, classid = high as Oid, objid = low as Oid, objsubid = 2);
                     }
                 }
+                name_holder(&mut out);
                 emit!(
                     out,
                     locktype = kind,
                     database = session.database,
-                    virtualtransaction = format!("{}/{began}", session.process_id),
-                    pid = session.process_id,
                     mode = format!("{:?}Lock", lock.mode),
-                    granted = lock.is_granted,
-                    fastpath = false
+                    granted = lock.is_granted
                 );
             }
         }

@@ -2,15 +2,16 @@
 
 mod activity;
 mod cluster;
+mod counters;
+mod settings;
 mod statistics;
 
 use quorate_sql_catalog::Sink;
-use quorate_sql_schema::{Catalog, Column, Row, Storage, VirtualScan, VirtualTable, oids};
+use quorate_sql_schema::{Column, Row, Storage, VirtualScan, VirtualTable, oids};
 use quorate_sql_store::KeyNames;
 use quorate_sql_types::{Oid, Result, Type, Value};
 
 use crate::environment::Environment;
-use crate::settings::{DEFINITIONS, Definition, Kind};
 
 const STATEMENTS: Oid = oids::QUORATE + 3;
 
@@ -64,17 +65,38 @@ impl Environment {
                     .seen_with(&present.rights(self.user(), self.path.database));
                 Ok(cluster::rows(scan, &survey, &names))
             }
-            "pg_settings" => {
-                DEFINITIONS.iter().map(|it| self.setting_row(it, scan.table)).collect()
-            }
+            "pg_settings" => self.setting_rows(Sink::new(scan)),
             "pg_sequences" => self.sequence_rows(scan, storage).await,
-            "pg_stat_activity" => Ok(self.activity_rows(Sink::new(scan)).await),
-            "pg_replication_slots" => self.slot_rows(Sink::new(scan)).await,
+            "pg_stat_activity" | "pg_stat_gssapi" | "pg_stat_ssl" => {
+                Ok(self.activity_rows(Sink::new(scan)).await)
+            }
+            "pg_replication_slots" | "pg_stat_replication_slots" => {
+                self.slot_rows(Sink::new(scan)).await
+            }
             "pg_stat_replication" => self.stream_rows(Sink::new(scan)).await,
             "pg_stats" => self.distribution_rows(Sink::new(scan)).await,
             "pg_prepared_statements" => Ok(self.statements.rows(Sink::new(scan))),
             "pg_cursors" => Ok(self.cursor_rows(Sink::new(scan))),
-            "pg_locks" => Ok(self.lock_rows(Sink::new(scan)).await),
+            "pg_locks" => {
+                // A query can seek the row of its own transaction before it asks for the ID.
+                self.assigned_transaction_id(storage).await?;
+                Ok(self.lock_rows(Sink::new(scan)).await)
+            }
+            "pg_stat_all_tables" | "pg_stat_user_tables" => {
+                let usage = self.usage().await;
+                Ok(self.table_counter_rows(&usage, Sink::new(scan)))
+            }
+            "pg_stat_xact_all_tables" | "pg_stat_xact_user_tables" => {
+                Ok(self.table_counter_rows(&self.connection.transaction_usage(), Sink::new(scan)))
+            }
+            "pg_stat_all_indexes" | "pg_stat_user_indexes" => {
+                let usage = self.usage().await;
+                Ok(self.index_counter_rows(&usage, Sink::new(scan)))
+            }
+            "pg_stat_database" => {
+                let usage = self.usage().await;
+                Ok(self.database_counter_rows(&usage, Sink::new(scan)))
+            }
             "pg_stat_statements" => Ok(self.statement_rows(Sink::new(scan)).await),
             _ => self.view().rows(scan),
         }
@@ -96,49 +118,5 @@ impl Environment {
             }
         }
         Ok(rows)
-    }
-
-    fn setting_row(&self, setting: &Definition, table: &VirtualTable) -> Result<Row> {
-        let current = self.show(setting.name)?;
-        let initial = self.settings.initial.get(setting.name).unwrap_or_default();
-        let of_cluster = setting.of_cluster();
-        let in_base_unit =
-            |text: &str| Value::text(setting.number(text).map_or(text.into(), |it| it.to_string()));
-        let field = |column: &Column| match (column.name.as_str(), setting.values()) {
-            ("name", _) => Value::text(setting.name),
-            ("setting", _) => in_base_unit(&current),
-            ("reset_val", _) if of_cluster.is_some() => in_base_unit(&current),
-            ("reset_val", _) => in_base_unit(initial),
-            ("boot_val", _) => match of_cluster {
-                Some(it) => Value::text(self.service.store.setting(it, &Catalog::default())),
-                None => in_base_unit(setting.default),
-            },
-            ("unit", _) => setting.base_unit().map(Value::text).into(),
-            ("short_desc", _) => Value::text(setting.description),
-            ("context", _) if of_cluster.is_some() => Value::text("sighup"),
-            ("context", Kind::ReadOnly) => Value::text("internal"),
-            ("context", _) if setting.needs_superuser() => Value::text("superuser"),
-            ("context", _) => Value::text("user"),
-            ("vartype", Kind::Bool) => Value::text("bool"),
-            ("vartype", Kind::Choice(_)) => Value::text("enum"),
-            ("vartype", Kind::Integer { .. }) => Value::text("integer"),
-            ("vartype", _) => Value::text("string"),
-            ("source", _) if of_cluster.is_some() => {
-                let stored = of_cluster.and_then(|it| it.stored(&self.catalog));
-                Value::text(stored.map_or("default", |_| "configuration file"))
-            }
-            ("source", kind) if matches!(kind, Kind::ReadOnly) || current == setting.default => {
-                Value::text("default")
-            }
-            ("source", _) => Value::text(if current == initial { "client" } else { "session" }),
-            ("min_val", Kind::Integer { min, .. }) => Value::text(min.to_string()),
-            ("max_val", Kind::Integer { max, .. }) => Value::text(max.to_string()),
-            ("enumvals", Kind::Choice(words)) => {
-                Value::array(words.iter().map(Value::text).collect())
-            }
-            ("pending_restart", _) => Value::Bool(false),
-            _ => Value::Null,
-        };
-        Ok(table.columns.iter().map(field).collect())
     }
 }

@@ -207,7 +207,8 @@ impl<'a> Estimator<'a> {
             }
             let is_pure = function.volatility() != Volatility::Volatile
                 && !function.reads_catalog()
-                && !function.is_feed();
+                && !function.is_feed()
+                && function.view().is_none();
             let arguments = call.args.iter().map(|argument| self.value(argument));
             let arguments = is_pure.then(|| arguments.collect::<Option<Vec<_>>>())??;
             let count = trial(|| {

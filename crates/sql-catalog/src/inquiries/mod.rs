@@ -1,0 +1,145 @@
+//! The functions with which tools ask for one fact about an object.
+
+mod index_properties;
+mod rights;
+
+use quorate_sql_bind::updatable_columns;
+use quorate_sql_functions::Inquiry;
+use quorate_sql_schema::{Operation, Privileges, Relation, StorageId, TriggerTiming, oids};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
+
+use self::rights::{LANGUAGES, SERVERS, TABLESPACES, WRAPPERS};
+use crate::pg::cluster::DEFAULT_TABLESPACE;
+use crate::pg::relations::storage;
+use crate::{Cell, Viewer};
+
+/// The bits in the result of `pg_relation_is_updatable`.
+const UPDATE: i32 = 4;
+const INSERT: i32 = 8;
+const DELETE: i32 = 16;
+
+impl Viewer<'_> {
+    pub(crate) fn inquire(self, inquiry: Inquiry, arguments: &[Value]) -> Result<Value> {
+        let oid = |place: usize| arguments.get(place).and_then(Value::as_oid).unwrap_or(0);
+        let number = |place: usize| arguments.get(place).and_then(Value::as_int).unwrap_or(0);
+        let property =
+            || arguments.last().and_then(Value::as_str).unwrap_or_default().to_lowercase();
+        let relation = self.relation(oid(0));
+        let by_triggers = || {
+            relation
+                .filter(|_| arguments.last() == Some(&true.into()))
+                .map_or(0, trigger_operations)
+        };
+        Ok(match inquiry {
+            Inquiry::IsSuperuser => self.rights().is_superuser().into(),
+            Inquiry::TypeNames => {
+                let types =
+                    arguments.iter().filter_map(Value::as_array).flat_map(|list| list.elements());
+                let name = |oid| {
+                    self.type_name(oid, None)
+                        .unwrap_or_else(|| if oid == 0 { "-" } else { "???" }.into())
+                };
+                Vec::from_iter(types.filter_map(Value::as_oid).map(name)).join(", ").into()
+            }
+            Inquiry::MakeAclItem => self.make_acl_item(arguments)?,
+            Inquiry::StoredAcl => self.acl_at(oid(0), oid(1), number(2)).into(),
+            Inquiry::LanguagePrivilege => self.has_fixed_privilege(&LANGUAGES, arguments)?.into(),
+            Inquiry::TablespacePrivilege => {
+                self.has_fixed_privilege(&TABLESPACES, arguments)?.into()
+            }
+            Inquiry::ServerPrivilege => self.has_fixed_privilege(&SERVERS, arguments)?.into(),
+            Inquiry::WrapperPrivilege => self.has_fixed_privilege(&WRAPPERS, arguments)?.into(),
+            Inquiry::SettingPrivilege => self.has_setting_privilege(arguments)?.into(),
+            Inquiry::StorageOf => relation.and_then(storage).value(),
+            Inquiry::RelationWithStorage => {
+                let found = self.relations().find(|relation| storage(relation) == Some(oid(1)));
+                found
+                    .filter(|_| matches!(oid(0), 0 | DEFAULT_TABLESPACE))
+                    .map(Relation::oid)
+                    .value()
+            }
+            Inquiry::RelationIsUpdatable => {
+                (relation.map_or(0, |own| self.operations(own, None)) | by_triggers()).into()
+            }
+            Inquiry::ColumnIsUpdatable => {
+                let bits =
+                    relation.map_or(0, |own| self.operations(own, Some(number(1)))) | by_triggers();
+                (number(1) > 0 && bits & (UPDATE | DELETE) == UPDATE | DELETE).into()
+            }
+            Inquiry::MethodProperty => index_properties::of_method(oid(0), &property()).into(),
+            Inquiry::IndexProperty => {
+                relation.and_then(|own| index_properties::of_index(own, &property())).into()
+            }
+            Inquiry::IndexColumnProperty => relation
+                .and_then(|own| index_properties::of_column(own, number(1), &property()))
+                .into(),
+            Inquiry::IndexPosition => {
+                relation.and_then(|own| index_properties::position(own, number(1))).value()
+            }
+            Inquiry::SequenceParameters => self.sequence_parameters(oid(0))?,
+            Inquiry::TablespaceDatabases => {
+                let databases = self.database_names().filter(|_| oid(0) == DEFAULT_TABLESPACE);
+                Value::array(databases.map(|(oid, _)| Value::Oid(oid)).collect())
+            }
+        })
+    }
+
+    /// What statements can do to a relation, or to its column with this number, without triggers.
+    fn operations(self, relation: &Relation, column: Option<i64>) -> i32 {
+        if relation.noun() == "table" {
+            return UPDATE | INSERT | DELETE;
+        }
+        let Some(updatable) = updatable_columns(relation, &self.scope()) else { return 0 };
+        let mut numbers =
+            (1..).zip(updatable).filter_map(|(number, is_so)| is_so.then_some(number));
+        if numbers.any(|number| column.is_none_or(|sought| sought == number)) {
+            UPDATE | INSERT | DELETE
+        } else {
+            DELETE
+        }
+    }
+
+    fn sequence_parameters(self, oid: Oid) -> Result<Value> {
+        let Some(Relation::Sequence(sequence)) = self.relation(oid) else {
+            return Err(SqlError::new(
+                SqlState::UNDEFINED_TABLE,
+                format!("sequence with OID {oid} does not exist"),
+            ));
+        };
+        self.rights().require(oid, Privileges::SELECT | Privileges::UPDATE | Privileges::USAGE)?;
+        let mut values = Vec::from(
+            [sequence.start, sequence.min, sequence.max, sequence.increment].map(Value::Int),
+        );
+        values.extend([sequence.cycles.into(), sequence.cache.into(), sequence.ty.value()]);
+        Ok(Value::record(
+            [Type::INT8, Type::INT8, Type::INT8, Type::INT8, Type::BOOL, Type::INT8, Type::OID],
+            values,
+        ))
+    }
+
+    /// For `pg_tablespace_size`. All data is in the default tablespace.
+    pub(crate) fn tablespace_storages(self, tablespace: &Value) -> Result<Vec<StorageId>> {
+        match TABLESPACES.find(tablespace)? {
+            Some(DEFAULT_TABLESPACE) => {
+                Ok(self.catalog.all_relations().filter_map(storage).map(StorageId).collect())
+            }
+            Some(_) if self.rights().acts_as(oids::READ_ALL_STATS) => Ok(Vec::new()),
+            Some(_) => Err(SqlError::new(
+                SqlState::INSUFFICIENT_PRIVILEGE,
+                "permission denied for tablespace pg_global",
+            )),
+            None => Err(SqlError::new(SqlState::UNDEFINED_OBJECT, "no tablespace has this OID")),
+        }
+    }
+}
+
+fn trigger_operations(relation: &Relation) -> i32 {
+    let triggers =
+        relation.triggers().iter().filter(|trigger| trigger.timing == TriggerTiming::InsteadOf);
+    triggers.flat_map(|trigger| &trigger.operations).fold(0, |bits, operation| match operation {
+        Operation::Update => bits | UPDATE,
+        Operation::Insert => bits | INSERT,
+        Operation::Delete => bits | DELETE,
+        Operation::Truncate => bits,
+    })
+}

@@ -1,0 +1,92 @@
+//! The settings that take their types, ranges and contexts from PostgreSQL's list. Most only tune
+//! its own machinery, so a session checks and keeps their values, and nothing reads them.
+
+use std::sync::LazyLock;
+
+use quorate_sql_catalog::PostgresSetting;
+
+use super::definitions::{Context, DEFINITIONS, Definition, Kind, NO_EFFECT};
+use super::units;
+
+pub(super) const RESTRICTED_KINDS: &str = "restrict_nonsystem_relation_kind";
+
+/// Another value would change results or rights.
+const ONLY_DEFAULT: [&str; 11] = [
+    "allow_system_table_mods",
+    "backslash_quote",
+    "createrole_self_grant",
+    "exit_on_error",
+    "local_preload_libraries",
+    "output_plugin_libraries",
+    "scram_iterations",
+    "session_preload_libraries",
+    "temp_tablespaces",
+    "timezone_abbreviations",
+    "transform_null_equals",
+];
+
+/// The name, default and description of each setting that says something about Quorate.
+#[rustfmt::skip]
+const MEANINGFUL: &[[&str; 3]] = &[
+    ["authentication_timeout", "20", "The time for each step of a login."],
+    ["autovacuum", "on", "Nodes always remove old versions and renew statistics."],
+    ["data_checksums", "on", "All stored data has checksums."],
+    ["fsync", "on", "Every commit waits for a majority of disks."],
+    ["listen_addresses", "", "The address that this session has reached."],
+    ["log_timezone", "UTC", "The zone of the node's log."],
+    ["max_function_args", "100", "The arguments of a call."],
+    ["output_plugin_libraries", "pgoutput", "The formats of logical replication."],
+    ["port", "5432", "The port that this session has reached."],
+    [RESTRICTED_KINDS, "", "With view, statements can use only the built-in views."],
+    ["scram_iterations", "4096", "The rounds of the hash of a new password."],
+    ["ssl", "off", "Whether the port of this session offers TLS."],
+    ["ssl_library", "rustls", "The implementation of TLS."],
+    ["stats_fetch_consistency", "none", "Has no effect: each statement reads the counters anew."],
+    ["superuser_reserved_connections", "3", "The sessions that superusers can open beyond max_connections."],
+    ["temp_file_limit", "-1", "Fails a statement if the session's temporary files grow larger."],
+    ["timezone_abbreviations", "Default", "The set of abbreviations of time zones."],
+    ["track_activities", "on", "Has no effect: sessions always report their statements."],
+    ["track_activity_query_size", "1024", "The part of a statement that views keep."],
+    ["track_counts", "on", "Has no effect: sessions always count scans and rows."],
+];
+
+/// The settings that [`DEFINITIONS`] lacks.
+pub(super) static OTHERS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
+    let is_own = |name| DEFINITIONS.iter().any(|own| own.name == name);
+    PostgresSetting::all().iter().filter(|setting| !is_own(setting.name)).map(define).collect()
+});
+
+/// Whether nodes of format level 1 lack this setting.
+pub(crate) fn is_of_level_two(name: &str) -> bool {
+    OTHERS.iter().any(|other| other.name.eq_ignore_ascii_case(name))
+}
+
+fn define(setting: &'static PostgresSetting) -> Definition {
+    let (name, units) = (setting.name, units::based_on(setting.unit));
+    let [min, max] = [setting.min, setting.max].map(|bound| bound.parse().unwrap_or(0.0));
+    let kind = match setting.value_type {
+        _ if ONLY_DEFAULT.contains(&name) => Kind::OnlyDefault,
+        "bool" => Kind::Bool,
+        "enum" => Kind::Choice(&setting.choices),
+        "real" => Kind::Real { min, max, units },
+        "integer" => Kind::Integer { min: min as i64, max: max as i64, units },
+        _ => Kind::Text,
+    };
+    let context = match setting.context {
+        "user" => Context::User,
+        "superuser" => Context::Superuser,
+        "backend" => Context::Login,
+        "superuser-backend" => Context::SuperuserLogin,
+        _ => Context::Server,
+    };
+    let (default, description) = match MEANINGFUL.iter().find(|[known, ..]| *known == name) {
+        Some(&[_, default, description]) => (default, description),
+        None if matches!(kind, Kind::OnlyDefault) => {
+            (setting.default, "Quorate has only this value.")
+        }
+        None => (setting.default, NO_EFFECT),
+    };
+    let definition = Definition { name, default, kind, description, context };
+    // This runs once in a process.
+    Definition { default: definition.shown(default.into()).leak(), ..definition }
+}
