@@ -62,8 +62,8 @@ fn a_table_shows_only_in_its_own_database() {
     // The views of `information_schema` would need a right on the table.
     assert_eq!(
         tables_that_show("salary", viewer).join(" "),
-        "pg_attribute pg_class pg_stat_all_tables pg_stat_user_tables pg_statio_all_tables \
-         pg_statio_user_tables pg_tables pg_type"
+        "pg_attribute pg_class pg_statio_all_tables pg_statio_user_tables pg_tables pg_type \
+         udt_privileges"
     );
     assert_eq!(viewer.object_name(Type::REGCLASS, TABLE).unwrap(), "public.salary");
 
