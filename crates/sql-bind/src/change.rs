@@ -3,12 +3,16 @@
 use std::sync::Arc;
 
 use quorate_sql_parser::ast;
-use quorate_sql_plan::tree::{Action, Change, Definition, Kind, Lock, LockTarget, Node};
-use quorate_sql_schema::{Locking, Operation, Privileges, RowLock, Table};
+use quorate_sql_plan::tree::{
+    Action, Change, Definition, Kind, Lock, LockTarget, Node, Partitioning,
+};
+use quorate_sql_schema::{Locking, Operation, Privileges, Relation, RowLock, Table};
 use quorate_sql_types::Result;
 
 use crate::names::{Clause, Entry};
+use crate::partition::Descent;
 use crate::target::Target;
+use crate::trigger_condition::TriggerRows;
 use crate::{Binder, Column, Purpose, Rows, error};
 
 /// For MERGE, each arm needs its own.
@@ -35,8 +39,10 @@ fn operations(action: &ast::Action) -> Vec<Operation> {
 
 impl<'a> Binder<'a> {
     pub(crate) fn change(&mut self, change: &ast::Change) -> Result<Rows<'a>> {
-        let ast::Change { table, alias, action: written, returning } = change;
-        let target = &self.target(table, alias.as_deref(), &operations(written))?;
+        let ast::Change { table, only, alias, action: written, returning } = change;
+        let target = &self
+            .target(table, alias.as_deref(), &operations(written))?
+            .with_descent(Descent::of(*only));
         let (mut input, action) = match written {
             ast::Action::Insert(insert) => self.insert(target, insert)?,
             ast::Action::Update(set, search) => {
@@ -64,6 +70,30 @@ impl<'a> Binder<'a> {
         })
     }
 
+    pub(crate) fn bare_change(
+        &self,
+        relation: &Relation,
+        rows: TriggerRows,
+        action: Action,
+    ) -> Change {
+        Change {
+            relation: relation.clone(),
+            schema: self.schema_name(relation.schema()).into(),
+            old: rows.old,
+            new: rows.new,
+            lock: Lock::default(),
+            triggers: Vec::new(),
+            action,
+            generated: Vec::new(),
+            checks: Vec::new(),
+            view_checks: Vec::new(),
+            policy_checks: Vec::new(),
+            returning: None,
+            shows_failing_row: true,
+            partitioning: Partitioning::default(),
+        }
+    }
+
     /// Adds the lock, the constraints and the triggers that an action needs.
     pub(crate) fn checked_change(
         &mut self,
@@ -71,23 +101,15 @@ impl<'a> Binder<'a> {
         action: Action,
     ) -> Result<Box<Change>> {
         self.need_all(target, privilege_for(&action));
-        let mut change = Box::new(Change {
-            relation: target.base.clone(),
-            schema: self.schema_name(target.base.schema()).into(),
-            old: target.old,
-            new: target.new,
-            lock: Lock::default(),
-            triggers: self.triggers(target, &action)?,
-            action,
-            generated: Vec::new(),
-            checks: Vec::new(),
-            view_checks: target.view_checks(),
-            policy_checks: Vec::new(),
-            returning: None,
-            shows_failing_row: true,
-        });
+        let rows = TriggerRows { old: target.old, new: target.new };
+        let mut change = Box::new(self.bare_change(target.base, rows, action));
+        change.triggers = self.triggers(target, &change.action)?;
+        change.view_checks = target.view_checks();
         let Some(table) = target.table() else { return Ok(change) };
-        if self.plan.refusal.is_none() {
+        self.partition_change(table, &mut change)?;
+        // Each leaf has its own replica identity and constraints.
+        let has_rows = !table.is_partitioned();
+        if has_rows && self.plan.refusal.is_none() {
             self.plan.refusal = self.check_replicable(table, &change.action).err();
         }
         let mode = match change.action {
@@ -100,13 +122,17 @@ impl<'a> Binder<'a> {
             vars: target.old,
             locking: Locking::Write(mode),
         }));
-        if !matches!(change.action, Action::Delete) {
+        if has_rows && !matches!(change.action, Action::Delete) {
             self.constrain_new_row(table, &mut change)?;
         }
         Ok(change)
     }
 
-    fn constrain_new_row(&mut self, table: &'a Table, change: &mut Change) -> Result<()> {
+    pub(crate) fn constrain_new_row(
+        &mut self,
+        table: &'a Table,
+        change: &mut Change,
+    ) -> Result<()> {
         let new = change.new;
         for check in &table.checks {
             let condition = self.stored_expression(&check.condition, table, new, Purpose::Check)?;
@@ -163,6 +189,7 @@ impl<'a> Binder<'a> {
         };
         let [mut shown, before, after] =
             [shown, target.old, target.new].map(|row| self.target_entry(target, row));
+        shown.handles.own = before.handles.own.map(|_| shown.vars.last());
         shown.handles.replaced = matches!(action, Action::Insert(..)).then(|| target.old.last());
         let level = self.level();
         level.clause = Clause::Returning;

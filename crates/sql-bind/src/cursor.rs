@@ -9,6 +9,7 @@ use quorate_sql_plan::tree::{Kind, Node};
 use quorate_sql_plan::{Plan, PlanContext};
 use quorate_sql_types::{Result, Type, Value};
 
+use crate::partition::Descent;
 use crate::target::Target;
 use crate::{Binder, Column, Parameters, Rows, Scope, error};
 
@@ -69,6 +70,14 @@ impl<'a> Binder<'a> {
         };
         let handle = Expr::new(Op::CurrentRow(table.oid), vec![name], Type::BYTEA);
         let vars = Vars { first: target.old.last().0, count: 1 };
-        Ok(Node::leaf(Kind::Values(vars, vec![vec![handle]])))
+        let filter = match target.descent {
+            Descent::Only if table.is_partitioned() => vec![Expr::truth(false)],
+            // A cursor on an ancestor can stand in another partition.
+            _ if table.partition.is_some() => {
+                vec![Expr::var(vars.last(), Type::BYTEA).test(Op::IsNotNull)]
+            }
+            _ => Vec::new(),
+        };
+        Ok(Node::leaf(Kind::Values(vars, vec![vec![handle]])).then(Kind::Filter(filter)))
     }
 }

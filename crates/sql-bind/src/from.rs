@@ -9,6 +9,7 @@ use quorate_sql_schema::{Privileges, Relation, TableLock};
 use quorate_sql_types::{Result, Type};
 
 use crate::names::{Entry, EntryKind, Whole, open_columns, relation_columns, rename_columns};
+use crate::partition::Descent;
 use crate::stored::Found;
 use crate::system_column::Handles;
 use crate::{Binder, Column, Rows, error};
@@ -39,9 +40,11 @@ impl<'a> Binder<'a> {
         let (first, earlier) = (self.plan.var_count, self.level().entries.len());
         let alias_name = alias.as_ref().map(|alias| alias.table.name.as_str());
         let (node, mut entry) = match source {
-            Source::Table { name, .. } => match self.common_scan(name)? {
+            Source::Table { name, only } => match self.common_scan(name)? {
                 Some(common) => common,
-                None => self.relation(name, alias_name.unwrap_or(&name.name))?,
+                None => {
+                    self.relation(name, alias_name.unwrap_or(&name.name), Descent::of(*only))?
+                }
             },
             Source::Query(query) | Source::Lateral(query) | Source::SingleColumn(query) => {
                 self.level().hidden = if matches!(source, Source::Query(_)) { earlier } else { 0 };
@@ -87,6 +90,7 @@ impl<'a> Binder<'a> {
         &mut self,
         name: &ast::QualifiedName,
         alias: &str,
+        descent: Descent,
     ) -> Result<(Node, Entry<'a>)> {
         if let Some(table) = self.transition_table(name) {
             return self.transition_scan(&name.name, table);
@@ -111,7 +115,7 @@ impl<'a> Binder<'a> {
                 entry.kind = EntryKind::Table(table);
                 entry.handles = Handles::of_stored_row(vars.last());
                 entry.columns = columns(&mut vars.iter());
-                let scan = self.scan(table, alias, vars)?;
+                let scan = self.rows_of(table, alias, vars, descent)?;
                 self.visible_rows(scan, mention, vars)?
             }
             Relation::View(view) if self.printer.is_some() => {

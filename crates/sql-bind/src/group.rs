@@ -197,6 +197,7 @@ impl<'a> Binder<'a> {
         let grouped_key = |entry: &Entry<'a>| match entry.kind {
             EntryKind::Table(table) => table
                 .primary_key()
+                .filter(|key| table.is_complete(key))
                 .filter(|key| key.positions().all(|position| is_key(entry.vars.at(position)))),
             _ => None,
         };

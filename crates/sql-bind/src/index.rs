@@ -6,7 +6,7 @@ use quorate_sql_parser::ast::{self, Arbiter};
 use quorate_sql_plan::expr::{Expr, Op, Vars};
 use quorate_sql_plan::tree::{ComputedIndex, Definition, Kind, Node, Scan};
 use quorate_sql_schema::{Index, IndexKind, KeySource, Privileges, Table};
-use quorate_sql_types::{Category, Result};
+use quorate_sql_types::{Category, Result, SqlError};
 
 use crate::names::Clause;
 use crate::target::Target;
@@ -82,7 +82,8 @@ impl<'a> Binder<'a> {
     ) -> Result<Vec<usize>> {
         let table = target.base.name();
         let indexes = target.table().map_or(&[][..], |table| &table.indexes);
-        let is_candidate = |index: &Index| index.kind != IndexKind::Plain && index.is_ready();
+        let is_candidate =
+            |index: &Index| target.table().is_some_and(|table| may_arbitrate(table, index));
         let mut places =
             Vec::from_iter((0..indexes.len()).filter(|&place| is_candidate(&indexes[place])));
         match arbiter {
@@ -116,8 +117,7 @@ impl<'a> Binder<'a> {
             }
         }
         if places.iter().any(|&place| !indexes[place].is_unique()) {
-            let message = "ON CONFLICT does not support deferrable unique constraints as arbiters";
-            return Err(error!(OBJECT_NOT_IN_PREREQUISITE_STATE, 0, "{message}"));
+            return Err(deferrable_arbiter());
         }
         Ok(places)
     }
@@ -154,4 +154,13 @@ impl<'a> Binder<'a> {
         }
         Ok(())
     }
+}
+
+pub(crate) fn may_arbitrate(table: &Table, index: &Index) -> bool {
+    index.kind != IndexKind::Plain && index.is_ready() && table.is_complete(index)
+}
+
+pub(crate) fn deferrable_arbiter() -> SqlError {
+    let message = "ON CONFLICT does not support deferrable unique constraints as arbiters";
+    error!(OBJECT_NOT_IN_PREREQUISITE_STATE, 0, "{message}")
 }

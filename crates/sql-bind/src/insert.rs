@@ -248,8 +248,9 @@ impl<'a> Binder<'a> {
         let entry = self.target_entry(target, target.old);
         self.level().entries.push(entry);
         let arbiters = self.arbiters(target, arbiter)?;
+        let is_for_any_key = *arbiter == ast::Arbiter::Any;
         if assignments.is_empty() {
-            return Ok(OnConflict { arbiters, update: None });
+            return Ok(OnConflict { arbiters, is_for_any_key, update: None });
         }
         let excluded = self.plan.new_vars(target.old.count);
         let entry = self.target_entry(target, excluded).renamed("excluded");
@@ -269,6 +270,7 @@ impl<'a> Binder<'a> {
             if assignments.iter().any(sets_key) { RowLock::Update } else { RowLock::NoKeyUpdate };
         Ok(OnConflict {
             arbiters,
+            is_for_any_key,
             update: Some(ConflictUpdate { excluded, mode, filter, assignments }),
         })
     }

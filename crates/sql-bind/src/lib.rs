@@ -31,6 +31,7 @@ mod merge;
 mod names;
 mod order;
 mod overload;
+mod partition;
 mod policy;
 mod print;
 mod procedural;

@@ -34,6 +34,7 @@ impl<'a> Binder<'a> {
             only_source: Vec::new(),
             only_target: Vec::new(),
             outcome: self.plan.new_vars(target.old.count),
+            action_name: self.plan.new_var(),
         };
         for arm in arms {
             let (list, absent) = match arm.rows {
@@ -51,7 +52,7 @@ impl<'a> Binder<'a> {
             (true, false) => old.join(JoinKind::Left, source, conditions),
             (false, false) => source.join(JoinKind::Full, old, conditions),
         };
-        self.level().merge_action = Some(merge.outcome.last());
+        self.level().merge_action = Some(merge.action_name);
         Ok((node, Action::Merge(merge.into())))
     }
 

@@ -7,7 +7,7 @@ use quorate_sql_plan::expr::{Derivation, Expr, Op, Var, Vars};
 use quorate_sql_print::Term;
 use quorate_sql_schema::{self as schema, Binding, ColumnRef, Privileges, Table};
 use quorate_sql_types::work;
-use quorate_sql_types::{Oid, Result, SqlError, Type, Value};
+use quorate_sql_types::{Oid, Result, SqlError, Type};
 
 use crate::record::Field;
 use crate::stored::{add_once, as_stored};
@@ -373,7 +373,8 @@ impl<'a> Binder<'a> {
             && let Some(entry @ &Entry { table_oid: Some(oid), range, .. }) =
                 self.only_table(table, name, position)?
         {
-            let mut oid = entry.if_present(Expr::constant(Value::Oid(oid), Type::OID));
+            let mut oid = self.table_oid(entry, oid);
+            self.plan.reads_system_columns |= matches!(oid.op, Op::LeafOid(_));
             self.print(|out| out.attach(&mut oid, Term::Name(range, name.into())));
             return Ok(Column::new("tableoid", oid));
         }

@@ -13,6 +13,7 @@ use quorate_sql_schema::{
 use quorate_sql_types::{Result, SqlError, Type};
 
 use crate::names::{Clause, Entry, relation_columns, rename_columns};
+use crate::partition::Descent;
 use crate::stored::Found;
 use crate::system_column::Handles;
 use crate::trigger::has_row_trigger;
@@ -24,6 +25,7 @@ pub(crate) struct Target<'a> {
     pub(crate) base: &'a Relation,
     pub(crate) old: Vars,
     pub(crate) new: Vars,
+    pub(crate) descent: Descent,
     /// That of the base.
     pub(crate) mention: usize,
     /// From the view on the table to the view that the statement names.
@@ -94,6 +96,11 @@ impl<'a> Target<'a> {
             }
         }
         Ok(defaults)
+    }
+
+    /// ONLY before a view means nothing.
+    pub(crate) fn with_descent(self, descent: Descent) -> Self {
+        if self.is_view() { self } else { Self { descent, ..self } }
     }
 
     pub(crate) fn is_view(&self) -> bool {
@@ -199,6 +206,7 @@ impl<'a> Binder<'a> {
                     old,
                     new,
                     mention,
+                    descent: Descent::Partitions,
                     layers: Vec::new(),
                     alias: None,
                     binding: None,
@@ -238,14 +246,14 @@ impl<'a> Binder<'a> {
         else {
             return Err(not_updatable(view, operations));
         };
-        let ([ast::FromItem { source: Source::Table { name, .. }, alias }], [], None, None) =
+        let ([ast::FromItem { source: Source::Table { name, only }, alias }], [], None, None) =
             (&select.from[..], &select.group_by[..], &select.having, &select.distinct)
         else {
             return Err(not_updatable(view, operations));
         };
         self.open_level(Clause::Select);
         let Found { relation, binding } = self.find_relation(name)?;
-        let mut target = self.target_of(relation, operations)?;
+        let mut target = self.target_of(relation, operations)?.with_descent(Descent::of(*only));
         let mut entry =
             binding.into_iter().fold(self.target_entry(&target, target.old), Entry::bound_by);
         if let Some(alias) = alias {
@@ -331,9 +339,12 @@ impl<'a> Binder<'a> {
     /// Loads each row of the base into the variables of the old row.
     fn base_rows(&mut self, target: &Target<'a>) -> Result<Node> {
         match target.base {
-            Relation::Table(table) => {
-                self.scan(table, target.alias.as_ref().unwrap_or(&table.name), target.old)
-            }
+            Relation::Table(table) => self.rows_of(
+                table,
+                target.alias.as_ref().unwrap_or(&table.name),
+                target.old,
+                target.descent,
+            ),
             Relation::View(view) if self.printer.is_none() => {
                 let rows = self.view(view)?;
                 // In place of a handle, any value marks the row as present.

@@ -1,6 +1,9 @@
 //! The triggers that a change fires, and their transition tables.
 
+use std::collections::BTreeSet;
+
 use quorate_sql_parser::ast;
+use quorate_sql_plan::expr::Vars;
 use quorate_sql_plan::tree::{
     Action, Kind, Node, OperationTriggers, PlannedTrigger, TransitionScan,
 };
@@ -23,14 +26,18 @@ pub fn has_row_trigger(relation: &Relation, timing: TriggerTiming, operation: Op
     })
 }
 
-/// The columns that count for UPDATE OF, whether or not their values change.
-fn updated_columns(target: &Target<'_>, action: &Action) -> Vec<ColumnId> {
-    let columns = target.base.columns();
+/// The positions in the SET lists of an action.
+pub(crate) fn assigned_positions(action: &Action, new: Vars) -> Vec<usize> {
     let assignments = action.leaves().into_iter().flat_map(Action::assignments);
-    let positions = assignments.filter_map(|assignment| target.new.position(assignment.var));
-    let mut updated = Vec::from_iter(positions.map(|position| columns[position].id));
+    assignments.filter_map(|assignment| new.position(assignment.var)).collect()
+}
+
+/// The columns that count for UPDATE OF, whether or not their values change.
+fn updated_columns(relation: &Relation, assigned: &[usize]) -> Vec<ColumnId> {
+    let columns = relation.columns();
+    let mut updated = Vec::from_iter(assigned.iter().map(|position| columns[*position].id));
     // A BEFORE trigger can change the inputs of any generated column.
-    let may_change_all = has_row_trigger(target.base, TriggerTiming::Before, Operation::Update);
+    let may_change_all = has_row_trigger(relation, TriggerTiming::Before, Operation::Update);
     for column in columns {
         if let Some(generation) = &column.generation
             && (may_change_all || generation.columns.iter().any(|input| updated.contains(input)))
@@ -47,15 +54,32 @@ impl<'a> Binder<'a> {
         target: &Target<'a>,
         action: &Action,
     ) -> Result<Vec<OperationTriggers>> {
-        let all = target.base.triggers();
         // A stored statement depends on no trigger.
-        if all.is_empty() || self.printer.is_some() || self.text.recording.is_some() {
+        if target.base.triggers().is_empty()
+            || self.printer.is_some()
+            || self.text.recording.is_some()
+        {
             return Ok(Vec::new());
         }
-        let updated = updated_columns(target, action);
         let rows = TriggerRows { old: target.old, new: target.new };
+        self.triggers_of(
+            target.base,
+            rows,
+            action.operations(),
+            &assigned_positions(action, target.new),
+        )
+    }
+
+    pub(crate) fn triggers_of(
+        &mut self,
+        relation: &'a Relation,
+        rows: TriggerRows,
+        operations: BTreeSet<Operation>,
+        assigned: &[usize],
+    ) -> Result<Vec<OperationTriggers>> {
+        let (all, updated) = (relation.triggers(), updated_columns(relation, assigned));
         let mut groups = Vec::new();
-        for operation in action.operations() {
+        for operation in operations {
             let applies = |trigger: &Trigger| {
                 trigger.enabled != Enabled::Never && trigger.operations.contains(&operation)
             };
@@ -64,9 +88,9 @@ impl<'a> Binder<'a> {
                 group.keeps_old_rows |= trigger.old_table.is_some();
                 group.keeps_new_rows |= trigger.new_table.is_some();
                 if operation != Operation::Update
-                    || trigger.follows_update(&updated, target.base.columns())
+                    || trigger.follows_update(&updated, relation.columns())
                 {
-                    let bind = |sql| self.stored_trigger_condition(sql, target.base, rows);
+                    let bind = |sql| self.stored_trigger_condition(sql, relation, rows);
                     let condition = trigger.condition.as_ref().map(bind).transpose()?;
                     group.triggers.push(PlannedTrigger { place, condition });
                 }

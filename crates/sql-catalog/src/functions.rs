@@ -80,6 +80,7 @@ impl Viewer<'_> {
             F::CurrentSchemas => self.schema_names(self.path.schemas.iter().copied()),
             F::Description => self.comment(oid, number.unwrap_or(0), arguments.text(1)).into(),
             F::Expression => self.expression(text(0), style).transpose()?.into(),
+            F::SatisfiesHashPartition => self.satisfies_hash_partition(values)?.into(),
             F::FindOid(ty) => self.find_oid(ty, text(0))?,
             F::FormatType => match values.first() {
                 Some(Value::Oid(0)) => "-".into(),

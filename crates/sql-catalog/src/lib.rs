@@ -4,6 +4,7 @@
 mod definitions;
 mod fixed;
 mod functions;
+mod hash_partition;
 mod inquiries;
 mod names;
 mod objects;

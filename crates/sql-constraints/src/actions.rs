@@ -79,8 +79,7 @@ impl Enforcer<'_> {
         }
         // Another row of this transaction may have taken the key.
         let keys = Vec::from_iter(moves.values().map(|moved| link.arranged(&moved.old_key)));
-        let mut has_returned =
-            self.transaction.hold_parents(&link.parent, link.index(), &keys).await?.into_iter();
+        let mut has_returned = self.hold_parents(link, &keys).await?.into_iter();
         moves.retain(|_, _| has_returned.next() == Some(false));
         if moves.is_empty() { Ok(()) } else { self.refuse_children(link, action, &moves).await }
     }
@@ -93,7 +92,7 @@ impl Enforcer<'_> {
     ) -> Result<()> {
         // The lock waits for a transaction that is deleting the child.
         let locking = Locking::Read(RowLock::KeyShare, Wait::Block);
-        let mut children = self.open_children(link, moves)?;
+        let mut children = self.open_children(link, moves).await?;
         while let Some(found) = self.next_children(&mut children).await? {
             for child in &found {
                 if self.transaction.is_after_snapshot(child.handle())?
@@ -143,7 +142,7 @@ impl Enforcer<'_> {
             _ => (ChildChange::Set(&positions), RowLock::NoKeyUpdate),
         };
         let mut writer = ChildWriter { link, change, execution: None };
-        let mut children = self.open_children(link, moves)?;
+        let mut children = self.open_children(link, moves).await?;
         let has_triggers = !link.child.triggers.is_empty();
         if has_triggers {
             // Statement triggers come first, and also fire without children.

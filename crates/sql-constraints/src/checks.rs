@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use quorate_sql_schema::{KeySpan, Row, Scan, Storage};
+use quorate_sql_schema::{Cursor, KeySpan, Row, Scan, Storage};
 use quorate_sql_store::Event;
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Oid, Result, SqlError, Value};
 
 use crate::Enforcer;
 use crate::link::Link;
+use crate::partitions::Share;
 
 impl Enforcer<'_> {
     /// Locks the parents for these events, and removes each row that has one.
@@ -22,8 +23,7 @@ impl Enforcer<'_> {
             keys.extend(event.rows.iter().map(|row| self.index_key(link, row)));
         }
         let wanted = Vec::from_iter(keys.iter().flatten().cloned());
-        let mut found =
-            self.transaction.hold_parents(&link.parent, link.index(), &wanted).await?.into_iter();
+        let mut found = self.hold_parents(link, &wanted).await?.into_iter();
         let mut has_parent = keys.iter().map(|key| key.is_some() && found.next() == Some(true));
         for event in events {
             event.rows.retain(|_| has_parent.next() != Some(true));
@@ -58,7 +58,13 @@ impl Enforcer<'_> {
     pub async fn validate_foreign_key(&mut self, child: Oid, constraint: Oid) -> Result<()> {
         let link = Link::find(self.transaction.catalog(), child, constraint);
         let link = &link.ok_or_else(|| SqlError::internal("a foreign key is incomplete"))?;
-        let columns = Vec::from_iter(link.index().positions());
+        for Share { table, .. } in self.divide(&link.child, &[], &|_, _| false).await? {
+            self.validate_children(&link.for_leaf(table)).await?;
+        }
+        Ok(())
+    }
+
+    async fn validate_children(&mut self, link: &Link) -> Result<()> {
         let mut children = self.transaction.scan(Scan::all(&link.child, &link.child_columns()))?;
         while let Some(rows) = self.transaction.next(&mut children).await? {
             let keys = rows.iter().map(|row| link.child_key(row));
@@ -66,27 +72,39 @@ impl Enforcer<'_> {
             let sought = |key: &Row| self.index_key(link, key).map(|key| indexed(link, &key));
             let wanted = Vec::from_iter(keys.iter().map(sought));
             let mut missing = BTreeSet::from_iter(wanted.iter().flatten().cloned());
-            let spans = Vec::from_iter(
-                missing.iter().map(|key| KeySpan { prefix: key.clone(), range: None, search: None }),
-            );
-            let scan = Scan {
-                index: Some(link.place),
-                spans: &spans,
-                ..Scan::all(&link.parent, &columns)
-            };
-            let mut parents = self.transaction.scan_beside(&scan, &children)?;
-            while let Some(parents) = self.transaction.next(&mut parents).await? {
-                for parent in parents {
-                    let key = Row::from_iter(columns.iter().map(|place| parent[*place].clone()));
-                    missing.remove(&indexed(link, &key));
-                }
-            }
+            self.remove_present(link, &mut missing, &children).await?;
             let is_missing =
                 |key: &Option<Row>| key.as_ref().is_none_or(|key| missing.contains(key));
             if let Some(place) = wanted.iter().position(is_missing) {
                 return Err(self.orphan_error(link, &keys[place]));
             }
             yield_now().await;
+        }
+        Ok(())
+    }
+
+    /// Removes the keys that have a parent at the moment of the children's scan.
+    async fn remove_present(
+        &mut self,
+        link: &Link,
+        missing: &mut BTreeSet<Row>,
+        children: &Cursor,
+    ) -> Result<()> {
+        let keys = Vec::from_iter(missing.iter().cloned());
+        for Share { table, places } in self.divide_parents(link, &keys).await? {
+            let index = self.referenced_index(link, &table)?;
+            let columns = Vec::from_iter(table.indexes[index].positions());
+            let span =
+                |place: &usize| KeySpan { prefix: keys[*place].clone(), ..KeySpan::default() };
+            let spans = Vec::from_iter(places.iter().map(span));
+            let scan = Scan { index: Some(index), spans: &spans, ..Scan::all(&table, &columns) };
+            let mut parents = self.transaction.scan_beside(&scan, children)?;
+            while let Some(parents) = self.transaction.next(&mut parents).await? {
+                for parent in parents {
+                    let key = Row::from_iter(columns.iter().map(|place| parent[*place].clone()));
+                    missing.remove(&indexed(link, &key));
+                }
+            }
         }
         Ok(())
     }

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use quorate_sql_schema::{
-    Cursor, Index, IndexColumn, IndexMethod, KeySpan, Locked, Locking, Row, Scan, Storage,
+    ColumnMap, Cursor, Index, IndexColumn, IndexMethod, KeySpan, Locked, Locking, Row, Scan,
+    Storage,
 };
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, Value, key};
 
 use crate::link::{Link, Pair};
+use crate::partitions::Share;
 use crate::{Enforcer, compile_index};
 
 /// By the [comparable](Link::comparable) form of the old key.
@@ -26,7 +28,12 @@ pub(crate) struct Move {
 pub(crate) struct Children<'a> {
     link: &'a Link,
     moves: &'a Moves,
-    cursor: Cursor,
+    models: Vec<Row>,
+    /// The tables that are still to be searched: the child, or its leaves.
+    shares: std::vec::IntoIter<Share>,
+    /// The scan of the present one.
+    cursor: Option<Cursor>,
+    columns: ColumnMap,
 }
 
 /// A row with its handle.
@@ -42,31 +49,61 @@ impl Child<'_> {
 }
 
 impl Enforcer<'_> {
-    /// Without a suitable index, one scan of the table serves all keys.
-    pub(crate) fn open_children<'a>(
+    pub(crate) async fn open_children<'a>(
         &mut self,
         link: &'a Link,
         moves: &'a Moves,
     ) -> Result<Children<'a>> {
         let models =
             Vec::from_iter(moves.values().filter_map(|moved| self.model(link, &moved.old_key)));
+        let is_known = |position, part: &IndexColumn| {
+            shared_column(link, position)
+                .is_some_and(|pair| pair.equality == part.key_collation.for_equality())
+        };
+        let shares = self.divide(&link.child, &models, &is_known).await?.into_iter();
+        let mut children =
+            Children { link, moves, models, shares, cursor: None, columns: ColumnMap::IDENTITY };
+        self.search_next_table(&mut children).map(|()| children)
+    }
+
+    fn search_next_table(&mut self, children: &mut Children<'_>) -> Result<()> {
+        children.cursor = match children.shares.next() {
+            None => None,
+            Some(_) if !children.link.child.is_partitioned() => {
+                Some(self.search(children.link, &children.models)?)
+            }
+            Some(Share { table, places }) => {
+                children.columns = ColumnMap::new(&table, &children.link.child);
+                let models = places
+                    .iter()
+                    .map(|place| children.columns.leaf_row(children.models[*place].clone()));
+                Some(self.search(&children.link.for_leaf(table), &Vec::from_iter(models))?)
+            }
+        };
+        Ok(())
+    }
+
+    /// Without a suitable index, one scan of the table serves all keys.
+    fn search(&mut self, link: &Link, models: &[Row]) -> Result<Cursor> {
         let indexes = link.child.indexes.iter().enumerate().rev();
         let best = indexes
             .map(|(place, index)| (place, leading_columns(link, index)))
             .filter(|(place, leading)| {
-                !leading.is_empty() && self.has_all(link, &link.child.indexes[*place], &models)
+                !leading.is_empty() && self.has_all(link, &link.child.indexes[*place], models)
             })
             .max_by_key(|(_, leading)| leading.len());
         let spans = match &best {
             None => vec![KeySpan::default()],
             Some((_, leading)) => Vec::from_iter(models.iter().map(|model| KeySpan {
                 prefix: leading.iter().map(|position| model[*position].clone()).collect(),
-                range: None, search: None })),
+                range: None,
+                search: None,
+            })),
         };
         let (index, columns) = (best.map(|(place, _)| place), link.child_columns());
         let scan =
             Scan { index, spans: &spans, with_handles: true, ..Scan::all(&link.child, &columns) };
-        Ok(Children { link, moves, cursor: self.transaction.scan(scan)? })
+        self.transaction.scan(scan)
     }
 
     /// A row with the values that all children of a key share. `None` if it can have no child.
@@ -100,11 +137,13 @@ impl Enforcer<'_> {
         &mut self,
         children: &mut Children<'a>,
     ) -> Result<Option<Vec<Child<'a>>>> {
-        let Some(rows) = self.transaction.next(&mut children.cursor).await? else {
-            return Ok(None);
+        let Some(cursor) = &mut children.cursor else { return Ok(None) };
+        let Some(rows) = self.transaction.next(cursor).await? else {
+            return self.search_next_table(children).map(|()| Some(Vec::new()));
         };
         yield_now().await;
-        Ok(Some(rows.into_iter().filter_map(|row| self.as_child(children, row)).collect()))
+        let rows = rows.into_iter().map(|row| children.columns.root_row(row));
+        Ok(Some(rows.filter_map(|row| self.as_child(children, row)).collect()))
     }
 
     /// Takes one batch from `found`, and returns the whole rows that are still children after the wait.

@@ -10,6 +10,7 @@ mod expressions;
 mod index;
 mod link;
 mod names;
+mod partitions;
 mod role_guard;
 mod triggers;
 

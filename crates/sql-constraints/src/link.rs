@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use quorate_sql_schema::{
-    Catalog, ColumnId, ForeignKey, Index, KeyAction, Privileges, Relation, Row, Table,
+    Catalog, ColumnId, ColumnMap, ForeignKey, Index, KeyAction, Privileges, Relation, Row, Table,
 };
 use quorate_sql_types::{Collation, FormatContext, Oid, SqlError, SqlState, Value, text};
 
 use crate::Enforcer;
 use crate::conversion::Conversion;
 
+#[derive(Clone)]
 pub(crate) struct Link {
     pub(crate) key: ForeignKey,
     pub(crate) child: Arc<Table>,
@@ -21,6 +22,7 @@ pub(crate) struct Link {
 }
 
 /// The positions of a column, and of the column that it references.
+#[derive(Clone)]
 pub(crate) struct Pair {
     pub(crate) child: usize,
     pub(crate) parent: usize,
@@ -49,6 +51,16 @@ impl Link {
             Pair { child: from, parent: to, conversion, equality }
         });
         Some(Self { pairs: pairs.collect(), key, child, parent, place })
+    }
+
+    /// The same key on a leaf of its child, or on the child itself.
+    pub(crate) fn for_leaf(&self, leaf: Arc<Table>) -> Self {
+        let (columns, mut link) = (ColumnMap::new(&leaf, &self.child), self.clone());
+        for (pair, id) in link.pairs.iter_mut().zip(&mut link.key.columns) {
+            pair.child = columns.in_leaf(pair.child);
+            *id = leaf.columns[pair.child].id;
+        }
+        Self { child: leaf, ..link }
     }
 
     pub(crate) fn index(&self) -> &Index {

@@ -38,10 +38,22 @@ pub fn find_constraints(
             ));
         }
         if !found.is_empty() {
-            return Ok(found.into_iter().flatten().collect());
+            let tables = catalog.tables_with_constraint(schema, name);
+            let named = tables.zip(found).filter_map(|(table, own)| Some((table.oid, own?)));
+            return Ok(named.flat_map(|(table, own)| with_copies(catalog, table, own)).collect());
         }
     }
     Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("constraint \"{name}\" does not exist")))
+}
+
+/// A constraint, and its copies in the table's partitions, which can have other names.
+fn with_copies(catalog: &Catalog, table: Oid, constraint: Oid) -> Vec<Oid> {
+    let tree = catalog.partition_tree(table).into_iter().filter_map(|oid| catalog.table(oid));
+    let copies = tree.filter_map(|table| {
+        let mut own = table.constraint_names().filter_map(|name| deferrable(table, name));
+        own.find(|own| catalog.lineage(table, *own).any(|source| source == constraint))
+    });
+    copies.collect()
 }
 
 fn deferrable(table: &Table, name: &str) -> Option<Oid> {

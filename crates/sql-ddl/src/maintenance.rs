@@ -220,7 +220,13 @@ impl Context<'_> {
     ) -> Result<()> {
         let mut tables = Vec::new();
         for table in named {
-            tables.extend(self.maintained(work, table)?.map(|oid| (oid, &table.columns[..])));
+            let Some(root) = self.maintained(work, table)? else { continue };
+            let tree = if table.only { vec![root] } else { self.catalog().partition_tree(root) };
+            // As in PostgreSQL, each partition needs the right too.
+            let permitted = tree.into_iter().filter(|oid| {
+                self.catalog().relation(*oid).is_some_and(|own| self.may_maintain(own))
+            });
+            tables.extend(permitted.map(|oid| (oid, &table.columns[..])));
         }
         if named.is_empty() {
             let is_own = |it: &&Relation| self.may_maintain(it);
@@ -232,7 +238,10 @@ impl Context<'_> {
         }
         for (oid, names) in tables {
             self.transaction.lock_object(oid, TableLock::AccessShare, Wait::Block).await?;
-            if let Some(table) = self.catalog().table(oid).cloned() {
+            // The planner derives the statistics of a partitioned table from its leaves.
+            if let Some(table) =
+                self.catalog().table(oid).filter(|own| !own.is_partitioned()).cloned()
+            {
                 let is_named = |&position: &usize| {
                     names.is_empty() || names.contains(&table.columns[position].name)
                 };

@@ -31,8 +31,7 @@ impl Context<'_> {
         };
         set_parameters(&mut publication, &create.parameters)?;
         self.publish(&mut publication, &create.objects).await?;
-        self.transaction.put(Object::Publication(publication.into()));
-        Ok(())
+        self.put_publication(publication)
     }
 
     pub(crate) async fn alter_publication(
@@ -63,6 +62,27 @@ impl Context<'_> {
                 publication.schemas.clear();
                 self.publish(&mut publication, objects).await?;
             }
+        }
+        self.put_publication(publication)
+    }
+
+    /// The filter and the columns of a partitioned table apply only to changes under its own name.
+    fn put_publication(&mut self, publication: Publication) -> Result<()> {
+        let catalog = self.catalog();
+        let narrowed = catalog
+            .users_of(publication.oid)
+            .filter_map(|user| catalog.table(user.oid()))
+            .find(|table| {
+                let listing = table.listing(publication.oid).filter(|_| table.is_partitioned());
+                listing
+                    .is_some_and(|listing| listing.filter.is_some() || !listing.columns.is_empty())
+            });
+        if let Some(table) = narrowed.filter(|_| !publication.is_via_root) {
+            let problem = "needs publish_via_partition_root for a WHERE clause or a column list";
+            return Err(error!(
+                INVALID_PARAMETER_VALUE,
+                "partitioned table \"{}\" {problem}", table.name
+            ));
         }
         self.transaction.put(Object::Publication(publication.into()));
         Ok(())

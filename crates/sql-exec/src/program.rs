@@ -9,7 +9,7 @@ use indexmap::IndexMap;
 use quorate_sql_functions::{AggregateState, Function};
 use quorate_sql_plan::expr::{Evaluator, Expr, Op, Var, Vars};
 use quorate_sql_plan::tree::{PUSHED_DEPTH_MAX, Scan};
-use quorate_sql_schema::{Program, Pushed, Row};
+use quorate_sql_schema::{ColumnMap, Program, Pushed, Row};
 use quorate_sql_types::{FormatSettings, Result, SqlError, Type, Value};
 use serde::{Deserialize, Serialize};
 
@@ -47,14 +47,18 @@ struct Instruction {
 }
 
 /// The program of a scan, with the present values of parameters and outer rows.
-pub(crate) fn compile(scan: &Scan, run: &mut Run<'_>) -> Result<Option<Pushed>> {
+pub(crate) fn compile(
+    scan: &Scan,
+    columns: &ColumnMap,
+    run: &mut Run<'_>,
+) -> Result<Option<Pushed>> {
     if scan.filter.is_empty() && scan.aggregate.is_none() {
         return Ok(None);
     }
     let mut evaluator = Evaluator::new(&run.state.row.0, &run.state.parameters, run.host);
     let mut flat = |exprs: &mut dyn Iterator<Item = &Expr>| {
         let mut list = Vec::new();
-        exprs.for_each(|expr| flatten(expr, scan.vars, &mut evaluator, &mut list));
+        exprs.for_each(|expr| flatten(expr, scan.vars, columns, &mut evaluator, &mut list));
         list
     };
     let mut code =
@@ -75,9 +79,15 @@ pub(crate) fn compile(scan: &Scan, run: &mut Run<'_>) -> Result<Option<Pushed>> 
     }))
 }
 
-fn flatten(expr: &Expr, row: Vars, evaluator: &mut Evaluator<'_>, list: &mut Vec<Instruction>) {
+fn flatten(
+    expr: &Expr,
+    row: Vars,
+    columns: &ColumnMap,
+    evaluator: &mut Evaluator<'_>,
+    list: &mut Vec<Instruction>,
+) {
     let (op, args) = match expr.as_var().and_then(|var| row.position(var)) {
-        Some(position) => (Op::Var(Var(position)), &[][..]),
+        Some(position) => (Op::Var(Var(columns.in_leaf(position))), &[][..]),
         // An error counts only if a row reaches it.
         None if expr.is_fixed_for(row) => {
             (evaluator.immediate(expr).map_or_else(Op::Fail, Op::Constant), &[][..])
@@ -86,7 +96,7 @@ fn flatten(expr: &Expr, row: Vars, evaluator: &mut Evaluator<'_>, list: &mut Vec
     };
     let op = SentOp::of(op).unwrap_or_else(|| SentOp::Fail(malformed()));
     list.push(Instruction { op, ty: expr.ty, arg_count: args.len() });
-    args.iter().for_each(|arg| flatten(arg, row, evaluator, list));
+    args.iter().for_each(|arg| flatten(arg, row, columns, evaluator, list));
 }
 
 fn malformed() -> SqlError {

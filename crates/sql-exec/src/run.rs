@@ -1,18 +1,20 @@
 //! What all operators of a statement share: the current row, and the evaluation of expressions.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::vec;
 
 use quorate_sql_functions::Effect;
 use quorate_sql_plan::expr::{Evaluator, Expr, Request, Stop, Var, Vars, Wanted, check_row_size};
-use quorate_sql_plan::tree::Definition;
+use quorate_sql_plan::tree::{Change, Definition, LeafChange};
 use quorate_sql_plan::{Measured, Plan};
 use quorate_sql_resources::Reservation;
-use quorate_sql_schema::{KeySpan, Pending, Row, Storage};
+use quorate_sql_schema::{Pending, Row, Storage};
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Oid, Result, Value};
 
 use crate::operator::common::CommonRows;
+use crate::operator::partition_scan::WantedKeys;
 use crate::operator::read_ahead::BatchCache;
 use crate::spill::{RowBuffer, RowTable, Sorter};
 use crate::subquery::Remembered;
@@ -59,8 +61,13 @@ pub(crate) struct State {
     pub(crate) caches: BTreeMap<usize, Box<RowTable>>,
     /// By node ID.
     pub(crate) batch_caches: BTreeMap<usize, Box<BatchCache>>,
-    /// The keys that a lookup has prepared for a scan, by the scan's last variable.
-    pub(crate) lookups: BTreeMap<Var, Vec<KeySpan>>,
+    /// The keys that a lookup has prepared for a scan, by its `lookup_id`.
+    pub(crate) lookups: BTreeMap<(Var, Option<usize>), WantedKeys>,
+    /// By the last variable of a change, and a leaf that its rows have reached.
+    pub(crate) leaf_changes: BTreeMap<(Var, Oid), Arc<LeafChange>>,
+    pub(crate) leaves_memory: Reservation,
+    /// Whether a partition has got another storage than the plan knows.
+    pub(crate) leaves_are_replaced: bool,
     /// Values that an INSERT has drawn ahead, by sequence.
     pub(crate) drawn: BTreeMap<Oid, vec::IntoIter<i64>>,
     /// The rest of a batch of COPY.
@@ -108,6 +115,16 @@ impl Variables {
     /// Sets as many of the variables as there are values.
     pub(crate) fn load(&mut self, vars: Vars, values: impl IntoIterator<Item = Value>) {
         self.slice(vars).iter_mut().zip(values).for_each(|(slot, value)| *slot = value);
+    }
+
+    /// A row of a change, with the order of columns that its relation has.
+    pub(crate) fn stored(&self, change: &Change, vars: Vars) -> Row {
+        change.partitioning.columns.leaf_row(self.0[vars.range()].to_vec())
+    }
+
+    /// The reverse.
+    pub(crate) fn load_stored(&mut self, change: &Change, vars: Vars, row: Row) {
+        self.load(vars, change.partitioning.columns.root_row(row));
     }
 
     pub(crate) fn save(&self, vars: &[Var]) -> Row {

@@ -7,7 +7,7 @@ use quorate_sql_schema::{Catalog, Message, Row, Table};
 use quorate_sql_types::Oid;
 
 /// Lists the followed tables under a catalog. The result must depend on nothing else. An OID that
-/// names no table there is ignored.
+/// names no table there is ignored. The rows of a partition count as those of its topmost listed ancestor.
 pub type Selector = Box<dyn Fn(&Catalog) -> Vec<Oid> + Send + Sync>;
 
 /// Describes a feed.

@@ -68,7 +68,7 @@ struct Reader {
     // Each of these is used up before the next.
     queue: VecDeque<Event>,
     initial: Option<TableRows>,
-    earlier: Option<Box<EarlierRows>>,
+    earlier: VecDeque<EarlierRows>,
     transaction: Option<Transaction>,
     window: Option<Window>,
 }
@@ -112,7 +112,7 @@ impl Reader {
             steps: 0,
             queue: [first].into(),
             initial,
-            earlier: None,
+            earlier: VecDeque::new(),
             transaction: None,
             window: None,
         })
@@ -129,11 +129,12 @@ impl Reader {
                     Some(row) => self.queue.push_back(row),
                     None => Box::pin(self.end_initial_rows()).await?,
                 }
-            } else if let Some(earlier) = &mut self.earlier {
+            } else if let Some(earlier) = self.earlier.front_mut() {
                 match earlier.rows.next(&self.shared).await? {
                     Some(row) => self.queue.push_back(row),
                     None => {
-                        self.queue.extend(self.earlier.take().into_iter().flat_map(|it| it.then));
+                        self.queue
+                            .extend(self.earlier.pop_front().into_iter().flat_map(|it| it.then));
                     }
                 }
             } else if let Some(done) = self.transaction.take_if(|it| it.is_empty()) {
@@ -214,23 +215,23 @@ impl Reader {
         // A transaction logs its truncations only if it has rewritten no published table.
         let emptied =
             if logged.is_empty() { schema.emptied_by_row(&self.schema) } else { Vec::new() };
-        let created = schema.created_since(&self.schema);
+        let removed = schema.removed_since(&self.schema, &emptied, &logged, self.interest.detail);
+        let added = schema.added_since(&self.schema, self.interest.detail);
         self.queue.extend(schema.events_since(&self.schema, &[&emptied[..], &logged].concat()));
-        if !emptied.is_empty() {
-            let former = Arc::clone(&self.schema.catalog);
-            let tables = Schema::of_tables(&emptied, Arc::clone(&former));
-            let rows = TableRows::before(&self.shared, tables, at, Direction::Delete).await?;
-            self.queue.push_front(Event::UseCatalog(Arc::clone(&schema.catalog)));
-            let then = std::mem::replace(&mut self.queue, [Event::UseCatalog(former)].into());
-            self.earlier = Some(Box::new(EarlierRows { rows, then }));
-        } else if !created.is_empty() {
-            // A restore writes the rows before it creates their tables.
-            let tables = Schema::of_tables(&created, Arc::clone(&schema.catalog));
-            let mut rows = TableRows::before(&self.shared, tables, at, Direction::Insert).await?;
+        if !added.tables.is_empty() {
+            let mut rows = TableRows::before(&self.shared, added, at, Direction::Insert).await?;
             if let Some(first) = rows.next(&self.shared).await? {
                 self.queue.push_back(first);
-                self.earlier = Some(Box::new(EarlierRows { rows, then: VecDeque::new() }));
+                self.earlier.push_back(EarlierRows { rows, then: VecDeque::new() });
             }
+        }
+        // The deletes go before all of that.
+        if !removed.tables.is_empty() {
+            let former = Arc::clone(&self.schema.catalog);
+            let rows = TableRows::before(&self.shared, removed, at, Direction::Delete).await?;
+            self.queue.push_front(Event::UseCatalog(Arc::clone(&schema.catalog)));
+            let then = std::mem::replace(&mut self.queue, [Event::UseCatalog(former)].into());
+            self.earlier.push_front(EarlierRows { rows, then });
         }
         self.subscription.follow(schema.topics(self.interest.detail));
         self.schema = schema;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_sql_schema::{Catalog, Column, StorageId, Table};
+use quorate_sql_schema::{Catalog, Column, ColumnMap, Row, StorageId, Table};
 use quorate_sql_store::MESSAGES;
 use quorate_sql_store::history::{RowDecoder, storage_of};
 use quorate_sql_types::Oid;
@@ -19,19 +19,96 @@ pub(crate) struct Schema {
 pub(crate) struct Followed {
     pub(crate) table: Arc<Table>,
     pub(crate) decoder: RowDecoder,
+    /// The table that its events name: its topmost selected ancestor, or itself.
+    shown: Arc<Table>,
+    columns: ColumnMap,
+}
+
+impl Followed {
+    fn new(table: &Arc<Table>, shown: &Arc<Table>) -> Self {
+        let (decoder, columns) = (RowDecoder::new(table), ColumnMap::new(table, shown));
+        Self { table: Arc::clone(table), decoder, shown: Arc::clone(shown), columns }
+    }
+
+    /// Whether its rows count as those of an ancestor.
+    pub(crate) fn is_hidden(&self) -> bool {
+        self.table.oid != self.shown.oid
+    }
+
+    pub(crate) fn event(&self, old: Option<Row>, new: Option<Row>) -> Event {
+        let [old, new] = [old, new].map(|row| row.map(|row| self.columns.root_row(row)));
+        Event::Row { table: Arc::clone(&self.shown), old, new }
+    }
 }
 
 impl Schema {
     pub(crate) fn new(catalog: Arc<Catalog>, selector: &Selector) -> Self {
-        Self::of_tables(&selector(&catalog), catalog)
+        let (selected, mut tables) = (BTreeSet::from_iter(selector(&catalog)), BTreeMap::new());
+        for shown in selected.iter().filter_map(|oid| catalog.table(*oid)) {
+            if catalog.ancestors(shown).all(|ancestor| !selected.contains(&ancestor.oid)) {
+                // A partition that is being detached still takes the rows of older statements.
+                let tree = catalog
+                    .partition_tree(shown.oid)
+                    .into_iter()
+                    .filter_map(|oid| catalog.table(oid));
+                tables.extend(tree.map(|table| (table.storage, Followed::new(table, shown))));
+            }
+        }
+        Self { catalog, tables }
     }
 
-    pub(crate) fn of_tables(oids: &[Oid], catalog: Arc<Catalog>) -> Self {
-        let tables = oids.iter().filter_map(|oid| catalog.table(*oid));
-        let tables = tables.map(|table| {
-            (table.storage, Followed { table: Arc::clone(table), decoder: RowDecoder::new(table) })
-        });
-        Self { tables: tables.collect(), catalog }
+    fn only(&self, is_kept: impl Fn(&Followed) -> bool) -> Self {
+        let kept = self.tables.iter().filter(|(_, followed)| is_kept(followed));
+        let tables = kept.map(|(storage, own)| (*storage, Followed::new(&own.table, &own.shown)));
+        Self { catalog: Arc::clone(&self.catalog), tables: tables.collect() }
+    }
+
+    /// The tables that events name.
+    fn shown(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.tables
+            .values()
+            .filter(|followed| !followed.is_hidden())
+            .map(|followed| &followed.table)
+    }
+
+    fn followed(&self, table: Oid) -> Option<&Followed> {
+        self.tables.get(&self.catalog.table(table)?.storage)
+    }
+
+    /// Whether ATTACH, DETACH or DROP lies between this schema, and the other one that has `followed`.
+    fn shows_elsewhere(&self, followed: &Followed) -> bool {
+        match self.followed(followed.table.oid) {
+            Some(own) => own.shown.oid != followed.shown.oid,
+            None => followed.is_hidden() && self.followed(followed.shown.oid).is_some(),
+        }
+    }
+
+    /// The former tables whose rows a commit removes without writing them. As in PostgreSQL, a slot does
+    /// not report the rows of a partition that goes, or that is `truncated` alone.
+    pub(crate) fn removed_since(
+        &self,
+        before: &Self,
+        emptied: &[Oid],
+        truncated: &[Oid],
+        detail: Detail,
+    ) -> Self {
+        before.only(|former| {
+            let is_replaced =
+                |old: &Table| self.catalog.table(old.oid).map(|new| new.storage != old.storage);
+            let lost_rows = is_replaced(&former.table) == Some(true)
+                && !truncated.contains(&former.table.oid)
+                || detail == Detail::NetEffect && self.shows_elsewhere(former);
+            emptied.contains(&former.shown.oid)
+                || is_replaced(&former.shown) == Some(false) && lost_rows
+        })
+    }
+
+    /// The tables whose earlier rows a commit adds. A restore writes rows before it creates their table.
+    pub(crate) fn added_since(&self, before: &Self, detail: Detail) -> Self {
+        self.only(|new| {
+            before.catalog.table(new.table.oid).is_none()
+                || detail == Detail::NetEffect && before.shows_elsewhere(new)
+        })
     }
 
     pub(crate) fn table_of(&self, key: &[u8]) -> Option<&Followed> {
@@ -65,27 +142,20 @@ impl Schema {
                     && (changes_other_columns(old, new)
                         || children.any(|(it, _)| !is_truncated(it)))
             };
-            let mut tables = self.tables.values().map(|followed| &followed.table);
-            match tables.find(|table| is_truncated(table) && needs_deletes(table)) {
+            match self.shown().find(|table| is_truncated(table) && needs_deletes(table)) {
                 Some(table) => chosen.push(table.oid),
                 None => return chosen,
             }
         }
     }
 
-    pub(crate) fn created_since(&self, before: &Self) -> Vec<Oid> {
-        let tables = self.tables.values().map(|followed| followed.table.oid);
-        tables.filter(|oid| before.catalog.table(*oid).is_none()).collect()
-    }
-
     /// What a commit has done to whole tables, if this is the schema after it. The caller reports by
     /// itself how the `emptied` tables have lost their rows.
     pub(crate) fn events_since(&self, before: &Self, emptied: &[Oid]) -> Vec<Event> {
-        let former = before.tables.values().map(|followed| &followed.table);
-        let dropped = former.filter(|table| self.catalog.table(table.oid).is_none());
+        let dropped = before.shown().filter(|table| self.catalog.table(table.oid).is_none());
         let mut events = Vec::from_iter(dropped.cloned().map(Event::Drop));
         let mut truncated = Vec::new();
-        for Followed { table: new, .. } in self.tables.values() {
+        for new in self.shown() {
             let Some(old) = before.catalog.table(new.oid) else { continue };
             if before.name_of(old) != self.name_of(new) || !have_equal_columns(old, new) {
                 events.push(Event::Alter { old: Arc::clone(old), new: Arc::clone(new) });

@@ -1,6 +1,5 @@
 //! All rows of some tables at one position: at a feed's start, or before a rewrite or a restore commits.
 
-use std::sync::Arc;
 use std::vec;
 
 use quorate_range_placement::Timestamp;
@@ -9,7 +8,7 @@ use quorate_sql_store::history::rows_span;
 use quorate_sql_types::Result;
 
 use crate::Event;
-use crate::schema::{Followed, Schema};
+use crate::schema::Schema;
 use crate::service::Shared;
 
 /// Whether a copy gains the rows, or loses them.
@@ -58,14 +57,14 @@ impl TableRows {
     pub(crate) async fn next(&mut self, shared: &Shared) -> Result<Option<Event>> {
         loop {
             if let Some(row) = self.page.next() {
-                let Followed { table, decoder } =
+                let followed =
                     self.schema.table_of(&row.key).expect("the scan covers only these tables");
-                let row = Some(decoder.decode(&row.value)?);
+                let row = Some(followed.decoder.decode(&row.value)?);
                 let (old, new) = match self.direction {
                     Direction::Insert => (None, row),
                     Direction::Delete => (row, None),
                 };
-                return Ok(Some(Event::Row { table: Arc::clone(table), old, new }));
+                return Ok(Some(followed.event(old, new)));
             }
             match Box::pin(self.snapshot.next_page(&mut self.cursor)).await {
                 Ok(Some(page)) => self.page = page.into_iter(),

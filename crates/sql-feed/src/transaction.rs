@@ -125,13 +125,15 @@ impl Transaction {
             if let LogEntry::Message { message, .. } = entry_in(&change)? {
                 return Ok(Some(Event::Message(message)));
             }
-            let mut tables = vec![Arc::clone(&followed(&change.key).table)];
+            let mut tables = vec![followed(&change.key)];
             while let Some(next) = self.rows.next_with(&[phase, ordinal])? {
-                tables.push(Arc::clone(&followed(&next.change.key).table));
+                tables.push(followed(&next.change.key));
             }
-            return Ok(Some(Event::TruncateTogether(tables)));
+            let shown =
+                tables.into_iter().filter(|own| !own.is_hidden()).map(|own| Arc::clone(&own.table));
+            return Ok(Some(Event::TruncateTogether(shown.collect())));
         }
-        let Followed { table, decoder } = followed(&change.key);
+        let source @ Followed { table, decoder, .. } = followed(&change.key);
         let [old, new] = [&change.old, &change.new]
             .map(|row| row.as_ref().map(|it| decoder.decode(it)).transpose());
         let (old, new) = (old?, new?);
@@ -141,11 +143,7 @@ impl Transaction {
                 return Ok(None);
             }
         }
-        Ok(Some(Event::Row {
-            table: Arc::clone(table),
-            old: old.filter(|_| phase != INSERTS),
-            new: new.filter(|_| phase != DELETES),
-        }))
+        Ok(Some(source.event(old.filter(|_| phase != INSERTS), new.filter(|_| phase != DELETES))))
     }
 
     fn is_wanted_by_another(&self, key: &KeyMove) -> bool {
@@ -184,7 +182,7 @@ impl Ranking {
         change: KeyChange,
         ordinal: Option<u64>,
         primary_key: KeyFate,
-        Followed { table, decoder }: &Followed,
+        Followed { table, decoder, .. }: &Followed,
     ) -> Result<()> {
         if let Some(ordinal) = ordinal {
             return self.push(LOGGED, ordinal, WHOLE, change).await;

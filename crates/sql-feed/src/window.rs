@@ -172,8 +172,10 @@ impl Gatherer<'_> {
                 continue;
             }
             catalog = self.shared.store.catalog_after(&catalog, &commit)?;
-            let tables =
-                (interest.tables)(&catalog).into_iter().filter_map(|oid| catalog.table(oid));
+            let selected = (interest.tables)(&catalog).into_iter();
+            let tables = selected
+                .flat_map(|oid| catalog.partition_tree(oid))
+                .filter_map(|oid| catalog.table(oid));
             topics.extend(tables.flat_map(|table| Topic::of_table(table.storage, interest.detail)));
             for change in commit {
                 all.push(Section::Catalog.rank(at, 0), change).await?;

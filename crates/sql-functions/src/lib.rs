@@ -52,5 +52,6 @@ pub use quorate_sql_types::{CastContext, Volatility};
 pub use registry::{Class, Entry, Home, Role};
 pub use registry::{entries, entry_with_oid, extensions_with, function_oids, functions, home_of};
 pub use resolve::{Resolved, Resolver, resolve_function, resolve_operator};
+pub use scalar::partition_hash::{can_hash_partitions, partition_hash};
 pub use scalar::random::SeededRandom;
 pub use sets::{Rows, elements};

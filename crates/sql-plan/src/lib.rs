@@ -6,6 +6,7 @@ mod explain;
 pub mod expr;
 mod optimize;
 mod plan;
+mod pruning;
 mod routine;
 mod rule;
 pub mod tree;
@@ -16,5 +17,6 @@ pub use optimize::{optimize, too_complex};
 pub use plan::{
     ColumnCollation, Command, CommonTable, Plan, ResultColumn, Subquery, SubqueryKind, Timing, Tree,
 };
+pub use pruning::partition_for;
 pub use routine::{ProcedureCall, RecordField, RoutineCall, Variable, VariableField};
 pub use rule::{Rule, Rules};

@@ -53,6 +53,8 @@ rules! {
     AggregateAtRange = "aggregate_at_range",
     /// Skips the rows of OFFSET in the index, without fetching them.
     OffsetInIndex = "offset_in_index",
+    /// Leaves out the partitions that cannot have wanted rows.
+    PrunePartitions = "prune_partitions",
     /// Reads a whole table. If this is off, that is the last resort.
     SeqScan = "seq_scan",
     /// Reads through an index.

@@ -50,7 +50,7 @@ impl Selection {
         let scope =
             Scope { catalog, path: &SearchPath::default(), format: &PlainFormat::new(catalog) };
         let mut choice = Choice { positions: Vec::new(), rules: Vec::new() };
-        for it in self.publications(catalog).filter(|it| it.has_table(catalog, table)) {
+        for it in self.publications(catalog).filter(|it| it.shows_table(catalog, table)) {
             let earlier = std::mem::replace(&mut choice.positions, it.positions(table));
             if !choice.rules.is_empty() && earlier != choice.positions {
                 let message = format!(

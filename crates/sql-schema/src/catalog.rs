@@ -9,6 +9,7 @@ use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use crate::DependencyKind;
 use crate::callables::Callables;
+use crate::partition::Layouts;
 use crate::references::Reference;
 use crate::rules::Directory;
 use crate::{
@@ -53,6 +54,7 @@ pub struct Catalog {
     constraints: SetS<(Arc<str>, Oid)>,
     /// By the partitioned table.
     pub(crate) partitions: BTreeMap<Oid, Arc<Partitions>>,
+    pub(crate) layouts: Layouts,
     statistics: MapS<StorageId, Statistics>,
     settings: Arc<Settings>,
     pub(crate) directory: OnceLock<Arc<Directory>>,

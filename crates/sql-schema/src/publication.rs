@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 use serde::{Deserialize, Serialize};
 
-use crate::{Catalog, ColumnId, Index, Relation, StoredSql, Table};
+use crate::{Catalog, ColumnId, ColumnMap, Index, Relation, StoredSql, Table};
 
 /// A publication. Each table that it names has a [`Listing`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub struct Publication {
     pub operations: Vec<Operation>,
     /// `publish_generated_columns = stored`.
     pub has_generated_columns: bool,
-    /// `publish_via_partition_root`. Dumps carry it, and nothing needs it.
+    /// `publish_via_partition_root`: the changes of a partition count as those of its ancestor.
     pub is_via_root: bool,
 }
 
@@ -147,17 +147,35 @@ impl Publication {
         self.has_all_tables || self.schemas.iter().any(|it| it.schema == schema)
     }
 
-    /// Whether it has this table of any database.
+    fn names(&self, table: &Table) -> bool {
+        self.has_schema(table.schema) || table.listing(self.oid).is_some()
+    }
+
+    /// The table whose name, columns and filter apply to the changes of one of its tables.
+    fn shown<'a>(&self, catalog: &'a Catalog, table: &'a Table) -> &'a Table {
+        let named =
+            catalog.ancestors(table).filter(|ancestor| self.is_via_root && self.names(ancestor));
+        named.last().map_or(table, |root| root)
+    }
+
+    /// Whether it sends changes under the name of this table.
+    pub fn shows_table(&self, catalog: &Catalog, table: &Table) -> bool {
+        self.has_table(catalog, table)
+            && (self.is_via_root || !table.is_partitioned())
+            && self.shown(catalog, table).oid == table.oid
+    }
+
+    /// Whether it has this table of any database, perhaps through an ancestor.
     pub fn has_table(&self, catalog: &Catalog, table: &Table) -> bool {
-        (self.has_schema(table.schema) || table.listing(self.oid).is_some())
+        (self.names(table) || catalog.ancestors(table).any(|ancestor| self.names(ancestor)))
             && catalog.schema(table.schema).is_some_and(|it| it.database == Some(self.database))
             && catalog.is_publishable(table)
     }
 
-    /// Its tables, ascending by OID.
+    /// The tables that it shows, ascending by OID.
     pub fn tables<'a>(&'a self, catalog: &'a Catalog) -> impl Iterator<Item = &'a Arc<Table>> {
         catalog.all_relations().filter_map(move |relation| match relation {
-            Relation::Table(table) if self.has_table(catalog, table) => Some(table),
+            Relation::Table(table) if self.shows_table(catalog, table) => Some(table),
             _ => None,
         })
     }
@@ -217,7 +235,12 @@ impl Catalog {
             if !publication.operations.contains(&operation) || !publication.has_table(self, table) {
                 continue;
             }
-            let (name, sent) = (&table.name, publication.positions(table));
+            let shown = publication.shown(self, table);
+            let (name, mut sent) = (&table.name, publication.positions(shown));
+            if shown.oid != table.oid {
+                sent = ColumnMap::new(table, shown).leaf_positions(&sent).into_owned();
+                sent.sort_unstable();
+            }
             let mut identity =
                 (0..table.columns.len()).filter(|it| table.identifies_by(*it)).peekable();
             if identity.peek().is_none() {

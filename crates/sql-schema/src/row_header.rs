@@ -10,6 +10,8 @@
 use quorate_sql_types::key::{self, Order};
 use quorate_sql_types::{Result, SqlError, Type, Value, codec};
 
+use crate::StorageId;
+
 const PLAIN_FORMAT: u8 = 1;
 /// Since level 2.
 const UPDATED_FORMAT: u8 = 2;
@@ -110,6 +112,15 @@ pub fn key_in_ctid(ctid: &Value) -> Option<&[u8]> {
         key::decode(&mut rest, Type::INT8, Order::ASC).ok()?;
     }
     Some(rest)
+}
+
+/// The storage of the row with this handle. It follows the first byte of the row's key.
+pub(crate) fn storage_in_handle(handle: &Value) -> Option<StorageId> {
+    let Value::Bytea(bytes) = handle else { return None };
+    let mut rest = &bytes[..];
+    RowHeader::take(&mut rest).ok()?;
+    codec::take_varint(&mut rest).ok()?;
+    Some(StorageId(u32::from_be_bytes(*rest.get(1..)?.first_chunk()?)))
 }
 
 /// A column that is computed from a row's handle.

@@ -6,10 +6,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use quorate_sql_types::inverted::Search;
-use quorate_sql_types::{Oid, Result, Value};
+use quorate_sql_types::{Oid, Result, SqlError, Value};
 use serde::{Deserialize, Serialize};
 
-use crate::{AdvisoryCall, Enabled, Message, Operation, RowLock, RowPage, Table, Trigger, Wait};
+use crate::{
+    AdvisoryCall, Catalog, Enabled, Message, Operation, RowLock, RowPage, Table, TableLock,
+    Trigger, Wait,
+};
 
 /// One value for each column of a table. A column that was not requested may be NULL.
 ///
@@ -58,6 +61,7 @@ pub trait Storage: Any + Send {
     /// Locks scanned rows, and follows those whose primary key has changed. Returns the results for
     /// the first handles, at least one, until their rows fill a batch. The caller must then ask for the
     /// rest. A repeated handle has the same result; the caller must change its row once.
+    /// Unlike the other calls, it also takes a partitioned table.
     fn lock<'a>(
         &'a mut self,
         table: &'a Arc<Table>,
@@ -91,6 +95,28 @@ pub trait Storage: Any + Send {
     /// The handle that the batch's last row will have after its insert or update.
     fn held_handle(&mut self) -> Result<Value> {
         Ok(Value::Null)
+    }
+
+    /// Follows a [`RowWrite::MoveOut`] from `source`, for the foreign keys that reference `root`. Both
+    /// rows have the columns of `root`. There is no new row if a trigger has skipped its insert.
+    fn note_move(
+        &mut self,
+        _root: &Table,
+        _source: &Table,
+        _old: &Row,
+        _new: Option<&Row>,
+    ) -> Result<()> {
+        Err(no_partitions())
+    }
+
+    /// Locks a partition below a locked table, and returns its present descriptor.
+    fn open_partition(&mut self, _table: Oid, _mode: TableLock) -> Pending<'_, Arc<Table>> {
+        Box::pin(async { Err(no_partitions()) })
+    }
+
+    /// The catalog that has those descriptors.
+    fn definitions(&self) -> Option<&Catalog> {
+        None
     }
 
     /// Writes the batch, in its order.
@@ -137,6 +163,10 @@ pub trait Storage: Any + Send {
     /// The stored rows and index entries that the transaction's scans and reads by key have read,
     /// including the rows that a range has filtered or aggregated.
     fn rows_read(&self) -> u64;
+}
+
+fn no_partitions() -> SqlError {
+    SqlError::internal("this storage has no partitions")
 }
 
 /// What to read.
@@ -274,6 +304,16 @@ pub enum Locking {
     Write(RowLock),
 }
 
+impl Locking {
+    /// The lock that the rows' table needs.
+    pub fn table_lock(self) -> TableLock {
+        match self {
+            Self::Read(..) => TableLock::RowShare,
+            Self::Write(_) => TableLock::RowExclusive,
+        }
+    }
+}
+
 /// The result of locking a scanned row.
 #[derive(Clone, Debug)]
 pub enum Locked {
@@ -323,6 +363,8 @@ pub enum RowWrite {
     Update(RowChange),
     /// Removes a row, given as its lock returned it.
     Delete(Row),
+    /// The same for a row that goes to another partition. It must be alone in its batch.
+    MoveOut(Row),
 }
 
 impl RowWrite {
@@ -331,7 +373,7 @@ impl RowWrite {
         match self {
             Self::Insert(_) => Operation::Insert,
             Self::Update(_) => Operation::Update,
-            Self::Delete(_) => Operation::Delete,
+            Self::Delete(_) | Self::MoveOut(_) => Operation::Delete,
         }
     }
 }

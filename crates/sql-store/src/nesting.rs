@@ -176,7 +176,11 @@ impl SqlTransaction {
     /// Whether a suspended statement changes the relation, or handles its events.
     pub fn is_in_use(&self, relation: Oid) -> bool {
         let mut targets = self.nesting.outer.iter().flat_map(|work| &work.targets);
-        targets.any(|target| target.relation == relation)
+        let table = self.catalog().table(relation);
+        targets.any(|target| {
+            target.relation == relation
+                || table.is_some_and(|table| self.catalog().lies_below(table, target.relation))
+        })
     }
 
     /// Tells the suspended statements about the rows that the open one updates or deletes.
@@ -187,8 +191,10 @@ impl SqlTransaction {
     ) -> Result<()> {
         let Nesting { outer, write_count, .. } = &mut self.nesting;
         *write_count += 1;
+        let covers =
+            |target: Oid| target == table.oid || self.draft.catalog.lies_below(table, target);
         for Work { targets, outdated, .. } in outer {
-            if !targets.iter().any(|target| target.relation == table.oid && target.replaces_rows) {
+            if !targets.iter().any(|target| covers(target.relation) && target.replaces_rows) {
                 continue;
             }
             for row in rows.clone() {

@@ -71,12 +71,12 @@ impl SqlTransaction {
     }
 
     fn hide_own_indexes(&mut self, table: Oid) {
-        let Some(table) = self.catalog().table(table).cloned() else { return };
-        for index in table.secondary_indexes() {
-            if index.is_readable && matches!(index.valid_from, ValidFrom::Commit) {
-                self.draft.hide(index.oid, &self.shared);
-            }
-        }
+        let indexes =
+            self.catalog().leaves(table).into_iter().flat_map(|leaf| leaf.secondary_indexes());
+        let own =
+            indexes.filter(|index| index.is_readable && index.valid_from == ValidFrom::Commit);
+        let hidden = Vec::from_iter(own.map(|index| index.oid));
+        self.draft.hide(hidden, &self.shared);
     }
 
     /// Marks the present catalog for [`Self::objects_changed_since`].

@@ -353,25 +353,28 @@ impl SqlTransaction {
 
     /// Keeps a snapshot away from data that was built after it.
     pub(crate) fn restrict_to(&mut self, snapshot: Timestamp, table: Oid) -> Result<()> {
-        if let Some(table) = self.catalog().table(table).cloned() {
+        let Some(table) = self.catalog().table(table) else { return Ok(()) };
+        let is_later = |table: &Table, valid_from| match valid_from {
+            ValidFrom::Always => false,
             // Under READ COMMITTED, a snapshot follows the own DDL before its statement.
-            let sees_own_build = self.draft.created.contains(&table.storage)
-                || self.inner.isolation() == Isolation::ReadCommitted;
-            let is_later = |valid_from| match valid_from {
-                ValidFrom::Always => false,
-                ValidFrom::Commit => !sees_own_build,
-                ValidFrom::Timestamp(at) => at > snapshot.0,
-            };
-            if is_later(table.valid_from) {
-                let detail = format!("Table \"{}\" was truncated or rewritten.", table.name);
-                return Err(errors::not_serializable("concurrent DDL", detail));
+            ValidFrom::Commit => {
+                !self.draft.created.contains(&table.storage)
+                    && self.inner.isolation() != Isolation::ReadCommitted
             }
-            for index in table.secondary_indexes() {
-                if index.is_readable && is_later(index.valid_from) {
-                    self.draft.hide(index.oid, &self.shared);
-                }
-            }
+            ValidFrom::Timestamp(at) => at > snapshot.0,
+        };
+        if is_later(table, table.valid_from) {
+            let detail = format!("Table \"{}\" was truncated or rewritten.", table.name);
+            return Err(errors::not_serializable("concurrent DDL", detail));
         }
+        let layout =
+            self.catalog().partition_layout(table).filter(|own| own.indexed_from > snapshot.0);
+        let leaves = layout.iter().flat_map(|layout| &layout.leaves).map(|leaf| &leaf.table);
+        let hidden = Vec::from_iter(leaves.chain([table]).flat_map(|table| {
+            let readable = table.secondary_indexes().iter().filter(|index| index.is_readable);
+            readable.filter(move |index| is_later(table, index.valid_from)).map(|index| index.oid)
+        }));
+        self.draft.hide(hidden, &self.shared);
         Ok(())
     }
 

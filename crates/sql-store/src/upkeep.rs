@@ -57,7 +57,7 @@ impl Shared {
         loop {
             self.sleep(INTERVAL_MS).await;
             if let Some(horizon) = self.node.collected().filter(|horizon| *horizon > done)
-                && self.delete_transient_rows().await.is_ok()
+                && self.delete_transient_rows(horizon).await.is_ok()
                 && self.erase_before(horizon).await.is_ok()
             {
                 done = horizon;
@@ -67,13 +67,16 @@ impl Shared {
 
     /// Deletes notifications, change logs and last rights. Their readers read versions, so they still
     /// find a deleted row until collection removes it.
-    async fn delete_transient_rows(&self) -> Attempt {
+    /// The mark of a moved row stays for as long as a statement can have seen that row.
+    async fn delete_transient_rows(&self, horizon: Timestamp) -> Attempt {
         let catalog = self.catalog();
         let tables = catalog.all_relations().filter_map(|relation| match relation {
             Relation::Table(table) => Some(table.storage),
             _ => None,
         });
-        let mut spans = Vec::from_iter(tables.chain([MESSAGES]).map(keys::change_log));
+        let notes =
+            |storage| Span { start: keys::departures(storage).start, ..keys::change_log(storage) };
+        let mut spans = Vec::from_iter(tables.chain([MESSAGES]).map(notes));
         spans.extend([keys::all_notifications(), keys::all_last_rights()]);
         spans.sort();
         let mut reader = self.side_transaction();
@@ -81,7 +84,9 @@ impl Shared {
         while let Some(page) = reader.next_page(&mut cursor).await? {
             let mut transaction = self.side_transaction();
             for row in page {
-                transaction.delete_blind(row.key).await?;
+                if !keys::is_departure(&row.key) || row.version < Some(horizon) {
+                    transaction.delete_blind(row.key).await?;
+                }
             }
             transaction.commit().await?;
         }

@@ -14,6 +14,7 @@ use quorate_sql_types::{Result, SqlError, Type, Typmod};
 
 use super::Printer;
 use crate::names::{Clause, Entry};
+use crate::partition::Descent;
 use crate::stored::Found;
 use crate::{Binder, Column, Rows};
 
@@ -87,7 +88,7 @@ impl<'a> Binder<'a> {
                 ("MERGE INTO ", " ", "   USING ")
             }
         };
-        let head = pieces![verb, table];
+        let head = pieces![verb, if written.only { "ONLY " } else { "" }, table];
         self.out().current().query.body =
             Body::Change(Change { head, before_alias, range, assignments, from_keyword }.into());
         let columns = match &written.returning {
@@ -104,7 +105,7 @@ impl<'a> Binder<'a> {
         alias: Option<&str>,
     ) -> Result<Entry<'a>> {
         let name = alias.unwrap_or(changed.found.relation.name());
-        let (_, mut entry) = self.relation(&changed.written.table, name)?;
+        let (_, mut entry) = self.relation(&changed.written.table, name, Descent::Only)?;
         let range = self.out().add_range(name, 0, None, &mut entry);
         self.out().ranges[range].shows_name = alias.is_some();
         Ok(if alias.is_some() { entry.renamed(name) } else { entry })

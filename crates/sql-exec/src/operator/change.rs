@@ -2,18 +2,23 @@
 //!
 //! Each row passes these steps: its values, BEFORE or INSTEAD OF triggers, generated columns, policies, checks, the
 //! storage's batch, the queue of AFTER triggers, the check options of views, and RETURNING.
+//!
+//! In a partitioned table, the row first finds its leaf. That supplies the row triggers, the generated
+//! columns and the checks. Everything else belongs to the table that the statement names.
 
 use std::sync::Arc;
 
 use quorate_sql_plan::expr::Expr;
-use quorate_sql_plan::tree::{Action, Change, Definition, Node, OnConflict, PolicyMoment};
-use quorate_sql_schema::{Conflict, Operation, Row, RowChange, RowWrite, Table};
-use quorate_sql_types::{Result, SqlError, SqlState, Value};
+use quorate_sql_plan::tree::{
+    Action, Change, Definition, LeafChange, Node, OnConflict, PolicyMoment,
+};
+use quorate_sql_schema::{Conflict, Operation, Row, RowChange, RowWrite};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
 
 use super::draw::draws_per_row;
 use super::lock::Locker;
 use super::trigger::{self, Triggers};
-use super::{Cursor, Demand, Pull, constraint, policy};
+use super::{Cursor, Demand, Pull, constraint, policy, routing};
 use crate::run::Run;
 use crate::{BufferPosition, RowBuffer};
 
@@ -37,7 +42,8 @@ pub(super) async fn apply(
     if !change.triggers.is_empty() {
         Box::pin(trigger::begin_statement(change, run)).await?;
     }
-    let mut writer = Writer { change, action: &change.action, cursor, holds_rows: false, count: 0 };
+    let mut writer =
+        Writer { change, action: &change.action, cursor, leaf: None, held: None, count: 0 };
     let (input, draws) = (pull.input(), draws_per_row(&change.action));
     if !change.lock.targets.is_empty() {
         Box::pin(writer.write_locking(input, run)).await?;
@@ -84,8 +90,10 @@ pub(super) struct Writer<'a> {
     /// That of the change, or of the current arm of its MERGE.
     pub(super) action: &'a Action,
     cursor: &'a mut Cursor,
-    /// Whether it has added to the storage's batch since the last flush.
-    holds_rows: bool,
+    /// In a partitioned table: the leaf of the current row.
+    leaf: Option<Arc<LeafChange>>,
+    /// The table and the kind of what it has added to the storage's batch since the last flush.
+    held: Option<(Oid, Operation)>,
     pub(super) count: u64,
 }
 
@@ -111,22 +119,33 @@ impl Writer<'_> {
         Ok(())
     }
 
+    /// The change for the table that stores the current row.
+    fn stored(&self) -> &Change {
+        self.leaf.as_ref().map_or(self.change, |leaf| &leaf.change)
+    }
+
     /// Applies the action to the current row.
     pub(super) async fn write(&mut self, run: &mut Run<'_>) -> Result<()> {
+        let change = self.change;
+        if let Some(routing) = &change.partitioning.routing
+            && !matches!(self.action, Action::Insert(..))
+        {
+            self.leaf = Some(Box::pin(routing::leaf_of_old_row(change, routing, run)).await?);
+        }
         let write = match self.action {
             Action::Insert(values, on_conflict) => {
                 let Some(row) = self.new_row(values, run).await? else { return Ok(()) };
-                if let (Some(clause), Some(table)) = (on_conflict, self.change.table()) {
-                    return Box::pin(self.upsert(table, row, clause, run)).await;
+                if let (Some(clause), Some(_)) = (on_conflict, change.table()) {
+                    return Box::pin(self.upsert(row, clause, run)).await;
                 }
                 Some(RowWrite::Insert(row))
             }
             Action::Update(assignments) => self.update(assignments, run).await?,
             Action::Merge(_) => unreachable!("each row takes the action of an arm"),
             Action::Delete => {
-                policy::enforce(self.change, PolicyMoment::Deleting, run).await?;
+                policy::enforce(change, PolicyMoment::Deleting, run).await?;
                 let passes = self.passes_triggers(Operation::Delete, run).await?;
-                passes.then(|| RowWrite::Delete(run.state.row.slice(self.change.old).to_vec()))
+                passes.then(|| RowWrite::Delete(run.state.row.stored(self.stored(), change.old)))
             }
         };
         let Some(write) = write else { return Ok(()) };
@@ -137,83 +156,135 @@ impl Writer<'_> {
     }
 
     async fn passes_triggers(&self, operation: Operation, run: &mut Run<'_>) -> Result<bool> {
-        match Triggers::of(self.change, operation) {
-            Some(triggers) => Box::pin(triggers.before_row(run)).await,
+        match Triggers::of(self.stored(), operation) {
+            Some(triggers) => Box::pin(triggers.before_row(self.change, run)).await,
             None => Ok(true),
         }
     }
 
     /// The row to insert, unless a trigger skips it.
-    async fn new_row(&self, values: &[Expr], run: &mut Run<'_>) -> Result<Option<Row>> {
+    async fn new_row(&mut self, values: &[Expr], run: &mut Run<'_>) -> Result<Option<Row>> {
         let change = self.change;
-        let mut row = run.values(values).await?;
-        let may_change = !change.generated.is_empty() || !change.triggers.is_empty();
-        if may_change
-            || change.returning.is_some()
+        let row = run.values(values).await?;
+        if !change.generated.is_empty() || !change.triggers.is_empty() || change.has_partitions() {
+            run.state.row.load(change.new, row.into_iter().chain([true.into()]));
+            return Box::pin(self.admit(PolicyMoment::Inserted, run)).await;
+        }
+        // Nothing can change the row, and often nothing reads it.
+        if change.returning.is_some()
             || !change.checks.is_empty()
             || !change.view_checks.is_empty()
             || !change.policy_checks.is_empty()
         {
             run.state.row.load(change.new, row.iter().cloned().chain([true.into()]));
         }
-        if may_change {
-            if !self.passes_triggers(Operation::Insert, run).await? {
-                return Ok(None);
-            }
-            run.define(&change.generated).await?;
-            row.clone_from_slice(&run.state.row.slice(change.new)[..values.len()]);
-        }
         policy::enforce(change, PolicyMoment::Inserted, run).await?;
         constraint::check(change, &row, run).await.map(|()| Some(row))
     }
 
+    /// Takes the new row to its table, and returns it with that table's columns, unless a trigger skips it.
+    async fn admit(&mut self, moment: PolicyMoment, run: &mut Run<'_>) -> Result<Option<Row>> {
+        let change = self.change;
+        if let Some(routing) = &change.partitioning.routing {
+            self.leaf = Some(routing::leaf_for_new_row(change, routing, run).await?);
+        }
+        if !self.passes_triggers(Operation::Insert, run).await? {
+            return Ok(None);
+        }
+        let stored = self.stored();
+        run.define(&stored.generated).await?;
+        policy::enforce(change, moment, run).await?;
+        let mut row = run.state.row.stored(stored, change.new);
+        row.truncate(stored.relation.columns().len());
+        constraint::check(stored, &row, run).await?;
+        let is_as_routed = self.leaf.is_some() && stored.triggers.is_empty();
+        if !is_as_routed && !routing::fits(change, stored, run).await? {
+            return Err(routing::outside_bounds(stored, run));
+        }
+        Ok(Some(row))
+    }
+
     /// The update of the old row, unless a trigger skips it.
     async fn update(
-        &self,
+        &mut self,
         assignments: &[Definition],
         run: &mut Run<'_>,
     ) -> Result<Option<RowWrite>> {
-        policy::enforce(self.change, PolicyMoment::Updating, run).await?;
-        let old = run.state.row.slice(self.change.old).to_vec();
-        run.state.row.slice(self.change.new).clone_from_slice(&old);
+        let (change, stored) = (self.change, self.stored());
+        policy::enforce(change, PolicyMoment::Updating, run).await?;
+        let old = run.state.row.slice(change.old).to_vec();
+        run.state.row.slice(change.new).clone_from_slice(&old);
         run.define(assignments).await?;
         if !self.passes_triggers(Operation::Update, run).await? {
             return Ok(None);
         }
-        run.define(&self.change.generated).await?;
-        policy::enforce(self.change, PolicyMoment::Updated, run).await?;
-        let new = run.state.row.slice(self.change.new).to_vec();
-        constraint::check(self.change, &new, run).await?;
+        run.define(&stored.generated).await?;
+        if change.has_partitions() && !Box::pin(routing::fits(change, stored, run)).await? {
+            return Box::pin(self.move_row(old, run)).await;
+        }
+        policy::enforce(change, PolicyMoment::Updated, run).await?;
+        let (old, new) =
+            (stored.partitioning.columns.leaf_row(old), run.state.row.stored(stored, change.new));
+        constraint::check(stored, &new, run).await?;
         Ok(Some(RowWrite::Update(RowChange { old, new })))
+    }
+
+    /// Deletes the row from its leaf, and returns its insert into another. The leaves fire their triggers
+    /// for DELETE and INSERT, and each of those can skip the rest.
+    async fn move_row(&mut self, old: Row, run: &mut Run<'_>) -> Result<Option<RowWrite>> {
+        let change = self.change;
+        if matches!(self.action, Action::Insert(..)) {
+            return Err(routing::moved_by_upsert());
+        }
+        let source = self.leaf.as_ref().and_then(|leaf| leaf.change.table().cloned());
+        let Some((root, source)) = change.table().zip(source) else {
+            return Err(routing::outside_bounds(change, run));
+        };
+        if !self.passes_triggers(Operation::Delete, run).await? {
+            return Ok(None);
+        }
+        self.flush(run).await?;
+        self.hold(RowWrite::MoveOut(run.state.row.stored(self.stored(), change.old)), run).await?;
+        self.flush(run).await?;
+        let inserted = self.admit(PolicyMoment::Updated, run).await?;
+        let new = inserted.as_ref().map(|_| run.state.row.stored(change, change.new));
+        run.storage.note_move(root, &source, &old, new.as_ref())?;
+        Ok(inserted.map(RowWrite::Insert))
     }
 
     /// Adds a change to the storage's batch, and returns whether that is full.
     async fn hold(&mut self, write: RowWrite, run: &mut Run<'_>) -> Result<bool> {
+        let operation = write.operation();
+        let batch = (self.stored().relation.oid(), operation);
+        if self.held.is_some_and(|held| held != batch) {
+            self.flush(run).await?;
+        }
         // The triggers of a view have made the change themselves.
-        let Some(table) = self.change.table() else { return Ok(false) };
-        let triggers = Triggers::of(self.change, write.operation());
-        let needs_handle = run.plan.reads_system_columns && write.operation() != Operation::Delete;
+        let Some(table) = self.stored().table() else { return Ok(false) };
+        // In the transition tables of a partitioned table, both halves of a move are one update.
+        let for_parent = match (&write, self.action) {
+            _ if self.leaf.is_none() => None,
+            (RowWrite::MoveOut(_), _) => None,
+            (_, Action::Update(_)) => Triggers::of(self.change, Operation::Update),
+            _ => Triggers::of(self.change, operation),
+        };
         let is_full = run.storage.hold(table, write)?;
-        if needs_handle {
+        if run.plan.reads_system_columns && operation != Operation::Delete {
             run.state.row.set(self.change.new.last(), run.storage.held_handle()?);
         }
-        self.holds_rows = true;
-        if let Some(triggers) = triggers {
+        self.held = Some(batch);
+        for triggers in Triggers::of(self.stored(), operation).into_iter().chain(for_parent) {
             Box::pin(triggers.after_row(run)).await?;
         }
         Ok(is_full)
     }
 
-    async fn upsert(
-        &mut self,
-        table: &Arc<Table>,
-        row: Row,
-        clause: &OnConflict,
-        run: &mut Run<'_>,
-    ) -> Result<()> {
-        let old = self.change.old;
+    async fn upsert(&mut self, row: Row, clause: &OnConflict, run: &mut Run<'_>) -> Result<()> {
+        let (old, stored) = (self.change.old, self.stored());
+        let table = stored.table().expect("only a table has keys");
+        let arbiters = self.leaf.as_ref().map_or(&clause.arbiters, |leaf| &leaf.arbiters);
         let mode = clause.update.as_ref().map(|update| update.mode);
-        let conflict = run.storage.find_conflict(table, &row, &clause.arbiters, mode).await?;
+        let conflict = run.storage.find_conflict(table, &row, arbiters, mode).await?;
         let write = match (conflict, &clause.update) {
             (Conflict::None, _) => {
                 run.state.row.slice(old).fill(Value::Null);
@@ -221,8 +292,8 @@ impl Writer<'_> {
             }
             (Conflict::Found, _) | (_, None) => None,
             (Conflict::Locked(existing), Some(update)) => {
-                run.state.row.load(old, existing);
-                run.state.row.load(update.excluded, row);
+                run.state.row.load_stored(stored, old, existing);
+                run.state.row.load_stored(stored, update.excluded, row);
                 policy::enforce(self.change, PolicyMoment::Conflicting, run).await?;
                 if !run.holds(&update.filter).await? {
                     return Ok(());
@@ -260,6 +331,6 @@ impl Writer<'_> {
     }
 
     pub(super) async fn flush(&mut self, run: &mut Run<'_>) -> Result<()> {
-        if std::mem::take(&mut self.holds_rows) { run.storage.flush().await } else { Ok(()) }
+        if self.held.take().is_some() { run.storage.flush().await } else { Ok(()) }
     }
 }

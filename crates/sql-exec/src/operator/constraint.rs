@@ -1,7 +1,7 @@
 //! NOT NULL, CHECK, and the check options of views.
 
 use quorate_sql_plan::tree::{Change, ViewCheck};
-use quorate_sql_types::{Result, SqlError, SqlState, Value, text};
+use quorate_sql_types::{Result, SqlError, SqlState, Type, Value, text};
 
 use crate::run::Run;
 
@@ -44,21 +44,28 @@ pub(super) async fn check_views(change: &Change, run: &mut Run<'_>) -> Result<()
     Ok(())
 }
 
-fn with_row(error: SqlError, change: &Change, row: &[Value], run: &Run<'_>) -> SqlError {
+pub(super) fn with_row(error: SqlError, change: &Change, row: &[Value], run: &Run<'_>) -> SqlError {
     let error = error.with_schema(&change.schema).with_table(change.relation.name());
     if !change.shows_failing_row {
         return error;
     }
-    let values = change.relation.columns().iter().zip(row).map(|(column, value)| {
-        if value.is_null() {
-            return "null".into();
-        }
-        let mut text = text::to_string(value, column.ty, run.host).unwrap_or_else(|_| "...".into());
-        if text.len() > SHOWN_BYTES_MAX {
-            text.replace_range(text.floor_char_boundary(SHOWN_BYTES_MAX).., "...");
-        }
-        text
-    });
+    // The columns come in the order of the table that the statement names.
+    let columns = change.relation.columns();
+    let positions =
+        (0..columns.len()).map(|position| change.partitioning.columns.in_leaf(position));
+    let values = positions.map(|position| shown(&row[position], columns[position].ty, run));
     let detail = format!("Failing row contains ({}).", Vec::from_iter(values).join(", "));
     error.with_detail(detail)
+}
+
+/// A value in the detail of an error.
+pub(super) fn shown(value: &Value, ty: Type, run: &Run<'_>) -> String {
+    if value.is_null() {
+        return "null".into();
+    }
+    let mut text = text::to_string(value, ty, run.host).unwrap_or_else(|_| "...".into());
+    if text.len() > SHOWN_BYTES_MAX {
+        text.replace_range(text.floor_char_boundary(SHOWN_BYTES_MAX).., "...");
+    }
+    text
 }

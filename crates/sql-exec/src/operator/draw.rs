@@ -53,6 +53,7 @@ impl Writer<'_> {
         // drawn ahead.
         let runs_routines = run.plan.calls_volatile_routines
             || self.change.fires(TriggerTiming::Before, TriggerLevel::Row)
+            || self.change.partitioning.routing.as_ref().is_some_and(|own| own.layout.has_triggers)
             || self.change.table().is_none();
         let mut later_demand = lookahead(input, run);
         let mut demand = if runs_routines { ONE_ROW } else { later_demand };

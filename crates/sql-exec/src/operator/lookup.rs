@@ -12,7 +12,8 @@ use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::{KeySpan, Row};
 use quorate_sql_types::{Result, Value};
 
-use super::{Cursor, Demand, scan};
+use super::partition_scan::WantedKeys;
+use super::{Cursor, Demand};
 use crate::run::Run;
 use crate::spill::{RowTable, Wanted};
 use crate::{BATCH_ROWS_MAX, Hasher};
@@ -133,7 +134,7 @@ impl Lookup {
         self.covered.clear();
         self.memory = Reservation::default();
         let scans = keyed.input.keyed_scans();
-        let mut spans = vec![Vec::new(); scans.len()];
+        let mut spans = vec![WantedKeys::default(); scans.len()];
         let (current, mut served) = (run.state.row.save(upcoming.vars), 0);
         loop {
             let probe = run.values(&keyed.keys.probe).await?;
@@ -142,7 +143,7 @@ impl Lookup {
                 self.memory
                     .grow(bytes + scans.len() * (bytes + size_of::<KeySpan>()), run.host.share())?;
                 for (scan, spans) in scans.iter().zip(&mut spans) {
-                    scan::add_spans(scan, spans, run).await?;
+                    spans.add(scan, run).await?;
                 }
             }
             let is_full = self.covered.len() >= self.keys_max()
@@ -152,7 +153,7 @@ impl Lookup {
             served += 1;
         }
         run.state.row.restore(upcoming.vars, current);
-        run.state.lookups.extend(scans.iter().map(|scan| scan.vars.last()).zip(spans));
+        run.state.lookups.extend(scans.iter().map(|scan| scan.lookup_id()).zip(spans));
         Ok(served)
     }
 

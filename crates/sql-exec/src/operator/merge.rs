@@ -152,7 +152,7 @@ impl<'a> Writer<'a> {
             if matches!(self.action, Action::Delete) { self.change.old } else { self.change.new };
         let row = run.state.row.slice(shown).to_vec();
         run.state.row.load(merge.outcome, row);
-        run.state.row.set(merge.outcome.last(), self.action.name().to_uppercase().into());
+        run.state.row.set(merge.action_name, self.action.name().to_uppercase().into());
     }
 }
 

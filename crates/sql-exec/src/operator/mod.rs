@@ -16,9 +16,11 @@ mod lookup;
 mod merge;
 mod merge_append;
 mod order;
+pub(crate) mod partition_scan;
 mod policy;
 pub(crate) mod read_ahead;
 mod reduction;
+mod routing;
 mod scan;
 mod search_trigger;
 mod simple;
@@ -30,7 +32,7 @@ mod window;
 
 use std::any::Any;
 
-use quorate_sql_plan::tree::{Access, CacheFill, Kind, Node};
+use quorate_sql_plan::tree::{CacheFill, Kind, Node};
 use quorate_sql_schema::Pending;
 use quorate_sql_types::Result;
 
@@ -159,13 +161,7 @@ impl Run<'_> {
             Kind::Fed(vars) => {
                 ready(self.state.fed.next().map(|row| self.state.row.load(*vars, row)).is_some())
             }
-            Kind::Scan(scan) => match scan.access {
-                Access::Get | Access::LockOne(_) if cursor.start() => {
-                    Box::pin(scan::point(scan, self))
-                }
-                Access::Get | Access::LockOne(_) => ready(false),
-                _ => scan::Scanning::next(cursor.state(), scan, pull, self),
-            },
+            Kind::Scan(scan) => scan::next(cursor, scan, pull, self),
             Kind::Virtual(scan) => Box::pin(system_scan::Lookups::next(cursor.state(), scan, self)),
             Kind::Sequence(vars, it) if cursor.start() => Box::pin(scan::sequence(*vars, it, self)),
             Kind::Sequence(..) => ready(false),

@@ -2,19 +2,55 @@
 
 use std::cmp::Ordering;
 use std::ops::Bound;
+use std::sync::Arc;
 
 use quorate_sql_plan::expr::Vars;
 use quorate_sql_plan::tree::{Access, KeyBound, KeyMatch, KeyRange, Scan};
 use quorate_sql_resources::{Reservation, row_size};
-use quorate_sql_schema::{self as schema, KeySpan, Pending, Reads, RowPage, Sequence};
+use quorate_sql_schema::{
+    self as schema, ColumnMap, KeySpan, Pending, Reads, RowPage, Sequence, Table,
+};
 use quorate_sql_types::{Result, Value};
 
-use super::{Pull, ready, term_search};
+use super::partition_scan::{self, LeafScans, WantedKeys};
+use super::{Cursor, Pull, ready, term_search};
 use crate::program;
 use crate::run::Run;
 
+/// The stored table that a scan reads: its own, or a partition.
+#[derive(Clone, Copy)]
+pub(super) struct Source<'a> {
+    pub(super) table: &'a Arc<Table>,
+    pub(super) index: Option<usize>,
+    pub(super) columns: &'a ColumnMap,
+}
+
+impl<'a> Source<'a> {
+    fn of(scan: &'a Scan) -> Self {
+        static SAME: ColumnMap = ColumnMap::IDENTITY;
+        Self { table: &scan.table, index: scan.index, columns: &SAME }
+    }
+}
+
+pub(super) fn next<'a>(
+    cursor: &'a mut Cursor,
+    scan: &'a Scan,
+    pull: Pull<'a>,
+    run: &'a mut Run<'_>,
+) -> Pending<'a, bool> {
+    let is_point = matches!(scan.access, Access::Get | Access::LockOne(_));
+    match scan.partitions {
+        _ if is_point && !cursor.start() => ready(false),
+        None if is_point => Box::pin(point(scan, Source::of(scan), run)),
+        None => Scanning::next(cursor.state(), scan, pull, run),
+        Some(_) if is_point => Box::pin(partition_scan::point(scan, pull, run)),
+        Some(_) => LeafScans::next(cursor.state(), scan, pull, run),
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Scanning {
+    columns: ColumnMap,
     cursor: Option<schema::Cursor>,
     /// The cursor holds the reservation for these rows.
     page: RowPage,
@@ -30,13 +66,13 @@ impl Scanning {
         if self.advance(scan, run) { ready(true) } else { Box::pin(self.fetch(scan, pull, run)) }
     }
 
-    fn advance(&mut self, scan: &Scan, run: &mut Run<'_>) -> bool {
+    pub(super) fn advance(&mut self, scan: &Scan, run: &mut Run<'_>) -> bool {
         run.state.is_scanned_row_exact = self.page.is_exact;
         let Some(row) = self.page.take_row() else { return false };
         match &scan.aggregate {
             None => {
                 let places = run.state.row.slice(scan.vars);
-                row.for_each(|(position, value)| places[position] = value);
+                row.for_each(|(position, value)| places[self.columns.in_root(position)] = value);
             }
             Some(partial) => {
                 partial.vars().zip(row).for_each(|(var, (_, value))| run.state.row.set(var, value));
@@ -46,50 +82,68 @@ impl Scanning {
     }
 
     async fn fetch(&mut self, scan: &Scan, pull: Pull<'_>, run: &mut Run<'_>) -> Result<bool> {
-        let cursor = match &mut self.cursor {
-            Some(cursor) => cursor,
-            none => none.insert(open(scan, pull, run).await?),
-        };
+        if !self.is_open() {
+            let keys = wanted_keys(scan, run).await?;
+            *self = Self::open(scan, Source::of(scan), &keys.spans, pull, run)?;
+        }
+        let cursor = self.cursor.as_mut().expect("the scan is open");
         self.page = RowPage::default();
         self.page = run.storage.next_page(cursor).await?.unwrap_or_default();
         Ok(self.advance(scan, run))
     }
-}
 
-async fn open(scan: &Scan, pull: Pull<'_>, run: &mut Run<'_>) -> Result<schema::Cursor> {
-    let mut spans = Vec::new();
-    if scan.access == Access::Lookup {
-        spans =
-            run.state.lookups.remove(&scan.vars.last()).expect("the lookup has prepared its keys");
-    } else {
-        add_spans(scan, &mut spans, run).await?;
+    pub(super) fn is_open(&self) -> bool {
+        self.cursor.is_some()
     }
-    let pushed = program::compile(scan, run)?;
-    run.storage.scan(schema::Scan {
-        table: &scan.table,
-        index: scan.index,
-        spans: &spans,
-        skips_first_column: scan.skips(),
-        direction: scan.direction,
-        columns: &scan.columns,
-        with_handles: pull.node.output.contains(&scan.vars.last()),
-        derives_handles: scan.derives_handles,
-        offset: scan.offset,
-        limit: pull.demand.at_most(),
-        expected: pull.demand.likely(),
-        pushed: pushed.as_ref(),
-        reads: if scan.access == Access::Only { Reads::Only } else { Reads::Several },
-    })
+
+    pub(super) fn open(
+        scan: &Scan,
+        Source { table, index, columns }: Source<'_>,
+        spans: &[KeySpan],
+        pull: Pull<'_>,
+        run: &mut Run<'_>,
+    ) -> Result<Self> {
+        let pushed = program::compile(scan, columns, run)?;
+        let cursor = run.storage.scan(schema::Scan {
+            table,
+            index,
+            spans,
+            skips_first_column: scan.skips(),
+            direction: scan.direction,
+            columns: &columns.leaf_positions(&scan.columns),
+            with_handles: pull.node.output.contains(&scan.vars.last()),
+            derives_handles: scan.derives_handles,
+            offset: scan.offset,
+            limit: pull.demand.at_most(),
+            expected: pull.demand.likely(),
+            pushed: pushed.as_ref(),
+            reads: if scan.access == Access::Only { Reads::Only } else { Reads::Several },
+        })?;
+        Ok(Self { cursor: Some(cursor), columns: columns.clone(), page: RowPage::default() })
+    }
 }
 
-/// Evaluates the scan's ranges for the current outer row.
+pub(super) async fn wanted_keys(scan: &Scan, run: &mut Run<'_>) -> Result<WantedKeys> {
+    if scan.access == Access::Lookup {
+        return Ok(run
+            .state
+            .lookups
+            .remove(&scan.lookup_id())
+            .expect("the lookup has prepared its keys"));
+    }
+    let mut keys = WantedKeys::default();
+    keys.add(scan, run).await.map(|()| keys)
+}
+
+/// Evaluates ranges for the current outer row.
 pub(super) async fn add_spans(
     scan: &Scan,
+    ranges: &[KeyRange],
     spans: &mut Vec<KeySpan>,
     run: &mut Run<'_>,
 ) -> Result<()> {
     let mut memory = Reservation::default();
-    for KeyRange { prefix, bounds, searches } in &scan.ranges {
+    for KeyRange { prefix, bounds, searches } in ranges {
         run.pace().await;
         if !searches.is_empty() {
             let terms = Box::pin(term_search::span(scan, searches, run)).await?;
@@ -166,7 +220,7 @@ async fn bounded_span(bounds: &[KeyBound], run: &mut Run<'_>) -> Result<Option<K
 }
 
 /// Reads the one row of a primary key.
-pub(super) async fn point(scan: &Scan, run: &mut Run<'_>) -> Result<bool> {
+pub(super) async fn point(scan: &Scan, source: Source<'_>, run: &mut Run<'_>) -> Result<bool> {
     let mut key = Vec::with_capacity(scan.ranges[0].prefix.len());
     for part in &scan.ranges[0].prefix {
         let KeyMatch::Equal(expr) = part else {
@@ -176,10 +230,14 @@ pub(super) async fn point(scan: &Scan, run: &mut Run<'_>) -> Result<bool> {
     }
     let row = match scan.access {
         _ if key.iter().any(Value::is_null) => None,
-        Access::LockOne(locking) => run.storage.lock_one(&scan.table, &key, locking).await?,
-        _ => run.storage.get(&scan.table, &key, &scan.columns).await?,
+        Access::LockOne(locking) => run.storage.lock_one(source.table, &key, locking).await?,
+        _ => {
+            run.storage
+                .get(source.table, &key, &source.columns.leaf_positions(&scan.columns))
+                .await?
+        }
     };
-    Ok(row.map(|row| run.state.row.load(scan.vars, row)).is_some())
+    Ok(row.map(|row| run.state.row.load(scan.vars, source.columns.root_row(row))).is_some())
 }
 
 pub(super) async fn sequence(vars: Vars, sequence: &Sequence, run: &mut Run<'_>) -> Result<bool> {

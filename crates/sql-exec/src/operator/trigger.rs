@@ -5,6 +5,7 @@ use quorate_sql_plan::tree::{Change, OperationTriggers, PlannedTrigger};
 use quorate_sql_schema::{Operation, Row, Trigger, TriggerEvent, TriggerLevel, TriggerTiming};
 use quorate_sql_types::{Result, SqlError, SqlState, Value, work};
 
+use super::routing;
 use super::transition::ChangeSets;
 use crate::run::Run;
 use crate::{Context, Firing};
@@ -82,7 +83,8 @@ impl<'a> Triggers<'a> {
     }
 
     /// Each trigger can replace the new row. Returns false if one of them skips the change.
-    pub(super) async fn before_row(self, run: &mut Run<'_>) -> Result<bool> {
+    /// `named` is the statement's own change, which differs for a partition.
+    pub(super) async fn before_row(self, named: &Change, run: &mut Run<'_>) -> Result<bool> {
         let (change, operation) = (self.change, self.group.operation);
         let timing = change.table().map_or(TriggerTiming::InsteadOf, |_| TriggerTiming::Before);
         if let Some(table) = change.table().filter(|_| operation != Operation::Insert) {
@@ -103,7 +105,18 @@ impl<'a> Triggers<'a> {
             match (Context { storage: run.storage, host: run.host }).fire(firing).await? {
                 None => return Ok(false),
                 Some(_) if operation == Operation::Delete => {}
-                Some(row) => run.state.row.load(change.new, row),
+                Some(row) => {
+                    // A trigger of the parent cannot choose another partition, since the row has arrived in one.
+                    let must_stay = operation == Operation::Insert
+                        && change
+                            .table()
+                            .is_some_and(|own| own.inheritance_of(trigger.oid).is_some())
+                        && new.as_ref() != Some(&row);
+                    run.state.row.load_stored(change, change.new, row);
+                    if must_stay && !Box::pin(routing::fits(named, change, run)).await? {
+                        return Err(routing::moved_by_trigger());
+                    }
+                }
             }
         }
         Ok(true)
@@ -158,7 +171,9 @@ impl<'a> Triggers<'a> {
 
     /// Without its handle. PostgreSQL shows triggers no values of virtual columns.
     fn row(self, vars: Vars, run: &Run<'_>) -> Row {
-        let columns = self.change.relation.columns().iter().zip(vars.iter());
+        let vars =
+            (0..).map(|position| vars.at(self.change.partitioning.columns.in_root(position)));
+        let columns = self.change.relation.columns().iter().zip(vars);
         let values = columns.map(|(column, var)| match &column.generation {
             Some(generation) if generation.is_virtual => Value::Null,
             _ => run.state.row.get(var).clone(),

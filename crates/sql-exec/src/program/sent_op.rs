@@ -68,7 +68,7 @@ macro_rules! conversions {
                     $(Op::$variant $(($($part),*))? => Some(Self::$variant $(($($part),*))?),)*
                     Op::Var(Var(position)) => Some(Self::Var(position)),
                     Op::Subquery(_) | Op::Aggregate { .. } | Op::Grouping(_) | Op::Window(..) => None,
-                    Op::Routine(_) | Op::CurrentRow(_) | Op::System(_) => None,
+                    Op::Routine(_) | Op::CurrentRow(_) | Op::System(_) | Op::LeafOid(_) => None,
                     Op::Mark(_) | Op::WithSlice | Op::WithField(_) | Op::Guard(_) | Op::Json(..) => None,
                 }
             }

@@ -15,6 +15,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     catalog("pg_get_object_address", CatalogFunction::FindObject).since_level(2),
     catalog("current_schema", CatalogFunction::CurrentSchema),
     catalog("current_schemas", CatalogFunction::CurrentSchemas),
+    catalog("satisfies_hash_partition", CatalogFunction::SatisfiesHashPartition).since_level(2),
     catalog("format_type", CatalogFunction::FormatType),
     catalog("pg_available_extensions", CatalogFunction::AvailableExtensions),
     catalog("pg_get_constraintdef", CatalogFunction::ConstraintDefinition),
@@ -117,6 +118,8 @@ pub enum CatalogFunction {
     CurrentSchema,
     /// `current_schemas`
     CurrentSchemas,
+    /// `satisfies_hash_partition`
+    SatisfiesHashPartition,
     /// `format_type`
     FormatType,
     /// `pg_available_extensions`

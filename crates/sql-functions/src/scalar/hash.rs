@@ -21,9 +21,12 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
 ];
 
 /// A number has the same hash in each type that holds it.
+pub(super) fn folded(number: i64) -> [u8; 4] {
+    ((number ^ number.max(!number) >> 32) as u32).to_le_bytes()
+}
+
 fn of_integer(call: &mut Call<'_>) -> Result<Value> {
-    let number = call.int(0)?;
-    finish(call, &((number ^ number.max(!number) >> 32) as u32).to_le_bytes())
+    finish(call, &folded(call.int(0)?))
 }
 
 /// Only the functions with a seed return all 64 bits.

@@ -17,6 +17,7 @@ pub(crate) mod like;
 pub(crate) mod lsn;
 pub(crate) mod make;
 pub(crate) mod numeric;
+pub(crate) mod partition_hash;
 pub(crate) mod pattern;
 pub(crate) mod random;
 pub(crate) mod server;

@@ -7,6 +7,8 @@ use super::{Expr, FromItem, Identifier, QualifiedName, Query, SelectItem, Subscr
 pub struct Change {
     /// The table.
     pub table: QualifiedName,
+    /// `ONLY` before the table.
+    pub only: bool,
     /// Its name within the statement.
     pub alias: Option<String>,
     /// What happens to it.

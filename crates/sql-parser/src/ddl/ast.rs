@@ -387,6 +387,8 @@ pub enum Maintenance {
 /// `table [(column, …)]`.
 #[derive(Clone, Debug)]
 pub struct MaintainedTable {
+    /// `ONLY`.
+    pub only: bool,
     /// The table.
     pub name: QualifiedName,
     /// Empty for all columns.

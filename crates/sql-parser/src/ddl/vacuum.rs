@@ -97,7 +97,11 @@ fn check_combination(tokens: &Tokens<'_>, options: &[Switch]) -> Result<()> {
 
 fn tables(tokens: &mut Tokens<'_>, work: Maintenance) -> Result<Ddl> {
     let table = |tokens: &mut Tokens<'_>| {
-        Ok(MaintainedTable { name: tokens.relation()?, columns: column_names(tokens)? })
+        Ok(MaintainedTable {
+            only: tokens.peek("only"),
+            name: tokens.relation()?,
+            columns: column_names(tokens)?,
+        })
     };
     Ok(Ddl::Maintain(work, if tokens.at_end() { Vec::new() } else { tokens.list(table)? }))
 }

@@ -6,8 +6,9 @@ use crate::ast::{Query, Select, SelectItem, Source};
 /// For `UPDATE pg_constraint SET convalidated = false`, the query for the OIDs of its rows.
 pub(super) fn invalidated_constraints(query: &Query) -> Option<Query> {
     let Body::Change(change) = &query.body else { return None };
-    let Change { table, alias, action: Action::Update(assignments, search), returning: None } =
-        &**change
+    let Change {
+        table, alias, action: Action::Update(assignments, search), returning: None, ..
+    } = &**change
     else {
         return None;
     };

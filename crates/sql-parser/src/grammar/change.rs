@@ -16,6 +16,7 @@ impl Tokens<'_> {
 
     pub(super) fn change(&mut self) -> Result<Change> {
         let (table, alias);
+        let mut only = false;
         let action = match self.eat_any(&["insert", "update", "delete"]) {
             Some("insert") => {
                 self.expect("into")?;
@@ -26,21 +27,27 @@ impl Tokens<'_> {
                 )
             }
             Some("update") => {
-                (table, alias) = (self.relation()?, self.target_alias()?);
+                (only, table, alias) = (self.peek("only"), self.relation()?, self.target_alias()?);
                 Action::Update(self.assignments()?, self.search("from")?)
             }
             Some(_) => {
                 self.expect("from")?;
-                (table, alias) = (self.relation()?, self.target_alias()?);
+                (only, table, alias) = (self.peek("only"), self.relation()?, self.target_alias()?);
                 Action::Delete(self.search("using")?)
             }
             None => {
                 self.expect_all(&["merge", "into"])?;
-                (table, alias) = (self.relation()?, self.target_alias()?);
+                (only, table, alias) = (self.peek("only"), self.relation()?, self.target_alias()?);
                 Action::Merge(self.merge()?.into())
             }
         };
-        Ok(Change { table, alias, action, returning: self.after("returning", Self::returning)? })
+        Ok(Change {
+            table,
+            only,
+            alias,
+            action,
+            returning: self.after("returning", Self::returning)?,
+        })
     }
 
     fn merge(&mut self) -> Result<Merge> {

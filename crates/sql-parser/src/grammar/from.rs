@@ -12,7 +12,7 @@ impl Tokens<'_> {
         if self.eat(keyword) { self.list(Self::joined) } else { Ok(Vec::new()) }
     }
 
-    /// `[ONLY] name [*]`. No table inherits from another, so all forms mean the same.
+    /// `[ONLY] name [*]`. The caller looks for ONLY itself.
     pub fn relation(&mut self) -> Result<QualifiedName> {
         if !self.eat("only") {
             let name = self.qualified_name()?;

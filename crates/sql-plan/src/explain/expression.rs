@@ -243,6 +243,7 @@ impl<'a> Names<'a> {
             Op::Array | Op::NestedArray => format!("ARRAY[{}]", args.join(", ")),
             Op::Element => format!("{}[{}]", args[0], args[1..].join("][")),
             Op::CurrentRow(_) => call("current_of"),
+            Op::LeafOid(_) => "tableoid".into(),
             Op::System(column) => column.name().into(),
             Op::Identity(_) => call("identity"),
             Op::Slice => call("slice"),

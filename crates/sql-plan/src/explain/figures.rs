@@ -18,6 +18,8 @@ pub struct Measured {
     pub loops: u64,
     /// The stored rows and index entries that it read itself, without its inputs and subqueries.
     pub rows_read: u64,
+    /// The partitions that it began to read, in all its runs.
+    pub partitions_read: u64,
     /// How often it waited for ranges.
     pub round_trips: u64,
     /// The bytes that it wrote to temporary files.
@@ -44,6 +46,7 @@ impl Stack<'_> {
         let top = self.nodes[0];
         let measured = all.get(top.id).map(|measured| Measured {
             rows_read: self.nodes.iter().map(|node| all[node.id].rows_read).sum(),
+            partitions_read: all[self.base.id].partitions_read,
             ..*measured
         });
         // The storage does not count the rows that fail a scan's own conditions.
@@ -140,6 +143,9 @@ impl Figures {
             Vec::from_iter(removed.map(|rows| Field::count("Rows Removed by Filter", rows)));
         if self.is_scan || measured.rows_read > 0 {
             fields.push(Field::count("Rows Read", measured.rows_read));
+        }
+        if measured.partitions_read > 0 {
+            fields.push(Field::count("Partitions Read", measured.partitions_read));
         }
         fields.push(Field::count("Round Trips", measured.round_trips));
         fields.push(Field::count("Spilled Bytes", measured.spilled_bytes));

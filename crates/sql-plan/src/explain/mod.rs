@@ -8,6 +8,7 @@ mod expression;
 mod figures;
 mod formats;
 mod operator;
+mod partitions;
 mod sql_json;
 
 use std::collections::BTreeSet;

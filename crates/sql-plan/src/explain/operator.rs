@@ -6,6 +6,7 @@ use quorate_sql_types::{Oid, Value, quote_identifier};
 use super::ExplainOptions;
 use super::document::{Entry, Field};
 use super::expression::Names;
+use super::partitions::{shown_index, shown_table};
 use crate::expr::Expr;
 use crate::tree::{Access, Action, HashKeys, Join, JoinKind, JoinMethod, KeyBound, KeyMatch};
 use crate::tree::{CacheFill, KeyRange, Kind, Node, Scan, SortKey, VirtualScan};
@@ -50,7 +51,10 @@ impl Names<'_> {
 
     fn relation<'k>(&'k self, kind: &'k Kind) -> Option<Relation<'k>> {
         let (name, schema, alias) = match kind {
-            Kind::Scan(scan) => (&*scan.table.name, scan.table.schema, self.alias(scan.vars)),
+            Kind::Scan(scan) => {
+                let table = shown_table(scan);
+                (&*table.name, table.schema, self.alias(scan.vars))
+            }
             Kind::Virtual(scan) => (&*scan.table.name, scan.table.schema, self.alias(scan.vars)),
             Kind::Change(change) => {
                 (change.relation.name(), change.relation.schema(), change.relation.name())
@@ -88,7 +92,7 @@ impl Names<'_> {
             Kind::Scan(scan) => scan.index.map_or_else(Vec::new, |place| {
                 vec![
                     Field::text("Scan Direction", format!("{:?}", scan.direction)),
-                    Field::text("Index Name", &scan.table.indexes[place].name),
+                    Field::text("Index Name", shown_index(scan, place)),
                 ]
             }),
             Kind::Common(scan) => vec![
@@ -161,7 +165,8 @@ impl Names<'_> {
     }
 
     fn scan_details(&self, scan: &Scan, node: &Node) -> Vec<Field> {
-        let mut details = vec![Field::text("Keys", self.ranges(scan))];
+        let mut details = self.partition_details(scan);
+        details.push(Field::text("Keys", self.ranges(scan)));
         details.extend((scan.offset > 0).then(|| Field::count("Offset", scan.offset as u64)));
         let partial =
             self.vars(scan.aggregate.iter().flat_map(|partial| partial.vars())).join(", ");
@@ -216,11 +221,15 @@ impl Names<'_> {
         let columns = Vec::from_iter(scan.range_keys(index).map(|(var, key)| {
             if key.position().is_some() { key.name(&scan.table) } else { self.var(var) }
         }));
+        self.listed_ranges(&scan.ranges, &columns)
+    }
+
+    pub(super) fn listed_ranges(&self, ranges: &[KeyRange], columns: &[&str]) -> String {
         let mut shown = Vec::from_iter(
-            scan.ranges.iter().take(RANGES_SHOWN_MAX).map(|range| self.range(range, &columns)),
+            ranges.iter().take(RANGES_SHOWN_MAX).map(|range| self.range(range, columns)),
         );
-        if scan.ranges.len() > shown.len() {
-            shown.push(format!("{} more", scan.ranges.len() - shown.len()));
+        if ranges.len() > shown.len() {
+            shown.push(format!("{} more", ranges.len() - shown.len()));
         }
         shown.join("; ")
     }
@@ -265,7 +274,7 @@ fn using(kind: &Kind) -> String {
     let Kind::Scan(scan) = kind else { return String::new() };
     let index = scan.index.filter(|_| !matches!(scan.access, Access::Get | Access::LockOne(_)));
     index
-        .map(|place| format!("using {} ", quote_identifier(&scan.table.indexes[place].name)))
+        .map(|place| format!("using {} ", quote_identifier(shown_index(scan, place))))
         .unwrap_or_default()
 }
 

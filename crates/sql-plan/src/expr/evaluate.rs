@@ -377,6 +377,7 @@ impl<'a> Evaluator<'a> {
                 *record.values.get_mut(*place).ok_or_else(malformed)? = value.clone();
                 record.into()
             }
+            (Op::LeafOid(layout), [handle]) => layout.table_of_row(handle),
             (Op::System(column), [handle]) => column.value(handle)?,
             (Op::Guard(guards), [value]) => self.guarded(guards, value.clone())?,
             (Op::Field(place), [Value::Record(record)]) => {

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use quorate_sql_functions::{
     Cast, CastContext, Comparison, Function, FunctionKind, Role, SqlJson, Volatility,
 };
-use quorate_sql_schema::SystemColumn;
+use quorate_sql_schema::{PartitionLayout, SystemColumn};
 use quorate_sql_types::key::Order;
 use quorate_sql_types::work;
 use quorate_sql_types::{Collating, Collation, Oid, SqlError, Type, Typmod, Value};
@@ -211,6 +211,8 @@ pub enum Op {
     CurrentRow(Oid),
     /// `[handle]`.
     System(SystemColumn),
+    /// `[handle]`: the partition that has the row.
+    LeafOid(Arc<PartitionLayout>),
     /// `[value]`: the value with a sort key for each string, so that it compares by a collation.
     Collate(Collating),
     /// `[value]`: undoes an [`Op::Collate`] with the same collation.

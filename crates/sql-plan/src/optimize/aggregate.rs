@@ -61,6 +61,10 @@ impl Planner<'_> {
     /// Lets each range aggregate its own rows, if it can. `aggregate` then merges their results.
     pub(super) fn split(&mut self, aggregate: &mut Aggregate, input: &mut Node, groups: f64) {
         let Kind::Scan(scan) = &mut input.kind else { return };
+        // A merge of partitions needs their rows.
+        if scan.partitions.as_ref().is_some_and(|partitions| !partitions.order.is_empty()) {
+            return;
+        }
         // With very many groups, each page would return about as many results as it has rows.
         if !self.rules.allow(Rule::AggregateAtRange) || groups > PARTIAL_GROUPS_MAX {
             return;

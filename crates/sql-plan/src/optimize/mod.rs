@@ -165,6 +165,7 @@ fn avoid_snapshot(node: &mut Node) {
     }
     if let Kind::Scan(scan) = &mut node.kind
         && !scan.skips()
+        && scan.reads_one_table()
     {
         // `Get` returns no handle.
         scan.access =
@@ -176,6 +177,7 @@ fn avoid_snapshot(node: &mut Node) {
     };
     if let Kind::Scan(scan) = &mut input.kind
         && scan.is_point()
+        && scan.reads_one_table()
     {
         scan.access = Access::LockOne(take(lock).targets[0].locking);
     }

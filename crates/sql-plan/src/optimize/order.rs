@@ -11,7 +11,7 @@ use crate::expr::Expr;
 use crate::tree::{Cost, IncrementalSort, Kind, Limit, Node, SortKey};
 
 /// A merge keeps a page of each branch in memory, so more branches are sorted together.
-const MERGED_SCANS_MAX: usize = 32;
+pub(super) const MERGED_SCANS_MAX: usize = 32;
 
 pub(super) fn shared_prefix(first: &[SortKey], second: &[SortKey]) -> usize {
     first.iter().zip(second).take_while(|(a, b)| a == b).count()
@@ -151,6 +151,7 @@ fn move_offset(limit: &mut Limit, input: &mut Node) {
         && scan.filter.is_empty()
         && !scan.is_point()
         && !scan.skips()
+        && scan.reads_one_table()
     {
         (scan.offset, limit.offset) = (offset, Expr::default());
     }

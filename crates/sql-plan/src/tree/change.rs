@@ -7,7 +7,7 @@ use quorate_sql_schema::{
     Locking, Operation, Relation, RowLock, Table, Transition, Trigger, TriggerLevel, TriggerTiming,
 };
 
-use super::{Definition, PolicyCheck};
+use super::{Definition, Partitioning, PolicyCheck};
 use crate::expr::{Expr, Var, Vars};
 
 /// Locks the stored rows from which an input row was made, and loads their newest versions.
@@ -71,12 +71,19 @@ pub struct Change {
     pub triggers: Vec<OperationTriggers>,
     /// False for a cascade, whose user may have no right to read the row that violates a constraint.
     pub shows_failing_row: bool,
+    /// The way of its rows through a tree of partitions.
+    pub partitioning: Partitioning,
 }
 
 impl Change {
     /// `None` for a view.
     pub fn table(&self) -> Option<&Arc<Table>> {
         if let Relation::Table(table) = &self.relation { Some(table) } else { None }
+    }
+
+    /// Whether its table is partitioned, or a partition.
+    pub fn has_partitions(&self) -> bool {
+        self.partitioning.routing.is_some() || !self.partitioning.bounds.is_empty()
     }
 
     /// The triggers of one kind in one of its groups, in the order of firing.
@@ -220,8 +227,10 @@ pub struct Merge {
     pub only_source: Vec<MergeArm>,
     /// The arms for an old row without a match.
     pub only_target: Vec<MergeArm>,
-    /// For RETURNING: the new row or the deleted one, and then the name of the action.
+    /// For RETURNING: the new row or the deleted one.
     pub outcome: Vars,
+    /// For RETURNING: the name of the action.
+    pub action_name: Var,
 }
 
 /// One WHEN of a [`Merge`].
@@ -238,6 +247,8 @@ pub struct MergeArm {
 pub struct OnConflict {
     /// Places among the table's indexes.
     pub arbiters: Vec<usize>,
+    /// The clause names no key, so the further keys of a partition count too.
+    pub is_for_any_key: bool,
     /// `None` for DO NOTHING.
     pub update: Option<ConflictUpdate>,
 }

@@ -1,6 +1,7 @@
 //! The operators of a plan. The binder builds a tree of them, and the planner rewrites it.
 
 mod change;
+mod partition;
 mod policy;
 mod scan;
 mod visit;
@@ -14,6 +15,9 @@ use quorate_sql_types::key::Order;
 
 pub use change::{Action, Change, ConflictUpdate, Lock, LockTarget, OnConflict, Recheck};
 pub use change::{Merge, MergeArm, OperationTriggers, PlannedTrigger, TransitionScan, ViewCheck};
+pub use partition::{
+    BoundCheck, KeyFilter, LeafChange, LeafPlanner, PartitionScan, Partitioning, Routing,
+};
 pub use policy::{PolicyCheck, PolicyMoment};
 pub(crate) use scan::ScanCorrelation;
 pub use scan::{Access, KeyBound, KeyMatch, KeyRange, PUSHED_DEPTH_MAX, Scan};

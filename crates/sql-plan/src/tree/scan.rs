@@ -6,7 +6,7 @@ use quorate_sql_functions::IndexTest;
 use quorate_sql_schema::{Direction, Index, IndexColumn, Locking, Table};
 use quorate_sql_types::inverted::TermClass;
 
-use super::{Aggregate, Definition};
+use super::{Aggregate, Definition, PartitionScan};
 use crate::expr::{Expr, Var, Vars};
 
 /// The greatest height of an expression that runs at a range, whose threads have small stacks.
@@ -43,6 +43,8 @@ pub struct Scan {
     pub access: Access,
     /// One for each index of the table, if any of them has an expression or a predicate.
     pub computed: Option<Arc<[ComputedIndex]>>,
+    /// Present if it reads partitions. The table then only models them.
+    pub partitions: Option<Box<PartitionScan>>,
 }
 
 /// The key and the predicate of an index, folded, on the variables of a row.
@@ -150,6 +152,7 @@ impl Scan {
             offset: 0,
             access: Access::Snapshot,
             computed: None,
+            partitions: None,
         }
     }
 
@@ -229,6 +232,16 @@ impl Scan {
                 _ => return conditions,
             };
         }
+    }
+
+    /// False if it may read several partitions.
+    pub(crate) fn reads_one_table(&self) -> bool {
+        self.partitions.as_ref().is_none_or(|partitions| partitions.is_pinned)
+    }
+
+    /// Tells it from the other scans below one lookup.
+    pub fn lookup_id(&self) -> (Var, Option<usize>) {
+        (self.vars.last(), self.partitions.as_ref().and_then(|partitions| partitions.family))
     }
 
     /// Whether it has a [`KeyMatch::Skip`].

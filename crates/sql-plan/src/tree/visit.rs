@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::{Action, Aggregate, AggregateCall, Cache, Change, CommonScan, ConflictUpdate};
+use super::{
+    Action, Aggregate, AggregateCall, Cache, Change, CommonScan, ConflictUpdate, KeyFilter,
+    PartitionScan,
+};
 use super::{Announcement, ScanCorrelation, ViewCheck, VirtualScan, Window, With};
 use super::{Definition, Expand, Frame, FrameEdge, HashKeys, Join, KeyBound, KeyMatch, KeyRange};
 use super::{Kind, Limit, Lock, Merge, MergeArm, Node, OnConflict, Recheck, Scan, TermSearch};
@@ -90,7 +93,13 @@ holders! {
     Aggregate { Self { keys, calls, .. } => [keys, calls] }
     AggregateCall { Self { args, filter, .. } => [args, filter] }
     Limit { Self { offset, count, ties } => [offset, count, ties] }
-    Scan { Self { ranges, filter, aggregate, .. } => [ranges, filter, aggregate] }
+    Scan {
+        Self { ranges, filter, aggregate, partitions: None, .. } => [ranges, filter, aggregate],
+        Self { ranges, filter, aggregate, partitions: Some(partitions), .. } =>
+            [ranges, filter, aggregate, partitions],
+    }
+    PartitionScan { Self { filters, order_values, .. } => [filters, order_values] }
+    KeyFilter { Self { ranges, .. } => [ranges] }
     Window { Self { partition, order, frame, calls } => [partition, order, frame, calls] }
     Frame { Self { start, end, key, .. } => [start, end, key] }
     FrameEdge { Self { distance, .. } => [distance] }

@@ -4,9 +4,12 @@
 //! A partitioned table and its indexes have storages too, which stay empty.
 
 mod bounds;
+mod layout;
 mod tree;
 
 pub use bounds::{HashSlot, ListSlot, Partitions, RangeSlot};
+pub(crate) use layout::Layouts;
+pub use layout::{Branch, ColumnMap, Family, Leaf, PartitionLayout};
 use quorate_sql_types::{Collation, Oid, Value};
 
 use crate::{ColumnId, Index, IndexColumn, Part, StoredSql, Table};

@@ -61,7 +61,14 @@ impl Catalog {
         steps.map(|(_, part)| part)
     }
 
+    fn forget_layouts(&mut self, changed: &Table) {
+        if changed.partition.is_some() || changed.is_partitioned() {
+            self.layouts = Arc::default();
+        }
+    }
+
     pub(crate) fn add_partition(&mut self, table: &Table) {
+        self.forget_layouts(table);
         let Some(partition) = &table.partition else { return };
         let siblings = Arc::make_mut(self.partitions.entry(partition.parent).or_default());
         if partition.is_detaching {
@@ -72,6 +79,7 @@ impl Catalog {
     }
 
     pub(crate) fn remove_partition(&mut self, table: &Table) {
+        self.forget_layouts(table);
         let Some(parent) = table.parent() else { return };
         let siblings = Arc::make_mut(self.partitions.entry(parent).or_default());
         siblings.remove(table.oid);

@@ -4,13 +4,14 @@ use std::borrow::Cow;
 
 use quorate_range_placement::Timestamp;
 use quorate_sql_schema::{
-    ColumnId, Deferral, IndexKind, KeyAction, Row, RowChange, Storage, Table,
+    ColumnId, ColumnMap, Deferral, IndexKind, KeyAction, Row, RowChange, Storage, Table,
 };
 use quorate_sql_types::{Result, Value};
 
 use super::{Cause, Event, EventKind, Timing};
 use crate::SqlTransaction;
 use crate::format::row::Handle;
+use crate::rows::Removal;
 
 /// Collects the events of one write. It allocates nothing for a table without such constraints.
 #[derive(Default)]
@@ -83,21 +84,54 @@ impl Recorder {
         if keys.any(|position| {
             changes.iter().any(|it| !it.old[position].is_identical(&it.new[position]))
         }) {
-            recorder
-                .watches
-                .extend(Self::of_parents(transaction, table, EventKind::Updated).watches);
+            recorder.watches.extend(
+                Self::of_parents(transaction, table, EventKind::Updated, Removal::Deletion).watches,
+            );
         }
         recorder
     }
 
-    pub(crate) fn of_deletes(transaction: &SqlTransaction, table: &Table) -> Self {
-        Self::of_parents(transaction, table, EventKind::Deleted)
+    pub(crate) fn of_deletes(
+        transaction: &SqlTransaction,
+        table: &Table,
+        removal: Removal,
+    ) -> Self {
+        Self::of_parents(transaction, table, EventKind::Deleted, removal)
     }
 
-    fn of_parents(transaction: &SqlTransaction, table: &Table, kind: EventKind) -> Self {
-        let references = transaction.catalog().references_to(table.oid);
-        let enabled = references.filter(|(_, key)| transaction.is_enabled(key.on_parent));
-        let watches = enabled.map(|(child, key)| {
+    /// For the keys that reference a partitioned table, a move between its leaves is an update.
+    pub(crate) fn of_move(
+        transaction: &SqlTransaction,
+        root: &Table,
+        old: &Row,
+        new: Option<&Row>,
+    ) -> Self {
+        let kind = new.map_or(EventKind::Deleted, |_| EventKind::Updated);
+        let mut recorder = Self::of_parents(transaction, root, kind, Removal::Deletion);
+        for watch in &mut recorder.watches {
+            watch.add(0, old, new.map(|new| watch.key(new)).unwrap_or_default());
+        }
+        recorder
+    }
+
+    /// Watches the keys that reference the table, and unless its rows only move, its ancestors.
+    fn of_parents(
+        transaction: &SqlTransaction,
+        table: &Table,
+        kind: EventKind,
+        removal: Removal,
+    ) -> Self {
+        let catalog = transaction.catalog();
+        let ancestors = catalog.ancestors(table).filter(|_| removal == Removal::Deletion);
+        let references =
+            [table].into_iter().chain(ancestors.map(|ancestor| &**ancestor)).flat_map(|parent| {
+                catalog.references_to(parent.oid).map(move |(child, key)| (parent, child, key))
+            });
+        // The key of a partitioned child acts for the copies that its partitions have.
+        let enabled = references.filter(|(_, child, key)| {
+            transaction.is_enabled(key.on_parent) && child.inheritance_of(key.oid).is_none()
+        });
+        let watches = enabled.map(|(parent, child, key)| {
             let action = if kind == EventKind::Deleted { key.on_delete } else { key.on_update };
             let initially = timing(key.deferral).filter(|_| action == KeyAction::NoAction);
             let cause = Cause {
@@ -107,7 +141,11 @@ impl Recorder {
                 changed: table.oid,
                 initially,
             };
-            Watch::new(cause, positions(table, &key.parent_columns), 1)
+            let mut positions = positions(parent, &key.parent_columns);
+            if parent.oid != table.oid {
+                positions = ColumnMap::new(table, parent).leaf_positions(&positions).into_owned();
+            }
+            Watch::new(cause, positions, 1)
         });
         Self { watches: watches.collect(), place: 0 }
     }

@@ -18,6 +18,7 @@
 //! 0x10 storage hash row        an entry of a hash index; the hash is an integer column
 //! 0x10 storage part term row   an entry of an inverted index; the part is one byte
 //! 0x10 storage 0xff row ID     the present key of a row whose primary key has changed
+//! 0x10 storage 0xff 0xfc ID    marks a row that has lately moved to another partition
 //! 0x10 storage 0xff 0xfd place an entry in the change log of a published table, with data
 //! 0x10 storage 0xff 0xfe place the same without data, which a full disk still takes
 //! ```
@@ -54,6 +55,7 @@ const SAMPLE: u8 = 0x0b;
 const DATA: u8 = quorate_range_txn::FIRST_DATA_BYTE;
 pub(crate) const AFTER_COLUMNS: u8 = 0xff;
 /// These follow `AFTER_COLUMNS`. No row ID begins with them.
+const DEPARTURE: u8 = 0xfc;
 const LOGGED_DATA: u8 = 0xfd;
 const LOGGED_ORDER: u8 = NOTE_MARK[1];
 const _: () = assert!(NOTE_MARK[0] == AFTER_COLUMNS && LOGGED_ORDER == LOGGED_DATA + 1);
@@ -270,6 +272,20 @@ pub(crate) fn forward(table: &Table, id: RowId) -> Bytes {
     let mut bytes = followed_by(&prefix(table.storage), AFTER_COLUMNS);
     put_id(id, &mut bytes);
     bytes.into()
+}
+
+pub(crate) fn departure(table: &Table, id: RowId) -> Bytes {
+    let mut bytes = departures(table.storage).start.to_vec();
+    put_id(id, &mut bytes);
+    bytes.into()
+}
+
+pub(crate) fn departures(storage: StorageId) -> Span {
+    Span::new([&prefix(storage)[..], &[AFTER_COLUMNS, DEPARTURE]].concat(), logged_data(storage))
+}
+
+pub(crate) fn is_departure(key: &[u8]) -> bool {
+    split(key).is_some_and(|(_, rest)| rest.starts_with(&[AFTER_COLUMNS, DEPARTURE]))
 }
 
 pub(crate) fn change_log(storage: StorageId) -> Span {

@@ -6,6 +6,7 @@ use quorate_sql_resources::{Reservation, Share};
 use quorate_sql_schema::{Index, IndexState, Row, RowChange, Table};
 use quorate_sql_types::{Result, SqlError, SqlState, Value, work};
 
+use super::Removal;
 use super::indexer::{Entries, Indexer};
 use crate::FormatLevel;
 use crate::format::row::{Handle, Header, RowId, encode_entry, encode_row};
@@ -74,13 +75,20 @@ impl<'a> Edits<'a> {
             .try_for_each(|it| self.add_entries(it.index, id, row, new_entries(it, row, key)?))
     }
 
-    pub(super) fn delete(&mut self, row: &[Value]) -> Result<()> {
+    pub(super) fn delete(&mut self, row: &[Value], removal: Removal) -> Result<()> {
         let Handle { header, key, .. } = Handle::of_row(self.table, row)?;
         for indexer in self.indexers {
             self.remove_entries(indexer.index, header.id, old_entries(indexer, row, &key)?);
         }
         if header.has_moved {
             self.push(keys::forward(self.table, header.id), None, Need::Nothing);
+        }
+        if removal == Removal::Move {
+            self.push(
+                keys::departure(self.table, header.id),
+                Some(record::encode(&())),
+                Need::Nothing,
+            );
         }
         self.push(key, None, Need::Lock);
         Ok(())

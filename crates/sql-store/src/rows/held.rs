@@ -9,6 +9,7 @@ use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::{Operation, Row, RowChange, RowWrite, Table};
 use quorate_sql_types::{Result, SqlError, Value};
 
+use super::Removal;
 use crate::SqlTransaction;
 use crate::errors::Attempt;
 use crate::events::{Event, RowTrigger};
@@ -27,6 +28,7 @@ pub(crate) struct HeldRows {
     /// The IDs of the first rows to insert, if RETURNING has needed them.
     drawn_ids: Vec<RowId>,
     updates: Vec<RowChange>,
+    removal: Removal,
     /// They enter the queue together with the events that the write leaves to constraints.
     triggers: Vec<RowTrigger>,
     /// As of the changes. A routine with another setting can cause their write.
@@ -43,7 +45,10 @@ impl HeldRows {
 impl SqlTransaction {
     pub(super) fn hold_row(&mut self, table: &Arc<Table>, write: RowWrite) -> Result<bool> {
         let operation = write.operation();
-        if let RowWrite::Update(RowChange { old, .. }) | RowWrite::Delete(old) = &write {
+        if let RowWrite::Update(RowChange { old, .. })
+        | RowWrite::Delete(old)
+        | RowWrite::MoveOut(old) = &write
+        {
             self.check_row_is_current(table, old, operation)?;
         }
         let held = &mut self.held;
@@ -53,8 +58,11 @@ impl SqlTransaction {
         if held_table.oid != table.oid || *held_operation != operation {
             return Err(SqlError::internal("a batch mixes two kinds of changes"));
         }
+        if matches!(write, RowWrite::MoveOut(_)) {
+            held.removal = Removal::Move;
+        }
         match write {
-            RowWrite::Insert(row) | RowWrite::Delete(row) => {
+            RowWrite::Insert(row) | RowWrite::Delete(row) | RowWrite::MoveOut(row) => {
                 held.memory.grow(row_size(&row), &self.share)?;
                 held.rows.push(row);
             }
@@ -101,7 +109,7 @@ impl SqlTransaction {
                 self.insert_rows(table, &held.rows, &held.drawn_ids, held.triggers).await
             }
             Operation::Update => self.update_rows(table, &held.updates, held.triggers).await,
-            _ => self.delete_rows(table, &held.rows, held.triggers).await,
+            _ => self.delete_rows(table, &held.rows, held.removal, held.triggers).await,
         };
         self.events.is_replica = is_replica;
         written

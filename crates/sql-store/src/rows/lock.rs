@@ -15,7 +15,7 @@ use super::indexer::Indexer;
 use super::scan::primary_key;
 use crate::SqlTransaction;
 use crate::errors::Attempt;
-use crate::format::row::{Handle, Header, Projection};
+use crate::format::row::{Handle, Header, Projection, RowId};
 use crate::format::{keys, record};
 
 /// How often a statement follows a row or a key that other transactions keep changing.
@@ -92,6 +92,13 @@ struct Results {
     is_full: bool,
 }
 
+/// The end of a wait for the row with one key.
+struct Awaited {
+    /// The row that had the key during a long wait.
+    before: Option<RowId>,
+    locked: Option<txn::Row>,
+}
+
 fn with_handle(whole: &Projection, stored: &txn::Row) -> Result<Row> {
     let mut row = Row::new();
     let header = whole.read(&stored.value, &mut row)?;
@@ -155,7 +162,11 @@ impl SqlTransaction {
     ) -> Attempt<Option<txn::Row>> {
         let had_touched = self.has_touched(table);
         let stored = if terms.wait == Wait::Block {
-            self.await_row(key.clone(), terms).await?
+            let Awaited { before, locked } = self.await_row(key.clone(), terms).await?;
+            if let (Some(before), None, Some(_)) = (before, &locked, &table.partition) {
+                Box::pin(self.refuse_departed(table, vec![before])).await?;
+            }
+            locked
         } else if self.inner.get_latest(key.clone()).await?.is_none() {
             None
         } else {
@@ -171,7 +182,7 @@ impl SqlTransaction {
 
     /// A row that replaces the awaited one is no match. After a short wait, we do not know which row
     /// that was, and the statement counts as having begun after the wait.
-    async fn await_row(&mut self, key: Bytes, terms: Terms) -> Attempt<Option<txn::Row>> {
+    async fn await_row(&mut self, key: Bytes, terms: Terms) -> Attempt<Awaited> {
         let (shared, filter) = (&self.shared, Filter::All);
         let locking =
             pin!(self.inner.find_and_lock(key.clone(), terms.mode, &filter, terms.purpose));
@@ -179,18 +190,19 @@ impl SqlTransaction {
             shared.sleep(LOOK_AFTER_MS).await;
             Box::pin(shared.node.transactions().get(key)).await.ok().flatten()
         });
-        Ok(match select(locking, looking).await {
-            Either::Left((locked, _)) => locked?,
-            Either::Right((awaited, locking)) => match (awaited, locking.await?) {
-                (Some(old), Some(new))
-                    if old.version < new.version
-                        && Header::of(&old.value)?.id != Header::of(&new.value)?.id =>
-                {
-                    None
-                }
-                (_, locked) => locked,
-            },
-        })
+        let (old, mut locked) = match select(locking, looking).await {
+            Either::Left((locked, _)) => (None, locked?),
+            Either::Right((old, locking)) => (old, locking.await?),
+        };
+        let Some(old) = old else { return Ok(Awaited { before: None, locked }) };
+        let before = Header::of(&old.value)?.id;
+        if let Some(new) = &locked
+            && old.version < new.version
+            && Header::of(&new.value)?.id != before
+        {
+            locked = None;
+        }
+        Ok(Awaited { before: Some(before), locked })
     }
 
     pub(super) async fn lock_rows(
@@ -239,6 +251,10 @@ impl SqlTransaction {
                 } else {
                     vanished.extend(self.lock_in_place(table, batch, locking, &mut results).await?);
                 }
+            }
+            if table.partition.is_some() && !vanished.is_empty() {
+                let rows = vanished.iter().map(|row| row.handle.header.id).collect();
+                Box::pin(self.refuse_departed(table, rows)).await?;
             }
             // Such a row was deleted, unless a forward names its new primary key.
             let forwards =

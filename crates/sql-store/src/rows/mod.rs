@@ -7,6 +7,7 @@ mod held;
 mod indexer;
 mod inverted;
 mod lock;
+mod partitions;
 mod reader;
 mod references;
 mod scan;
@@ -21,7 +22,7 @@ pub(crate) use held::HeldRows;
 pub(crate) use indexer::{Indexer, Programs};
 pub(crate) use lock::LockedRows;
 use quorate_sql_schema::{
-    AdvisoryCall, Conflict, Cursor, Enabled, Locked, Locking, Message, Operation, Pending,
+    AdvisoryCall, Catalog, Conflict, Cursor, Enabled, Locked, Locking, Message, Operation, Pending,
     Privileges, Row, RowLock, RowPage, RowWrite, Scan, Storage, Table, TableLock, Trigger,
     TriggerEvent,
 };
@@ -30,6 +31,7 @@ pub(crate) use reader::PushedReader;
 #[cfg(test)]
 pub(crate) use reader::Recipe;
 pub(crate) use skip::Contest;
+pub(crate) use write::Removal;
 
 use crate::{Position, SqlTransaction};
 
@@ -81,6 +83,9 @@ impl Storage for SqlTransaction {
         handles: &'a [Value],
         locking: Locking,
     ) -> Pending<'a, Vec<Locked>> {
+        if table.is_partitioned() {
+            return pending!(self.lock_in_leaves(table, handles, locking));
+        }
         pending!(self.lock_rows(table, handles, locking))
     }
 
@@ -99,7 +104,7 @@ impl Storage for SqlTransaction {
     }
 
     fn delete<'a>(&'a mut self, table: &'a Arc<Table>, rows: &'a [Row]) -> Pending<'a, ()> {
-        pending!(self.delete_rows(table, rows, Vec::new()))
+        pending!(self.delete_rows(table, rows, Removal::Deletion, Vec::new()))
     }
 
     fn hold(&mut self, table: &Arc<Table>, write: RowWrite) -> Result<bool> {
@@ -108,6 +113,24 @@ impl Storage for SqlTransaction {
 
     fn held_handle(&mut self) -> Result<Value> {
         self.handle_of_last_held()
+    }
+
+    fn note_move(
+        &mut self,
+        root: &Table,
+        source: &Table,
+        old: &Row,
+        new: Option<&Row>,
+    ) -> Result<()> {
+        self.record_move(root, source, old, new)
+    }
+
+    fn open_partition(&mut self, table: Oid, mode: TableLock) -> Pending<'_, Arc<Table>> {
+        Box::pin(self.open_leaf(table, mode))
+    }
+
+    fn definitions(&self) -> Option<&Catalog> {
+        Some(self.catalog())
     }
 
     fn flush(&mut self) -> Pending<'_, ()> {

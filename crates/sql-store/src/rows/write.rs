@@ -17,6 +17,15 @@ use crate::{Extent, SqlTransaction};
 /// A statement that inserts this many rows takes no locks ahead of its intents.
 const BULK_ROWS_MIN: usize = 200;
 
+/// Why rows leave their table.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Removal {
+    #[default]
+    Deletion,
+    /// They go to another partition.
+    Move,
+}
+
 impl SqlTransaction {
     pub(super) fn new_row_id(&self) -> RowId {
         RowId { epoch: self.epoch().0, number: self.shared.new_number() }
@@ -100,6 +109,7 @@ impl SqlTransaction {
         &mut self,
         table: &Arc<Table>,
         mut rows: &[Row],
+        removal: Removal,
         triggers: Vec<RowTrigger>,
     ) -> Attempt {
         self.catalog().check_replicable(table, Operation::Delete)?;
@@ -108,11 +118,11 @@ impl SqlTransaction {
         self.written.entry(table.storage).or_default().note_deletes(rows.len());
         self.count_use(table.oid, |usage| usage.deleted += rows.len() as u64);
         let indexers = self.shared.indexers(self.catalog(), table)?;
-        let mut recorder = Recorder::of_deletes(self, table);
+        let mut recorder = Recorder::of_deletes(self, table, removal);
         while !rows.is_empty() {
             let mut edits = Edits::new(table, &indexers, &self.share);
             while let Some(row) = edits.admit(&mut rows) {
-                edits.delete(row)?;
+                edits.delete(row, removal)?;
                 recorder.delete(row);
             }
             self.write_checked(edits).await?;

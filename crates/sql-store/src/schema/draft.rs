@@ -85,9 +85,11 @@ impl Draft {
         }
     }
 
-    pub(crate) fn hide(&mut self, index: Oid, shared: &Shared) {
-        self.hidden.insert(index);
-        self.rebuild(shared);
+    pub(crate) fn hide(&mut self, indexes: Vec<Oid>, shared: &Shared) {
+        if !indexes.is_empty() {
+            self.hidden.extend(indexes);
+            self.rebuild(shared);
+        }
     }
 
     fn rebuild(&mut self, shared: &Shared) {

@@ -17,7 +17,13 @@ pub(super) fn plan(
     let parts =
         Vec::from_iter(table.database.iter().chain(&table.schema).chain([&table.name]).cloned());
     let mut columns = Vec::from_iter(named.iter().map(|it| it.name.clone()));
-    for column in scope.catalog.resolve(scope.path, &parts)?.columns() {
+    let relation = scope.catalog.resolve(scope.path, &parts)?;
+    if scope.catalog.table(relation.oid()).is_some_and(|table| table.is_partitioned()) {
+        let message = format!("cannot copy from partitioned table \"{}\"", table.name);
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+            .with_hint("Try the COPY (SELECT ...) TO variant."));
+    }
+    for column in relation.columns() {
         if column.generation.is_none() {
             columns.extend(named.is_empty().then(|| column.name.clone()));
         } else if columns.contains(&column.name) {

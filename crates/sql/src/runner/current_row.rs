@@ -26,6 +26,13 @@ impl CurrentRow {
 }
 
 impl Environment {
+    /// Whether a row that a cursor has read from `ancestor` lies in this partition.
+    fn has_row(&self, partition: Oid, ancestor: &Table, handle: &Value) -> bool {
+        let Some(layout) = self.catalog.partition_layout(ancestor) else { return false };
+        let leaf = layout.place_of_row(handle).map(|place| &layout.leaves[place].table);
+        leaf.is_some_and(|leaf| leaf.oid == partition || self.catalog.lies_below(leaf, partition))
+    }
+
     pub(crate) fn handle_under_cursor(&self, name: Option<&str>, table: Oid) -> Result<Value> {
         let name = name.ok_or_else(|| {
             SqlError::new(SqlState::UNDEFINED_OBJECT, "the cursor variable of CURRENT OF is null")
@@ -38,7 +45,10 @@ impl Environment {
         let CurrentRow { tables, handles, is_outdated } = &position.row;
         let present = self.catalog.table(table);
         let table_name = present.map_or("", |table| &table.name);
-        let mut places = (0..tables.len()).filter(|place| tables[*place].oid == table);
+        let covers = |read: &Table| {
+            read.oid == table || present.is_some_and(|own| self.catalog.lies_below(own, read.oid))
+        };
+        let mut places = (0..tables.len()).filter(|place| covers(&tables[*place]));
         let problem = match (places.next(), places.next()) {
             _ if *is_outdated => "is held from a previous transaction".into(),
             (None, _) => format!("is not a simply updatable scan of table \"{table_name}\""),
@@ -47,11 +57,20 @@ impl Environment {
             }
             // The handle would lead into the old storage, and the index entries into the new one.
             (Some(place), None)
-                if present.is_none_or(|now| now.storage != tables[place].storage) =>
+                if self
+                    .catalog
+                    .table(tables[place].oid)
+                    .is_none_or(|now| now.storage != tables[place].storage) =>
             {
                 format!("was opened before table \"{table_name}\" was truncated or rewritten")
             }
             (Some(place), None) => match handles.get(place).filter(|_| position.is_on_row()) {
+                Some(handle)
+                    if tables[place].oid != table
+                        && !self.has_row(table, &tables[place], handle) =>
+                {
+                    return Ok(Value::Null);
+                }
                 Some(handle) => return Ok(handle.clone()),
                 None => "is not positioned on a row".into(),
             },

@@ -135,7 +135,7 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         setting("enable_nestloop", "on", Bool, "Lets the planner join by lookups or loops."),
         setting("enable_parallel_append", "on", Bool, NO_EFFECT),
         setting("enable_parallel_hash", "on", Bool, NO_EFFECT),
-        setting("enable_partition_pruning", "on", Bool, NO_EFFECT),
+        setting("enable_partition_pruning", "on", Bool, "Lets a scan leave out partitions."),
         setting("enable_partitionwise_aggregate", "off", Bool, NO_EFFECT),
         setting("enable_partitionwise_join", "off", Bool, NO_EFFECT),
         setting("enable_presorted_aggregate", "on", Bool, NO_EFFECT),

@@ -19,6 +19,7 @@ const SWITCHES: &[(&str, &str, Rule)] = &[
     ("enable_memoize", "off", Rule::BatchSubquery),
     ("enable_nestloop", "off", Rule::LookupJoin),
     ("enable_nestloop", "off", Rule::NestedLoop),
+    ("enable_partition_pruning", "off", Rule::PrunePartitions),
     ("enable_seqscan", "off", Rule::SeqScan),
     ("enable_sort", "off", Rule::Sort),
     ("join_collapse_limit", "1", Rule::ReorderJoins),

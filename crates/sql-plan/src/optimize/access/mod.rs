@@ -3,6 +3,7 @@
 mod date_bound;
 mod index_order;
 pub(super) mod key_test;
+mod partitions;
 mod paths;
 pub(super) mod pushed;
 mod ranges;
@@ -33,6 +34,9 @@ impl Planner<'_> {
     ) -> Chosen {
         if self.rules.allow(Rule::DateBound) {
             filters.iter_mut().for_each(|test| date_bound::rewrite(test, &scan));
+        }
+        if let Some(whole) = scan.partitions.as_ref().filter(|whole| whole.family.is_none()) {
+            return self.partitioned_scan(&scan, whole, filters, goal);
         }
         let may_unite = self.rules.allow(Rule::IndexUnion) && goal.lookup.is_empty();
         let unions = (0..filters.len())
@@ -116,6 +120,7 @@ impl Planner<'_> {
             scan.ranges[0].prefix.insert(0, KeyMatch::Skip);
         }
         (scan.index, scan.direction, scan.access) = (path.index, path.order.direction, path.access);
+        partitions::keep_order(&mut scan, goal, path.order.sorted);
         if self.rules.allow(Rule::FilterAtRange)
             && (!scan.is_point() || scan.access == Access::Lookup)
         {

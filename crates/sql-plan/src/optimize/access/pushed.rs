@@ -26,7 +26,7 @@ fn fits(expr: &Expr, row: Vars, depth_left: usize) -> bool {
             .is_some_and(|length| length <= PUSHED_SIZE_MAX),
         Op::Collate(Collating::Fields(_)) | Op::Uncollate(_) => false,
         Op::Fit(..) | Op::Array | Op::NestedArray | Op::Row(_) | Op::Json(..) => false,
-        Op::Guard(_) | Op::MayHold | Op::System(_) => false,
+        Op::Guard(_) | Op::MayHold | Op::System(_) | Op::LeafOid(_) => false,
         _ => true,
     };
     is_cheap

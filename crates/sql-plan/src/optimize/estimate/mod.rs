@@ -5,6 +5,7 @@
 
 mod column;
 mod join;
+mod partitions;
 mod selectivity;
 mod terms;
 
@@ -13,11 +14,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_sql_functions::{Role, Volatility};
-use quorate_sql_schema::{Index, IndexSample, Sample, Table};
+use quorate_sql_schema::{Index, IndexSample, PartitionLayout, Sample, Table};
 use quorate_sql_types::{FormatSettings, Value, work};
 
 use self::column::Column;
 pub(super) use self::join::JoinSides;
+pub(super) use self::partitions::Focus;
 use super::access::key_test::list_length;
 use crate::PlanContext;
 use crate::expr::{Expr, Op, Var, Vars};
@@ -53,6 +55,8 @@ struct Mention {
     table: Arc<Table>,
     vars: Vars,
     computed: Option<Arc<[ComputedIndex]>>,
+    layout: Option<Arc<PartitionLayout>>,
+    focus: Option<Focus>,
     scanned: OnceCell<Scanned>,
 }
 
@@ -96,15 +100,34 @@ impl<'a> Estimator<'a> {
         }
     }
 
-    fn learn_table(&mut self, Scan { table, vars, computed, .. }: &Scan) {
+    fn learn_table(&mut self, Scan { table, vars, computed, partitions, .. }: &Scan) {
+        let layout = partitions.as_ref().map(|partitions| Arc::clone(&partitions.layout));
         let (table, computed) = (Arc::clone(table), computed.clone());
         let place = self.tables.partition_point(|other| other.vars.first < vars.first);
-        self.tables
-            .insert(place, Mention { table, vars: *vars, computed, scanned: OnceCell::new() });
+        self.tables.insert(
+            place,
+            Mention { table, vars: *vars, computed, layout, focus: None, scanned: OnceCell::new() },
+        );
+    }
+
+    /// Narrows the statistics of a partitioned table. Only its first plan counts, so that all its
+    /// alternatives rest on the same figures.
+    pub(super) fn focus(&mut self, scan: &Scan, focus: Focus) {
+        let next = self.tables.partition_point(|mention| mention.vars.first <= scan.vars.first);
+        if let Some(mention) = self.tables[..next].last_mut().filter(|own| own.focus.is_none()) {
+            (mention.focus, mention.scanned) = (Some(focus), OnceCell::new());
+        }
     }
 
     fn load(&self, scan: &Mention) -> Scanned {
-        let statistics = self.context.statistics(&scan.table);
+        let statistics = match &scan.layout {
+            Some(layout) => partitions::statistics(
+                layout,
+                scan.focus.as_ref().unwrap_or(&Focus::default()),
+                self.context,
+            ),
+            None => self.context.statistics(&scan.table),
+        };
         let sample = statistics.sample.filter(|sample| {
             sample.sampled_rows > 0.0
                 && statistics.rows.is_none_or(|rows| rows <= sample.table_rows * SAMPLE_GROWTH_MAX)

@@ -1,0 +1,205 @@
+//! Partitioned tables: their scans, `tableoid`, and the way of a changed row to its leaf.
+
+use std::sync::Arc;
+
+use quorate_sql_plan::expr::{Expr, Op, Var, Vars};
+use quorate_sql_plan::tree::{
+    Action, BoundCheck, Change, Kind, LeafChange, Node, OnConflict, PartitionScan, Partitioning,
+    Routing,
+};
+use quorate_sql_schema::{
+    Catalog, ColumnMap, IndexColumn, KeySource, Operation, Partitions, Relation, SearchPath, Table,
+    TriggerLevel,
+};
+use quorate_sql_types::{FormatContext, Oid, Result, SqlError, Type, Value};
+
+use crate::index::{deferrable_arbiter, may_arbitrate};
+use crate::inline::Inlining;
+use crate::names::{Entry, EntryKind};
+use crate::trigger::assigned_positions;
+use crate::{Binder, Parameters, Purpose, Scope, compile_expression};
+
+/// Which rows of a partitioned table a mention means.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Descent {
+    Partitions,
+    /// ONLY: its own, of which there are none.
+    Only,
+}
+
+impl Descent {
+    pub(crate) fn of(says_only: bool) -> Self {
+        if says_only { Self::Only } else { Self::Partitions }
+    }
+}
+
+impl<'a> Binder<'a> {
+    /// Scans a table, or its partitions.
+    pub(crate) fn rows_of(
+        &mut self,
+        table: &'a Arc<Table>,
+        alias: &str,
+        row: Vars,
+        descent: Descent,
+    ) -> Result<Node> {
+        let layout = self.scope.catalog.partition_layout(table);
+        let Some(layout) = layout.filter(|_| descent == Descent::Partitions) else {
+            return self.scan(table, alias, row);
+        };
+        // The model does not live as long as the statement's binder, so it gets its own.
+        let mut binder = Binder::new(&self.scope, Parameters::None);
+        (binder.plan.var_count, binder.inlining) = (self.plan.var_count, self.inlining);
+        let mut node = binder.scan(&layout.model, alias, row)?;
+        self.plan.var_count = binder.plan.var_count;
+        self.plan.is_cacheable &= binder.plan.is_cacheable;
+        self.spend(binder.size)?;
+        if let Kind::Scan(scan) = &mut node.kind {
+            scan.partitions = Some(PartitionScan::new(Arc::clone(&layout)));
+        }
+        Ok(node)
+    }
+
+    /// `tableoid`. For a partitioned table, the row's handle leads to its leaf.
+    pub(crate) fn table_oid(&self, entry: &Entry<'a>, oid: Oid) -> Expr {
+        if let EntryKind::Table(table) = entry.kind
+            && let Some(handle) = entry.handles.own
+            && let Some(layout) = self.scope.catalog.partition_layout(table)
+        {
+            return Expr::new(Op::LeafOid(layout), vec![Expr::var(handle, Type::BYTEA)], Type::OID);
+        }
+        entry.if_present(Expr::constant(Value::Oid(oid), Type::OID))
+    }
+
+    /// Adds the routing of a partitioned table, and the bounds of a partition.
+    pub(crate) fn partition_change(&mut self, table: &Table, change: &mut Change) -> Result<()> {
+        if table.partition.is_some() && !matches!(change.action, Action::Delete) {
+            change.partitioning.bounds = compile_bounds(table, &self.scope)?;
+            let mut parts = change.partitioning.bounds.iter().flat_map(|bound| &bound.key);
+            self.plan.calls_routines |= parts.any(Expr::calls_routine);
+        }
+        let Some(layout) = self.scope.catalog.partition_layout(table) else { return Ok(()) };
+        // The leaves have their own copies of the row triggers.
+        keep_triggers(change, TriggerLevel::Statement);
+        self.plan.has_triggers |= layout.has_triggers;
+        self.plan.calls_routines |= layout.calls_routines;
+        let keys = layout.keys.iter().map(|&place| {
+            Ok((place, compile_key(&layout.model.indexes[place].columns, table, &self.scope)?))
+        });
+        let keys = keys.collect::<Result<_>>()?;
+        change.partitioning.routing = Some(Routing { layout, keys, plan_leaf }.into());
+        Ok(())
+    }
+}
+
+fn keep_triggers(change: &mut Change, level: TriggerLevel) {
+    for group in &mut change.triggers {
+        group.triggers.retain(|planned| change.relation.triggers()[planned.place].level == level);
+    }
+}
+
+fn compile_key(parts: &[IndexColumn], table: &Table, scope: &Scope<'_>) -> Result<Vec<Expr>> {
+    let compiled = parts.iter().map(|part| match &part.source {
+        KeySource::Column(position) => Ok(Expr::var(Var(*position), part.ty(table))),
+        KeySource::Expression(key) => compile_expression(&key.sql, table, Purpose::IndexKey, scope),
+    });
+    compiled.collect()
+}
+
+/// What the ancestors of a table require of its rows.
+fn compile_bounds(table: &Table, scope: &Scope<'_>) -> Result<Vec<BoundCheck>> {
+    let (mut checks, mut member) = (Vec::new(), table);
+    for ancestor in scope.catalog.ancestors(table) {
+        let parts = ancestor.partition_key.as_ref().map_or(&[][..], |key| &key.columns);
+        let (mut key, columns) =
+            (compile_key(parts, ancestor, scope)?, ColumnMap::new(table, ancestor));
+        key.iter_mut().for_each(|part| move_vars(part, &|var| Var(columns.in_leaf(var.0))));
+        let partitions = match &member.partition {
+            // Its parent no longer routes to it, but the bound still holds.
+            Some(partition) if partition.is_detaching => {
+                let mut alone = Partitions::default();
+                alone.add(member.oid, partition);
+                alone.into()
+            }
+            _ => scope.catalog.shared_partitions(ancestor.oid),
+        };
+        checks.push(BoundCheck {
+            table: Arc::clone(ancestor),
+            key,
+            partitions,
+            member: member.oid,
+        });
+        member = ancestor;
+    }
+    Ok(checks)
+}
+
+fn move_vars(expr: &mut Expr, moved: &dyn Fn(Var) -> Var) {
+    expr.replace(&mut |part| Some(part.stand_in(moved(part.as_var()?))));
+}
+
+/// Binds the leaf's stored expressions on rows of its own, and then moves them to the parent's.
+fn plan_leaf(
+    parent: &Change,
+    leaf: &Arc<Table>,
+    catalog: &Catalog,
+    format: &dyn FormatContext,
+) -> Result<LeafChange> {
+    let root = parent.table().expect("only a table has partitions");
+    let (relation, path) = (Relation::Table(Arc::clone(leaf)), SearchPath::default());
+    let mut binder = Binder::new(&Scope { catalog, path: &path, format }, Parameters::None);
+    binder.inlining = Inlining::Nothing;
+    let (rows, columns) = (binder.trigger_rows(&relation), ColumnMap::new(leaf, root));
+    let mut change = binder.bare_change(&relation, rows, Action::Delete);
+
+    let mut operations = parent.action.operations();
+    if operations.contains(&Operation::Update) {
+        // A row can move.
+        operations.extend([Operation::Insert, Operation::Delete]);
+    }
+    let mut assigned = assigned_positions(&parent.action, parent.new);
+    assigned.iter_mut().for_each(|position| *position = columns.in_leaf(*position));
+    change.triggers = binder.triggers_of(&relation, rows, operations, &assigned)?;
+    keep_triggers(&mut change, TriggerLevel::Row);
+    if !matches!(parent.action, Action::Delete) {
+        binder.constrain_new_row(leaf, &mut change)?;
+    }
+
+    let moved = |var: Var| match rows.new.position(var) {
+        Some(position) => parent.new.at(columns.in_root(position)),
+        None => parent.old.at(columns.in_root(var.0 - rows.old.first)),
+    };
+    for group in &mut change.triggers {
+        (group.keeps_old_rows, group.keeps_new_rows) = (false, false);
+        let conditions = group.triggers.iter_mut().flat_map(|planned| &mut planned.condition);
+        conditions.for_each(|condition| move_vars(condition, &moved));
+    }
+    change.checks.iter_mut().for_each(|check| move_vars(check, &moved));
+    for column in &mut change.generated {
+        column.var = moved(column.var);
+        move_vars(&mut column.expr, &moved);
+    }
+    (change.old, change.new) = (parent.old, parent.new);
+    change.shows_failing_row = parent.shows_failing_row;
+    change.partitioning = Partitioning { columns, ..Partitioning::default() };
+    let arbiters = match &parent.action {
+        Action::Insert(_, Some(clause)) => leaf_arbiters(clause, root, leaf, catalog)?,
+        _ => Vec::new(),
+    };
+    Ok(LeafChange { change, arbiters, routines: binder.plan.routines })
+}
+
+fn leaf_arbiters(
+    clause: &OnConflict,
+    root: &Table,
+    leaf: &Table,
+    catalog: &Catalog,
+) -> Result<Vec<usize>> {
+    if clause.is_for_any_key {
+        let keys = leaf.indexes.iter().enumerate().filter(|(_, index)| may_arbitrate(leaf, index));
+        let places = keys.map(|(place, index)| index.is_unique().then_some(place));
+        return places.collect::<Option<_>>().ok_or_else(deferrable_arbiter);
+    }
+    let places =
+        clause.arbiters.iter().map(|own| catalog.inherited_index(leaf, root.indexes[*own].oid));
+    places.collect::<Option<_>>().ok_or_else(|| SqlError::internal("a partition lacks a key"))
+}
