@@ -4,6 +4,7 @@ use std::sync::LazyLock;
 
 use quorate_sql_store::{ClusterSetting, Quantity, Unit};
 use quorate_sql_types::text::parse_bool;
+use quorate_sql_types::trigram::Similarity;
 use quorate_sql_types::{NAME_BYTES_MAX, Result, SqlError, SqlState};
 
 use super::planning::DISABLED_RULES;
@@ -94,6 +95,11 @@ const fn setting(
     Definition { name, default, kind, description, context: Context::User }
 }
 
+const fn threshold(of: Similarity, description: &'static str) -> Definition {
+    let kind = Kind::Real { min: 0.0, max: 1.0, units: &[] };
+    setting(of.setting(), of.default_threshold(), kind, description)
+}
+
 const fn cluster(which: ClusterSetting, description: &'static str) -> Definition {
     setting(which.name(), "", Kind::Cluster(which), description)
 }
@@ -169,6 +175,9 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         setting("max_replication_slots", "", ReadOnly, "The slots of the cluster."),
         setting("max_wal_senders", "", ReadOnly, "Each slot can have one stream."),
         setting("password_encryption", "scram-sha-256", OnlyDefault, "How passwords are stored."),
+        threshold(Similarity::Whole, "The similarity from which % is true."),
+        threshold(Similarity::StrictWord, "The similarity from which <<% is true."),
+        threshold(Similarity::Word, "The similarity from which <% is true."),
         setting("plan_cache_mode", "auto", Choice(&["auto", "force_generic_plan", "force_custom_plan"]), "Whether plans see the values of parameters."),
         setting("plpgsql.check_asserts", "on", Bool, "Whether ASSERT tests its condition."),
         setting("plpgsql.extra_errors", "none", Text, "The likely mistakes that fail a routine."),
