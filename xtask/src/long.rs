@@ -43,6 +43,7 @@ const RUNS: [Run; 3] = [
             "sql-types",
             "sql-parser",
             "sql-functions",
+            "sql-search",
             "sql-bind",
             "sql-exec",
             "sql-store",

@@ -32,6 +32,13 @@ pub(crate) fn collect() -> Result<String> {
             continue;
         }
         let mut texts = texts_in(&Path::new(field("manifest_path")).with_file_name(""))?;
+        // This crate has Snowball's licence only in a comment.
+        if field("name") == "pagefind_stem" {
+            let path = Path::new(field("manifest_path")).with_file_name("src/lib.rs");
+            let source = fs::read_to_string(path)?;
+            let comment = source.split_inclusive('\n').filter_map(|line| line.strip_prefix(" * "));
+            texts.push(comment.collect());
+        }
         if texts.is_empty() {
             texts.push(format!("{}: see {}\n", field("license"), field("repository")));
         }
@@ -66,5 +73,6 @@ fn notices_cover_linked_crates_and_data_only() {
     let notices = collect().unwrap();
     assert!(notices.contains("tokio v1.") && notices.contains("Tokio Contributors"));
     assert!(notices.contains("PostgreSQL Global Development Group"));
+    assert!(notices.contains("Dr Martin Porter"));
     assert!(!notices.contains("proptest v") && !notices.contains("quorate-raft v"));
 }

@@ -190,6 +190,18 @@ CREATE VIEW known_suppliers AS SELECT max(email) AS email, string_agg(town, ' ' 
 COMMENT ON COLLATION natural_order IS 'Sorts numbers by their value';
 ALTER COLLATION stock.caseless OWNER TO shop_owner;
 
+CREATE EXTENSION unaccent;
+CREATE TEXT SEARCH DICTIONARY stock.stems (TEMPLATE = snowball, LANGUAGE = french);
+CREATE TEXT SEARCH CONFIGURATION stock.labels (COPY = french);
+ALTER TEXT SEARCH CONFIGURATION stock.labels ALTER MAPPING FOR word WITH unaccent, stock.stems;
+ALTER TEXT SEARCH DICTIONARY stock.stems OWNER TO shop_owner;
+COMMENT ON TEXT SEARCH CONFIGURATION stock.labels IS 'Ignores accents';
+CREATE TABLE leaflets (body text, wanted tsquery DEFAULT 'crem:* <-> !sur', english tsvector,
+    french tsvector GENERATED ALWAYS AS (setweight(to_tsvector('stock.labels', body), 'A')) STORED);
+CREATE INDEX ON leaflets (to_tsvector('stock.labels', body));
+CREATE TRIGGER english BEFORE INSERT ON leaflets FOR EACH ROW EXECUTE FUNCTION tsvector_update_trigger(english, 'pg_catalog.english', body);
+INSERT INTO leaflets VALUES ('Crèmes brûlées');
+
 CREATE FUNCTION grams(amount numeric, unit stock.unit = 'kg') RETURNS numeric IMMUTABLE STRICT PARALLEL SAFE
     RETURN CASE unit WHEN 'kg' THEN amount * 1000 ELSE amount END;
 CREATE TABLE parcels (id int PRIMARY KEY, weight numeric DEFAULT grams(0.001) CHECK (grams(weight) > 0), unit stock.unit, edits int DEFAULT 0);

@@ -108,6 +108,8 @@ fn large_values() -> BTreeMap<Type, Vec<Value>> {
         (Type::JSON, documents.to_vec()),
         (Type::JSONB, documents.into()),
         (Type::JSONPATH, paths.map(String::from).into()),
+        (Type::TSVECTOR, vec![(1..50_000).map(|number| format!("a{number}:{number} ")).collect()]),
+        (Type::TSQUERY, vec![["a:*"; 200].join(" <-> "), ["a:* & 9"; 200].join(" | ")]),
         (Type::TEXT_ARRAY, vec![format!("{{{}}}", list(&|number| number.to_string()))]),
         (Type::INT4_ARRAY, vec![format!("{{{}}}", list(&|number| number.to_string()))]),
     ];
@@ -118,6 +120,9 @@ fn large_values() -> BTreeMap<Type, Vec<Value>> {
 }
 
 fn small_value(ty: Type, word: &str) -> Value {
+    if ty == Type::REGCONFIG {
+        return quorate_sql_search::built_in::configuration_named("english").map(Value::Oid).into();
+    }
     let texts = [word, "2", "t", "{2}", "$", "2024-01-02 03:04:05", "::1", &"f".repeat(32)];
     texts.iter().find_map(|text| parse(text, ty)).unwrap_or_default()
 }

@@ -32,6 +32,9 @@ const EXTREMES: &[(Type, &str)] = &[
     (Type::JSON, DOCUMENTS),
     (Type::JSONB, DOCUMENTS),
     (Type::JSONPATH, "$.**.size()|strict -$[-2147483648 to last]|$ / 0"),
+    (Type::TSVECTOR, "|a é|a:1A,16383 é:16383"),
+    (Type::TSQUERY, "|!a:*|a <16384> !é & a:A"),
+    (Type::REGCONFIG, "0|3748|13283"),
     (Type::INET, "0.0.0.0/0|255.255.255.255|::|ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff/0"),
     (Type::CIDR, "0/0|::/0|::ffff:0:0/97|::1"),
     (Type::TEXT_ARRAY, "{}|{NULL}|{-2147483648}|{0,é}|{{2147483647,a}}"),
@@ -62,6 +65,7 @@ fn run(function: Function, arguments: &[Value]) -> Result<Value> {
                 .try_for_each(|_| state.update(arguments, &settings()))
                 .and_then(|()| state.finish())
         }
+        FunctionKind::SetReturning if function.query_runner().is_some() => Ok(Value::Null),
         FunctionKind::SetReturning => {
             function.rows(arguments, &mut settings())?.nth(1).unwrap_or(Ok(Value::Null))
         }

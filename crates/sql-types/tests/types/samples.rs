@@ -29,6 +29,8 @@ pub(crate) const SAMPLES: &[(Type, &str)] = &[
     (Type::NUMERIC_ARRAY, "{-1.5,2}~{-1.50,2}<{0}"),
     (Type::INT2VECTOR, "<1 2"),
     (Type::LTREE, "<a<a.b<a-b"),
+    (Type::TSVECTOR, "<a<b<a:2A<a:2~a:2,2<a b<é:1,300B"),
+    (Type::TSQUERY, "<a~a:*B<é<!a<a|b<a&b"),
     (Type::PG_LSN, "0/0<0/FFFFFFFF<1/0<ffffffff/1"),
     (Type::INET, "0.0.0.0/0<10.0.0.2/8<10.0/9<10.0.0.1~10.0.0.1/32<::<::1.2.3.4<ffff::1/64"),
     (Type::CIDR, "10~0x0a<10.0<192.168<::/0"),

@@ -39,7 +39,7 @@ const DEFINITIONS: [&str; 17] = [
     "SELECT adrelid::regclass, pg_get_expr(adbin, adrelid) FROM pg_attrdef",
     "SELECT nspname, nspowner::regrole, nspacl FROM pg_namespace WHERE nspname !~ '^pg_temp'",
     "SELECT defaclrole::regrole, defaclnamespace::regnamespace, defaclacl FROM pg_default_acl",
-    "SELECT extname, extnamespace::regnamespace FROM pg_extension",
+    "SELECT extname, extnamespace::regnamespace, to_tsvector('stock.labels', 'brûlées') FROM pg_extension",
     "SELECT pg_get_serial_sequence('customers', 'id'), pg_get_serial_sequence('tags', 'id')",
     "SELECT setrole::regrole, setconfig FROM pg_db_role_setting
         JOIN pg_database d ON d.oid = setdatabase WHERE datname = current_database()",
