@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_sql_resources::Share;
-use quorate_sql_schema::{Catalog, Evaluator, Index, Row, Table};
+use quorate_sql_schema::{Catalog, Evaluator, Index, Row, SearchKind, SearchPath, Table};
 use quorate_sql_types::{
     FormatContext, FormatSettings, Oid, Result, Type, UserTypes, Value, quote_identifier,
 };
@@ -57,7 +57,12 @@ impl FormatContext for PlainFormat<'_> {
         &self.settings
     }
 
-    fn object_name(&self, _: Type, oid: Oid) -> Option<String> {
+    fn object_name(&self, ty: Type, oid: Oid) -> Option<String> {
+        if let Type::REGCONFIG | Type::REGDICTIONARY = ty {
+            let database = self.catalog.database_with(oid).unwrap_or_default();
+            let path = SearchPath { database, ..SearchPath::default() };
+            return self.catalog.format_search_object(&path, SearchKind::of_alias(ty), oid);
+        }
         self.catalog.header(oid).map(|object| quote_identifier(object.name).into_owned())
     }
 
