@@ -10,8 +10,8 @@ use quorate_sql_types::{Oid, Result, Type, UserTypes};
 
 use crate::{Sink, Viewer, emit};
 
-/// The parser and the templates are no functions of SQL here.
-const NO_FUNCTION: Oid = 0;
+/// PostgreSQL's OIDs for the steps of the parser. SQL cannot call these functions, so `pg_proc` omits them.
+const PARSER_FUNCTIONS: [Oid; 5] = [3717, 3718, 3719, 3720, 3721];
 
 impl Viewer<'_> {
     pub(crate) fn search_object_name(self, alias: Type, oid: Oid) -> Option<String> {
@@ -126,28 +126,35 @@ pub(crate) fn templates(viewer: Viewer<'_>, out: &mut Sink<'_>) {
         (UNACCENT_TEMPLATE, UNACCENT),
     ] {
         let Some(schema) = viewer.template_schema(oid) else { continue };
+        // As for the parser. Those of an extension have no fixed OIDs.
+        let [init, lexize]: [Oid; 2] = match oid {
+            SIMPLE_TEMPLATE => [3725, 3726],
+            SNOWBALL_TEMPLATE => [13_267, 13_268],
+            _ => [0, 0],
+        };
         emit!(
             out,
             oid = oid,
             tmplname = name,
             tmplnamespace = schema,
-            tmplinit = NO_FUNCTION,
-            tmpllexize = NO_FUNCTION
+            tmplinit = init,
+            tmpllexize = lexize
         );
     }
 }
 
 pub(crate) fn parsers(_: Viewer<'_>, out: &mut Sink<'_>) {
+    let [start, token, end, headline, token_types] = PARSER_FUNCTIONS;
     emit!(
         out,
         oid = PARSER,
         prsname = "default",
         prsnamespace = oids::PG_CATALOG,
-        prsstart = NO_FUNCTION,
-        prstoken = NO_FUNCTION,
-        prsend = NO_FUNCTION,
-        prsheadline = NO_FUNCTION,
-        prslextype = NO_FUNCTION
+        prsstart = start,
+        prstoken = token,
+        prsend = end,
+        prsheadline = headline,
+        prslextype = token_types
     );
 }
 
