@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_sql_parser::ast;
+use quorate_sql_plan::expr::Expr;
 use quorate_sql_plan::tree::{
     Action, Change, Definition, Kind, Lock, LockTarget, Node, Partitioning,
 };
@@ -135,6 +136,10 @@ impl<'a> Binder<'a> {
     ) -> Result<()> {
         let new = change.new;
         for check in &table.checks {
+            if check.is_unenforced {
+                change.checks.push(Expr::truth(true));
+                continue;
+            }
             let condition = self.stored_expression(&check.condition, table, new, Purpose::Check)?;
             change.checks.push(condition);
         }

@@ -27,6 +27,8 @@ pub enum Purpose<'a> {
     DomainCheck,
     /// USING or WITH CHECK of a policy.
     Policy,
+    /// A part of a statistics object.
+    Statistics,
     /// A part of an index's key.
     IndexKey,
     /// The WHERE of a partial index.
@@ -55,6 +57,7 @@ impl Purpose<'_> {
             Self::Generated(_) => Clause::OfRow("column generation expressions"),
             Self::Using(_) => Clause::OfRow("transform expressions"),
             Self::Check | Self::DomainCheck => Clause::OfRow("check constraints"),
+            Self::Statistics => Clause::OfRow("statistics expressions"),
             Self::IndexKey => Clause::OfRow("index expressions"),
             Self::IndexPredicate => Clause::OfRow("index predicates"),
             Self::FeedFilter => Clause::OfRow("feed filters"),
@@ -94,7 +97,12 @@ impl Purpose<'_> {
 
     fn check(self, expr: &Expr, table: &Table) -> Result<()> {
         let message = match self {
-            Self::Default(_) | Self::Using(_) | Self::Check | Self::DomainCheck | Self::Policy => {
+            Self::Default(_)
+            | Self::Using(_)
+            | Self::Check
+            | Self::DomainCheck
+            | Self::Policy
+            | Self::Statistics => {
                 return Ok(());
             }
             Self::Generated(_) => "generation expression is not immutable",
@@ -261,6 +269,7 @@ impl<'a> Binder<'a> {
             }
             _ => (entry.present, entry.row_type) = (None, None),
         }
+        entry.table_oid.take_if(|_| matches!(purpose, Purpose::Statistics));
         if let Purpose::DomainCheck = purpose {
             entry.table_oid = None;
             for column in &mut entry.columns {
@@ -291,7 +300,7 @@ impl<'a> Binder<'a> {
             Purpose::IndexPredicate | Purpose::FeedFilter | Purpose::RowFilter => {
                 self.require(value, Type::BOOL, "WHERE")
             }
-            Purpose::IndexKey => self.settle(&mut value).map(|()| value),
+            Purpose::IndexKey | Purpose::Statistics => self.settle(&mut value).map(|()| value),
         }
     }
 }

@@ -55,6 +55,9 @@ impl<'a> Viewer<'a> {
         if let Some(routine) = self.routine(table.parse().ok()?) {
             return (kind == "Default").then(|| self.routine_defaults(routine));
         }
+        if let Some(own) = self.catalog.statistics_object(table.parse().ok()?) {
+            return Some(self.statistics_expressions(own.oid, style).map(|all| all.join(", ")));
+        }
         let domain = self.catalog.domain(table.parse().ok()?);
         if let Some(domain) = domain.filter(|own| self.is_listed(own.schema)) {
             return match domain.checks.iter().find(|check| Ok(check.oid) == part.parse()) {
@@ -222,11 +225,7 @@ impl<'a> Viewer<'a> {
         };
         let text = match rule {
             Rule::NotNull(column) => format!("NOT NULL {}", quote_identifier(&column.name)),
-            Rule::Check(check) => format!(
-                "CHECK ({}){}",
-                self.condition(table, check, style)?,
-                when(check.no_inherit, " NO INHERIT")
-            ),
+            Rule::Check(check) => format!("CHECK ({})", self.condition(table, check, style)?),
             Rule::Trigger(_) => "TRIGGER".into(),
             Rule::Foreign(key) => self.foreign_key(table, key),
             Rule::Key(index) => {
@@ -243,7 +242,9 @@ impl<'a> Viewer<'a> {
             Deferral::InitiallyImmediate => " DEFERRABLE",
             Deferral::InitiallyDeferred => " DEFERRABLE INITIALLY DEFERRED",
         };
-        Ok(Some(text + deferral + when(!rule.is_valid(), " NOT VALID")))
+        let state =
+            if rule.is_enforced() { when(!rule.is_valid(), " NOT VALID") } else { " NOT ENFORCED" };
+        Ok(Some(text + when(rule.says_no_inherit(), " NO INHERIT") + deferral + state))
     }
 
     fn foreign_key(self, table: &Table, key: &ForeignKey) -> String {

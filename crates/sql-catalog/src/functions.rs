@@ -117,6 +117,9 @@ impl Viewer<'_> {
             F::RowSecurityActive => self.is_row_security_active(&values[0])?.into(),
             F::RuleDefinition => self.rule_definition(oid, style)?.into(),
             F::SerialSequence => self.serial_sequence(text(0), text(1))?.into(),
+            F::StatisticsDefinition => self.statistics_definition(oid)?.into(),
+            F::StatisticsColumns => self.statistics_columns(oid)?.into(),
+            F::StatisticsExpressions => self.statistics_expressions(oid, Style::Plain)?.value(),
             F::TemporarySchema => Value::Oid(self.path.temporary.unwrap_or(0)),
             F::TypeModifier => self.type_modifier(text(0))?,
             F::TypeSize(size) => type_size(size, arguments).value(),
@@ -177,6 +180,7 @@ impl Viewer<'_> {
             Searched::Relation => {
                 self.relation(oid).map(|it| self.is_visible(it.schema(), it.name()))
             }
+            Searched::Statistics => self.is_statistics_visible(oid),
             Searched::Function => self.is_routine_visible(oid),
             Searched::SearchConfiguration => self.is_search_object_visible(Type::REGCONFIG, oid),
             Searched::SearchDictionary => self.is_search_object_visible(Type::REGDICTIONARY, oid),

@@ -47,7 +47,7 @@ const EMPTY: &str = "pg_amop pg_amproc pg_conversion pg_event_trigger \
     pg_partitioned_table pg_prepared_xacts pg_range \
     pg_replication_origin pg_replication_origin_status pg_rules pg_seclabel \
     pg_seclabels pg_shseclabel pg_stat_subscription pg_stat_user_functions \
-    pg_stat_wal_receiver pg_statistic pg_statistic_ext pg_statistic_ext_data pg_stats_ext \
+    pg_stat_wal_receiver pg_statistic pg_statistic_ext_data pg_stats_ext \
     pg_subscription pg_subscription_rel pg_transform \
     pg_user_mapping pg_user_mappings \
     column_options foreign_data_wrappers foreign_servers foreign_tables user_mappings";
@@ -75,6 +75,7 @@ fn source(table: &str) -> Option<Source> {
         "pg_type" => Whole(types::types),
         "pg_aggregate" => Whole(aggregates::aggregates),
         "pg_cast" => Whole(aggregates::casts),
+        "pg_statistic_ext" => Whole(crate::pg::tuning::statistics_objects),
         "pg_enum" => Whole(types::labels),
         "pg_proc" => Whole(crate::pg::routines::functions),
         "pg_collation" => Whole(collations::collations),

@@ -7,11 +7,11 @@ use quorate_sql_parser::ddl::{
 };
 use quorate_sql_schema::{Object, Pending, Relation, Sequence, Table, TableLock, Wait};
 use quorate_sql_store::ClusterSetting;
-use quorate_sql_types::{Result, SqlError};
+use quorate_sql_types::Result;
 
 use crate::Context;
 use crate::context::{vanished, wrong_kind};
-use crate::parameters::{Holder, parameters_of, storage_options};
+use crate::parameters::{Holder, changed_options};
 use crate::table::Editor;
 
 /// As in PostgreSQL, the order of the text counts only within each of these.
@@ -57,6 +57,7 @@ fn lock_mode(relation: &Relation, action: &Action) -> TableLock {
             | Action::SetParameters(_)
             | Action::ResetParameters(_),
         ) => TableLock::ShareUpdateExclusive,
+        (_, Action::Tune(tuning)) => crate::tuning::lock_mode(tuning),
         (_, Action::SetOptions(_) | Action::SwitchTriggers(..)) => TableLock::ShareRowExclusive,
         _ if pass(action) == Pass::ForeignKeys => TableLock::ShareRowExclusive,
         _ => TableLock::AccessExclusive,
@@ -136,9 +137,10 @@ impl Context<'_> {
             (Relation::Table(table), Action::SetStatistics(column, target)) => {
                 self.set_statistics_target(table, column, *target).await
             }
-            (Relation::Index(..), Action::SetStatistics(..)) => {
-                Err(SqlError::unsupported("SET STATISTICS for an index"))
+            (Relation::Index(table, place), Action::SetStatistics(column, target)) => {
+                self.tune_key(table, place, column, *target).await
             }
+            (relation, Action::Tune(tuning)) => self.tune(relation, tuning).await,
             (relation, Action::SwitchTriggers(switch, choice)) if relation.noun() == "table" => {
                 self.switch_triggers(relation, *switch, choice).await
             }
@@ -170,9 +172,7 @@ impl Context<'_> {
             }
             other => return Err(wrong_kind(other, "table, view or index")),
         };
-        let mut all = parameters_of(options);
-        all.retain(|old| !removed.contains(&old.name) && new.iter().all(|it| it.name != old.name));
-        *options = storage_options(holder, &[&all, new].concat())?;
+        *options = changed_options(holder, options, removed, new)?;
         let mut changed = removed.iter().chain(new.iter().map(|it| &it.name));
         if let Relation::Table(table) = &relation
             && changed.any(|name| ClusterSetting::of_option(name).is_some())
@@ -262,7 +262,7 @@ impl Editor<'_, '_> {
             Action::DropIdentity(part) => Box::pin(self.drop_identity(part)),
             Action::SetExpression(column, new) => Box::pin(self.change_expression(column, new)),
             Action::DropExpression(part) => done(self.drop_expression(part)),
-            Action::SetDeferral(name, deferral) => done(self.change_deferral(name, *deferral)),
+            Action::AlterConstraint(name, change) => Box::pin(self.alter_constraint(name, *change)),
             Action::Validate(name) => Box::pin(self.validate_constraint(name)),
             Action::SwitchRowSecurity(switch) => Box::pin(self.switch_row_security(*switch)),
             Action::SetReplicaIdentity(identity) => done(self.set_replica_identity(identity)),

@@ -3,13 +3,13 @@
 //! Each lock and claim can bring a newer catalog. So a statement looks an object up, locks it, and
 //! then looks again.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use quorate_sql_bind::{Scope, Variables};
 use quorate_sql_constraints::Enforcer;
 use quorate_sql_exec::{Execution, Host};
 use quorate_sql_parser::QualifiedName;
-use quorate_sql_plan::Rules;
+use quorate_sql_plan::{Measured, Plan, Rules};
 use quorate_sql_schema::{
     Catalog, ObjectId, Pending, Privileges, Relation, Rights, Row, Schema, SearchPath, StoredSql,
     Table, TableLock, Wait,
@@ -47,6 +47,16 @@ pub struct Context<'a> {
     pub salt: [u8; 16],
     /// The statement adds its notices here, also if it fails.
     pub notices: &'a mut Vec<Notice>,
+    /// For EXPLAIN ANALYZE. The query that fills a new relation leaves its figures here.
+    pub profile: Option<&'a OnceLock<Profile>>,
+}
+
+/// A query that has run.
+pub struct Profile {
+    /// Its plan.
+    pub plan: Arc<Plan>,
+    /// The work of each operator.
+    pub measured: Vec<Measured>,
 }
 
 impl Context<'_> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_sql_functions::SessionFunction;
 use quorate_sql_parser::ddl::{CreateSchema, DropObjects, Parameter, Renaming, RoleName};
 use quorate_sql_schema::{Database, Object, Privileges, Properties, Schema, TableLock, Wait, oids};
-use quorate_sql_store::Claim;
+use quorate_sql_store::{Claim, FormatLevel};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value, text};
 
 use crate::Context;
@@ -17,6 +17,8 @@ const DROP_ATTEMPTS: usize = 50;
 const DROP_PAUSE: Duration = Duration::from_millis(100);
 /// Both stand for an empty database.
 const TEMPLATES: [&str; 2] = ["template0", "template1"];
+/// Who may use a database. ALTER DATABASE can change these.
+const ACCESS_OPTIONS: [&str; 3] = ["allow_connections", "connection_limit", "is_template"];
 
 impl Context<'_> {
     pub(crate) async fn create_database(
@@ -29,13 +31,81 @@ impl Context<'_> {
         let owner = options.iter().find(|option| option.name == "owner");
         let owner = owner.map_or(RoleName::Current, |option| RoleName::Named(option.value.clone()));
         let owner = self.new_owner(&owner).await?.oid;
-        let locale = self.database_locale(options).await?;
+        let template = match options.iter().find(|option| option.name == "template") {
+            Some(option) if !TEMPLATES.contains(&&*option.value) => {
+                Some(self.open_template(&option.value).await?)
+            }
+            _ => None,
+        };
+        let locale = self.database_locale(options, template.as_deref()).await?;
         self.reserve_database(name).await?;
         let oid = self.transaction.new_oid().await?;
-        let database = Database { oid, name: name.into(), owner, extensions: Vec::new(), locale };
+        let mut database =
+            Database { oid, name: name.into(), owner, locale, ..Database::default() };
+        self.set_access_options(&mut database, options).await?;
+        if let Some(template) = template {
+            return Box::pin(self.copy_database(template.oid, database)).await;
+        }
         self.transaction.put(Object::Database(database.into()));
         let public = self.put_new_schema(oid, "public", oids::DATABASE_OWNER).await?;
         self.transaction.put(Object::Properties(Properties::of_public_schema(public).into()));
+        Ok(())
+    }
+
+    pub(crate) async fn alter_database(&mut self, name: &str, options: &[Parameter]) -> Result<()> {
+        for option @ Parameter { name, .. } in options {
+            if name != "tablespace" && !ACCESS_OPTIONS.contains(&&**name) {
+                return Err(error!(SYNTAX_ERROR, "option \"{name}\" not recognized"));
+            }
+            check_option(option)?;
+        }
+        let before = self.claim_database(name).await?;
+        let mut database = Database::clone(&before);
+        self.set_access_options(&mut database, options).await?;
+        if database.oid == self.database
+            && database.refuses_connections
+            && !before.refuses_connections
+        {
+            return Err(error!(
+                INVALID_PARAMETER_VALUE,
+                "cannot disallow connections for current database"
+            ));
+        }
+        self.transaction.put(Object::Database(database.into()));
+        Ok(())
+    }
+
+    async fn set_access_options(
+        &mut self,
+        database: &mut Database,
+        options: &[Parameter],
+    ) -> Result<()> {
+        for Parameter { name, value } in options {
+            let requires = |kind| error!(SYNTAX_ERROR, "{name} requires {kind} value");
+            let flag = || text::parse_bool(value).ok_or_else(|| requires("a Boolean"));
+            match &**name {
+                "is_template" => database.is_template = flag()?,
+                "allow_connections" => database.refuses_connections = !flag()?,
+                "connection_limit" => {
+                    let limit = value.parse::<i32>().map_err(|_| requires("an integer"))?;
+                    if limit < -1 {
+                        return Err(error!(
+                            INVALID_PARAMETER_VALUE,
+                            "invalid connection limit: {limit}"
+                        ));
+                    }
+                    database.connection_limit = limit.try_into().ok();
+                }
+                _ => {}
+            }
+        }
+        if database.is_template
+            || database.refuses_connections
+            || database.connection_limit.is_some()
+        {
+            let feature = "IS_TEMPLATE, ALLOW_CONNECTIONS or CONNECTION LIMIT";
+            self.transaction.require_level(FormatLevel::TWO, feature).await?;
+        }
         Ok(())
     }
 
@@ -69,7 +139,10 @@ impl Context<'_> {
     }
 
     pub(crate) async fn drop_database(&mut self, name: &str, drop: &DropObjects) -> Result<()> {
-        let oid = self.claim_database(name).await?.oid;
+        let Database { oid, is_template, .. } = *self.claim_database(name).await?;
+        if is_template {
+            return Err(error!(WRONG_OBJECT_TYPE, "cannot drop a template database"));
+        }
         if oid == self.database {
             return Err(error!(OBJECT_IN_USE, "cannot drop the currently open database"));
         }
@@ -137,7 +210,10 @@ impl Context<'_> {
         let owner = self.new_owner(&create.owner).await?;
         let name = create.name.as_ref().unwrap_or(&owner.name);
         match self.reserve_schema(name).await {
-            Ok(()) => self.put_new_schema(self.database, name, owner.oid).await.map(drop),
+            Ok(()) => {
+                self.put_new_schema(self.database, name, owner.oid).await?;
+                self.fill_schema(name, owner.oid, &create.elements).await
+            }
             Err(error) if create.if_not_exists => self.skip(error),
             Err(error) => Err(error),
         }
@@ -218,23 +294,20 @@ impl Context<'_> {
 fn check_option(Parameter { name, value }: &Parameter) -> Result<()> {
     let is_any = |choices: &[&str]| choices.iter().any(|it| it.eq_ignore_ascii_case(value));
     let is_supported = match &**name {
-        "owner" => true,
-        "template" => TEMPLATES.contains(&&**value),
+        "owner" | "template" => true,
         "encoding" => is_any(&["utf8", "utf-8", "unicode", "6"]),
         // The version names the library that built the source's indexes. Ours are built here.
         "collation_version" => true,
         name if crate::locale::OPTIONS.contains(&name) => true,
         "strategy" => is_any(&["wal_log", "file_copy"]),
         "tablespace" => value == "pg_default",
-        "connection_limit" => value == "-1",
-        "allow_connections" => text::parse_bool(value) == Some(true),
-        "is_template" => text::parse_bool(value) == Some(false),
+        name if ACCESS_OPTIONS.contains(&name) => true,
         "icu_rules" | "location" | "oid" => false,
         _ => return Err(error!(SYNTAX_ERROR, "option \"{name}\" not recognized")),
     };
     let refusal = || {
         SqlError::unsupported(format_args!("a database with {name} \"{value}\""))
-            .with_hint("Every database has the encoding UTF8, and begins empty.")
+            .with_hint("Every database has the encoding UTF8.")
     };
     is_supported.then_some(()).ok_or_else(refusal)
 }

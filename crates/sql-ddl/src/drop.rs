@@ -22,6 +22,9 @@ impl Context<'_> {
                 kind @ (ObjectKind::SearchConfiguration | ObjectKind::SearchDictionary) => {
                     self.open_search_object(kind, name).await.map(|oid| Some(Address::of(oid)))
                 }
+                ObjectKind::Statistics => {
+                    self.open_statistics(name).await.map(|own| Some(Address::of(own.oid)))
+                }
                 ObjectKind::Schema => {
                     self.open_schema(&name.name).await.map(|schema| Some(Address::of(schema.oid)))
                 }

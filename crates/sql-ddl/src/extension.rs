@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use quorate_sql_bind::RoutineSignature;
 use quorate_sql_functions::{Entry, entry_with_oid, functions};
-use quorate_sql_parser::ddl::{CreateExtension, Persistence};
+use quorate_sql_parser::QualifiedName;
+use quorate_sql_parser::ddl::{CreateExtension, ExtensionChange, Persistence};
 use quorate_sql_schema::{Database, Extension, Object, Privileges};
 use quorate_sql_store::Claim;
 use quorate_sql_types::{Notice, Oid, Result, SqlError, Type};
@@ -39,14 +40,7 @@ impl Context<'_> {
                 "version {other} of extension \"{name}\""
             )));
         }
-        let schema = match self.stated_schema(&create.name)? {
-            Some(built_in) if built_in.database.is_none() => built_in.oid,
-            _ => self.creation_schema(&create.name, Persistence::Permanent).await?,
-        };
-        for ty in Type::of_extension(name) {
-            self.reserve_type_name(schema, ty.name()).await?;
-        }
-        self.reserve_functions(schema, name).await?;
+        let schema = self.place_extension(&create.name).await?;
         let (oid, mut database) = (self.transaction.new_oid().await?, self.own_database()?);
         database.extensions.push(Extension {
             oid,
@@ -56,6 +50,73 @@ impl Context<'_> {
         });
         self.transaction.put(Object::Database(database.into()));
         Ok(())
+    }
+
+    pub(crate) async fn alter_extension(
+        &mut self,
+        name: &str,
+        change: &ExtensionChange,
+    ) -> Result<()> {
+        let is_fixed = name == Extension::always_present().name;
+        if is_fixed {
+            self.check_owner(self.own_database()?.owner, "extension", name)?;
+        } else {
+            self.open_extension(name).await?;
+        }
+        match change {
+            ExtensionChange::Update(wanted) => {
+                let version =
+                    quorate_sql_functions::Extension::named(name).map_or("", |own| own.version);
+                if let Some(other) = wanted.as_ref().filter(|wanted| *wanted != version) {
+                    return Err(error!(
+                        INVALID_PARAMETER_VALUE,
+                        "extension \"{name}\" has no update path from version \"{version}\" to version \"{other}\""
+                    ));
+                }
+                self.notify(format!(
+                    "version \"{version}\" of extension \"{name}\" is already installed"
+                ));
+                Ok(())
+            }
+            ExtensionChange::Schema(_) if is_fixed => Err(error!(
+                FEATURE_NOT_SUPPORTED,
+                "extension \"{name}\" does not support SET SCHEMA"
+            )),
+            ExtensionChange::Schema(schema) => self.move_extension(name, schema).await,
+        }
+    }
+
+    async fn move_extension(&mut self, name: &str, schema: &str) -> Result<()> {
+        let (target, mut database) = (self.find_schema(schema)?, self.own_database()?);
+        if target.is_temporary() {
+            return Err(SqlError::unsupported("moving an extension into a temporary schema"));
+        }
+        self.check_creator(self.user(), target.oid)?;
+        let moved = QualifiedName {
+            database: None,
+            schema: Some(schema.into()),
+            name: name.into(),
+            position: 0,
+        };
+        if let Some(extension) = database.extensions.iter_mut().find(|own| own.name == name)
+            && extension.schema != target.oid
+        {
+            extension.schema = self.place_extension(&moved).await?;
+            self.transaction.put(Object::Database(database.into()));
+        }
+        Ok(())
+    }
+
+    /// Reserves the names of an extension's types and functions, and returns their schema.
+    async fn place_extension(&mut self, extension: &QualifiedName) -> Result<Oid> {
+        let schema = match self.stated_schema(extension)? {
+            Some(built_in) if built_in.database.is_none() => built_in.oid,
+            _ => self.creation_schema(extension, Persistence::Permanent).await?,
+        };
+        for ty in Type::of_extension(&extension.name) {
+            self.reserve_type_name(schema, ty.name()).await?;
+        }
+        self.reserve_functions(schema, &extension.name).await.map(|()| schema)
     }
 
     /// No routine of the schema may have the signature of one of the extension's functions.

@@ -84,6 +84,7 @@ impl HeaderEditor<'_, '_> {
     async fn reserve(&mut self, schema: Oid, name: &str) -> Result<()> {
         match self.context.header(self.object)?.class {
             Class::Relation => self.context.reserve(schema, name).await,
+            Class::Statistics => self.context.reserve_statistics_name(schema, name).await,
             Class::Type => self.context.reserve_type_name(schema, name).await,
             Class::SearchConfiguration => {
                 self.context.reserve_search_name(SearchKind::Configuration, schema, name).await

@@ -26,14 +26,17 @@ mod publication;
 mod removal;
 mod rename;
 mod routine;
+mod schema_elements;
 mod search;
 mod sequence;
 mod table;
+mod template;
 mod trigger;
+mod tuning;
 mod types;
 mod view;
 
-pub use context::Context;
+pub use context::{Context, Profile};
 use quorate_sql_parser::ddl::{Ddl, DropObjects, Maintenance, ObjectKind, Reindex};
 use quorate_sql_schema::Pending;
 use quorate_sql_types::Result;
@@ -63,7 +66,8 @@ fn check_place(ddl: &Ddl, context: &Context<'_>) -> Result<()> {
         | Ddl::Drop(DropObjects { kind: ObjectKind::Database, .. })
         | Ddl::AlterSystem { .. }
         | Ddl::Reindex(Reindex { kind: ObjectKind::Schema | ObjectKind::Database, .. })
-        | Ddl::Maintain(Maintenance::Vacuum | Maintenance::VacuumAnalyze, _)
+        | Ddl::Maintain(Maintenance::Vacuum | Maintenance::VacuumAnalyze, ..)
+        | Ddl::Cluster(None)
             if context.is_in_block =>
         {
             Err(in_block(""))
@@ -72,6 +76,9 @@ fn check_place(ddl: &Ddl, context: &Context<'_>) -> Result<()> {
             Err(in_block(" CONCURRENTLY"))
         }
         Ddl::Drop(drop) if drop.is_concurrent && context.is_in_block => {
+            Err(in_block(" CONCURRENTLY"))
+        }
+        Ddl::Reindex(reindex) if reindex.is_concurrent && context.is_in_block => {
             Err(in_block(" CONCURRENTLY"))
         }
         Ddl::Lock(_) if !context.is_in_block => Err(error!(
@@ -86,6 +93,12 @@ fn check_place(ddl: &Ddl, context: &Context<'_>) -> Result<()> {
 fn start<'a>(ddl: &'a Ddl, context: &'a mut Context<'_>, tag: &'a mut String) -> Pending<'a, ()> {
     match ddl {
         Ddl::CreateDatabase(name, options) => Box::pin(context.create_database(name, options)),
+        Ddl::AlterDatabase(name, options) => Box::pin(context.alter_database(name, options)),
+        Ddl::AlterExtension(name, change) => Box::pin(context.alter_extension(name, change)),
+        Ddl::CreateStatistics(create) => Box::pin(context.create_statistics(create)),
+        Ddl::AlterStatistics(name, change) => Box::pin(context.alter_statistics(name, change)),
+        Ddl::Cluster(table) => Box::pin(context.cluster(table.as_ref())),
+        Ddl::Checkpoint => Box::pin(std::future::ready(context.checkpoint())),
         Ddl::Access(statement) => access::start(statement, context),
         Ddl::CreateSchema(create) => Box::pin(context.create_schema(create)),
         Ddl::CreateCollation(create) => Box::pin(context.create_collation(create)),
@@ -133,6 +146,6 @@ fn start<'a>(ddl: &'a Ddl, context: &'a mut Context<'_>, tag: &'a mut String) ->
         Ddl::Drop(drop) => Box::pin(context.drop_objects(drop)),
         Ddl::Truncate(truncate) => Box::pin(context.truncate(truncate)),
         Ddl::Lock(lock) => Box::pin(context.lock_tables(lock)),
-        Ddl::Maintain(work, tables) => Box::pin(context.maintain(*work, tables)),
+        Ddl::Maintain(work, tables, locked) => Box::pin(context.maintain(*work, tables, *locked)),
     }
 }

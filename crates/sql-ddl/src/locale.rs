@@ -2,7 +2,7 @@
 
 use quorate_range_placement::FormatLevel;
 use quorate_sql_parser::ddl::Parameter;
-use quorate_sql_schema::{Locale, Provider};
+use quorate_sql_schema::{Database, Locale, Provider};
 use quorate_sql_types::{Collation, Notice, Result, SqlError, SqlState};
 
 use crate::Context;
@@ -16,7 +16,21 @@ impl Context<'_> {
     pub(crate) async fn database_locale(
         &mut self,
         options: &[Parameter],
+        template: Option<&Database>,
     ) -> Result<Option<Locale>> {
+        // The template's indexes hold keys of its own locale.
+        if let Some(template) = template {
+            let own = template.locale.clone().unwrap_or_else(Locale::c);
+            if chosen(&own, options)?.rules != own.rules {
+                return Err(error!(
+                    INVALID_PARAMETER_VALUE,
+                    "the new locale is incompatible with that of the template database"
+                )
+                .with_hint("Omit the locale, or use template0 as the template."));
+            }
+            return Ok(template.locale.clone());
+        }
+
         let locale = chosen(&self.catalog().default_locale(), options)?;
         self.warn_of_unknown_language(&locale);
         // Level 1 accepts other names for C, although it cannot store them.

@@ -5,19 +5,15 @@ use std::sync::Arc;
 
 use quorate_sql_bind::is_security_invoker;
 use quorate_sql_parser::ddl::{
-    Behavior, Lock, LockMode, MaintainedTable, Maintenance, ObjectKind, Reindex, SequenceOptions,
-    Truncate,
+    Behavior, Lock, LockMode, LockedTables, MaintainedTable, Maintenance, ObjectKind, Reindex,
+    SequenceOptions, Truncate,
 };
 use quorate_sql_schema::{Privileges, Relation, Table, TableLock, TriggerTiming, Wait};
-use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Notice, Oid, Result, SqlState};
 
 use crate::Context;
 use crate::context::wrong_kind;
 use crate::table::position_of;
-
-/// As in PostgreSQL.
-const STATISTICS_TARGET_MAX: i64 = 10_000;
 
 impl Context<'_> {
     pub(crate) async fn truncate(&mut self, truncate: &Truncate) -> Result<()> {
@@ -101,26 +97,41 @@ impl Context<'_> {
         Ok(tables)
     }
 
-    pub(crate) async fn reindex(&mut self, Reindex { kind, name }: &Reindex) -> Result<()> {
+    pub(crate) async fn reindex(&mut self, reindex: &Reindex) -> Result<()> {
+        let mode = if reindex.is_concurrent {
+            TableLock::ShareUpdateExclusive
+        } else {
+            TableLock::AccessExclusive
+        };
+        // All locks come first, because the steps of a concurrent build share only earlier ones.
+        for oid in self.open_to_reindex(reindex, mode).await? {
+            let Some(Relation::Index(table, place)) = self.catalog().relation(oid).cloned() else {
+                continue;
+            };
+            match &table.indexes[place] {
+                index if reindex.is_concurrent && !index.is_primary() && index.is_ready() => {
+                    Box::pin(self.reindex_concurrently(table.oid, index)).await?;
+                }
+                _ => self.rebuild_indexes(table.oid, Some(place)).await?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Locks the tables, and returns the indexes.
+    async fn open_to_reindex(
+        &mut self,
+        Reindex { kind, name, .. }: &Reindex,
+        mode: TableLock,
+    ) -> Result<Vec<Oid>> {
         let whole = match (kind, name) {
             (ObjectKind::Index | ObjectKind::Table, Some(name)) => {
-                return match (
-                    kind,
-                    self.open_with(
-                        name,
-                        TableLock::AccessExclusive,
-                        Wait::Block,
-                        Some(Privileges::MAINTAIN),
-                    )
-                    .await?,
-                ) {
-                    (ObjectKind::Index, Relation::Index(table, place)) => {
-                        self.rebuild_indexes(table.oid, Some(place)).await
-                    }
-                    (ObjectKind::Table, Relation::Table(table)) => {
-                        self.rebuild_indexes(table.oid, None).await
-                    }
-                    (_, other) => Err(wrong_kind(&other, kind.noun())),
+                let relation =
+                    self.open_with(name, mode, Wait::Block, Some(Privileges::MAINTAIN)).await?;
+                return match (kind, &relation) {
+                    (ObjectKind::Index, Relation::Index(..)) => Ok(vec![relation.oid()]),
+                    (ObjectKind::Table, Relation::Table(table)) => Ok(self.indexes_of(table.oid)),
+                    _ => Err(wrong_kind(&relation, kind.noun())),
                 };
             }
             (ObjectKind::Schema, Some(name)) => self.find_schema(&name.name)?.oid,
@@ -144,12 +155,12 @@ impl Context<'_> {
             .catalog()
             .relations(self.database)
             .filter(|it| [self.database, it.schema()].contains(&whole));
+        let mut indexes = Vec::new();
         for table in Vec::from_iter(within.filter(|it| self.may_maintain(it)).map(Relation::oid)) {
-            if self.seize(table).await?.is_some() {
-                self.rebuild_indexes(table, None).await?;
-            }
+            self.transaction.lock_object(table, mode, Wait::Block).await?;
+            indexes.extend(self.indexes_of(table));
         }
-        Ok(())
+        Ok(indexes)
     }
 
     /// The primary index has no entries to build.
@@ -162,6 +173,11 @@ impl Context<'_> {
             }
         }
         Ok(())
+    }
+
+    fn indexes_of(&self, table: Oid) -> Vec<Oid> {
+        let indexes = self.catalog().table(table).into_iter().flat_map(|table| &table.indexes);
+        indexes.map(|index| index.oid).collect()
     }
 
     /// The owner of a database may maintain all its tables, except those of other sessions.
@@ -217,6 +233,7 @@ impl Context<'_> {
         &mut self,
         work: Maintenance,
         named: &[MaintainedTable],
+        locked: LockedTables,
     ) -> Result<()> {
         let mut tables = Vec::new();
         for table in named {
@@ -237,6 +254,9 @@ impl Context<'_> {
             return Ok(());
         }
         for (oid, names) in tables {
+            if locked == LockedTables::Skip && !self.try_lock_to_analyze(oid).await? {
+                continue;
+            }
             self.transaction.lock_object(oid, TableLock::AccessShare, Wait::Block).await?;
             // The planner derives the statistics of a partitioned table from its leaves.
             if let Some(table) =
@@ -252,23 +272,30 @@ impl Context<'_> {
         Ok(())
     }
 
+    /// Warns if the table is locked.
+    async fn try_lock_to_analyze(&mut self, table: Oid) -> Result<bool> {
+        let before = self.transaction.savepoint()?;
+        match self.transaction.lock_object(table, TableLock::AccessShare, Wait::NoWait).await {
+            Err(error) if error.code == SqlState::LOCK_NOT_AVAILABLE => {}
+            result => return result.map(|()| true),
+        }
+        self.transaction.rollback_to(&before);
+        if let Ok(Table { name, .. }) = self.table(table) {
+            let warning = format!("skipping analyze of \"{name}\" --- lock not available");
+            self.notices.push(Notice::warning(SqlState::LOCK_NOT_AVAILABLE, warning));
+        }
+        // The rollback has ended the statement.
+        self.transaction.begin_ddl().await.map(|()| false)
+    }
+
     pub(crate) async fn set_statistics_target(
         &mut self,
         mut table: Arc<Table>,
         column: &str,
         target: i64,
     ) -> Result<()> {
-        if target < -1 {
-            return Err(error!(INVALID_PARAMETER_VALUE, "statistics target {target} is too low"));
-        }
-        if target > STATISTICS_TARGET_MAX {
-            let warning = format!("lowering statistics target to {STATISTICS_TARGET_MAX}");
-            self.notices.push(Notice::warning(SqlState::INVALID_PARAMETER_VALUE, warning));
-        }
-        let position = position_of(&table, column)?;
-        self.transaction.require_level(FormatLevel::TWO, "SET STATISTICS").await?;
-        Arc::make_mut(&mut table).columns[position].statistics_target =
-            target.min(STATISTICS_TARGET_MAX).try_into().ok();
+        let (target, position) = (self.checked_target(target).await?, position_of(&table, column)?);
+        Arc::make_mut(&mut table).columns[position].statistics_target = target;
         self.put_relation(Relation::Table(table));
         Ok(())
     }
@@ -286,6 +313,12 @@ impl Context<'_> {
         let warning = match &self.find(&named.name)? {
             relation @ Relation::Table(table) if self.may_maintain(relation) => {
                 named.columns.iter().try_for_each(|column| position_of(table, column).map(drop))?;
+                if BTreeSet::from_iter(&named.columns).len() < named.columns.len() {
+                    return Err(error!(
+                        DUPLICATE_COLUMN,
+                        "a column of relation \"{name}\" appears more than once"
+                    ));
+                }
                 return Ok(Some(table.oid));
             }
             // vacuumdb names every table of the catalog.

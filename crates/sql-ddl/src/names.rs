@@ -142,7 +142,7 @@ impl Context<'_> {
 }
 
 /// `table_columns_label`, and then the same with 1, 2 and so on.
-fn candidates(table: &str, columns: &str, label: &str) -> impl Iterator<Item = String> {
+pub(crate) fn candidates(table: &str, columns: &str, label: &str) -> impl Iterator<Item = String> {
     let labels =
         [label.to_owned()].into_iter().chain((1_u64..).map(move |it| format!("{label}{it}")));
     labels.map(move |label| join(table, columns, &label))

@@ -3,14 +3,20 @@
 use std::ops::RangeInclusive;
 
 use quorate_sql_parser::ddl::Parameter;
-use quorate_sql_schema::DeclaredMethod;
+use quorate_sql_schema::{DeclaredMethod, Table};
 use quorate_sql_store::ClusterSetting;
 use quorate_sql_types::{Result, SqlError, text};
 
 const INTEGER_MAX: f64 = i32::MAX as f64;
-/// The beginnings of PostgreSQL's other parameters for tables.
-const UNSUPPORTED: &str =
-    "autovacuum_freeze autovacuum_multixact oids toast user_catalog_table vacuum_";
+/// The parameters of tables that have no form with `toast.`.
+const NOT_FOR_TOAST: [&str; 6] = [
+    "autovacuum_analyze_scale_factor",
+    "autovacuum_analyze_threshold",
+    "fillfactor",
+    "parallel_workers",
+    "toast_tuple_target",
+    "user_catalog_table",
+];
 
 /// What can have parameters.
 #[derive(Clone, Copy, PartialEq)]
@@ -19,6 +25,7 @@ pub(crate) enum Holder {
     Index(DeclaredMethod),
     Class(Summary),
     View,
+    Column,
 }
 
 /// What an operator class with parameters stores in PostgreSQL.
@@ -46,7 +53,7 @@ fn domain(holder: Holder, name: &str) -> Option<Domain> {
         (Holder::Index(Btree), "deduplicate_items")
         | (Holder::Index(Gin), "fastupdate")
         | (Holder::Index(Brin), "autosummarize")
-        | (Holder::Table, "autovacuum_enabled" | "vacuum_truncate")
+        | (Holder::Table, "autovacuum_enabled" | "vacuum_truncate" | "user_catalog_table")
         | (Holder::View, "security_barrier" | "security_invoker") => Domain::Boolean,
         (Holder::Index(Gin), "gin_pending_list_limit") => Domain::Integer(64.0..=INTEGER_MAX),
         (Holder::Index(Gist), "buffering") => Domain::Words(&["auto", "on", "off"]),
@@ -59,11 +66,24 @@ fn domain(holder: Holder, name: &str) -> Option<Domain> {
         (Holder::Table, "parallel_workers") => Domain::Integer(0.0..=1024.0),
         (Holder::Table, "toast_tuple_target") => Domain::Integer(128.0..=8160.0),
         (Holder::Table, "log_autovacuum_min_duration") => Domain::Integer(-1.0..=INTEGER_MAX),
+        (Holder::Column, "n_distinct" | "n_distinct_inherited") => Domain::Real(-1.0..=f64::MAX),
+        (Holder::Table, "vacuum_max_eager_freeze_failure_rate") => Domain::Real(0.0..=1.0),
+        (Holder::Table, "vacuum_index_cleanup") => {
+            Domain::Words(&["auto", "on", "off", "true", "false", "yes", "no", "1", "0"])
+        }
+        (Holder::Table, _) if name.contains('.') => {
+            let own = name.strip_prefix(Table::TOAST_PREFIX);
+            domain(holder, own.filter(|own| !own.contains('.') && !NOT_FOR_TOAST.contains(own))?)?
+        }
         (Holder::Table, _) => match name.strip_prefix("autovacuum_")? {
             "vacuum_threshold" | "analyze_threshold" => Domain::Integer(0.0..=INTEGER_MAX),
             "vacuum_insert_threshold" | "vacuum_max_threshold" => {
                 Domain::Integer(-1.0..=INTEGER_MAX)
             }
+            "freeze_min_age" | "multixact_freeze_min_age" => Domain::Integer(0.0..=1e9),
+            "freeze_table_age" | "multixact_freeze_table_age" => Domain::Integer(0.0..=2e9),
+            "freeze_max_age" => Domain::Integer(1e5..=2e9),
+            "multixact_freeze_max_age" => Domain::Integer(1e4..=2e9),
             "vacuum_cost_limit" => Domain::Integer(1.0..=10_000.0),
             "vacuum_scale_factor"
             | "vacuum_insert_scale_factor"
@@ -122,7 +142,7 @@ pub(crate) fn storage_options(holder: Holder, parameters: &[Parameter]) -> Resul
             (_, Holder::Table) if name == "oids" && text::parse_bool(value) == Some(false) => {
                 continue;
             }
-            (_, Holder::Table) if UNSUPPORTED.split(' ').any(|known| name.starts_with(known)) => {
+            (_, Holder::Table) if name == "oids" => {
                 return Err(SqlError::unsupported(format_args!("storage parameter \"{name}\"")));
             }
             _ => return Err(unrecognized(name)),
@@ -155,6 +175,18 @@ pub(crate) fn class_options(
         return Err(error!(INVALID_PARAMETER_VALUE, "siglen value must be a multiple of 4"));
     }
     Ok(options)
+}
+
+/// The options after RESET and SET.
+pub(crate) fn changed_options(
+    holder: Holder,
+    options: &[String],
+    removed: &[String],
+    new: &[Parameter],
+) -> Result<Vec<String>> {
+    let mut kept = parameters_of(options);
+    kept.retain(|old| !removed.contains(&old.name) && new.iter().all(|own| own.name != old.name));
+    storage_options(holder, &[&kept, new].concat())
 }
 
 fn unrecognized(name: &str) -> SqlError {

@@ -74,6 +74,8 @@ pub enum Class {
     Extension = 3079,
     /// `pg_policy`.
     Policy = 3256,
+    /// `pg_statistic_ext`.
+    Statistics = 3381,
     /// `pg_collation`.
     Collation = 3456,
     /// `pg_ts_config`.

@@ -118,13 +118,8 @@ impl Catalog {
             name: "public".into(),
             owner: oids::DATABASE_OWNER,
         };
-        let database = Database {
-            oid: database,
-            name: "postgres".into(),
-            owner,
-            extensions: Vec::new(),
-            locale: None,
-        };
+        let database =
+            Database { oid: database, name: "postgres".into(), owner, ..Database::default() };
         [
             Object::Role(Role::first().into()),
             Object::Database(database.into()),
@@ -475,6 +470,9 @@ impl Catalog {
             Object::Publication(it) => drop(self.publications.insert(it.oid, it)),
             Object::Enum(ref member) => drop(self.members.insert_cow(member.oid, object)),
             Object::Domain(ref member) => drop(self.members.insert_cow(member.oid, object)),
+            Object::StatisticsObject(ref member) => {
+                drop(self.members.insert_cow(member.oid, object))
+            }
             Object::Composite(composite) => self.add_relation(Relation::Composite(composite)),
             Object::SearchConfiguration(ref own) => drop(self.members.insert_cow(own.oid, object)),
             Object::SearchDictionary(ref own) => drop(self.members.insert_cow(own.oid, object)),

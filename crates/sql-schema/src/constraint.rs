@@ -4,13 +4,17 @@ use quorate_sql_types::{Oid, Value};
 
 use crate::{ColumnId, Enabled, StoredSql};
 
-/// Names a constraint.
+/// A NOT NULL constraint, or the name of another one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Constraint {
     /// Its OID.
     pub oid: Oid,
     /// Unique within the table.
     pub name: String,
+    /// Whether older rows may violate it: NOT VALID.
+    pub is_unvalidated: bool,
+    /// NO INHERIT. Only the catalog shows it.
+    pub no_inherit: bool,
 }
 
 /// A CHECK constraint.
@@ -28,6 +32,8 @@ pub struct Check {
     pub is_valid: bool,
     /// NO INHERIT. Only the catalog shows it, since no table inherits.
     pub no_inherit: bool,
+    /// NOT ENFORCED. It is then never valid.
+    pub is_unenforced: bool,
 }
 
 /// A FOREIGN KEY constraint. The table that has it is the *child*.
@@ -61,6 +67,8 @@ pub struct ForeignKey {
     pub on_child: Enabled,
     /// When changes of the parent are checked and cause actions.
     pub on_parent: Enabled,
+    /// NOT ENFORCED. It is then never valid.
+    pub is_unenforced: bool,
 }
 
 impl ForeignKey {

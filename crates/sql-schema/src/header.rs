@@ -104,6 +104,7 @@ headers! {
     View: Relation, "view", Some(Securable::Table);
     Sequence: Relation, "sequence", Some(Securable::Sequence);
     Composite: Relation, "type", Some(Securable::Type);
+    StatisticsObject: Statistics, "statistics object", None;
     Enum: Type, "type", Some(Securable::Type);
     Domain: Type, "type", Some(Securable::Type);
     SearchConfiguration: SearchConfiguration, "text search configuration", None;

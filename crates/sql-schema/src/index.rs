@@ -46,6 +46,8 @@ pub struct Index {
     pub is_readable: bool,
     /// It is not unique, but its definition says NULLS NOT DISTINCT. Only the catalog shows that.
     pub says_nulls_not_distinct: bool,
+    /// CLUSTER ON. Only the catalog shows it.
+    pub is_clustered: bool,
 }
 
 impl Index {
@@ -62,6 +64,7 @@ impl Index {
     /// Stands for the table itself in a plan that finds rows by their `ctid`. It has no entries.
     pub fn on_ctid() -> Self {
         let source = KeySource::Expression(Box::new(KeyExpression {
+            statistics_target: None,
             sql: StoredSql::default(),
             ty: Type::TID,
             typmod: Typmod::NONE,
@@ -334,4 +337,6 @@ pub struct KeyExpression {
     pub name: String,
     /// The collation of its result, unless that is the one of its type.
     pub collation: Option<CollationId>,
+    /// The value of SET STATISTICS. Only the catalog shows it.
+    pub statistics_target: Option<u32>,
 }

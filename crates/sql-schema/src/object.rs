@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Composite, Domain, Enum, Locale, NamedCollation, Properties, Publication, Role, Routine,
-    Sequence, StorageId, Table, UserCast, View,
+    Sequence, StatisticsObject, StorageId, Table, UserCast, View,
 };
 
 /// The OIDs that every cluster has.
@@ -33,6 +33,8 @@ pub mod oids {
     pub const READ_ALL_STATS: Oid = 3375;
     /// The group `pg_signal_backend`.
     pub const SIGNAL_BACKEND: Oid = 4200;
+    /// The group `pg_checkpoint`.
+    pub const CHECKPOINT: Oid = 4544;
     /// The group `pg_database_owner`.
     pub const DATABASE_OWNER: Oid = 6171;
     /// The group `pg_read_all_data`.
@@ -82,6 +84,8 @@ pub enum Object {
     SearchConfiguration(Arc<crate::SearchConfiguration>),
     /// A text search dictionary.
     SearchDictionary(Arc<crate::SearchDictionary>),
+    /// The result of CREATE STATISTICS.
+    StatisticsObject(Arc<StatisticsObject>),
     /// A collation.
     NamedCollation(Arc<NamedCollation>),
     /// A function, a procedure or an aggregate.
@@ -115,6 +119,7 @@ impl Object {
             Self::Sequence(sequence) => sequence.oid,
             Self::Enum(it) => it.oid,
             Self::Domain(domain) => domain.oid,
+            Self::StatisticsObject(statistics) => statistics.oid,
             Self::Composite(composite) => composite.oid,
             Self::Publication(it) => it.oid,
             Self::SearchConfiguration(own) => own.oid,
@@ -142,7 +147,7 @@ impl Object {
 }
 
 /// A database. Its encoding is UTF8.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Database {
     /// Its OID.
     pub oid: Oid,
@@ -154,6 +159,12 @@ pub struct Database {
     pub extensions: Vec<Extension>,
     /// It never changes. `None` is the locale C.
     pub locale: Option<Locale>,
+    /// Whether every role with CREATEDB may copy it. It cannot be dropped then.
+    pub is_template: bool,
+    /// Whether ALLOW_CONNECTIONS is false.
+    pub refuses_connections: bool,
+    /// Its sessions on each node.
+    pub connection_limit: Option<u32>,
 }
 
 /// The record of CREATE EXTENSION. Its functions are built in.

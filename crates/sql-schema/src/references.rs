@@ -8,6 +8,7 @@ mod partition;
 mod policy;
 mod routine;
 mod search;
+mod statistics;
 
 use std::mem::take;
 use std::sync::Arc;
@@ -47,7 +48,10 @@ impl Object {
     pub fn would_mislead_level_1(&self) -> bool {
         let mut walk = Walk::new(&|oid| oid);
         walk.object(&mut self.clone());
-        walk.has_new_type || walk.has_new_collation
+        walk.has_new_type
+            || walk.has_new_collation
+            || matches!(self, Self::Table(table) if table.has_option_since_level_2())
+            || self.oids().contains(&oids::CHECKPOINT)
     }
 
     /// Walks a copy, so that reading and renumbering share all their code.
@@ -222,6 +226,7 @@ impl<'a> Walk<'a> {
             Object::View(view) => self.view(Arc::make_mut(view)),
             Object::Sequence(sequence) => self.sequence(Arc::make_mut(sequence)),
             Object::Enum(definition) => self.enum_type(Arc::make_mut(definition)),
+            Object::StatisticsObject(statistics) => self.statistics(Arc::make_mut(statistics)),
             Object::Domain(domain) => self.domain(Arc::make_mut(domain)),
             Object::Composite(composite) => self.composite(Arc::make_mut(composite)),
             Object::Publication(publication) => self.publication(Arc::make_mut(publication)),
@@ -239,7 +244,12 @@ impl<'a> Walk<'a> {
         }
     }
 
-    fn database(&mut self, Database { oid, name: _, owner, extensions, locale: _ }: &mut Database) {
+    fn database(&mut self, database: &mut Database) {
+        #[rustfmt::skip]
+        let Database {
+            oid, owner, extensions,
+            name: _, locale: _, is_template: _, refuses_connections: _, connection_limit: _,
+        } = database;
         self.renumber([oid, owner]);
         for Extension { oid, name: _, schema, since_level: _ } in extensions {
             self.renumber([&mut *oid]);
@@ -297,7 +307,7 @@ impl<'a> Walk<'a> {
         #[rustfmt::skip]
         let Column {
             id, ty, not_null, default, identity, generation, collation, missing,
-            statistics_target: _,
+            statistics_target: _, tuning: _,
             name: _, typmod: _,
         } = column;
         self.at.part = Part::Column(*id);
@@ -319,7 +329,7 @@ impl<'a> Walk<'a> {
             columns.iter().for_each(|id| self.needs(self.at.with(Part::Column(*id)), Normal));
             self.sql(expression);
         }
-        if let Some(Constraint { oid, name: _ }) = not_null {
+        if let Some(Constraint { oid, name: _, is_unvalidated: _, no_inherit: _ }) = not_null {
             self.constraint(oid, &[*id]);
         }
     }
@@ -332,7 +342,15 @@ impl<'a> Walk<'a> {
     }
 
     fn check(&mut self, check: &mut Check) {
-        let Check { oid, condition, columns, name: _, is_valid: _, no_inherit: _ } = check;
+        let Check {
+            oid,
+            condition,
+            columns,
+            name: _,
+            is_valid: _,
+            no_inherit: _,
+            is_unenforced: _,
+        } = check;
         self.constraint(oid, columns);
         self.sql(condition);
     }
@@ -342,7 +360,7 @@ impl<'a> Walk<'a> {
         let ForeignKey {
             oid, columns, parent, parent_columns, index,
             name: _, is_match_full: _, on_update: _, on_delete: _, cleared: _, deferral: _,
-            is_valid: _, on_child: _, on_parent: _,
+            is_valid: _, on_child: _, on_parent: _, is_unenforced: _,
         } = key;
         self.constraint(oid, columns);
         self.renumber([&mut *parent, &mut *index]);
@@ -358,7 +376,7 @@ impl<'a> Walk<'a> {
         let Index {
             oid, constraint, columns, predicate, reads,
             included: _, name: _, kind: _, deferral: _, method: _, options: _, storage: _,
-            valid_from: _, state: _, is_readable: _, says_nulls_not_distinct: _,
+            valid_from: _, state: _, is_readable: _, says_nulls_not_distinct: _, is_clustered: _,
         } = index;
         let has_only_expressions = used.is_empty();
         used.extend_from_slice(reads);
@@ -389,7 +407,8 @@ impl<'a> Walk<'a> {
             } = column;
             collation.iter_mut().for_each(|id| self.needs_collation(id));
             if let KeySource::Expression(expression) = source {
-                let KeyExpression { sql, ty, collation, typmod: _, name: _ } = &mut **expression;
+                let KeyExpression { sql, ty, collation, typmod: _, name: _, statistics_target: _ } =
+                    &mut **expression;
                 collation.iter_mut().for_each(|id| self.needs_collation(id));
                 *ty = ty.renumbered(self.new_oid);
                 self.sql(sql);
@@ -452,7 +471,7 @@ impl<'a> Walk<'a> {
         default.iter_mut().for_each(|sql| self.sql(sql));
         self.internal_part(Part::ArrayType, Part::Whole);
         checks.iter_mut().for_each(|check| self.check(check));
-        if let Some(Constraint { oid, name: _ }) = not_null {
+        if let Some(Constraint { oid, name: _, is_unvalidated: _, no_inherit: _ }) = not_null {
             self.constraint(oid, &[]);
         }
     }

@@ -65,7 +65,26 @@ impl Rule<'_> {
             Self::Check(Check { is_valid, .. }) | Self::Foreign(ForeignKey { is_valid, .. }) => {
                 *is_valid
             }
-            Self::NotNull(_) | Self::Key(_) | Self::Trigger(_) => true,
+            Self::NotNull(column) => column.has_no_nulls(),
+            Self::Key(_) | Self::Trigger(_) => true,
+        }
+    }
+
+    /// Whether new rows must obey it.
+    pub fn is_enforced(self) -> bool {
+        !matches!(
+            self,
+            Self::Check(Check { is_unenforced: true, .. })
+                | Self::Foreign(ForeignKey { is_unenforced: true, .. })
+        )
+    }
+
+    /// Whether it says NO INHERIT.
+    pub fn says_no_inherit(self) -> bool {
+        match self {
+            Self::NotNull(column) => column.not_null.as_ref().is_some_and(|own| own.no_inherit),
+            Self::Check(check) => check.no_inherit,
+            _ => false,
         }
     }
 }
@@ -126,6 +145,10 @@ impl Catalog {
                     relation.triggers().iter().map(|trigger| (trigger.oid, relation.oid())),
                 );
                 let Relation::Table(table) = relation else { continue };
+                if let Some(toast) = table.toast_oid() {
+                    directory.holders.insert(toast, table.oid);
+                    directory.named.entry(table.toast_name()).or_default().push(table.oid);
+                }
                 for it in table.constraints() {
                     directory.holders.insert(it.oid, table.oid);
                     directory.named.entry(it.name.into()).or_default().push(table.oid);

@@ -200,6 +200,8 @@ pub struct Column {
     pub missing: Value,
     /// The value of SET STATISTICS.
     pub statistics_target: Option<u32>,
+    /// Present if it has a clause that only tunes PostgreSQL.
+    pub tuning: Option<Box<crate::ColumnTuning>>,
 }
 
 impl Column {
@@ -217,7 +219,13 @@ impl Column {
             collation: None,
             missing: Value::Null,
             statistics_target: None,
+            tuning: None,
         }
+    }
+
+    /// Whether no stored row has NULL in it.
+    pub fn has_no_nulls(&self) -> bool {
+        self.not_null.as_ref().is_some_and(|constraint| !constraint.is_unvalidated)
     }
 
     /// Its default, or the expression that generates it.

@@ -1,12 +1,13 @@
-//! What backups and restores must know of keys, rows and counters.
+//! What backups, restores and templates must know of keys, rows and counters.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 use quorate_range_placement::Span;
-use quorate_range_txn::{LockMode, Transaction};
+use quorate_range_txn::{Existing, Isolation, LockMode, ScanOptions, Snapshot, Transaction};
+use quorate_sql_resources::Reservation;
 use quorate_sql_schema::{Catalog, Object, StorageId};
-use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value, work};
 
 use crate::errors::{Attempt, Fault};
 use crate::format::row::{Header, convert_values, without_update_count};
@@ -128,7 +129,46 @@ impl Store {
     }
 }
 
+/// All storages at one moment.
+pub struct CopySource(Transaction);
+
 impl SqlTransaction {
+    /// Takes a new snapshot, whatever the isolation level.
+    pub async fn open_copy_source(&mut self) -> Result<CopySource> {
+        let mut reader = self.shared.node.transactions().begin(Isolation::RepeatableRead);
+        reader.snapshot().await.map_err(explain)?;
+        Ok(CopySource(reader))
+    }
+
+    /// Fills a new storage with the rows or entries of another, one page at a time.
+    pub async fn copy_storage(
+        &mut self,
+        CopySource(reader): &mut CopySource,
+        from: StorageId,
+        to: StorageId,
+        conversion: Option<&(dyn Fn(&Value) -> Value + Sync)>,
+    ) -> Result<()> {
+        let opened =
+            reader.open(vec![keys::all_of(from)], ScanOptions::default(), Snapshot::Statement);
+        let mut cursor = opened.map_err(explain)?;
+        while let Some(page) = reader.next_page(&mut cursor).await.map_err(explain)? {
+            let mut memory = Reservation::default();
+            memory
+                .grow(page.iter().map(|row| row.key.len() + row.value.len()).sum(), &self.share)?;
+            for row in page {
+                let Some(key) = keys::moved(&row.key, to) else { continue };
+                let value = match conversion {
+                    Some(convert) => convert_values(&row.value, convert)?,
+                    None => row.value,
+                };
+                let written = self.inner.write_sorted([(key, value)], Existing::Replace).await;
+                written.map_err(|error| self.explain(error))?;
+            }
+            work::yield_now().await;
+        }
+        Ok(())
+    }
+
     /// Like [`put`](Self::put), but applies no default privileges.
     pub fn put_restored(&mut self, object: Object) {
         self.draft.change(object.id(), Some(object), &self.shared);

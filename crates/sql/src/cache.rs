@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use quorate_sql_bind::Parameters;
+use quorate_sql_parser::ddl::{Ddl, TableQuery};
 use quorate_sql_parser::utility::{CopyFlow, Utility};
 use quorate_sql_parser::{Query, Statement};
 use quorate_sql_schema::SearchPath;
@@ -82,7 +83,14 @@ impl Source {
     /// The query in it, if any.
     pub(crate) fn query(&self) -> Option<&Query> {
         let statement = match &self.statement {
-            Statement::Utility(Utility::Explain { statement, .. }) => statement,
+            Statement::Utility(Utility::Explain { statement, .. }) => match &**statement {
+                Statement::Ddl(Ddl::CreateMaterialized(create)) => return Some(&create.query.tree),
+                Statement::Ddl(Ddl::CreateTableAs(create)) => match &create.query {
+                    TableQuery::Written(query) => return Some(query),
+                    TableQuery::Prepared(..) => return None,
+                },
+                other => other,
+            },
             statement => statement,
         };
         match statement {

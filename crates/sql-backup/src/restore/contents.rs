@@ -1,14 +1,10 @@
 //! Chooses the descriptors that a restore brings back. They still have the numbers of the source.
 
-use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_sql::RestoreRequest;
-use quorate_sql_schema::{
-    Catalog, Header, Index, Object, ObjectId, Properties, Role, Schema, Statistics, StorageId,
-    Table, ValidFrom,
-};
+use quorate_sql_schema::{Catalog, Object, Properties, Role, StorageId, Table};
 use quorate_sql_types::{NAME_BYTES_MAX, Oid, SqlState};
 
 use super::placement;
@@ -31,26 +27,15 @@ impl Contents {
         let mut source = Catalog::default();
         objects.iter().for_each(|object| source.put(object.clone()));
         let database = chosen_database(&source, request)?;
-        let omitted = unneeded_temporary_schemas(&source);
-        objects.retain(|object| belongs(&source, object, database, &omitted));
+        source.prepare_copy(&mut objects, database);
         objects.iter_mut().for_each(|object| adapt(object, request));
         let storages = BTreeSet::from_iter(objects.iter().flat_map(Object::storages));
-        // A backup has no samples. The cluster takes new ones.
-        let counts = storages.iter().filter_map(|storage| source.statistics(*storage));
-        objects
-            .extend(counts.map(|count| Object::Statistics(Statistics { sampling: None, ..count })));
-
-        let oids = RefCell::new(BTreeSet::new());
-        let note = |oid| {
-            oids.borrow_mut().insert(oid);
-            oid
-        };
-        objects.iter_mut().for_each(|object| object.renumber(&note));
+        let oids = BTreeSet::from_iter(objects.iter().flat_map(Object::oids));
         let subject = match request.new_name.as_ref().or(request.database.as_ref()) {
             Some(name) => format!("database \"{name}\""),
             None => "the cluster".into(),
         };
-        let (is_cluster, oids) = (database.is_none(), oids.into_inner());
+        let is_cluster = database.is_none();
         let mut contents =
             Self { subject, is_cluster, objects, role_settings: Vec::new(), oids, storages };
         if let Some(database) = database {
@@ -119,57 +104,11 @@ fn chosen_database(source: &Catalog, request: &RestoreRequest) -> Result<Option<
     }
 }
 
-/// A lasting object can need a temporary one, as a trigger can call a function in `pg_temp`. That
-/// schema returns too. The cluster then drops it with its dependents, as at the end of its session.
-fn unneeded_temporary_schemas(source: &Catalog) -> BTreeSet<Oid> {
-    let temporary = source.all_schemas().filter(|schema| schema.is_temporary());
-    let is_needed = |schema: Oid| {
-        let mut users = source.user_oids(schema).flat_map(|member| source.user_oids(member));
-        users.any(|user| source.header(user).is_some_and(|header| header.parent != Some(schema)))
-    };
-    temporary.map(|schema| schema.oid).filter(|schema| !is_needed(*schema)).collect()
-}
-
-/// Whether an object is a restored part of this database, or else of the cluster.
-fn belongs(
-    source: &Catalog,
-    object: &Object,
-    database: Option<Oid>,
-    omitted: &BTreeSet<Oid>,
-) -> bool {
-    let is_chosen = |oid| database.is_none_or(|chosen| chosen == oid);
-    match object {
-        Object::Properties(it) => match source.object(ObjectId::Oid(it.object)) {
-            Some(subject) => belongs(source, &subject, database, omitted),
-            None => database.is_none(),
-        },
-        Object::Role(_) | Object::Settings(_) => database.is_none(),
-        // They follow their storages.
-        Object::Statistics(_) => false,
-        _ => object.header().is_some_and(|Header { oid, parent, .. }| {
-            !parent.into_iter().chain([oid]).any(|schema| omitted.contains(&schema))
-                && source.database_with(oid).is_some_and(is_chosen)
-        }),
-    }
-}
-
 fn adapt(object: &mut Object, request: &RestoreRequest) {
     if !request.keeps_placement {
         placement::remove_rules(object);
     }
-    match (object, &request.new_name) {
-        (Object::Database(database), Some(name)) => Arc::make_mut(database).name.clone_from(name),
-        // No node has the number 0, so the schema counts as abandoned.
-        (Object::Schema(schema), _) if schema.is_temporary() => {
-            Arc::make_mut(schema).name = format!("{}0_{}", Schema::TEMPORARY_PREFIX, schema.oid);
-        }
-        (Object::Table(table), _) => {
-            let table = Arc::make_mut(table);
-            // The source's timestamps mean nothing here, and older snapshots would see a part of the load.
-            table.valid_from = ValidFrom::Commit;
-            table.indexes.retain(Index::is_ready);
-            table.indexes.iter_mut().for_each(|index| index.valid_from = ValidFrom::Always);
-        }
-        _ => {}
+    if let (Object::Database(database), Some(name)) = (object, &request.new_name) {
+        Arc::make_mut(database).name.clone_from(name);
     }
 }

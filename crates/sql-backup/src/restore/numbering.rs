@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
 
-use quorate_sql_schema::{Object, StorageId, names_objects, oids};
+use quorate_sql_schema::{StorageId, oids, stale_oids_warning};
 use quorate_sql_types::{DRAWN_OIDS_END, Notice, Oid};
 
 use super::contents::Contents;
@@ -62,31 +61,7 @@ impl Numbering {
         self.oids.get(&old).copied().unwrap_or(old)
     }
 
-    /// Gives an object its new storages.
-    pub(super) fn relocate(&self, object: &mut Object) {
-        let relocate = |storage: &mut StorageId| *storage = self.storages[storage];
-        match object {
-            Object::Table(table) => {
-                let table = Arc::make_mut(table);
-                relocate(&mut table.storage);
-                table.indexes.iter_mut().for_each(|index| relocate(&mut index.storage));
-            }
-            Object::Sequence(sequence) => relocate(&mut Arc::make_mut(sequence).storage),
-            Object::Statistics(statistics) => relocate(&mut statistics.storage),
-            _ => {}
-        }
-    }
-
-    /// Such values can be in keys and in the expressions of indexes, so the load cannot change them.
     pub(super) fn warning(&self, contents: &Contents) -> Option<Notice> {
-        let mut relations = contents.objects.iter().filter_map(|object| match object {
-            Object::Table(table) => Some((table.oid, &table.name, &table.columns)),
-            Object::Composite(row) => Some((row.oid, &row.name, &row.columns)),
-            _ => None,
-        });
-        relations.find_map(|(oid, name, columns)| {
-            let column = columns.iter().find(|column| self.oid(oid) != oid && names_objects(column.ty))?;
-            Some(warning(format!("the objects have new OIDs, but columns such as {name}.{} still contain the former ones", column.name)))
-        })
+        stale_oids_warning(&contents.objects, &|oid| self.oid(oid)).map(warning)
     }
 }

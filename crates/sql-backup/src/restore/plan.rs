@@ -88,7 +88,7 @@ impl Plan {
         let new_oid = |old| namesakes.get(&old).copied().unwrap_or_else(|| numbering.oid(old));
         for mut object in contents.objects.iter().cloned() {
             object.renumber(&new_oid);
-            numbering.relocate(&mut object);
+            object.relocate(&numbering.storages);
             match object {
                 Object::Role(role) => plan.add_role(Arc::unwrap_or_clone(role), contents, catalog),
                 Object::Settings(settings) => {

@@ -25,6 +25,7 @@ const CLASSES: &[(Oid, &str)] = &[
     (Class::Collation as Oid, "collation"),
     (Class::SearchConfiguration as Oid, "text search configuration"),
     (Class::SearchDictionary as Oid, "text search dictionary"),
+    (Class::Statistics as Oid, "statistics object"),
     (Class::Rule as Oid, "rule"),
     (Class::Extension as Oid, "extension"),
     (Class::Publication as Oid, "publication"),

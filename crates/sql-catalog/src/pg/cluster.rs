@@ -22,11 +22,16 @@ pub(crate) fn databases(viewer: Viewer<'_>, out: &mut Sink<'_>) {
             datctype = &locale.ctype,
             datlocale = locale.name.as_ref()
         );
-        emit!(out, datconnlimit = -1, dattablespace = DEFAULT_TABLESPACE);
+        emit!(out, dattablespace = DEFAULT_TABLESPACE);
     };
     for it in viewer.catalog.databases() {
         fill!(out, oid = it.oid, datname = &it.name, datdba = it.owner);
-        fill!(out, datallowconn = true, datacl = viewer.stored_acl(it.oid));
+        fill!(
+            out,
+            datistemplate = it.is_template,
+            datconnlimit = it.connection_limit.map_or(-1, i64::from)
+        );
+        fill!(out, datallowconn = !it.refuses_connections, datacl = viewer.stored_acl(it.oid));
         finish(it.locale.as_ref().unwrap_or(&Locale::c()), out);
     }
     let default = viewer.catalog.default_locale();
@@ -34,7 +39,7 @@ pub(crate) fn databases(viewer: Viewer<'_>, out: &mut Sink<'_>) {
     acl.revoke(AclItem::new(oids::PUBLIC, oids::FIRST_ROLE, Privileges::TEMPORARY));
     for (oid, name) in TEMPLATES {
         fill!(out, oid = oid, datname = name, datdba = oids::FIRST_ROLE);
-        fill!(out, datistemplate = true, datacl = viewer.acl_value(&acl));
+        fill!(out, datistemplate = true, datconnlimit = -1, datacl = viewer.acl_value(&acl));
         finish(&default, out);
     }
 }
@@ -63,6 +68,7 @@ pub(crate) fn extensions(viewer: Viewer<'_>, out: &mut Sink<'_>) {
             extname = &it.name,
             extowner = viewer.catalog.database(viewer.path.database).map(|it| it.owner),
             extnamespace = it.schema,
+            extrelocatable = it.name != Extension::always_present().name,
             extversion =
                 quorate_sql_functions::Extension::named(&it.name).map(|known| known.version),
         );

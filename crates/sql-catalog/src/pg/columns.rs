@@ -3,7 +3,8 @@
 use std::borrow::Cow;
 
 use quorate_sql_schema::{
-    Column, ColumnId, Constraint, Generated, Index, KeySource, Relation, Table, part_oid,
+    Column, ColumnId, ColumnTuning, Constraint, Generated, Index, KeySource, Relation, Table,
+    part_oid,
 };
 use quorate_sql_types::{NAME_BYTES_MAX, Result, Type, Value, text};
 
@@ -32,14 +33,19 @@ fn of_index(table: &Table, index: &Index) -> Vec<Column> {
     let included = Vec::from_iter(index.included.iter().copied().map(KeySource::Column));
     let sources = index.columns.iter().map(|it| &it.source).chain(&included);
     let column = |(source, id): (&KeySource, _)| match source {
-        KeySource::Expression(it) => {
-            Column { typmod: it.typmod, ..Column::new(id, &it.name, it.ty) }
-        }
+        KeySource::Expression(it) => Column {
+            typmod: it.typmod,
+            statistics_target: it.statistics_target,
+            ..Column::new(id, &it.name, it.ty)
+        },
         KeySource::Column(position) => {
             let it = &table.columns[*position];
+            let tuning =
+                it.tuning.as_ref().map(|own| ColumnTuning { options: Vec::new(), ..**own }.into());
             Column {
                 typmod: it.typmod,
                 collation: it.collation,
+                tuning,
                 ..Column::new(id, &it.name, it.ty)
             }
         }
@@ -84,6 +90,7 @@ pub(crate) fn attributes(
             continue;
         };
         let column @ &Column { ty, .. } = &columns[position];
+        fill_tuning(column, out);
         emit!(
             out,
             attname = &column.name,
@@ -93,7 +100,6 @@ pub(crate) fn attributes(
             attndims = i64::from(ty.is_array() && matches!(relation.noun(), "table" | "type")),
             attbyval = type_property(ty, "typbyval"),
             attalign = type_property(ty, "typalign"),
-            attstorage = type_property(ty, "typstorage"),
             attnotnull = column.not_null.is_some(),
             atthasdef = column.stored_sql().is_some(),
             atthasmissing = !column.missing.is_null(),
@@ -125,6 +131,21 @@ fn missing_value(viewer: Viewer<'_>, column: &Column) -> Result<Option<String>> 
     }
     let element = text::to_string(&column.missing, column.ty, viewer.format)?;
     text::to_string(&Value::array(vec![element.into()]), Type::TEXT_ARRAY, viewer.format).map(Some)
+}
+
+fn fill_tuning(column: &Column, out: &mut Sink<'_>) {
+    fill!(out, attstorage = type_property(column.ty, "typstorage"));
+    let Some(ColumnTuning { storage, compression, options }) = column.tuning.as_deref() else {
+        return;
+    };
+    fill!(
+        out,
+        attcompression = compression.map_or(0, |own| own as u8),
+        attoptions = options.clone()
+    );
+    if let Some(storage) = storage {
+        fill!(out, attstorage = *storage as u8);
+    }
 }
 
 pub(crate) fn defaults(_: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) -> Result<()> {

@@ -33,6 +33,7 @@ pub(crate) fn indexes(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Resul
             indimmediate = !index.deferral.is_deferrable(),
             indisvalid = index.is_ready(),
             indisready = index.state != IndexState::DeleteOnly,
+            indisclustered = index.is_clustered,
             indislive = true,
             indisreplident = table.replica_identity == ReplicaIdentity::Index(index.oid),
             indkey = Value::from(Array::vector(ids.collect())),
@@ -74,7 +75,7 @@ pub(crate) fn constraints(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> R
         fill!(out, confupdtype = b' ', confdeltype = b' ', confmatchtype = b' ');
         let mut columns = it.rule.columns(table);
         match it.rule {
-            Rule::NotNull(_) => {}
+            Rule::NotNull(_) => fill!(out, connoinherit = it.rule.says_no_inherit()),
             Rule::Trigger(_) => fill!(out, connoinherit = true),
             Rule::Check(check) => {
                 if columns.is_empty() && check.condition.uses_row_type(table.oid) {
@@ -104,7 +105,7 @@ pub(crate) fn constraints(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> R
             contype = letter,
             condeferrable = it.rule.deferral().is_deferrable(),
             condeferred = it.rule.deferral() == Deferral::InitiallyDeferred,
-            conenforced = true,
+            conenforced = it.rule.is_enforced(),
             convalidated = it.rule.is_valid(),
             conrelid = table.oid,
             conislocal = true,

@@ -16,4 +16,5 @@ pub(crate) mod routines;
 pub(crate) mod search;
 pub(crate) mod server;
 pub(crate) mod triggers;
+pub(crate) mod tuning;
 pub(crate) mod types;

@@ -32,6 +32,7 @@ pub(crate) fn class(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>)
             out,
             reltuples = viewer.catalog.row_count(table).map_or(-1.0, |rows| rows as f32),
             relhasindex = !table.indexes.is_empty(),
+            reltoastrelid = table.toast_oid().unwrap_or(0),
             relchecks = table.checks.len(),
             relrowsecurity = table.has_row_security,
             relforcerowsecurity = table.forces_row_security,
@@ -54,8 +55,12 @@ pub(crate) fn class(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>)
         relhasrules = matches!(kind, b'v' | b'm'),
         relispopulated = viewer.catalog.table(relation.oid()).is_none_or(|it| it.is_populated()),
         relacl = (kind != b'c').then(|| viewer.stored_acl(relation.oid())),
-        reloptions = options.to_vec(),
+        reloptions =
+            Vec::from_iter(options.iter().filter(|own| !own.starts_with(Table::TOAST_PREFIX))),
     );
+    if let Relation::Table(table) = relation {
+        super::tuning::toast_class(table, out);
+    }
     Ok(())
 }
 

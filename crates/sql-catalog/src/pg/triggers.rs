@@ -29,6 +29,9 @@ pub(crate) fn triggers(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'
 }
 
 fn internal_row(relation: Oid, child: &Table, key: &ForeignKey, place: Oid, out: &mut Sink<'_>) {
+    if key.is_unenforced {
+        return;
+    }
     fill!(out, tgisinternal = true, tgconstrindid = key.index);
     row(relation, &internal_trigger(child, key, place), out);
 }

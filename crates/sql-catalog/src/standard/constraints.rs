@@ -59,7 +59,7 @@ pub(crate) fn table_constraints(
             constraint_type = kind,
             is_deferrable = yes_no(it.rule.deferral().is_deferrable()),
             initially_deferred = yes_no(it.rule.deferral() == Deferral::InitiallyDeferred),
-            enforced = "YES",
+            enforced = yes_no(it.rule.is_enforced()),
         );
     }
     Ok(())

@@ -110,6 +110,7 @@ impl Context<'_> {
             Subject::Cast(types) => return Ok((self.own_cast(types)?, Part::Whole)),
             Subject::Search(kind, name) => (self.own_search_object(*kind, name)?, Part::Whole),
             Subject::Collation(name) => (self.own_collation(name)?, Part::Whole),
+            Subject::Statistics(name) => (self.find_statistics(name)?, Part::Whole),
             Subject::Publication(name) => {
                 (self.catalog().publication_named(self.database, name)?.oid, Part::Whole)
             }

@@ -38,8 +38,11 @@ impl Editor<'_, '_> {
     /// Appends a column, still without its default.
     pub(super) async fn define_column(&mut self, definition: &ColumnDefinition) -> Result<()> {
         let untyped = Column::new(0, &definition.name, Type::UNKNOWN);
-        self.push_column(self.with_type(untyped, &definition.ty, definition.collation.as_ref())?)
-            .await
+        let mut column = self.with_type(untyped, &definition.ty, definition.collation.as_ref())?;
+        for clause in &definition.tuning {
+            self.context.tune_column(&mut column, clause).await?;
+        }
+        self.push_column(column).await
     }
 
     pub(super) fn with_type(

@@ -1,11 +1,13 @@
-//! CREATE and DROP INDEX CONCURRENTLY.
+//! CREATE INDEX, DROP INDEX and REINDEX with CONCURRENTLY.
 //!
 //! Each state of the index commits in a step of its own. The next follows only when no transaction
 //! still writes with the state before. The statement's own transaction commits the last state, because
 //! no cancel interrupts that commit. If the statement ends early, the store removes the index.
 
 use quorate_sql_parser::ddl::{Behavior, CreateIndex, DropObjects, ObjectKind};
-use quorate_sql_schema::{Index, IndexState, Object, Relation, TableLock, ValidFrom};
+use quorate_sql_schema::{
+    Deferral, Index, IndexKind, IndexState, Object, Relation, TableLock, ValidFrom,
+};
 use quorate_sql_store::SqlTransaction;
 use quorate_sql_types::{Oid, Result, SqlState};
 
@@ -38,7 +40,58 @@ impl Context<'_> {
         editor.save();
         self.commit_step(step).await?;
 
-        let built = Box::pin(self.complete_index(table, oid)).await;
+        self.fill_or_remove(table, oid).await?;
+        let ready = self.with_state(table, oid, IndexState::Ready)?;
+        self.transaction.put(ready);
+        Ok(())
+    }
+
+    /// Builds a twin of the index, exchanges their storages, and drops the twin. Writers maintain
+    /// both storages before and after the exchange, so each is complete for the plans that read it.
+    pub(crate) async fn reindex_concurrently(&mut self, table: Oid, index: &Index) -> Result<()> {
+        self.clean_up(table).await?;
+        let mut step = self.begin_step().await?;
+        let mut context = Context {
+            transaction: &mut step,
+            host: &mut *self.host,
+            notices: &mut *self.notices,
+            ..*self
+        };
+        let mut whole = context.table(table)?;
+        let name = context.generate_relation_name(&whole, "", "ccnew").await?;
+        let (twin, storage) = (step.new_oid().await?, step.new_storage().await?);
+        whole.indexes.push(Index {
+            oid: twin,
+            name,
+            storage,
+            constraint: None,
+            // The entries of a deferrable key are those of a plain index.
+            kind: if index.is_unique() { index.kind } else { IndexKind::Plain },
+            deferral: Deferral::NotDeferrable,
+            state: IndexState::DeleteOnly,
+            is_readable: false,
+            is_clustered: false,
+            ..index.clone()
+        });
+        step.put(Object::Table(whole.into()));
+        self.commit_step(step).await?;
+        self.fill_or_remove(table, twin).await?;
+
+        let (mut step, mut whole) = (self.begin_step().await?, self.table(table)?);
+        for own in &mut whole.indexes {
+            if own.oid == index.oid {
+                (own.storage, own.valid_from) = (storage, ValidFrom::Commit);
+            } else if own.oid == twin {
+                (own.storage, own.state) = (index.storage, IndexState::Dropping);
+            }
+        }
+        step.put(Object::Table(whole.into()));
+        self.commit_step(step).await?;
+        self.clean_up(table).await
+    }
+
+    async fn fill_or_remove(&mut self, table: Oid, index: Oid) -> Result<()> {
+        let built = Box::pin(self.fill_index(table, index)).await;
         if built.as_ref().is_err_and(|error| error.code != SqlState::STATEMENT_COMPLETION_UNKNOWN) {
             // The client needs the first error. If this fails too, the store tries later.
             let _ = self.clean_up(table).await;
@@ -46,7 +99,7 @@ impl Context<'_> {
         built
     }
 
-    async fn complete_index(&mut self, table: Oid, index: Oid) -> Result<()> {
+    async fn fill_index(&mut self, table: Oid, index: Oid) -> Result<()> {
         // No writer may add an entry until all writers would remove it together with its row.
         self.transaction.outwait_holders(table, TableLock::Share).await?;
         self.commit_state(table, index, IndexState::Filling).await?;
@@ -55,10 +108,7 @@ impl Context<'_> {
         let Some(Relation::Index(whole, place)) = self.catalog().relation(index).cloned() else {
             return Err(vanished(index));
         };
-        self.transaction.backfill_index(&whole, &whole.indexes[place]).await.map_err(of_build)?;
-        let ready = self.with_state(table, index, IndexState::Ready)?;
-        self.transaction.put(ready);
-        Ok(())
+        self.transaction.backfill_index(&whole, &whole.indexes[place]).await.map_err(of_build)
     }
 
     pub(crate) async fn drop_index_concurrently(&mut self, drop: &DropObjects) -> Result<()> {

@@ -30,6 +30,7 @@ impl Editor<'_, '_> {
                 "a statement can add at most {CONSTRAINTS_MAX} constraints"
             ));
         }
+        self.require_level_for_attributes(constraints).await?;
         for constraint in constraints {
             if let Rule::Check(condition) = &constraint.rule {
                 self.add_check(constraint, condition).await?;
@@ -55,7 +56,7 @@ impl Editor<'_, '_> {
         Ok(())
     }
 
-    /// Returns the positions of the columns that have permitted NULL so far.
+    /// Returns the positions of the columns whose stored values need a check.
     pub(super) async fn add_not_nulls(
         &mut self,
         constraints: &[ddl::Constraint],
@@ -70,7 +71,7 @@ impl Editor<'_, '_> {
                     .filter(|it| matches!(&it.rule, Rule::NotNull(it) if it == column));
                 let name =
                     [constraint].into_iter().chain(mentions).find_map(|it| it.name.as_deref());
-                if self.add_not_null(name, position).await? {
+                if self.declare_not_null(name, position, constraint).await? {
                     required.push(position);
                 }
             }
@@ -84,10 +85,18 @@ impl Editor<'_, '_> {
         let (condition, columns) = (described.sql, described.columns);
         let only = table.columns.iter().find(|column| columns == [column.id]);
         let column = only.map(|column| column.name.clone()).unwrap_or_default();
-        let Constraint { oid, name } =
+        let Constraint { oid, name, .. } =
             self.new_constraint(new.name.as_deref(), &column, "check").await?;
-        let is_valid = new.is_valid || self.contents == Contents::Empty;
-        let check = Check { oid, name, condition, columns, is_valid, no_inherit: new.no_inherit };
+        let is_valid = self.begins_valid(new);
+        let check = Check {
+            oid,
+            name,
+            condition,
+            columns,
+            is_valid,
+            no_inherit: new.no_inherit,
+            is_unenforced: new.is_unenforced,
+        };
         if is_valid && self.contents == Contents::Stored {
             self.validate_check(&check).await?;
         }
@@ -127,11 +136,15 @@ impl Editor<'_, '_> {
             Some(name) => check_unused(&self.table, name).map(|()| name.to_owned())?,
             None => self.context.generate_constraint_name(&self.table, column, label),
         };
-        Ok(Constraint { oid: self.context.transaction.new_oid().await?, name })
+        Ok(Constraint {
+            oid: self.context.transaction.new_oid().await?,
+            name,
+            ..Constraint::default()
+        })
     }
 
     /// The error for a name that is not that of a constraint of these kinds.
-    fn no_constraint(&self, name: &str, kinds: &str) -> SqlError {
+    pub(super) fn no_constraint(&self, name: &str, kinds: &str) -> SqlError {
         let subject = format!("constraint \"{name}\" of relation \"{}\"", self.table.name);
         match self.table.has_constraint(name) {
             true => error!(WRONG_OBJECT_TYPE, "{subject} is not a {kinds} constraint"),
@@ -140,7 +153,7 @@ impl Editor<'_, '_> {
     }
 
     /// The column that has a NOT NULL constraint with this name.
-    fn required_column(&self, name: &str) -> Option<String> {
+    pub(super) fn required_column(&self, name: &str) -> Option<String> {
         let mut columns = self.table.columns.iter();
         columns
             .find(|it| it.not_null.as_ref().is_some_and(|it| it.name == name))
@@ -206,16 +219,14 @@ impl Editor<'_, '_> {
         Ok(())
     }
 
-    pub(crate) fn change_deferral(&mut self, name: &str, new: Option<ddl::Deferral>) -> Result<()> {
-        let Some(key) = self.table.foreign_keys.iter_mut().find(|key| key.name == name) else {
-            return Err(self.no_constraint(name, "foreign key"));
-        };
-        key.deferral = new.map_or(key.deferral, deferral);
-        Ok(())
-    }
-
     /// Writers continue, since they already enforce the constraint.
     pub(crate) async fn validate_constraint(&mut self, name: &str) -> Result<()> {
+        if self.table.constraints().any(|own| own.name == name && !own.rule.is_enforced()) {
+            return Err(error!(
+                OBJECT_NOT_IN_PREREQUISITE_STATE,
+                "cannot validate NOT ENFORCED constraint"
+            ));
+        }
         if let Some(key) = self.table.foreign_keys.iter_mut().find(|it| it.name == name) {
             if !std::mem::replace(&mut key.is_valid, true) {
                 self.context
@@ -229,7 +240,12 @@ impl Editor<'_, '_> {
                 let check = check.clone();
                 self.validate_check(&check).await?;
             }
-        } else if self.required_column(name).is_none() {
+        } else if let Some(column) = self.required_column(name) {
+            let position = position_of(&self.table, &column)?;
+            if std::mem::take(&mut self.not_null_at(position).is_unvalidated) {
+                self.validate_not_null(&[position]).await?;
+            }
+        } else {
             return Err(self.no_constraint(name, "foreign key, check, or not-null"));
         }
         Ok(())

@@ -7,15 +7,16 @@ use quorate_sql_exec::Execution;
 use quorate_sql_parser::Query;
 use quorate_sql_parser::ddl::{
     self, CreateTable, CreateTableAs, NewName, Parameter, Persistence, Rule, TableElement,
+    TableQuery,
 };
 use quorate_sql_plan::Plan;
 use quorate_sql_schema::{OnCommit, Storage, Table};
 use quorate_sql_store::{Begun, Extent};
-use quorate_sql_types::Result;
+use quorate_sql_types::{Result, SqlError, Value};
 
 use super::{Contents, Editor, columns_of_query};
-use crate::Context;
 use crate::parameters::{Holder, storage_options};
+use crate::{Context, Profile};
 
 impl<'b> Context<'b> {
     pub(crate) async fn create_table(&mut self, create: &CreateTable) -> Result<()> {
@@ -60,7 +61,10 @@ impl<'b> Context<'b> {
         create: &CreateTableAs,
         tag: &mut String,
     ) -> Result<()> {
-        let plan = self.begin_query(&create.query).await?;
+        let TableQuery::Written(query) = &create.query else {
+            return Err(SqlError::internal("the session has not resolved EXECUTE"));
+        };
+        let plan = self.begin_query(query).await?;
         let Some(mut editor) =
             self.new_table(&create.name, &create.parameters, create.on_commit).await?
         else {
@@ -75,7 +79,7 @@ impl<'b> Context<'b> {
         let table = editor.save();
         if create.with_data {
             let values = self.arguments(&plan)?;
-            let count = self.insert_all(&table, Execution::new(plan.into(), values)).await?;
+            let count = self.insert_all(&table, plan.into(), values).await?;
             *tag = format!("SELECT {count}");
         }
         Ok(())
@@ -85,13 +89,21 @@ impl<'b> Context<'b> {
     pub(super) async fn insert_all(
         &mut self,
         table: &Arc<Table>,
-        mut source: Execution,
+        plan: Arc<Plan>,
+        arguments: Vec<Value>,
     ) -> Result<usize> {
+        let mut source = match self.profile {
+            Some(_) => Execution::analyzed(Arc::clone(&plan), arguments),
+            None => Execution::new(Arc::clone(&plan), arguments),
+        };
         self.transaction.mark_in_use(table.oid);
         let mut count = 0;
         while let Some(rows) = self.next_rows(&mut source).await? {
             self.transaction.insert(table, &rows).await?;
             count += rows.len();
+        }
+        if let Some(profile) = self.profile {
+            profile.get_or_init(|| Profile { plan, measured: source.into_measured() });
         }
         Ok(count)
     }

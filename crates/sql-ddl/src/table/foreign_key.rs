@@ -23,7 +23,7 @@ impl Editor<'_, '_> {
         new: &ddl::Constraint,
         reference: &Reference,
     ) -> Result<()> {
-        let Constraint { oid, name } =
+        let Constraint { oid, name, .. } =
             self.new_constraint(new.name.as_deref(), &reference.columns.join("_"), "fkey").await?;
         let child = self.save();
         let parent = self.context.open_parent(&reference.parent).await?;
@@ -54,7 +54,8 @@ impl Editor<'_, '_> {
             on_delete: action(reference.on_delete),
             cleared,
             deferral: deferral(new.deferral),
-            is_valid: new.is_valid || self.contents == Contents::Empty,
+            is_valid: self.begins_valid(new),
+            is_unenforced: new.is_unenforced,
             on_child: Enabled::Origin,
             on_parent: Enabled::Origin,
         };

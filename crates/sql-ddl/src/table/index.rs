@@ -210,7 +210,8 @@ impl Editor<'_, '_> {
         Ok(match position.filter(|position| self.table.columns[*position].ty == ty) {
             Some(position) => (KeySource::Column(position), outermost),
             None => {
-                let expression = KeyExpression { sql, ty, typmod, name, collation };
+                let expression =
+                    KeyExpression { sql, ty, typmod, name, collation, statistics_target: None };
                 (KeySource::Expression(expression.into()), outermost)
             }
         })

@@ -54,6 +54,9 @@ impl Editor<'_, '_> {
     async fn install_key(&mut self, index: Index) -> Result<()> {
         let (old, mut required) = (self.save(), Vec::new());
         for position in Vec::from_iter(index.positions()) {
+            if index.kind == IndexKind::Primary {
+                self.check_fit_for_primary_key(position)?;
+            }
             if index.kind == IndexKind::Primary && self.add_not_null(None, position).await? {
                 required.push(position);
             }

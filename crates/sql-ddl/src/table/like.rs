@@ -6,7 +6,8 @@ use quorate_sql_parser::ddl::{
     Constraint, Identity, Inclusion, Rule, SequenceOptions, ValueSource,
 };
 use quorate_sql_schema::{
-    Column, Generated, Object, Part, Privileges, Properties, Relation, Table, TableLock, Wait,
+    Column, ColumnTuning, Generated, Object, Part, Privileges, Properties, Relation, Table,
+    TableLock, Wait,
 };
 use quorate_sql_types::Result;
 
@@ -44,9 +45,14 @@ impl Editor<'_, '_> {
         let offset = self.table.columns.len();
         for (column, position) in relation.columns().iter().zip(offset..) {
             let Column { id, name, ty, typmod, collation, not_null, .. } = column.clone();
-            self.push_column(Column { typmod, collation, ..Column::new(id, name, ty) }).await?;
+            let tuning = copied_tuning(column, included);
+            self.push_column(Column { typmod, collation, tuning, ..Column::new(id, name, ty) })
+                .await?;
             if let Some(constraint) = not_null {
                 self.add_not_null(Some(&constraint.name), position).await?;
+                if let Some(copy) = &mut self.table.columns[position].not_null {
+                    copy.no_inherit = constraint.no_inherit;
+                }
             }
             sources.push(match &relation {
                 Relation::Table(table) => self.copied_source(table, column, included)?,
@@ -115,6 +121,13 @@ impl Editor<'_, '_> {
             if included.contains(&Inclusion::Indexes) {
                 self.copy_indexes(model, &mut copies).await?;
             }
+            if included.contains(&Inclusion::Statistics) {
+                for comment in self.context.copy_statistics(model, &self.table).await? {
+                    if included.contains(&Inclusion::Comments) {
+                        self.context.transaction.put(Object::Properties(comment.into()));
+                    }
+                }
+            }
         }
         let (catalog, object) = (self.context.catalog(), self.table.oid);
         let mut properties = Properties { object, ..catalog.properties(object).clone() };
@@ -134,6 +147,7 @@ impl Editor<'_, '_> {
                 Rule::Check(self.context.source_of(model, &check.condition, Purpose::Check)?);
             let copy = Constraint {
                 no_inherit: check.no_inherit,
+                is_unenforced: check.is_unenforced,
                 ..Constraint::new(Some(check.name.clone()), rule, 0)
             };
             self.add_constraints(&[copy]).await?;
@@ -166,4 +180,14 @@ impl Editor<'_, '_> {
         }
         Ok(())
     }
+}
+
+fn copied_tuning(column: &Column, included: &[Inclusion]) -> Option<Box<ColumnTuning>> {
+    let own = column.tuning.as_ref()?;
+    let copy = ColumnTuning {
+        storage: own.storage.filter(|_| included.contains(&Inclusion::Storage)),
+        compression: own.compression.filter(|_| included.contains(&Inclusion::Compression)),
+        options: Vec::new(),
+    };
+    (copy != ColumnTuning::default()).then(|| copy.into())
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_sql_bind::{describe_view, plan_view};
 use quorate_sql_constraints::{Enforcer, InSession, RoleGuard};
-use quorate_sql_exec::{Execution, RoleSwitch};
+use quorate_sql_exec::RoleSwitch;
 use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::ddl::{CreateMaterialized, Refresh};
 use quorate_sql_schema::{Index, Locked, Locking, Materialized, Privileges, Relation, RowLock};
@@ -120,7 +120,7 @@ impl Context<'_> {
             }
         };
         let deferred_before = context.transaction.deferred_trigger_count();
-        let count = context.insert_all(table, Execution::new(plan.into(), Vec::new())).await?;
+        let count = context.insert_all(table, plan.into(), Vec::new()).await?;
         // At the commit, the owner's code could change the caller's session.
         if context.transaction.deferred_trigger_count() > deferred_before {
             return Err(error!(

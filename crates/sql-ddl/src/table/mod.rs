@@ -1,5 +1,6 @@
 //! Builds and changes tables. CREATE TABLE alters a table that has no columns and no rows.
 
+mod attributes;
 mod classes;
 mod column;
 mod concurrent;
@@ -15,6 +16,7 @@ mod materialized;
 mod retype;
 mod rows;
 mod source;
+mod statistics;
 
 use std::sync::Arc;
 

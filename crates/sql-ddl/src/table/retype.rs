@@ -90,6 +90,9 @@ impl Editor<'_, '_> {
             ));
         }
         let mut after = self.with_type(before.clone(), &change.ty, change.collation.as_ref())?;
+        if let Some(tuning) = &mut after.tuning {
+            (tuning.storage, tuning.compression) = (None, None);
+        }
         self.context.use_type(after.ty, old.oid).await?;
         self.context.use_collation(after.collation).await?;
 
@@ -154,6 +157,7 @@ impl Editor<'_, '_> {
                     self.context.describe_for(&self.table, &source, Purpose::Check).await?.sql;
             }
         }
+        Box::pin(self.context.rebind_statistics(old, &self.table)).await?;
         let mut computed = Vec::new();
         for (place, index) in old.indexes.iter().enumerate() {
             if changed.iter().any(|id| index.uses(old, old.position_of(*id))) {

@@ -51,7 +51,7 @@ impl Editor<'_, '_> {
         let is_dropped = |at: &usize| new.columns.iter().all(|it| it.id != old.columns[*at].id);
         let dropped = Vec::from_iter((0..all.len()).filter(is_dropped));
         let required =
-            Vec::from_iter((0..new.columns.len()).filter(|it| new.columns[*it].not_null.is_some()));
+            Vec::from_iter((0..new.columns.len()).filter(|it| new.columns[*it].has_no_nulls()));
         let mut cursor = self.context.transaction.scan(Scan::all(old, &all))?;
         let share = self.context.host.share().clone();
         let mut position = BufferPosition::default();

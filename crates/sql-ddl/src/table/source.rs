@@ -1,6 +1,6 @@
 //! Where the values of a column come from: defaults, sequences and expressions.
 
-use quorate_sql_bind::Purpose;
+use quorate_sql_bind::{Purpose, resolve_type};
 use quorate_sql_parser::ast::ExprKind;
 use quorate_sql_parser::ddl::{DropPart, IdentityChange, SequenceOptions, ValueSource};
 use quorate_sql_parser::{Expr, Sourced};
@@ -8,7 +8,7 @@ use quorate_sql_schema::{
     Address, Binding, Column, ColumnRef, Generated, Generation, Identity, Relation, Sequence,
     StoredSql,
 };
-use quorate_sql_types::{Result, SqlError, Type, quote_literal, split_identifiers};
+use quorate_sql_types::{Result, SqlError, Type, Typmod, quote_literal, split_identifiers};
 
 use super::{Editor, position_of};
 use crate::context::vanished;
@@ -35,6 +35,7 @@ impl Editor<'_, '_> {
             Column { not_null: None, .. } if adds_identity => {
                 "must be declared NOT NULL before identity can be added"
             }
+            _ if adds_identity && !column.has_no_nulls() => "has a NOT VALID not-null constraint",
             Column { default: Some(_), .. } if adds_identity => "already has a default value",
             _ => return self.set_source(position, source).await,
         };
@@ -61,11 +62,7 @@ impl Editor<'_, '_> {
     ) -> Result<()> {
         self.table.columns[position].default = match source {
             None => None,
-            // For a domain, DEFAULT NULL overrides the domain's own.
-            Some(ValueSource::Default(default))
-                if default.tree.kind == ExprKind::Null
-                    && !self.table.columns[position].ty.is_domain() =>
-            {
+            Some(ValueSource::Default(default)) if self.is_bare_null(&default.tree, position) => {
                 None
             }
             Some(ValueSource::Generated { is_virtual: true, .. })
@@ -119,6 +116,19 @@ impl Editor<'_, '_> {
             }
         };
         Ok(())
+    }
+
+    /// PostgreSQL stores no default that is only NULL. It stores a NULL that still needs a cast or a
+    /// check of its length, and one that overrides the default of a domain.
+    fn is_bare_null(&self, default: &Expr, position: usize) -> bool {
+        let Column { ty, typmod, .. } = self.table.columns[position];
+        let is_own_null = match &default.kind {
+            ExprKind::Cast(operand, name) if operand.kind == ExprKind::Null => {
+                self.context.bind(|scope| resolve_type(name, scope)) == Ok((ty, typmod))
+            }
+            other => *other == ExprKind::Null,
+        };
+        is_own_null && !ty.is_domain() && (typmod == Typmod::NONE || ty == Type::INTERVAL)
     }
 
     /// The error for a column that is not of this kind.

@@ -152,7 +152,7 @@ impl DomainEditor<'_, '_> {
         };
         let oid = self.context.transaction.new_oid().await?;
         let Some(source) = &new.condition else {
-            self.domain.not_null = Some(Constraint { oid, name });
+            self.domain.not_null = Some(Constraint { oid, name, ..Constraint::default() });
             return Ok(Some(oid));
         };
         let table = self.domain.as_table(self.context.catalog());
@@ -166,6 +166,7 @@ impl DomainEditor<'_, '_> {
             columns,
             is_valid,
             no_inherit: false,
+            is_unenforced: false,
         });
         Ok(Some(oid))
     }

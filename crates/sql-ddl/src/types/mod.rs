@@ -37,7 +37,7 @@ impl Context<'_> {
     }
 
     /// An even OID, whose successor is ours too. OIDs come in batches, so this takes few draws.
-    async fn new_type_oid(&mut self) -> Result<Oid> {
+    pub(crate) async fn new_type_oid(&mut self) -> Result<Oid> {
         loop {
             let oid = self.transaction.new_oid().await?;
             if oid % 2 == 0 && self.transaction.new_oid().await? == oid + 1 {

@@ -33,6 +33,11 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     catalog("pg_get_replica_identity_index", CatalogFunction::ReplicaIdentityIndex),
     catalog("pg_get_ruledef", CatalogFunction::RuleDefinition),
     catalog("pg_get_serial_sequence", CatalogFunction::SerialSequence),
+    catalog("pg_get_statisticsobjdef", CatalogFunction::StatisticsDefinition),
+    catalog("pg_get_statisticsobjdef_columns", CatalogFunction::StatisticsColumns),
+    catalog("pg_get_statisticsobjdef_expressions", CatalogFunction::StatisticsExpressions)
+        .since_level(2),
+    catalog("pg_statistics_obj_is_visible", CatalogFunction::IsVisible(Searched::Statistics)),
     catalog("pg_get_userbyid", CatalogFunction::RoleName),
     catalog("pg_get_viewdef", CatalogFunction::ViewDefinition),
     catalog("pg_is_other_temp_schema", CatalogFunction::IsOtherTemporarySchema),
@@ -79,13 +84,8 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     catalog("_pg_numeric_precision_radix", CatalogFunction::TypeSize(TypeSize::Radix)),
     catalog("_pg_numeric_scale", CatalogFunction::TypeSize(TypeSize::Scale)),
     catalog("_pg_datetime_precision", CatalogFunction::TypeSize(TypeSize::FractionDigits)),
-    // PostgreSQL answers so for an OID that is not such an object. Quorate has no partitions or
-    // statistics objects.
-    scalar(
-        "pg_get_partition_constraintdef, pg_get_partkeydef, \
-         pg_get_statisticsobjdef, pg_get_statisticsobjdef_columns, pg_statistics_obj_is_visible",
-        |_| Ok(Value::Null),
-    ),
+    // PostgreSQL answers so for an OID that is not such an object. Quorate has no partitions.
+    scalar("pg_get_partition_constraintdef, pg_get_partkeydef", |_| Ok(Value::Null)),
     rows("pg_partition_ancestors, pg_partition_tree", |_| Ok(Box::new(std::iter::empty()))),
     // The built-in tablespaces have no location.
     scalar("pg_tablespace_location", |_| Ok("".into())),
@@ -154,6 +154,12 @@ pub enum CatalogFunction {
     RuleDefinition,
     /// `pg_get_serial_sequence`
     SerialSequence,
+    /// `pg_get_statisticsobjdef`
+    StatisticsDefinition,
+    /// `pg_get_statisticsobjdef_columns`
+    StatisticsColumns,
+    /// `pg_get_statisticsobjdef_expressions`
+    StatisticsExpressions,
     /// `pg_get_userbyid`
     RoleName,
     /// `row_security_active`.
@@ -218,6 +224,8 @@ pub enum Searched {
     OperatorClass,
     /// `pg_opfamily_is_visible`
     OperatorFamily,
+    /// `pg_statistics_obj_is_visible`
+    Statistics,
     /// `pg_table_is_visible`
     Relation,
     /// `pg_ts_config_is_visible`

@@ -209,6 +209,8 @@ pub enum Subject {
     Publication(String),
     /// A text search configuration or dictionary.
     Search(crate::ddl::ObjectKind, QualifiedName),
+    /// A statistics object.
+    Statistics(QualifiedName),
     /// A collation.
     Collation(QualifiedName),
     /// A routine.

@@ -31,6 +31,7 @@ fn subject(tokens: &mut Tokens<'_>) -> Result<Subject> {
         "schema" => Class::Schema,
         "type" => Class::Type,
         "domain" => Class::Domain,
+        "statistics" => return tokens.qualified_name().map(Subject::Statistics),
         "role" => return role_name(tokens).map(Subject::Role),
         "extension" => return tokens.identifier().map(Subject::Extension),
         "publication" => return tokens.identifier().map(Subject::Publication),

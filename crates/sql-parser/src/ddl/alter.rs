@@ -5,18 +5,14 @@ use quorate_sql_types::Result;
 use super::ast::*;
 use super::table::{column, identity, when_generated};
 use super::{
-    behavior, collation, constraint, dotted_name, if_exists, object, parameter_list, policy,
-    publication, refuse, sequence, set_once, trigger, unknown,
+    behavior, collation, constraint, if_exists, object, parameter_list, parameter_names, policy,
+    publication, refuse, sequence, set_once, trigger, tuning, unknown,
 };
 use crate::Tokens;
 
-const UNSUPPORTED_ACTIONS: &str = "attach partition,cluster on,depends on,detach partition,\
-    disable rule,enable always rule,enable replica rule,\
-    enable rule,inherit,\
-    no depends on,no inherit,not of,of,options,\
-    set access method,set tablespace,\
-    set without cluster,set without oids";
-const UNSUPPORTED_COLUMN_ACTIONS: &str = "options,reset,set (,set compression,set storage";
+const UNSUPPORTED_ACTIONS: &str = "attach partition,depends on,detach partition,\
+    disable rule,enable always rule,enable replica rule,enable rule,inherit,\
+    no depends on,no inherit,not of,of,options";
 
 pub(super) fn relation(tokens: &mut Tokens<'_>, kind: ObjectKind) -> Result<Ddl> {
     let context = format!("{} ... ", kind.alter_command());
@@ -29,7 +25,11 @@ pub(super) fn relation(tokens: &mut Tokens<'_>, kind: ObjectKind) -> Result<Ddl>
             match (property(tokens)?, kind) {
                 (Some(action), _) => Ok(action),
                 (None, ObjectKind::Table) => action(tokens, &name.name),
-                (None, ObjectKind::View) if tokens.peek("alter") => action(tokens, &name.name),
+                (None, ObjectKind::View | ObjectKind::MaterializedView | ObjectKind::Index)
+                    if tokens.peek("alter") =>
+                {
+                    action(tokens, &name.name)
+                }
                 (None, ObjectKind::Sequence) if !tokens.at_end() => {
                     Ok(Action::SetOptions(sequence::plain_options(tokens)?.into()))
                 }
@@ -59,7 +59,9 @@ fn new_place(tokens: &mut Tokens<'_>) -> Result<Option<Action>> {
 
 /// The actions that several kinds of relations have.
 fn property(tokens: &mut Tokens<'_>) -> Result<Option<Action>> {
-    Ok(Some(if tokens.eat_all(&["owner", "to"]) {
+    Ok(Some(if let Some(tuning) = tuning::action(tokens)? {
+        Action::Tune(tuning)
+    } else if tokens.eat_all(&["owner", "to"]) {
         Action::SetOwner(object::role_name(tokens)?)
     } else if tokens.eat_all(&["set", "logged"]) {
         Action::SetPersistence(Persistence::Permanent)
@@ -68,7 +70,7 @@ fn property(tokens: &mut Tokens<'_>) -> Result<Option<Action>> {
     } else if tokens.eat("set") {
         Action::SetParameters(parameter_list(tokens)?)
     } else if tokens.eat("reset") {
-        Action::ResetParameters(tokens.parenthesized_list(|it| Ok(dotted_name(it)?.join(".")))?)
+        Action::ResetParameters(parameter_names(tokens)?)
     } else {
         return Ok(None);
     }))
@@ -88,11 +90,7 @@ fn action(tokens: &mut Tokens<'_>, table: &str) -> Result<Action> {
         return publication::replica_identity(tokens).map(Action::SetReplicaIdentity);
     }
     if tokens.eat_all(&["alter", "constraint"]) {
-        let (name, attributes) = (tokens.identifier()?, constraint::attributes(tokens)?);
-        if attributes.not_valid || attributes.no_inherit || tokens.peek("inherit") {
-            return Err(tokens.unsupported("ALTER CONSTRAINT with NOT VALID or INHERIT"));
-        }
-        return Ok(Action::SetDeferral(name, attributes.deferral));
+        return Ok(Action::AlterConstraint(tokens.identifier()?, constraint::change(tokens)?));
     }
     let verb = tokens.expect_any(&["add", "drop", "alter"])?;
     if verb == "add" && constraint::is_next(tokens) {
@@ -110,6 +108,7 @@ fn action(tokens: &mut Tokens<'_>, table: &str) -> Result<Action> {
             Ok(Action::AddColumn(AddColumn { column, constraints, if_not_exists }.into()))
         }
         "drop" => drop_part(tokens).map(Action::DropColumn),
+        _ if tokens.peek_number() => tuning::key_statistics(tokens).map(Action::Tune),
         _ => alter_column(tokens),
     }
 }
@@ -124,7 +123,9 @@ pub(super) fn drop_part(tokens: &mut Tokens<'_>) -> Result<DropPart> {
 
 fn alter_column(tokens: &mut Tokens<'_>) -> Result<Action> {
     let (position, column) = (tokens.position(), tokens.identifier()?);
-    Ok(if tokens.eat_all(&["set", "default"]) {
+    Ok(if let Some(clause) = tuning::column_action(tokens)? {
+        Action::Tune(super::Tuning::Column(column, clause))
+    } else if tokens.eat_all(&["set", "default"]) {
         Action::SetSource(
             column,
             Some(ValueSource::Default(tokens.sourced(Tokens::expression)?.into())),
@@ -139,11 +140,12 @@ fn alter_column(tokens: &mut Tokens<'_>) -> Result<Action> {
             Some(ValueSource::Identity(Identity { is_always, options: identity(tokens)? }.into())),
         )
     } else if tokens.eat_all(&["set", "not", "null"]) {
-        Action::AddConstraint(Constraint::new(None, Rule::NotNull(column), position))
+        let plain = Constraint::new(None, Rule::NotNull(column), position);
+        Action::AddConstraint(Constraint { validates_present: true, ..plain })
     } else if tokens.eat_all(&["drop", "not", "null"]) {
         Action::DropNotNull(column)
-    } else if tokens.eat_all(&["set", "statistics"]) {
-        Action::SetStatistics(column, if tokens.eat("default") { -1 } else { tokens.integer()? })
+    } else if tokens.peek_all(&["set", "statistics"]) {
+        Action::SetStatistics(column, tuning::statistics_target(tokens)?)
     } else if tokens.eat("type") || tokens.eat_all(&["set", "data", "type"]) {
         let (ty, collation) = (tokens.type_name()?, collation(tokens)?);
         let using = tokens.after("using", |it| it.sourced(Tokens::expression))?;
@@ -159,7 +161,7 @@ fn alter_column(tokens: &mut Tokens<'_>) -> Result<Action> {
             DropPart { name: column, if_exists: if_exists(tokens), behavior: Behavior::Restrict };
         if is_identity { Action::DropIdentity(part) } else { Action::DropExpression(part) }
     } else {
-        refuse(tokens, "ALTER COLUMN ... ", UNSUPPORTED_COLUMN_ACTIONS)?;
+        refuse(tokens, "ALTER COLUMN ... ", "options")?;
         Action::SetIdentity(identity_change(tokens, column)?.into())
     })
 }

@@ -19,6 +19,18 @@ use crate::{QualifiedName, Query, Sourced, TypeName};
 pub enum Ddl {
     /// `CREATE DATABASE name options`, without the options that say DEFAULT.
     CreateDatabase(String, Vec<Parameter>),
+    /// `ALTER DATABASE name options`.
+    AlterDatabase(String, Vec<Parameter>),
+    /// `ALTER EXTENSION`.
+    AlterExtension(String, super::ExtensionChange),
+    /// `CREATE STATISTICS`.
+    CreateStatistics(Box<super::CreateStatistics>),
+    /// `ALTER STATISTICS`.
+    AlterStatistics(QualifiedName, super::StatisticsChange),
+    /// `CLUSTER`.
+    Cluster(Option<super::ClusteredTable>),
+    /// `CHECKPOINT`.
+    Checkpoint,
     /// A statement about roles, grants or comments.
     Access(Box<crate::access::Access>),
     /// `CREATE SCHEMA`.
@@ -99,7 +111,7 @@ pub enum Ddl {
     /// `LOCK TABLE`.
     Lock(Lock),
     /// `VACUUM` and `ANALYZE`. Without tables, they cover the database.
-    Maintain(Maintenance, Vec<MaintainedTable>),
+    Maintain(Maintenance, Vec<MaintainedTable>, LockedTables),
 }
 
 impl Ddl {
@@ -107,6 +119,12 @@ impl Ddl {
     pub fn command(&self) -> &'static str {
         match self {
             Self::CreateDatabase(..) => "CREATE DATABASE",
+            Self::AlterDatabase(..) => "ALTER DATABASE",
+            Self::AlterExtension(..) => "ALTER EXTENSION",
+            Self::CreateStatistics(_) => "CREATE STATISTICS",
+            Self::AlterStatistics(..) => "ALTER STATISTICS",
+            Self::Cluster(_) => "CLUSTER",
+            Self::Checkpoint => "CHECKPOINT",
             Self::Access(access) => access.command(),
             Self::CreateCollation(_) => "CREATE COLLATION",
             Self::Search(statement) => statement.command(),
@@ -143,14 +161,17 @@ impl Ddl {
             Self::Truncate(_) => "TRUNCATE TABLE",
             Self::Reindex(_) => "REINDEX",
             Self::Lock(_) => "LOCK TABLE",
-            Self::Maintain(Maintenance::Analyze, _) => "ANALYZE",
+            Self::Maintain(Maintenance::Analyze, ..) => "ANALYZE",
             Self::Maintain(..) => "VACUUM",
         }
     }
 
     /// Whether a read-only transaction refuses it.
     pub fn writes(&self) -> bool {
-        !matches!(self, Self::Lock(_) | Self::Maintain(..) | Self::AlterSystem { .. })
+        !matches!(
+            self,
+            Self::Lock(_) | Self::Checkpoint | Self::Maintain(..) | Self::AlterSystem { .. }
+        )
     }
 }
 
@@ -187,6 +208,7 @@ object_kinds! {
     View: "view" "VIEW",
     MaterializedView: "materialized view" "MATERIALIZED VIEW",
     Sequence: "sequence" "SEQUENCE",
+    Statistics: "statistics object" "STATISTICS",
     Type: "type" "TYPE",
     Domain: "domain" "DOMAIN",
     Extension: "extension" "EXTENSION",
@@ -247,6 +269,8 @@ pub struct CreateSchema {
     pub owner: RoleName,
     /// Whether a taken name is only a notice.
     pub if_not_exists: bool,
+    /// The statements that fill it, in the order in which they run.
+    pub elements: Vec<Ddl>,
 }
 
 /// `CREATE VIEW`.
@@ -346,6 +370,8 @@ pub struct Reindex {
     pub kind: ObjectKind,
     /// A database needs none.
     pub name: Option<QualifiedName>,
+    /// CONCURRENTLY.
+    pub is_concurrent: bool,
 }
 
 /// `LOCK TABLE`.
@@ -393,4 +419,13 @@ pub struct MaintainedTable {
     pub name: QualifiedName,
     /// Empty for all columns.
     pub columns: Vec<String>,
+}
+
+/// What VACUUM and ANALYZE do about a locked table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LockedTables {
+    /// The default.
+    Await,
+    /// SKIP_LOCKED.
+    Skip,
 }

@@ -128,7 +128,7 @@ pub(super) struct Attributes {
     pub(super) deferral: Option<Deferral>,
     pub(super) not_valid: bool,
     pub(super) no_inherit: bool,
-    pub(super) enforced: bool,
+    pub(super) enforced: Option<bool>,
 }
 
 pub(super) fn attributes(tokens: &mut Tokens<'_>) -> Result<Attributes> {
@@ -146,7 +146,9 @@ pub(super) fn attributes(tokens: &mut Tokens<'_>) -> Result<Attributes> {
         } else if tokens.eat_all(&["no", "inherit"]) {
             attributes.no_inherit = true;
         } else if tokens.eat("enforced") {
-            attributes.enforced = true;
+            set_once(&mut attributes.enforced, true, at)?;
+        } else if tokens.eat_all(&["not", "enforced"]) {
+            set_once(&mut attributes.enforced, false, at)?;
         } else {
             break;
         }
@@ -160,7 +162,19 @@ pub(super) fn attributes(tokens: &mut Tokens<'_>) -> Result<Attributes> {
         (Some(true), _) => Some(Deferral::InitiallyImmediate),
         _ => Some(Deferral::NotDeferrable),
     };
-    refuse(tokens, "a constraint with ", "not enforced").map(|()| attributes)
+    Ok(attributes)
+}
+
+/// What follows `ALTER CONSTRAINT name`.
+pub(super) fn change(tokens: &mut Tokens<'_>) -> Result<ConstraintChange> {
+    if tokens.eat("inherit") {
+        return Ok(ConstraintChange { inherits: Some(true), ..ConstraintChange::default() });
+    }
+    let Attributes { deferral, not_valid, no_inherit, enforced } = attributes(tokens)?;
+    if not_valid {
+        return Err(tokens.unsupported("ALTER CONSTRAINT with NOT VALID"));
+    }
+    Ok(ConstraintChange { deferral, is_enforced: enforced, inherits: no_inherit.then_some(false) })
 }
 
 /// Adds the attributes that follow a rule.
@@ -176,16 +190,20 @@ pub(super) fn finish(
             Some("DEFERRABLE")
         }
         Rule::Check(_) => None,
+        Rule::NotNull(_) if not_valid && column.is_some() => return Err(tokens.syntax_error()),
+        Rule::NotNull(_) if enforced.is_none() => None,
         _ if no_inherit => Some("NO INHERIT"),
         Rule::Reference(_) => None,
-        _ if enforced && column.is_some() => {
+        _ if enforced.is_some() && column.is_some() => {
             return Err(tokens.error("ENFORCED applies only to CHECK and foreign keys"));
         }
-        _ if enforced => Some("ENFORCED"),
+        _ if enforced.is_some() => Some("ENFORCED"),
         _ => not_valid.then_some("NOT VALID"),
     };
+    let is_unenforced = enforced == Some(false);
+    let is_valid = !not_valid && !is_unenforced;
     match refused {
         Some(words) => Err(tokens.unsupported(format_args!("{words} for this kind of constraint"))),
-        None => Ok(Constraint { deferral, is_valid: !not_valid, no_inherit, ..plain }),
+        None => Ok(Constraint { deferral, is_valid, is_unenforced, no_inherit, ..plain }),
     }
 }

@@ -105,7 +105,8 @@ fn rule(tokens: &mut Tokens<'_>, name: Option<String>) -> Result<DomainConstrain
     if attributes.no_inherit {
         return Err(invalid("the constraints of a domain cannot be marked NO INHERIT"));
     }
-    if attributes.enforced || attributes.deferral.is_some_and(|own| own != Deferral::NotDeferrable)
+    if attributes.enforced.is_some()
+        || attributes.deferral.is_some_and(|own| own != Deferral::NotDeferrable)
     {
         return Err(tokens.unsupported("DEFERRABLE or ENFORCED for the constraint of a domain"));
     }

@@ -44,14 +44,18 @@ pub(super) fn create(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     ))
 }
 
-fn key_column(tokens: &mut Tokens<'_>) -> Result<KeyColumn> {
-    let part = if tokens.peek("(") {
+pub(super) fn key_part(tokens: &mut Tokens<'_>) -> Result<KeyPart> {
+    Ok(if tokens.peek("(") {
         KeyPart::Expression(tokens.parenthesized(|it| it.sourced(Tokens::expression))?.into())
     } else if matches!(tokens.symbol(1), "(" | ".") {
         KeyPart::Expression(tokens.sourced(Tokens::operand)?.into())
     } else {
         KeyPart::Column(tokens.identifier()?)
-    };
+    })
+}
+
+fn key_column(tokens: &mut Tokens<'_>) -> Result<KeyColumn> {
+    let part = key_part(tokens)?;
     let collation = collation(tokens)?;
     let has_class = tokens.peek_identifier() && !tokens.peek("nulls");
     let class = has_class.then(|| tokens.qualified_name()).transpose()?.map(|it| it.name);

@@ -3,7 +3,7 @@
 use quorate_sql_types::Result;
 
 use super::ast::*;
-use super::{behavior, dotted_name, refuse, value};
+use super::{behavior, default_only, dotted_name, refuse, vacuum, value};
 use crate::Tokens;
 
 const LOCK_MODES: [(&[&str], LockMode); 8] = [
@@ -31,8 +31,19 @@ pub(super) fn truncate(tokens: &mut Tokens<'_>) -> Result<Ddl> {
 }
 
 pub(super) fn reindex(tokens: &mut Tokens<'_>) -> Result<Ddl> {
+    let mut is_concurrent = false;
     if tokens.peek("(") {
-        return Err(tokens.unsupported("REINDEX with options"));
+        tokens.parenthesized_list(|tokens| {
+            if tokens.peek("tablespace") {
+                return default_only(tokens, "tablespace", "pg_default");
+            }
+            let (name, is_on) =
+                (tokens.expect_any(&["concurrently", "verbose"])?, vacuum::boolean(tokens)?);
+            if name == "concurrently" {
+                is_concurrent = is_on;
+            }
+            Ok(())
+        })?;
     }
     refuse(tokens, "REINDEX ", "system")?;
     let kind = match tokens.expect_any(&["index", "table", "schema", "database"])? {
@@ -41,9 +52,13 @@ pub(super) fn reindex(tokens: &mut Tokens<'_>) -> Result<Ddl> {
         "schema" => ObjectKind::Schema,
         _ => ObjectKind::Database,
     };
-    refuse(tokens, "REINDEX ", "concurrently")?;
+    is_concurrent |= tokens.eat("concurrently");
     let has_name = kind != ObjectKind::Database || !tokens.at_end();
-    Ok(Ddl::Reindex(Reindex { kind, name: has_name.then(|| tokens.qualified_name()).transpose()? }))
+    Ok(Ddl::Reindex(Reindex {
+        kind,
+        is_concurrent,
+        name: has_name.then(|| tokens.qualified_name()).transpose()?,
+    }))
 }
 
 pub(super) fn lock(tokens: &mut Tokens<'_>) -> Result<Ddl> {

@@ -18,6 +18,7 @@ pub(crate) mod search;
 mod sequence;
 mod table;
 mod trigger;
+mod tuning;
 mod user_type;
 mod vacuum;
 
@@ -34,7 +35,10 @@ pub use publication::{
 use quorate_sql_types::{Result, SqlError, SqlState};
 pub use search::{MappingChange, SearchAction, SearchOption, SearchStatement};
 pub use trigger::{CreateTrigger, TriggerChoice, TriggerEvent, TriggerSwitch, TriggerTiming};
-pub use user_type::{AttributeChange, CreateExtension, HeaderChange, LabelPlace, TypeChange};
+pub use tuning::{ClusteredTable, ColumnClause, CreateStatistics, StatisticsChange, Tuning};
+pub use user_type::{
+    AttributeChange, CreateExtension, ExtensionChange, HeaderChange, LabelPlace, TypeChange,
+};
 
 use crate::{QualifiedName, Tokens};
 
@@ -42,9 +46,9 @@ use crate::{QualifiedName, Tokens};
 const UNSUPPORTED_OBJECTS: &str = "access method,\
     conversion,default conversion,event trigger,foreign data wrapper,\
     foreign table,language,large object,operator,\
-    procedural language,rule,server,statistics,\
+    procedural language,rule,server,\
     subscription,tablespace,transform,user mapping";
-const UNSUPPORTED_COMMANDS: &str = "cluster,import foreign schema,security label";
+const UNSUPPORTED_COMMANDS: &str = "import foreign schema,security label";
 
 /// Returns `None` if the statement belongs to another grammar.
 pub(crate) fn parse(tokens: &mut Tokens<'_>) -> Result<Option<Ddl>> {
@@ -58,6 +62,8 @@ pub(crate) fn parse(tokens: &mut Tokens<'_>) -> Result<Option<Ddl>> {
         "truncate" => maintenance::truncate,
         "reindex" => maintenance::reindex,
         "refresh" => materialized::refresh,
+        "cluster" => tuning::cluster,
+        "checkpoint" => |_: &mut Tokens<'_>| Ok(Ddl::Checkpoint),
         "lock" => maintenance::lock,
         "vacuum" => vacuum::vacuum,
         "analyze" | "analyse" => vacuum::analyze,
@@ -100,6 +106,7 @@ fn create(tokens: &mut Tokens<'_>) -> Result<Ddl> {
         kind @ (ObjectKind::SearchConfiguration | ObjectKind::SearchDictionary) => {
             search::create(tokens, kind)
         }
+        ObjectKind::Statistics => tuning::create_statistics(tokens),
         ObjectKind::Type => user_type::create(tokens),
         ObjectKind::Domain => domain::create(tokens),
         ObjectKind::Extension => user_type::create_extension(tokens),
@@ -135,6 +142,11 @@ fn alter(tokens: &mut Tokens<'_>) -> Result<Ddl> {
             if tokens.eat_all(&["rename", "to"]) {
                 return Ok(Ddl::Rename(kind, Renaming { old: name, new: tokens.identifier()? }));
             }
+            if kind == ObjectKind::Database && !matches!(tokens.symbol(0), "owner" | "refresh") {
+                // Another grammar has taken every SET but that of the tablespace.
+                tokens.eat("set");
+                return Ok(Ddl::AlterDatabase(name, object::database_options(tokens)?));
+            }
             if !tokens.at_end() && !tokens.eat_all(&["owner", "to"]) {
                 return Err(
                     tokens.unsupported(format_args!("this form of {}", kind.alter_command()))
@@ -149,7 +161,8 @@ fn alter(tokens: &mut Tokens<'_>) -> Result<Ddl> {
         ObjectKind::Type => user_type::alter(tokens),
         ObjectKind::Domain => domain::alter(tokens),
         ObjectKind::Publication => publication::alter(tokens),
-        ObjectKind::Extension => Err(tokens.unsupported("ALTER EXTENSION")),
+        ObjectKind::Extension => user_type::alter_extension(tokens),
+        ObjectKind::Statistics => tuning::alter_statistics(tokens),
         kind => alter::relation(tokens, kind),
     }
 }
@@ -196,6 +209,7 @@ fn object_kind(tokens: &mut Tokens<'_>, verb: &str) -> Result<ObjectKind> {
         "collation" => ObjectKind::Collation,
         "database" => ObjectKind::Database,
         "schema" => ObjectKind::Schema,
+        "statistics" => ObjectKind::Statistics,
         "table" => ObjectKind::Table,
         "index" => ObjectKind::Index,
         "type" => ObjectKind::Type,
@@ -273,6 +287,11 @@ fn parameter_list(tokens: &mut Tokens<'_>) -> Result<Vec<Parameter>> {
         let name = dotted_name(tokens)?.join(".");
         Ok(Parameter { name, value: tokens.after("=", value)?.unwrap_or_else(|| "true".into()) })
     })
+}
+
+/// The list after RESET.
+fn parameter_names(tokens: &mut Tokens<'_>) -> Result<Vec<String>> {
+    tokens.parenthesized_list(|tokens| Ok(dotted_name(tokens)?.join(".")))
 }
 
 /// `[keyword name]`, where only PostgreSQL's default is supported.

@@ -6,15 +6,17 @@ use quorate_sql_types::{Result, quote_identifier};
 
 use super::ast::*;
 use super::{
-    UNSUPPORTED_OBJECTS, column_names, persistence, redundant, refuse, storage_parameters, unknown,
-    value,
+    UNSUPPORTED_OBJECTS, column_names, persistence, redundant, storage_parameters, unknown, value,
 };
 pub(super) use crate::access::role_name;
-use crate::{Query, Sourced, Tokens, parse_query};
+use crate::{Query, Sourced, Statement, Tokens, parse_query};
 
 pub(super) fn create_database(tokens: &mut Tokens<'_>) -> Result<Ddl> {
-    let (database, mut options) = (tokens.identifier()?, Vec::new());
-    let mut seen = BTreeSet::new();
+    Ok(Ddl::CreateDatabase(tokens.identifier()?, database_options(tokens)?))
+}
+
+pub(super) fn database_options(tokens: &mut Tokens<'_>) -> Result<Vec<Parameter>> {
+    let (mut options, mut seen) = (Vec::new(), BTreeSet::new());
     tokens.eat("with");
     while !tokens.at_end() {
         let position = tokens.position();
@@ -28,15 +30,38 @@ pub(super) fn create_database(tokens: &mut Tokens<'_>) -> Result<Ddl> {
             options.push(Parameter { name, value: value(tokens)? });
         }
     }
-    Ok(Ddl::CreateDatabase(database, options))
+    Ok(options)
 }
 
 pub(super) fn create_schema(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     let if_not_exists = tokens.eat_all(&["if", "not", "exists"]);
     let name = (!tokens.peek("authorization")).then(|| tokens.identifier()).transpose()?;
     let owner = tokens.after("authorization", role_name)?.unwrap_or(RoleName::Current);
-    refuse(tokens, "CREATE SCHEMA ... ", "create,grant")?;
-    Ok(Ddl::CreateSchema(CreateSchema { name, owner, if_not_exists }))
+    let mut elements = Vec::new();
+    while matches!(tokens.symbol(0), "create" | "grant") {
+        if if_not_exists {
+            return Err(tokens.unsupported("CREATE SCHEMA IF NOT EXISTS with schema elements"));
+        }
+        let misplaced = tokens.syntax_error();
+        let Statement::Ddl(element) = tokens.statement()? else { return Err(misplaced) };
+        element_rank(&element).ok_or(misplaced)?;
+        elements.push(element);
+    }
+    elements.sort_by_key(element_rank);
+    Ok(Ddl::CreateSchema(CreateSchema { name, owner, if_not_exists, elements }))
+}
+
+/// The elements of a schema run in this order, so that a view can precede its table in the text.
+fn element_rank(element: &Ddl) -> Option<usize> {
+    const ORDER: [&str; 6] = [
+        "CREATE SEQUENCE",
+        "CREATE TABLE",
+        "CREATE VIEW",
+        "CREATE INDEX",
+        "CREATE TRIGGER",
+        "GRANT",
+    ];
+    ORDER.iter().position(|command| *command == element.command())
 }
 
 pub(super) fn create_view(tokens: &mut Tokens<'_>) -> Result<Ddl> {

@@ -7,15 +7,19 @@ use super::{
     collation, column_names, constraint, default_only, new_name, refuse, sequence,
     storage_parameters,
 };
+use crate::utility::optional_list;
 use crate::{QualifiedName, Tokens, TypeName};
 
-const INCLUSIONS: [(&str, Inclusion); 6] = [
+const INCLUSIONS: [(&str, Inclusion); 9] = [
     ("comments", Inclusion::Comments),
     ("constraints", Inclusion::Constraints),
     ("defaults", Inclusion::Defaults),
     ("generated", Inclusion::Generated),
     ("identity", Inclusion::Identity),
     ("indexes", Inclusion::Indexes),
+    ("compression", Inclusion::Compression),
+    ("statistics", Inclusion::Statistics),
+    ("storage", Inclusion::Storage),
 ];
 
 pub(super) fn create(tokens: &mut Tokens<'_>, persistence: Persistence) -> Result<Ddl> {
@@ -47,8 +51,7 @@ pub(super) fn create(tokens: &mut Tokens<'_>, persistence: Persistence) -> Resul
 fn like(tokens: &mut Tokens<'_>) -> Result<TableElement> {
     let (source, mut included) = (tokens.qualified_name()?, Vec::new());
     while let Some(verb) = tokens.eat_any(&["including", "excluding"]) {
-        // No table has anything to copy for the last three.
-        let word = tokens.eat_any(&["all", "compression", "statistics", "storage"]);
+        let word = tokens.eat_any(&["all"]);
         let word = word.map_or_else(|| tokens.expect_any(&INCLUSIONS.map(|(word, _)| word)), Ok)?;
         for (_, inclusion) in
             INCLUSIONS.into_iter().filter(|(name, _)| word == "all" || *name == word)
@@ -64,8 +67,11 @@ fn create_as(tokens: &mut Tokens<'_>, name: NewName) -> Result<Ddl> {
     let (columns, parameters) = (column_names(tokens)?, storage(tokens)?);
     let on_commit = on_commit(tokens)?;
     tokens.expect("as")?;
-    refuse(tokens, "CREATE TABLE AS ", "execute")?;
-    let query = tokens.select()?;
+    let query = if tokens.eat("execute") {
+        TableQuery::Prepared(tokens.identifier()?, optional_list(tokens, Tokens::expression)?)
+    } else {
+        TableQuery::Written(tokens.select()?.into())
+    };
     let with_data = with_data(tokens);
     Ok(Ddl::CreateTableAs(
         CreateTableAs { name, columns, parameters, query, with_data, on_commit }.into(),
@@ -104,7 +110,8 @@ pub(super) fn column(
     constraints: &mut Vec<Constraint>,
 ) -> Result<ColumnDefinition> {
     let (name, mut ty) = (tokens.identifier()?, tokens.type_name()?);
-    refuse(tokens, "a column with ", "storage,compression,options")?;
+    let tuning = super::tuning::column_clauses(tokens)?;
+    refuse(tokens, "a column with ", "options")?;
     let conflict = |problem, position| {
         let message = format!("{problem} for column \"{name}\" of table \"{table}\"");
         SqlError::new(SqlState::SYNTAX_ERROR, message).with_position(position)
@@ -146,7 +153,7 @@ pub(super) fn column(
     {
         return Err(conflict("conflicting NULL/NOT NULL declarations", position));
     }
-    Ok(ColumnDefinition { name, ty, collation: collated, source })
+    Ok(ColumnDefinition { name, ty, collation: collated, source, tuning })
 }
 
 fn clash(old: &ValueSource, new: &ValueSource) -> &'static str {

@@ -171,7 +171,7 @@ fn level(tokens: &mut Tokens<'_>) -> Result<&'static str> {
 
 fn constraint_deferral(tokens: &mut Tokens<'_>) -> Result<Deferral> {
     let attributes = constraint::attributes(tokens)?;
-    if attributes.not_valid || attributes.no_inherit || attributes.enforced {
+    if attributes.not_valid || attributes.no_inherit || attributes.enforced.is_some() {
         return Err(tokens.unsupported("a trigger with NOT VALID, NO INHERIT or ENFORCED"));
     }
     Ok(attributes.deferral.unwrap_or(Deferral::NotDeferrable))

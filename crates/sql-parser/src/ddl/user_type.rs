@@ -75,6 +75,15 @@ pub struct CreateExtension {
     pub if_not_exists: bool,
 }
 
+/// What `ALTER EXTENSION` does.
+#[derive(Clone, Debug)]
+pub enum ExtensionChange {
+    /// `UPDATE [TO version]`.
+    Update(Option<String>),
+    /// `SET SCHEMA`.
+    Schema(String),
+}
+
 pub(super) fn create(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     let name = tokens.qualified_name()?;
     match (tokens.symbol(0), tokens.symbol(1)) {
@@ -145,7 +154,7 @@ fn attribute(tokens: &mut Tokens<'_>) -> Result<ColumnDefinition> {
 
 fn typed(tokens: &mut Tokens<'_>, name: String) -> Result<ColumnDefinition> {
     let (ty, collation) = (tokens.type_name()?, collation(tokens)?);
-    Ok(ColumnDefinition { name, ty, collation, source: None })
+    Ok(ColumnDefinition { name, ty, collation, source: None, tuning: Vec::new() })
 }
 
 fn attribute_change(tokens: &mut Tokens<'_>) -> Result<AttributeChange> {
@@ -181,4 +190,16 @@ pub(super) fn create_extension(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     }
     let name = QualifiedName { database: None, schema, name, position };
     Ok(Ddl::CreateExtension(CreateExtension { name, version, if_not_exists }))
+}
+
+pub(super) fn alter_extension(tokens: &mut Tokens<'_>) -> Result<Ddl> {
+    let name = tokens.identifier()?;
+    refuse(tokens, "ALTER EXTENSION ... ", "add,drop")?;
+    let change = if tokens.eat("update") {
+        ExtensionChange::Update(tokens.after("to", value)?)
+    } else {
+        tokens.expect_all(&["set", "schema"])?;
+        ExtensionChange::Schema(tokens.identifier()?)
+    };
+    Ok(Ddl::AlterExtension(name, change))
 }

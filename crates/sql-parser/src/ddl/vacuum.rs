@@ -20,8 +20,9 @@ struct Switch {
 }
 
 pub(super) fn vacuum(tokens: &mut Tokens<'_>) -> Result<Ddl> {
+    let mut options = Vec::new();
     let analyzes = if tokens.peek("(") {
-        let options = tokens.parenthesized_list(|tokens| option(tokens, Maintenance::Vacuum))?;
+        options = tokens.parenthesized_list(|tokens| option(tokens, Maintenance::Vacuum))?;
         check_combination(tokens, &options)?;
         state(&options, "analyze") == Some(true)
     } else {
@@ -30,14 +31,28 @@ pub(super) fn vacuum(tokens: &mut Tokens<'_>) -> Result<Ddl> {
         }
         tokens.eat_any(&["analyze", "analyse"]).is_some()
     };
-    tables(tokens, if analyzes { Maintenance::VacuumAnalyze } else { Maintenance::Vacuum })
+    tables(
+        tokens,
+        if analyzes { Maintenance::VacuumAnalyze } else { Maintenance::Vacuum },
+        &options,
+    )
 }
 
 pub(super) fn analyze(tokens: &mut Tokens<'_>) -> Result<Ddl> {
+    let mut options = Vec::new();
     if !tokens.eat("verbose") && tokens.peek("(") {
-        tokens.parenthesized_list(|tokens| option(tokens, Maintenance::Analyze))?;
+        options = tokens.parenthesized_list(|tokens| option(tokens, Maintenance::Analyze))?;
     }
-    tables(tokens, Maintenance::Analyze)
+    tables(tokens, Maintenance::Analyze, &options)
+}
+
+/// The value of an option in parentheses, which is true if it is omitted.
+pub(super) fn boolean(tokens: &mut Tokens<'_>) -> Result<bool> {
+    if matches!(tokens.symbol(0), "," | ")") {
+        return Ok(true);
+    }
+    text::parse_bool(&value(tokens)?)
+        .ok_or_else(|| tokens.error("the option requires a Boolean value"))
 }
 
 fn option(tokens: &mut Tokens<'_>, work: Maintenance) -> Result<Switch> {
@@ -46,7 +61,6 @@ fn option(tokens: &mut Tokens<'_>, work: Maintenance) -> Result<Switch> {
     let invalid = |expected| tokens.error(format!("option \"{name}\" requires {expected}"));
     let switch = || text::parse_bool(&value).ok_or_else(|| invalid("a Boolean value"));
     let is_on = match (&*name, work) {
-        ("skip_locked", _) if switch()? => return Err(tokens.unsupported("SKIP_LOCKED")),
         ("verbose" | "skip_locked", _) => switch()?,
         ("buffer_usage_limit", _) => check_buffer_size(&value).map(|()| true)?,
         ("index_cleanup", Maintenance::Vacuum) => value.eq_ignore_ascii_case("auto") || switch()?,
@@ -95,7 +109,7 @@ fn check_combination(tokens: &Tokens<'_>, options: &[Switch]) -> Result<()> {
     Ok(())
 }
 
-fn tables(tokens: &mut Tokens<'_>, work: Maintenance) -> Result<Ddl> {
+fn tables(tokens: &mut Tokens<'_>, work: Maintenance, options: &[Switch]) -> Result<Ddl> {
     let table = |tokens: &mut Tokens<'_>| {
         Ok(MaintainedTable {
             only: tokens.peek("only"),
@@ -103,5 +117,7 @@ fn tables(tokens: &mut Tokens<'_>, work: Maintenance) -> Result<Ddl> {
             columns: column_names(tokens)?,
         })
     };
-    Ok(Ddl::Maintain(work, if tokens.at_end() { Vec::new() } else { tokens.list(table)? }))
+    let skips = state(options, "skip_locked") == Some(true);
+    let locked = if skips { LockedTables::Skip } else { LockedTables::Await };
+    Ok(Ddl::Maintain(work, if tokens.at_end() { Vec::new() } else { tokens.list(table)? }, locked))
 }

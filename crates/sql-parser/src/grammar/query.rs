@@ -73,6 +73,7 @@ impl Tokens<'_> {
         let into = if let Body::Select(select) = first { select.into.take() } else { None };
         let Some(into) = into else { return Ok(Statement::Query(query)) };
         let name = NewName { name: into.name, if_not_exists: false, persistence: into.persistence };
+        let query = crate::ddl::TableQuery::Written(query.into());
         let (columns, parameters) = Default::default();
         let create =
             CreateTableAs { name, columns, parameters, query, with_data: true, on_commit: None };

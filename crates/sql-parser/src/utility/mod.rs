@@ -13,6 +13,7 @@ pub use setting::{Assignment, Set, SetConstraints};
 pub use transaction::{Chain, Control};
 
 use crate::ast::Call;
+use crate::ddl::Ddl;
 use crate::{Expr, Query, Sourced, Statement, Tokens, TypeName};
 
 /// A statement of this grammar. Where a name is optional, `None` means ALL.
@@ -58,7 +59,7 @@ pub enum Utility {
     Explain {
         /// Its options.
         options: Vec<CommandOption>,
-        /// A query or EXECUTE.
+        /// A query, EXECUTE, DECLARE, or a statement that fills a new relation from a query.
         statement: Box<Statement>,
     },
     /// COPY.
@@ -147,7 +148,7 @@ pub enum Argument {
 /// Returns `None` if the statement belongs to another grammar.
 pub(crate) fn parse(tokens: &mut Tokens<'_>) -> Result<Option<Utility>> {
     let command = tokens.symbol(0);
-    if ["load", "checkpoint"].contains(&command) {
+    if command == "load" {
         return Err(tokens.unsupported(command.to_ascii_uppercase()));
     }
     tokens.advance();
@@ -218,16 +219,17 @@ fn explain(tokens: &mut Tokens<'_>) -> Result<Utility> {
             options.extend(tokens.eat_any(words).map(flag));
         }
     }
-    if tokens.peek("create") || tokens.peek("declare") {
-        return Err(tokens.unsupported("EXPLAIN of this statement"));
-    }
-    if !tokens.peek_query() && !tokens.peek("execute") {
-        return Err(tokens.syntax_error());
-    }
+    let misplaced = tokens.syntax_error();
     match tokens.statement()? {
-        // Such as SELECT INTO, which begins like a query.
-        Statement::Ddl(_) => Err(tokens.unsupported("EXPLAIN of this statement")),
-        statement => Ok(Utility::Explain { options, statement: statement.into() }),
+        statement @ (Statement::Query(_)
+        | Statement::Utility(Utility::Execute { .. } | Utility::Declare(_))
+        | Statement::Ddl(Ddl::CreateTableAs(_) | Ddl::CreateMaterialized(_))) => {
+            Ok(Utility::Explain { options, statement: statement.into() })
+        }
+        Statement::Ddl(Ddl::InvalidateConstraints(_) | Ddl::Refresh(..)) => {
+            Err(tokens.unsupported("EXPLAIN of this statement"))
+        }
+        _ => Err(misplaced),
     }
 }
 
@@ -257,6 +259,6 @@ fn all_or<'a>(tokens: &mut Tokens<'a>, name: Rule<'a, String>) -> Result<Option<
     if tokens.eat("all") { Ok(None) } else { name(tokens).map(Some) }
 }
 
-fn optional_list<'a, T>(tokens: &mut Tokens<'a>, item: Rule<'a, T>) -> Result<Vec<T>> {
+pub(crate) fn optional_list<'a, T>(tokens: &mut Tokens<'a>, item: Rule<'a, T>) -> Result<Vec<T>> {
     if tokens.peek("(") { tokens.parenthesized_list(item) } else { Ok(Vec::new()) }
 }

@@ -70,7 +70,7 @@ impl Role {
     }
 
     /// The groups that every cluster has. They are not stored.
-    pub(crate) fn predefined() -> [Self; 8] {
+    pub(crate) fn predefined() -> [Self; 9] {
         let group =
             |oid, name: &str| Self { oid, name: name.into(), inherits: true, ..Self::default() };
         let member_of = |group| Membership {
@@ -87,6 +87,7 @@ impl Role {
             group(oids::READ_ALL_SETTINGS, "pg_read_all_settings"),
             group(oids::READ_ALL_STATS, "pg_read_all_stats"),
             group(oids::SIGNAL_BACKEND, "pg_signal_backend"),
+            group(oids::CHECKPOINT, "pg_checkpoint"),
             group(oids::DATABASE_OWNER, "pg_database_owner"),
             group(oids::READ_ALL_DATA, "pg_read_all_data"),
             group(oids::WRITE_ALL_DATA, "pg_write_all_data"),

@@ -12,6 +12,7 @@ use super::partition_forms::{Partition, PartitionKey};
 use super::policy_forms::Policy;
 use super::routine_forms::{Routine, RoutineBinding, Trigger, UserCast};
 use super::search_forms::{SearchConfiguration, SearchDictionary};
+use super::tuning_forms::{ColumnTuning, StatisticsObject};
 
 mod working {
     pub(super) use quorate_sql_types::EnumLabel;
@@ -53,6 +54,10 @@ structs! {
     Constraint {
         1 oid: u32 [uint32],
         2 name: String [string],
+        #[serde(skip)]
+        40 is_unvalidated: bool [bool],
+        #[serde(skip)]
+        41 no_inherit: bool [bool],
     }
     Check {
         1 oid: u32 [uint32],
@@ -61,6 +66,8 @@ structs! {
         4 columns: Vec<i32> [sint32, repeated],
         5 is_valid: bool [bool],
         6 no_inherit: bool [bool],
+        #[serde(skip)]
+        40 is_unenforced: bool [bool],
     }
     ForeignKey {
         1 oid: u32 [uint32],
@@ -79,6 +86,8 @@ structs! {
         13 on_child: u32 [uint32],
         #[serde(skip)]
         14 on_parent: u32 [uint32],
+        #[serde(skip)]
+        40 is_unenforced: bool [bool],
     }
     Index {
         1 oid: u32 [uint32],
@@ -98,6 +107,8 @@ structs! {
         15 is_readable: bool [bool],
         #[serde(skip)]
         16 says_nulls_not_distinct: bool [bool],
+        #[serde(skip)]
+        40 is_clustered: bool [bool],
     }
     IndexColumn {
         1 source: KeySource [message, required],
@@ -119,6 +130,8 @@ structs! {
         4 name: String [string],
         #[serde(skip)]
         5 collation: Option<String> [string, optional],
+        #[serde(skip)]
+        40 statistics_target: Option<u32> [uint32, optional],
     }
     Database {
         1 oid: u32 [uint32],
@@ -127,6 +140,12 @@ structs! {
         4 extensions: Vec<Extension> [message, repeated],
         #[serde(skip)]
         5 locale: Option<Locale> [message, optional],
+        #[serde(skip)]
+        40 is_template: bool [bool],
+        #[serde(skip)]
+        41 refuses_connections: bool [bool],
+        #[serde(skip)]
+        42 connection_limit: Option<u32> [uint32, optional],
     }
     Locale {
         1 provider: Provider [message, required],
@@ -346,6 +365,8 @@ structs! {
         10 missing: Bytes [bytes = "bytes"],
         #[serde(skip)]
         11 statistics_target: Option<u32> [uint32, optional],
+        #[serde(skip)]
+        40 tuning: Option<ColumnTuning> [message, optional],
     }
     Identity {
         1 generated: Generated [message, required],
@@ -463,6 +484,8 @@ enums! {
         20 SearchConfiguration(content: SearchConfiguration) [message],
         #[serde(skip)]
         21 SearchDictionary(content: SearchDictionary) [message],
+        #[serde(skip)]
+        40 StatisticsObject(content: StatisticsObject) [message],
     }
     Part in part {
         1 Whole [message],

@@ -10,6 +10,7 @@ mod partition_forms;
 mod policy_forms;
 mod routine_forms;
 mod search_forms;
+mod tuning_forms;
 
 use prost::Message;
 use serde::{Deserialize, Serialize};
@@ -54,6 +55,8 @@ impl StoredObject {
             search_forms::FIELD_TAGS,
             policy_forms::FIELD_TAGS,
             policy_forms::VARIANT_TAGS,
+            tuning_forms::FIELD_TAGS,
+            tuning_forms::VARIANT_TAGS,
         ]
         .concat()
     }

@@ -51,7 +51,10 @@ impl Recorder {
             changed: table.oid,
             initially: timing(deferral),
         };
-        let enabled = table.foreign_keys.iter().filter(|key| transaction.is_enabled(key.on_child));
+        let enabled = table
+            .foreign_keys
+            .iter()
+            .filter(|key| !key.is_unenforced && transaction.is_enabled(key.on_child));
         let references = enabled.map(|key| {
             let exempt_nulls = if key.is_match_full { key.columns.len() } else { 1 };
             Watch::new(
@@ -129,7 +132,9 @@ impl Recorder {
             });
         // The key of a partitioned child acts for the copies that its partitions have.
         let enabled = references.filter(|(_, child, key)| {
-            transaction.is_enabled(key.on_parent) && child.inheritance_of(key.oid).is_none()
+            !key.is_unenforced
+                && transaction.is_enabled(key.on_parent)
+                && child.inheritance_of(key.oid).is_none()
         });
         let watches = enabled.map(|(parent, child, key)| {
             let action = if kind == EventKind::Deleted { key.on_delete } else { key.on_update };

@@ -62,7 +62,7 @@ fn stored_sql() -> StoredSql {
 /// Its second column was dropped.
 fn table() -> Table {
     let first = Column {
-        not_null: Some(Constraint { oid: 24, name: "n".into() }),
+        not_null: Some(Constraint { oid: 24, name: "n".into(), ..Constraint::default() }),
         identity: Some(Identity { generated: Generated::ByDefault, sequence: 23 }),
         ..Column::new(1, "a", Type::INT4)
     };
@@ -89,6 +89,7 @@ fn table() -> Table {
             columns: vec![3],
             is_valid: true,
             no_inherit: false,
+            is_unenforced: false,
         }],
         options: vec!["o=1".into()],
         foreign_keys: vec![ForeignKey {
@@ -140,6 +141,7 @@ fn objects() -> Vec<Object> {
         typmod: Typmod::NONE,
         name: "e".into(),
         collation: None,
+        statistics_target: None,
     };
     let mut computed = Table { oid: 33, on_commit: OnCommit::Drop, ..table() };
     computed.replica_identity = ReplicaIdentity::Index(21);

@@ -39,12 +39,18 @@ impl SqlTransaction {
     /// An OID that no object has had.
     pub async fn new_oid(&mut self) -> Result<Oid> {
         if self.spare_oids.is_empty() {
-            let drawn =
-                self.draw(OID_COUNTER, OIDS, OID_BATCH).await.map_err(|it| self.explain(it))?;
-            self.spare_oids = drawn.into_iter().rev().map(|oid| oid as Oid).collect();
+            self.prefetch_oids(OID_BATCH).await?;
         }
         let exhausted = || SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "all OIDs are used");
         self.spare_oids.pop().ok_or_else(exhausted)
+    }
+
+    /// Draws the OIDs for this many calls of [`new_oid`](Self::new_oid) at once.
+    pub async fn prefetch_oids(&mut self, count: usize) -> Result<()> {
+        let drawn =
+            self.draw(OID_COUNTER, OIDS, count).await.map_err(|fault| self.explain(fault))?;
+        self.spare_oids = drawn.into_iter().rev().map(|oid| oid as Oid).collect();
+        Ok(())
     }
 
     /// The storage for a new or altered sequence. A rollback returns to the former counter.

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex};
 use quorate_range_placement::NodeNumber;
 use quorate_range_txn::{Isolation, TransactionId};
 use quorate_sql_resources::Share;
-use quorate_sql_schema::{Role, Schema, TableLock, Wait, oids};
+use quorate_sql_schema::{Database, Role, Schema, TableLock, Wait, oids};
 use quorate_sql_types::work::Locked;
 pub(crate) use quorate_sql_types::work::lock;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
@@ -182,14 +182,16 @@ impl Store {
     /// Opens a database of the cached catalog. Waits for a DROP DATABASE in progress.
     ///
     /// # Errors
-    /// 3D000, 53300 beyond the role's limit, and those of
+    /// 3D000, 53300 beyond the role's or the database's limit, and those of
     /// [`confirmed_catalog`](Self::confirmed_catalog).
     pub async fn connect(&self, visitor: Visitor<'_>) -> Result<Connection> {
         let name = visitor.database;
         let mut transaction = self.begin(Isolation::ReadCommitted, oids::FIRST_ROLE);
         if let Some(database) = transaction.catalog().database_named(name).map(|it| it.oid) {
             transaction.lock_object(database, TableLock::AccessShare, Wait::Block).await?;
-            if transaction.catalog().database(database).is_some_and(|it| it.name == name) {
+            if let Some(database) = transaction.catalog().database(database)
+                && database.name == name
+            {
                 let session = self.register(visitor, database)?;
                 lock(&self.shared.usage).database(database).sessions += 1;
                 return Ok(Connection { store: self.clone(), session, _locks: transaction.locks });
@@ -199,13 +201,20 @@ impl Store {
         Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message))
     }
 
-    fn register(&self, visitor: Visitor<'_>, database: Oid) -> Result<Arc<Session>> {
+    fn register(&self, visitor: Visitor<'_>, database: &Database) -> Result<Arc<Session>> {
         let (process, role) = (self.node().process(), visitor.role);
         let mut sessions = lock(&self.shared.sessions);
         if let Some(limit) = role.connection_limit.filter(|_| !role.is_superuser)
             && sessions.open.values().filter(|it| it.user == role.oid).count() >= limit as usize
         {
             let message = format!("too many connections for role \"{}\"", role.name);
+            return Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message));
+        }
+        if let Some(limit) = database.connection_limit.filter(|_| !role.is_superuser)
+            && sessions.open.values().filter(|open| open.database == database.oid).count()
+                >= limit as usize
+        {
+            let message = format!("too many connections for database \"{}\"", database.name);
             return Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message));
         }
         // Each run begins elsewhere, so that an ID from before a restart seldom names a session.
@@ -219,7 +228,7 @@ impl Store {
         };
         let session = Arc::new(Session {
             process_id,
-            database,
+            database: database.oid,
             user: role.oid,
             temporary_schema: format!(
                 "{}{}_{:x}_{}",

@@ -1,7 +1,8 @@
 //! EXPLAIN and its options. The crate `sql-plan` describes the plan itself.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use quorate_sql_ddl::Profile;
 use quorate_sql_exec::{Execution, Host as _};
 use quorate_sql_parser::Statement;
 use quorate_sql_parser::utility::{Argument, CommandOption, Utility};
@@ -143,6 +144,10 @@ impl Runner<'_> {
             Statement::Utility(Utility::Execute { name, arguments }) => {
                 Some(self.call(name, arguments).await?)
             }
+            Statement::Ddl(ddl) if self.skips_creation(ddl)? => {
+                return Ok(Outcome::Rows(Rows::listed(columns, Vec::new(), "EXPLAIN".into())));
+            }
+            Statement::Ddl(ddl) => self.call_within(ddl).await?,
             _ => None,
         };
         let invocation = call.as_ref().map_or(invocation, |call| call.within(invocation));
@@ -155,15 +160,15 @@ impl Runner<'_> {
         };
         let planned = self.environment.clock();
         let (rows_read, round_trips) = (self.storage().rows_read(), self.storage().round_trips());
-        let (mut measured, mut serialization) = (Vec::new(), Serialization::default());
+        let (mut profile, mut serialization) =
+            (Profile { plan, measured: Vec::new() }, Serialization::default());
         if options.analyze {
-            self.admit_plan(&plan)?;
-            let mut execution =
-                Execution::analyzed(Arc::clone(&plan), invocation.arguments(&plan)?);
-            serialization = self.discard_rows(&mut execution, &plan, options.serialize).await?;
-            measured = execution.into_measured();
+            serialization =
+                self.analyze(statement, invocation, &mut profile, options.serialize).await?;
+        } else {
+            self.end_statement().await?;
         }
-        self.end_statement().await?;
+        let Profile { plan, measured } = profile;
         let executed = self.environment.clock();
 
         let mut explanation = plan.explain(options.shown, self.environment, &measured);
@@ -190,6 +195,32 @@ impl Runner<'_> {
             _ => vec![Value::text(text)],
         });
         Ok(Outcome::Rows(Rows::listed(columns, rows.collect(), "EXPLAIN".into())))
+    }
+
+    /// Runs and ends the statement that has begun with the profile's plan, and notes its figures.
+    async fn analyze(
+        &mut self,
+        statement: &Statement,
+        invocation: Invocation<'_>,
+        profile: &mut Profile,
+        format: Option<Format>,
+    ) -> Result<Serialization> {
+        if let Statement::Ddl(ddl) = statement {
+            // DDL begins and plans by itself.
+            self.end_statement().await?;
+            let filled = OnceLock::new();
+            Box::pin(self.create_from_query(ddl, invocation, Some(&filled))).await?;
+            if let Some(own) = filled.into_inner() {
+                *profile = own;
+            }
+            return Ok(Serialization::default());
+        }
+        let plan = &profile.plan;
+        self.admit_plan(plan)?;
+        let mut execution = Execution::analyzed(Arc::clone(plan), invocation.arguments(plan)?);
+        let serialization = self.discard_rows(&mut execution, plan, format).await?;
+        profile.measured = execution.into_measured();
+        self.end_statement().await.map(|()| serialization)
     }
 
     /// Runs a statement to its end. With a format, converts the rows as if to send them.

@@ -8,6 +8,7 @@
 
 mod activity;
 mod constraints;
+mod create_as;
 mod current_row;
 mod cursor;
 mod explain;

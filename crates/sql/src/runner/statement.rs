@@ -2,9 +2,10 @@
 
 use std::borrow::Cow;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use quorate_sql_bind::Variables;
+use quorate_sql_ddl::Profile;
 use quorate_sql_exec::SequenceValues;
 use quorate_sql_functions::SettingScope;
 use quorate_sql_parser::Statement;
@@ -144,11 +145,14 @@ impl Runner<'_> {
             Statement::Utility(utility) => Box::pin(self.run_utility(utility, invocation)).await,
             Statement::Ddl(ddl @ Ddl::Lock(_)) => {
                 let were_modes_fixed = self.environment.settings.are_modes_fixed;
-                let outcome = Box::pin(self.run_ddl(ddl, invocation)).await;
+                let outcome = Box::pin(self.run_ddl(ddl, invocation, None)).await;
                 self.keep_modes_open(were_modes_fixed);
                 outcome
             }
-            Statement::Ddl(ddl) => Box::pin(self.run_ddl(ddl, invocation)).await,
+            Statement::Ddl(ddl @ Ddl::CreateTableAs(_)) => {
+                Box::pin(self.create_table_as(ddl, invocation)).await
+            }
+            Statement::Ddl(ddl) => Box::pin(self.run_ddl(ddl, invocation, None)).await,
         }
     }
 
@@ -159,7 +163,12 @@ impl Runner<'_> {
             || self.environment.block.as_ref().is_some_and(|block| block.statements > 1)
     }
 
-    async fn run_ddl(&mut self, ddl: &Ddl, invocation: Invocation<'_>) -> Result<Outcome> {
+    pub(super) async fn run_ddl(
+        &mut self,
+        ddl: &Ddl,
+        invocation: Invocation<'_>,
+        profile: Option<&OnceLock<Profile>>,
+    ) -> Result<Outcome> {
         if ddl.writes() {
             self.admit_write(ddl.command())?;
         }
@@ -170,8 +179,9 @@ impl Runner<'_> {
         if let Some(name) = new_stored_setting(ddl) {
             self.storage().require_level(FormatLevel::TWO, name).await?;
         }
-        let tag =
-            self.execute_ddl(checked.as_ref().unwrap_or(ddl), Some(invocation), &mut notices).await;
+        let tag = self
+            .execute_ddl(checked.as_ref().unwrap_or(ddl), Some(invocation), profile, &mut notices)
+            .await;
         notices.into_iter().for_each(|notice| self.environment.notify(notice));
         let tag = tag?;
         // A change in several steps ends with a commit, also in a pipeline.
@@ -186,6 +196,7 @@ impl Runner<'_> {
         &mut self,
         ddl: &Ddl,
         invocation: Option<Invocation<'_>>,
+        profile: Option<&OnceLock<Profile>>,
         notices: &mut Vec<Notice>,
     ) -> Result<String> {
         let types = invocation.iter().filter_map(|it| it.prepared).flat_map(|it| &it.parameters);
@@ -216,6 +227,7 @@ impl Runner<'_> {
             refuses_policies: values.refuses_policies,
             salt,
             notices,
+            profile,
             transaction: self.transaction.as_mut().expect("it was just prepared"),
             host: self.environment,
         };

@@ -51,7 +51,7 @@ impl Runner<'_> {
             truncate.fires_triggers = false;
         }
         self.storage().set_user(oids::FIRST_ROLE);
-        self.execute_ddl(ddl, None, &mut Vec::new()).await.map(drop)
+        self.execute_ddl(ddl, None, None, &mut Vec::new()).await.map(drop)
     }
 }
 

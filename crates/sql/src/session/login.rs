@@ -55,6 +55,11 @@ impl Session {
             let message = format!("role \"{}\" is not permitted to log in", login.user);
             return Err(SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message));
         };
+        if catalog.database_named(&login.database).is_some_and(|own| own.refuses_connections) {
+            let message =
+                format!("database \"{}\" is not currently accepting connections", login.database);
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
         let requested = std::mem::take(&mut login.settings);
         let mut session = Self::open_as(service, role, login).await?;
         let environment = &mut session.environment;

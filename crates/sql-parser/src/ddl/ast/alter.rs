@@ -60,7 +60,9 @@ pub enum Action {
     /// `ALTER column DROP EXPRESSION`.
     DropExpression(DropPart),
     /// `ALTER CONSTRAINT`.
-    SetDeferral(String, Option<Deferral>),
+    AlterConstraint(String, ConstraintChange),
+    /// An action that only tunes PostgreSQL.
+    Tune(crate::ddl::Tuning),
     /// `VALIDATE CONSTRAINT`.
     Validate(String),
     /// `SET (parameters)`.
@@ -75,6 +77,17 @@ pub enum Action {
     SetReplicaIdentity(ReplicaIdentity),
     /// ENABLE TRIGGER or DISABLE TRIGGER.
     SwitchTriggers(TriggerSwitch, TriggerChoice),
+}
+
+/// The attributes that ALTER CONSTRAINT mentions.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ConstraintChange {
+    /// DEFERRABLE and INITIALLY.
+    pub deferral: Option<Deferral>,
+    /// ENFORCED or NOT ENFORCED.
+    pub is_enforced: Option<bool>,
+    /// INHERIT or NO INHERIT.
+    pub inherits: Option<bool>,
 }
 
 /// `old TO new`.

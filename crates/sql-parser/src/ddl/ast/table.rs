@@ -39,6 +39,9 @@ pub enum Inclusion {
     Generated,
     Identity,
     Indexes,
+    Compression,
+    Statistics,
+    Storage,
 }
 
 /// What a commit does to a temporary table.
@@ -60,11 +63,20 @@ pub struct CreateTableAs {
     /// WITH.
     pub parameters: Vec<Parameter>,
     /// The source of its columns and rows.
-    pub query: Query,
+    pub query: TableQuery,
     /// False for WITH NO DATA.
     pub with_data: bool,
     /// ON COMMIT.
     pub on_commit: Option<OnCommit>,
+}
+
+/// What follows AS in CREATE TABLE.
+#[derive(Clone, Debug)]
+pub enum TableQuery {
+    /// A query.
+    Written(Box<Query>),
+    /// `EXECUTE name (arguments)`. The session replaces it with the prepared query.
+    Prepared(String, Vec<Expr>),
 }
 
 /// A new column, without its constraints.
@@ -78,6 +90,8 @@ pub struct ColumnDefinition {
     pub collation: Option<QualifiedName>,
     /// Where its values come from if INSERT gives none.
     pub source: Option<ValueSource>,
+    /// STORAGE and COMPRESSION.
+    pub tuning: Vec<crate::ddl::ColumnClause>,
 }
 
 /// The source of a column's values.
@@ -122,6 +136,10 @@ pub struct Constraint {
     pub is_valid: bool,
     /// NO INHERIT.
     pub no_inherit: bool,
+    /// NOT ENFORCED, which implies NOT VALID.
+    pub is_unenforced: bool,
+    /// SET NOT NULL, which also validates a present constraint.
+    pub validates_present: bool,
 }
 
 impl Constraint {
@@ -134,6 +152,8 @@ impl Constraint {
             deferral: Deferral::NotDeferrable,
             is_valid: true,
             no_inherit: false,
+            is_unenforced: false,
+            validates_present: false,
         }
     }
 }

@@ -58,8 +58,7 @@ pub(super) fn index_order(
         };
         let is_reversed = column.order.descending != key.order.descending;
         let direction = if is_reversed { Direction::Backward } else { Direction::Forward };
-        let has_no_nulls = position
-            .is_some_and(|position| table.columns[position].not_null.is_some())
+        let has_no_nulls = position.is_some_and(|position| table.columns[position].has_no_nulls())
             || tests_of(var).next().is_some();
         let nulls_agree =
             has_no_nulls || (column.order.nulls_first != key.order.nulls_first) == is_reversed;

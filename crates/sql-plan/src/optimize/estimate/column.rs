@@ -74,7 +74,7 @@ impl Column<'_> {
 
     pub(super) fn nulls(&self) -> f64 {
         match self.distribution {
-            _ if self.definition().is_some_and(|column| column.not_null.is_some()) => 0.0,
+            _ if self.definition().is_some_and(quorate_sql_schema::Column::has_no_nulls) => 0.0,
             Some(distribution) => {
                 let floor = self.absent();
                 distribution.null_fraction.clamp(floor, 1.0 - floor)

@@ -1,0 +1,207 @@
+//! Checks and stores the clauses that only tune PostgreSQL.
+
+use std::sync::Arc;
+
+use quorate_sql_parser::ddl::{ClusteredTable, ColumnClause, Tuning};
+use quorate_sql_schema::{
+    Column, ColumnStorage, ColumnTuning, Compression, KeySource, Privileges, Relation, Table,
+    TableLock, Wait, oids,
+};
+use quorate_sql_store::FormatLevel;
+use quorate_sql_types::{Notice, Result, SqlState};
+
+use crate::Context;
+use crate::context::wrong_kind;
+use crate::parameters::{Holder, changed_options};
+use crate::table::position_of;
+
+/// As in PostgreSQL.
+const STATISTICS_TARGET_MAX: i64 = 10_000;
+
+/// The lock that PostgreSQL takes.
+pub(crate) fn lock_mode(tuning: &Tuning) -> TableLock {
+    match tuning {
+        Tuning::Column(_, ColumnClause::SetOptions(_) | ColumnClause::ResetOptions(_))
+        | Tuning::KeyStatistics(..)
+        | Tuning::ClusterOn(_) => TableLock::ShareUpdateExclusive,
+        _ => TableLock::AccessExclusive,
+    }
+}
+
+impl Context<'_> {
+    pub(crate) async fn tune(&mut self, mut relation: Relation, tuning: &Tuning) -> Result<()> {
+        match (&mut relation, tuning) {
+            (Relation::Table(_), Tuning::DefaultLayout)
+            | (Relation::Table(_) | Relation::Index(..), Tuning::DefaultTablespace) => {
+                return Ok(());
+            }
+            (Relation::Table(table), Tuning::Column(name, clause)) => {
+                let position = position_of(table, name)?;
+                self.tune_column(&mut Arc::make_mut(table).columns[position], clause).await?;
+            }
+            (Relation::Table(table), Tuning::ClusterOn(name)) => {
+                self.transaction.require_level(FormatLevel::TWO, "CLUSTER").await?;
+                name.iter().try_for_each(|name| self.check_clusterable(table, name))?;
+                for index in &mut Arc::make_mut(table).indexes {
+                    index.is_clustered = Some(&index.name) == name.as_ref();
+                }
+            }
+            (Relation::Index(table, place), Tuning::KeyStatistics(number, target)) => {
+                let target = self.checked_target(*target).await?;
+                *key_target(Arc::make_mut(table), *place, *number)? = target;
+            }
+            (Relation::Table(_), Tuning::KeyStatistics(..)) => {
+                return Err(error!(
+                    FEATURE_NOT_SUPPORTED,
+                    "cannot refer to non-index column by number"
+                ));
+            }
+            (other, _) => return Err(wrong_kind(other, "table")),
+        }
+        self.put_relation(relation);
+        Ok(())
+    }
+
+    pub(crate) async fn tune_column(
+        &mut self,
+        column: &mut Column,
+        clause: &ColumnClause,
+    ) -> Result<()> {
+        self.transaction.require_level(FormatLevel::TWO, "a column's tuning clause").await?;
+        let mut tuning = column.tuning.take().unwrap_or_default();
+        match clause {
+            ColumnClause::Storage(word) => tuning.storage = storage(column, word)?,
+            ColumnClause::Compression(word) => tuning.compression = compression(column, word)?,
+            ColumnClause::SetOptions(new) => {
+                tuning.options = changed_options(Holder::Column, &tuning.options, &[], new)?;
+            }
+            ColumnClause::ResetOptions(names) => {
+                tuning.options = changed_options(Holder::Column, &tuning.options, names, &[])?;
+            }
+        }
+        column.tuning = (*tuning != ColumnTuning::default()).then_some(tuning);
+        Ok(())
+    }
+
+    /// The value of SET STATISTICS as descriptors have it.
+    pub(crate) async fn checked_target(&mut self, target: i64) -> Result<Option<u32>> {
+        if target < -1 {
+            return Err(error!(INVALID_PARAMETER_VALUE, "statistics target {target} is too low"));
+        }
+        if target > STATISTICS_TARGET_MAX {
+            let warning = format!("lowering statistics target to {STATISTICS_TARGET_MAX}");
+            self.notices.push(Notice::warning(SqlState::INVALID_PARAMETER_VALUE, warning));
+        }
+        self.transaction.require_level(FormatLevel::TWO, "SET STATISTICS").await?;
+        Ok(target.min(STATISTICS_TARGET_MAX).try_into().ok())
+    }
+
+    /// SET STATISTICS for a named column of an index.
+    pub(crate) async fn tune_key(
+        &mut self,
+        table: Arc<Table>,
+        place: usize,
+        column: &str,
+        target: i64,
+    ) -> Result<()> {
+        let index = &table.indexes[place];
+        let Some(key) = index.columns.iter().position(|key| key.name(&table) == column) else {
+            return Err(error!(
+                UNDEFINED_COLUMN,
+                "column \"{column}\" of relation \"{}\" does not exist", index.name
+            ));
+        };
+        self.tune(Relation::Index(table, place), &Tuning::KeyStatistics(key + 1, target)).await
+    }
+
+    /// Rows stay in the order of their primary key, so this only marks the index.
+    pub(crate) async fn cluster(&mut self, named: Option<&ClusteredTable>) -> Result<()> {
+        let Some(ClusteredTable { table, index }) = named else { return Ok(()) };
+        let (mode, needed) = (TableLock::ShareUpdateExclusive, Some(Privileges::MAINTAIN));
+        let table = match self.open_with(table, mode, Wait::Block, needed).await? {
+            Relation::Table(table) => table,
+            other => return Err(wrong_kind(&other, "table or materialized view")),
+        };
+        match index {
+            Some(_) => self.tune(Relation::Table(table), &Tuning::ClusterOn(index.clone())).await,
+            None if table.indexes.iter().any(|index| index.is_clustered) => Ok(()),
+            None => Err(error!(
+                UNDEFINED_OBJECT,
+                "there is no previously clustered index for table \"{}\"", table.name
+            )),
+        }
+    }
+
+    fn check_clusterable(&self, table: &Table, name: &str) -> Result<()> {
+        let Some(index) = table.indexes.iter().find(|index| index.name == name) else {
+            let subject = format!("for table \"{}\"", table.name);
+            return Err(match self.catalog().relation_named(table.schema, name) {
+                Some(_) => error!(WRONG_OBJECT_TYPE, "\"{name}\" is not an index {subject}"),
+                None => error!(UNDEFINED_OBJECT, "index \"{name}\" {subject} does not exist"),
+            });
+        };
+        let kind = match index.declared_method().name() {
+            _ if index.predicate.is_some() => "partial",
+            _ if !index.is_ready() => "invalid",
+            "btree" | "gist" => return Ok(()),
+            unordered => unordered,
+        };
+        Err(error!(FEATURE_NOT_SUPPORTED, "cannot cluster on {kind} index \"{name}\""))
+    }
+
+    /// Every commit is durable already.
+    pub(crate) fn checkpoint(&self) -> Result<()> {
+        if self.acts_as(oids::CHECKPOINT) {
+            return Ok(());
+        }
+        Err(error!(INSUFFICIENT_PRIVILEGE, "permission denied to execute CHECKPOINT command")
+            .with_detail("It needs the privileges of the role \"pg_checkpoint\"."))
+    }
+}
+
+/// `number` counts the columns of the index from 1.
+fn key_target(table: &mut Table, place: usize, number: usize) -> Result<&mut Option<u32>> {
+    let index = &mut table.indexes[place];
+    let subject = format!("column number {number} of relation \"{}\"", index.name);
+    if number > index.columns.len() + index.included.len() {
+        return Err(error!(UNDEFINED_COLUMN, "{subject} does not exist"));
+    }
+    match index.columns.get_mut(number - 1).map(|key| &mut key.source) {
+        Some(KeySource::Expression(expression)) => Ok(&mut expression.statistics_target),
+        _ => Err(error!(
+            FEATURE_NOT_SUPPORTED,
+            "cannot alter statistics on non-expression {subject}"
+        )
+        .with_hint("Alter the statistics of the table's column instead.")),
+    }
+}
+
+fn storage(Column { ty, .. }: &Column, word: &str) -> Result<Option<ColumnStorage>> {
+    let storage = match &*word.to_ascii_lowercase() {
+        "default" => return Ok(None),
+        "plain" => ColumnStorage::Plain,
+        "external" => ColumnStorage::External,
+        "extended" => ColumnStorage::Extended,
+        "main" => ColumnStorage::Main,
+        _ => return Err(error!(INVALID_PARAMETER_VALUE, "invalid storage type \"{word}\"")),
+    };
+    if storage != ColumnStorage::Plain && ty.length() > 0 {
+        return Err(error!(
+            FEATURE_NOT_SUPPORTED,
+            "column data type {ty} can only have storage PLAIN"
+        ));
+    }
+    Ok(Some(storage))
+}
+
+fn compression(Column { ty, .. }: &Column, word: &str) -> Result<Option<Compression>> {
+    match word {
+        "default" => Ok(None),
+        _ if ty.length() > 0 => {
+            Err(error!(FEATURE_NOT_SUPPORTED, "column data type {ty} does not support compression"))
+        }
+        "pglz" => Ok(Some(Compression::Pglz)),
+        "lz4" => Ok(Some(Compression::Lz4)),
+        _ => Err(error!(INVALID_PARAMETER_VALUE, "invalid compression method \"{word}\"")),
+    }
+}

@@ -1,0 +1,137 @@
+//! What only tunes PostgreSQL. The catalog keeps it for dumps, and nothing else reads it.
+
+use std::sync::Arc;
+
+use quorate_sql_types::Oid;
+
+use crate::{Catalog, ColumnId, Object, SearchPath, StoredSql, Table};
+
+/// The beginnings of the storage parameters that format level 1 refuses.
+const OPTIONS_SINCE_LEVEL_2: [&str; 6] = [
+    Table::TOAST_PREFIX,
+    "autovacuum_freeze",
+    "autovacuum_multixact",
+    "user_catalog_table",
+    "vacuum_index_cleanup",
+    "vacuum_max_eager",
+];
+
+/// The tuning clauses of a column.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ColumnTuning {
+    /// `None` for the default of its type.
+    pub storage: Option<ColumnStorage>,
+    /// `None` for the server's default.
+    pub compression: Option<Compression>,
+    /// Such as `n_distinct=-1`.
+    pub options: Vec<String>,
+}
+
+/// The word after STORAGE. Each has its letter of `pg_attribute.attstorage`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+#[expect(missing_docs, reason = "each has the name of its keyword")]
+pub enum ColumnStorage {
+    Plain = b'p',
+    External = b'e',
+    Extended = b'x',
+    Main = b'm',
+}
+
+/// The word after COMPRESSION. Each has its letter of `pg_attribute.attcompression`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+#[expect(missing_docs, reason = "each has the name of its keyword")]
+pub enum Compression {
+    Pglz = b'p',
+    Lz4 = b'l',
+}
+
+/// The result of CREATE STATISTICS. The planner's samples have whole rows, so it needs none.
+#[derive(Clone, Debug)]
+pub struct StatisticsObject {
+    /// Its OID.
+    pub oid: Oid,
+    /// Its schema, which can differ from the table's.
+    pub schema: Oid,
+    /// Its name.
+    pub name: String,
+    /// The role that owns it.
+    pub owner: Oid,
+    /// The table that it describes.
+    pub table: Oid,
+    /// Ascending.
+    pub columns: Vec<ColumnId>,
+    /// In the order of the statement.
+    pub expressions: Vec<StoredSql>,
+    /// Names from [`KINDS`](Self::KINDS), in that order. Empty for a single expression.
+    pub kinds: Vec<String>,
+    /// The value of SET STATISTICS.
+    pub target: Option<u32>,
+}
+
+impl StatisticsObject {
+    /// The kinds, with their letters of `pg_statistic_ext.stxkind`.
+    pub const KINDS: [(&str, u8); 3] = [("ndistinct", b'd'), ("dependencies", b'f'), ("mcv", b'm')];
+
+    fn of(object: &Object) -> Option<&Arc<Self>> {
+        if let Object::StatisticsObject(statistics) = object { Some(statistics) } else { None }
+    }
+}
+
+impl Table {
+    /// Begins the storage parameters of PostgreSQL's side table for large values.
+    pub const TOAST_PREFIX: &str = "toast.";
+
+    /// Those parameters, without the prefix.
+    pub fn toast_options(&self) -> impl Iterator<Item = &str> {
+        self.options.iter().filter_map(|option| option.strip_prefix(Self::TOAST_PREFIX))
+    }
+
+    /// Tools read those parameters from a separate row of `pg_class`. Storages and OIDs share one
+    /// counter, so no object has this number.
+    pub fn toast_oid(&self) -> Option<Oid> {
+        self.toast_options().next().map(|_| self.storage.0)
+    }
+
+    /// The name in that row.
+    pub fn toast_name(&self) -> String {
+        format!("pg_toast_{}", self.oid)
+    }
+
+    pub(crate) fn has_option_since_level_2(&self) -> bool {
+        let is_new =
+            |option: &String| OPTIONS_SINCE_LEVEL_2.iter().any(|new| option.starts_with(new));
+        self.options.iter().any(is_new)
+    }
+}
+
+impl Catalog {
+    /// The statistics objects of all databases.
+    pub fn statistics_objects(&self) -> impl Iterator<Item = &Arc<StatisticsObject>> {
+        self.members().filter_map(StatisticsObject::of)
+    }
+
+    /// A statistics object by its OID.
+    pub fn statistics_object(&self, oid: Oid) -> Option<&Arc<StatisticsObject>> {
+        StatisticsObject::of(self.member(oid)?)
+    }
+
+    /// The statistics objects of a table.
+    pub fn statistics_objects_on(&self, table: Oid) -> Vec<Arc<StatisticsObject>> {
+        let users = self.user_oids(table).filter_map(|oid| self.statistics_object(oid));
+        users.filter(|statistics| statistics.table == table).cloned().collect()
+    }
+
+    /// A statistics object by its name within a schema.
+    pub fn statistics_named(&self, schema: Oid, name: &str) -> Option<Oid> {
+        let found = self.statistics_objects().find(|own| own.schema == schema && own.name == name);
+        found.map(|statistics| statistics.oid)
+    }
+
+    /// The first statistics object with this name in the path. Temporary ones need their schema.
+    pub fn search_statistics(&self, path: &SearchPath, name: &str) -> Option<Oid> {
+        let mut lasting = path.searched().filter(|schema| Some(*schema) != path.temporary);
+        lasting.find_map(|schema| self.statistics_named(schema, name))
+    }
+}
