@@ -180,6 +180,12 @@ impl Binder<'_> {
         }
     }
 
+    pub(crate) fn bit_string(&mut self, text: &str, position: u32) -> Result<Expr> {
+        self.note_new_syntax();
+        let value = self.literal(text, Type::BIT, Typmod::NONE).map_err(at(position))?;
+        self.constant(value, Type::BIT)
+    }
+
     /// Like `convert`, and enforces a length or precision.
     pub(crate) fn convert_to_fit(
         &mut self,
@@ -192,6 +198,11 @@ impl Binder<'_> {
         if expr.ty == Type::UNKNOWN && ty == Type::INTERVAL {
             expr.typmod = typmod;
         }
+        // Only a length completes the cast from an integer to `bit`.
+        let is_one_bit = matches!(ty, Type::BIT | Type::BIT_ARRAY)
+            && typmod == Typmod::NONE
+            && expr.ty.leaf().is_integer();
+        let typmod = if is_one_bit { Typmod(1) } else { typmod };
         Ok(fit(self.convert(expr, ty, context, refusal)?, typmod, context))
     }
 

@@ -54,6 +54,7 @@ impl Binder<'_> {
             }
             ExprKind::Number(text) => self.constant(Numeric::parse(text)?.into(), Type::NUMERIC),
             ExprKind::String(text) => self.constant(Value::text(text), Type::UNKNOWN),
+            ExprKind::BitString(text) => self.bit_string(text, position),
             ExprKind::Parameter(number) => self.parameter(*number),
             ExprKind::Default => {
                 Err(error!(SYNTAX_ERROR, 0, "DEFAULT is not allowed in this context"))
@@ -112,7 +113,7 @@ impl Binder<'_> {
         }
     }
 
-    fn constant(&mut self, value: Value, ty: Type) -> Result<Expr> {
+    pub(crate) fn constant(&mut self, value: Value, ty: Type) -> Result<Expr> {
         self.spend(value.memory_size() / size_of::<Expr>())?;
         Ok(Expr::constant(value, ty))
     }

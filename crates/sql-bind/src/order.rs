@@ -60,7 +60,11 @@ pub(crate) fn referenced_column(
             INVALID_COLUMN_REFERENCE,
             position, "{clause} position {number} is not in select list"
         )),
-        ExprKind::Null | ExprKind::Bool(_) | ExprKind::Number(_) | ExprKind::String(_) => {
+        ExprKind::Null
+        | ExprKind::Bool(_)
+        | ExprKind::Number(_)
+        | ExprKind::String(_)
+        | ExprKind::BitString(_) => {
             Err(error!(SYNTAX_ERROR, position, "non-integer constant in {clause}"))
         }
         // Two volatile subqueries differ once they are bound, even if they have the same text.

@@ -42,6 +42,7 @@ impl<'a> Call<'a> {
             Value::Uuid(bytes) => bytes,
             Value::Text(text) | Value::Bpchar(text) => text.as_bytes()
         }
+        bits -> &'a str { Value::Bits(bits) => bits.digits() }
         date -> Date { Value::Date(date) => *date }
         time -> Time { Value::Time(time) => *time }
         timetz -> TimeTz { Value::TimeTz(time) => *time }

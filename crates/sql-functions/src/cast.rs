@@ -3,7 +3,7 @@
 use quorate_sql_types::datetime::DAY;
 use quorate_sql_types::work;
 use quorate_sql_types::{
-    Array, CastContext, Category, FormatContext, Interval, Numeric, Oid, Result,
+    Array, Bits, CastContext, Category, FormatContext, Interval, Numeric, Oid, Result,
 };
 use quorate_sql_types::{SqlError, SqlState, Time, TimeTz, Timestamp, Type, Typmod, Value, text};
 use serde::{Deserialize, Serialize};
@@ -242,6 +242,7 @@ impl Cast {
             }
             (Value::Jsonb(document), _) => crate::json::cast_scalar(document.root(), target),
             (Value::Inet(inet), _) => Ok(inet.network().into()),
+            (Value::Bits(bits), _) => crate::scalar::bits::cast(bits, target),
             (Value::Int(number), _) => self.convert_integer(*number),
             (Value::Float4(number), _) => self.convert_float((*number).into()),
             (Value::Float8(number), _) => self.convert_float(*number),
@@ -283,6 +284,7 @@ impl Cast {
             Type::NUMERIC => Numeric::from(number).into(),
             Type::FLOAT4 => (number as f32).into(),
             Type::FLOAT8 => (number as f64).into(),
+            Type::BIT => Bits::of_integer(number),
             Type::BOOL => (number != 0).into(),
             Type::BYTEA if self.source.is_integer() => {
                 number.to_be_bytes()[8 - self.source.length() as usize..].into()

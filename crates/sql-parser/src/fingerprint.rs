@@ -42,7 +42,7 @@ pub fn without_constants(text: &str) -> String {
 }
 
 fn is_value(token: &Token<'_>) -> bool {
-    matches!(token.kind, Kind::String | Kind::Number | Kind::Parameter)
+    matches!(token.kind, Kind::String | Kind::BitString | Kind::Number | Kind::Parameter)
 }
 
 /// Leaves out the further values of IN and ARRAY, and the further rows of VALUES.

@@ -12,7 +12,7 @@ pub(crate) enum Kind {
     Word,
     QuotedIdentifier,
     String,
-    /// No rule accepts it, but a body in PL/pgSQL can contain it until it runs.
+    /// `B'01'` or `X'1F'`. The token's text begins with that letter.
     BitString,
     Number,
     /// `$1`. The token's text is the number.
@@ -184,8 +184,9 @@ impl<'a> Lexer<'a> {
                 (Kind::Word, "nchar".into())
             }
             (b'b' | b'x', b'\'') => {
+                let letter = char::from(self.byte(0));
                 self.at += 1;
-                (Kind::BitString, self.string(Backslash::Literal)?)
+                (Kind::BitString, format!("{letter}{}", self.string(Backslash::Literal)?).into())
             }
             (b'u', b'&') if matches!(self.byte(2), b'\'' | b'"') => self.unicode()?,
             (b'$', b'0'..=b'9') => {

@@ -261,7 +261,6 @@ impl<'a> Tokens<'a> {
     pub fn syntax_error(&self) -> SqlError {
         let token = self.token(0);
         match &self.source[token.start as usize..token.end as usize] {
-            _ if token.kind == Kind::BitString => self.unsupported("a bit string constant"),
             "" => self.error("syntax error at end of input"),
             near => self.error(format!("syntax error at or near \"{near}\"")),
         }

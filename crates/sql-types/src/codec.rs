@@ -9,7 +9,7 @@
 //! 0x10..=0x17  one varint: integer, oid, "char", date, time, timestamp, timestamptz, pg_lsn
 //! 0x20..=0x21  two varints: numeric (scale, units), timetz (time, offset)
 //! 0x28         three varints: interval (months, days, microseconds)
-//! 0x29..=0x3E  a length, and so many bytes:
+//! 0x29..=0x3F  a length, and so many bytes:
 //!                tsvector (see `search/vector.rs`), tsquery (its binary form)
 //!                ltree (its text), lquery (0, its text), ltxtquery (1, its text)
 //!                string with a sort key (value, key), which no row holds
@@ -21,6 +21,7 @@
 //!                array (number of dimensions, lower bound and length of each, elements)
 //!                record (OID and value of each field), and record with names (OID, value, name)
 //!                value of a row type (zero, its OID, then as a record)
+//!                bit string (8 * its kind + the unused bits of the last byte, the packed bits)
 //! 0x40..=0x7F  text of 0 to 63 bytes
 //! 0x80..=0xFF  integer from 0 to 127
 //! ```
@@ -75,6 +76,7 @@ pub(crate) const JSONB: u8 = 0x3B;
 pub(crate) const JSONPATH: u8 = 0x3C;
 pub(crate) const INET: u8 = 0x3D;
 pub(crate) const ENUM: u8 = 0x3E;
+pub(crate) const BITS: u8 = 0x3F;
 pub(crate) const SHORT_TEXT: u8 = 0x40;
 pub(crate) const SMALL_INT: u8 = 0x80;
 
@@ -139,7 +141,7 @@ pub fn skip(input: &mut &[u8]) -> Result<()> {
         INT..=LSN => (1, 0),
         NUMERIC | TIMETZ => (2, 0),
         INTERVAL => (3, 0),
-        LTREE..=ENUM => (0, take_varint(input)? as usize),
+        LTREE..=BITS => (0, take_varint(input)? as usize),
         tag @ SHORT_TEXT..SMALL_INT => (0, usize::from(tag - SHORT_TEXT)),
         _ => return Err(damaged()),
     };

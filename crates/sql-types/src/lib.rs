@@ -30,6 +30,7 @@ mod volatility;
 pub mod work;
 
 pub use array::{ARRAY_DIMENSIONS_MAX, ARRAY_ELEMENTS_MAX, Array, Dimension, SliceBounds};
+pub use base::bits::Bits;
 pub use base::collated::Collated;
 pub use base::enums::{EnumLabel, EnumValue, labels_of};
 pub use base::record::Record;

@@ -72,6 +72,8 @@ pub enum Category {
     Timespan = b'T',
     /// Types without relatives, such as `uuid`.
     User = b'U',
+    /// `bit` and `bit varying`.
+    BitString = b'V',
     /// A literal whose type is not known yet.
     Unknown = b'X',
     /// Types that are meant for the catalog.
@@ -202,6 +204,8 @@ types! {
     TIMESTAMPTZ = 1184, "timestamptz", "timestamp with time zone", 8, DateTime, temporal::TimestampTzOps, TIMESTAMPTZ_ARRAY = 1185;
     INTERVAL = 1186, "interval", "interval", 16, Timespan, temporal::IntervalOps, INTERVAL_ARRAY = 1187;
     TIMETZ = 1266, "timetz", "time with time zone", 12, DateTime, temporal::TimeTzOps, TIMETZ_ARRAY = 1270;
+    BIT = 1560, "bit", "bit", -1, BitString, bits::BitsOps, BIT_ARRAY = 1561;
+    VARBIT = 1562, "varbit", "bit varying", -1, BitString, bits::BitsOps, VARBIT_ARRAY = 1563;
     NUMERIC = 1700, "numeric", "numeric", -1, Numeric, numeric::NumericOps, NUMERIC_ARRAY = 1231;
     REFCURSOR = 1790, "refcursor", "refcursor", -1, User, string::TextOps, REFCURSOR_ARRAY = 2201;
     REGPROCEDURE = 2202, "regprocedure", "regprocedure", 4, Numeric, oid::OidOps, REGPROCEDURE_ARRAY = 2207;
@@ -239,13 +243,13 @@ types! {
 
 /// PostgreSQL's other types. Naming one is a missing feature, not a user's mistake.
 const UNSUPPORTED: &str = "\
-    any anycompatiblemultirange anycompatiblerange anymultirange anyrange bit box cid circle \
+    any anycompatiblemultirange anycompatiblerange anymultirange anyrange box cid circle \
     cstring datemultirange daterange event_trigger fdw_handler gtsvector index_am_handler \
     int4multirange int4range int8multirange int8range internal language_handler line lseg \
     macaddr macaddr8 money nummultirange numrange path pg_brin_bloom_summary \
     pg_brin_minmax_multi_summary pg_ddl_command pg_dependencies pg_mcv_list pg_ndistinct \
     pg_snapshot point polygon table_am_handler tsm_handler tsmultirange \
-    tsrange tstzmultirange tstzrange txid_snapshot varbit xml";
+    tsrange tstzmultirange tstzrange txid_snapshot xml";
 
 impl Type {
     /// Whether each call of a routine decides what it stands for.
@@ -266,6 +270,7 @@ impl Type {
     pub fn is_since_level_2(self) -> bool {
         matches!(self.leaf(), Self::REFCURSOR | Self::TRIGGER | Self::TID)
             || matches!(self.leaf(), Self::TSVECTOR | Self::TSQUERY)
+            || self.leaf().category() == Category::BitString
             || self.is_polymorphic() && self != Self::ANYARRAY
     }
 

@@ -47,6 +47,7 @@ impl IntervalField {
 /// Lengths and the precision of `numeric` are stored with this added.
 const HEADER: i32 = 4;
 const LENGTH_MAX: i32 = 10 << 20;
+const BITS_MAX: i32 = 8 * LENGTH_MAX;
 const ALL_FIELDS: i32 = 0x7FFF;
 const NO_PRECISION: i32 = 0xFFFF;
 const SECOND_DIGITS_MAX: i32 = 6;
@@ -72,6 +73,10 @@ impl Typmod {
                 1..=LENGTH_MAX => Ok(Self(length + HEADER)),
                 _ => invalid(format!("length for type {name} cannot exceed {LENGTH_MAX}")),
             },
+            (Type::BIT | Type::VARBIT, &[length @ 1..=BITS_MAX]) => Ok(Self(length)),
+            (Type::BIT | Type::VARBIT, _) => {
+                invalid(format!("length for type {name} must be from 1 to {BITS_MAX}"))
+            }
             (Type::NUMERIC, &[precision]) => Self::new(ty, &[precision, 0]),
             (Type::NUMERIC, &[precision, scale]) => match (precision, scale) {
                 (1..=1000, -1000..=1000) => Ok(Self((precision << 16 | scale & 0x7FF) + HEADER)),
@@ -118,7 +123,7 @@ impl Typmod {
                 self.0 == SECOND_DIGITS_MAX || (0..=self.0).contains(&other.0)
             }
             _ if other == Self::NONE => false,
-            Type::VARCHAR => other < self,
+            Type::VARCHAR | Type::VARBIT => other < self,
             Type::NUMERIC => {
                 other < self && other.precision_and_scale().1 == self.precision_and_scale().1
             }
@@ -139,6 +144,7 @@ impl Typmod {
             Value::Text(_) | Value::Bpchar(_) if self.0 > HEADER => {
                 self.fit_text(value, context)?
             }
+            Value::Bits(bits) => bits.fit(self.0 as usize, context)?,
             Value::Numeric(number) => self.fit_numeric(&number)?.into(),
             Value::Time(time) => Time(round(time.0)?).into(),
             Value::TimeTz(time) => TimeTz { time: Time(round(time.time.0)?), ..time }.into(),
@@ -212,9 +218,11 @@ impl Typmod {
             return self.format(element) + "[]";
         }
         match ty {
-            // `character` alone would mean a length of 1.
+            // `character` or `bit` alone would mean a length of 1.
             Type::BPCHAR if self.0 < 0 => ty.name().into(),
+            Type::BIT if self.0 < 0 => "\"bit\"".into(),
             _ if self.0 < 0 => ty.to_string(),
+            Type::BIT | Type::VARBIT => format!("{ty}({})", self.0),
             Type::BPCHAR | Type::VARCHAR if self.0 > HEADER => format!("{ty}({})", self.0 - HEADER),
             Type::NUMERIC if self.0 >= HEADER => {
                 let (precision, scale) = self.precision_and_scale();

@@ -230,6 +230,8 @@ variants! {
     Ltree(Arc<str>) = base::ltree::PathOps, [LTREE];
     /// `lquery` and `ltxtquery`. SQL cannot compare them.
     LtreeQuery(Arc<crate::ltree::Query>) = base::ltree::QueryOps, [LTREE_QUERY];
+    /// `bit` and `bit varying`.
+    Bits(crate::Bits) = base::bits::BitsOps, [BITS];
     /// `pg_lsn`.
     Lsn(u64) = base::lsn::LsnOps, [LSN];
     /// A value of any enum.

@@ -424,6 +424,7 @@ fn conversion(from: Type, to: Type) -> Conversion {
         _ if from.extension().or(to.extension()).is_some() && is_string(from) && is_string(to) => {
             false
         }
+        (Type::BIT, Type::VARBIT) | (Type::VARBIT, Type::BIT) => false,
         (Type::JSON, _) | (_, Type::JSON) | (Type::CIDR, Type::INET) => false,
         _ if from.is_array() || is_number(from) && is_number(to) => false,
         (Type::BOOL | Type::CHAR | Type::INET | Type::CIDR, _)

@@ -181,6 +181,9 @@ impl Sizes {
                 Self { characters: stated, bytes: Some(bytes), ..none }
             }
             Type::INT2 | Type::INT4 | Type::INT8 => binary(8 * i32::from(ty.length()), Some(0)),
+            Type::BIT | Type::VARBIT => {
+                Self { characters: (typmod >= 0).then_some(typmod), ..none }
+            }
             Type::FLOAT4 => binary(f32::MANTISSA_DIGITS.cast_signed(), None),
             Type::FLOAT8 => binary(f64::MANTISSA_DIGITS.cast_signed(), None),
             Type::NUMERIC => Self {

@@ -14,6 +14,7 @@ use crate::CollationUse;
 use crate::comparison::checked_order;
 use crate::json::build;
 use crate::registry::{Definition, Role, aggregate};
+use crate::scalar::bits::Bitwise;
 use crate::scalar::{float, interval, transcendental};
 use hypothetical::{Measure, Standing};
 use regression::Statistic;
@@ -61,6 +62,9 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     aggregate("bit_and(integer)", Kind::BitAnd),
     aggregate("bit_or(integer)", Kind::BitOr),
     aggregate("bit_xor(integer)", Kind::BitXor),
+    aggregate("bit_and(bit)", Kind::BitAnd).since_level(2),
+    aggregate("bit_or(bit)", Kind::BitOr).since_level(2),
+    aggregate("bit_xor(bit)", Kind::BitXor).since_level(2),
     aggregate("var_pop", Kind::Variance(Population::Whole)),
     aggregate("var_samp, variance", Kind::Variance(Population::Sample)),
     aggregate("stddev_pop", Kind::Deviation(Population::Whole)),
@@ -338,6 +342,15 @@ fn fold(kind: Kind, result: Type, folded: &mut Value, next: &Value) -> Result<()
         (Kind::BitAnd, Value::Int(a), Value::Int(b)) => (a & b).into(),
         (Kind::BitOr, Value::Int(a), Value::Int(b)) => (a | b).into(),
         (Kind::BitXor, Value::Int(a), Value::Int(b)) => (a ^ b).into(),
+        (Kind::BitAnd, Value::Bits(a), Value::Bits(b)) => {
+            Bitwise::And.apply(a.digits(), b.digits())?
+        }
+        (Kind::BitOr, Value::Bits(a), Value::Bits(b)) => {
+            Bitwise::Or.apply(a.digits(), b.digits())?
+        }
+        (Kind::BitXor, Value::Bits(a), Value::Bits(b)) => {
+            Bitwise::Xor.apply(a.digits(), b.digits())?
+        }
         // A sum of integers becomes a `numeric` only when it must.
         (_, Value::Int(a), Value::Int(b)) if a.checked_add(*b).is_some() => (a + b).into(),
         _ if result == Type::INT8 => return Err(SqlError::out_of_range(result)),

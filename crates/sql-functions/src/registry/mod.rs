@@ -35,6 +35,7 @@ const BUILT_IN: &[&[Definition]] = &[
     json::DEFINITIONS,
     scalar::DEFINITIONS,
     scalar::array::DEFINITIONS,
+    scalar::bits::DEFINITIONS,
     scalar::bytes::DEFINITIONS,
     scalar::enums::DEFINITIONS,
     scalar::extract::DEFINITIONS,

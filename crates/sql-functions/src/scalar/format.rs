@@ -33,6 +33,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         send,
     )
     .since_level(2),
+    scalar("bit_send, varbit_send", send).since_level(2),
     scalar("pg_column_size", column_size).since_level(2),
     scalar("||(text, text|anynonarray); ||(anynonarray, text)", concatenate).casts_to_text(),
 ];

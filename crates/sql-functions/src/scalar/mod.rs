@@ -3,6 +3,7 @@
 //! Each module begins with its table of definitions, which the registry lists.
 
 pub(crate) mod array;
+pub(crate) mod bits;
 pub(crate) mod bytes;
 mod degrees;
 pub(crate) mod enums;

@@ -33,6 +33,8 @@ pub enum ExprKind {
     Integer(i64),
     /// Any other numeric constant.
     Number(String),
+    /// A bit string constant, whose text begins with its letter.
+    BitString(String),
     /// A string constant, whose context decides its type.
     String(String),
     /// `$1`, counted from 1.

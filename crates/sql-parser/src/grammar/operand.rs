@@ -17,6 +17,7 @@ impl Tokens<'_> {
                 let number = parse_integer(text).map(ExprKind::Integer);
                 self.consumed(number.unwrap_or_else(|| ExprKind::Number(text.to_string())))
             }
+            Kind::BitString => self.consumed(ExprKind::BitString(text.to_string())),
             Kind::String => ExprKind::String(self.string()?),
             Kind::Parameter => {
                 let number = text.parse().map_err(|_| self.error("parameter number too large"))?;

@@ -16,7 +16,7 @@ impl Tokens<'_> {
     pub fn type_name(&mut self) -> Result<TypeName> {
         let mut ty = if let Some(mut ty) = self.keyword_type()? {
             match (ty.name.name.as_str(), ty.modifiers.is_empty()) {
-                ("bpchar", true) => ty.modifiers.push(1),
+                ("bpchar" | "bit", true) => ty.modifiers.push(1),
                 ("interval", true) => ty.modifiers = self.interval_fields()?,
                 _ => {}
             }

@@ -6,6 +6,7 @@
 
 pub(crate) mod array;
 mod array_text;
+pub(crate) mod bits;
 pub(crate) mod boolean;
 pub(crate) mod bytea;
 pub(crate) mod collated;

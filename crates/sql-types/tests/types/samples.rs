@@ -31,6 +31,8 @@ pub(crate) const SAMPLES: &[(Type, &str)] = &[
     (Type::LTREE, "<a<a.b<a-b"),
     (Type::TSVECTOR, "<a<b<a:2A<a:2~a:2,2<a b<é:1,300B"),
     (Type::TSQUERY, "<a~a:*B<é<!a<a|b<a&b"),
+    (Type::BIT, "0<00<00000000<000000000<000000001<01<1<10<xFF<xFF0"),
+    (Type::VARBIT, "b<0<00<01<1<10<11111111<111111110"),
     (Type::PG_LSN, "0/0<0/FFFFFFFF<1/0<ffffffff/1"),
     (Type::INET, "0.0.0.0/0<10.0.0.2/8<10.0/9<10.0.0.1~10.0.0.1/32<::<::1.2.3.4<ffff::1/64"),
     (Type::CIDR, "10~0x0a<10.0<192.168<::/0"),
