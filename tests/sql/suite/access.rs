@@ -57,7 +57,10 @@ async fn a_password_counts_on_every_node_from_its_commit() {
         CREATE USER former PASSWORD 'x' VALID UNTIL '2001-01-01'; \
         CREATE USER limited PASSWORD 'x' CONNECTION LIMIT 0; CREATE USER barred PASSWORD 'x'; \
         REVOKE CONNECT ON DATABASE postgres FROM PUBLIC; GRANT CONNECT ON DATABASE postgres TO app";
-    rows(&mut open(&cluster, 0, "postgres:first", "").await.unwrap(), users).await;
+    let admin = &mut open(&cluster, 0, "postgres:first", "").await.unwrap();
+    rows(admin, users).await;
+    rows(admin, "CREATE DATABASE closed ALLOW_CONNECTIONS false").await;
+    rows(admin, "CREATE DATABASE crowded CONNECTION LIMIT 0").await;
     for (login, query, expected) in [
         ("postgres:first", "", "28P01"),
         ("postgres:second", "", "ok"),
@@ -69,6 +72,9 @@ async fn a_password_counts_on_every_node_from_its_commit() {
         ("former:x", "", "28P01"),
         ("limited:x", "", "53300"),
         ("barred:x", "", "42501"),
+        ("barred:x", "dbname=crowded", "53300"),
+        ("postgres:second", "dbname=crowded", "ok"),
+        ("postgres:second", "dbname=closed", "55000"),
         ("app:gr\u{fc}n", "options=-crole=postgres", "42501"),
         ("app:gr\u{fc}n", "options=-csession_authorization=postgres", "42501"),
         ("postgres:second", "dbname=none", "3D000"),

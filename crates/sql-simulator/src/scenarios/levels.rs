@@ -62,6 +62,12 @@ fn level_1_runs_new_functions_but_stores_none() {
             "ALTER TABLE t ADD CHECK (asinh(x) > 0)",
             "ALTER TABLE t ADD salt text DEFAULT gen_salt('bf')",
             "CREATE EXTENSION unaccent",
+            "ALTER TABLE t ADD flags bit(3)",
+            "ALTER TABLE t ADD CHECK (B'1'::int = x)",
+            "ALTER TABLE t ADD CHECK (x > 0) NOT ENFORCED",
+            "ALTER TABLE t SET (toast.autovacuum_enabled = off)",
+            "CREATE STATISTICS ON (x + 1) FROM t",
+            "GRANT SELECT ON t TO pg_checkpoint",
         ] {
             let error = scene.error('a', statement);
             assert_eq!(error.code, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "{statement}");

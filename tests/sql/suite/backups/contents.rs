@@ -21,7 +21,7 @@ const MORE: &str = "ALTER ROLE shop_app IN DATABASE shop SET work_mem = '5MB';
 const CHANGES: &str = "UPDATE jobs SET id = DEFAULT; DELETE FROM order_lines WHERE line = 2;
     TRUNCATE coupons; UPDATE \"order\" SET state = 'paid' WHERE id < 9; DROP TABLE settings";
 /// Queries whose results name objects, and have no OID.
-const DEFINITIONS: [&str; 17] = [
+const DEFINITIONS: [&str; 18] = [
     "SELECT oid::regprocedure, proowner::regrole, proacl, obj_description(oid, 'pg_proc'),
         CASE WHEN prokind <> 'a' THEN pg_get_functiondef(oid) END FROM pg_proc WHERE oid >= 16384",
     "SELECT pg_get_triggerdef(oid), tgenabled, obj_description(oid, 'pg_trigger') FROM pg_trigger WHERE NOT tgisinternal",
@@ -43,6 +43,7 @@ const DEFINITIONS: [&str; 17] = [
     "SELECT pg_get_serial_sequence('customers', 'id'), pg_get_serial_sequence('tags', 'id')",
     "SELECT setrole::regrole, setconfig FROM pg_db_role_setting
         JOIN pg_database d ON d.oid = setdatabase WHERE datname = current_database()",
+    "SELECT pg_get_statisticsobjdef(oid), stxstattarget FROM pg_statistic_ext",
     "TABLE pg_publication_tables",
     "SELECT state FROM \"order\" WHERE history[1] = 'new'",
 ];
@@ -133,6 +134,24 @@ async fn every_kind_of_object_returns_as_of_a_moment_between_two_backups() {
     for function in ["backup", "restore"] {
         assert_eq!(code(admin.query(&format!("SELECT quorate.{function}('{to}')")).await), "42501");
     }
+}
+
+#[tokio::test]
+async fn a_template_gives_every_kind_of_object_to_its_copy() {
+    let cluster = start(1, &[]).await;
+    let admin = &mut cluster.connect(0).await;
+    rows(admin, "CREATE DATABASE shop").await;
+    let mut shop = open(&cluster, 0, "shop").await;
+    // The settings of a database are not copied.
+    let reset = "ALTER ROLE shop_app IN DATABASE shop RESET ALL";
+    for script in [ROLES, &SHOP.replace("300", "30").replace("301", "31"), MORE, reset] {
+        rows(&mut shop, script).await;
+    }
+    let expected = describe(&mut shop).await;
+    rows(admin, "CREATE DATABASE twin TEMPLATE shop").await;
+    drop(shop);
+    rows(admin, "DROP DATABASE shop WITH (FORCE)").await;
+    assert_restored(&mut open(&cluster, 0, "twin").await, &expected).await;
 }
 
 #[tokio::test]
