@@ -193,7 +193,7 @@ impl Store {
                 && database.name == name
             {
                 let session = self.register(visitor, database)?;
-                lock(&self.shared.usage).database(database).sessions += 1;
+                lock(&self.shared.usage).database(database.oid).sessions += 1;
                 return Ok(Connection { store: self.clone(), session, _locks: transaction.locks });
             }
         }
