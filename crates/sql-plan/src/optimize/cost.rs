@@ -106,7 +106,7 @@ impl Reading {
         let (requests, each_row) = match self.source {
             Source::Table => (1.0, bytes),
             Source::Index => (1.0, 0.0),
-            Source::Terms => (2.1, bytes + SCATTERED_FETCH),
+            Source::Terms => (2.0, bytes + SCATTERED_FETCH + SCANNED_ROW),
             Source::Fetch { correlation } => {
                 let saving = correlation.powi(2) * (SCATTERED_FETCH - ADJACENT_FETCH);
                 (2.0, bytes + SCATTERED_FETCH - saving)
