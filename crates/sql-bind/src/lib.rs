@@ -77,9 +77,10 @@ pub use copy::{CopyFrom, plan_copy_from};
 pub use cursor::plan_cursor;
 pub use domain::{Reach, compile_domain_check, compile_guards};
 pub use key_action::{ChildChange, plan_key_action};
+pub use partition::compile_bounds;
 pub use print::{
-    print_body, print_expression, print_index_key, print_parameter_default,
-    print_trigger_condition, print_view,
+    print_body, print_expression, print_index_key, print_parameter_default, print_partition_bound,
+    print_partition_constraint, print_trigger_condition, print_view,
 };
 pub use procedural::{Destination, SimpleExpression, bind_conversion, bind_simple};
 pub use quorate_sql_print::Style;

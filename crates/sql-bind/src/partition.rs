@@ -106,7 +106,7 @@ fn compile_key(parts: &[IndexColumn], table: &Table, scope: &Scope<'_>) -> Resul
 }
 
 /// What the ancestors of a table require of its rows.
-fn compile_bounds(table: &Table, scope: &Scope<'_>) -> Result<Vec<BoundCheck>> {
+pub fn compile_bounds(table: &Table, scope: &Scope<'_>) -> Result<Vec<BoundCheck>> {
     let (mut checks, mut member) = (Vec::new(), table);
     for ancestor in scope.catalog.ancestors(table) {
         let parts = ancestor.partition_key.as_ref().map_or(&[][..], |key| &key.columns);

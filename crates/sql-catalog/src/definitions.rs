@@ -1,5 +1,6 @@
 //! Prints the definitions of objects as PostgreSQL does.
 
+mod partition;
 pub(crate) mod routine;
 pub(crate) mod trigger;
 
@@ -26,6 +27,8 @@ pub(crate) enum Tree {
     WithCheck,
     Body,
     Condition,
+    PartitionKey,
+    Bound,
 }
 
 impl Tree {
@@ -87,6 +90,10 @@ impl<'a> Viewer<'a> {
             "WithCheck" => {
                 Some(print(self.catalog.policy(table.oid, oid)?.check.as_ref()?, Purpose::Policy))
             }
+            "Bound" => self.partition_bound(table),
+            "PartitionKey" => Some(join(
+                table.partition_key.as_ref()?.stored_sql().map(|sql| print(sql, Purpose::IndexKey)),
+            )),
             "Predicate" => Some(print(index?.predicate.as_ref()?, Purpose::IndexPredicate)),
             _ => {
                 let expressions = index?.columns.iter().filter_map(IndexColumn::expression);
@@ -202,9 +209,10 @@ impl<'a> Viewer<'a> {
             .as_ref()
             .map(|sql| print_expression(sql, table, Purpose::IndexPredicate, style, &self.scope()));
         Ok(Some(format!(
-            "CREATE {}INDEX {} ON {} USING {} ({}){}{}{}{}",
+            "CREATE {}INDEX {} ON {}{} USING {} ({}){}{}{}{}",
             when(index.kind != IndexKind::Plain, "UNIQUE "),
             quote_identifier(&index.name),
+            when(table.is_partitioned(), "ONLY "),
             self.styled_name(table.schema, &table.name, style),
             index.declared_method().name(),
             join(index.columns.iter().map(|it| Ok(key(it)? + &key_options(self, table, it))))?,

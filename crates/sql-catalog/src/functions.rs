@@ -108,6 +108,11 @@ impl Viewer<'_> {
             F::IsVisible(kind) => self.visibility(kind, oid).into(),
             F::Keywords => fixed::keywords(),
             F::OptionsToTable => split_options(arguments.elements()),
+            F::PartitionAncestors => Value::array(self.partition_ancestors(oid).collect()),
+            F::PartitionConstraint => self.partition_constraint(oid)?.into(),
+            F::PartitionKey => self.partition_key(oid)?.into(),
+            F::PartitionRoot => self.partition_ancestors(oid).last().into(),
+            F::PartitionTree => self.partition_tree(oid),
             F::PublicationTables => self.published_tables(values)?,
             F::ReplicaIdentityIndex => {
                 let table = self.relation(oid).and(self.catalog.table(oid));

@@ -7,8 +7,8 @@ use quorate_sql_schema::{Domain, Relation, Routine, Row, Table, VirtualScan};
 use quorate_sql_types::{Result, SqlError, Value};
 
 use crate::pg::{
-    aggregates, cluster, collations, columns, comments, constraints, dependencies, publications,
-    relations, roles, server, types,
+    aggregates, cluster, collations, columns, comments, constraints, dependencies, partitions,
+    publications, relations, roles, server, types,
 };
 use crate::{Sink, Viewer, fixed, standard};
 
@@ -42,9 +42,9 @@ pub(crate) enum Key {
 
 /// Quorate lacks the objects that these list, or does not describe its built-in ones.
 const EMPTY: &str = "pg_amop pg_amproc pg_conversion pg_event_trigger \
-    pg_foreign_data_wrapper pg_foreign_server pg_foreign_table pg_inherits pg_largeobject \
+    pg_foreign_data_wrapper pg_foreign_server pg_foreign_table pg_largeobject \
     pg_largeobject_metadata pg_parameter_acl \
-    pg_partitioned_table pg_prepared_xacts pg_range \
+    pg_prepared_xacts pg_range \
     pg_replication_origin pg_replication_origin_status pg_rules pg_seclabel \
     pg_seclabels pg_shseclabel pg_stat_subscription pg_stat_user_functions \
     pg_stat_wal_receiver pg_statistic pg_statistic_ext_data pg_stats_ext \
@@ -61,6 +61,8 @@ fn source(table: &str) -> Option<Source> {
         "pg_rewrite" => Relations(relations::rule),
         "pg_attribute" => Relations(columns::attributes),
         "pg_attrdef" => Relations(columns::defaults),
+        "pg_inherits" => Relations(partitions::inherits),
+        "pg_partitioned_table" => Tables(partitions::keys),
         "pg_index" => Tables(constraints::indexes),
         "pg_constraint" => Constraints(constraints::constraints, constraints::of_domain),
         "pg_depend" => Whole(dependencies::all),
@@ -208,6 +210,8 @@ pub(crate) fn indexes(table: &str) -> &'static [(&'static str, Key)] {
         "pg_stat_all_indexes" | "pg_stat_user_indexes" => {
             &[("indexrelid", Oid), ("relid", Oid), ("relname", Name)]
         }
+        "pg_inherits" => &[("inhrelid", Oid), ("inhparent", Needed)],
+        "pg_partitioned_table" => &[("partrelid", Oid)],
         "pg_sequence" => &[("seqrelid", Oid)],
         "pg_rewrite" => &[("ev_class", Oid)],
         "pg_enum" => &[("enumtypid", Oid)],

@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 mod actions;
+mod bounds;
 mod checks;
 mod children;
 mod conversion;

@@ -47,12 +47,13 @@ fn pass(action: &Action) -> Pass {
 }
 
 /// Each of these modes excludes every other change of the descriptor.
-fn lock_mode(relation: &Relation, action: &Action) -> TableLock {
+pub(crate) fn lock_mode(relation: &Relation, action: &Action) -> TableLock {
     match (relation, action) {
         (Relation::Index(..), _)
         | (
             Relation::Table(_),
             Action::Validate(_)
+            | Action::Partition(..)
             | Action::SetStatistics(..)
             | Action::SetParameters(_)
             | Action::ResetParameters(_),
@@ -66,6 +67,9 @@ fn lock_mode(relation: &Relation, action: &Action) -> TableLock {
 
 impl Context<'_> {
     pub(crate) async fn alter_relation(&mut self, alter: &AlterRelation) -> Result<()> {
+        if let [Action::Partition(..)] = alter.actions[..] {
+            self.lock_above(&alter.name, TableLock::ShareUpdateExclusive).await?;
+        }
         let oid = match self.open_to_alter(alter).await {
             Err(error) if alter.if_exists => return self.skip(error),
             result => result?.oid(),
@@ -75,12 +79,18 @@ impl Context<'_> {
         if pass(actions[0]) != Pass::Names {
             self.check_no_events(oid, "ALTER TABLE").await?;
         }
-        let original = self.catalog().table(oid).cloned();
+        self.open_for_actions(oid, &actions, alter.reach).await?;
+        let original = Arc::clone(self.catalog());
         // Changes of types go together, since each USING reads the old row.
         let are_types = |one: &&Action, next: &&Action| [pass(one), pass(next)] == [Pass::Types; 2];
         for group in Vec::from_iter(actions.chunk_by(are_types)) {
             let relation = self.catalog().relation(oid).cloned().ok_or_else(|| vanished(oid))?;
-            Box::pin(self.apply(relation, original.as_ref(), group)).await?;
+            match relation {
+                Relation::Table(table) if table.is_in_tree() => {
+                    Box::pin(self.alter_in_tree(table, &original, group, alter.reach)).await?;
+                }
+                other => Box::pin(self.apply(other, original.table(oid), group)).await?,
+            }
         }
         Ok(())
     }
@@ -113,13 +123,16 @@ impl Context<'_> {
     }
 
     /// `original` is the table as it was before the statement.
-    async fn apply(
+    pub(crate) async fn apply(
         &mut self,
         relation: Relation,
         original: Option<&Arc<Table>>,
         group: &[&Action],
     ) -> Result<()> {
         match (relation, group[0]) {
+            (relation, Action::Partition(name, change)) => {
+                Box::pin(self.change_partitions(relation, name, change)).await
+            }
             (relation, Action::SetOwner(owner)) => self.give_relation(relation, owner).await,
             (relation, Action::Rename(name)) => self.rename_relation(relation, name).await,
             (relation, Action::RenameColumn(names)) => self.rename_column(relation, names),

@@ -53,6 +53,9 @@ impl Context<'_> {
         name: &QualifiedName,
         mode: TableLock,
     ) -> Result<Relation> {
+        if kind == ObjectKind::Table {
+            self.lock_above(name, mode).await?;
+        }
         let relation = match self.open(name, mode, Wait::Block).await {
             Err(mut error) if error.code == SqlState::UNDEFINED_TABLE => {
                 error.message = format!("{} \"{}\" does not exist", kind.noun(), name.name);

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use quorate_sql_bind::is_security_invoker;
 use quorate_sql_parser::ddl::{
-    Behavior, Lock, LockMode, LockedTables, MaintainedTable, Maintenance, ObjectKind, Reindex,
-    SequenceOptions, Truncate,
+    Behavior, Lock, LockMode, LockedTables, MaintainedTable, Maintenance, NamedTable, ObjectKind,
+    Reach, Reindex, SequenceOptions, Truncate,
 };
 use quorate_sql_schema::{Privileges, Relation, Table, TableLock, TriggerTiming, Wait};
 use quorate_sql_types::{Notice, Oid, Result, SqlState};
@@ -44,7 +44,7 @@ impl Context<'_> {
     /// Locks the named tables, and all that reference them.
     async fn tables_to_truncate(&mut self, truncate: &Truncate) -> Result<Vec<Oid>> {
         let mut tables = Vec::new();
-        for name in &truncate.tables {
+        for NamedTable { name, reach } in &truncate.tables {
             match self
                 .open_with(
                     name,
@@ -54,25 +54,42 @@ impl Context<'_> {
                 )
                 .await?
             {
-                Relation::Table(table) if table.materialized.is_none() => tables.push(table.oid),
+                Relation::Table(table) if table.is_partitioned() && *reach == Reach::Only => {
+                    return Err(error!(
+                        WRONG_OBJECT_TYPE,
+                        "cannot truncate only a partitioned table"
+                    )
+                    .with_hint("Leave out ONLY, or truncate the partitions directly."));
+                }
+                Relation::Table(table) if table.materialized.is_none() => {
+                    tables.push(table.oid);
+                    tables.extend(
+                        self.lock_partitions(table.oid, TableLock::AccessExclusive, Wait::Block)
+                            .await?,
+                    );
+                }
                 other => return Err(wrong_kind(&other, "table")),
             }
         }
+        self.with_referring_tables(tables, truncate.behavior).await
+    }
+
+    async fn with_referring_tables(
+        &mut self,
+        mut tables: Vec<Oid>,
+        behavior: Behavior,
+    ) -> Result<Vec<Oid>> {
         let (mut known, mut done) = (BTreeSet::new(), 0);
         tables.retain(|table| known.insert(*table));
         while let Some(&parent) = tables.get(done) {
-            let outsider = self
-                .catalog()
-                .references_to(parent)
-                .map(|(child, _)| child)
-                .find(|it| !known.contains(&it.oid))
-                .cloned();
+            let outsider =
+                self.referring_tables(parent).find(|it| !known.contains(&it.oid)).cloned();
             let Some(child) = outsider else {
                 done += 1;
                 continue;
             };
             let name = &child.name;
-            if truncate.behavior == Behavior::Restrict {
+            if behavior == Behavior::Restrict {
                 return Err(error!(
                     FEATURE_NOT_SUPPORTED,
                     "cannot truncate a table referenced in a foreign key constraint"
@@ -88,13 +105,22 @@ impl Context<'_> {
             self.rights().require(child.oid, Privileges::TRUNCATE)?;
             // The key may be gone after the wait.
             self.seize(child.oid).await?;
-            if self.catalog().references_to(parent).any(|(it, _)| it.oid == child.oid) {
+            if self.referring_tables(parent).any(|other| other.oid == child.oid) {
                 self.notify(format!("truncate cascades to table \"{name}\""));
                 known.insert(child.oid);
                 tables.push(child.oid);
             }
         }
         Ok(tables)
+    }
+
+    /// A foreign key reaches a partition through any of its ancestors.
+    fn referring_tables(&self, table: Oid) -> impl Iterator<Item = &Arc<Table>> {
+        let catalog = self.catalog();
+        self.with_ancestors(table)
+            .into_iter()
+            .flat_map(|oid| catalog.references_to(oid))
+            .map(|(child, _)| child)
     }
 
     pub(crate) async fn reindex(&mut self, reindex: &Reindex) -> Result<()> {
@@ -129,6 +155,9 @@ impl Context<'_> {
                 let relation =
                     self.open_with(name, mode, Wait::Block, Some(Privileges::MAINTAIN)).await?;
                 return match (kind, &relation) {
+                    _ if relation.is_partitioned() && kind.noun() == relation.noun() => {
+                        self.indexes_below(&relation, mode).await
+                    }
                     (ObjectKind::Index, Relation::Index(..)) => Ok(vec![relation.oid()]),
                     (ObjectKind::Table, Relation::Table(table)) => Ok(self.indexes_of(table.oid)),
                     _ => Err(wrong_kind(&relation, kind.noun())),
@@ -175,7 +204,7 @@ impl Context<'_> {
         Ok(())
     }
 
-    fn indexes_of(&self, table: Oid) -> Vec<Oid> {
+    pub(crate) fn indexes_of(&self, table: Oid) -> Vec<Oid> {
         let indexes = self.catalog().table(table).into_iter().flat_map(|table| &table.indexes);
         indexes.map(|index| index.oid).collect()
     }
@@ -193,7 +222,7 @@ impl Context<'_> {
     pub(crate) async fn lock_tables(&mut self, lock: &Lock) -> Result<()> {
         let mode = table_lock(lock.mode);
         let wait = if lock.is_impatient { Wait::NoWait } else { Wait::Block };
-        for name in &lock.relations {
+        for NamedTable { name, reach } in &lock.relations {
             let relation = self.open_with(name, mode, wait, Some(lock_privileges(mode))).await?;
             if !is_lockable(&relation) {
                 return Err(error!(
@@ -202,15 +231,18 @@ impl Context<'_> {
                     relation.name()
                 ));
             }
-            self.lock_below(relation, mode, wait).await?;
+            if *reach == Reach::Partitions || !relation.is_partitioned() {
+                self.lock_below(relation, mode, wait).await?;
+            }
         }
         Ok(())
     }
 
-    /// The lock of a view extends to all that it reads.
+    /// The lock of a view extends to all that it reads, and that of a table to its partitions.
     async fn lock_below(&mut self, relation: Relation, mode: TableLock, wait: Wait) -> Result<()> {
         let (mut pending, mut seen) = (vec![relation], BTreeSet::new());
         while let Some(relation) = pending.pop() {
+            self.lock_partitions(relation.oid(), mode, wait).await?;
             let Relation::View(view) = relation else { continue };
             let user = if is_security_invoker(&view) { self.user() } else { view.owner };
             for oid in view.query.bindings.iter().map(|binding| binding.oid) {

@@ -75,10 +75,13 @@ impl Context<'_> {
                 "a temporary table cannot have its own placement"
             ));
         }
-        let rule = table_rule(&cluster_rule(self.catalog()), table);
-        check_leader_zone(own_leader_zone(table), &rule)?;
-        self.warn_about(&rule);
+        self.check_own_leader_zone(table)?;
+        self.warn_about(&table_rule(&cluster_rule(self.catalog()), table));
         Ok(())
+    }
+
+    pub(crate) fn check_own_leader_zone(&self, table: &Table) -> Result<()> {
+        check_leader_zone(own_leader_zone(table), &table_rule(&cluster_rule(self.catalog()), table))
     }
 
     fn warn_about(&mut self, Rule { replicas, zones, leader_zone }: &Rule) {

@@ -4,12 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_sql_parser::ddl::Behavior;
-use quorate_sql_schema::{Address, Dependency, DependencyKind, Object, ObjectId, Part, Table};
+use quorate_sql_schema::{
+    Address, Dependency, DependencyKind, Object, ObjectId, Part, Table, TableLock,
+};
 use quorate_sql_store::Claim;
 use quorate_sql_types::{Notice, Result, SqlError, SqlState};
 
 use crate::Context;
-use crate::table::remove_column;
+use crate::table::{forget_part, remove_column};
 
 /// The objects that one message lists.
 const LISTED_MAX: usize = 100;
@@ -42,6 +44,7 @@ impl<'a, 'b> Removal<'a, 'b> {
             Behavior::Restrict => return Err(self.context.refusal_to_drop(targets, &others)),
             Behavior::Cascade => self.report_cascade(&others),
         }
+        self.context.check_columns_stay_equal(&self.doomed)?;
         // Indexes know their columns by position, so those go last.
         let mut doomed = Vec::from_iter(self.doomed.iter().copied());
         doomed.retain(|address| !self.goes_with_object(*address));
@@ -70,7 +73,11 @@ impl<'a, 'b> Removal<'a, 'b> {
     async fn lock(&mut self, Address { object, part }: Address) -> Result<()> {
         let claims: &[_] = match part {
             _ if self.context.catalog().relation(object).is_some() => {
-                return self.context.seize(object).await.map(drop);
+                self.context.seize(object).await?;
+                if part == Part::Whole {
+                    self.context.lock_ancestors(object, TableLock::AccessExclusive).await?;
+                }
+                return Ok(());
             }
             Part::Extension(extension) => {
                 self.context.claim_extensions().await?;
@@ -99,6 +106,7 @@ impl<'a, 'b> Removal<'a, 'b> {
             };
             if catalog.version() != version
                 && !catalog.dependencies(dependent.object).iter().any(is_same)
+                && !self.context.dependents_in_tree(needed).contains(&dependency)
             {
                 continue;
             }
@@ -175,6 +183,7 @@ impl<'a, 'b> Removal<'a, 'b> {
 }
 
 fn remove_from_table(table: &mut Table, part: Part) {
+    forget_part(table, part);
     match part {
         Part::Index(oid) => table.indexes.retain(|index| index.oid != oid),
         Part::Column(id) => remove_column(table, id),
@@ -211,6 +220,7 @@ impl Context<'_> {
     /// As in PostgreSQL, messages name the target and not its part, unless that part is a type.
     fn dependents(&self, target: Address) -> Vec<Dependency> {
         let mut dependents = self.catalog().dependents(target);
+        dependents.extend(self.dependents_in_tree(target));
         for Dependency { needed, .. } in &mut dependents {
             if !matches!(needed.part, Part::RowType | Part::ArrayType) {
                 *needed = target;
@@ -239,8 +249,10 @@ impl Context<'_> {
     /// What an address exists for, such as the constraint of an index.
     pub(crate) fn implemented_by(&self, address: Address) -> Option<Address> {
         let mut dependencies = self.catalog().dependencies(address.object).into_iter();
-        let internal = dependencies
-            .find(|own| own.dependent == address && own.kind == DependencyKind::Internal);
+        let internal = dependencies.find(|own| {
+            own.dependent == address
+                && matches!(own.kind, DependencyKind::Internal | DependencyKind::PartitionOf)
+        });
         internal.map(|own| own.needed)
     }
 }

@@ -50,6 +50,8 @@ pub struct Catalog {
     properties: MapS<Oid, Arc<Properties>>,
     /// Pairs of an object, and another that needs it.
     users: SetS<(Oid, Oid)>,
+    /// Pairs of a table, and another with a foreign key to it.
+    referrers: SetS<(Oid, Oid)>,
     /// Pairs of the name of a constraint, and its table.
     constraints: SetS<(Arc<str>, Oid)>,
     /// By the partitioned table.
@@ -398,7 +400,8 @@ impl Catalog {
 
     /// The foreign keys that reference a table, each with its child.
     pub fn references_to(&self, parent: Oid) -> impl Iterator<Item = (&Arc<Table>, &ForeignKey)> {
-        let children = self.users_of(parent).filter_map(|user| self.table(user.oid()));
+        let pairs = self.referrers.range((parent, 0)..=(parent, Oid::MAX));
+        let children = pairs.filter_map(|(_, child)| self.table(*child));
         let keys =
             children.flat_map(|child| child.foreign_keys.iter().map(move |key| (child, key)));
         keys.filter(move |(_, key)| key.parent == parent)
@@ -525,6 +528,9 @@ impl Catalog {
         names.insert_cow(relation.name().into(), relation.oid());
         if let Relation::Table(table) = &relation {
             self.add_partition(table);
+            for key in &table.foreign_keys {
+                self.referrers.insert_cow((key.parent, table.oid));
+            }
             for name in table.constraint_names() {
                 self.constraints.insert_cow((name.as_str().into(), table.oid));
             }
@@ -545,6 +551,9 @@ impl Catalog {
         }
         if let Relation::Table(table) = relation {
             self.remove_partition(&table);
+            for key in &table.foreign_keys {
+                self.referrers.remove_cow(&(key.parent, oid));
+            }
             for name in table.constraint_names() {
                 self.constraints.remove_cow(&(name.as_str().into(), oid));
             }

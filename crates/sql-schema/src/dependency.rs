@@ -75,9 +75,17 @@ impl Catalog {
         let is_view = || self.relation(address.object).and_then(Relation::query).is_some();
         let is_generated =
             |id| self.column(address.object, id).is_some_and(|column| column.generation.is_some());
+        let is_in_key = |id| {
+            self.table(address.object).is_some_and(|table| {
+                table
+                    .partition_key
+                    .as_ref()
+                    .is_some_and(|key| key.uses(table, table.position_of(id)))
+            })
+        };
         match address.part {
             Part::Rule | Part::RowType | Part::ArrayType => address.with(Part::Whole),
-            Part::Column(_) if is_view() => address.with(Part::Whole),
+            Part::Column(id) if is_view() || is_in_key(id) => address.with(Part::Whole),
             Part::Default(id) if is_generated(id) => address.with(Part::Column(id)),
             _ => self.unit_of_needed(address),
         }

@@ -270,6 +270,14 @@ impl IndexColumn {
         }
     }
 
+    /// The length or precision of its values.
+    pub fn typmod(&self, table: &Table) -> Typmod {
+        match &self.source {
+            KeySource::Column(position) => table.columns[*position].typmod,
+            KeySource::Expression(expression) => expression.typmod,
+        }
+    }
+
     /// The type whose operators its class has. An extension's string can have a class of `text`.
     pub fn compared_type(&self, table: &Table) -> Type {
         let ty = self.ty(table);

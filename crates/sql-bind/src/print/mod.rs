@@ -11,6 +11,7 @@ mod expression;
 mod from;
 mod json;
 mod names;
+mod partition;
 mod query;
 mod routine;
 
@@ -23,6 +24,7 @@ use quorate_sql_types::{Result, Type, Typmod, quote_identifier};
 
 pub use self::body::print_body;
 use self::names::Merges;
+pub use self::partition::{print_partition_bound, print_partition_constraint};
 pub use self::routine::print_parameter_default;
 use crate::names::Level;
 use crate::{Binder, Parameters, Purpose, Rows, Scope};

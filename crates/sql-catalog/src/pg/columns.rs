@@ -90,6 +90,9 @@ pub(crate) fn attributes(
             continue;
         };
         let column @ &Column { ty, .. } = &columns[position];
+        if matches!(relation, Relation::Table(table) if table.partition.is_some()) {
+            fill!(out, attislocal = false, attinhcount = 1);
+        }
         fill_tuning(column, out);
         emit!(
             out,

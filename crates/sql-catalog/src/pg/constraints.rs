@@ -31,7 +31,7 @@ pub(crate) fn indexes(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Resul
             indnullsnotdistinct = index.has_nulls_not_distinct(),
             indisprimary = index.kind == IndexKind::Primary,
             indimmediate = !index.deferral.is_deferrable(),
-            indisvalid = index.is_ready(),
+            indisvalid = index.is_ready() && table.is_complete(index),
             indisready = index.state != IndexState::DeleteOnly,
             indisclustered = index.is_clustered,
             indislive = true,
@@ -58,7 +58,7 @@ pub(crate) fn indexes(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Resul
     Ok(())
 }
 
-pub(crate) fn constraints(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Result<()> {
+pub(crate) fn constraints(viewer: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Result<()> {
     let (oid, kind) = (out.sought("oid").and_then(Value::as_oid), out.sought("contype"));
     for it in table.constraints().filter(|it| oid.is_none_or(|oid| oid == it.oid)) {
         let letter = match it.rule {
@@ -97,6 +97,7 @@ pub(crate) fn constraints(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> R
                 confdelsetcols = key.cleared.clone(),
             ),
         }
+        super::partitions::fill_inheritance(viewer, table, it, out);
         emit!(
             out,
             oid = it.oid,
@@ -108,7 +109,6 @@ pub(crate) fn constraints(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> R
             conenforced = it.rule.is_enforced(),
             convalidated = it.rule.is_valid(),
             conrelid = table.oid,
-            conislocal = true,
             conkey = columns,
         );
     }

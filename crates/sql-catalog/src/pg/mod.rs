@@ -8,6 +8,7 @@ pub(crate) mod comments;
 pub(crate) mod constraints;
 pub(crate) mod dependencies;
 pub(crate) mod operator_classes;
+pub(crate) mod partitions;
 pub(crate) mod policies;
 pub(crate) mod publications;
 pub(crate) mod relations;

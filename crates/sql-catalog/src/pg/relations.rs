@@ -5,16 +5,20 @@ use quorate_sql_schema::{Relation, Table, part_oid};
 use quorate_sql_types::{Oid, Result, Type};
 
 use super::columns;
+use crate::definitions::Tree;
 use crate::fixed::access_method;
 use crate::{Sink, Viewer, emit, fill};
 
 pub(crate) fn class(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) -> Result<()> {
     let (kind, method, options): (_, _, &[String]) = match relation {
+        Relation::Table(table) if table.is_partitioned() => (b'p', "", &table.options),
         Relation::Table(table) if table.materialized.is_none() => (b'r', "heap", &table.options),
         Relation::Table(table) => (b'm', "heap", &table.options),
-        Relation::Index(table, place) => {
-            (b'i', table.indexes[*place].declared_method().name(), &table.indexes[*place].options)
-        }
+        Relation::Index(table, place) => (
+            if table.is_partitioned() { b'I' } else { b'i' },
+            table.indexes[*place].declared_method().name(),
+            &table.indexes[*place].options,
+        ),
         Relation::Sequence(_) => (b'S', "", &[]),
         Relation::Composite(_) => (b'c', "", &[]),
         Relation::View(view) => (b'v', "", &view.options),
@@ -34,6 +38,7 @@ pub(crate) fn class(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>)
             relhasindex = !table.indexes.is_empty(),
             reltoastrelid = table.toast_oid().unwrap_or(0),
             relchecks = table.checks.len(),
+            relpartbound = table.parent().map(|_| Tree::Bound.of(table, 0)),
             relrowsecurity = table.has_row_security,
             relforcerowsecurity = table.forces_row_security,
             relhastriggers = has_triggers(viewer, table),
@@ -51,6 +56,8 @@ pub(crate) fn class(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>)
         relam = access_method(method),
         relpersistence = persistence(viewer, relation),
         relkind = kind,
+        relispartition = relation.parent().is_some(),
+        relhassubclass = !viewer.partitions_of(relation).is_empty(),
         relnatts = columns::count(relation),
         relhasrules = matches!(kind, b'v' | b'm'),
         relispopulated = viewer.catalog.table(relation.oid()).is_none_or(|it| it.is_populated()),
@@ -92,6 +99,10 @@ fn has_triggers(viewer: Viewer<'_>, table: &Table) -> bool {
         || !table.foreign_keys.is_empty()
         || table.indexes.iter().any(|it| it.deferral.is_deferrable())
         || viewer.catalog.references_to(table.oid).next().is_some()
+        || viewer
+            .catalog
+            .ancestors(table)
+            .any(|above| viewer.catalog.references_to(above.oid).next().is_some())
 }
 
 pub(crate) fn summary(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) -> Result<()> {

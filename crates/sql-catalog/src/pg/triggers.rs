@@ -24,7 +24,11 @@ pub(crate) fn triggers(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'
             [2, 3].into_iter().for_each(|place| internal_row(oid, table, key, place, out));
         }
     }
-    relation.triggers().iter().for_each(|trigger| row(oid, trigger, out));
+    for trigger in relation.triggers() {
+        let tie = viewer.catalog.table(oid).and_then(|table| table.inheritance_of(trigger.oid));
+        fill!(out, tgparentid = tie.map_or(0, |tie| tie.from));
+        row(oid, trigger, out);
+    }
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! The attributes of constraints: NOT VALID, NOT ENFORCED, NO INHERIT and DEFERRABLE.
 
 use quorate_sql_parser::ddl::{self, ConstraintChange, Rule};
-use quorate_sql_schema::{Constraint, Enabled, TableLock, Wait};
+use quorate_sql_schema::{Constraint, Enabled, TableLock};
 use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Result, SqlError, SqlState};
 
@@ -38,6 +38,8 @@ impl Editor<'_, '_> {
     ) -> Result<bool> {
         let (is_first, is_valid) =
             (self.add_not_null(name, position).await?, self.begins_valid(new));
+        let oid = self.not_null_at(position).oid;
+        self.mark_local(oid);
         let own = self.not_null_at(position);
         if is_first {
             (own.is_unvalidated, own.no_inherit) = (!is_valid, new.no_inherit);
@@ -99,10 +101,7 @@ impl Editor<'_, '_> {
         };
         self.context.transaction.require_level(FormatLevel::TWO, "NOT ENFORCED").await?;
         // The lock excludes the parent's writers that know only the former state.
-        self.context
-            .transaction
-            .lock_object(key.parent, TableLock::ShareRowExclusive, Wait::Block)
-            .await?;
+        self.context.lock_tree(key.parent, TableLock::ShareRowExclusive).await?;
         self.context.check_no_events(key.parent, "ALTER TABLE").await?;
         (key.is_unenforced, key.is_valid) = (!is_enforced, false);
         (key.on_child, key.on_parent) = (Enabled::Origin, Enabled::Origin);

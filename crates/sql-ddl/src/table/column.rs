@@ -1,5 +1,6 @@
 //! Adds and drops columns.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_sql_bind::resolve_type;
@@ -8,7 +9,7 @@ use quorate_sql_parser::ddl::{AddColumn, ColumnDefinition, DropPart};
 use quorate_sql_parser::{QualifiedName, TypeName};
 use quorate_sql_plan::{ColumnCollation, ResultColumn};
 use quorate_sql_schema::{Column, ColumnId, ColumnRef, KeySource, Scan, Storage, Table};
-use quorate_sql_types::{Category, CollationId, Result, SqlError, Type};
+use quorate_sql_types::{Category, CollationId, Oid, Result, SqlError, Type};
 
 use super::{Editor, position_of};
 use crate::Context;
@@ -77,22 +78,33 @@ impl Editor<'_, '_> {
         let former = self.context.columns_of([self.table.oid]);
         self.define_column(&add.column).await?;
         self.set_source(position, add.column.source.as_ref()).await?;
+        self.complete_column(position, former).await?;
+        // All stored rows show this value, so NOT NULL needs no look at them.
+        if !self.table.columns[position].missing.is_null() {
+            self.add_not_nulls(&add.constraints).await?;
+        }
+        self.add_constraints(&add.constraints).await
+    }
+
+    /// Brings all stored values in line with a new column that has its source.
+    pub(super) async fn complete_column(
+        &mut self,
+        position: usize,
+        former: BTreeMap<Oid, Vec<ColumnId>>,
+    ) -> Result<()> {
         let column = &self.table.columns[position];
-        if column.stored_sql().is_some() || column.identity.is_some() {
+        let has_source = column.stored_sql().is_some() || column.identity.is_some();
+        if has_source {
             self.context.check_unstored(self.table.oid)?;
         }
-        if add.column.source.is_some() || column.ty.is_domain() {
+        if has_source || column.ty.is_domain() {
             self.fill_column(position).await?;
         }
         self.save();
         self.context.reshape_stored_values(former).await?;
         // Our own indexes can build rows of this table, and then have new keys.
         self.table = self.context.table(self.table.oid)?;
-        // All stored rows show this value, so NOT NULL needs no look at them.
-        if !self.table.columns[position].missing.is_null() {
-            self.add_not_nulls(&add.constraints).await?;
-        }
-        self.add_constraints(&add.constraints).await
+        Ok(())
     }
 
     /// Gives the stored rows their values in a new column.
@@ -206,6 +218,11 @@ pub(crate) fn remove_column(table: &mut Table, id: ColumnId) {
         "its indexes go first"
     );
     table.columns.remove(position);
+    for part in table.partition_key.iter_mut().flat_map(|key| &mut key.columns) {
+        if let KeySource::Column(other) = &mut part.source {
+            *other -= usize::from(*other > position);
+        }
+    }
     for index in &mut table.indexes {
         let keys = index.columns.iter_mut().filter_map(|column| match &mut column.source {
             KeySource::Column(position) => Some(position),

@@ -18,6 +18,12 @@ use crate::context::vanished;
 impl Context<'_> {
     pub(crate) async fn create_index_concurrently(&mut self, create: &CreateIndex) -> Result<()> {
         let table = self.open_table(&create.table, TableLock::ShareUpdateExclusive).await?.oid;
+        if self.catalog().relation(table).is_some_and(Relation::is_partitioned) {
+            return Err(error!(
+                FEATURE_NOT_SUPPORTED,
+                "cannot create index on partitioned table \"{}\" concurrently", create.table.name
+            ));
+        }
         self.clean_up(table).await?;
         let mut step = self.begin_step().await?;
         let mut context = Context {
@@ -127,6 +133,12 @@ impl Context<'_> {
             Err(error) => return if drop.if_exists { self.skip(error) } else { Err(error) },
         };
         let index = &table.indexes[place];
+        if table.is_partitioned() {
+            return Err(error!(
+                FEATURE_NOT_SUPPORTED,
+                "cannot drop partitioned index \"{}\" concurrently", index.name
+            ));
+        }
         self.check_unneeded(Relation::Index(table.clone(), place).address())?;
         if index.is_ready() {
             self.commit_state(table.oid, index.oid, IndexState::Dropping).await?;
@@ -158,12 +170,12 @@ impl Context<'_> {
         self.commit_step(step).await
     }
 
-    async fn begin_step(&mut self) -> Result<SqlTransaction> {
+    pub(super) async fn begin_step(&mut self) -> Result<SqlTransaction> {
         let mut step = self.transaction.step();
         step.begin_ddl().await.map(|()| step)
     }
 
-    async fn commit_step(&mut self, step: SqlTransaction) -> Result<()> {
+    pub(super) async fn commit_step(&mut self, step: SqlTransaction) -> Result<()> {
         Box::pin(step.commit()).await?;
         self.transaction.confirm_catalog().await.map(drop)
     }

@@ -228,7 +228,8 @@ impl Editor<'_, '_> {
             ));
         }
         if let Some(key) = self.table.foreign_keys.iter_mut().find(|it| it.name == name) {
-            if !std::mem::replace(&mut key.is_valid, true) {
+            // Each partition validates its own copy.
+            if !std::mem::replace(&mut key.is_valid, true) && self.table.partition_key.is_none() {
                 self.context
                     .transaction
                     .lock_object(key.parent, TableLock::RowShare, Wait::Block)

@@ -14,6 +14,7 @@ use quorate_sql_schema::{OnCommit, Storage, Table};
 use quorate_sql_store::{Begun, Extent};
 use quorate_sql_types::{Result, SqlError, Value};
 
+use super::partition::check_partitioned;
 use super::{Contents, Editor, columns_of_query};
 use crate::parameters::{Holder, storage_options};
 use crate::{Context, Profile};
@@ -25,6 +26,9 @@ impl<'b> Context<'b> {
         else {
             return Ok(());
         };
+        if let Some(of) = &create.partition_of {
+            return Box::pin(editor.create_partition(create, of)).await;
+        }
         let (mut sources, mut models) = (Vec::new(), Vec::new());
         for element in &create.elements {
             match element {
@@ -41,6 +45,9 @@ impl<'b> Context<'b> {
         for (position, source) in sources.iter().enumerate() {
             editor.set_source(position, source.as_ref()).await?;
         }
+        if let Some(key) = &create.partition_by {
+            Box::pin(editor.define_partition_key(key)).await?;
+        }
         // A foreign key can reference a key that LIKE copies.
         let (references, others): (Vec<_>, Vec<_>) = create
             .constraints
@@ -52,8 +59,7 @@ impl<'b> Context<'b> {
             Box::pin(editor.copy_rest(model)).await?;
         }
         editor.add_constraints(&references).await?;
-        editor.save();
-        Ok(())
+        check_partitioned(&editor.save())
     }
 
     pub(crate) async fn create_table_as(

@@ -8,7 +8,7 @@ use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::ddl::{self, Reference};
 use quorate_sql_schema::{
     Column, ColumnId, Constraint, Enabled, ForeignKey, Index, IndexKind, KeyAction, OnCommit,
-    Privileges, Relation, Table, TableLock, Wait,
+    Privileges, Relation, Table, TableLock,
 };
 use quorate_sql_types::{Collation, Oid, Result, SqlError, Type};
 
@@ -64,7 +64,7 @@ impl Editor<'_, '_> {
         self.context.check_collations(&child, &parent, &key)?;
         self.table.foreign_keys.push(key);
         self.save();
-        if new.is_valid && self.contents == Contents::Stored {
+        if new.is_valid && self.contents == Contents::Stored && !child.is_partitioned() {
             self.context.enforcer().validate_foreign_key(child.oid, oid).await?;
         }
         Ok(())
@@ -86,10 +86,7 @@ impl Editor<'_, '_> {
         for (child, key) in self.context.foreign_keys_around(table) {
             if has_any(&child, &key, changed) {
                 let other = if child.oid == table { key.parent } else { child.oid };
-                self.context
-                    .transaction
-                    .lock_object(other, TableLock::ShareRowExclusive, Wait::Block)
-                    .await?;
+                self.context.lock_tree(other, TableLock::ShareRowExclusive).await?;
             }
         }
         for (child, key) in self.context.foreign_keys_around(table) {
@@ -121,9 +118,7 @@ impl Context<'_> {
             if locked.replace(parent.oid) == Some(parent.oid) {
                 return Ok(parent);
             }
-            self.transaction
-                .lock_object(parent.oid, TableLock::ShareRowExclusive, Wait::Block)
-                .await?;
+            self.lock_tree(parent.oid, TableLock::ShareRowExclusive).await?;
         }
     }
 
@@ -249,7 +244,13 @@ fn referenced_index<'a>(parent: &'a Table, columns: &[ColumnId]) -> Result<&'a I
         keys.any(|key| key.collation.is_some() || key.compared_type(parent) != key.ty(parent))
     };
     let rank = |index: &&Index| (!index.is_key(), has_options(index), index.oid);
-    match parent.indexes.iter().filter(matches).min_by_key(rank) {
+    match parent
+        .indexes
+        .iter()
+        .filter(matches)
+        .filter(|index| parent.is_complete(index))
+        .min_by_key(rank)
+    {
         Some(index) if index.is_key() => Ok(index),
         Some(_) => {
             Err(error!(OBJECT_NOT_IN_PREREQUISITE_STATE, "cannot use a deferrable {kind} {table}"))

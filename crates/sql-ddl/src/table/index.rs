@@ -29,10 +29,11 @@ impl Context<'_> {
         self.transaction.claim(&[Claim::Definition(oid)]).await?;
         self.transaction.remove_unfinished_indexes(oid).await?;
         let mut editor = self.edit(oid)?;
-        match editor.requested_index(create).await? {
-            Some(index) => editor.add_secondary(index).await,
-            None => Ok(()),
-        }
+        let Some(index @ Index { oid: new, .. }) = editor.requested_index(create).await? else {
+            return Ok(());
+        };
+        editor.add_secondary(index).await?;
+        Box::pin(self.spread_index(oid, new, create.reach)).await
     }
 
     /// What would create this index again.
@@ -97,6 +98,16 @@ impl Editor<'_, '_> {
         label: &str,
     ) -> Result<Index> {
         let index = Box::pin(self.define_index(Index::default(), definition)).await?;
+        self.name_index(name, index, label).await
+    }
+
+    /// Gives an index its OID, and reserves its name.
+    pub(super) async fn name_index(
+        &mut self,
+        name: Option<&str>,
+        index: Index,
+        label: &str,
+    ) -> Result<Index> {
         let Self { context, table, .. } = self;
         let name = match name {
             Some(name) => context.reserve(table.schema, name).await.map(|()| name.to_owned())?,
@@ -105,7 +116,7 @@ impl Editor<'_, '_> {
             }
             None => {
                 let mut names = Vec::from_iter(index.columns.iter().map(|it| it.name(table)));
-                names.extend(definition.included.iter().map(String::as_str));
+                names.extend(index.included.iter().map(|position| &*table.columns[*position].name));
                 context.generate_relation_name(table, &column_list(&names), label).await?
             }
         };
@@ -162,7 +173,7 @@ impl Editor<'_, '_> {
         Ok(index)
     }
 
-    async fn key_column(
+    pub(super) async fn key_column(
         &mut self,
         written: &KeyColumn,
         method: DeclaredMethod,

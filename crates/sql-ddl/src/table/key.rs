@@ -10,7 +10,7 @@ use super::{Contents, Editor};
 use crate::context::wrong_kind;
 
 impl Editor<'_, '_> {
-    fn check_room_for(&self, uniqueness: Uniqueness) -> Result<()> {
+    pub(super) fn check_room_for(&self, uniqueness: Uniqueness) -> Result<()> {
         if uniqueness == Uniqueness::Primary
             && self.table.indexes.iter().any(|it| it.kind == IndexKind::Primary)
         {
@@ -51,7 +51,7 @@ impl Editor<'_, '_> {
         self.install_key(Index { deferral: key.deferral, ..index }).await
     }
 
-    async fn install_key(&mut self, index: Index) -> Result<()> {
+    pub(super) async fn install_key(&mut self, index: Index) -> Result<()> {
         let (old, mut required) = (self.save(), Vec::new());
         for position in Vec::from_iter(index.positions()) {
             if index.kind == IndexKind::Primary {

@@ -13,6 +13,7 @@ mod key;
 mod like;
 mod listing;
 mod materialized;
+mod partition;
 mod retype;
 mod rows;
 mod source;
@@ -24,6 +25,7 @@ pub(crate) use column::{
     append_column, check_column_name, check_column_type, columns_of_query, remove_column,
 };
 pub(crate) use constraint::{check_unused, deferral};
+pub(crate) use partition::forget_part;
 use quorate_sql_bind::{
     Described, Purpose, Style, WholeRow, describe_expression, print_expression,
 };

@@ -62,6 +62,10 @@ impl Editor<'_, '_> {
         self.save();
         Box::pin(self.context.follow_retyped_field(old.oid)).await?;
         self.revalidate_checks(&retyped).await?;
+        if self.table.is_in_tree() {
+            // Its foreign keys wait until all partitions have the new types.
+            return Ok(());
+        }
         // Strings that were equal may no longer be.
         let was_lenient = |column: &&Column| {
             self.context

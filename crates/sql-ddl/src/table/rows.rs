@@ -216,7 +216,7 @@ impl Editor<'_, '_> {
         Err(self.about_table(error).with_constraint(name))
     }
 
-    fn about_table(&self, mut error: SqlError) -> SqlError {
+    pub(super) fn about_table(&self, mut error: SqlError) -> SqlError {
         error.schema = self.context.catalog().schema(self.table.schema).map(|it| it.name.clone());
         error.with_table(&self.table.name)
     }

@@ -50,11 +50,12 @@ impl Context<'_> {
         trigger.function = self.trigger_function(&create.function).await?;
         trigger.oid = self.trigger_oid(&relation, create).await?;
         trigger.constraint = self.trigger_constraint(&relation, create).await?;
+        let holder = relation.oid();
         self.change_triggers(relation, |triggers| {
             triggers.retain(|old| old.oid != trigger.oid);
-            triggers.push(trigger);
+            triggers.push(trigger.clone());
         });
-        Ok(())
+        self.spread_trigger(holder, &trigger, create.existing).await
     }
 
     async fn open_for_trigger(

@@ -31,10 +31,23 @@ impl Context<'_> {
     pub(crate) async fn rename_trigger(
         &mut self,
         relation: &QualifiedName,
-        Renaming { old, new }: &Renaming,
+        names: &Renaming,
     ) -> Result<()> {
         let relation = self.open(relation, TableLock::AccessExclusive, Wait::Block).await?;
         check_holder(&relation)?;
+        let partitions =
+            self.holders_of_copies(&relation, find_trigger(&relation, &names.old)?).await?;
+        [relation]
+            .into_iter()
+            .chain(partitions)
+            .try_for_each(|holder| self.rename_own_trigger(holder, names))
+    }
+
+    fn rename_own_trigger(
+        &mut self,
+        relation: Relation,
+        Renaming { old, new }: &Renaming,
+    ) -> Result<()> {
         let trigger = find_trigger(&relation, old)?;
         if old == new {
             return Ok(());
@@ -64,7 +77,8 @@ impl Context<'_> {
             // A missing trigger needs neither the lock nor the owner's rights.
             find_trigger(&self.find(relation)?, name)?;
             let locked = self.open(relation, TableLock::AccessExclusive, Wait::Block).await?;
-            find_trigger(&locked, name).map(|own| locked.address().with(Part::Trigger(own.oid)))
+            let target = locked.address().with(Part::Trigger(find_trigger(&locked, name)?.oid));
+            self.check_droppable(target).map(|()| target)
         };
         match opened.await {
             Err(error) if part.if_exists && error.code == SqlState::UNDEFINED_OBJECT => {
@@ -166,7 +180,7 @@ fn check_holder(relation: &Relation) -> Result<()> {
     }
 }
 
-fn duplicate_trigger(relation: &Relation, name: &str) -> SqlError {
+pub(crate) fn duplicate_trigger(relation: &Relation, name: &str) -> SqlError {
     let table = relation.name();
     error!(DUPLICATE_OBJECT, "trigger \"{name}\" for relation \"{table}\" already exists")
 }

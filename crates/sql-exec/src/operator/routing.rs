@@ -19,7 +19,7 @@ const LEAF_CHANGE_BYTES: usize = 2 << 10;
 
 impl Context<'_> {
     /// Whether a row belongs into the partition that has these bounds.
-    async fn is_within(&mut self, bounds: &[BoundCheck], row: &[Value]) -> Result<bool> {
+    pub async fn is_within(&mut self, bounds: &[BoundCheck], row: &[Value]) -> Result<bool> {
         for BoundCheck { table, key, partitions, member } in bounds {
             if partition_for(table, partitions, &self.key(key, row).await?)? != Some(*member) {
                 return Ok(false);

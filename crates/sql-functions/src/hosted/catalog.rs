@@ -1,8 +1,8 @@
 //! The functions that read the catalog. `sql-catalog` implements them.
 
-use quorate_sql_types::{Type, Value};
+use quorate_sql_types::Type;
 
-use crate::registry::{Body, Definition, define, rows, scalar};
+use crate::registry::{Body, Definition, define, scalar};
 
 pub(crate) const DEFINITIONS: &[Definition] = &[
     catalog("acldefault", CatalogFunction::AclDefault),
@@ -84,9 +84,11 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     catalog("_pg_numeric_precision_radix", CatalogFunction::TypeSize(TypeSize::Radix)),
     catalog("_pg_numeric_scale", CatalogFunction::TypeSize(TypeSize::Scale)),
     catalog("_pg_datetime_precision", CatalogFunction::TypeSize(TypeSize::FractionDigits)),
-    // PostgreSQL answers so for an OID that is not such an object. Quorate has no partitions.
-    scalar("pg_get_partition_constraintdef, pg_get_partkeydef", |_| Ok(Value::Null)),
-    rows("pg_partition_ancestors, pg_partition_tree", |_| Ok(Box::new(std::iter::empty()))),
+    catalog("pg_get_partition_constraintdef", CatalogFunction::PartitionConstraint),
+    catalog("pg_get_partkeydef", CatalogFunction::PartitionKey),
+    catalog("pg_partition_ancestors", CatalogFunction::PartitionAncestors),
+    catalog("pg_partition_tree", CatalogFunction::PartitionTree),
+    catalog("pg_partition_root", CatalogFunction::PartitionRoot).since_level(2),
     // The built-in tablespaces have no location.
     scalar("pg_tablespace_location", |_| Ok("".into())),
 ];
@@ -146,6 +148,16 @@ pub enum CatalogFunction {
     IndexDefinition,
     /// `pg_get_keywords`
     Keywords,
+    /// `pg_get_partition_constraintdef`
+    PartitionConstraint,
+    /// `pg_get_partkeydef`
+    PartitionKey,
+    /// `pg_partition_ancestors`
+    PartitionAncestors,
+    /// `pg_partition_tree`
+    PartitionTree,
+    /// `pg_partition_root`
+    PartitionRoot,
     /// `pg_get_publication_tables`
     PublicationTables,
     /// `pg_get_replica_identity_index`

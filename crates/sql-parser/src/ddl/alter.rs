@@ -3,6 +3,7 @@
 use quorate_sql_types::Result;
 
 use super::ast::*;
+use super::partition::{self, NamedTable, named_table};
 use super::table::{column, identity, when_generated};
 use super::{
     behavior, collation, constraint, if_exists, object, parameter_list, parameter_names, policy,
@@ -10,15 +11,15 @@ use super::{
 };
 use crate::Tokens;
 
-const UNSUPPORTED_ACTIONS: &str = "attach partition,depends on,detach partition,\
+const UNSUPPORTED_ACTIONS: &str = "depends on,\
     disable rule,enable always rule,enable replica rule,enable rule,inherit,\
     no depends on,no inherit,not of,of,options";
 
 pub(super) fn relation(tokens: &mut Tokens<'_>, kind: ObjectKind) -> Result<Ddl> {
     let context = format!("{} ... ", kind.alter_command());
     refuse(tokens, &context, "all in tablespace")?;
-    let (if_exists, name) = (if_exists(tokens), tokens.relation()?);
-    let actions = match new_place(tokens)? {
+    let (if_exists, NamedTable { name, reach }) = (if_exists(tokens), named_table(tokens)?);
+    let actions = match lone_action(tokens, kind)? {
         Some(action) => vec![action],
         None => tokens.list(|tokens| {
             refuse(tokens, &context, UNSUPPORTED_ACTIONS)?;
@@ -37,11 +38,14 @@ pub(super) fn relation(tokens: &mut Tokens<'_>, kind: ObjectKind) -> Result<Ddl>
             }
         })?,
     };
-    Ok(Ddl::AlterRelation(AlterRelation { kind, name, if_exists, actions }))
+    Ok(Ddl::AlterRelation(AlterRelation { kind, name, if_exists, actions, reach }))
 }
 
-/// RENAME and SET SCHEMA, which stand alone.
-fn new_place(tokens: &mut Tokens<'_>) -> Result<Option<Action>> {
+/// ATTACH, DETACH, RENAME and SET SCHEMA, which stand alone.
+fn lone_action(tokens: &mut Tokens<'_>, kind: ObjectKind) -> Result<Option<Action>> {
+    if let Some(action) = partition::change(tokens, kind)? {
+        return Ok(Some(action));
+    }
     if tokens.eat_all(&["set", "schema"]) {
         return Ok(Some(Action::SetSchema(tokens.identifier()?)));
     }

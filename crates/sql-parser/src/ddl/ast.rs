@@ -356,7 +356,7 @@ pub struct Truncate {
     /// False only for the statement that ON COMMIT DELETE ROWS runs.
     pub fires_triggers: bool,
     /// The tables.
-    pub tables: Vec<QualifiedName>,
+    pub tables: Vec<super::NamedTable>,
     /// RESTART IDENTITY.
     pub restarts_identity: bool,
     /// What happens to the tables that reference them.
@@ -378,7 +378,7 @@ pub struct Reindex {
 #[derive(Clone, Debug)]
 pub struct Lock {
     /// Tables or views, in the order of locking.
-    pub relations: Vec<QualifiedName>,
+    pub relations: Vec<super::NamedTable>,
     /// IN … MODE.
     pub mode: LockMode,
     /// NOWAIT.

@@ -4,6 +4,7 @@ use quorate_sql_types::Result;
 use quorate_sql_types::key::Order;
 
 use super::ast::*;
+use super::partition::{NamedTable, named_table};
 use super::{collation, default_only, storage_parameters};
 use crate::Tokens;
 
@@ -26,7 +27,7 @@ pub(super) fn create(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     let if_not_exists = tokens.eat_all(&["if", "not", "exists"]);
     let name = (if_not_exists || !tokens.peek("on")).then(|| tokens.identifier()).transpose()?;
     tokens.expect("on")?;
-    let table = tokens.relation()?;
+    let NamedTable { name: table, reach } = named_table(tokens)?;
     let method = tokens.after("using", Tokens::identifier)?;
     let (columns, included) = (tokens.parenthesized_list(key_column)?, included(tokens)?);
     let (nulls, parameters) = (nulls(tokens), storage_parameters(tokens)?);
@@ -40,7 +41,7 @@ pub(super) fn create(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     let definition =
         IndexDefinition { uniqueness, columns, included, method, predicate, parameters };
     Ok(Ddl::CreateIndex(
-        CreateIndex { name, if_not_exists, table, is_concurrent, definition }.into(),
+        CreateIndex { name, if_not_exists, table, is_concurrent, definition, reach }.into(),
     ))
 }
 
@@ -54,7 +55,7 @@ pub(super) fn key_part(tokens: &mut Tokens<'_>) -> Result<KeyPart> {
     })
 }
 
-fn key_column(tokens: &mut Tokens<'_>) -> Result<KeyColumn> {
+pub(super) fn key_column(tokens: &mut Tokens<'_>) -> Result<KeyColumn> {
     let part = key_part(tokens)?;
     let collation = collation(tokens)?;
     let has_class = tokens.peek_identifier() && !tokens.peek("nulls");

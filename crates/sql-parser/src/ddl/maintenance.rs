@@ -3,6 +3,7 @@
 use quorate_sql_types::Result;
 
 use super::ast::*;
+use super::partition::named_table;
 use super::{behavior, default_only, dotted_name, refuse, vacuum, value};
 use crate::Tokens;
 
@@ -19,7 +20,7 @@ const LOCK_MODES: [(&[&str], LockMode); 8] = [
 
 pub(super) fn truncate(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     tokens.eat("table");
-    let tables = tokens.list(Tokens::relation)?;
+    let tables = tokens.list(named_table)?;
     let restarts_identity =
         !tokens.eat_all(&["continue", "identity"]) && tokens.eat_all(&["restart", "identity"]);
     Ok(Ddl::Truncate(Truncate {
@@ -63,7 +64,7 @@ pub(super) fn reindex(tokens: &mut Tokens<'_>) -> Result<Ddl> {
 
 pub(super) fn lock(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     tokens.eat("table");
-    let relations = tokens.list(Tokens::relation)?;
+    let relations = tokens.list(named_table)?;
     let mode = tokens.after("in", |tokens| {
         let found = LOCK_MODES.into_iter().find(|(words, _)| tokens.eat_all(words));
         let (_, mode) = found.ok_or_else(|| tokens.syntax_error())?;

@@ -11,6 +11,7 @@ mod index;
 mod maintenance;
 mod materialized;
 mod object;
+mod partition;
 mod policy;
 mod publication;
 pub(crate) mod routine;
@@ -28,6 +29,9 @@ pub use cast::{CreateCast, DropCast};
 pub use collation::{CollationChange, CollationSource, CreateCollation};
 pub use domain::{CreateDomain, DomainChange, DomainConstraint};
 pub use materialized::{CreateMaterialized, Refresh};
+pub use partition::{
+    Bound, ColumnClauses, NamedTable, PartitionBy, PartitionChange, PartitionOf, Reach, Strategy,
+};
 pub use policy::{PolicyChange, PolicyClauses, PolicyCommand, PolicyStatement, RowSecuritySwitch};
 pub use publication::{
     CreatePublication, PublicationChange, PublishedObjects, PublishedTable, ReplicaIdentity,
@@ -336,6 +340,10 @@ mod tests {
             "ALTER TABLE t ADD FOREIGN KEY (a) REFERENCES p MATCH FULL INITIALLY DEFERRED NOT VALID",
             "ALTER TABLE t ALTER a TYPE int USING b, ALTER b SET GENERATED ALWAYS RESTART, RESET (c)",
             "CREATE INDEX CONCURRENTLY ON t USING gin (f(a) c, (b)) WHERE a; REINDEX TABLE t",
+            "CREATE TABLE p PARTITION OF t (a NOT NULL) FOR VALUES IN (1) PARTITION BY HASH (f(b))",
+            "ALTER TABLE ONLY t ATTACH PARTITION p FOR VALUES WITH (MODULUS 2, REMAINDER 1)",
+            "ALTER TABLE t ATTACH PARTITION p FOR VALUES FROM (MINVALUE) TO (1)",
+            "ALTER TABLE t DETACH PARTITION p CONCURRENTLY; ALTER INDEX i ATTACH PARTITION j",
             "ALTER SEQUENCE s AS int RESTART 0x10 NO CYCLE OWNED BY s.t.a",
             "CREATE OR REPLACE VIEW v (a) AS TABLE t; DROP INDEX IF EXISTS i, j RESTRICT",
             "CREATE USER u PASSWORD 'p' CREATEDB; CREATE DATABASE d OWNER = u; CREATE SCHEMA s",

@@ -3,6 +3,7 @@
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use super::ast::*;
+use super::partition::{self, ColumnClauses};
 use super::{
     collation, column_names, constraint, default_only, new_name, refuse, sequence,
     storage_parameters,
@@ -24,13 +25,14 @@ const INCLUSIONS: [(&str, Inclusion); 9] = [
 
 pub(super) fn create(tokens: &mut Tokens<'_>, persistence: Persistence) -> Result<Ddl> {
     let name = new_name(tokens, persistence)?;
-    refuse(tokens, "CREATE TABLE ... ", "of,partition of")?;
-    // A definition has a type after the first name.
-    if !tokens.peek("(") || matches!(tokens.symbol(2), "," | ")") {
+    refuse(tokens, "CREATE TABLE ... ", "of")?;
+    let (mut elements, mut constraints, mut partition_of) = (Vec::new(), Vec::new(), None);
+    if tokens.eat_all(&["partition", "of"]) {
+        partition_of = Some(partition::of(tokens, &name.name.name, &mut constraints)?);
+    } else if !tokens.peek("(") || matches!(tokens.symbol(2), "," | ")") {
+        // A definition would have a type after the first name.
         return create_as(tokens, name);
-    }
-    let (mut elements, mut constraints) = (Vec::new(), Vec::new());
-    if !tokens.eat_all(&["(", ")"]) {
+    } else if !tokens.eat_all(&["(", ")"]) {
         tokens.parenthesized_list(|tokens| {
             match constraint::is_next(tokens) {
                 true => constraints.push(constraint::of_table(tokens)?),
@@ -44,8 +46,20 @@ pub(super) fn create(tokens: &mut Tokens<'_>, persistence: Persistence) -> Resul
             Ok(())
         })?;
     }
+    let partition_by = partition::key(tokens)?;
     let (parameters, on_commit) = (storage(tokens)?, on_commit(tokens)?);
-    Ok(Ddl::CreateTable(CreateTable { name, elements, on_commit, constraints, parameters }.into()))
+    Ok(Ddl::CreateTable(
+        CreateTable {
+            name,
+            elements,
+            on_commit,
+            constraints,
+            parameters,
+            partition_of,
+            partition_by,
+        }
+        .into(),
+    ))
 }
 
 fn like(tokens: &mut Tokens<'_>) -> Result<TableElement> {
@@ -84,7 +98,7 @@ pub(super) fn with_data(tokens: &mut Tokens<'_>) -> bool {
 }
 
 pub(super) fn storage(tokens: &mut Tokens<'_>) -> Result<Vec<Parameter>> {
-    refuse(tokens, "CREATE TABLE ... ", "inherits,partition by")?;
+    refuse(tokens, "CREATE TABLE ... ", "inherits")?;
     default_only(tokens, "using", "heap")?;
     tokens.eat_all(&["without", "oids"]);
     storage_parameters(tokens)
@@ -112,11 +126,24 @@ pub(super) fn column(
     let (name, mut ty) = (tokens.identifier()?, tokens.type_name()?);
     let tuning = super::tuning::column_clauses(tokens)?;
     refuse(tokens, "a column with ", "options")?;
+    let ColumnClauses { name, collation, source } =
+        column_clauses(tokens, table, name, serial(&mut ty)?, constraints)?;
+    Ok(ColumnDefinition { name, ty, collation, source, tuning })
+}
+
+/// All after the type, which may have implied a `source`.
+pub(super) fn column_clauses(
+    tokens: &mut Tokens<'_>,
+    table: &str,
+    name: String,
+    mut source: Option<ValueSource>,
+    constraints: &mut Vec<Constraint>,
+) -> Result<ColumnClauses> {
     let conflict = |problem, position| {
         let message = format!("{problem} for column \"{name}\" of table \"{table}\"");
         SqlError::new(SqlState::SYNTAX_ERROR, message).with_position(position)
     };
-    let (mut source, first) = (serial(&mut ty)?, constraints.len());
+    let (start, first) = (tokens.position(), constraints.len());
     let (mut collated, mut null_position) = (None, None);
     loop {
         collated = collation(tokens)?.or(collated);
@@ -139,8 +166,7 @@ pub(super) fn column(
         }
     }
     if matches!(source, Some(ValueSource::Serial | ValueSource::Identity(_))) {
-        let (rule, position) = (Rule::NotNull(name.clone()), ty.name.position);
-        constraints.push(Constraint::new(None, rule, position));
+        constraints.push(Constraint::new(None, Rule::NotNull(name.clone()), start));
     }
     let refuses_null = |it: &Constraint| {
         matches!(
@@ -153,7 +179,7 @@ pub(super) fn column(
     {
         return Err(conflict("conflicting NULL/NOT NULL declarations", position));
     }
-    Ok(ColumnDefinition { name, ty, collation: collated, source, tuning })
+    Ok(ColumnClauses { name, collation: collated, source })
 }
 
 fn clash(old: &ValueSource, new: &ValueSource) -> &'static str {

@@ -12,7 +12,7 @@ pub(crate) use layout::Layouts;
 pub use layout::{Branch, ColumnMap, Family, Leaf, PartitionLayout};
 use quorate_sql_types::{Collation, Oid, Value};
 
-use crate::{ColumnId, Index, IndexColumn, Part, StoredSql, Table};
+use crate::{ColumnId, Index, IndexColumn, Part, Relation, StoredSql, Table};
 
 /// PARTITION BY.
 #[derive(Clone, Debug)]
@@ -167,6 +167,16 @@ impl Table {
         self.partition.as_ref().map(|partition| partition.parent)
     }
 
+    /// Whether it is partitioned, or a partition.
+    pub fn is_in_tree(&self) -> bool {
+        self.is_partitioned() || self.partition.is_some()
+    }
+
+    /// Whether DETACH CONCURRENTLY has begun for it.
+    pub fn is_detaching(&self) -> bool {
+        self.partition.as_ref().is_some_and(|partition| partition.is_detaching)
+    }
+
     /// All ties to its parent.
     pub fn inherited(&self) -> &[Inherited] {
         self.partition.as_ref().map_or(&[], |partition| &partition.inherited)
@@ -195,5 +205,21 @@ impl Table {
             if is_aligned { Some(position) } else { relative.position(&column.name) }
         });
         found.collect()
+    }
+}
+
+impl Relation {
+    /// Whether it is a partitioned table, or an index of one.
+    pub fn is_partitioned(&self) -> bool {
+        matches!(self, Self::Table(table) | Self::Index(table, _) if table.is_partitioned())
+    }
+
+    /// The table or index of which it is a partition.
+    pub fn parent(&self) -> Option<Oid> {
+        match self {
+            Self::Table(table) => table.parent(),
+            Self::Index(table, _) => table.inheritance_of(self.oid()).map(|tie| tie.from),
+            _ => None,
+        }
     }
 }

@@ -24,7 +24,15 @@ impl Runner<'_> {
     ) -> Result<()> {
         let (environment, command) = (&*self.environment, ddl.command());
         let is_written = |oid| self.transaction.as_ref().is_some_and(|open| open.is_in_use(oid));
-        for &oid in changed {
+        // A statement on a partitioned table relies on the whole tree below it.
+        let trees = [before, &*environment.catalog].map(|catalog| {
+            changed
+                .iter()
+                .filter_map(|oid| catalog.table(*oid))
+                .flat_map(|table| catalog.ancestors(table))
+        });
+        let ancestors = trees.into_iter().flatten().map(|table| table.oid);
+        for oid in changed.iter().copied().chain(ancestors) {
             if environment.is_temporary(oid, &environment.catalog) {
                 environment.roles.refuse_if_restricted("create temporary objects")?;
             }

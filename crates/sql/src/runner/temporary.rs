@@ -22,7 +22,12 @@ impl Runner<'_> {
             let tables = catalog.relations_in(schema).filter_map(|it| catalog.table(it.oid()));
             Vec::from_iter(tables.filter(|table| table.on_commit == action))
         };
-        let (dropped, emptied) = (with(OnCommit::Drop), with(OnCommit::DeleteRows));
+        let (dropped, mut emptied) = (with(OnCommit::Drop), with(OnCommit::DeleteRows));
+        // A partitioned table has no rows of its own to delete, but its drop takes the partitions along.
+        emptied.retain(|table| {
+            !table.is_partitioned()
+                && catalog.ancestors(table).all(|above| above.on_commit != OnCommit::Drop)
+        });
         let has_rows = emptied.iter().any(|table| transaction.has_added_rows(table));
         if !dropped.is_empty() {
             self.run_own_ddl(&format!("DROP TABLE {} CASCADE", list(&dropped))).await?;

@@ -20,7 +20,20 @@ struct Section {
     query: &'static str,
 }
 
-const SECTIONS: [Section; 11] = [
+const SECTIONS: [Section; 14] = [
+    Section {
+        title: "Partition of",
+        kinds: "rpiI",
+        query: "SELECT concat_ws(' ', inhparent::regclass, pg_get_expr(relpartbound, oid))
+            FROM pg_inherits JOIN pg_class ON oid = inhrelid WHERE inhrelid = $1",
+    },
+    Section { title: "Partition key", kinds: "p", query: "SELECT pg_get_partkeydef($1)" },
+    Section {
+        title: "Partitions",
+        kinds: "pI",
+        query: "SELECT concat_ws(' ', oid::regclass, pg_get_expr(relpartbound, oid))
+            FROM pg_inherits JOIN pg_class ON oid = inhrelid WHERE inhparent = $1 ORDER BY relname",
+    },
     Section {
         title: "Indexes",
         kinds: "rpm",

@@ -18,6 +18,8 @@ pub struct AlterRelation {
     pub if_exists: bool,
     /// At least one.
     pub actions: Vec<Action>,
+    /// Whether it has ONLY.
+    pub reach: crate::ddl::Reach,
 }
 
 /// One change of a relation.
@@ -65,6 +67,8 @@ pub enum Action {
     Tune(crate::ddl::Tuning),
     /// `VALIDATE CONSTRAINT`.
     Validate(String),
+    /// ATTACH PARTITION or DETACH PARTITION, with the partition.
+    Partition(QualifiedName, crate::ddl::PartitionChange),
     /// `SET (parameters)`.
     SetParameters(Vec<Parameter>),
     /// `RESET (names)`.

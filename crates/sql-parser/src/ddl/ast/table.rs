@@ -18,6 +18,10 @@ pub struct CreateTable {
     pub constraints: Vec<Constraint>,
     /// WITH.
     pub parameters: Vec<Parameter>,
+    /// Present for a partition, which has no elements.
+    pub partition_of: Option<crate::ddl::PartitionOf>,
+    /// Present for a partitioned table.
+    pub partition_by: Option<crate::ddl::PartitionBy>,
 }
 
 /// A source of columns.
@@ -281,4 +285,6 @@ pub struct CreateIndex {
     pub is_concurrent: bool,
     /// The rest.
     pub definition: IndexDefinition,
+    /// Whether it has ON ONLY.
+    pub reach: crate::ddl::Reach,
 }

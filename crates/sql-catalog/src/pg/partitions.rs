@@ -1,0 +1,123 @@
+//! `pg_inherits`, `pg_partitioned_table`, and the functions that walk a tree of tables or indexes.
+
+use quorate_sql_schema::{
+    DeclaredMethod, IndexColumn, NamedRule, PartitionStrategy, Relation, Rule, Table,
+};
+use quorate_sql_types::{Array, Oid, Result, Type, Value};
+
+use crate::definitions::Tree;
+use crate::fixed::{collation, operator_class};
+use crate::{Cell, Sink, Viewer, emit, fill};
+
+pub(crate) fn inherits(_: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) -> Result<()> {
+    let Some(parent) = relation.parent() else { return Ok(()) };
+    let is_detaching = matches!(relation, Relation::Table(table) if table.is_detaching());
+    emit!(
+        out,
+        inhrelid = relation.oid(),
+        inhparent = parent,
+        inhseqno = 1,
+        inhdetachpending = is_detaching
+    );
+    Ok(())
+}
+
+pub(crate) fn keys(viewer: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Result<()> {
+    let Some(key) = &table.partition_key else { return Ok(()) };
+    let each_part = |value: &dyn Fn(&IndexColumn) -> Value| {
+        Value::from(Array::vector(key.columns.iter().map(value).collect()))
+    };
+    let method = if key.strategy == PartitionStrategy::Hash {
+        DeclaredMethod::Hash
+    } else {
+        DeclaredMethod::Btree
+    };
+    emit!(
+        out,
+        partrelid = table.oid,
+        partstrat = key.strategy.name().as_bytes()[0],
+        partnatts = key.columns.len(),
+        partdefid = viewer.catalog.partitions(table.oid).default.unwrap_or(0),
+        partattrs = each_part(&|part| part.position().map_or(0, |at| table.columns[at].id).into()),
+        partclass = each_part(&|part| Value::Oid(operator_class(
+            method,
+            part.compared_type(table),
+            part.class.as_ref()
+        ))),
+        partcollation =
+            each_part(&|part| collation(part.ty(table), part.declared_collation(table))),
+        partexprs = key.stored_sql().next().map(|_| Tree::PartitionKey.of(table, 0)),
+    );
+    Ok(())
+}
+
+/// The columns of `pg_constraint` that tie a constraint to its parent's.
+pub(super) fn fill_inheritance(
+    viewer: Viewer<'_>,
+    table: &Table,
+    own: NamedRule<'_>,
+    out: &mut Sink<'_>,
+) {
+    let source = viewer
+        .catalog
+        .lineage(table, own.oid)
+        .nth(1)
+        .filter(|_| !matches!(own.rule, Rule::Trigger(_)));
+    let is_local =
+        source.is_none() || table.inheritance_of(own.oid).is_some_and(|tie| tie.is_local);
+    fill!(out, conislocal = is_local, coninhcount = i16::from(source.is_some()));
+    match (own.rule, source) {
+        (Rule::Key(_) | Rule::Foreign(_), Some(parent)) => {
+            fill!(out, conparentid = parent, connoinherit = false)
+        }
+        (Rule::Foreign(_), None) => fill!(out, connoinherit = !table.is_partitioned()),
+        _ => {}
+    }
+}
+
+impl<'a> Viewer<'a> {
+    /// The direct partitions of a table or an index, ascending by OID.
+    pub(crate) fn partitions_of(self, relation: &Relation) -> Vec<Oid> {
+        let mut children = self.catalog.children(relation.address().object);
+        if let Relation::Index(..) = relation {
+            let heir = |child| self.catalog.table(child)?.heir_of(relation.oid());
+            children = children.into_iter().filter_map(heir).collect();
+        }
+        children.sort_unstable();
+        children
+    }
+
+    fn in_tree(self, oid: Oid) -> Option<&'a Relation> {
+        self.relation(oid)
+            .filter(|relation| relation.is_partitioned() || relation.parent().is_some())
+    }
+
+    /// The relation itself comes first.
+    pub(crate) fn partition_ancestors(self, oid: Oid) -> impl Iterator<Item = Value> {
+        let upwards =
+            std::iter::successors(self.in_tree(oid), move |child| self.relation(child.parent()?));
+        upwards.map(|relation| Value::Oid(relation.oid()))
+    }
+
+    pub(crate) fn partition_tree(self, root: Oid) -> Value {
+        const TYPES: [Type; 4] = [Type::REGCLASS, Type::REGCLASS, Type::BOOL, Type::INT4];
+        let (mut rows, mut level, mut depth) = (Vec::new(), vec![root], 0);
+        while !level.is_empty() {
+            for relation in
+                std::mem::take(&mut level).into_iter().filter_map(|oid| self.in_tree(oid))
+            {
+                let is_leaf = !relation.is_partitioned();
+                let row = vec![
+                    relation.oid().value(),
+                    relation.parent().value(),
+                    is_leaf.into(),
+                    Value::Int(depth),
+                ];
+                rows.push(Value::record(TYPES, row));
+                level.extend(self.partitions_of(relation));
+            }
+            depth += 1;
+        }
+        Value::array(rows)
+    }
+}
