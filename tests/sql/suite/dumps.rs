@@ -22,7 +22,7 @@ const ROUTINES: &str = r"\df+ stock.* \df grams|heavy|stamp \da earliest \dC sto
     \sf+ stock.repack";
 /// Returns a command for each table, view and sequence.
 const DESCRIBE_EACH: &str = r"\t \a \\ SELECT '\d+ ' || oid::regclass FROM pg_class
-    WHERE relkind IN ('r', 'v', 'S') AND oid >= 16384";
+    WHERE relkind IN ('r', 'p', 'v', 'S') AND oid >= 16384";
 
 /// Runs PostgreSQL's clients against one server.
 #[derive(Clone, Copy)]

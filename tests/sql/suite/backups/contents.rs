@@ -53,7 +53,7 @@ const OF_CLUSTER: &str = "SELECT a::text FROM pg_authid a UNION ALL SELECT m::te
 /// The definitions and rows of a database.
 async fn describe(session: &mut Connection) -> Vec<String> {
     let each = "SELECT 'TABLE ' || oid::regclass FROM pg_class
-        WHERE oid >= 16384 AND relkind IN ('r', 'v', 'm') AND relpersistence <> 't'";
+        WHERE oid >= 16384 AND relkind IN ('r', 'p', 'v', 'm') AND relpersistence <> 't'";
     let mut lines = Vec::new();
     for query in rows(session, each).await.iter().map(String::as_str).chain(DEFINITIONS) {
         lines.extend(rows(session, query).await.iter().map(|row| format!("{query:.30}: {row}")));
