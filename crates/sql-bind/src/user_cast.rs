@@ -95,7 +95,8 @@ impl<'a> Binder<'a> {
                 .map(|known| known.ty),
             None => resolve_type(&written, &self.scope).ok().map(|(ty, _)| ty),
         };
-        let Some(ty) = found.filter(|ty| ty.is_enum() || ty.is_domain()) else { return Ok(None) };
+        let is_callable = |ty: &Type| ty.is_enum() || ty.is_domain() || ty.extension().is_some();
+        let Some(ty) = found.filter(is_callable) else { return Ok(None) };
         // As with routines, only its schema's name reaches a temporary type.
         let temporary = self
             .scope

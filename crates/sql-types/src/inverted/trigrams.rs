@@ -39,7 +39,11 @@ fn like(pattern: &str, locale: Collation) -> Search {
     while let Some(character) = characters.next() {
         match character {
             '%' | '_' => add_required(&std::mem::take(&mut literal), locale, &mut trigrams),
-            '\\' => literal.extend(characters.next()),
+            '\\' => match characters.next() {
+                Some(escaped) => literal.push(escaped),
+                // The test of a row reports the error.
+                None => return Search::EVERYTHING,
+            },
             _ => literal.push(character),
         }
     }
