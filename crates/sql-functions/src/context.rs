@@ -66,6 +66,8 @@ pub enum Fact {
     CurrentUser,
     /// `Value::Text`: the user who connected.
     SessionUser,
+    /// `Value::Text`, or NULL for a trusted login: how the client has proved its identity.
+    SystemUser,
     /// `Value::Text`: the name of the database.
     Database,
     /// `Value::Text`: the result of `version()`.
@@ -101,7 +103,7 @@ pub enum SettingScope {
     Transaction,
 }
 
-fn no_session() -> SqlError {
+pub(crate) fn no_session() -> SqlError {
     SqlError::unsupported("calling this function outside a session")
 }
 

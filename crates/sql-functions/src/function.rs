@@ -241,6 +241,7 @@ impl Function {
         }
         work::spend(1 + arguments.iter().map(Value::steps).sum::<usize>());
         match self.body() {
+            Body::View(_) => Err(crate::context::no_session()),
             Body::Set(start) => start(&mut Call { function: self, arguments, context }),
             Body::Catalog(function) => {
                 context.catalog_function(function, arguments).map(sets::elements)

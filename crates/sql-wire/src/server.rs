@@ -186,7 +186,7 @@ impl Server {
             return Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the node is starting or stopping")
                 .with_hint("A new cluster waits for `quorate sql init`. The node's /health names other causes."));
         };
-        self.authenticate(visitor, &login, service).await?;
+        login.method = self.authenticate(visitor, &login, service).await?;
         let key = Vec::from_iter(rand::random_iter().take(key_bytes));
         (login.client, login.server) = (socket.peer_addr().ok(), socket.local_addr().ok());
         login.cancel_hash = Some(hash(&key));
@@ -205,12 +205,13 @@ impl Server {
         Ok(Some((session, registration)))
     }
 
+    /// Returns the [method](Login::method).
     async fn authenticate(
         &self,
         visitor: &mut Visitor,
         login: &Login,
         service: &Service,
-    ) -> Result<()> {
+    ) -> Result<Option<&'static str>> {
         let Visitor { connection, certificate } = visitor;
         if self.settings.requires_tls && certificate.is_none() {
             return Err(SqlError::new(
@@ -225,15 +226,18 @@ impl Server {
             error
         })?;
         // The handshake has verified the certificate.
-        if connection.stream.client_name().as_ref() != Some(&login.user)
-            && !self.authenticator.trusts(&login.user, &password)
-        {
+        let method = if connection.stream.client_name().as_ref() == Some(&login.user) {
+            Some("cert")
+        } else if self.authenticator.trusts(&login.user, &password) {
+            None
+        } else {
             let verifiers = self.authenticator.verifiers(&login.user, &password);
             let proof = connection.demand_proof(&login.user, &verifiers, certificate.as_deref());
             timeout(LOGIN_TIMEOUT, proof).await.map_err(lost)??;
-        }
+            Some("scram-sha-256")
+        };
         connection.output.push(&Authentication::Ok);
-        Ok(())
+        Ok(method)
     }
 
     async fn answer(

@@ -284,6 +284,9 @@ impl Environment {
             Fact::SessionUser => {
                 self.view().role_name(self.settings.current.identity.session_user).into()
             }
+            Fact::SystemUser => {
+                self.login.method.map(|method| format!("{method}:{}", self.login.user)).into()
+            }
             Fact::ClientAddress => self.login.client.map(|it| Value::Inet(it.ip().into())).into(),
             Fact::ClientPort => self.login.client.map(|it| i64::from(it.port())).into(),
             Fact::ServerAddress => self.login.server.map(|it| Value::Inet(it.ip().into())).into(),

@@ -125,6 +125,15 @@ async fn tls_proves_the_node() {
 }
 
 #[tokio::test]
+async fn a_session_reports_how_it_has_logged_in() {
+    let (cluster, _certificates) = secured(1).await;
+    let session = &mut open(&cluster, 0, "postgres:first", "sslmode=require").await.unwrap();
+    let sql = "SELECT concat_ws(' ', system_user, current_setting('ssl'), ssl, version) \
+               FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
+    assert_eq!(rows(session, sql).await, ["scram-sha-256:postgres on t TLSv1.3"]);
+}
+
+#[tokio::test]
 async fn a_shared_plan_gives_no_rights() {
     let cluster = start(1, &[]).await;
     let owner = &mut cluster.connect(0).await;

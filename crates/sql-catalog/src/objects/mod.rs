@@ -2,6 +2,7 @@
 //! the catalog and the names of objects.
 
 mod find;
+mod listed;
 
 use quorate_sql_bind::RoutineSignature;
 use quorate_sql_schema::{Address, Class, Part, Relation, SearchPath, UserCast, oids};
@@ -73,7 +74,8 @@ impl Identity {
 }
 
 fn class_noun(class: Oid) -> Result<&'static str> {
-    let found = CLASSES.iter().find(|(oid, _)| *oid == class).map(|(_, noun)| *noun);
+    let found =
+        CLASSES.iter().chain(listed::CLASSES).find(|(oid, _)| *oid == class).map(|(_, noun)| *noun);
     found.ok_or_else(|| SqlError::unsupported(format_args!("an object of the class {class}")))
 }
 
@@ -83,6 +85,9 @@ impl Viewer<'_> {
             return Ok(None);
         }
         class_noun(row.class)?;
+        if let Some(listed) = self.listed(row) {
+            return Ok(Some(listed.description));
+        }
         let is_composite = |oid| matches!(self.relation(oid), Some(Relation::Composite(_)));
         Ok(match self.visible_address(row) {
             Some(Address { object, part: Part::Whole }) if is_composite(object) => self
@@ -132,6 +137,9 @@ impl Viewer<'_> {
     }
 
     fn identity(self, row: RowId) -> Option<Identity> {
+        if let Some(listed) = self.listed(row) {
+            return Some(listed.identity);
+        }
         match row.class {
             PG_PROC => self.function_identity(row.oid),
             class if class == Class::Type as Oid => self.type_identity(row.oid),

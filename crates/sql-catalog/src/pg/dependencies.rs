@@ -45,7 +45,7 @@ pub(crate) fn all(viewer: Viewer<'_>, out: &mut Sink<'_>) {
     }
 }
 
-/// `pg_shdepend`: the roles that own objects or appear in their grants, in all databases.
+/// `pg_shdepend`: the roles that own objects or appear in their grants and policies, in all databases.
 pub(crate) fn on_roles(viewer: Viewer<'_>, out: &mut Sink<'_>) {
     let catalog = viewer.catalog;
     for header in catalog.headers() {
@@ -83,6 +83,12 @@ pub(crate) fn on_roles(viewer: Viewer<'_>, out: &mut Sink<'_>) {
         }
         for default in &properties.default_acls {
             list(PG_DEFAULT_ACL, default.oid, 0, default.creator, Some(&default.acl));
+        }
+        for policy in catalog.table(header.oid).into_iter().flat_map(|table| &table.policies) {
+            for &role in policy.roles.iter().filter(|role| **role >= oids::FIRST_FREE) {
+                fill!(out, dbid = database, classid = Class::Policy, objid = policy.oid);
+                emit!(out, refclassid = Class::Role, refobjid = role, deptype = b'r');
+            }
         }
     }
 }

@@ -74,6 +74,7 @@ pub(crate) fn class(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>)
 /// Stands for the number of a file: TRUNCATE and rewrites change it.
 pub(crate) fn storage(relation: &Relation) -> Option<Oid> {
     match relation {
+        Relation::Table(table) | Relation::Index(table, _) if table.is_partitioned() => None,
         Relation::Table(table) => Some(table.storage.0),
         Relation::Sequence(sequence) => Some(sequence.storage.0),
         // A primary key has no entries apart from the rows.

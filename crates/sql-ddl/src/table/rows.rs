@@ -10,7 +10,7 @@ use quorate_sql_schema::{
     Check, ColumnId, KeySpan, Object, Operation, Row, Scan, Storage, Table, ValidFrom,
 };
 use quorate_sql_types::work::yield_now;
-use quorate_sql_types::{Result, SqlError, SqlState};
+use quorate_sql_types::{Result, SqlError, SqlState, Value};
 
 use super::{Contents, Editor};
 
@@ -45,6 +45,8 @@ impl Editor<'_, '_> {
         let mut computed = self.compute_ahead(old, formulas).await?;
         let formulas = if computed.is_some() { &[] } else { formulas };
         self.renew_storage().await?;
+        // Each new row stores all its columns.
+        self.table.columns.iter_mut().for_each(|column| column.missing = Value::Null);
         let new = self.save();
         let generated = Formula::of_generated(self.context.catalog(), &new, redefined)?;
         let all = Vec::from_iter(0..old.columns.len());

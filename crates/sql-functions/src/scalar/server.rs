@@ -16,7 +16,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     // DEFERRABLE never waits.
     scalar("pg_safe_snapshot_blocking_pids", |_| Ok(Value::array(Vec::new()))).since_level(2),
     scalar(
-        "has_largeobject_privilege, pg_collation_actual_version, pg_column_compression, \
+        "pg_collation_actual_version, pg_column_compression, \
          pg_column_toast_chunk_id, pg_conversion_is_visible, \
          pg_database_collation_actual_version, pg_last_xact_replay_timestamp, \
          pg_relation_filepath",

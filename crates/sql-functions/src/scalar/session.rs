@@ -25,6 +25,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("pg_postmaster_start_time", |c| c.context.fact(Fact::StartTime)),
     scalar("current_user", |c| c.context.fact(Fact::CurrentUser)),
     scalar("session_user", |c| c.context.fact(Fact::SessionUser)),
+    scalar("system_user", |c| c.context.fact(Fact::SystemUser)).since_level(2),
     scalar("current_database", |c| c.context.fact(Fact::Database)),
     scalar("version", |c| c.context.fact(Fact::Version)),
     scalar("pg_trigger_depth", |c| c.context.fact(Fact::TriggerDepth)).since_level(2),

@@ -24,6 +24,8 @@ pub struct Login {
     pub client: Option<SocketAddr>,
     /// The address that it has reached.
     pub server: Option<SocketAddr>,
+    /// PostgreSQL's name for the way in which it has proved its identity. `None` if it was trusted.
+    pub method: Option<&'static str>,
     /// Whether that port offers TLS.
     pub offers_tls: bool,
     /// Present if it uses TLS.

@@ -1,0 +1,142 @@
+//! Objects that have a row in the catalog, but no address: built-in ones, the parts of extensions,
+//! default privileges, and the schemas of publications.
+
+use quorate_sql_schema::{Relation, VirtualScan, oids};
+use quorate_sql_types::{Oid, Value, quote_identifier};
+
+use super::{Identity, RowId};
+use crate::Viewer;
+use crate::fixed::Fixed;
+
+/// The OID of each table, with the word for its objects.
+pub(super) const CLASSES: &[(Oid, &str)] = &[
+    (826, "default acl"),
+    (1213, "tablespace"),
+    (2601, "access method"),
+    (2612, "language"),
+    (2616, "operator class"),
+    (2617, "operator"),
+    (2753, "operator family"),
+    (3601, "text search parser"),
+    (3764, "text search template"),
+    (6237, "publication namespace"),
+];
+
+pub(super) struct Listed {
+    pub(super) identity: Identity,
+    pub(super) description: String,
+}
+
+impl Viewer<'_> {
+    pub(super) fn listed(self, RowId { class, oid, .. }: RowId) -> Option<Listed> {
+        let &(_, kind) = CLASSES.iter().find(|(known, _)| *known == class)?;
+        let Relation::Virtual(table) = self.relation(class)? else { return None };
+        // The first columns of each table identify the object.
+        let scan = VirtualScan { table, equal: &[(0, Value::Oid(oid))], columns: &[1, 2, 3] };
+        let row = self.rows(scan).ok()?.pop()?;
+        match (kind, &row[1..]) {
+            ("operator", [Value::Text(name), ..]) => self.listed_operator(oid, name),
+            ("default acl", &[Value::Oid(role), Value::Oid(schema), Value::Char(letter), ..]) => {
+                Some(self.listed_default(role, schema, letter))
+            }
+            ("publication namespace", &[Value::Oid(publication), Value::Oid(schema)]) => {
+                let (schema, publication) =
+                    (self.schema_name(schema), &self.catalog.publication(publication)?.name);
+                let text = format!("{schema} in publication {publication}");
+                Some(Listed {
+                    description: format!("publication of schema {text}"),
+                    identity: Identity {
+                        name: None,
+                        text,
+                        arguments: vec![publication.clone()],
+                        ..Identity::plain(kind, schema)
+                    },
+                })
+            }
+            (
+                "operator class" | "operator family",
+                [Value::Oid(method), Value::Text(name), Value::Oid(schema), ..],
+            ) => {
+                let method = Fixed::of("pg_am").get(*method, "amname");
+                let (method, mut listed) = (method.as_str()?, self.listed_in(*schema, kind, name));
+                listed.description = format!("{} for access method {method}", listed.description);
+                listed.identity.text = format!("{} USING {method}", listed.identity.text);
+                listed.identity.names.insert(0, method.into());
+                Some(listed)
+            }
+            (
+                "text search parser" | "text search template",
+                [Value::Text(name), Value::Oid(schema), ..],
+            ) => Some(self.listed_in(*schema, kind, name)),
+            (_, [Value::Text(name), ..]) => Some(Listed {
+                identity: Identity::plain(kind, name),
+                description: format!("{kind} {name}"),
+            }),
+            _ => None,
+        }
+    }
+
+    fn listed_in(self, schema: Oid, kind: &str, name: &str) -> Listed {
+        let (plain, text) = (Identity::plain(kind, name), self.qualified_name(schema, name));
+        let shown = if self.path.searched().any(|searched| searched == schema) {
+            &plain.text
+        } else {
+            &text
+        };
+        let names = vec![self.schema_name(schema).into(), name.into()];
+        Listed {
+            description: format!("{kind} {shown}"),
+            identity: Identity { schema: Some(schema), text, names, ..plain },
+        }
+    }
+
+    fn listed_operator(self, oid: Oid, name: &str) -> Option<Listed> {
+        let [left, right] =
+            ["oprleft", "oprright"].map(|side| Fixed::of("pg_operator").get(oid, side).as_oid());
+        let types = [left?, right?];
+        let signature = |names: [Option<String>; 2]| {
+            format!("{name}({})", names.map(|name| name.unwrap_or("NONE".into())).join(","))
+        };
+        let qualified = types.map(|ty| self.qualified_type(ty));
+        Some(Listed {
+            description: format!(
+                "operator {}",
+                signature(types.map(|ty| self.type_name(ty, None)))
+            ),
+            identity: Identity {
+                name: None,
+                arguments: qualified.iter().flatten().cloned().collect(),
+                text: format!("pg_catalog.{}", signature(qualified)),
+                ..self.listed_in(oids::PG_CATALOG, "operator", name).identity
+            },
+        })
+    }
+
+    fn listed_default(self, role: Oid, schema: Oid, letter: u8) -> Listed {
+        let objects = match letter {
+            b'S' => "sequences",
+            b'f' => "functions",
+            b'T' => "types",
+            b'n' => "schemas",
+            _ => "tables",
+        };
+        let (role, schema) =
+            (self.role_name(role), (schema != 0).then(|| self.schema_name(schema)));
+        let place =
+            |name: Option<&str>| name.map(|name| format!(" in schema {name}")).unwrap_or_default();
+        let mut identity = Identity { name: None, ..Identity::plain("default acl", &role) };
+        identity.text = format!(
+            "for role {}{} on {objects}",
+            identity.text,
+            place(schema.map(quote_identifier).as_deref())
+        );
+        identity.names.extend(schema.map(String::from));
+        identity.arguments.push(char::from(letter).into());
+        let objects = if letter == b'r' { "relations" } else { objects };
+        let description = format!(
+            "default privileges on new {objects} belonging to role {role}{}",
+            place(schema)
+        );
+        Listed { identity, description }
+    }
+}
