@@ -4,7 +4,7 @@ use quorate_sql_parser::ast::{self, Overriding};
 use quorate_sql_plan::expr::{Expr, Op, Var};
 use quorate_sql_plan::tree::{Action, Definition, Kind, Limit, Node};
 use quorate_sql_plan::{Command, Plan};
-use quorate_sql_schema::{Operation, Privileges, Relation, TriggerTiming};
+use quorate_sql_schema::{Catalog, Column, Operation, Privileges, Relation, TriggerTiming};
 use quorate_sql_types::{CastContext, Result, SqlError, Type};
 
 use crate::names::{Clause, Entry, relation_columns};
@@ -36,6 +36,13 @@ pub fn plan_copy_from(copy: CopyFrom<'_>, scope: &Scope<'_>) -> Result<Plan> {
     })
 }
 
+/// Whether a field may ask for the default of this column.
+pub fn has_default(column: &Column, catalog: &Catalog) -> bool {
+    column.default.is_some()
+        || column.identity.is_some()
+        || catalog.domain_chain(column.ty).next().is_some_and(|domain| domain.default.is_some())
+}
+
 impl<'a> Binder<'a> {
     fn copy_from(&mut self, copy: CopyFrom<'_>) -> Result<Rows<'a>> {
         let target = &self.copy_target(copy.table)?;
@@ -54,7 +61,9 @@ impl<'a> Binder<'a> {
             let ty = base[place].ty;
             let mut value =
                 self.guarded(Expr::var(var, ty), CastContext::Assignment, Reach::Nested)?;
-            if let Some(mark) = marks.next() {
+            if let Some(mark) = marks.next()
+                && has_default(&base[place], self.scope.catalog)
+            {
                 let choice =
                     vec![Expr::var(mark, Type::BOOL), self.default_of(&base[place])?, value];
                 value = Expr::new(Op::Case, choice, ty);

@@ -73,7 +73,7 @@ pub use body::{Arguments, StandardBody, check_query, describe_body, parse_body};
 pub use body_result::check_final_statement;
 pub use coerce::resolve_type;
 pub use collation::resolve_collation;
-pub use copy::{CopyFrom, plan_copy_from};
+pub use copy::{CopyFrom, has_default, plan_copy_from};
 pub use cursor::plan_cursor;
 pub use domain::{Reach, compile_domain_check, compile_guards};
 pub use key_action::{ChildChange, plan_key_action};
@@ -300,12 +300,17 @@ impl<'a> Binder<'a> {
         }
     }
 
-    fn copy(&mut self, expr: &Expr) -> Result<Expr> {
+    /// Stops the planner from turning its subqueries into joins.
+    fn keep_subqueries(&mut self, expr: &Expr) {
         expr.walk(&mut |part| {
             if let Op::Subquery(subquery) = part.op {
                 self.plan.subqueries[subquery.id].is_shared = true;
             }
         });
+    }
+
+    fn copy(&mut self, expr: &Expr) -> Result<Expr> {
+        self.keep_subqueries(expr);
         self.spend(expr.size()).map(|()| expr.clone())
     }
 

@@ -63,7 +63,7 @@ impl<'a> Binder<'a> {
         row: Vars,
     ) -> Result<()> {
         let Some(secured) = self.secured(mention)? else { return Ok(()) };
-        restrict(input, row, self.policy_filter(secured, &[PolicyCommand::Update], row)?)
+        self.restrict(input, secured, &[PolicyCommand::Update], row)
     }
 
     /// Call this after all clauses are bound.
@@ -91,10 +91,10 @@ impl<'a> Binder<'a> {
                         .map(|command| Check { moment: PolicyMoment::AtCursor, command }),
                 );
             } else {
-                restrict(input, target.old, self.policy_filter(secured, &filtering, target.old)?)?;
+                self.restrict(input, secured, &filtering, target.old)?;
             }
         } else if let Action::Merge(merge) = &mut change.action {
-            restrict(input, target.old, self.policy_filter(secured, &filtering, target.old)?)?;
+            self.restrict(input, secured, &filtering, target.old)?;
             merge.visible.splice(..0, self.policy_filter(secured, &filtering, target.old)?);
         }
         checks.into_iter().try_for_each(|check| self.add_policy_check(secured, check, change))
@@ -120,6 +120,31 @@ impl<'a> Binder<'a> {
                 secured.table.name
             );
             change.policy_checks.push(PolicyCheck { moment, condition, violation });
+        }
+        Ok(())
+    }
+
+    /// Adds a filter right below the barrier of a scan whose rows will be locked.
+    fn restrict(
+        &mut self,
+        mut node: &mut Node,
+        secured: Secured<'a>,
+        commands: &[PolicyCommand],
+        row: Vars,
+    ) -> Result<()> {
+        while let Some(place) = node.inputs.iter().position(|input| has_barrier(input, row)) {
+            node = &mut node.inputs[place];
+        }
+        if !has_barrier(node, row) {
+            return Err(error!(INTERNAL_ERROR, 0, "the scan of a secured table has no barrier"));
+        }
+        let filter = self.policy_filter(secured, commands, row)?;
+        node.inputs[0] = std::mem::take(&mut node.inputs[0]).then(Kind::Filter(filter));
+        // A row can change during the wait for its lock. A subquery then runs again, but a join would not.
+        let mut below = &node.inputs[0];
+        while let Kind::Filter(conditions) = &below.kind {
+            conditions.iter().for_each(|condition| self.keep_subqueries(condition));
+            below = &below.inputs[0];
         }
         Ok(())
     }
@@ -235,18 +260,6 @@ fn checks_of(change: &Change) -> Vec<Check> {
         }
     }
     checks
-}
-
-/// Adds a filter right below the barrier of the scan with these variables.
-fn restrict(mut node: &mut Node, row: Vars, filter: Vec<Expr>) -> Result<()> {
-    while let Some(place) = node.inputs.iter().position(|input| has_barrier(input, row)) {
-        node = &mut node.inputs[place];
-    }
-    if !has_barrier(node, row) {
-        return Err(error!(INTERNAL_ERROR, 0, "the scan of a secured table has no barrier"));
-    }
-    node.inputs[0] = std::mem::take(&mut node.inputs[0]).then(Kind::Filter(filter));
-    Ok(())
 }
 
 fn has_barrier(node: &Node, row: Vars) -> bool {

@@ -1,6 +1,6 @@
 //! Turns the fields of COPY FROM into the rows that its plan takes.
 
-use quorate_sql_bind::{Reach, compile_guards};
+use quorate_sql_bind::{Reach, compile_guards, has_default};
 use quorate_sql_plan::ResultColumn;
 use quorate_sql_plan::expr::Guards;
 use quorate_sql_schema::{Catalog, Row};
@@ -140,9 +140,7 @@ impl<'a> Decoder<'a> {
 
 fn check_has_default(column: &ResultColumn, catalog: &Catalog) -> Result<()> {
     let stored = column.origin.and_then(|origin| catalog.column(origin.table, origin.column));
-    if stored.is_some_and(|own| own.default.is_some() || own.identity.is_some())
-        || catalog.domain_chain(column.ty).next().is_some_and(|domain| domain.default.is_some())
-    {
+    if stored.is_some_and(|own| has_default(own, catalog)) {
         return Ok(());
     }
     Err(malformed("unexpected default marker in COPY data")
