@@ -126,7 +126,7 @@ pub(crate) struct Directory {
 }
 
 impl Catalog {
-    /// The relation that has the constraint or trigger with this OID.
+    /// The relation that has the constraint, trigger or policy with this OID.
     pub fn constraint_holder(&self, constraint: Oid) -> Option<&Relation> {
         self.relation(*self.directory().holders.get(&constraint)?)
     }
@@ -145,6 +145,9 @@ impl Catalog {
                     relation.triggers().iter().map(|trigger| (trigger.oid, relation.oid())),
                 );
                 let Relation::Table(table) = relation else { continue };
+                directory
+                    .holders
+                    .extend(table.policies.iter().map(|policy| (policy.oid, table.oid)));
                 if let Some(toast) = table.toast_oid() {
                     directory.holders.insert(toast, table.oid);
                     directory.named.entry(table.toast_name()).or_default().push(table.oid);

@@ -172,10 +172,18 @@ impl Stream {
 
     async fn next_event(&mut self) -> Result<Event> {
         let event = self.feed.next().await?.expect("the feed has no end");
-        if let Event::Row { table, .. } = &event {
-            for version in self.present.table(table.oid).into_iter().chain([table]) {
-                self.present.check_sees_all_rows(self.user, version)?;
+        match &event {
+            Event::Begin { catalog, .. } if catalog.version() > self.present.version() => {
+                self.present = Arc::clone(catalog);
             }
+            Event::Row { table, .. } => {
+                let versions = self.present.table(table.oid).into_iter().chain([table]);
+                // The publication may name a partitioned table above it.
+                for secured in versions.chain(self.present.ancestors(table)) {
+                    self.present.check_sees_all_rows(self.user, secured)?;
+                }
+            }
+            _ => {}
         }
         Ok(event)
     }
