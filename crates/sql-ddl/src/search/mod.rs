@@ -2,8 +2,8 @@
 
 mod configuration;
 mod dictionary;
+mod indexes;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_range_placement::FormatLevel;
@@ -11,11 +11,11 @@ use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::ddl::{
     ObjectKind, Persistence, SearchAction, SearchOption, SearchStatement,
 };
-use quorate_sql_schema::{Address, Index, Object, ObjectId, Relation, SearchConfiguration};
-use quorate_sql_schema::{SearchDictionary, SearchKind, Table, UNACCENT, oids};
+use quorate_sql_schema::{Object, ObjectId, SearchConfiguration};
+use quorate_sql_schema::{SearchDictionary, SearchKind, UNACCENT, oids};
 use quorate_sql_search::built_in::{UNACCENT_DICTIONARY, UNACCENT_TEMPLATE};
 use quorate_sql_store::Claim;
-use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, UserTypes};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use crate::Context;
 use crate::context::vanished;
@@ -150,47 +150,4 @@ impl Context<'_> {
             _ => Ok(()),
         }
     }
-
-    /// A write finds the old entries of a row by computing them again, so an index must follow its
-    /// configuration. The claims wait for indexes that are being created.
-    async fn rebuild_search_indexes(&mut self, changed: Oid) -> Result<()> {
-        let (mut waiting, mut users) = (vec![changed], BTreeSet::new());
-        while let Some(oid) = waiting.pop() {
-            self.transaction.claim(&[Claim::Existence(oid)]).await?;
-            for user in
-                self.catalog().dependents(Address::of(oid)).into_iter().map(|need| need.dependent)
-            {
-                if users.insert(user) && self.catalog().search_mappings(user.object).is_some() {
-                    waiting.push(user.object);
-                }
-            }
-        }
-        // Any user can change some configuration, which must not stall the tables of others.
-        let is_affected = |relation: &&Relation| match relation {
-            Relation::Index(table, place) => {
-                users.contains(&relation.address())
-                    || reads_configuration(table, &table.indexes[*place])
-                        && self.acts_as(table.owner)
-            }
-            _ => false,
-        };
-        let affected = self.catalog().relations(self.database).filter(is_affected);
-        for (table, index) in
-            Vec::from_iter(affected.map(|index| (index.address().object, index.oid())))
-        {
-            if self.seize(table).await?.is_some() {
-                self.transaction.remove_unfinished_indexes(table).await?;
-            }
-            if let Some(&Relation::Index(_, place)) = self.catalog().relation(index) {
-                self.rebuild_indexes(table, Some(place)).await?;
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Whether each row can name its own.
-fn reads_configuration(table: &Table, index: &Index) -> bool {
-    let mut read = table.columns.iter().filter(|column| index.reads.contains(&column.id));
-    read.any(|column| matches!(column.ty.leaf(), Type::REGCONFIG | Type::REGDICTIONARY))
 }
