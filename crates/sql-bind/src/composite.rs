@@ -21,7 +21,11 @@ pub(crate) fn subscripted(array: Type, subscripts: &[Subscript]) -> Result<Type>
 
 impl Binder<'_> {
     /// `ARRAY[…]`. A cast around it gives the type of the elements.
-    pub(crate) fn array(&mut self, elements: &[ast::Expr], cast_to: Option<Type>) -> Result<Expr> {
+    pub(crate) fn array(
+        &mut self,
+        elements: &[ast::Expr],
+        cast_to: Option<(Type, Typmod)>,
+    ) -> Result<Expr> {
         let bind = |element: &ast::Expr| match &element.kind {
             ExprKind::Array(inner) => self.array(inner, cast_to),
             _ => self.expr(element),
@@ -29,10 +33,16 @@ impl Binder<'_> {
         let mut args = elements.iter().map(bind).collect::<Result<Vec<_>>>()?;
         let is_nested = args.iter().any(|arg| arg.ty.is_array() && arg.ty.array().is_none());
         let (ty, typmod) = match cast_to {
-            Some(element) => {
+            Some((element, length)) => {
                 let ty = if is_nested { array_of(element)? } else { element };
-                args = args.into_iter().map(|arg| self.cast(arg, ty)).collect::<Result<_>>()?;
-                (ty, Typmod::NONE)
+                // The length decides which bits an integer keeps. Other lengths can wait for the array.
+                let typmod = if element == Type::BIT { length } else { Typmod::NONE };
+                let cast = |arg| match typmod {
+                    Typmod::NONE => self.cast(arg, ty),
+                    _ => self.cast_to_fit(arg, (ty, typmod), 0),
+                };
+                args = args.into_iter().map(cast).collect::<Result<_>>()?;
+                (ty, typmod)
             }
             None if args.is_empty() => {
                 return Err(error!(

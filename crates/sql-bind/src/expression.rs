@@ -162,8 +162,11 @@ impl Binder<'_> {
             return Ok(row);
         }
         let (ty, typmod) = self.type_named(ty)?;
-        let operand = match (&operand.kind, self.scope.catalog.base_type(ty, typmod).0.element()) {
-            (ExprKind::Array(elements), element @ Some(_)) => self.array(elements, element)?,
+        let (base, length) = self.scope.catalog.base_type(ty, typmod);
+        let operand = match (&operand.kind, base.element()) {
+            (ExprKind::Array(elements), Some(element)) => {
+                self.array(elements, Some((element, length)))?
+            }
             _ => self.expr(operand)?,
         };
         self.cast_to_fit(operand, (ty, typmod), position)

@@ -105,7 +105,10 @@ impl Domain {
                 return text::parse_bool(value).map(drop).ok_or_else(|| invalid("boolean"));
             }
             Self::Words(words) => {
-                return words.contains(&&**value).then_some(()).ok_or_else(|| invalid("enum"));
+                // Views compare the stored word.
+                let word =
+                    if name == "check_option" { value.clone() } else { value.to_lowercase() };
+                return words.contains(&&*word).then_some(()).ok_or_else(|| invalid("enum"));
             }
             Self::Integer(range) => ("integer", range),
             Self::Real(range) => ("floating point", range),

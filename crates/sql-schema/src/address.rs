@@ -225,6 +225,7 @@ impl Catalog {
             Part::Whole => match self.locate(address)?.class {
                 Class::Role => format!("role {}", self.role(object)?.name),
                 Class::Type => of_type(self.type_defined_by(object)?),
+                Class::Statistics => self.describe_statistics(path, object)?,
                 Class::Collation => {
                     format!("collation {}", self.format_collation(path, CollationId(object))?)
                 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_sql_types::Oid;
+use quorate_sql_types::{Oid, quote_identifier};
 
 use crate::{Catalog, ColumnId, Object, SearchPath, StoredSql, Table};
 
@@ -127,6 +127,18 @@ impl Catalog {
     pub fn statistics_named(&self, schema: Oid, name: &str) -> Option<Oid> {
         let found = self.statistics_objects().find(|own| own.schema == schema && own.name == name);
         found.map(|statistics| statistics.oid)
+    }
+
+    pub(crate) fn describe_statistics(&self, path: &SearchPath, oid: Oid) -> Option<String> {
+        let own = self.statistics_object(oid)?;
+        let name = quote_identifier(&own.name);
+        if self.search_statistics(path, &own.name) == Some(oid) {
+            return Some(format!("statistics object {name}"));
+        }
+        Some(format!(
+            "statistics object {}.{name}",
+            quote_identifier(&self.schema(own.schema)?.name)
+        ))
     }
 
     /// The first statistics object with this name in the path. Temporary ones need their schema.

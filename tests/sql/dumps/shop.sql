@@ -249,13 +249,13 @@ COMMENT ON CAST (varchar AS order_state) IS 'For the driver';
 COMMENT ON TRIGGER stamp ON parcels IS 'Counts the edits';
 
 -- Tuning clauses, bit strings, and constraints that old or all rows may violate.
-CREATE TABLE leaflets (id int PRIMARY KEY, body text STORAGE EXTERNAL COMPRESSION pglz, code varchar(8) DEFAULT NULL,
-    flags bit(4) DEFAULT B'0101', route varbit CHECK (length(route) > 5) NOT ENFORCED, former int REFERENCES leaflets NOT ENFORCED)
+CREATE TABLE flyers (id int PRIMARY KEY, body text STORAGE EXTERNAL COMPRESSION pglz, code varchar(8) DEFAULT NULL,
+    flags bit(4) DEFAULT B'0101', route varbit CHECK (length(route) > 5) NOT ENFORCED, former int REFERENCES flyers NOT ENFORCED)
     WITH (autovacuum_freeze_min_age = 5, toast.autovacuum_enabled = off);
-INSERT INTO leaflets VALUES (1, 'Spring', NULL, 9::bit(4), B'101', 7);
-CREATE INDEX leaflet_bodies ON leaflets (lower(body));
-ALTER INDEX leaflet_bodies ALTER 1 SET STATISTICS 50;
-ALTER TABLE leaflets ALTER code SET (n_distinct = -0.5), CLUSTER ON leaflet_bodies, ADD NOT NULL code NOT VALID;
-CREATE STATISTICS stock.leaflet_codes (mcv) ON flags, (code IS NULL), lower(body) FROM leaflets;
-ALTER STATISTICS stock.leaflet_codes SET STATISTICS 20;
-COMMENT ON STATISTICS stock.leaflet_codes IS 'For the archive';
+INSERT INTO flyers VALUES (1, 'Spring', NULL, 9::bit(4), B'101', 7);
+CREATE INDEX flyer_bodies ON flyers (lower(body));
+ALTER INDEX flyer_bodies ALTER 1 SET STATISTICS 50;
+ALTER TABLE flyers ALTER code SET (n_distinct = -0.5), CLUSTER ON flyer_bodies, ADD NOT NULL code NOT VALID;
+CREATE STATISTICS stock.flyer_codes (mcv) ON flags, (code IS NULL), lower(body) FROM flyers;
+ALTER STATISTICS stock.flyer_codes SET STATISTICS 20;
+COMMENT ON STATISTICS stock.flyer_codes IS 'For the archive';

@@ -22,6 +22,7 @@ const SAMPLES: &[&str] = &[
     "SELECT JSON_VALUE( s , '$' PASSING a AS x RETURNING int DEFAULT 1 ON EMPTY ) FROM t",
     "SELECT * FROM t , JSON_TABLE( s , '$' COLUMNS( x int , NESTED '$' COLUMNS( y json ) ) )",
     "UPDATE t SET v [ 1 : ] = v , v [ a ] = JSON_EXISTS( s FORMAT JSON , s ) ::int",
+    "SELECT B'10' || a ::bit(3) FROM t",
     "MERGE INTO t USING t u ON u.c = t.a WHEN MATCHED THEN DELETE RETURNING merge_action() , *",
 ];
 

@@ -10,7 +10,7 @@ use crate::Viewer;
 const OTHER_KINDS: &str = "access method,cast,conversion,default acl,event trigger,\
     foreign table,foreign table column,foreign-data wrapper,function of access method,language,\
     large object,operator,operator class,operator family,operator of access method,parameter ACL,\
-    publication namespace,server,statistics object,subscription,tablespace,\
+    publication namespace,server,subscription,tablespace,\
     text search parser,text search template,\
     transform,user mapping";
 
@@ -90,6 +90,15 @@ impl Viewer<'_> {
             }
             "table column" | "default value" | "table constraint" | "rule" | "trigger"
             | "policy" => self.find_part(kind, names)?,
+            "statistics object" => {
+                let found = match catalog.split_name(database, names)? {
+                    (Some(schema), name) => catalog
+                        .usable_schema(self.path, schema)?
+                        .and_then(|schema| catalog.statistics_named(schema.oid, name)),
+                    (None, name) => catalog.search_statistics(self.path, name),
+                };
+                Address::of(found.ok_or_else(|| missing(kind, &names.join(".")))?)
+            }
             "schema" => Address::of(self.schema_oid(name()?)?),
             "role" => Address::of(self.role_oid(name()?)?),
             "database" => Address::of(self.database_oid(name()?)?),

@@ -115,7 +115,8 @@ fn mismatch(class: &str, ty: Type) -> SqlError {
 /// have such classes.
 fn class_of_type(method: DeclaredMethod, ty: Type, class: Option<&str>) -> Result<Option<String>> {
     let (has_any, method_name) = (matches!(method, Btree | Hash), method.name());
-    let family = family(ty.base()).filter(|_| has_any);
+    let lacks_hash = matches!(ty.base(), Type::BIT | Type::VARBIT | Type::TSVECTOR | Type::TSQUERY);
+    let family = family(ty.base()).filter(|_| has_any && !(method == Hash && lacks_hash));
     let Some(class) = class else {
         let missing = || {
             error!(

@@ -17,7 +17,7 @@ use crate::{QualifiedName, Query, Sourced, TypeName};
 /// A statement of this grammar.
 #[derive(Clone, Debug)]
 pub enum Ddl {
-    /// `CREATE DATABASE name options`, without the options that say DEFAULT.
+    /// `CREATE DATABASE name options`.
     CreateDatabase(String, Vec<Parameter>),
     /// `ALTER DATABASE name options`.
     AlterDatabase(String, Vec<Parameter>),

@@ -11,6 +11,10 @@ use super::{
 pub(super) use crate::access::role_name;
 use crate::{Query, Sourced, Statement, Tokens, parse_query};
 
+/// ALTER DATABASE can return to these. For other options, DEFAULT is like omitting them.
+const DATABASE_DEFAULTS: [(&str, &str); 3] =
+    [("allow_connections", "true"), ("connection_limit", "-1"), ("is_template", "false")];
+
 pub(super) fn create_database(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     Ok(Ddl::CreateDatabase(tokens.identifier()?, database_options(tokens)?))
 }
@@ -28,6 +32,8 @@ pub(super) fn database_options(tokens: &mut Tokens<'_>) -> Result<Vec<Parameter>
         tokens.eat("=");
         if !tokens.eat("default") {
             options.push(Parameter { name, value: value(tokens)? });
+        } else if let Some((_, value)) = DATABASE_DEFAULTS.iter().find(|(own, _)| *own == name) {
+            options.push(Parameter { name, value: (*value).into() });
         }
     }
     Ok(options)
