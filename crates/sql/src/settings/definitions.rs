@@ -118,7 +118,7 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         setting("DateStyle", "ISO, MDY", Text, "The text form of dates."),
         setting("default_statistics_target", "100", Integer { min: 1, max: 10_000, units: &[] }, "The detail of the statistics that ANALYZE collects."),
         setting("default_table_access_method", "heap", OnlyDefault, NO_EFFECT),
-        setting("default_tablespace", "", OnlyDefault, NO_EFFECT),
+        setting("default_tablespace", "", Choice(&["", "pg_default"]), NO_EFFECT),
         setting("default_toast_compression", "pglz", Choice(&["pglz", "lz4"]), NO_EFFECT),
         setting("default_text_search_config", "pg_catalog.english", Text, "The configuration of text search functions that name none."),
         setting("default_transaction_deferrable", "off", Bool, "The mode of new transactions."),
