@@ -82,13 +82,7 @@ impl Viewer<'_> {
             F::Expression => self.expression(text(0), style).transpose()?.into(),
             F::SatisfiesHashPartition => self.satisfies_hash_partition(values)?.into(),
             F::FindOid(ty) => self.find_oid(ty, text(0))?,
-            F::FormatType => match values.first() {
-                Some(Value::Oid(0)) => "-".into(),
-                Some(Value::Oid(_)) => {
-                    self.type_name(oid, number).unwrap_or_else(|| "???".into()).into()
-                }
-                _ => Value::Null,
-            },
+            F::FormatType => self.format_type(values.first(), number),
             F::FunctionArguments => self.function_arguments(oid, Defaults::Shown)?.into(),
             F::FunctionIdentity => self.function_arguments(oid, Defaults::Hidden)?.into(),
             F::FunctionBody => self.standard_body(oid)?.into(),
@@ -133,6 +127,16 @@ impl Viewer<'_> {
                 self.view_definition(view, number.map_or(style, |_| Style::Pretty))?.into()
             }
         })
+    }
+
+    fn format_type(self, ty: Option<&Value>, typmod: Option<i64>) -> Value {
+        match ty {
+            Some(Value::Oid(0)) => "-".into(),
+            Some(Value::Oid(oid)) => {
+                self.type_name(*oid, typmod).unwrap_or_else(|| "???".into()).into()
+            }
+            _ => Value::Null,
+        }
     }
 
     fn schema_names(self, schemas: impl Iterator<Item = Oid>) -> Value {

@@ -50,14 +50,7 @@ impl Environment {
             }
             SessionFunction::Backup => self.back_up(arguments).await?,
             SessionFunction::Restore => self.restore(arguments).await?,
-            SessionFunction::BlockingPids => {
-                let all = self.sessions().await;
-                let blockers = match all.iter().find(|it| it.process_id == process_id) {
-                    Some(waiter) => self.service.store.blockers(waiter, &all).await,
-                    None => Vec::new(),
-                };
-                Value::array(blockers.into_iter().map(Value::from).collect())
-            }
+            SessionFunction::BlockingPids => self.blocking_sessions(process_id).await,
             SessionFunction::ResetStatements if self.rights().is_superuser() => {
                 let pattern =
                     StatementKey { user: oid(0), database: oid(1), fingerprint: number(2) };
@@ -151,6 +144,15 @@ impl Environment {
             Some(known) => Arc::clone(known),
             none => Arc::clone(none.insert(self.service.store.sessions().await.into())),
         }
+    }
+
+    async fn blocking_sessions(&mut self, process_id: i32) -> Value {
+        let all = self.sessions().await;
+        let blockers = match all.iter().find(|it| it.process_id == process_id) {
+            Some(waiter) => self.service.store.blockers(waiter, &all).await,
+            None => Vec::new(),
+        };
+        Value::array(blockers.into_iter().map(Value::from).collect())
     }
 
     async fn signal(&mut self, process_id: i32, signal: Signal) -> Result<bool> {
