@@ -70,6 +70,8 @@ struct Reader {
     initial: Option<TableRows>,
     earlier: VecDeque<EarlierRows>,
     transaction: Option<Transaction>,
+    /// The rows of attached tables. They end the transaction, which may free their keys in other partitions.
+    joined: Option<Box<TableRows>>,
     window: Option<Window>,
 }
 
@@ -114,6 +116,7 @@ impl Reader {
             initial,
             earlier: VecDeque::new(),
             transaction: None,
+            joined: None,
             window: None,
         })
     }
@@ -136,6 +139,13 @@ impl Reader {
                         self.queue
                             .extend(self.earlier.pop_front().into_iter().flat_map(|it| it.then));
                     }
+                }
+            } else if let Some(joined) = &mut self.joined
+                && self.transaction.as_ref().is_some_and(Transaction::is_empty)
+            {
+                match joined.next(&self.shared).await? {
+                    Some(row) => self.queue.push_back(row),
+                    None => self.joined = None,
                 }
             } else if let Some(done) = self.transaction.take_if(|it| it.is_empty()) {
                 self.queue.push_back(Event::Commit(done.at));
@@ -187,15 +197,24 @@ impl Reader {
         };
         let ddl = window.take_catalog(at)?;
         let truncations = window.take(at, Section::Truncations)?;
+        let mut unjoined = None;
         if !ddl.is_empty() {
             let catalog = self.shared.store.catalog_after(&self.schema.catalog, &ddl)?;
-            self.change_schema(Schema::new(catalog, &self.interest.tables), &truncations, at)
-                .await?;
+            let schema = Schema::new(catalog, &self.interest.tables);
+            let joined = schema.joined_since(&self.schema, self.interest.detail);
+            if !joined.tables.is_empty() {
+                // These rows already have the changes of this commit.
+                unjoined = Some(schema.without(&joined));
+                let rows =
+                    TableRows::before(&self.shared, joined, Timestamp(at.0 + 1), Direction::Insert);
+                self.joined = Some(rows.await?.into());
+            }
+            self.change_schema(schema, &truncations, at).await?;
         }
+        let schema = unjoined.as_ref().unwrap_or(&self.schema);
         let rows =
-            Transaction::read(&mut window, at, truncations, &self.schema, &self.shared.share)
-                .await?;
-        if !self.queue.is_empty() || !rows.is_empty() {
+            Transaction::read(&mut window, at, truncations, schema, &self.shared.share).await?;
+        if !self.queue.is_empty() || !rows.is_empty() || self.joined.is_some() {
             self.queue.push_front(Event::Begin { at, catalog: Arc::clone(&self.schema.catalog) });
             self.transaction = Some(rows);
         }
@@ -216,10 +235,11 @@ impl Reader {
         let emptied =
             if logged.is_empty() { schema.emptied_by_row(&self.schema) } else { Vec::new() };
         let removed = schema.removed_since(&self.schema, &emptied, &logged, self.interest.detail);
-        let added = schema.added_since(&self.schema, self.interest.detail);
+        let created = schema.created_since(&self.schema);
         self.queue.extend(schema.events_since(&self.schema, &[&emptied[..], &logged].concat()));
-        if !added.tables.is_empty() {
-            let mut rows = TableRows::before(&self.shared, added, at, Direction::Insert).await?;
+        if !created.tables.is_empty() {
+            // A restore writes the rows before it creates their tables.
+            let mut rows = TableRows::before(&self.shared, created, at, Direction::Insert).await?;
             if let Some(first) = rows.next(&self.shared).await? {
                 self.queue.push_back(first);
                 self.earlier.push_back(EarlierRows { rows, then: VecDeque::new() });

@@ -103,12 +103,21 @@ impl Schema {
         })
     }
 
-    /// The tables whose earlier rows a commit adds. A restore writes rows before it creates their table.
-    pub(crate) fn added_since(&self, before: &Self, detail: Detail) -> Self {
+    pub(crate) fn created_since(&self, before: &Self) -> Self {
+        self.only(|new| before.catalog.table(new.table.oid).is_none())
+    }
+
+    /// The existing tables that ATTACH or DETACH has brought. A slot does not report their rows.
+    pub(crate) fn joined_since(&self, before: &Self, detail: Detail) -> Self {
         self.only(|new| {
-            before.catalog.table(new.table.oid).is_none()
-                || detail == Detail::NetEffect && before.shows_elsewhere(new)
+            detail == Detail::NetEffect
+                && before.catalog.table(new.table.oid).is_some()
+                && before.shows_elsewhere(new)
         })
+    }
+
+    pub(crate) fn without(&self, part: &Self) -> Self {
+        self.only(|followed| !part.tables.contains_key(&followed.table.storage))
     }
 
     pub(crate) fn table_of(&self, key: &[u8]) -> Option<&Followed> {
