@@ -48,7 +48,7 @@ pub(crate) fn listings(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Resu
 }
 
 pub(crate) fn tables(viewer: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Result<()> {
-    for it in viewer.catalog.all_publications().filter(|it| it.has_table(viewer.catalog, table)) {
+    for it in viewer.catalog.all_publications().filter(|it| it.shows_table(viewer.catalog, table)) {
         let printed = |tree: String| viewer.expression(&tree, Style::Plain);
         emit!(
             out,
