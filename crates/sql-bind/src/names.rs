@@ -373,7 +373,7 @@ impl<'a> Binder<'a> {
             && let Some(entry @ &Entry { table_oid: Some(oid), range, .. }) =
                 self.only_table(table, name, position)?
         {
-            let mut oid = self.table_oid(entry, oid);
+            let mut oid = self.table_oid(entry, oid)?;
             self.plan.reads_system_columns |= matches!(oid.op, Op::LeafOid(_));
             self.print(|out| out.attach(&mut oid, Term::Name(range, name.into())));
             return Ok(Column::new("tableoid", oid));

@@ -15,7 +15,7 @@ use quorate_sql_types::{FormatContext, Oid, Result, SqlError, Type, Value};
 
 use crate::index::{deferrable_arbiter, may_arbitrate};
 use crate::inline::Inlining;
-use crate::names::{Entry, EntryKind};
+use crate::names::{Clause, Entry, EntryKind};
 use crate::trigger::assigned_positions;
 use crate::{Binder, Parameters, Purpose, Scope, compile_expression};
 
@@ -60,14 +60,25 @@ impl<'a> Binder<'a> {
     }
 
     /// `tableoid`. For a partitioned table, the row's handle leads to its leaf.
-    pub(crate) fn table_oid(&self, entry: &Entry<'a>, oid: Oid) -> Expr {
-        if let EntryKind::Table(table) = entry.kind
-            && let Some(handle) = entry.handles.own
-            && let Some(layout) = self.scope.catalog.partition_layout(table)
-        {
-            return Expr::new(Op::LeafOid(layout), vec![Expr::var(handle, Type::BYTEA)], Type::OID);
+    pub(crate) fn table_oid(&self, entry: &Entry<'a>, oid: Oid) -> Result<Expr> {
+        let layout = match entry.kind {
+            EntryKind::Table(table) => self.scope.catalog.partition_layout(table),
+            _ => None,
+        };
+        // Each leaf binds its own copies of checks and generated columns.
+        let is_copied = matches!(
+            self.text.levels[0].clause,
+            Clause::OfRow("check constraints" | "column generation expressions")
+        );
+        match (layout, entry.handles.own) {
+            (Some(layout), Some(handle)) => {
+                Ok(Expr::new(Op::LeafOid(layout), vec![Expr::var(handle, Type::BYTEA)], Type::OID))
+            }
+            (Some(_), None) if !is_copied => {
+                Err(SqlError::unsupported("tableoid of a partitioned table in this place"))
+            }
+            _ => Ok(entry.if_present(Expr::constant(Value::Oid(oid), Type::OID))),
         }
-        entry.if_present(Expr::constant(Value::Oid(oid), Type::OID))
     }
 
     /// Adds the routing of a partitioned table, and the bounds of a partition.

@@ -68,6 +68,8 @@ pub(crate) struct State {
     pub(crate) leaves_memory: Reservation,
     /// Whether a partition has got another storage than the plan knows.
     pub(crate) leaves_are_replaced: bool,
+    /// Whether a range has shown that this node has missed no new partition.
+    pub(crate) has_confirmed_absence: bool,
     /// Values that an INSERT has drawn ahead, by sequence.
     pub(crate) drawn: BTreeMap<Oid, vec::IntoIter<i64>>,
     /// The rest of a batch of COPY.

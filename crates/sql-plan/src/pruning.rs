@@ -36,7 +36,12 @@ fn comparable<'v>(columns: &[IndexColumn], key: impl IntoIterator<Item = &'v Val
 }
 
 impl PartitionScan {
-    /// The ascending places of its leaves that remain, given the spans for each of its filters.
+    /// Whether the leaf at this place belongs to its family.
+    pub fn has_leaf(&self, place: usize) -> bool {
+        self.family == Some(self.layout.leaves[place].family)
+    }
+
+    /// The ascending places of the leaves of all families that remain, given the spans for each of its filters.
     pub fn leaves_within(&self, spans: &[Vec<KeySpan>]) -> Vec<usize> {
         let layout = &*self.layout;
         let (mut leaves, mut pending) = (Vec::new(), vec![layout.model.oid]);
@@ -53,7 +58,6 @@ impl PartitionScan {
             });
             pending.extend(shared.unwrap_or_else(|| branch.partitions.in_order()));
         }
-        leaves.retain(|place| self.family.is_none_or(|own| layout.leaves[*place].family == own));
         leaves.sort_unstable();
         leaves
     }

@@ -12,7 +12,7 @@ use quorate_sql_plan::expr::Expr;
 use quorate_sql_plan::tree::{
     Action, Change, Definition, LeafChange, Node, OnConflict, PolicyMoment,
 };
-use quorate_sql_schema::{Conflict, Operation, Row, RowChange, RowWrite};
+use quorate_sql_schema::{Conflict, Operation, Row, RowChange, RowWrite, Transition};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
 
 use super::draw::draws_per_row;
@@ -261,22 +261,32 @@ impl Writer<'_> {
         }
         // The triggers of a view have made the change themselves.
         let Some(table) = self.stored().table() else { return Ok(false) };
-        // In the transition tables of a partitioned table, both halves of a move are one update.
-        let for_parent = match (&write, self.action) {
-            _ if self.leaf.is_none() => None,
-            (RowWrite::MoveOut(_), _) => None,
-            (_, Action::Update(_)) => Triggers::of(self.change, Operation::Update),
-            _ => Triggers::of(self.change, operation),
-        };
         let is_full = run.storage.hold(table, write)?;
         if run.plan.reads_system_columns && operation != Operation::Delete {
             run.state.row.set(self.change.new.last(), run.storage.held_handle()?);
         }
         self.held = Some(batch);
-        for triggers in Triggers::of(self.stored(), operation).into_iter().chain(for_parent) {
+        if self.leaf.is_some() {
+            self.keep_for_parent(operation, run)?;
+        }
+        if let Some(triggers) = Triggers::of(self.stored(), operation) {
             Box::pin(triggers.after_row(run)).await?;
         }
         Ok(is_full)
+    }
+
+    /// Fills the transition tables of a partitioned table. There, both halves of a move are one update.
+    fn keep_for_parent(&self, in_leaf: Operation, run: &mut Run<'_>) -> Result<()> {
+        let operation =
+            if let Action::Update(_) = self.action { Operation::Update } else { in_leaf };
+        let Some(triggers) = Triggers::of(self.change, operation) else { return Ok(()) };
+        if in_leaf != Operation::Insert {
+            triggers.keep(Transition::Old, run)?;
+        }
+        if in_leaf != Operation::Delete {
+            triggers.keep(Transition::New, run)?;
+        }
+        Ok(())
     }
 
     async fn upsert(&mut self, row: Row, clause: &OnConflict, run: &mut Run<'_>) -> Result<()> {

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use quorate_sql_plan::tree::{Access, PartitionScan, Scan};
 use quorate_sql_resources::{Reservation, row_size};
-use quorate_sql_schema::{Index, KeySpan, Leaf, Pending, Row, Table, TableLock};
+use quorate_sql_schema::{
+    self as schema, Index, KeySpan, Leaf, PartitionLayout, Pending, Row, Table, TableLock,
+};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use super::order::key_values;
@@ -54,9 +56,23 @@ async fn prune(scan: &Scan, run: &mut Run<'_>) -> Result<Vec<usize>> {
     for (filter, spans) in partitions.filters.iter().zip(&mut spans) {
         scan::add_spans(scan, &filter.ranges, spans, run).await?;
     }
-    let leaves = partitions.leaves_within(&spans);
+    let mut leaves = partitions.leaves_within(&spans);
     run.state.steps += leaves.len();
+    if leaves.is_empty() {
+        Box::pin(confirm_absence(&partitions.layout, run)).await?;
+    }
+    leaves.retain(|place| partitions.has_leaf(*place));
     Ok(leaves)
+}
+
+/// A node that is cut off may have missed a new partition, and only a range would refuse that node. So a
+/// statement that finds no leaf reads the parent's empty storage.
+pub(super) async fn confirm_absence(layout: &PartitionLayout, run: &mut Run<'_>) -> Result<()> {
+    if !std::mem::replace(&mut run.state.has_confirmed_absence, true) {
+        let mut cursor = run.storage.scan(schema::Scan::all(&layout.root().table, &[]))?;
+        run.storage.next_page(&mut cursor).await?;
+    }
+    Ok(())
 }
 
 /// Locks a leaf, and returns its present descriptor. DDL on a leaf does not wait for its parent's users.

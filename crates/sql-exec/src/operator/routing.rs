@@ -9,7 +9,7 @@ use quorate_sql_schema::{Branch, Leaf, Row, TableLock};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
 
 use super::constraint::{shown, with_row};
-use super::partition_scan::open_leaf;
+use super::partition_scan::{confirm_absence, open_leaf};
 use crate::Context;
 use crate::routine::{Rights, evaluate_with};
 use crate::run::Run;
@@ -85,7 +85,10 @@ pub(super) async fn leaf_for_new_row(
             planned(change, routing, &routing.layout.leaves[place], run).await
         }
         Route::Outside => Err(outside_bounds(change, run)),
-        Route::Stuck(branch, key) => Err(no_partition(change, branch, &key, run)),
+        Route::Stuck(branch, key) => {
+            confirm_absence(&routing.layout, run).await?;
+            Err(no_partition(change, branch, &key, run))
+        }
     }
 }
 

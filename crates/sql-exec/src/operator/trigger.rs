@@ -2,7 +2,9 @@
 
 use quorate_sql_plan::expr::Vars;
 use quorate_sql_plan::tree::{Change, OperationTriggers, PlannedTrigger};
-use quorate_sql_schema::{Operation, Row, Trigger, TriggerEvent, TriggerLevel, TriggerTiming};
+use quorate_sql_schema::{
+    Operation, Row, Transition, Trigger, TriggerEvent, TriggerLevel, TriggerTiming,
+};
 use quorate_sql_types::{Result, SqlError, SqlState, Value, work};
 
 use super::routing;
@@ -91,7 +93,9 @@ impl<'a> Triggers<'a> {
             run.storage.check_is_current(table, run.state.row.slice(change.old), operation)?;
         }
         // Generated columns are computed from the row that the last trigger returns.
-        change.generated.iter().for_each(|column| run.state.row.set(column.var, Value::Null));
+        if operation == Operation::Update {
+            change.generated.iter().for_each(|column| run.state.row.set(column.var, Value::Null));
+        }
         for (trigger, planned) in change.fired(self.group, timing, TriggerLevel::Row) {
             if !applies(trigger, planned, run).await? {
                 continue;
@@ -124,16 +128,23 @@ impl<'a> Triggers<'a> {
 
     /// Follows the row into the storage's batch.
     pub(super) async fn after_row(self, run: &mut Run<'_>) -> Result<()> {
-        let OperationTriggers { operation, keeps_old_rows, keeps_new_rows, .. } = *self.group;
-        if keeps_old_rows || keeps_new_rows {
-            let old = keeps_old_rows.then(|| self.old_row(run)).flatten();
-            let new = keeps_new_rows.then(|| self.new_row(run)).flatten();
-            let set = ChangeSets::of(run.storage).open(self.change.relation.oid(), operation);
-            for (table, row) in [(&set.old_table, old), (&set.new_table, new)] {
-                row.map_or(Ok(()), |row| work::lock(table).push(row, run.host))?;
-            }
-        }
+        self.keep(Transition::Old, run)?;
+        self.keep(Transition::New, run)?;
         self.queue(TriggerLevel::Row, run).await
+    }
+
+    /// Adds the row to a transition table, if a trigger has it.
+    pub(super) fn keep(self, side: Transition, run: &mut Run<'_>) -> Result<()> {
+        let row = match side {
+            Transition::Old if self.group.keeps_old_rows => self.old_row(run),
+            Transition::New if self.group.keeps_new_rows => self.new_row(run),
+            _ => None,
+        };
+        let Some(row) = row else { return Ok(()) };
+        let set =
+            ChangeSets::of(run.storage).open(self.change.relation.oid(), self.group.operation);
+        let table = if side == Transition::Old { &set.old_table } else { &set.new_table };
+        work::lock(table).push(row, run.host)
     }
 
     async fn queue(self, level: TriggerLevel, run: &mut Run<'_>) -> Result<()> {

@@ -13,7 +13,8 @@ const LEAVES_SHOWN_MAX: usize = 8;
 fn possible_leaves(partitions: &PartitionScan) -> Vec<&Leaf> {
     let known = partitions.known_leaves(&|value| value.as_constant().cloned());
     let places = known.unwrap_or_else(|| partitions.leaves_within(&[]));
-    places.into_iter().map(|place| &partitions.layout.leaves[place]).collect()
+    let own = places.into_iter().filter(|place| partitions.has_leaf(*place));
+    own.map(|place| &partitions.layout.leaves[place]).collect()
 }
 
 fn only_leaf(scan: &Scan) -> Option<&Leaf> {
@@ -46,6 +47,7 @@ impl Names<'_> {
         if leaves.len() > names.len() {
             names.push(format!("{} more", leaves.len() - names.len()));
         }
+        names.extend(leaves.is_empty().then(|| "none".into()));
         let keys = partitions.filters.iter().map(|filter| {
             let parts = model.indexes[filter.key].columns.iter();
             let parts =

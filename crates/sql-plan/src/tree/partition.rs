@@ -14,7 +14,8 @@ use crate::expr::Expr;
 pub struct PartitionScan {
     /// The tree below the table that the statement names.
     pub layout: Arc<PartitionLayout>,
-    /// It reads only the leaves of this family. `None` until the planner has divided the scan.
+    /// It reads only the leaves of this family. `None` until the planner has divided the scan, or if
+    /// no family remains.
     pub family: Option<usize>,
     /// Wanted rows pass all of these. The scan evaluates them when it starts.
     pub filters: Vec<KeyFilter>,

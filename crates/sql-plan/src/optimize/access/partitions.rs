@@ -15,7 +15,7 @@ use crate::optimize::estimate::Focus;
 use crate::optimize::goal::{Chosen, Goal, OrderScope};
 use crate::optimize::order::MERGED_SCANS_MAX;
 use crate::optimize::{Planner, cost};
-use crate::tree::{Access, Cost, Definition, KeyFilter, KeyMatch, Kind, Node};
+use crate::tree::{Access, Cost, Definition, KeyFilter, KeyMatch, KeyRange, Kind, Node};
 use crate::tree::{PartitionScan, Scan, SortKey};
 
 impl Planner<'_> {
@@ -72,7 +72,7 @@ impl Planner<'_> {
             inputs.push(spread(chosen, size / leaf_count as f64, scans));
         }
         let chosen = match inputs.len() {
-            0 => Chosen::new(Kind::Values(scan.vars, Vec::new()), Vec::new(), 1.0),
+            0 => without_leaves(scan, pruned),
             1 => inputs.remove(0),
             _ => self.combine(inputs, goal),
         };
@@ -147,6 +147,12 @@ fn family_sizes(layout: &PartitionLayout, leaves: Option<&[usize]>) -> Vec<usize
     let mut sizes = vec![0; layout.families.len()];
     leaves.iter().for_each(|place| sizes[layout.leaves[*place].family] += 1);
     sizes
+}
+
+/// The scan still runs, to confirm that the node knows all partitions.
+fn without_leaves(scan: &Scan, pruned: PartitionScan) -> Chosen {
+    let (ranges, partitions) = (vec![KeyRange::default()], Some(pruned.into()));
+    Chosen::new(Kind::Scan(Scan { ranges, partitions, ..scan.clone() }.into()), Vec::new(), 1.0)
 }
 
 fn of_family(scan: &Scan, pruned: &PartitionScan, place: usize) -> Box<Scan> {
