@@ -66,6 +66,8 @@ pub(crate) enum Clause {
 }
 
 impl Clause {
+    pub(crate) const PARTITION_KEY: Self = Self::OfRow("partition key expressions");
+
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Select => "SELECT",
@@ -369,6 +371,7 @@ impl<'a> Binder<'a> {
             self.use_column(&mut column, position)?;
             return Ok(column);
         }
+        self.check_outside_partition_key(name)?;
         if name == "tableoid"
             && let Some(entry @ &Entry { table_oid: Some(oid), range, .. }) =
                 self.only_table(table, name, position)?

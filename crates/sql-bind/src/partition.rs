@@ -16,8 +16,9 @@ use quorate_sql_types::{FormatContext, Oid, Result, SqlError, Type, Value};
 use crate::index::{deferrable_arbiter, may_arbitrate};
 use crate::inline::Inlining;
 use crate::names::{Clause, Entry, EntryKind};
+use crate::system_column::SYSTEM_COLUMNS;
 use crate::trigger::assigned_positions;
-use crate::{Binder, Parameters, Purpose, Scope, compile_expression};
+use crate::{Binder, Parameters, Purpose, Scope, compile_expression, error};
 
 /// Which rows of a partitioned table a mention means.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -42,6 +43,7 @@ impl<'a> Binder<'a> {
         row: Vars,
         descent: Descent,
     ) -> Result<Node> {
+        self.scope.catalog.check_settled(table)?;
         let layout = self.scope.catalog.partition_layout(table);
         let Some(layout) = layout.filter(|_| descent == Descent::Partitions) else {
             return self.scan(table, alias, row);
@@ -57,6 +59,19 @@ impl<'a> Binder<'a> {
             scan.partitions = Some(PartitionScan::new(Arc::clone(&layout)));
         }
         Ok(node)
+    }
+
+    /// For a name that is no ordinary column. A system column exists only once a row has its partition.
+    pub(crate) fn check_outside_partition_key(&mut self, name: &str) -> Result<()> {
+        if self.level().clause == Clause::PARTITION_KEY
+            && (name == "tableoid" || SYSTEM_COLUMNS.contains(&name))
+        {
+            return Err(error!(
+                INVALID_OBJECT_DEFINITION,
+                0, "partition key expressions cannot contain system column references"
+            ));
+        }
+        Ok(())
     }
 
     /// `tableoid`. For a partitioned table, the row's handle leads to its leaf.
@@ -88,6 +103,7 @@ impl<'a> Binder<'a> {
             let mut parts = change.partitioning.bounds.iter().flat_map(|bound| &bound.key);
             self.plan.calls_routines |= parts.any(Expr::calls_routine);
         }
+        self.scope.catalog.check_settled(table)?;
         let Some(layout) = self.scope.catalog.partition_layout(table) else { return Ok(()) };
         // The leaves have their own copies of the row triggers.
         keep_triggers(change, TriggerLevel::Statement);

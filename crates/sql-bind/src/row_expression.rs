@@ -29,6 +29,8 @@ pub enum Purpose<'a> {
     Policy,
     /// A part of a statistics object.
     Statistics,
+    /// A new part of a partition key. Once stored, it binds like an `IndexKey`.
+    PartitionKey,
     /// A part of an index's key.
     IndexKey,
     /// The WHERE of a partial index.
@@ -58,6 +60,7 @@ impl Purpose<'_> {
             Self::Using(_) => Clause::OfRow("transform expressions"),
             Self::Check | Self::DomainCheck => Clause::OfRow("check constraints"),
             Self::Statistics => Clause::OfRow("statistics expressions"),
+            Self::PartitionKey => Clause::PARTITION_KEY,
             Self::IndexKey => Clause::OfRow("index expressions"),
             Self::IndexPredicate => Clause::OfRow("index predicates"),
             Self::FeedFilter => Clause::OfRow("feed filters"),
@@ -106,6 +109,7 @@ impl Purpose<'_> {
                 return Ok(());
             }
             Self::Generated(_) => "generation expression is not immutable",
+            Self::PartitionKey => "functions in partition key expression must be marked IMMUTABLE",
             Self::IndexKey => "functions in index expression must be marked IMMUTABLE",
             Self::IndexPredicate => "functions in index predicate must be marked IMMUTABLE",
             Self::FeedFilter => "functions in a feed filter must be marked IMMUTABLE",
@@ -300,6 +304,7 @@ impl<'a> Binder<'a> {
             Purpose::IndexPredicate | Purpose::FeedFilter | Purpose::RowFilter => {
                 self.require(value, Type::BOOL, "WHERE")
             }
+            Purpose::PartitionKey => Ok(value),
             Purpose::IndexKey | Purpose::Statistics => self.settle(&mut value).map(|()| value),
         }
     }

@@ -3,6 +3,7 @@
 
 mod audit;
 mod client;
+mod depot;
 mod league;
 mod ledger;
 mod mirror;

@@ -12,6 +12,10 @@ use crate::client::{Client, OWNERS};
 /// Clients replace the column `note`, which changes all rows without an event for each.
 const COLUMNS: &str = "position, operation, table_name, old - 'note', new - 'note'";
 
+/// The feed reports the rows of a partition as those of its parent.
+const TABLES: &str = "SELECT relname FROM pg_class \
+    WHERE relnamespace = 'public'::regnamespace AND relkind IN ('r', 'p') AND NOT relispartition";
+
 /// It outlasts the reader's connections and nodes.
 #[derive(Default)]
 pub(crate) struct Mirror {
@@ -85,8 +89,7 @@ impl Client {
     /// All other clients have ended.
     pub(crate) async fn check_mirror(&mut self) -> Result<()> {
         // The locks wait for commits whose outcome was unknown.
-        let tables =
-            self.query("SELECT tablename FROM pg_tables WHERE schemaname = 'public'").await?;
+        let tables = self.query(TABLES).await?;
         let tables = Vec::from_iter(tables.rows.into_iter().flatten().flatten());
         self.query(&format!("BEGIN; LOCK {}; COMMIT", tables.join(", "))).await?;
         self.read_feed("until => quorate.current_position()", u64::MAX).await?;

@@ -74,7 +74,7 @@ impl Run<'_> {
         for node in self.cluster.nodes() {
             self.insist(node, &[Job::Sum, Job::ReadGeneration, Job::Draw])?;
             if self.mix == Job::SHOP {
-                self.insist(node, &[Job::CheckShop, Job::ReadEdition])?;
+                self.insist(node, &[Job::CheckShop, Job::CheckParcels, Job::ReadEdition])?;
             }
         }
         self.insist(NodeNumber(1), &[Job::AwaitCleanup, Job::CheckLeague])?;

@@ -32,6 +32,7 @@ const CHANGES: [&str; 10] = [
 
 impl Client {
     pub(crate) async fn open_shop(&mut self) -> Result<()> {
+        self.query(crate::depot::TABLES).await?;
         self.query(SCHEMA).await.map(drop)
     }
 

@@ -26,7 +26,11 @@ pub(crate) fn all(viewer: Viewer<'_>, out: &mut Sink<'_>) {
     let casts = catalog.user_casts(viewer.path.database).map(|cast| cast.oid);
     let others = members.map(|header| header.oid).chain(routines).chain(casts);
     for object in relations.chain(others).chain([viewer.path.database]) {
-        for Dependency { dependent, needed, kind } in catalog.dependencies(object) {
+        let mut dependencies = catalog.dependencies(object);
+        if let Some(table) = catalog.table(object).filter(|table| table.is_in_tree()) {
+            super::partitions::restate_dependencies(catalog, table, &mut dependencies);
+        }
+        for Dependency { dependent, needed, kind } in dependencies {
             let [Some(dependent), Some(needed)] = [dependent, needed].map(|at| catalog.locate(at))
             else {
                 continue;

@@ -1,7 +1,8 @@
 //! `pg_inherits`, `pg_partitioned_table`, and the functions that walk a tree of tables or indexes.
 
 use quorate_sql_schema::{
-    DeclaredMethod, IndexColumn, NamedRule, PartitionStrategy, Relation, Rule, Table,
+    Address, Catalog, DeclaredMethod, Dependency, DependencyKind, IndexColumn, NamedRule, Part,
+    PartitionStrategy, Relation, Rule, Table,
 };
 use quorate_sql_types::{Array, Oid, Result, Type, Value};
 
@@ -72,6 +73,38 @@ pub(super) fn fill_inheritance(
         }
         (Rule::Foreign(_), None) => fill!(out, connoinherit = !table.is_partitioned()),
         _ => {}
+    }
+}
+
+/// In `pg_depend`, checks and NOT NULL have no ties, while a key's constraint has one beside its index.
+pub(super) fn restate_dependencies(
+    catalog: &Catalog,
+    table: &Table,
+    dependencies: &mut Vec<Dependency>,
+) {
+    let (whole, kind) = (Address::of(table.oid), DependencyKind::PartitionOf);
+    dependencies
+        .retain(|tie| tie.kind != kind || !matches!(tie.dependent.part, Part::Constraint(_)));
+    for own in table.constraints().filter(|own| matches!(own.rule, Rule::Key(_) | Rule::Foreign(_)))
+    {
+        if let Some((object, from)) = table.parent().zip(catalog.lineage(table, own.oid).nth(1)) {
+            let needed = Address { object, part: Part::Constraint(from) };
+            dependencies.push(Dependency {
+                dependent: whole.with(Part::Constraint(own.oid)),
+                needed,
+                kind,
+            });
+        }
+    }
+    for (position, column) in table.columns.iter().enumerate() {
+        if table.partition_key.as_ref().is_some_and(|key| key.uses(table, position)) {
+            let dependent = whole.with(Part::Column(column.id));
+            dependencies.push(Dependency {
+                dependent,
+                needed: whole,
+                kind: DependencyKind::Internal,
+            });
+        }
     }
 }
 

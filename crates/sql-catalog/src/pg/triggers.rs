@@ -16,7 +16,11 @@ const INTERNAL: Oid = 1 << 31;
 
 pub(crate) fn triggers(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) -> Result<()> {
     let oid = relation.oid();
-    for (child, key) in viewer.catalog.references_to(oid) {
+    for (child, key) in viewer
+        .catalog
+        .references_to(oid)
+        .filter(|(child, key)| child.inheritance_of(key.oid).is_none())
+    {
         [0, 1].into_iter().for_each(|place| internal_row(oid, child, key, place, out));
     }
     if let Relation::Table(table) = relation {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_sql_types::Oid;
+use quorate_sql_types::{Oid, Result, SqlError, SqlState, work};
 
 use super::Partitions;
 use crate::{Catalog, Table};
@@ -67,6 +67,24 @@ impl Catalog {
         }
     }
 
+    /// DDL changes a tree table by table, and can call a routine in between, as for a default.
+    ///
+    /// # Errors
+    /// 55006 while some partition differs from its parent.
+    pub fn check_settled(&self, root: &Table) -> Result<()> {
+        if !root.is_partitioned() || self.version().private == 0 {
+            return Ok(());
+        }
+        let tree = self.partition_tree(root.oid);
+        let mut below = tree[1..].iter().filter_map(|oid| self.table(*oid));
+        if below.all(|table| self.ancestors(table).take(1).all(|parent| follows(table, parent))) {
+            return Ok(());
+        }
+        let message =
+            format!("cannot use \"{}\" while this session alters its partitions", root.name);
+        Err(SqlError::new(SqlState::OBJECT_IN_USE, message))
+    }
+
     pub(crate) fn add_partition(&mut self, table: &Table) {
         self.forget_layouts(table);
         let Some(partition) = &table.partition else { return };
@@ -87,6 +105,20 @@ impl Catalog {
             self.partitions.remove(&parent);
         }
     }
+}
+
+fn follows(table: &Table, parent: &Table) -> bool {
+    work::spend(table.columns.len());
+    let mut pairs = table
+        .columns
+        .iter()
+        .zip(table.positions_in(parent))
+        .map(|(own, position)| (own, &parent.columns[position]));
+    let mut indexes =
+        parent.indexes.iter().filter(|index| index.is_ready() && parent.is_complete(index));
+    table.columns.len() == parent.columns.len()
+        && pairs.all(|(own, from)| own.ty == from.ty && own.collation == from.collation)
+        && indexes.all(|index| table.heir_of(index.oid).is_some())
 }
 
 /// The constraint of a key or a trigger follows the tie of that index or trigger.

@@ -85,7 +85,7 @@ fn a_short_seed_builds_indexes_beside_foreign_keys() {
 fn a_short_seed_keeps_an_audit_table_by_triggers() {
     let report = run_seed(4, 2500 * MS, Detail::Off);
     assert_eq!(report.violation, None);
-    for name in ["sql: Trade", "sql: Deliver", "sql: CheckShop"] {
+    for name in ["sql: Trade", "sql: Deliver", "sql: CheckShop", "sql: MoveParcels"] {
         assert!(report.counters.get(name) > 0, "{name}");
     }
 }

@@ -8,7 +8,9 @@ use crate::{code, start};
 const SCHEMA: &str = "CREATE TABLE t (a int PRIMARY KEY, b int UNIQUE);
     CREATE TABLE child (a int PRIMARY KEY, parent int REFERENCES t ON DELETE CASCADE);
     CREATE TABLE unpublished (a int);
-    CREATE PUBLICATION p FOR TABLE t, child";
+    CREATE TABLE parts (a int PRIMARY KEY, b int) PARTITION BY LIST (a);
+    CREATE TABLE part_1 PARTITION OF parts FOR VALUES IN (1);
+    CREATE PUBLICATION p FOR TABLE t, child, parts WITH (publish_via_partition_root)";
 
 /// Each transaction with its messages, apart from the descriptions of tables.
 const STEPS: &[(&str, &str)] = &[
@@ -46,6 +48,21 @@ const STEPS: &[(&str, &str)] = &[
         "U N(1,4); M outbox \\x00\\xff; U N(1,5)",
     ),
     ("INSERT INTO unpublished VALUES (1); SELECT pg_logical_emit_message(true, '', 'alone', true)", "M  alone"),
+    // A later partition has the columns of its parent. Its earlier rows and its own truncation stay out.
+    (
+        "CREATE TABLE part_2 (b int, a int PRIMARY KEY); INSERT INTO part_2 VALUES (0, 3); INSERT INTO parts VALUES (1, 7)",
+        "I N(1,7)",
+    ),
+    (
+        "ALTER TABLE parts ATTACH PARTITION part_2 DEFAULT; UPDATE parts SET a = 2 WHERE a = 1",
+        "D K(1,null); I N(2,7)",
+    ),
+    ("TRUNCATE part_2; INSERT INTO part_2 VALUES (8, 4)", "I N(4,8)"),
+    ("TRUNCATE parts", "T 1"),
+    (
+        "ALTER PUBLICATION p SET (publish_via_partition_root = false); INSERT INTO parts VALUES (5, 9)",
+        "I N(9,5)",
+    ),
 ];
 
 async fn changes(consumer: &mut Consumer) -> Vec<String> {

@@ -144,7 +144,7 @@ impl Editor<'_, '_> {
         occasion: Occasion,
     ) -> Result<()> {
         for from in &parent.indexes {
-            if !wanted.contains(&from.oid) {
+            if !wanted.contains(&from.oid) || !from.is_ready() {
                 continue;
             }
             let copy = Translation { parent, partition: &self.table }.index(from)?;

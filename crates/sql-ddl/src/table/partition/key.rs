@@ -1,11 +1,12 @@
 //! PARTITION BY, and what it demands of the rest of the table.
 
+use quorate_sql_bind::Purpose;
 use quorate_sql_parser::ddl::{KeyColumn, KeyPart, PartitionBy, Strategy};
 use quorate_sql_schema::{
     DeclaredMethod, Index, IndexColumn, IndexKind, PartitionKey, PartitionStrategy, Table,
 };
 use quorate_sql_store::{FormatLevel, rule_options};
-use quorate_sql_types::{Result, SqlError};
+use quorate_sql_types::{Result, SqlError, Type};
 
 use crate::table::index::KEY_COLUMNS_MAX;
 use crate::table::{Editor, check_column_name};
@@ -75,12 +76,16 @@ impl Editor<'_, '_> {
                 ),
             });
         }
+        if let KeyPart::Expression(source) = &written.part {
+            let ty =
+                self.context.describe_for(&self.table, source, Purpose::PartitionKey).await?.ty;
+            if ty == Type::UNKNOWN {
+                return Err(error!(INVALID_TABLE_DEFINITION, "partition key has pseudo-type {ty}"));
+            }
+        }
         let is_hashed = strategy == PartitionStrategy::Hash;
         let method = if is_hashed { DeclaredMethod::Hash } else { DeclaredMethod::Btree };
-        let column = self.key_column(written, method).await.map_err(|mut error| {
-            error.message = error.message.replace("index expression", "partition key expression");
-            error
-        })?;
+        let column = self.key_column(written, method).await?;
         let (catalog, ty) = (self.context.catalog(), column.ty(&self.table));
         let sql = column.expression().map(|expression| &expression.sql);
         // Such a type can gain and lose fields, which would change the place of a row.
