@@ -179,6 +179,12 @@ impl Context<'_> {
         let (holder, options) = match &mut relation {
             Relation::Table(table) => (Holder::Table, &mut Arc::make_mut(table).options),
             Relation::View(view) => (Holder::View, &mut Arc::make_mut(view).options),
+            Relation::Index(table, _) if table.is_partitioned() => {
+                return Err(error!(
+                    WRONG_OBJECT_TYPE,
+                    "cannot change the parameters of a partitioned index"
+                ));
+            }
             Relation::Index(table, place) => {
                 let index = &mut Arc::make_mut(table).indexes[*place];
                 (Holder::Index(index.declared_method()), &mut index.options)

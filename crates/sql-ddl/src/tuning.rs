@@ -123,7 +123,10 @@ impl Context<'_> {
             other => return Err(wrong_kind(&other, "table or materialized view")),
         };
         match index {
-            Some(name) if table.is_partitioned() => self.check_clusterable(&table, name),
+            Some(name) if table.is_partitioned() => {
+                self.check_clusterable(&table, name)?;
+                self.cluster_leaves(&table, name).await
+            }
             Some(_) => self.tune(Relation::Table(table), &Tuning::ClusterOn(index.clone())).await,
             None if table.indexes.iter().any(|index| index.is_clustered) => Ok(()),
             None => Err(error!(

@@ -192,8 +192,10 @@ impl Context<'_> {
     fn follows_from_checks(&self, table: &Table, condition: &StoredSql) -> Result<bool> {
         let compile =
             |sql| self.bind(|scope| compile_expression(sql, table, Purpose::Check, scope));
-        let valid = table.checks.iter().filter(|check| check.is_valid);
-        let facts = valid.map(|check| compile(&check.condition)).collect::<Result<Vec<_>>>()?;
+        let mut facts = Vec::new();
+        for check in table.checks.iter().filter(|check| check.is_valid) {
+            facts.extend(compile(&check.condition)?.into_conjuncts());
+        }
         Ok(compile(condition)?.follows_from(&facts))
     }
 

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use quorate_sql_bind::Purpose;
 use quorate_sql_parser::QualifiedName;
-use quorate_sql_parser::ddl::{Reach, Uniqueness};
+use quorate_sql_parser::ddl::{Reach, Tuning, Uniqueness};
 use quorate_sql_schema::{
-    Index, IndexColumn, IndexKind, Part, Relation, Table, TableLock, ValidFrom, Wait,
+    Index, IndexColumn, IndexKind, Part, Privileges, Relation, Table, TableLock, ValidFrom, Wait,
 };
 use quorate_sql_types::{Oid, Result};
 
@@ -108,6 +108,35 @@ impl Context<'_> {
         let indexes = Vec::from_iter(self.catalog().lineage(parent, from.oid));
         let mut upwards = self.with_ancestors(parent.oid).into_iter().zip(indexes);
         upwards.try_for_each(|(table, index)| self.review_index(table, index))
+    }
+
+    /// CLUSTER marks the index in each leaf that the user may maintain.
+    pub(crate) async fn cluster_leaves(&mut self, root: &Table, name: &str) -> Result<()> {
+        if self.is_in_block {
+            return Err(error!(
+                ACTIVE_SQL_TRANSACTION,
+                "CLUSTER cannot run inside a transaction block"
+            ));
+        }
+        let Some(index) =
+            root.indexes.iter().find(|index| index.name == name && root.is_complete(index))
+        else {
+            return Err(error!(
+                FEATURE_NOT_SUPPORTED,
+                "cannot cluster on invalid index \"{name}\""
+            ));
+        };
+        self.lock_partitions(root.oid, TableLock::ShareUpdateExclusive, Wait::Block).await?;
+        for heir in self.heirs(root.oid, index.oid) {
+            if let Some(Relation::Index(leaf, place)) = self.catalog().relation(heir.part).cloned()
+                && !leaf.is_partitioned()
+                && self.rights().on(leaf.oid).contains(Privileges::MAINTAIN)
+            {
+                let mark = Tuning::ClusterOn(Some(leaf.indexes[place].name.clone()));
+                self.tune(Relation::Table(leaf), &mark).await?;
+            }
+        }
+        Ok(())
     }
 
     /// For REINDEX of a partitioned table or index. Locks the partitions, and returns their indexes.
