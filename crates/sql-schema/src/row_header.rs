@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! 1   varint(2 * epoch + has moved)   varint(number)
-//! 2   varint(2 * epoch + has moved)   varint(number)   varint(updates)
+//! 2   varint(2 * epoch + has moved)   varint(number)   varint(revision)
 //! ```
 //!
 //! A handle continues with the varint of a timestamp, and the row's key.
@@ -19,6 +19,9 @@ const UPDATED_FORMAT: u8 = 2;
 const FIRST_XID: u64 = 3;
 /// Many applications keep an `xmin` in a signed integer.
 const XID_COUNT: u64 = (1 << 31) - FIRST_XID;
+/// An update adds a number of this many bits to the revision.
+const STEP_BITS: u32 = 24;
+const SCATTER: u64 = 0x9E37_79B9_7F4A_7C15;
 
 /// Names a row from its insertion to its deletion, through all updates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,14 +39,14 @@ pub struct RowHeader {
     pub id: RowId,
     /// Whether its primary key has ever changed, so that it has a forward. False in entries.
     pub has_moved: bool,
-    /// How often it was updated at format level 2 or later. 0 in entries.
-    pub updates: u64,
+    /// Grows with each update at format level 2 or later. 0 in entries.
+    pub revision: u64,
 }
 
 impl RowHeader {
     /// For a new row, or an entry.
     pub fn new(id: RowId) -> Self {
-        Self { id, has_moved: false, updates: 0 }
+        Self { id, has_moved: false, revision: 0 }
     }
 
     /// Fails if the bytes are damaged, or come from a newer release.
@@ -60,34 +63,44 @@ impl RowHeader {
         };
         let first = codec::take_varint(input)?;
         let id = RowId { epoch: first >> 1, number: codec::take_varint(input)? };
-        let updates = if format == UPDATED_FORMAT { codec::take_varint(input)? } else { 0 };
-        Ok(Self { id, has_moved: first & 1 == 1, updates })
+        let revision = if format == UPDATED_FORMAT { codec::take_varint(input)? } else { 0 };
+        Ok(Self { id, has_moved: first & 1 == 1, revision })
     }
 
     /// Its bytes, with room for a small row.
     pub fn begin(self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(128);
-        bytes.push(if self.updates > 0 { UPDATED_FORMAT } else { PLAIN_FORMAT });
+        bytes.push(if self.revision > 0 { UPDATED_FORMAT } else { PLAIN_FORMAT });
         codec::put_varint(self.id.epoch << 1 | u64::from(self.has_moved), &mut bytes);
         codec::put_varint(self.id.number, &mut bytes);
-        if self.updates > 0 {
-            codec::put_varint(self.updates, &mut bytes);
+        if self.revision > 0 {
+            codec::put_varint(self.revision, &mut bytes);
         }
         bytes
+    }
+
+    /// The header after an update by the transaction with this seed.
+    ///
+    /// A client can keep an `xmin` whose transaction rolls back. With equal steps, the next update
+    /// would get that value again, and the client's optimistic lock would miss the update.
+    #[must_use]
+    pub fn revised(self, seed: u64) -> Self {
+        let mixed = (seed ^ self.revision.rotate_left(32)).wrapping_mul(SCATTER);
+        let step = (mixed ^ (mixed >> 32)).wrapping_mul(SCATTER) >> (u64::BITS - STEP_BITS);
+        Self { revision: self.revision.wrapping_add(1 + step), ..self }
     }
 
     /// Each row starts at a scattered number, so that a row which replaces a deleted one does not
     /// repeat its values. Clients keep the result, so this formula must not change.
     fn xmin(self) -> u32 {
-        const SCATTER: u64 = 0x9E37_79B9_7F4A_7C15;
         let start = (self.id.epoch.rotate_left(40) ^ self.id.number).wrapping_mul(SCATTER) >> 33;
-        (FIRST_XID + start.wrapping_add(self.updates) % XID_COUNT) as u32
+        (FIRST_XID + start.wrapping_add(self.revision) % XID_COUNT) as u32
     }
 
     /// The ID comes first, so that the rows of one node sort in the order of their insertion.
     fn ctid(self, row_key: &[u8]) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(16 + row_key.len());
-        for part in [self.id.epoch, self.id.number, self.updates] {
+        for part in [self.id.epoch, self.id.number, self.revision] {
             key::encode(&Value::Int(part.cast_signed()), Order::ASC, &mut bytes);
         }
         bytes.extend_from_slice(row_key);

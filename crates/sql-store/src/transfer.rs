@@ -10,7 +10,7 @@ use quorate_sql_schema::{Catalog, Object, StorageId};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value, work};
 
 use crate::errors::{Attempt, Fault};
-use crate::format::row::{Header, convert_values, without_update_count};
+use crate::format::row::{Header, convert_values, without_revision};
 use crate::format::{descriptor, keys, record};
 use crate::schema::Head;
 use crate::sequences::counter::{self, Counter};
@@ -67,8 +67,8 @@ pub fn moved_value(
     }
     let header = Header::of(&value)?;
     *row_number = header.id.number.max(*row_number);
-    if header.updates > 0 && level < crate::FormatLevel::TWO {
-        value = without_update_count(&value)?;
+    if header.revision > 0 && level < crate::FormatLevel::TWO {
+        value = without_revision(&value)?;
     }
     match conversion {
         Some(convert) => convert_values(&value, convert),

@@ -17,7 +17,7 @@ pub(super) fn add_to_scans(node: &mut Node, plan: &mut Plan) {
     if scan.table.indexes.iter().any(Index::is_on_ctid) {
         return;
     }
-    // An index entry does not count the updates of its row.
+    // An index entry lacks the revision of its row.
     scan.derives_handles = false;
     let mut computed = scan.computed.as_deref().map_or_else(|| plain_indexes(scan), <[_]>::to_vec);
     let expr = Expr::system_column(SystemColumn::Ctid, scan.vars.last());

@@ -13,6 +13,24 @@ pub(crate) use quorate_sql_schema::{RowHeader as Header, RowId};
 use quorate_sql_types::{Result, SqlError, Value, codec};
 use serde::{Deserialize, Serialize};
 
+/// Gives the rows that one transaction updates their next headers.
+#[derive(Clone, Copy)]
+pub(crate) struct Reviser {
+    pub(crate) level: FormatLevel,
+    pub(crate) seed: u64,
+}
+
+impl Reviser {
+    /// A row with a revision proves that the level has risen.
+    pub(crate) fn next_header(self, old: Header) -> Header {
+        if self.level >= FormatLevel::TWO || old.revision > 0 {
+            old.revised(self.seed)
+        } else {
+            old
+        }
+    }
+}
+
 pub(crate) fn encode_row(table: &Table, header: Header, row: &[Value]) -> Bytes {
     let (mut bytes, mut next_id) = (header.begin(), 1);
     for (column, value) in table.columns.iter().zip(row) {
@@ -43,8 +61,8 @@ pub(crate) fn convert_values(stored: &[u8], convert: &dyn Fn(&Value) -> Value) -
 }
 
 /// The same row in the format of level 1.
-pub(crate) fn without_update_count(mut stored: &[u8]) -> Result<Bytes> {
-    let mut bytes = Header { updates: 0, ..Header::take(&mut stored)? }.begin();
+pub(crate) fn without_revision(mut stored: &[u8]) -> Result<Bytes> {
+    let mut bytes = Header { revision: 0, ..Header::take(&mut stored)? }.begin();
     bytes.extend_from_slice(stored);
     Ok(bytes.into())
 }
@@ -163,12 +181,6 @@ impl Handle {
         let header = Header::take(&mut input)?;
         let read_at = Timestamp(codec::take_varint(&mut input)?);
         Ok(Self { header, read_at, key: Bytes::copy_from_slice(input) })
-    }
-
-    /// The header of the row's next version. A row with a count proves that the level has risen.
-    pub(crate) fn next_header(&self, level: FormatLevel) -> Header {
-        let is_counted = level >= FormatLevel::TWO || self.header.updates > 0;
-        Header { updates: self.header.updates + u64::from(is_counted), ..self.header }
     }
 
     pub(crate) fn of_row(table: &Table, row: &[Value]) -> Result<Self> {

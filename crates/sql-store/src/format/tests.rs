@@ -8,7 +8,7 @@ use quorate_sql_schema::*;
 use quorate_sql_types::key::Order;
 use quorate_sql_types::{EnumLabel, Type, Typmod, Value};
 
-use super::row::{Handle, Header, Projection, RowId, encode_entry, encode_row};
+use super::row::{Header, Projection, Reviser, RowId, encode_entry, encode_row};
 use super::{descriptor, keys, record};
 use crate::advisory::Place;
 use crate::rows::PushedReader;
@@ -18,7 +18,7 @@ use crate::slots::{Lsn, Owner, Slot, SlotLoss, SlotOptions, SlotProgress};
 use crate::transfer::moved_value;
 use crate::{Claim, FormatLevel, Position};
 
-const HEADER: Header = Header { id: RowId { epoch: 3, number: 300 }, has_moved: true, updates: 0 };
+const HEADER: Header = Header { id: RowId { epoch: 3, number: 300 }, has_moved: true, revision: 0 };
 
 fn index(kind: IndexKind, position: usize, order: Order) -> Index {
     Index {
@@ -390,13 +390,14 @@ fn a_newer_format_is_refused_by_its_number() {
 }
 
 #[test]
-fn only_level_2_counts_updates() {
-    let handle = Handle { header: HEADER, read_at: Timestamp(9), key: "k".into() };
-    assert_eq!(handle.next_header(FormatLevel::ONE), HEADER);
-    let header = handle.next_header(FormatLevel::TWO);
+fn only_level_2_revises_rows() {
+    let next = |level, old| Reviser { level, seed: 7 }.next_header(old);
+    assert_eq!(next(FormatLevel::ONE, HEADER), HEADER);
+    assert!(next(FormatLevel::TWO, HEADER).revision > 0);
+    let header = Header { revision: 1, ..HEADER };
     assert_eq!(header.begin(), [2, 7, 0xac, 2, 1]);
     assert_eq!(Header::of(&header.begin()).unwrap(), header);
-    assert_eq!(Handle { header, ..handle }.next_header(FormatLevel::ONE).updates, 2);
+    assert!(next(FormatLevel::ONE, header).revision > 1);
 
     let stored = |header| encode_row(&table(), header, &[Value::Int(1), "c".into()]);
     let restored = |level| moved_value(b"k", stored(header), level, None, &mut 0).unwrap();

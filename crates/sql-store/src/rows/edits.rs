@@ -8,8 +8,7 @@ use quorate_sql_types::{Result, SqlError, SqlState, Value, work};
 
 use super::Removal;
 use super::indexer::{Entries, Indexer};
-use crate::FormatLevel;
-use crate::format::row::{Handle, Header, RowId, encode_entry, encode_row};
+use crate::format::row::{Handle, Header, Reviser, RowId, encode_entry, encode_row};
 use crate::format::{keys, record};
 
 /// Edits are written once they take this much memory. One row can have many entries.
@@ -98,11 +97,11 @@ impl<'a> Edits<'a> {
     pub(super) fn update(
         &mut self,
         RowChange { old, new }: &RowChange,
-        level: FormatLevel,
+        reviser: Reviser,
     ) -> Result<Bytes> {
         let table = self.table;
         let handle = Handle::of_row(table, old)?;
-        let mut header = handle.next_header(level);
+        let mut header = reviser.next_header(handle.header);
         let old_key = handle.key;
         let differs = |index: &Index| !index.has_same_key(old, new);
         let (mut key, mut need) = (old_key.clone(), Need::Nothing);

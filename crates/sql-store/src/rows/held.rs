@@ -83,7 +83,7 @@ impl SqlTransaction {
         let (table, _) = target.as_ref().expect("a row is held");
         let (header, row) = match updates.last() {
             Some(RowChange { old, new }) => {
-                (Handle::of_row(table, old)?.next_header(self.format_level()), new)
+                (self.reviser().next_header(Handle::of_row(table, old)?.header), new)
             }
             None => (Header::new(drawn_ids[rows.len() - 1]), &rows[rows.len() - 1]),
         };

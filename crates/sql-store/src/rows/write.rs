@@ -11,7 +11,7 @@ use super::edits::{Edit, Edits, Need};
 use super::lock::ascending;
 use crate::errors::{Attempt, Fault};
 use crate::events::{Recorder, RowTrigger};
-use crate::format::row::{Header, RowId};
+use crate::format::row::{Header, Reviser, RowId};
 use crate::{Extent, SqlTransaction};
 
 /// A statement that inserts this many rows takes no locks ahead of its intents.
@@ -29,6 +29,11 @@ pub(crate) enum Removal {
 impl SqlTransaction {
     pub(super) fn new_row_id(&self) -> RowId {
         RowId { epoch: self.epoch().0, number: self.shared.new_number() }
+    }
+
+    pub(super) fn reviser(&self) -> Reviser {
+        let id = self.inner.id();
+        Reviser { level: self.format_level(), seed: id.coordinator.boot.wrapping_add(id.number) }
     }
 
     /// `drawn_ids` are those of the first rows.
@@ -94,11 +99,11 @@ impl SqlTransaction {
         self.count_use(table.oid, |usage| usage.updated += changes.len() as u64);
         let indexers = self.shared.indexers(self.catalog(), table)?;
         let mut recorder = Recorder::of_updates(self, table, changes);
-        let level = self.format_level();
+        let reviser = self.reviser();
         while !changes.is_empty() {
             let mut edits = Edits::new(table, &indexers, &self.share);
             while let Some(change) = edits.admit(&mut changes) {
-                recorder.update(table, change, &edits.update(change, level)?)?;
+                recorder.update(table, change, &edits.update(change, reviser)?)?;
             }
             self.write_checked(edits).await?;
         }
