@@ -141,14 +141,12 @@ impl Binder<'_> {
     ) -> Result<Expr> {
         let (name, types) = (&call.name, types_of(&args));
         let shape = shape_of(call, &types);
-        let chosen = self.choose_routine(name, shape, RoutineKind::Function)?;
         if let ([only], []) = (&args[..], &fields[..])
-            && chosen.as_ref().is_none_or(|chosen| chosen.matched.types != types)
             && let Some(converted) = self.call_as_cast(call, only)?
         {
             return Ok(converted);
         }
-        if let Some(chosen) = chosen {
+        if let Some(chosen) = self.choose_routine(name, shape, RoutineKind::Function)? {
             return self.routine_call(call, &chosen, args, &fields);
         }
         if !self.is_callable(name)? {

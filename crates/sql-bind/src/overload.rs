@@ -62,10 +62,7 @@ impl<'a> Binder<'a> {
         call: CallShape<'_>,
         wanted: RoutineKind,
     ) -> Result<Option<Chosen<'a>>> {
-        let chosen = match self.text.stored {
-            Some(sql) => self.choose_recorded(sql, name, call)?,
-            None => self.choose_by_path(name, call, wanted)?,
-        };
+        let chosen = self.find_routine(name, call, wanted)?;
         let Some(Chosen { routine, .. }) = chosen else { return Ok(None) };
         if routine.kind == RoutineKind::Procedure && wanted != RoutineKind::Procedure {
             return Err(error!(WRONG_OBJECT_TYPE, 0, "{} is a procedure", call.describe(name))
@@ -81,6 +78,19 @@ impl<'a> Binder<'a> {
             add_once(&mut sql.routines, binding);
         }
         Ok(chosen)
+    }
+
+    /// The same, but a stored text does not come to depend on the routine.
+    pub(crate) fn find_routine(
+        &self,
+        name: &QualifiedName,
+        call: CallShape<'_>,
+        wanted: RoutineKind,
+    ) -> Result<Option<Chosen<'a>>> {
+        match self.text.stored {
+            Some(sql) => self.choose_recorded(sql, name, call),
+            None => self.choose_by_path(name, call, wanted),
+        }
     }
 
     /// The name of the routine's only output, as the text knows it.

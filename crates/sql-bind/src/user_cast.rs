@@ -5,10 +5,10 @@ use std::sync::Arc;
 use quorate_sql_functions::{Function, Resolver, find_cast, is_listed_cast};
 use quorate_sql_parser::ast;
 use quorate_sql_plan::expr::{Expr, Guard, Op, Var};
-use quorate_sql_schema::UserCast;
+use quorate_sql_schema::{RoutineKind, UserCast};
 use quorate_sql_types::{CastContext, Category, Result, Type};
 
-use crate::call::{check_no_aggregate_clause, types_of};
+use crate::call::{check_no_aggregate_clause, shape_of, types_of};
 use crate::domain::relabelled;
 use crate::stored::{add_once, parts_of};
 use crate::{Binder, Reach, error, has_values_of, resolve_type};
@@ -106,11 +106,15 @@ impl<'a> Binder<'a> {
         let in_temporary = |_| {
             self.scope.catalog.resolve_type(self.scope.path, Some("pg_temp"), &call.name.name).ok()
         };
-        if temporary.and_then(in_temporary) == Some(ty)
+        // Only a routine for exactly this type comes before the cast.
+        let types = [value.ty];
+        let routine = self.find_routine(&call.name, shape_of(call, &types), RoutineKind::Function);
+        if matches!(routine, Ok(Some(chosen)) if chosen.matched.types == types)
+            || temporary.and_then(in_temporary) == Some(ty)
             || !call.argument_names.is_empty()
             || !self.casts_without_function(value.ty.base(), ty.base())
             // A new type must not change the meaning of a built-in function.
-            || self.resolver().function(&call.name.name, &[value.ty]).is_ok()
+            || self.resolver().function(&call.name.name, &types).is_ok()
         {
             return Ok(None);
         }
