@@ -192,10 +192,11 @@ impl<'a> Binder<'a> {
             Action::Delete => (target.old, 0..1),
             _ => (target.new, 0..count.min(1)),
         };
-        let [mut shown, before, after] =
+        let [mut shown, before, mut after] =
             [shown, target.old, target.new].map(|row| self.target_entry(target, row));
         shown.handles.own = before.handles.own.map(|_| shown.vars.last());
         shown.handles.replaced = matches!(action, Action::Insert(..)).then(|| target.old.last());
+        after.handles.replaced = shown.handles.replaced;
         let level = self.level();
         level.clause = Clause::Returning;
         level.entries.splice(replaced, [shown]);

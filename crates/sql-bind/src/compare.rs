@@ -87,7 +87,8 @@ impl Binder<'_> {
 
     /// Checks that values can be sorted.
     pub(crate) fn check_ordered(&self, expr: &Expr) -> Result<()> {
-        self.check_comparable(expr, Type::is_ordered)
+        self.check_comparable(expr, Type::is_ordered)?;
+        self.check_key_is_not_xmin(expr)
     }
 
     /// Checks that equal values can be found. Two types have equality, but no order.

@@ -95,6 +95,9 @@ impl<'a> Binder<'a> {
         mut grouping: Grouping,
         having: Vec<Expr>,
     ) -> Result<()> {
+        if let [only] = &grouping.keys[..] {
+            self.check_key_is_not_xmin(&only.expr)?;
+        }
         // The whole condition can be a key.
         let mut having = Expr::connect(Op::And, having);
         let mut windows = std::mem::take(&mut self.level().windows);

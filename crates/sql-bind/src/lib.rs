@@ -175,6 +175,8 @@ struct Binder<'a> {
     inlining: inline::Inlining,
     /// The routines whose bodies are being inlined, from the outermost.
     open_routines: Vec<Oid>,
+    /// The variables that hold an `xmin`.
+    xmin_vars: Vec<Var>,
     size: usize,
     relation_count: usize,
     depth: u32,
@@ -279,6 +281,7 @@ impl<'a> Binder<'a> {
             view_twins: BTreeMap::new(),
             inlining: inline::Inlining::Expressions,
             open_routines: Vec::new(),
+            xmin_vars: Vec::new(),
             size: 0,
             relation_count: 0,
             depth: 0,
@@ -338,6 +341,9 @@ impl<'a> Binder<'a> {
     fn extract(&mut self, expr: &mut Expr) -> Definition {
         let var = self.plan.new_var();
         self.keep_fields(expr);
+        if self.holds_xmin(expr) {
+            self.xmin_vars.push(var);
+        }
         let stand_in = expr.stand_in(var);
         Definition { var, expr: std::mem::replace(expr, stand_in) }
     }

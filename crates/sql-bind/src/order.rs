@@ -85,7 +85,6 @@ impl<'a> Binder<'a> {
         let mut kept = Vec::new();
         for item in items {
             let place = self.key_column(&item.expr, &mut rows.columns, &ordering, "ORDER BY")?;
-            self.check_key_is_not_xmin(&rows.columns[place].expr)?;
             if !ordering.places.contains(&place) {
                 ordering.places.push(place);
                 ordering.orders.push(order_of(item));

@@ -153,6 +153,9 @@ impl<'a> Binder<'a> {
     pub(crate) fn distinct(&mut self, rows: Rows<'a>) -> Result<Rows<'a>> {
         let mut rows = self.compute_all(rows)?;
         rows.columns.iter().try_for_each(|column| self.check_groupable(&column.expr))?;
+        if let [only] = &rows.columns[..] {
+            self.check_key_is_not_xmin(&only.expr)?;
+        }
         let places = Vec::from_iter(0..rows.columns.len());
         rows.push(Kind::Distinct(self.equal_keys(&rows, &places)?));
         Ok(rows)

@@ -1,6 +1,6 @@
 //! `ctid`, `xmin` and `xmax`, for the uses in which they act as in PostgreSQL.
 //!
-//! A stored row counts its updates, and does not know its transaction. So `xmin` can only tell whether
+//! A stored row has a revision, and does not know its transaction. So `xmin` can only tell whether
 //! one row has changed, and `xmax` only whether an upsert has updated.
 
 use quorate_sql_functions::{Comparison, Volatility};
@@ -73,50 +73,58 @@ impl<'a> Binder<'a> {
 
     /// Refuses an operation that takes an `xmin` for a transaction ID, such as a search for new rows.
     pub(crate) fn check_use_of_xmin(&self, expr: &Expr) -> Result<()> {
-        if self.plan.reads_system_columns && expr.any(&misuses_xmin) {
+        if self.plan.reads_system_columns && expr.any(&|part| self.misuses_xmin(part)) {
             return Err(not_a_transaction());
         }
         Ok(())
     }
 
-    /// The same for a key that sorts rows.
+    /// The same for a key that sorts rows, or that alone groups them.
     pub(crate) fn check_key_is_not_xmin(&self, key: &Expr) -> Result<()> {
-        if self.plan.reads_system_columns && is_xmin(key) {
-            Err(not_a_transaction())
-        } else {
-            Ok(())
+        if self.holds_xmin(key) { Err(not_a_transaction()) } else { Ok(()) }
+    }
+
+    /// Also true for such a column of a view or a subquery.
+    pub(crate) fn holds_xmin(&self, expr: &Expr) -> bool {
+        self.plan.reads_system_columns
+            && (is_xmin(expr)
+                || uncast(expr).as_var().is_some_and(|var| self.xmin_vars.contains(&var)))
+    }
+
+    fn misuses_xmin(&self, expr: &Expr) -> bool {
+        let Some(xmin) = expr.args.iter().find(|argument| self.holds_xmin(argument)) else {
+            return false;
+        };
+        // Such a function, as `txid_current()`, cannot return an earlier `xmin` of the row.
+        let asks_session = |part: &Expr| {
+            matches!(&part.op, Op::Call(function)
+                if function.volatility() != Volatility::Immutable && part.args.is_empty())
+        };
+        let gives_number = expr.ty.category() == Category::Numeric;
+        match &expr.op {
+            // A subquery can supply the earlier `xmin`.
+            Op::Compare(Comparison::Eq | Comparison::Ne)
+            | Op::IsDistinct
+            | Op::Any(_)
+            | Op::All(_) => expr.args.iter().all(is_xmin) || expr.any(&asks_session),
+            Op::Compare(_) | Op::Greatest | Op::Least => true,
+            // Arithmetic, `age` and `max` are wrong, while building a string or its hash is not.
+            Op::Call(_) => gives_number && xmin.ty.category() != Category::String,
+            Op::Aggregate { .. } | Op::Window(..) => gives_number,
+            _ => false,
         }
+    }
+}
+
+fn uncast(expr: &Expr) -> &Expr {
+    match expr.op {
+        Op::Cast(_) | Op::Fit(..) | Op::Collate(_) => uncast(&expr.args[0]),
+        _ => expr,
     }
 }
 
 fn is_xmin(expr: &Expr) -> bool {
-    match expr.op {
-        Op::Cast(_) | Op::Fit(..) | Op::Collate(_) => is_xmin(&expr.args[0]),
-        _ => expr.op == Op::System(SystemColumn::Xmin),
-    }
-}
-
-fn misuses_xmin(expr: &Expr) -> bool {
-    let mut others = expr.args.iter().filter(|argument| !is_xmin(argument));
-    if others.clone().count() == expr.args.len() {
-        return false;
-    }
-    // Such a function, as `txid_current()`, cannot return an earlier `xmin` of the row.
-    let asks_session = |part: &Expr| {
-        matches!(&part.op, Op::Call(function)
-            if function.volatility() != Volatility::Immutable && part.args.is_empty())
-    };
-    match &expr.op {
-        Op::Compare(Comparison::Eq | Comparison::Ne) | Op::IsDistinct => {
-            others.next().is_none_or(|other| other.any(&asks_session))
-        }
-        Op::Compare(_) | Op::Greatest | Op::Least => true,
-        // Arithmetic, `age` and `max` are wrong, while building a string or a document is not.
-        Op::Call(_) | Op::Aggregate { .. } | Op::Window(..) => {
-            expr.ty.category() == Category::Numeric
-        }
-        _ => false,
-    }
+    uncast(expr).op == Op::System(SystemColumn::Xmin)
 }
 
 fn not_a_transaction() -> SqlError {

@@ -130,7 +130,8 @@ impl Binding {
         }
         // Such functions print values without their types. That fails only for these.
         let (argument, element) = (argument.base(), argument.leaf());
-        let needs_type = element.is_oid_alias() || matches!(element, Type::CIDR | Type::UNKNOWN);
+        let needs_type =
+            element.is_oid_alias() || matches!(element, Type::CIDR | Type::TID | Type::UNKNOWN);
         Ok(match argument {
             Type::INT2VECTOR | Type::OIDVECTOR if result == Type::TEXT.oid() => Type::TEXT,
             _ if needs_type && argument.is_array() => Type::TEXT_ARRAY,
