@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quorate_sql_functions::{FunctionContext, SessionFunction};
-use quorate_sql_plan::RoutineCall;
+use quorate_sql_plan::{Plan, RoutineCall};
 use quorate_sql_resources::{Reservation, Share};
 use quorate_sql_schema::{
     Operation, Pending, Relation, Row, Storage, Transition, Trigger, VirtualScan,
@@ -137,6 +137,16 @@ pub trait Host: FunctionContext + Send {
 
     /// Returns to the previous role.
     fn leave_role(&mut self) {}
+
+    /// Checks that the current role may remove a stored value of this setting.
+    fn check_reset(&self, _name: &str) -> Result<()> {
+        Ok(())
+    }
+
+    /// Refuses a plan that must not run.
+    fn check_plan(&self, plan: &Plan) -> Result<()> {
+        plan.refusal.clone().map_or(Ok(()), Err)
+    }
 
     /// Checks that the current role has EXECUTE on these routines.
     fn check_execute(&self, _routines: &[Oid]) -> Result<()> {

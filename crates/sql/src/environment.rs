@@ -12,7 +12,7 @@ use quorate_sql_exec::{
 };
 use quorate_sql_functions::{CatalogFunction, ChannelFunction, Fact, FunctionContext};
 use quorate_sql_functions::{SeededRandom, SessionFunction, SettingScope};
-use quorate_sql_plan::{ResultColumn, RoutineCall};
+use quorate_sql_plan::{Plan, ResultColumn, RoutineCall};
 use quorate_sql_resources::{Reservation, Share};
 use quorate_sql_routines::Programs;
 use quorate_sql_schema::{
@@ -444,6 +444,15 @@ impl Host for Environment {
 
     fn check_setting(&self, name: &str, value: &str) -> Result<String> {
         self.check_stored_setting(name, value)
+    }
+
+    fn check_reset(&self, name: &str) -> Result<()> {
+        self.admit_value(name, None)
+    }
+
+    fn check_plan(&self, plan: &Plan) -> Result<()> {
+        self.admit_views(&plan.relations)?;
+        self.admit_reads(plan)
     }
 
     fn check_execute(&self, routines: &[Oid]) -> Result<()> {

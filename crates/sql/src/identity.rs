@@ -5,7 +5,9 @@ use std::sync::Arc;
 use quorate_sql_functions::SettingScope;
 use quorate_sql_parser::access::Access;
 use quorate_sql_parser::ddl::Ddl;
+use quorate_sql_plan::Plan;
 use quorate_sql_schema::{Catalog, Privileges, Relation, RelationUse, Role, SessionDefault};
+use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use crate::Login;
@@ -93,7 +95,7 @@ impl Environment {
     }
 
     /// Any user may choose the default of Quorate's own settings, which is the safe value.
-    fn admit_value(&self, name: &str, value: Option<&str>) -> Result<()> {
+    pub(crate) fn admit_value(&self, name: &str, value: Option<&str>) -> Result<()> {
         let Some(setting) = Definition::find(name) else { return Ok(()) };
         // Only the login runs outside a transaction.
         if matches!(setting.context, Context::Login | Context::SuperuserLogin)
@@ -191,6 +193,20 @@ impl Environment {
             assignment.name = self.check_stored_setting(&assignment.name, &value)?;
         }
         Ok(Some(Ddl::Access(Access::SetDefault(default).into())))
+    }
+
+    /// The checks that a query needs, also within DDL.
+    pub(crate) fn admit_reads(&self, plan: &Plan) -> Result<()> {
+        if let Some(refusal) = &plan.refusal {
+            return Err(refusal.clone());
+        }
+        let node = self.service.store.node();
+        if plan.reads_system_columns && node.format_level() < FormatLevel::TWO {
+            let message = "ctid, xmin and xmax are not available yet: they need format level 2";
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_hint("The view quorate.nodes shows the release of each node."));
+        }
+        Ok(())
     }
 
     /// Follows `restrict_nonsystem_relation_kind`. With it, pg_dump runs no code of a user who replaces

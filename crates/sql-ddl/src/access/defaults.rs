@@ -81,8 +81,15 @@ impl Context<'_> {
             None => self.require_ownership(object)?,
         }
         let (settings, assignment) = (&mut properties.settings, default.assignment.as_ref());
+        if let Some(assignment) = assignment {
+            self.host.check_reset(&assignment.name)?;
+        }
         settings.retain(|old| {
-            let is_replaced = assignment.is_none_or(|new| new.name.eq_ignore_ascii_case(&old.name));
+            let is_replaced = match assignment {
+                Some(new) => new.name.eq_ignore_ascii_case(&old.name),
+                // RESET ALL keeps the limits that a superuser has set.
+                None => self.host.check_reset(&old.name).is_ok(),
+            };
             let is_orphan = old.database.is_some_and(|it| self.catalog().database(it).is_none());
             !(is_orphan || is_replaced && old.database == database)
         });

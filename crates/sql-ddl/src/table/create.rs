@@ -135,7 +135,7 @@ impl<'b> Context<'b> {
             if self.transaction.begin_statement(&plan.relations, version, Extent::Part).await?
                 == Begun::Ready
             {
-                return Ok(plan);
+                return self.host.check_plan(&plan).map(|()| plan);
             }
         }
     }

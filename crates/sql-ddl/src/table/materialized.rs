@@ -119,6 +119,7 @@ impl Context<'_> {
                 break plan;
             }
         };
+        context.host.check_plan(&plan)?;
         let deferred_before = context.transaction.deferred_trigger_count();
         let count = context.insert_all(table, plan.into(), Vec::new()).await?;
         // At the commit, the owner's code could change the caller's session.

@@ -7,7 +7,7 @@ use quorate_sql_parser::Statement;
 use quorate_sql_parser::utility::Utility;
 use quorate_sql_plan::{Command, Plan, ResultColumn};
 use quorate_sql_schema::{Relation, RelationUse, TableLock};
-use quorate_sql_store::{Begun, Extent, FormatLevel, Isolation};
+use quorate_sql_store::{Begun, Extent, Isolation};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use super::Runner;
@@ -217,15 +217,7 @@ impl Runner<'_> {
 
     /// Refuses what must not run, also because the transaction is read-only.
     pub(crate) fn admit_plan(&self, plan: &Plan) -> Result<()> {
-        if let Some(refusal) = &plan.refusal {
-            return Err(refusal.clone());
-        }
-        let node = self.environment.service.store.node();
-        if plan.reads_system_columns && node.format_level() < FormatLevel::TWO {
-            let message = "ctid, xmin and xmax are not available yet: they need format level 2";
-            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-                .with_hint("The view quorate.nodes shows the release of each node."));
-        }
+        self.environment.admit_reads(plan)?;
         if plan.has_feed && !self.environment.calls.is_empty() {
             return Err(SqlError::unsupported("a feed in a routine"));
         }
