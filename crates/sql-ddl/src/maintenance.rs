@@ -9,6 +9,7 @@ use quorate_sql_parser::ddl::{
     Reach, Reindex, SequenceOptions, Truncate,
 };
 use quorate_sql_schema::{Privileges, Relation, Table, TableLock, TriggerTiming, Wait};
+use quorate_sql_store::Task;
 use quorate_sql_types::{Notice, Oid, Result, SqlState};
 
 use crate::Context;
@@ -198,6 +199,7 @@ impl Context<'_> {
         for place in only.map_or(0..editor.table.indexes.len(), |place| place..place + 1) {
             let index = &editor.table.indexes[place];
             if !index.is_primary() && index.is_ready() {
+                let _task = editor.context.transaction.report_task(Task::Reindex(index.oid), table);
                 editor.build_index(place).await?;
             }
         }

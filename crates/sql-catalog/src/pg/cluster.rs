@@ -81,7 +81,12 @@ pub(crate) fn available_extensions(viewer: Viewer<'_>, out: &mut Sink<'_>) {
             || viewer.extensions().iter().any(|it| it.name == name);
         // For `pg_available_extension_versions`.
         fill!(out, version = version, installed = is_installed);
-        fill!(out, superuser = true, trusted = true, relocatable = false);
+        fill!(
+            out,
+            superuser = true,
+            trusted = true,
+            relocatable = name != Extension::always_present().name
+        );
         emit!(
             out,
             name = name,

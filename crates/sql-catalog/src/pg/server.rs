@@ -29,6 +29,7 @@ impl Viewer<'_> {
 /// The views `pg_statio_…`. Relations share the engine's blocks, so all figures are NULL.
 pub(crate) fn blocks(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) -> Result<()> {
     match (out.scan.table.name.rsplit('_').next(), relation) {
+        (_, Relation::Table(table) | Relation::Index(table, _)) if table.is_partitioned() => {}
         (Some("tables"), Relation::Table(table)) | (Some("indexes"), Relation::Index(table, _)) => {
             viewer.name_counted(table, out);
             emit!(out, indexrelid = relation.oid(), indexrelname = relation.name());

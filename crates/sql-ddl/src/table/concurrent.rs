@@ -8,7 +8,7 @@ use quorate_sql_parser::ddl::{Behavior, CreateIndex, DropObjects, ObjectKind};
 use quorate_sql_schema::{
     Deferral, Index, IndexKind, IndexState, Object, Relation, TableLock, ValidFrom,
 };
-use quorate_sql_store::SqlTransaction;
+use quorate_sql_store::{SqlTransaction, Task};
 use quorate_sql_types::{Oid, Result, SqlState};
 
 use super::rows::of_build;
@@ -46,6 +46,7 @@ impl Context<'_> {
         editor.save();
         self.commit_step(step).await?;
 
+        let _task = self.transaction.report_task(Task::CreateIndexConcurrently(oid), table);
         self.fill_or_remove(table, oid).await?;
         let ready = self.with_state(table, oid, IndexState::Ready)?;
         self.transaction.put(ready);
@@ -81,6 +82,7 @@ impl Context<'_> {
         });
         step.put(Object::Table(whole.into()));
         self.commit_step(step).await?;
+        let _task = self.transaction.report_task(Task::ReindexConcurrently(twin), table);
         self.fill_or_remove(table, twin).await?;
 
         let (mut step, mut whole) = (self.begin_step().await?, self.table(table)?);

@@ -12,9 +12,9 @@ use quorate_sql_types::work::yield_now;
 use super::edits::Edits;
 use super::indexer::Indexer;
 use super::reader::Work;
-use crate::SqlTransaction;
 use crate::errors::{Attempt, Fault};
 use crate::format::row::{Handle, Projection};
+use crate::{SqlTransaction, Task};
 
 /// The rows that one transaction of a concurrent build locks.
 const BATCH_ROWS_MAX: usize = 512;
@@ -33,6 +33,7 @@ impl SqlTransaction {
     /// # Errors
     /// 23505, 54000 for a key that is too large, and the errors of its expressions.
     pub async fn build_index(&mut self, table: &Arc<Table>, index: &Index) -> Result<()> {
+        let _task = self.report_task(Task::CreateIndex, table.oid);
         self.write_entries(table, index).await.map_err(|fault| self.explain(fault))?;
         self.check_keys().await
     }
@@ -42,7 +43,10 @@ impl SqlTransaction {
         let columns = Vec::from_iter(indexer.inputs());
         let all = Scan { with_handles: true, ..Scan::all(table, &columns) };
         let mut scan = self.open_scan(&all, Work::Project)?;
+        let mut finished_rows = 0;
         while let Some(page) = self.next_rows(&mut scan).await? {
+            self.report_rows(finished_rows);
+            finished_rows += page.len() as u64;
             let mut rows = &page[..];
             while !rows.is_empty() {
                 let mut edits = Edits::new(table, slice::from_ref(&indexer), &self.share);
@@ -68,7 +72,10 @@ impl SqlTransaction {
         let all = Scan { with_handles: true, ..Scan::all(table, &[]) };
         let mut scan = self.open_scan(&all, Work::Project)?;
         let (mut batch_rows, mut failures) = (BATCH_ROWS_MAX, 0);
+        let mut finished_rows = 0;
         while let Some(page) = self.next_rows(&mut scan).await? {
+            self.report_rows(finished_rows);
+            finished_rows += page.len() as u64;
             let keys = page.iter().map(|row| Ok(Handle::of_row(table, row)?.key));
             let mut keys = &keys.collect::<Result<Vec<_>>>()?[..];
             while !keys.is_empty() {

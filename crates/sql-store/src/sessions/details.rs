@@ -9,6 +9,8 @@ pub struct SessionDetails {
     pub encryption: Option<Encryption>,
     /// The result of `pg_current_xact_id`, once its open transaction has drawn one.
     pub transaction_id: Option<i64>,
+    /// Present while it runs a long task.
+    pub progress: Option<super::Progress>,
 }
 
 /// What a TLS handshake has chosen.

@@ -2,6 +2,7 @@
 
 mod contention;
 mod details;
+mod progress;
 mod recent;
 mod report;
 mod statistics;
@@ -24,6 +25,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::contention::Contention;
 pub use self::details::{Encryption, SessionDetails};
+pub use self::progress::{Progress, ReportedTask, Task};
 pub(crate) use self::recent::Recent;
 pub use self::recent::{ClusterEvent, Recorded, ResourceUse};
 pub use self::report::{LockReport, LockTarget, Permit, SessionReport};

@@ -51,6 +51,7 @@ impl SqlTransaction {
         columns: Vec<usize>,
         target: usize,
     ) -> Result<()> {
+        let _task = self.report_task(crate::Task::Analyze, table.oid);
         let storage = table.storage;
         let known = self.catalog().statistics(storage).unwrap_or_default();
         let known = Statistics { storage, analyses: known.analyses + 1, ..known };

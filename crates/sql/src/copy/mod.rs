@@ -16,7 +16,7 @@ use quorate_sql_parser::utility::{Copy, CopyFlow};
 use quorate_sql_plan::{Plan, ResultColumn};
 use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::Row;
-use quorate_sql_store::Extent;
+use quorate_sql_store::{Extent, Task};
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, SqlError, Value, check_size, text};
 
@@ -53,6 +53,12 @@ impl Runner<'_> {
         };
         let plan = self.begin_after_migrations(invocation, &planner, Extent::Part).await?;
         self.admit_plan(&plan)?;
+        let named = plan.relations.first().map_or(0, |relation| relation.oid);
+        let _task = match copy.flow {
+            CopyFlow::In { .. } => self.storage().report_task(Task::CopyFrom, named),
+            CopyFlow::OutOfTable { .. } => self.storage().report_task(Task::CopyTo, named),
+            CopyFlow::Out(_) => self.storage().report_task(Task::CopyTo, 0),
+        };
         let names = Vec::from_iter(plan.columns.iter().map(|column| column.name.as_str()));
         let encoding = self.environment.format.client_encoding;
         let rows = match &copy.flow {
@@ -74,6 +80,12 @@ impl Runner<'_> {
         outbox.deliver_during(pin!(self.end_statement()), client).await.map(|()| rows)
     }
 
+    fn report_copied(&self, rows: u64) {
+        if let Some(transaction) = self.transaction.as_ref() {
+            transaction.report_rows(rows);
+        }
+    }
+
     async fn insert_batch(
         &mut self,
         execution: &mut Execution,
@@ -81,7 +93,9 @@ impl Runner<'_> {
         client: &mut dyn Client,
     ) -> Result<()> {
         let outbox = Arc::clone(&self.environment.outbox);
-        outbox.deliver_during(pin!(execution.feed(batch, &mut self.context())), client).await
+        outbox.deliver_during(pin!(execution.feed(batch, &mut self.context())), client).await?;
+        self.report_copied(execution.rows_affected());
+        Ok(())
     }
 
     async fn copy_in(
@@ -144,6 +158,7 @@ impl Runner<'_> {
         }
         let mut execution = Execution::new(Arc::clone(plan), Vec::new());
         loop {
+            self.report_copied(count);
             let next = async { execution.next(&mut self.context()).await };
             let batch = if plan.has_feed { await_feed(next, client).await } else { next.await };
             self.environment.outbox.send(client);

@@ -15,7 +15,7 @@ fn transaction_id(session: &SessionReport) -> Option<Oid> {
 }
 
 impl Environment {
-    fn may_watch(&self, user: Oid) -> bool {
+    pub(super) fn may_watch(&self, user: Oid) -> bool {
         self.rights().acts_as(user) || self.rights().acts_as(oids::READ_ALL_STATS)
     }
 
@@ -31,7 +31,6 @@ impl Environment {
                 datname = self.catalog.database(session.database).map(|it| &it.name),
                 pid = session.process_id,
                 usesysid = session.user,
-                backend_xid = transaction_id(session),
                 usename = self.catalog.role(session.user).map(|it| &it.name),
                 application_name = &session.activity.application,
             );

@@ -43,7 +43,8 @@ impl Environment {
 
     pub(super) fn index_counter_rows(&self, usage: &Usage, mut out: Sink<'_>) -> Vec<Row> {
         for table in self.view().tables(&out) {
-            for index in &table.indexes {
+            // A partitioned index has no entries, and would look unused.
+            for index in table.indexes.iter().filter(|_| !table.is_partitioned()) {
                 self.view().name_counted(table, &mut out);
                 describe_searches(usage.of(index.oid), &mut out);
                 emit!(out, indexrelid = index.oid, indexrelname = &index.name);

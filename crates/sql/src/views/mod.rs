@@ -3,6 +3,7 @@
 mod activity;
 mod cluster;
 mod counters;
+mod progress;
 mod settings;
 mod statistics;
 
@@ -72,6 +73,9 @@ impl Environment {
             }
             "pg_replication_slots" | "pg_stat_replication_slots" => {
                 self.slot_rows(Sink::new(scan)).await
+            }
+            view @ (progress::ANALYZE | progress::COPY | progress::CREATE_INDEX) => {
+                Ok(self.progress_rows(view, Sink::new(scan)).await)
             }
             "pg_stat_replication" => self.stream_rows(Sink::new(scan)).await,
             "pg_stats" => self.distribution_rows(Sink::new(scan)).await,
