@@ -4,6 +4,7 @@
 //! restore. Each function destructures its struct without `..`, so a new field fails to compile
 //! until it has a line here.
 
+mod cluster;
 mod partition;
 mod policy;
 mod routine;
@@ -17,10 +18,10 @@ use quorate_sql_types::{CollationId, EnumValue, Oid, Record, Type, Value};
 
 use crate::DependencyKind::{self, Automatic, Internal, Normal};
 use crate::{Acl, AclItem, Address, Binding, Check, CollationBinding, Column, ColumnId, Composite};
-use crate::{Constraint, Database, Domain, NamedCollation, oids};
-use crate::{DefaultAcl, Enum, Extension, ForeignKey, Generation, Identity, Index, IndexColumn};
-use crate::{KeyExpression, KeySource, Listing, Literal, Materialized, Membership, Object, Part};
-use crate::{Properties, Publication, PublishedSchema, ReplicaIdentity, Role, Schema, Sequence};
+use crate::{Constraint, Domain, NamedCollation, oids};
+use crate::{DefaultAcl, Enum, ForeignKey, Generation, Identity, Index, IndexColumn};
+use crate::{KeyExpression, KeySource, Listing, Literal, Materialized, Object, Part};
+use crate::{Properties, Publication, PublishedSchema, ReplicaIdentity, Schema, Sequence};
 use crate::{RoutineBinding, SessionDefault, StoredSql, Table, TypeBinding, View};
 
 /// A need as the descriptor states it. Only the catalog can tell whether its target exists.
@@ -241,35 +242,6 @@ impl<'a> Walk<'a> {
             }
             Object::Properties(properties) => self.properties(Arc::make_mut(properties)),
             Object::Statistics(_) | Object::Settings(_) => {}
-        }
-    }
-
-    fn database(&mut self, database: &mut Database) {
-        #[rustfmt::skip]
-        let Database {
-            oid, owner, extensions,
-            name: _, locale: _, is_template: _, refuses_connections: _, connection_limit: _,
-        } = database;
-        self.renumber([oid, owner]);
-        for Extension { oid, name: _, schema, since_level: _ } in extensions {
-            self.renumber([&mut *oid]);
-            self.at.part = Part::Extension(*oid);
-            self.needs_object(schema, Normal);
-        }
-    }
-
-    fn role(&mut self, role: &mut Role) {
-        #[rustfmt::skip]
-        let Role {
-            oid, memberships,
-            name: _, is_superuser: _, can_create_databases: _, can_create_roles: _, can_login: _,
-            inherits: _, can_replicate: _, bypasses_policies: _, connection_limit: _, verifier: _,
-            valid_until: _,
-        } = role;
-        self.renumber([oid]);
-        for Membership { oid, group, grantor, is_admin: _, inherits: _, can_set: _ } in memberships
-        {
-            self.renumber([oid, group, grantor]);
         }
     }
 
