@@ -83,6 +83,17 @@ impl Schema {
         }
     }
 
+    /// The shown tables that keep a storage, and so are not truncated. A partitioned table can get a new
+    /// one without its partitions, as when its primary key adopts theirs.
+    fn continued_since(&self, before: &Self) -> BTreeSet<Oid> {
+        let kept = before.tables.iter().filter(|(storage, former)| {
+            let is_same = |own: &Followed| own.shown.oid == former.shown.oid;
+            self.tables.get(storage).is_some_and(is_same)
+                || self.catalog.table(former.shown.oid).is_some_and(|new| new.storage == **storage)
+        });
+        kept.map(|(_, former)| former.shown.oid).collect()
+    }
+
     /// The former tables whose rows a commit removes without writing them. As in PostgreSQL, a slot does
     /// not report the rows of a partition that goes, or that is `truncated` alone.
     pub(crate) fn removed_since(
@@ -92,6 +103,7 @@ impl Schema {
         truncated: &[Oid],
         detail: Detail,
     ) -> Self {
+        let continued = self.continued_since(before);
         before.only(|former| {
             let is_replaced =
                 |old: &Table| self.catalog.table(old.oid).map(|new| new.storage != old.storage);
@@ -99,7 +111,7 @@ impl Schema {
                 && !truncated.contains(&former.table.oid)
                 || detail == Detail::NetEffect && self.shows_elsewhere(former);
             emptied.contains(&former.shown.oid)
-                || is_replaced(&former.shown) == Some(false) && lost_rows
+                || continued.contains(&former.shown.oid) && lost_rows
         })
     }
 
@@ -134,11 +146,12 @@ impl Schema {
     /// The rewritten tables whose rows the feed deletes one by one. A truncation would also take a
     /// subscriber's own rows, and would fail if another table references them.
     pub(crate) fn emptied_by_row(&self, before: &Self) -> Vec<Oid> {
-        let mut chosen = Vec::new();
+        let (mut chosen, continued) = (Vec::new(), self.continued_since(before));
         // A chosen table is not truncated, so it can add its parents.
         loop {
             let is_truncated = |table: &Table| {
                 !chosen.contains(&table.oid)
+                    && !continued.contains(&table.oid)
                     && before
                         .catalog
                         .table(table.oid)
@@ -163,13 +176,16 @@ impl Schema {
     pub(crate) fn events_since(&self, before: &Self, emptied: &[Oid]) -> Vec<Event> {
         let dropped = before.shown().filter(|table| self.catalog.table(table.oid).is_none());
         let mut events = Vec::from_iter(dropped.cloned().map(Event::Drop));
-        let mut truncated = Vec::new();
+        let (mut truncated, continued) = (Vec::new(), self.continued_since(before));
         for new in self.shown() {
             let Some(old) = before.catalog.table(new.oid) else { continue };
             if before.name_of(old) != self.name_of(new) || !have_equal_columns(old, new) {
                 events.push(Event::Alter { old: Arc::clone(old), new: Arc::clone(new) });
             }
-            if old.storage != new.storage && !emptied.contains(&new.oid) {
+            if old.storage != new.storage
+                && !continued.contains(&new.oid)
+                && !emptied.contains(&new.oid)
+            {
                 truncated.push(Event::Truncate(Arc::clone(new)));
             }
         }
