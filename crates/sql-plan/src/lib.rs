@@ -4,6 +4,7 @@
 mod context;
 mod explain;
 pub mod expr;
+mod leaf_use;
 mod optimize;
 mod plan;
 mod pruning;
@@ -13,6 +14,7 @@ pub mod tree;
 
 pub use context::PlanContext;
 pub use explain::{ExplainFormat, ExplainOptions, Explanation, Measured, Serialization};
+pub use leaf_use::LeafUse;
 pub use optimize::{optimize, too_complex};
 pub use plan::{
     ColumnCollation, Command, CommonTable, Plan, ResultColumn, Subquery, SubqueryKind, Timing, Tree,

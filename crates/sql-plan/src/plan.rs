@@ -7,7 +7,7 @@ use quorate_sql_types::{CollationId, Oid, SqlError, Type, Typmod, Value};
 
 use crate::expr::{Expr, Op, Var, Vars};
 use crate::tree::Node;
-use crate::{ProcedureCall, RoutineCall, Variable};
+use crate::{LeafUse, ProcedureCall, RoutineCall, Variable};
 
 /// A statement that is ready to run. It is valid for one version of the catalog and one search
 /// path. Unless the planner was given the values of the parameters, it is valid for any.
@@ -29,6 +29,8 @@ pub struct Plan {
     pub lists: Vec<Expr>,
     /// The relations to check rights for, in the order in which to lock them.
     pub relations: Vec<RelationUse>,
+    /// Its scans of partitioned tables.
+    pub leaf_uses: Vec<LeafUse>,
     /// The routines on which the user needs EXECUTE, including inlined ones.
     pub routines: Vec<Oid>,
     /// Whether an expression calls a routine, which can read what the plan does not show.

@@ -263,6 +263,7 @@ impl SqlTransaction {
         if self.catalog().version() == planned && self.inner.isolation() != Isolation::ReadCommitted
         {
             let snapshot = self.inner.snapshot().await.map_err(|error| self.explain(error))?;
+            relations.iter().for_each(|used| self.keep_partitions(used.oid));
             relations.iter().try_for_each(|used| self.restrict_to(snapshot, used.oid))?;
         }
         if self.catalog().version() != planned {
@@ -308,6 +309,7 @@ impl SqlTransaction {
         if !self.reads_past() {
             self.enter().await?;
         }
+        self.release_partitions();
         self.ddl_count += 1;
         self.open_statement(StatementState { is_ddl: true, ..StatementState::default() })
     }
@@ -463,6 +465,7 @@ impl SqlTransaction {
         self.draft.truncate(savepoint.change_count, &self.shared);
         self.note_unlocked_reads(savepoint.lock_count);
         self.locks.truncate(savepoint.lock_count);
+        self.release_partitions();
         self.holds.truncate(savepoint.hold_count);
     }
 

@@ -10,7 +10,7 @@ use quorate_sql_parser::ddl::{
     TableQuery,
 };
 use quorate_sql_plan::Plan;
-use quorate_sql_schema::{OnCommit, Storage, Table};
+use quorate_sql_schema::{CatalogVersion, OnCommit, Storage, Table};
 use quorate_sql_store::{Begun, Extent};
 use quorate_sql_types::{Result, SqlError, Value};
 
@@ -114,6 +114,22 @@ impl<'b> Context<'b> {
         Ok(count)
     }
 
+    /// Locks the relations of a plan, and the partitions that it is sure to scan.
+    pub(super) async fn begin_plan(
+        &mut self,
+        plan: &Plan,
+        planned: CatalogVersion,
+    ) -> Result<Begun> {
+        let mut begun =
+            self.transaction.begin_statement(&plan.relations, planned, Extent::Part).await?;
+        for used in &plan.leaf_uses {
+            if begun == Begun::Ready {
+                begun = self.transaction.lock_leaves(used.fixed(), used.mode).await?;
+            }
+        }
+        Ok(begun)
+    }
+
     /// Turns the statement into an ordinary one, which reads at the transaction's isolation level.
     pub(super) async fn begin_query(&mut self, query: &Query) -> Result<Plan> {
         let types = Vec::from_iter(self.parameters.iter().map(|(ty, _)| Some(*ty)));
@@ -132,9 +148,7 @@ impl<'b> Context<'b> {
             for column in &plan.columns {
                 self.keep_type(column.ty).await?;
             }
-            if self.transaction.begin_statement(&plan.relations, version, Extent::Part).await?
-                == Begun::Ready
-            {
+            if self.begin_plan(&plan, version).await? == Begun::Ready {
                 return self.host.check_plan(&plan).map(|()| plan);
             }
         }

@@ -9,7 +9,7 @@ use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::ddl::{CreateMaterialized, Refresh};
 use quorate_sql_schema::{Index, Locked, Locking, Materialized, Privileges, Relation, RowLock};
 use quorate_sql_schema::{Scan, Storage, Table, TableLock, Wait};
-use quorate_sql_store::{Begun, Extent};
+use quorate_sql_store::Begun;
 use quorate_sql_types::{Result, SqlError};
 
 use super::columns_of_query;
@@ -113,9 +113,7 @@ impl Context<'_> {
         let plan = loop {
             let version = context.catalog().version();
             let plan = context.plan(|scope, facts| plan_view(&view, scope, facts)).await?;
-            if context.transaction.begin_statement(&plan.relations, version, Extent::Part).await?
-                == Begun::Ready
-            {
+            if context.begin_plan(&plan, version).await? == Begun::Ready {
                 break plan;
             }
         };

@@ -9,7 +9,7 @@ use super::goal::Goal;
 use super::{Planner, cost, lists, read_ahead};
 use crate::expr::{Expr, Op};
 use crate::tree::{Access, Cache, CacheFill, HashKeys, JoinMethod, Kind, Node};
-use crate::{SubqueryKind, Tree};
+use crate::{LeafUse, SubqueryKind, Tree};
 
 /// The executor searches them in turn. Further calls run for each row.
 const FIXED_CALLS_MAX: usize = 64;
@@ -73,6 +73,8 @@ impl Planner<'_> {
         node.id = self.plan.new_node_id();
         self.plan.reads_snapshot |= matches!(&node.kind, Kind::Scan(scan)
             if !matches!(scan.access, Access::Get | Access::Only | Access::LockOne(_)));
+        let leaves = LeafUse::of(node, self.plan);
+        self.plan.leaf_uses.extend(leaves);
         node.width = self.estimator.width(&node.output);
         if self.folder.has_failed || self.plan.calls_routines || !self.subqueries.is_empty() {
             let inputs = node.inputs.iter().enumerate();

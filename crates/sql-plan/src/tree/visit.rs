@@ -149,6 +149,14 @@ impl Aggregate {
     }
 }
 
+impl PartitionScan {
+    pub(crate) fn has_constant_filters(&self) -> bool {
+        let mut is_constant = true;
+        self.filters.each(&mut |value| is_constant &= value.as_constant().is_some());
+        is_constant
+    }
+}
+
 impl KeyRange {
     fn correlation(&self) -> ScanCorrelation {
         let variable_values = |keys: &dyn Holder| {

@@ -1,5 +1,6 @@
 //! The table locks of one transaction.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
@@ -11,11 +12,16 @@ use super::{Request, RequestId};
 use crate::message::Question;
 use crate::store::Shared;
 
+/// So many locks are searched in turn. A scan of partitions can take thousands.
+const UNSORTED_MAX: usize = 32;
+
 /// Dropping it frees them. That must not happen while the transaction can still commit.
 pub(crate) struct HeldLocks {
     shared: Arc<Shared>,
     /// Oldest first.
     locks: Vec<Held>,
+    /// The object and the place of each lock after the unsorted ones.
+    sorted: BTreeSet<(Oid, usize)>,
 }
 
 struct Held {
@@ -34,7 +40,7 @@ pub(crate) struct Listed {
 
 impl HeldLocks {
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared, locks: Vec::new() }
+        Self { shared, locks: Vec::new(), sorted: BTreeSet::new() }
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -50,8 +56,11 @@ impl HeldLocks {
         self.locks.iter().skip(count).map(|lock| lock.id.object)
     }
 
-    pub(super) fn modes(&self, object: Oid) -> impl Iterator<Item = TableLock> {
-        let held = self.locks.iter().filter(move |it| it.id.object == object && it.is_granted);
+    pub(crate) fn modes(&self, object: Oid) -> impl Iterator<Item = TableLock> {
+        let later = self.sorted.range((object, 0)..=(object, usize::MAX));
+        let candidates =
+            self.locks.iter().take(UNSORTED_MAX).chain(later.map(|(_, place)| &self.locks[*place]));
+        let held = candidates.filter(move |lock| lock.id.object == object && lock.is_granted);
         held.map(|lock| lock.mode)
     }
 
@@ -65,6 +74,9 @@ impl HeldLocks {
             state.own_requests.insert(id, Listed { request, is_firm: false });
             false
         };
+        if self.locks.len() >= UNSORTED_MAX {
+            self.sorted.insert((id.object, self.locks.len()));
+        }
         self.locks.push(Held { id, mode, is_granted });
         is_granted
     }
@@ -98,7 +110,8 @@ impl HeldLocks {
         let mut strong = Vec::new();
         if kept < self.locks.len() {
             let mut state = self.shared.state();
-            for Held { id, mode, .. } in self.locks.drain(kept..) {
+            for (Held { id, mode, .. }, place) in self.locks.drain(kept..).zip(kept..) {
+                self.sorted.remove(&(id.object, place));
                 if mode.is_weak() {
                     state.locks.remove(id);
                 } else {

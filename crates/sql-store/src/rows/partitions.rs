@@ -9,17 +9,42 @@ use quorate_sql_resources::{BATCH_BYTES_MAX, row_size};
 use quorate_sql_schema::{Locked, Locking, Row, Table, TableLock, Wait};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
 
-use crate::SqlTransaction;
 use crate::errors::{Attempt, not_serializable};
 use crate::events::Recorder;
 use crate::format::keys;
 use crate::format::row::RowId;
+use crate::{Begun, SqlTransaction};
 
 fn changed_partition() -> SqlError {
     not_serializable("concurrent DDL", "A partition was dropped or truncated.".into())
 }
 
 impl SqlTransaction {
+    /// The objects for which a transaction holds or awaits a strong lock, ascending.
+    pub fn contended_objects(&self) -> Vec<Oid> {
+        self.shared.state().locks.strong_requests().map(|request| request.id.object).collect()
+    }
+
+    /// Follows [`Self::begin_statement`] for partitions that the plan scans.
+    ///
+    /// # Errors
+    /// 55P03 and 40P01.
+    pub async fn lock_leaves(&mut self, leaves: &[Oid], mode: TableLock) -> Result<Begun> {
+        if self.reads_past() {
+            return Ok(Begun::Ready);
+        }
+        let (planned, mut has_new_lock) = (self.catalog().version(), false);
+        for &leaf in leaves {
+            let acquired = self.acquire(leaf, mode, Wait::Block).await;
+            has_new_lock |= acquired.map_err(|fault| self.explain(fault))?;
+        }
+        if has_new_lock {
+            self.catch_up().map_err(|fault| self.explain(fault))?;
+        }
+        self.is_planning_again = self.catalog().version() != planned;
+        Ok(if self.is_planning_again { Begun::PlanAgain } else { Begun::Ready })
+    }
+
     pub(super) async fn open_leaf(&mut self, leaf: Oid, mode: TableLock) -> Result<Arc<Table>> {
         self.lock_object(leaf, mode, Wait::Block).await?;
         // Under READ COMMITTED, only scans read the snapshot.

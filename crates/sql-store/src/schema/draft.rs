@@ -6,6 +6,7 @@ use std::sync::Arc;
 use quorate_sql_schema::{Catalog, CatalogVersion, Object, ObjectId, Relation, StorageId};
 use quorate_sql_types::Oid;
 
+use super::detaching::FirstLayouts;
 use crate::store::Shared;
 
 /// `None` removes the object.
@@ -20,14 +21,26 @@ pub(crate) struct Draft {
     sealed: usize,
     /// Indexes that are incomplete in the transaction's snapshot.
     hidden: BTreeSet<Oid>,
+    pub(super) first_layouts: FirstLayouts,
+    /// Partitions whose pending DETACH this catalog does not show.
+    pub(super) undetached: BTreeSet<Oid>,
     /// The storages that the transaction has drawn.
     pub(crate) created: BTreeSet<StorageId>,
 }
 
 impl Draft {
     pub(crate) fn new(committed: Arc<Catalog>) -> Self {
-        let (log, hidden, created) = Default::default();
-        Self { catalog: committed.clone(), committed, log, sealed: 0, hidden, created }
+        let (log, hidden, first_layouts, undetached, created) = Default::default();
+        Self {
+            catalog: committed.clone(),
+            committed,
+            log,
+            sealed: 0,
+            hidden,
+            first_layouts,
+            undetached,
+            created,
+        }
     }
 
     pub(crate) fn change_count(&self) -> usize {
@@ -92,14 +105,29 @@ impl Draft {
         }
     }
 
+    pub(super) fn set_undetached(&mut self, partitions: BTreeSet<Oid>, shared: &Shared) {
+        if partitions != self.undetached {
+            self.undetached = partitions;
+            self.rebuild(shared);
+        }
+    }
+
     fn rebuild(&mut self, shared: &Shared) {
         self.catalog = self.committed.clone();
-        if self.log.is_empty() && self.hidden.is_empty() {
+        if self.log.is_empty() && self.hidden.is_empty() && self.undetached.is_empty() {
             return;
         }
         let changes = self.changes();
         let catalog = Arc::make_mut(&mut self.catalog);
         changes.into_iter().for_each(|(id, object)| apply(catalog, id, object));
+        for oid in &self.undetached {
+            if let Some(mut table) = catalog.table(*oid).cloned()
+                && let Some(partition) = &mut Arc::make_mut(&mut table).partition
+            {
+                partition.is_detaching = false;
+                catalog.put(Object::Table(table));
+            }
+        }
         for index in &self.hidden {
             if let Some(Relation::Index(mut table, place)) = catalog.relation(*index).cloned() {
                 Arc::make_mut(&mut table).indexes[place].is_readable = false;

@@ -2,6 +2,7 @@
 
 mod cache;
 mod changes;
+mod detaching;
 mod draft;
 mod head;
 mod local;

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use quorate_sql_parser::ddl::Ddl;
-use quorate_sql_plan::Plan;
+use quorate_sql_plan::{LeafUse, Plan};
 use quorate_sql_schema::{Catalog, Relation};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
@@ -24,7 +24,7 @@ impl Runner<'_> {
     ) -> Result<()> {
         let (environment, command) = (&*self.environment, ddl.command());
         let is_written = |oid| self.transaction.as_ref().is_some_and(|open| open.is_in_use(oid));
-        // A statement on a partitioned table relies on the whole tree below it.
+        // A change of a partitioned table relies on the whole tree below it.
         let trees = [before, &*environment.catalog].map(|catalog| {
             changed
                 .iter()
@@ -41,29 +41,56 @@ impl Runner<'_> {
             let disturbs_queries =
                 matches!(before.relation(oid), Some(Relation::Table(_) | Relation::View(_)))
                     && !command.ends_with("TRIGGER");
-            if (disturbs_queries && (is_written(oid) || environment.is_queried(oid)))
+            if (disturbs_queries
+                && (is_written(oid) || environment.is_queried(oid) && changed.contains(&oid)))
                 || environment.may_be_under_ddl(oid)
             {
-                let message = format!(
-                    "cannot {command} \"{}\" because it is being used by active queries in this session",
-                    header.name
-                );
-                return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
+                return Err(in_use(ddl, header.name));
             }
         }
         Ok(())
     }
 }
 
+fn in_use(ddl: &Ddl, name: &str) -> SqlError {
+    let reason = "it is being used by active queries in this session";
+    let message = format!("cannot {} \"{name}\" because {reason}", ddl.command());
+    SqlError::new(SqlState::OBJECT_IN_USE, message)
+}
+
 impl Environment {
+    /// Also follows a client's DDL. A scan opens each partition late, with its descriptor of that moment.
+    pub(crate) fn check_unscanned(
+        &self,
+        ddl: &Ddl,
+        changed: &[Oid],
+        before: &Catalog,
+    ) -> Result<()> {
+        if ddl.command().ends_with("TRIGGER") {
+            return Ok(());
+        }
+        for table in changed.iter().filter_map(|oid| before.table(*oid)) {
+            let reads = |uses: &[LeafUse]| uses.iter().any(|used| used.may_read(table.oid));
+            if self.runs_plan(|plan| reads(&plan.leaf_uses))
+                || self.portals.values().any(|portal| reads(portal.leaf_uses()))
+            {
+                return Err(in_use(ddl, &table.name));
+            }
+        }
+        Ok(())
+    }
+
     fn is_queried(&self, relation: Oid) -> bool {
-        let uses = |plan: &Arc<Plan>| plan.relations.iter().any(|used| used.oid == relation);
+        self.runs_plan(|plan| plan.relations.iter().any(|used| used.oid == relation))
+    }
+
+    fn runs_plan(&self, test: impl Fn(&Arc<Plan>) -> bool) -> bool {
         self.calls
             .frames
             .iter()
-            .any(|frame| matches!(&frame.caller, Running::Query(plan) if uses(plan)))
-            || self.calls.loops.running_plans().any(|plan| uses(&plan))
-            || self.portals.values().filter_map(|portal| portal.running_plan()).any(uses)
+            .any(|frame| matches!(&frame.caller, Running::Query(plan) if test(plan)))
+            || self.calls.loops.running_plans().any(|plan| test(&plan))
+            || self.portals.values().filter_map(|portal| portal.running_plan()).any(test)
     }
 
     /// DDL has no list of its objects. So its routines may change only temporary objects, and their own.

@@ -12,6 +12,7 @@ mod create_as;
 mod current_row;
 mod cursor;
 mod explain;
+mod leaf_locks;
 mod plan_locks;
 mod portal;
 mod prepared;

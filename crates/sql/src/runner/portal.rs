@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_sql_catalog::{Sink, emit};
 use quorate_sql_parser::utility::Distance;
-use quorate_sql_plan::{Plan, ResultColumn};
+use quorate_sql_plan::{LeafUse, Plan, ResultColumn};
 use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::Row;
 use quorate_sql_types::{Result, SqlError, SqlState, Timestamp, Type, Typmod, Value, binary, text};
@@ -54,6 +54,15 @@ pub(crate) enum State {
 impl Portal {
     pub(crate) fn running_plan(&self) -> Option<&Arc<Plan>> {
         if let State::Started(rows) = &self.state { rows.running_plan() } else { None }
+    }
+
+    /// The scans of partitions that it can still start, also to move backwards.
+    pub(crate) fn leaf_uses(&self) -> &[LeafUse] {
+        let plan = match &self.position.past {
+            Past::Repeatable(rerun) => Some(&rerun.plan),
+            _ => self.running_plan(),
+        };
+        plan.map_or(&[], |plan| &plan.leaf_uses)
     }
 
     /// Follows the end of its transaction.

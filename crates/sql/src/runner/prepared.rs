@@ -198,7 +198,7 @@ impl Runner<'_> {
         let planner = |it: &Environment| {
             plan_arguments(arguments, &prepared.parameters, &it.scope()).map(Arc::new)
         };
-        let plan = self.begin_statement(&planner, Extent::Part).await?;
+        let plan = self.begin_statement(&planner, None, Extent::Part).await?;
         let arguments = self.only_row(plan, Vec::new()).await?;
         Ok(Call { source, prepared, arguments })
     }

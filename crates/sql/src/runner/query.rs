@@ -115,6 +115,7 @@ impl Runner<'_> {
     pub(crate) async fn begin_statement(
         &mut self,
         planner: Planner<'_>,
+        invocation: Option<Invocation<'_>>,
         extent: Extent,
     ) -> Result<Arc<Plan>> {
         self.enter_read_mode().await?;
@@ -132,6 +133,11 @@ impl Runner<'_> {
             }
             match self.storage().begin_statement(&plan.relations, version, extent).await? {
                 Begun::Ready => {
+                    if !plan.leaf_uses.is_empty()
+                        && Box::pin(self.lock_leaves(&plan, invocation)).await? == Begun::PlanAgain
+                    {
+                        continue;
+                    }
                     self.environment.admit_views(&plan.relations)?;
                     if plan.returns_rows && changes_rows(&plan) {
                         self.storage().forget_locked_rows();
@@ -201,10 +207,10 @@ impl Runner<'_> {
         planner: Planner<'_>,
         extent: Extent,
     ) -> Result<Arc<Plan>> {
-        match self.begin_statement(planner, extent).await {
+        match self.begin_statement(planner, Some(invocation), extent).await {
             Err(error) if is_about_schema(&error) => {
                 Box::pin(self.lock_plan(invocation.source, planner)).await?;
-                Box::pin(self.begin_statement(planner, extent)).await
+                Box::pin(self.begin_statement(planner, Some(invocation), extent)).await
             }
             result => result,
         }

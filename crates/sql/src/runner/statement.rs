@@ -211,9 +211,13 @@ impl Runner<'_> {
             Ddl::Truncate(_) => Running::Nothing,
             _ => Running::Ddl(None),
         };
-        let nested = self.transaction.as_mut().filter(|_| !self.environment.calls.is_empty());
+        let is_nested = !self.environment.calls.is_empty();
+        // The session's own DDL, at a commit, follows the last fetch.
+        let meets_cursor = invocation.is_some()
+            && self.environment.portals.values().any(|portal| !portal.leaf_uses().is_empty());
+        let watched = self.transaction.as_mut().filter(|_| is_nested || meets_cursor);
         let before =
-            nested.map(|transaction| (transaction.mark_ddl(), Arc::clone(transaction.catalog())));
+            watched.map(|transaction| (transaction.mark_ddl(), Arc::clone(transaction.catalog())));
         let context = quorate_sql_ddl::Context {
             is_in_block: invocation.is_none_or(|it| self.is_in_block(it.place)),
             session_user: values.identity.session_user,
@@ -235,7 +239,12 @@ impl Runner<'_> {
         self.refresh();
         if let Some((mark, catalog)) = before.filter(|_| tag.is_ok()) {
             let changed = self.storage().objects_changed_since(mark);
-            self.check_nested_ddl(ddl, &changed, &catalog)?;
+            if is_nested {
+                self.check_nested_ddl(ddl, &changed, &catalog)?;
+            }
+            if invocation.is_some() {
+                self.environment.check_unscanned(ddl, &changed, &catalog)?;
+            }
         }
         tag
     }

@@ -1,0 +1,37 @@
+//! Lets a transaction with one snapshot keep a partition while DETACH CONCURRENTLY waits for its end.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use quorate_sql_schema::PartitionLayout;
+use quorate_sql_types::Oid;
+
+use crate::SqlTransaction;
+
+/// The partitioned tables that a transaction has locked, each as it first found it.
+pub(crate) type FirstLayouts = BTreeMap<Oid, Arc<PartitionLayout>>;
+
+impl SqlTransaction {
+    /// The caller has locked the table. So each later DETACH below it waits for this transaction.
+    pub(crate) fn keep_partitions(&mut self, table: Oid) {
+        let catalog = self.catalog();
+        let layout = catalog.table(table).and_then(|table| catalog.partition_layout(table));
+        let Some(layout) = layout else { return };
+        let first = self.draft.first_layouts.entry(table).or_insert_with(|| Arc::clone(&layout));
+        if Arc::ptr_eq(first, &layout) {
+            return;
+        }
+        let mut kept = self.draft.undetached.clone();
+        kept.extend(layout.branches.iter().filter_map(|(oid, branch)| {
+            let earlier = first.branches.get(oid)?.partitions.detaching;
+            branch.partitions.detaching.filter(|leaving| Some(*leaving) != earlier)
+        }));
+        self.draft.set_undetached(kept, &self.shared);
+    }
+
+    /// DDL needs the true descriptors, and a rollback can free locks. The next query decides anew.
+    pub(crate) fn release_partitions(&mut self) {
+        self.draft.first_layouts.retain(|table, _| self.locks.modes(*table).next().is_some());
+        self.draft.set_undetached(BTreeSet::new(), &self.shared);
+    }
+}
