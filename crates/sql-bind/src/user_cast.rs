@@ -83,7 +83,7 @@ impl<'a> Binder<'a> {
         Ok(Resolver::default().function(function.name(), &types_of(args))?.function)
     }
 
-    /// `name(value)` is a cast to the enum or domain of that name, if the cast needs no function.
+    /// `name(value)` is a cast to that enum, domain or type of an extension, if it needs no function.
     pub(crate) fn call_as_cast(&mut self, call: &ast::Call, value: &Expr) -> Result<Option<Expr>> {
         let written =
             ast::TypeName { name: call.name.clone(), modifiers: Vec::new(), is_array: false };
