@@ -87,7 +87,10 @@ pub fn ratio(shared: usize, all: usize) -> f32 {
 /// Visits the trigrams of each word, in their order.
 pub fn each_word(text: &str, locale: Collation, mut visit: impl FnMut(&[Trigram])) {
     let (mut padded, mut trigrams) = (String::new(), Vec::new());
-    let words = work::stepping(text.split(|c| !locale.is_in(CharClass::Alnum, c)));
+    let words = text.split(|character| {
+        work::spend(1);
+        !locale.is_in(CharClass::Alnum, character)
+    });
     for word in words.filter(|word| !word.is_empty()) {
         padded.clear();
         padded.extend([BEFORE_WORD, locale.lower(word).as_str(), AFTER_WORD]);

@@ -10,7 +10,6 @@ use crate::binary::{put_text, take_text};
 use crate::codec::{LTREE, LTREE_QUERY, put_body, put_bytes};
 use crate::key::{KeyReader, put_string};
 use crate::ltree::{Query, QueryTree, parse_formula, parse_levels, parse_path};
-use crate::text::put;
 use crate::{Result, Type, Value, work};
 
 /// The first byte of a stored query.
@@ -103,7 +102,11 @@ impl Operations for QueryOps {
     }
 
     fn write_text(query: &Arc<Query>, _: Io<'_>, out: &mut Vec<u8>) -> Result<()> {
-        put(out, format_args!("{}", query.tree));
+        // Printing adds parentheses, and a dump must stay within the parser's depth.
+        let printed = query.tree.to_string();
+        let is_too_deep =
+            matches!(query.tree, QueryTree::Formula(_)) && parse_formula(&printed).is_err();
+        out.extend_from_slice(if is_too_deep { &query.source } else { &printed }.as_bytes());
         Ok(())
     }
 
