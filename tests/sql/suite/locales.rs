@@ -111,6 +111,7 @@ async fn level_1_stores_no_locale_and_no_new_collation() {
         ("CREATE DATABASE unicode LOCALE 'C.UTF-8'", "55000"),
         ("ALTER SYSTEM SET quorate.default_locale = 'C.UTF-8'", "55000"),
         ("CREATE COLLATION own FROM \"C\"", "55000"),
+        ("ALTER ROLE postgres SET default_text_search_config = german", "55000"),
         ("CREATE TEXT SEARCH CONFIGURATION own (COPY = german)", "55000"),
         ("ALTER TABLE t ADD words tsvector", "55000"),
         ("ALTER TABLE t ADD CHECK (a @@ 'word')", "55000"),

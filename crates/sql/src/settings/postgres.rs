@@ -58,7 +58,8 @@ pub(super) static OTHERS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
 
 /// Whether nodes of format level 1 lack this setting.
 pub(crate) fn is_of_level_two(name: &str) -> bool {
-    OTHERS.iter().any(|other| other.name.eq_ignore_ascii_case(name))
+    name.eq_ignore_ascii_case("default_text_search_config")
+        || OTHERS.iter().any(|other| other.name.eq_ignore_ascii_case(name))
 }
 
 fn define(setting: &'static PostgresSetting) -> Definition {
