@@ -44,6 +44,7 @@ impl<'a, 'b> Removal<'a, 'b> {
             Behavior::Restrict => return Err(self.context.refusal_to_drop(targets, &others)),
             Behavior::Cascade => self.report_cascade(&others),
         }
+        Box::pin(self.context.check_no_indexed_row_names(&self.doomed)).await?;
         self.context.check_columns_stay_equal(&self.doomed)?;
         // Indexes know their columns by position, so those go last.
         let mut doomed = Vec::from_iter(self.doomed.iter().copied());

@@ -1,10 +1,11 @@
-//! Keeps indexes in step with a changed configuration or dictionary.
+//! Keeps indexes in step with a changed or dropped configuration or dictionary.
 
 use std::collections::BTreeSet;
 
 use quorate_sql_schema::{Address, Column, Relation, Scan, Storage, Table, TableLock, Wait};
+use quorate_sql_schema::{SearchKind, names_search_objects};
 use quorate_sql_store::Claim;
-use quorate_sql_types::{Oid, Result, Type, UserTypes, Value};
+use quorate_sql_types::{Oid, Result, UserTypes, Value, work};
 
 use crate::Context;
 
@@ -24,12 +25,10 @@ impl Context<'_> {
             }
         }
 
-        let indexes = self
-            .catalog()
-            .relations(self.database)
-            .filter(|relation| matches!(relation, Relation::Index(..)));
-        for index in Vec::from_iter(indexes.cloned()) {
-            if !users.contains(&index.address()) && !self.has_row_naming(&index, &users).await? {
+        for index in self.computed_indexes() {
+            if !users.contains(&index.address())
+                && self.named_by_row(&index, &users).await?.is_none()
+            {
                 continue;
             }
             let table = index.address().object;
@@ -43,35 +42,86 @@ impl Context<'_> {
         Ok(())
     }
 
-    /// Whether an index takes one of these objects from a column. Any user can change some
-    /// configuration, which must not stall the tables of others. So this skips them.
-    async fn has_row_naming(
+    /// Such a row could no longer be deleted. CASCADE does not drop its index, since the right to
+    /// insert a row would then be enough for that.
+    pub(crate) async fn check_no_indexed_row_names(
+        &mut self,
+        doomed: &BTreeSet<Address>,
+    ) -> Result<()> {
+        let is_search_object = |address: &Address| {
+            [SearchKind::Configuration, SearchKind::Dictionary].into_iter().any(|kind| {
+                self.catalog().search_object(self.database, kind, address.object).is_some()
+            })
+        };
+        let objects = BTreeSet::from_iter(doomed.iter().copied().filter(is_search_object));
+        if objects.is_empty() {
+            return Ok(());
+        }
+        for index in self.computed_indexes() {
+            let address = index.address();
+            if !doomed.contains(&address)
+                && !doomed.contains(&Address::of(address.object))
+                && let Some(object) = self.named_by_row(&index, &objects).await?
+            {
+                let [object, index] = [object, address].map(|address| self.describe(address));
+                return Err(error!(
+                    DEPENDENT_OBJECTS_STILL_EXIST,
+                    "cannot drop {object} because {index} needs it for some rows"
+                )
+                .with_hint("Update or delete those rows first, or drop the index."));
+            }
+        }
+        Ok(())
+    }
+
+    fn computed_indexes(&self) -> Vec<Relation> {
+        let is_computed = |relation: &&Relation| match relation {
+            Relation::Index(table, place) => table.indexes[*place].is_computed(),
+            _ => false,
+        };
+        self.catalog().relations(self.database).filter(is_computed).cloned().collect()
+    }
+
+    /// The first of these objects that an index takes from a column.
+    async fn named_by_row(
         &mut self,
         index: &Relation,
         objects: &BTreeSet<Address>,
-    ) -> Result<bool> {
-        let Relation::Index(table, place) = index else { return Ok(false) };
+    ) -> Result<Option<Address>> {
+        let Relation::Index(table, place) = index else { return Ok(None) };
         let is_source = |column: &Column| {
-            matches!(column.ty.base(), Type::REGCONFIG | Type::REGDICTIONARY)
-                && table.indexes[*place].reads.contains(&column.id)
+            names_search_objects(column.ty) && table.indexes[*place].reads.contains(&column.id)
         };
         let sources = |table: &Table| {
             Vec::from_iter(
                 (0..table.columns.len()).filter(|position| is_source(&table.columns[*position])),
             )
         };
-        if sources(table).is_empty() || !self.acts_as(table.owner) {
-            return Ok(false);
+        if sources(table).is_empty() {
+            return Ok(None);
         }
-        self.transaction.lock_object(table.oid, TableLock::Share, Wait::Block).await?;
-        let Some(table) = self.catalog().table(table.oid).cloned() else { return Ok(false) };
+        // Any user can change some configuration, which must not stall the writers of other tables.
+        if self.acts_as(table.owner) {
+            self.transaction.lock_object(table.oid, TableLock::Share, Wait::Block).await?;
+        }
+        let Some(table) = self.catalog().table(table.oid).cloned() else { return Ok(None) };
         let mut cursor = self.transaction.scan(Scan::all(&table, &sources(&table)))?;
         while let Some(rows) = self.transaction.next(&mut cursor).await? {
-            let mut named = rows.iter().flatten().filter_map(Value::as_oid);
-            if named.any(|oid| objects.contains(&Address::of(oid))) {
-                return Ok(true);
+            let found = rows.iter().flatten().find_map(|value| named_by(value, objects));
+            if found.is_some() {
+                return Ok(found);
             }
+            work::yield_now().await;
         }
-        Ok(false)
+        Ok(None)
+    }
+}
+
+fn named_by(value: &Value, objects: &BTreeSet<Address>) -> Option<Address> {
+    match value {
+        Value::Array(array) => {
+            array.elements().iter().find_map(|element| named_by(element, objects))
+        }
+        _ => objects.get(&Address::of(value.as_oid()?)).copied(),
     }
 }

@@ -62,6 +62,10 @@ impl Context<'_> {
     ) -> Result<()> {
         let schema = self.creation_schema(name, Persistence::Permanent).await?;
         self.transaction.require_level(FormatLevel::TWO, "CREATE TEXT SEARCH").await?;
+        // The end of a session could not refuse to drop it while indexed rows name it.
+        if self.catalog().is_temporary(schema) {
+            return Err(SqlError::unsupported(format_args!("a temporary {}", kind.noun())));
+        }
         // PostgreSQL leaves this check to a unique index of its catalog, and migrations catch that code.
         self.reserve_search_name(kind, schema, &name.name).await.map_err(|error| {
             match error.code {
