@@ -3,7 +3,7 @@
 //! 1. Lock the template's relations as a reader does, and take a snapshot that fits its descriptors.
 //! 2. Draw new OIDs and storages.
 //! 3. Copy each storage's keys from the snapshot. No expression, trigger or policy runs.
-//! 4. Store the renumbered descriptors.
+//! 4. Store the renumbered descriptors, and rewrite the tables whose rows name text search objects.
 //!
 //! All of that is one transaction, so a failure leaves nothing.
 
@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_sql_schema::{
-    Catalog, Database, Object, ObjectId, Part, Properties, StorageId, StoredObject, oids,
-    renumbered_value, stale_oids_warning,
+    Catalog, Database, Object, ObjectId, Part, Properties, SearchNumbers, StorageId, StoredObject,
+    oids, renumbered_value, stale_oids_warning,
 };
 use quorate_sql_store::transfer::CopySource;
 use quorate_sql_types::{Notice, Oid, Result, SqlState, Value, work};
@@ -62,13 +62,15 @@ impl Context<'_> {
         let storages = self.copy_storages(&mut original, &new_oid).await?;
         let warning = stale_oids_warning(&original.objects, &new_oid);
         self.notices.extend(warning.map(|text| Notice::warning(SqlState::WARNING, text)));
+        let search_numbers = SearchNumbers::new(&original.objects, &new_oid);
+        let mut copies = Vec::new();
         for mut object in original.objects {
             object.renumber(&new_oid);
             object.relocate(&storages);
-            self.transaction.put_restored(without_own_attributes(object, &new));
+            copies.push(without_own_attributes(object, &new));
             work::yield_now().await;
         }
-        Ok(())
+        self.transaction.put_copies(copies, &search_numbers).await
     }
 
     async fn capture(&mut self, template: Oid) -> Result<Original> {

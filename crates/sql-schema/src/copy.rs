@@ -7,8 +7,8 @@ use std::sync::Arc;
 use quorate_sql_types::Oid;
 
 use crate::{
-    Catalog, Header, Index, Object, ObjectId, Schema, Statistics, StorageId, ValidFrom,
-    names_objects,
+    Catalog, Header, Index, Object, ObjectId, Schema, SearchNumbers, Statistics, StorageId,
+    ValidFrom, names_objects, names_search_objects,
 };
 
 impl Catalog {
@@ -54,15 +54,17 @@ impl Object {
 }
 
 /// Values of types such as `regclass` can be in keys and in the expressions of indexes, so a copy
-/// cannot change them.
+/// changes only those of [`SearchNumbers`].
 pub fn stale_oids_warning(objects: &[Object], new_oid: &dyn Fn(Oid) -> Oid) -> Option<String> {
+    let keeps_all = SearchNumbers::would_move_rows(objects);
+    let is_kept = |ty| names_objects(ty) && (keeps_all || !names_search_objects(ty));
     let mut relations = objects.iter().filter_map(|object| match object {
         Object::Table(table) => Some((table.oid, &table.name, &table.columns)),
         Object::Composite(row) => Some((row.oid, &row.name, &row.columns)),
         _ => None,
     });
     relations.find_map(|(oid, name, columns)| {
-        let column = columns.iter().find(|column| new_oid(oid) != oid && names_objects(column.ty))?;
+        let column = columns.iter().find(|column| new_oid(oid) != oid && is_kept(column.ty))?;
         Some(format!("the objects have new OIDs, but columns such as {name}.{} still contain the former ones", column.name))
     })
 }

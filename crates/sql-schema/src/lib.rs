@@ -29,6 +29,7 @@ mod row_type;
 mod rules;
 mod sample;
 mod search;
+mod search_numbers;
 mod storage;
 mod stored;
 mod table;
@@ -76,6 +77,7 @@ pub use row_type::{Composite, FormerColumns};
 pub use rules::{NamedRule, Rule};
 pub use sample::{CommonValue, Distribution, IndexSample, Sample, TableStatistics};
 pub use search::{SearchConfiguration, SearchDictionary, SearchKind, SearchObject, UNACCENT};
+pub use search_numbers::{SearchNumbers, names_search_objects};
 pub use storage::{
     Conflict, Cursor, Direction, Evaluator, KeySpan, Locked, Locking, Pending, Program, Pushed,
     Reads, Row, RowChange, Scan, Storage, TermSpan,

@@ -107,7 +107,7 @@ pub fn renumbered_value(value: &Value, new_oid: &dyn Fn(Oid) -> Oid) -> Value {
 }
 
 /// `alias` converts each OID inside the value, given its type.
-fn renumbered_parts(
+pub(crate) fn renumbered_parts(
     value: &Value,
     ty: Type,
     new_oid: &dyn Fn(Oid) -> Oid,

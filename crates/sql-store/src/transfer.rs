@@ -169,11 +169,6 @@ impl SqlTransaction {
         Ok(())
     }
 
-    /// Like [`put`](Self::put), but applies no default privileges.
-    pub fn put_restored(&mut self, object: Object) {
-        self.draft.change(object.id(), Some(object), &self.shared);
-    }
-
     /// The transaction below it, so that the ledger can change in the same commit.
     pub fn for_ledger(&mut self) -> &mut Transaction {
         &mut self.inner

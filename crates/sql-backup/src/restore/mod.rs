@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 
 use quorate_range_placement::Timestamp;
 use quorate_sql::{Completion, RestoreRequest};
-use quorate_sql_schema::{Object, oids};
+use quorate_sql_schema::{Object, SearchNumbers, oids};
 use quorate_sql_store::{Isolation, transfer};
 use quorate_sql_types::Notice;
 
@@ -153,17 +153,22 @@ async fn publish(
         let claims = plan::claims(contents, transaction.catalog());
         transaction.claim(&claims).await?;
     }
+    if job.confirm().await?.job(job.started)?.staged.is_none() {
+        // An earlier attempt has committed, but received no answer. The claims have waited for it.
+        return Ok(());
+    }
+    let plan = Plan::new(contents, numbering, transaction.catalog(), &transaction.roster())?;
+    *warnings = plan.warnings;
+    plan.removed.into_iter().for_each(|oid| transaction.remove(oid));
+    let search_numbers = SearchNumbers::new(&contents.objects, &|oid| numbering.oid(oid));
+    transaction.put_copies(plan.objects, &search_numbers).await?;
+    // That can take long, and meanwhile jobs must report to the ledger.
     let mut ledger = Ledger::lock(transaction.for_ledger()).await?;
     if ledger.job(job.started)?.staged.take().is_none() {
-        // An earlier attempt has committed, but received no answer.
         return Ok(());
     }
     ledger.unused_oids = 0..0;
     ledger.write(transaction.for_ledger()).await?;
-    let plan = Plan::new(contents, numbering, transaction.catalog(), &transaction.roster())?;
-    *warnings = plan.warnings;
-    plan.removed.into_iter().for_each(|oid| transaction.remove(oid));
-    plan.objects.into_iter().for_each(|object| transaction.put_restored(object));
     transaction.end_statement().await?;
     Ok(transaction.commit().await?)
 }

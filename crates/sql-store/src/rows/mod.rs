@@ -10,6 +10,7 @@ mod lock;
 mod partitions;
 mod reader;
 mod references;
+mod renumber;
 mod scan;
 mod skip;
 mod skip_scan;

@@ -17,6 +17,10 @@ const MORE: &str = "ALTER ROLE shop_app IN DATABASE shop SET work_mem = '5MB';
         'stamp'::regproc;
     ALTER TABLE countries REPLICA IDENTITY USING INDEX countries_name_key;
     CREATE PUBLICATION part FOR TABLE tags WHERE (id > 5), TABLES IN SCHEMA stock;
+    CREATE TABLE notes (language regconfig PRIMARY KEY, body text) PARTITION BY LIST (language);
+    CREATE TABLE own_notes PARTITION OF notes FOR VALUES IN ('stock.labels');
+    CREATE INDEX ON notes USING gin (to_tsvector(language, body));
+    INSERT INTO notes VALUES ('stock.labels', 'brûlées');
     CREATE TEMP TABLE scratch AS SELECT 1";
 const CHANGES: &str = "UPDATE jobs SET id = DEFAULT; DELETE FROM order_lines WHERE line = 2;
     TRUNCATE coupons; UPDATE \"order\" SET state = 'paid' WHERE id < 9; DROP TABLE settings";
@@ -77,6 +81,8 @@ async fn assert_restored(session: &mut Connection, expected: &[String]) {
         code(session.query("INSERT INTO customers (email) VALUES ('7@example.org')").await),
         "23505"
     );
+    let removal = "DELETE FROM notes WHERE language = 'stock.labels'::regconfig RETURNING body";
+    assert_eq!(rows(session, removal).await, ["brûlées"]);
     let change = "UPDATE parcels SET weight = 7 WHERE grams(weight, unit) = 2000 RETURNING edits";
     assert_eq!(rows(session, change).await, ["1"]);
     assert_eq!(code(session.query("UPDATE gauges SET split[1] = 0.5").await), "23514");

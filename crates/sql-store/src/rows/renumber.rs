@@ -1,0 +1,87 @@
+//! Updates the `regconfig` and `regdictionary` values in a copy of a database.
+//!
+//! They can be in keys and in the expressions of indexes, so a table that has one is written again.
+
+use std::sync::Arc;
+
+use quorate_sql_schema::{Object, Scan, SearchNumbers, Storage, Table};
+use quorate_sql_types::work::yield_now;
+use quorate_sql_types::{Oid, Result};
+
+use crate::SqlTransaction;
+
+impl SqlTransaction {
+    /// Stores renumbered descriptors, whose storages have been filled with the former rows.
+    pub async fn put_copies(
+        &mut self,
+        objects: Vec<Object>,
+        numbers: &SearchNumbers,
+    ) -> Result<()> {
+        let mut tables = Vec::new();
+        for object in objects {
+            if let Object::Table(table) = &object {
+                tables.push(table.oid);
+            }
+            // Unlike `put`, this applies no default privileges.
+            self.draft.change(object.id(), Some(object), &self.shared);
+            yield_now().await;
+        }
+        if !numbers.is_empty() {
+            for table in tables {
+                Box::pin(self.renumber_table(table, numbers)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn renumber_table(&mut self, oid: Oid, numbers: &SearchNumbers) -> Result<()> {
+        let Some(old) = self.catalog().table(oid).cloned() else { return Ok(()) };
+        let mut new = Table::clone(&old);
+        numbers.renumber_bound(&mut new, self.catalog());
+        if !self.has_former_number(&old, numbers).await? {
+            self.put(Object::Table(new.into()));
+            return Ok(());
+        }
+        // The commit then erases them.
+        self.draft.created.extend(Object::Table(old.clone()).storages());
+        new.storage = self.new_storage().await?;
+        for index in &mut new.indexes {
+            index.storage =
+                if index.is_primary() { new.storage } else { self.new_storage().await? };
+        }
+        let new = Arc::new(new);
+        self.put(Object::Table(new.clone()));
+
+        let mut cursor = self.scan(Scan::all(&old, &Vec::from_iter(0..old.columns.len())))?;
+        while let Some(mut rows) = self.next(&mut cursor).await? {
+            for (value, column) in rows.iter_mut().flat_map(|row| row.iter_mut().zip(&old.columns))
+            {
+                numbers.renumber(value, column.ty);
+            }
+            self.insert(&new, &rows).await?;
+            yield_now().await;
+        }
+        self.check_keys().await
+    }
+
+    async fn has_former_number(
+        &mut self,
+        table: &Arc<Table>,
+        numbers: &SearchNumbers,
+    ) -> Result<bool> {
+        let may_have = |position: &usize| SearchNumbers::may_change(table.columns[*position].ty);
+        let positions = Vec::from_iter((0..table.columns.len()).filter(may_have));
+        if positions.is_empty() || table.is_partitioned() {
+            return Ok(false);
+        }
+        let mut cursor = self.scan(Scan::all(table, &positions))?;
+        while let Some(mut rows) = self.next(&mut cursor).await? {
+            let mut values = rows.iter_mut().flat_map(|row| row.iter_mut().zip(&table.columns));
+            if values.any(|(value, column)| numbers.renumber(value, column.ty)) {
+                return Ok(true);
+            }
+            yield_now().await;
+        }
+        Ok(false)
+    }
+}
