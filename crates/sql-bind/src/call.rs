@@ -79,6 +79,10 @@ impl Binder<'_> {
         if let Some(sql) = self.recorded() {
             sql.function_level = sql.function_level.max(function.since_level());
         }
+        // A call such as `tsvector(name)` is a cast, which declares no level.
+        if resolved.result.is_since_level_2() {
+            self.note_new_syntax();
+        }
         function = function.with_first_argument(args.first().and_then(Expr::as_constant));
         self.plan.reads_catalog |= function.reads_search_objects();
         self.plan.calls_routines |= function.query_runner().is_some();

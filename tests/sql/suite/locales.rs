@@ -115,6 +115,7 @@ async fn level_1_stores_no_locale_and_no_new_collation() {
         ("CREATE TEXT SEARCH CONFIGURATION own (COPY = german)", "55000"),
         ("ALTER TABLE t ADD words tsvector", "55000"),
         ("ALTER TABLE t ADD CHECK (a @@ 'word')", "55000"),
+        ("ALTER TABLE t ADD CHECK (tsvector(a) IS NOT NULL)", "55000"),
         ("CREATE EXTENSION citext", "55000"),
         ("ALTER TABLE t ADD b text COLLATE \"en-x-icu\"", "55000"),
         ("ALTER TABLE t ADD CHECK (lower(a COLLATE pg_c_utf8) = a)", "55000"),
