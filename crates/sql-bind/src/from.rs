@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_sql_parser::ast::{self, Source};
 use quorate_sql_plan::expr::{Expr, Var, Vars};
 use quorate_sql_plan::tree::{JoinKind, Kind, Node, VirtualScan};
-use quorate_sql_schema::{Privileges, Relation, TableLock};
+use quorate_sql_schema::{Privileges, Relation, TableLock, VirtualTable};
 use quorate_sql_types::{Result, Type};
 
 use crate::names::{Entry, EntryKind, Whole, open_columns, relation_columns, rename_columns};
@@ -135,14 +135,7 @@ impl<'a> Binder<'a> {
                 self.plan.reads_catalog = true;
                 let (vars, table) = (self.plan.new_vars(table.columns.len()), Arc::clone(table));
                 entry.columns = columns(&mut vars.iter());
-                Node::leaf(Kind::Virtual(VirtualScan {
-                    table,
-                    alias: alias.into(),
-                    vars,
-                    equal: Vec::new(),
-                    listed: None,
-                    columns: Vec::new(),
-                }))
+                virtual_scan(table, alias, vars)
             }
             Relation::Sequence(sequence) => {
                 let vars = self.plan.new_vars(SEQUENCE_COLUMNS.len());
@@ -161,4 +154,15 @@ impl<'a> Binder<'a> {
         self.mentions[mention].vars = Vars { first, count: self.plan.var_count - first };
         Ok((node, if let Some(binding) = binding { entry.bound_by(binding) } else { entry }))
     }
+}
+
+fn virtual_scan(table: Arc<VirtualTable>, alias: &str, vars: Vars) -> Node {
+    Node::leaf(Kind::Virtual(VirtualScan {
+        table,
+        alias: alias.into(),
+        vars,
+        equal: Vec::new(),
+        listed: None,
+        columns: Vec::new(),
+    }))
 }
