@@ -107,8 +107,12 @@ impl<'a> Binder<'a> {
         self.open_level(Clause::OfRow("COPY FROM WHERE conditions"));
         let (base, row) =
             (target.base, Vec::from_iter(values.iter_mut().map(|value| self.extract(value))));
-        let columns =
-            relation_columns(base.oid(), base.columns(), row.iter().map(|field| field.var), None);
+        let columns = relation_columns(
+            base.oid(),
+            base.columns(),
+            row.iter().map(|field| field.var),
+            Some(target.mention),
+        );
         self.level().entries.push(
             Entry { columns, row_type: base.row_type(), ..Entry::default() }.renamed(base.name()),
         );

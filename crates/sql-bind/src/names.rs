@@ -377,6 +377,10 @@ impl<'a> Binder<'a> {
                 self.only_table(table, name, position)?
         {
             let mut oid = self.table_oid(entry, oid)?;
+            // It shows that a row exists, and can show its partition key.
+            for column in &entry.present.as_ref().unwrap_or(&entry.columns).clone() {
+                self.need_on(column, Privileges::SELECT);
+            }
             self.plan.reads_system_columns |= matches!(oid.op, Op::LeafOid(_));
             self.print(|out| out.attach(&mut oid, Term::Name(range, name.into())));
             return Ok(Column::new("tableoid", oid));
