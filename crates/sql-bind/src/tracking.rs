@@ -100,6 +100,10 @@ impl<'a> Binder<'a> {
                 0,
             ));
         }
+        if rows.columns.len() + tracker.last.len() != first.columns.len() {
+            let message = "each UNION query must have the same number of columns";
+            return Err(error!(SYNTAX_ERROR, 0, "{message}"));
+        }
         self.align_terms(first, rows)?;
         let mut added = Vec::new();
         if let Some(search) = &tracker.clauses.search {
@@ -127,7 +131,13 @@ impl<'a> Binder<'a> {
                 values.clone(),
             )?);
             added.push(self.formula("last || key", values.clone())?);
-            rows.push(Kind::Filter(vec![self.formula("mark <> closing", values)?]));
+            let is_open = self.formula("mark <> closing", values)?;
+            // DISTINCT keeps any of the equal rows. It must not prefer one whose path has ended.
+            let node = match rows.node.kind {
+                Kind::Distinct(_) => &mut rows.node.inputs[0],
+                _ => &mut rows.node,
+            };
+            *node = take(node).then(Kind::Filter(vec![is_open]));
         }
         rows.columns.extend(added.into_iter().map(|value| Column::new("", value)));
         Ok(())

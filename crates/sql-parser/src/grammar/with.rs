@@ -65,10 +65,13 @@ impl Tokens<'_> {
 
     /// A constant. Dumps add a cast to it.
     fn mark_value(&mut self) -> Result<Expr> {
-        use ExprKind::{Bool, Cast, Integer, Null, Number, String};
+        use ExprKind::{BitString, Bool, Cast, Integer, Null, Number, String};
         let value = self.expression()?;
         let constant = if let Cast(inner, _) = &value.kind { inner } else { &value };
-        if matches!(constant.kind, Null | Bool(_) | Integer(_) | Number(_) | String(_)) {
+        if matches!(
+            constant.kind,
+            Null | Bool(_) | Integer(_) | Number(_) | String(_) | BitString(_)
+        ) {
             return Ok(value);
         }
         Err(self.error("a mark of CYCLE must be a constant"))
