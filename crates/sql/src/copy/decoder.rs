@@ -4,12 +4,22 @@ use quorate_sql_bind::{Reach, compile_guards, has_default};
 use quorate_sql_plan::ResultColumn;
 use quorate_sql_plan::expr::Guards;
 use quorate_sql_schema::{Catalog, Row};
-use quorate_sql_types::{CastContext, Result, SqlError, Value, binary, text, work};
+use quorate_sql_types::{CastContext, Result, SqlError, SqlState, Value, binary, text, work};
 
 use super::dialect::{Dialect, Header, Syntax};
 use super::reader::{Reader, malformed};
 use super::tolerance::Tolerance;
 use crate::environment::Environment;
+
+/// How a value can miss the constraints or the length of a domain. Any other error comes from a faulty
+/// check, which must not drop rows.
+const DOMAIN_VIOLATIONS: [SqlState; 5] = [
+    SqlState::CHECK_VIOLATION,
+    SqlState::NOT_NULL_VIOLATION,
+    SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+    SqlState::STRING_DATA_LENGTH_MISMATCH,
+    SqlState::STRING_DATA_RIGHT_TRUNCATION,
+];
 
 pub(super) struct Decoder<'a> {
     table: &'a str,
@@ -88,7 +98,16 @@ impl<'a> Decoder<'a> {
                 row.push(Value::Null);
                 continue;
             }
-            match self.value(place, field, environment) {
+            let mut value = self.value(place, field, environment);
+            if let (Ok(read), Some(guards)) = (&value, self.guards.get(place)) {
+                value = match guards.apply(read.clone(), environment) {
+                    Err(error) if !DOMAIN_VIOLATIONS.contains(&error.code) => {
+                        return Err(self.blame(error, Some(column)));
+                    }
+                    checked => checked,
+                };
+            }
+            match value {
                 Ok(value) => row.push(value),
                 Err(error) if self.tolerance.covers(&error) => {
                     work::spend(1 + place);
@@ -110,20 +129,16 @@ impl<'a> Decoder<'a> {
         &self,
         place: usize,
         field: Option<&[u8]>,
-        environment: &mut Environment,
+        environment: &Environment,
     ) -> Result<Value> {
         let ResultColumn { ty, typmod, .. } = self.columns[place];
-        let value = match field {
+        Ok(match field {
             None => Value::Null,
             Some(bytes) if self.dialect.syntax == Syntax::Binary => {
                 typmod.apply(binary::input(bytes, ty, environment)?, CastContext::Assignment)?
             }
             Some(bytes) => text::input(text::from_utf8(bytes)?, ty, typmod, environment)?,
-        };
-        match self.guards.get(place) {
-            Some(guards) => guards.apply(value, environment),
-            None => Ok(value),
-        }
+        })
     }
 
     fn check_header(&self, reader: &Reader<'_>) -> Result<()> {

@@ -55,6 +55,7 @@ impl Tolerance {
     pub(super) fn covers(&self, error: &SqlError) -> bool {
         self.skips_rows
             && error.code != SqlState::CHARACTER_NOT_IN_REPERTOIRE
+            && error.code != SqlState::INSUFFICIENT_PRIVILEGE
             && ["22", "23", "42"].iter().any(|class| error.code.as_str().starts_with(class))
     }
 
