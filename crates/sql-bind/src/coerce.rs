@@ -199,10 +199,16 @@ impl Binder<'_> {
             expr.typmod = typmod;
         }
         // Only a length completes the cast from an integer to `bit`.
-        let is_one_bit = matches!(ty, Type::BIT | Type::BIT_ARRAY)
-            && typmod == Typmod::NONE
-            && expr.ty.leaf().is_integer();
-        let typmod = if is_one_bit { Typmod(1) } else { typmod };
+        let is_one_bit = ty.leaf() == Type::BIT
+            && expr.ty.leaf().is_integer()
+            && matches!(
+                self.scope.catalog.base_type(ty, typmod),
+                (Type::BIT | Type::BIT_ARRAY, Typmod::NONE)
+            );
+        if is_one_bit {
+            expr = fit(self.convert(expr, ty.base(), context, refusal)?, Typmod(1), context);
+            return self.convert(expr, ty, context, refusal);
+        }
         Ok(fit(self.convert(expr, ty, context, refusal)?, typmod, context))
     }
 
