@@ -93,7 +93,10 @@ impl Context<'_> {
                 }
             }
             (Effect::OnCopies, _) => self.alter_copies(&old, action).await?,
-            (Effect::Added, _) => self.spread_additions(&old, &new, &partitions, reach).await?,
+            (Effect::Added, _) => {
+                self.validate_present_not_nulls(&partitions, action).await?;
+                self.spread_additions(&old, &new, &partitions, reach).await?;
+            }
             (Effect::Dropped, _) => {
                 for &oid in &partitions {
                     self.edit(oid)?.drop_orphans(reach).await?;
@@ -148,6 +151,31 @@ impl Context<'_> {
         Ok(())
     }
 
+    /// SET NOT NULL validates the constraints that the column has already, inherited or not.
+    async fn validate_present_not_nulls(
+        &mut self,
+        partitions: &[Oid],
+        action: &Action,
+    ) -> Result<()> {
+        let Action::AddConstraint(ddl::Constraint {
+            rule: ddl::Rule::NotNull(column),
+            validates_present: true,
+            ..
+        }) = action
+        else {
+            return Ok(());
+        };
+        for &oid in partitions {
+            let partition = self.shared_table(oid)?;
+            let present = &partition.columns[position_of(&partition, column)?].not_null;
+            if let Some(own) = present.as_ref().filter(|own| own.is_unvalidated) {
+                let validate = Action::Validate(own.name.clone());
+                Box::pin(self.apply(Relation::Table(partition), None, &[&validate])).await?;
+            }
+        }
+        Ok(())
+    }
+
     async fn spread_additions(
         &mut self,
         old: &Table,
@@ -163,15 +191,6 @@ impl Context<'_> {
                 Box::pin(self.edit(oid)?.inherit_last_column()).await?;
             } else if reach == Reach::Only {
                 check_required(new, &*self.shared_table(oid)?)?;
-            }
-        }
-        // SET NOT NULL validates a constraint that the column has already.
-        for (before, after) in old.columns.iter().zip(&new.columns) {
-            if let Some(own) = &before.not_null
-                && own.is_unvalidated
-                && after.has_no_nulls()
-            {
-                self.alter_copies(new, &Action::Validate(own.name.clone())).await?;
             }
         }
         let built = if reach == Reach::Only { BTreeSet::new() } else { added.clone() };
