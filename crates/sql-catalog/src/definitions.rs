@@ -228,7 +228,10 @@ impl<'a> Viewer<'a> {
         let Some(Relation::Table(table)) = holder else {
             return self.domain_constraint(oid, style);
         };
-        let Some(rule) = table.constraints().find(|it| it.oid == oid).map(|it| it.rule) else {
+        let derived = self.catalog.derived_keys(table).find(|key| key.alias.oid == oid);
+        let derived = derived.and_then(|key| key.restated(self.catalog));
+        let own = table.constraints().find(|it| it.oid == oid).map(|it| it.rule);
+        let Some(rule) = own.or(derived.as_ref().map(Rule::Foreign)) else {
             return Ok(None);
         };
         let text = match rule {

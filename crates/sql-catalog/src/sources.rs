@@ -292,8 +292,14 @@ impl<'a> Viewer<'a> {
             }
             Some((Key::Name, Value::Text(name))) => catalog.relations_with_name(name).collect(),
             // Zero stands for no object, and the catalog does not list the users of all objects.
-            Some((Key::Needed, &Value::Oid(oid))) if matches!(catalog.relation(oid), Some(it) if !matches!(it, Relation::Index(..))) => {
-                catalog.users_of(oid).chain(catalog.relation(oid)).collect()
+            Some((Key::Needed, &Value::Oid(oid))) if matches!(catalog.relation(oid), Some(it) if !matches!(it, Relation::Index(..))) =>
+            {
+                // A foreign key has a row for each partition that it references.
+                let ancestors =
+                    catalog.table(oid).into_iter().flat_map(|own| catalog.ancestors(own));
+                let keys = ancestors.flat_map(|ancestor| catalog.references_to(ancestor.oid));
+                let children = keys.filter_map(|(child, _)| catalog.relation(child.oid));
+                catalog.users_of(oid).chain(catalog.relation(oid)).chain(children).collect()
             }
             _ => return self.relations().collect(),
         };

@@ -85,6 +85,9 @@ impl Context<'_> {
         let are_types = |one: &&Action, next: &&Action| [pass(one), pass(next)] == [Pass::Types; 2];
         for group in Vec::from_iter(actions.chunk_by(are_types)) {
             let relation = self.catalog().relation(oid).cloned().ok_or_else(|| vanished(oid))?;
+            if let Relation::Table(table) = &relation {
+                self.check_underived(table, group[0])?;
+            }
             match relation {
                 Relation::Table(table) if table.is_in_tree() => {
                     Box::pin(self.alter_in_tree(table, &original, group, alter.reach)).await?;

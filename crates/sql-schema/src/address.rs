@@ -305,7 +305,11 @@ impl Catalog {
                 .constraints()
                 .find_map(|(oid, name)| (oid == constraint).then_some(name));
         }
-        Some(self.table(object)?.constraints().find(|rule| rule.oid == constraint)?.name)
+        let table = self.table(object)?;
+        let own = table.constraints().find(|rule| rule.oid == constraint).map(|rule| rule.name);
+        own.or_else(|| {
+            Some(&*self.derived_keys(table).find(|key| key.alias.oid == constraint)?.alias.name)
+        })
     }
 
     /// A trigger of this relation.

@@ -59,9 +59,9 @@ pub use object::{
 pub use operator_class::{DeclaredMethod, OperatorClass};
 pub use page::RowPage;
 pub use partition::{
-    Branch, ColumnMap, Family, HashBound, HashSlot, Inherited, Leaf, ListBound, ListSlot,
-    Partition, PartitionBound, PartitionKey, PartitionLayout, PartitionStrategy, Partitions,
-    RangeBound, RangeLimit, RangeSlot,
+    Branch, ColumnMap, DerivedKey, Family, HashBound, HashSlot, Inherited, KeyAlias, Leaf,
+    ListBound, ListSlot, Partition, PartitionBound, PartitionKey, PartitionLayout,
+    PartitionStrategy, Partitions, RangeBound, RangeLimit, RangeSlot,
 };
 pub use policy::{Policy, PolicyCommand};
 pub use properties::{DefaultAcl, Properties, SessionDefault};

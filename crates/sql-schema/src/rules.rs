@@ -152,7 +152,7 @@ impl Catalog {
                     directory.holders.insert(toast, table.oid);
                     directory.named.entry(table.toast_name()).or_default().push(table.oid);
                 }
-                for it in table.constraints() {
+                for it in self.with_derived_keys(table).constraints() {
                     directory.holders.insert(it.oid, table.oid);
                     directory.named.entry(it.name.into()).or_default().push(table.oid);
                 }

@@ -1,5 +1,7 @@
 //! `pg_index` and `pg_constraint`.
 
+use std::collections::BTreeMap;
+
 use quorate_sql_schema::{
     Deferral, Domain, IndexColumn, IndexKind, IndexState, KeyAction, ReplicaIdentity, Rule, Table,
 };
@@ -60,7 +62,15 @@ pub(crate) fn indexes(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Resul
 
 pub(crate) fn constraints(viewer: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Result<()> {
     let (oid, kind) = (out.sought("oid").and_then(Value::as_oid), out.sought("contype"));
-    for it in table.constraints().filter(|it| oid.is_none_or(|oid| oid == it.oid)) {
+    let derived = viewer.catalog.derived_keys(table);
+    let sources =
+        BTreeMap::from_iter(derived.map(|key| (key.alias.oid, key.source(viewer.catalog))));
+    for it in viewer
+        .catalog
+        .with_derived_keys(table)
+        .constraints()
+        .filter(|it| oid.is_none_or(|oid| oid == it.oid))
+    {
         let letter = match it.rule {
             Rule::NotNull(_) => b'n',
             Rule::Check(_) => b'c',
@@ -97,7 +107,7 @@ pub(crate) fn constraints(viewer: Viewer<'_>, table: &Table, out: &mut Sink<'_>)
                 confdelsetcols = key.cleared.clone(),
             ),
         }
-        super::partitions::fill_inheritance(viewer, table, it, out);
+        super::partitions::fill_inheritance(viewer, table, it, sources.get(&it.oid).copied(), out);
         emit!(
             out,
             oid = it.oid,

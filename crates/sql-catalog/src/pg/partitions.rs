@@ -57,12 +57,14 @@ pub(super) fn fill_inheritance(
     viewer: Viewer<'_>,
     table: &Table,
     own: NamedRule<'_>,
+    derived_from: Option<Oid>,
     out: &mut Sink<'_>,
 ) {
     let source = viewer
         .catalog
         .lineage(table, own.oid)
         .nth(1)
+        .or(derived_from)
         .filter(|_| !matches!(own.rule, Rule::Trigger(_)));
     let is_local =
         source.is_none() || table.inheritance_of(own.oid).is_some_and(|tie| tie.is_local);

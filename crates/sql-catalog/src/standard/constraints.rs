@@ -41,7 +41,7 @@ pub(crate) fn table_constraints(
     out: &mut Sink<'_>,
 ) -> Result<()> {
     let Some(relation) = viewer.changeable(table.oid) else { return Ok(()) };
-    for it in table.constraints() {
+    for it in viewer.catalog.with_derived_keys(table).constraints() {
         let kind = match it.rule {
             Rule::NotNull(_) | Rule::Check(_) => "CHECK",
             Rule::Foreign(_) => "FOREIGN KEY",
@@ -84,7 +84,12 @@ pub(crate) fn checks(viewer: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> R
 
 pub(crate) fn key_columns(viewer: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Result<()> {
     let Some(relation) = viewer.relation(table.oid) else { return Ok(()) };
-    for it in table.constraints().filter(|it| matches!(it.rule, Rule::Key(_) | Rule::Foreign(_))) {
+    for it in viewer
+        .catalog
+        .with_derived_keys(table)
+        .constraints()
+        .filter(|it| matches!(it.rule, Rule::Key(_) | Rule::Foreign(_)))
+    {
         let columns =
             it.rule.columns(table).into_iter().map(|id| &table.columns[table.position_of(id)]);
         for (place, column) in
@@ -107,7 +112,13 @@ pub(crate) fn key_columns(viewer: Viewer<'_>, table: &Table, out: &mut Sink<'_>)
 }
 
 pub(crate) fn foreign_keys(viewer: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Result<()> {
-    for key in table.foreign_keys.iter().take_while(|_| viewer.changeable(table.oid).is_some()) {
+    for key in viewer
+        .catalog
+        .with_derived_keys(table)
+        .foreign_keys
+        .iter()
+        .take_while(|_| viewer.changeable(table.oid).is_some())
+    {
         if let Some((parent, index @ Index { constraint: Some(_), .. })) = viewer.referenced(key) {
             fill!(
                 out,
@@ -129,7 +140,7 @@ pub(crate) fn foreign_keys(viewer: Viewer<'_>, table: &Table, out: &mut Sink<'_>
 
 /// For a foreign key, these are the columns of its parent.
 pub(crate) fn used_columns(viewer: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Result<()> {
-    for it in table.constraints() {
+    for it in viewer.catalog.with_derived_keys(table).constraints() {
         let (used, ids) = match it.rule {
             Rule::Foreign(key) => (key.parent, key.parent_columns.clone()),
             rule => (table.oid, rule.columns(table)),
@@ -145,7 +156,7 @@ pub(crate) fn used_columns(viewer: Viewer<'_>, table: &Table, out: &mut Sink<'_>
 }
 
 pub(crate) fn used_tables(viewer: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Result<()> {
-    for it in table.constraints() {
+    for it in viewer.catalog.with_derived_keys(table).constraints() {
         let used = match it.rule {
             Rule::Foreign(key) => key.parent,
             Rule::Key(_) => table.oid,

@@ -64,6 +64,12 @@ impl Editor<'_, '_> {
         self.context.check_collations(&child, &parent, &key)?;
         self.table.foreign_keys.push(key);
         self.save();
+        if parent.is_partitioned() {
+            let partitions = self.context.catalog().children(parent.oid);
+            Box::pin(self.context.alias_keys(partitions)).await?;
+            // This table can be one of them.
+            self.table = self.context.table(child.oid)?;
+        }
         if new.is_valid && self.contents == Contents::Stored && !child.is_partitioned() {
             self.context.enforcer().validate_foreign_key(child.oid, oid).await?;
         }

@@ -22,6 +22,12 @@ structs! {
         3 key_collations: Vec<String> [string, repeated],
         4 inherited: Vec<Inherited> [message, repeated],
         5 is_detaching: bool [bool],
+        6 key_aliases: Vec<KeyAlias> [message, repeated],
+    }
+    KeyAlias {
+        1 key: u32 [uint32],
+        2 oid: u32 [uint32],
+        3 name: String [string],
     }
     Inherited {
         1 own: Part [message, required],

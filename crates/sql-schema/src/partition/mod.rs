@@ -4,10 +4,12 @@
 //! A partitioned table and its indexes have storages too, which stay empty.
 
 mod bounds;
+mod derived_key;
 mod layout;
 mod tree;
 
 pub use bounds::{HashSlot, ListSlot, Partitions, RangeSlot};
+pub use derived_key::{DerivedKey, KeyAlias};
 pub(crate) use layout::Layouts;
 pub use layout::{Branch, ColumnMap, Family, Leaf, PartitionLayout};
 use quorate_sql_types::{Collation, Oid, Value};
@@ -75,6 +77,8 @@ pub struct Partition {
     pub inherited: Vec<Inherited>,
     /// DETACH CONCURRENTLY has begun. The bound still holds, but new plans for the parent skip it.
     pub is_detaching: bool,
+    /// For the foreign keys to its ancestors.
+    pub key_aliases: Vec<KeyAlias>,
 }
 
 /// Ties a part of a partition to a part of its parent. A key has only the tie of its index.

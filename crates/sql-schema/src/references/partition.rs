@@ -3,7 +3,7 @@
 use super::{Walk, renumbered_value};
 use crate::DependencyKind::{Automatic, PartitionOf};
 use crate::{Address, Inherited, ListBound, Part, Partition, PartitionBound, PartitionKey};
-use crate::{RangeBound, RangeLimit};
+use crate::{KeyAlias, RangeBound, RangeLimit};
 
 impl Walk<'_> {
     /// A table cannot lose its key, so the whole table needs all that the key needs.
@@ -15,7 +15,8 @@ impl Walk<'_> {
     }
 
     pub(super) fn partition(&mut self, partition: &mut Partition) {
-        let Partition { parent, bound, inherited, key_collations: _, is_detaching: _ } = partition;
+        let Partition { parent, bound, inherited, key_aliases, key_collations: _, is_detaching: _ } =
+            partition;
         self.at.part = Part::Whole;
         self.needs_object(parent, Automatic);
         match bound {
@@ -30,6 +31,9 @@ impl Walk<'_> {
                     }
                 }
             }
+        }
+        for KeyAlias { key, oid, name: _ } in key_aliases {
+            self.renumber([key, oid]);
         }
         for tie in inherited {
             let Inherited { own, from, is_local: _ } = tie;

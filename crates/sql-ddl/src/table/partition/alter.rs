@@ -108,6 +108,11 @@ impl Context<'_> {
             }
             _ => {}
         }
+        if let Action::SetExpression(..) = action {
+            for &oid in partitions.iter().chain([&old.oid]) {
+                self.edit(oid)?.check_virtual_columns()?;
+            }
+        }
         self.revalidate_tree(&old, &new, group).await
     }
 

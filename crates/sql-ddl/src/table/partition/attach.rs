@@ -92,7 +92,8 @@ impl Context<'_> {
         }
         let indexes = parent.indexes.iter().map(|index| index.oid).collect();
         let tree = self.catalog().partition_tree(table);
-        Box::pin(self.inherit(&tree, indexes, occasion)).await
+        Box::pin(self.inherit(&tree, indexes, occasion)).await?;
+        self.alias_keys(vec![table]).await
     }
 
     /// A partition draws from the sequences of its root. Each table follows its parent in the list.
@@ -164,7 +165,8 @@ impl Context<'_> {
             )
             .with_detail("ROW triggers with transition tables are not supported on partitions."));
         }
-        if let Some(key) = parent.foreign_keys.iter().find(|key| key.parent == table.oid) {
+        let tree = self.catalog().partition_tree(table.oid);
+        if let Some(key) = parent.foreign_keys.iter().find(|key| tree.contains(&key.parent)) {
             let reason = format!("it is referenced by foreign key \"{}\"", key.name);
             return Err(error!(
                 FEATURE_NOT_SUPPORTED,

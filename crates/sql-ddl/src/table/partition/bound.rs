@@ -37,6 +37,7 @@ impl Context<'_> {
             key_collations: key.columns.iter().map(|column| column.key_collation).collect(),
             inherited: Vec::new(),
             is_detaching: false,
+            key_aliases: Vec::new(),
         };
         let Some(rival) = self.rival(&partition, name)? else { return Ok(partition) };
         let problem = match bound {

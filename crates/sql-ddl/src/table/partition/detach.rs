@@ -214,6 +214,13 @@ impl Context<'_> {
         editor.table.partition = None;
         editor.save();
         self.share_identities(&self.catalog().partition_tree(table))?;
+        // Its foreign keys are now its own.
+        for key in &self.shared_table(table)?.foreign_keys {
+            if self.shared_table(key.parent)?.is_partitioned() {
+                self.lock_tree(key.parent, TableLock::ShareUpdateExclusive).await?;
+                self.alias_keys(self.catalog().children(key.parent)).await?;
+            }
+        }
         Removal::new(self).run(&triggers, Behavior::Restrict).await
     }
 }

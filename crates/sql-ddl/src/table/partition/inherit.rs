@@ -36,6 +36,7 @@ impl Context<'_> {
         for &partition in partitions {
             let mut editor = Editor { contents, ..self.edit(partition)? };
             let parent = editor.parent()?;
+            editor.check_virtual_columns()?;
             editor.inherit_not_nulls(&parent, occasion).await?;
             for check in &parent.checks {
                 if editor.table.heir_of(check.oid).is_none() {
@@ -210,7 +211,7 @@ impl Editor<'_, '_> {
         let place = keys.iter().position(is_adoptable).unwrap_or(keys.len());
         if place == keys.len() {
             copy.oid = self.context.transaction.new_oid().await?;
-            copy.name = self.unused_name(&from.name);
+            copy.name = unused_name(&from.name, |name| self.table.has_constraint(name));
             self.table.foreign_keys.push(ForeignKey { is_valid: false, ..copy });
         }
         let own = &self.table.foreign_keys[place];
@@ -237,13 +238,33 @@ impl Editor<'_, '_> {
         Ok(())
     }
 
-    /// The name itself, or else with a number.
-    fn unused_name(&self, name: &str) -> String {
-        let numbered = (1_u64..).map(|number| {
-            let suffix = format!("_{number}");
-            name[..name.floor_char_boundary(NAME_BYTES_MAX - suffix.len())].to_owned() + &suffix
-        });
-        let mut candidates = [name.to_owned()].into_iter().chain(numbered);
-        candidates.find(|name| !self.table.has_constraint(name)).expect("they never end")
+    /// Rows store their virtual values, while PostgreSQL computes them for the table that a query names.
+    pub(super) fn check_virtual_columns(&self) -> Result<()> {
+        let Ok(parent) = self.parent() else { return Ok(()) };
+        for column in &parent.columns {
+            let Some(from) = column.generation.as_ref().filter(|from| from.is_virtual) else {
+                continue;
+            };
+            let own = &self.table.columns[position_of(&self.table, &column.name)?];
+            let wanted =
+                Translation { parent: &parent, partition: &self.table }.sql(&from.expression)?;
+            let text = |sql| self.normal_form(sql, Purpose::Generated(own));
+            if own.stored_sql().map(text).transpose()? != Some(text(&wanted)?) {
+                return Err(SqlError::unsupported(
+                    "a virtual column with another expression in a partition",
+                ));
+            }
+        }
+        Ok(())
     }
+}
+
+/// The name itself, or else with a number.
+pub(super) fn unused_name(name: &str, is_taken: impl Fn(&str) -> bool) -> String {
+    let numbered = (1_u64..).map(|number| {
+        let suffix = format!("_{number}");
+        name[..name.floor_char_boundary(NAME_BYTES_MAX - suffix.len())].to_owned() + &suffix
+    });
+    let mut candidates = [name.to_owned()].into_iter().chain(numbered);
+    candidates.find(|name| !is_taken(name)).expect("they never end")
 }

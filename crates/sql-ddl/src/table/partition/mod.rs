@@ -10,6 +10,7 @@ mod alter;
 mod attach;
 mod bound;
 mod create;
+mod derived_key;
 mod detach;
 mod index;
 mod inherit;

@@ -55,7 +55,8 @@ const SECTIONS: [Section; 14] = [
         title: "Foreign-key constraints",
         kinds: "rp",
         query: r#"SELECT format('"%s" %s', conname, pg_get_constraintdef(oid, true))
-            FROM pg_constraint WHERE conrelid = $1 AND contype = 'f' ORDER BY conname"#,
+            FROM pg_constraint WHERE conrelid = $1 AND contype = 'f'
+                AND conparentid NOT IN (SELECT oid FROM pg_constraint WHERE conrelid = $1) ORDER BY conname"#,
     },
     Section {
         title: "Referenced by",
