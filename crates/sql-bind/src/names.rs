@@ -5,14 +5,14 @@ use std::borrow::Cow;
 use quorate_sql_parser::ast::{Alias, QualifiedName};
 use quorate_sql_plan::expr::{Derivation, Expr, Op, Var, Vars};
 use quorate_sql_print::Term;
-use quorate_sql_schema::{self as schema, Binding, ColumnRef, Privileges, Table};
+use quorate_sql_schema::{self as schema, Binding, ColumnRef, Privileges, SystemColumn, Table};
 use quorate_sql_types::work;
 use quorate_sql_types::{Oid, Result, SqlError, Type};
 
 use crate::record::Field;
 use crate::stored::{add_once, as_stored};
 use crate::subquery::KnownSubquery;
-use crate::system_column::{Handles, SYSTEM_COLUMNS};
+use crate::system_column::Handles;
 use crate::window::BoundWindow;
 use crate::{Binder, Column, error};
 
@@ -391,7 +391,7 @@ impl<'a> Binder<'a> {
             let row = self.whole_row(table)?;
             return Ok(Column::new(name.to_owned(), self.call_with(&call, vec![row], Vec::new())?));
         }
-        if SYSTEM_COLUMNS.contains(&name)
+        if SystemColumn::NAMES.contains(&name)
             && let Some(column) = self.system_column(table, name, position)?
         {
             return Ok(column);
@@ -412,8 +412,7 @@ impl<'a> Binder<'a> {
     pub(crate) fn names_column(&self, table: Option<&QualifiedName>, name: &str) -> bool {
         let has_column = |entry: &Entry<'_>| {
             entry.columns.iter().any(|column| column.name == name)
-                || (name == "tableoid" || SYSTEM_COLUMNS.contains(&name))
-                    && entry.table_oid.is_some()
+                || SystemColumn::NAMES.contains(&name) && entry.table_oid.is_some()
         };
         if let Some(table) = table {
             return matches!(self.find_entry(table), Ok(Some(entry)) if has_column(entry));

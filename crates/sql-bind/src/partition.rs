@@ -8,15 +8,14 @@ use quorate_sql_plan::tree::{
     Routing,
 };
 use quorate_sql_schema::{
-    Catalog, ColumnMap, IndexColumn, KeySource, Operation, Partitions, Relation, SearchPath, Table,
-    TriggerLevel,
+    Catalog, ColumnMap, IndexColumn, KeySource, Operation, Partitions, Relation, SearchPath,
+    SystemColumn, Table, TriggerLevel,
 };
 use quorate_sql_types::{FormatContext, Oid, Result, SqlError, Type, Value};
 
 use crate::index::{deferrable_arbiter, may_arbitrate};
 use crate::inline::Inlining;
 use crate::names::{Clause, Entry, EntryKind};
-use crate::system_column::SYSTEM_COLUMNS;
 use crate::trigger::assigned_positions;
 use crate::{Binder, Parameters, Purpose, Scope, compile_expression, error};
 
@@ -63,9 +62,7 @@ impl<'a> Binder<'a> {
 
     /// For a name that is no ordinary column. A system column exists only once a row has its partition.
     pub(crate) fn check_outside_partition_key(&mut self, name: &str) -> Result<()> {
-        if self.level().clause == Clause::PARTITION_KEY
-            && (name == "tableoid" || SYSTEM_COLUMNS.contains(&name))
-        {
+        if self.level().clause == Clause::PARTITION_KEY && SystemColumn::NAMES.contains(&name) {
             return Err(error!(
                 INVALID_OBJECT_DEFINITION,
                 0, "partition key expressions cannot contain system column references"

@@ -13,8 +13,6 @@ use quorate_sql_types::{Category, Result, SqlError, Type, Value};
 use crate::names::Entry;
 use crate::{Binder, Column, unsupported};
 
-pub(crate) const SYSTEM_COLUMNS: [&str; 5] = ["ctid", "xmin", "xmax", "cmin", "cmax"];
-
 /// The variables from which the system columns of an entry follow.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Handles {

@@ -146,6 +146,9 @@ pub enum SystemColumn {
 }
 
 impl SystemColumn {
+    /// The names of all of PostgreSQL's system columns.
+    pub const NAMES: [&str; 6] = ["tableoid", "ctid", "xmin", "xmax", "cmin", "cmax"];
+
     /// Its name in SQL.
     pub fn name(self) -> &'static str {
         match self {

@@ -8,7 +8,9 @@ use quorate_sql_constraints::Formula;
 use quorate_sql_parser::ddl::{AddColumn, ColumnDefinition, DropPart};
 use quorate_sql_parser::{QualifiedName, TypeName};
 use quorate_sql_plan::{ColumnCollation, ResultColumn};
-use quorate_sql_schema::{Column, ColumnId, ColumnRef, KeySource, Scan, Storage, Table};
+use quorate_sql_schema::{
+    Column, ColumnId, ColumnRef, KeySource, Scan, Storage, SystemColumn, Table,
+};
 use quorate_sql_types::{Category, CollationId, Oid, Result, SqlError, Type};
 
 use super::{Editor, position_of};
@@ -16,7 +18,6 @@ use crate::Context;
 
 /// As in PostgreSQL, dropped columns count too.
 const COLUMNS_MAX: ColumnId = 1600;
-const SYSTEM_COLUMNS: [&str; 6] = ["tableoid", "ctid", "xmin", "xmax", "cmin", "cmax"];
 
 impl Context<'_> {
     /// Gives a column its type. Without COLLATE, it takes the collation of its domain.
@@ -149,7 +150,7 @@ impl Editor<'_, '_> {
 }
 
 pub(crate) fn check_column_name(name: &str) -> Result<()> {
-    match SYSTEM_COLUMNS.contains(&name) {
+    match SystemColumn::NAMES.contains(&name) {
         true => Err(error!(
             DUPLICATE_COLUMN,
             "column name \"{name}\" conflicts with a system column name"

@@ -4,15 +4,13 @@ use std::sync::Arc;
 
 use quorate_sql_plan::expr::{check_record_depth, check_row_size, null_subscript};
 use quorate_sql_plan::{Variable, VariableField};
+use quorate_sql_schema::SystemColumn;
 use quorate_sql_types::{ARRAY_DIMENSIONS_MAX, Array, Result, SqlError, Type, Value};
 use quorate_sql_types::{changed_type, check_size, work};
 
 use super::error;
 use super::program::{FOUND, Program, SlotType};
 use super::shape::Shape;
-
-/// In PostgreSQL, NEW and OLD also have these.
-const SYSTEM_COLUMNS: [&str; 6] = ["tableoid", "ctid", "xmin", "xmax", "cmin", "cmax"];
 
 pub(super) struct Frame<'a> {
     pub(super) program: &'a Program,
@@ -166,7 +164,8 @@ impl<'a> Frame<'a> {
 
     pub(super) fn position(&self, slot: usize, field: &str) -> Result<usize> {
         self.shape(slot)?.names.iter().position(|name| name == field).ok_or_else(|| {
-            if self.program.trigger.is_some() && SYSTEM_COLUMNS.contains(&field) {
+            // In PostgreSQL, NEW and OLD also have these.
+            if self.program.trigger.is_some() && SystemColumn::NAMES.contains(&field) {
                 return SqlError::unsupported(format_args!(
                     "the system column {field} of a record"
                 ));
