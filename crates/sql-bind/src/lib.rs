@@ -177,6 +177,8 @@ struct Binder<'a> {
     open_routines: Vec<Oid>,
     /// The variables that hold an `xmin`.
     xmin_vars: Vec<Var>,
+    /// The variables that are computed from the ID of the session's transaction.
+    transaction_id_vars: Vec<Var>,
     size: usize,
     relation_count: usize,
     depth: u32,
@@ -282,6 +284,7 @@ impl<'a> Binder<'a> {
             inlining: inline::Inlining::Expressions,
             open_routines: Vec::new(),
             xmin_vars: Vec::new(),
+            transaction_id_vars: Vec::new(),
             size: 0,
             relation_count: 0,
             depth: 0,
@@ -341,9 +344,7 @@ impl<'a> Binder<'a> {
     fn extract(&mut self, expr: &mut Expr) -> Definition {
         let var = self.plan.new_var();
         self.keep_fields(expr);
-        if self.holds_xmin(expr) {
-            self.xmin_vars.push(var);
-        }
+        self.trace_xids(expr, var);
         let stand_in = expr.stand_in(var);
         Definition { var, expr: std::mem::replace(expr, stand_in) }
     }

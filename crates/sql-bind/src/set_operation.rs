@@ -110,6 +110,8 @@ impl<'a> Binder<'a> {
         for ((a, b), var) in left.columns.iter_mut().zip(&mut right.columns).zip(vars.iter()) {
             let (_, typmod) = self.unify(vec![&mut a.expr, &mut b.expr], construct)?;
             self.keep_common_fields(&mut a.expr, &b.expr);
+            self.trace_xids(&a.expr, var);
+            self.trace_xids(&b.expr, var);
             let collation = a.expr.collation.with(b.expr.collation);
             self.check_explicit(collation)?;
             let value = Expr { typmod, collation: collation.implicit(), ..a.expr.stand_in(var) };

@@ -169,7 +169,9 @@ impl<'a> Binder<'a> {
                 self.extract(field)
             })
             .collect();
-        Ok(Compared { test: self.compare_rows(fields, operator, rows.exprs())?, rows, operands })
+        let test = self.compare_rows(fields, operator, rows.exprs())?;
+        self.check_use_of_xmin(&test)?;
+        Ok(Compared { test, rows, operands })
     }
 
     fn single_column(&mut self, query: &ast::Query) -> Result<Rows<'a>> {

@@ -5,7 +5,8 @@
 
 use quorate_sql_functions::{Comparison, Volatility};
 use quorate_sql_parser::ast::QualifiedName;
-use quorate_sql_plan::expr::{Expr, Op, Var};
+use quorate_sql_plan::expr::{Expr, Op, SubqueryRef, Var};
+use quorate_sql_plan::{Subquery, SubqueryKind};
 use quorate_sql_print::Term;
 use quorate_sql_schema::{Privileges, Relation, SystemColumn};
 use quorate_sql_types::{Category, Result, SqlError, Type, Value};
@@ -82,21 +83,49 @@ impl<'a> Binder<'a> {
         if self.holds_xmin(key) { Err(not_a_transaction()) } else { Ok(()) }
     }
 
-    /// Also true for such a column of a view or a subquery.
-    pub(crate) fn holds_xmin(&self, expr: &Expr) -> bool {
+    /// Lets the checks follow a value into the variable that stands for it.
+    pub(crate) fn trace_xids(&mut self, value: &Expr, var: Var) {
+        if self.holds_xmin(value) {
+            self.xmin_vars.push(var);
+        } else if self.uses_transaction_id(value) {
+            self.transaction_id_vars.push(var);
+        }
+    }
+
+    /// Also true for such a column of a view, a subquery or a common table.
+    fn holds_xmin(&self, expr: &Expr) -> bool {
         self.plan.reads_system_columns
-            && (is_xmin(expr)
-                || uncast(expr).as_var().is_some_and(|var| self.xmin_vars.contains(&var)))
+            && match uncast(expr).op {
+                Op::Var(var) => self.xmin_vars.contains(&var),
+                Op::Subquery(own) => {
+                    self.subquery_outputs(own).iter().any(|output| self.holds_xmin(output))
+                }
+                _ => is_xmin(expr),
+            }
+    }
+
+    /// Whether the value is computed from a call such as `txid_current()`, also in a subquery.
+    fn uses_transaction_id(&self, expr: &Expr) -> bool {
+        expr.any(&|part| match part.op {
+            Op::Var(var) => self.transaction_id_vars.contains(&var),
+            Op::Subquery(own) => {
+                self.subquery_outputs(own).iter().any(|output| self.uses_transaction_id(output))
+            }
+            _ => matches!(part.ty, Type::XID8 | Type::INT8) && asks_session(part),
+        })
+    }
+
+    /// Empty unless the subquery's value is that of its column.
+    fn subquery_outputs(&self, subquery: SubqueryRef) -> &[Expr] {
+        match self.plan.subqueries.get(subquery.id) {
+            Some(Subquery { kind: SubqueryKind::Scalar, tree: Some(tree), .. }) => &tree.outputs,
+            _ => &[],
+        }
     }
 
     fn misuses_xmin(&self, expr: &Expr) -> bool {
         let Some(xmin) = expr.args.iter().find(|argument| self.holds_xmin(argument)) else {
             return false;
-        };
-        // Such a function, as `txid_current()`, cannot return an earlier `xmin` of the row.
-        let asks_session = |part: &Expr| {
-            matches!(&part.op, Op::Call(function)
-                if function.volatility() != Volatility::Immutable && part.args.is_empty())
         };
         let gives_number = expr.ty.category() == Category::Numeric;
         match &expr.op {
@@ -104,7 +133,11 @@ impl<'a> Binder<'a> {
             Op::Compare(Comparison::Eq | Comparison::Ne)
             | Op::IsDistinct
             | Op::Any(_)
-            | Op::All(_) => expr.args.iter().all(is_xmin) || expr.any(&asks_session),
+            | Op::All(_) => {
+                expr.args.iter().all(is_xmin)
+                    || expr.any(&asks_session)
+                    || self.uses_transaction_id(expr)
+            }
             Op::Compare(_) | Op::Greatest | Op::Least => true,
             // Arithmetic, `age` and `max` are wrong, while building a string or its hash is not.
             Op::Call(_) => gives_number && xmin.ty.category() != Category::String,
@@ -112,6 +145,12 @@ impl<'a> Binder<'a> {
             _ => false,
         }
     }
+}
+
+/// Such a function, as `txid_current()`, cannot return an earlier `xmin` of the row.
+fn asks_session(expr: &Expr) -> bool {
+    matches!(&expr.op, Op::Call(function)
+        if function.volatility() != Volatility::Immutable && expr.args.is_empty())
 }
 
 fn uncast(expr: &Expr) -> &Expr {

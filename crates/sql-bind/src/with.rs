@@ -198,6 +198,7 @@ impl<'a> Binder<'a> {
         self.level().reads_working_table |= is_working_table;
         let vars = self.plan.new_vars(columns.len());
         for (column, var) in columns.iter_mut().zip(vars.iter()) {
+            self.trace_xids(&column.expr, var);
             column.expr = column.expr.stand_in(var);
         }
         self.note_added_columns(place, &columns);
