@@ -177,7 +177,7 @@ impl Binder<'_> {
             return Ok(value);
         }
         // A string that is too long is an error, where an explicit cast would cut it.
-        let context = if ty.category() == Category::String {
+        let context = if matches!(ty.category(), Category::String | Category::BitString) {
             CastContext::Assignment
         } else {
             CastContext::Explicit

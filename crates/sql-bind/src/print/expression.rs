@@ -350,7 +350,11 @@ impl Printer<'_> {
                     .map(|it| self.listed(it)),
             )
         });
-        self.compared.clone_from(&left);
+        self.compared = match tests {
+            // A single operand is in no list, so a whole row needs no cast.
+            [only] => self.operands(only).take(1).collect(),
+            _ => left.clone(),
+        };
         self.compared_by =
             tests.first().map_or(operator.into(), |test| self.operator_name(operator, test));
         Kind::RowComparison.of(pieces![

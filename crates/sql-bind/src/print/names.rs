@@ -99,6 +99,7 @@ impl Printer<'_> {
             }
         };
         let mut columns = own.clone();
+        let mut is_added = vec![true; columns.len()];
         for (written, column) in entry.columns.iter_mut().enumerate() {
             let place = match (joined, present) {
                 (Some(joined), _) => {
@@ -110,13 +111,17 @@ impl Printer<'_> {
                 (None, None) => Some(written),
             };
             let Some(place) = place else { continue };
+            is_added[place] = false;
             if written < aliases {
                 columns[place] = column.name.to_string();
             }
             self.attach(&mut column.expr, Term::Column { range, place });
         }
+        // In a join, an added column can precede an original one, which still keeps its name.
+        let mut by_age = Vec::from_iter(columns.iter_mut().zip(is_added));
+        by_age.sort_by_key(|(_, is_added)| *is_added);
         let mut taken = BTreeSet::new();
-        for name in &mut columns {
+        for (name, _) in by_age {
             *name = unique_name(name, &|name| taken.contains(name));
             taken.insert(name.clone());
         }
