@@ -109,8 +109,11 @@ impl Context<'_> {
         loop {
             let mode = needed(&self.find(&alter.name)?);
             let relation = self.open(&alter.name, mode, Wait::Block).await?;
-            let is_lenient =
-                alter.kind == ObjectKind::Table && !matches!(relation, Relation::Composite(_));
+            let takes_any_kind = matches!(
+                (alter.kind, &alter.actions[..]),
+                (ObjectKind::Table, _) | (ObjectKind::Index, [Action::Rename(_)])
+            );
+            let is_lenient = takes_any_kind && !matches!(relation, Relation::Composite(_));
             if !is_lenient && alter.kind.noun() != relation.noun() {
                 return Err(wrong_kind(&relation, alter.kind.noun()));
             }

@@ -113,6 +113,9 @@ impl Editor<'_, '_> {
         let mut copies = Vec::new();
         for (old, new) in relation.columns().iter().zip(&self.table.columns[offset..]) {
             copies.push([old.id, new.id].map(Part::Column));
+            if let (Some(old), Some(new)) = (&old.not_null, &new.not_null) {
+                copies.push([old.oid, new.oid].map(Part::Constraint));
+            }
         }
         if let Relation::Table(model) = &relation {
             if included.contains(&Inclusion::Constraints) {
