@@ -42,8 +42,8 @@ impl Trigger {
     pub const UPDATE_TSVECTOR: Oid = 3752;
     /// The OID of `tsvector_update_trigger_column`.
     pub const UPDATE_TSVECTOR_BY_COLUMN: Oid = 3753;
-    /// PostgreSQL enforces foreign keys with triggers whose names begin so.
-    pub const FOREIGN_KEY_PREFIX: &str = "RI_ConstraintTrigger_";
+    /// PostgreSQL enforces foreign and deferrable keys with triggers whose names contain this.
+    pub const INTERNAL_INFIX: &str = "_ConstraintTrigger_";
 
     /// Whether an UPDATE of these columns fires it. A vector follows only the columns of its text.
     pub fn follows_update(&self, updated: &[ColumnId], columns: &[crate::Column]) -> bool {

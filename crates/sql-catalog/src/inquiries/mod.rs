@@ -55,6 +55,7 @@ impl Viewer<'_> {
                 let found = self.relations().find(|relation| storage(relation) == Some(oid(1)));
                 found
                     .filter(|_| matches!(oid(0), 0 | DEFAULT_TABLESPACE))
+                    .filter(|relation| !self.catalog.is_temporary(relation.schema()))
                     .map(Relation::oid)
                     .value()
             }

@@ -71,6 +71,9 @@ pub(crate) fn class(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>)
     Ok(())
 }
 
+/// No storage has this bit in its number.
+const PRIMARY_KEY_FILE: Oid = quorate_sql_types::DRAWN_OIDS_END;
+
 /// Stands for the number of a file: TRUNCATE and rewrites change it.
 pub(crate) fn storage(relation: &Relation) -> Option<Oid> {
     match relation {
@@ -78,9 +81,11 @@ pub(crate) fn storage(relation: &Relation) -> Option<Oid> {
         Relation::Table(table) => Some(table.storage.0),
         Relation::Sequence(sequence) => Some(sequence.storage.0),
         // A primary key has no entries apart from the rows.
-        Relation::Index(table, place) => Some(&table.indexes[*place])
-            .filter(|index| !index.is_primary())
-            .map(|index| index.storage.0),
+        Relation::Index(table, place) if table.indexes[*place].is_primary() => {
+            Some(table.storage.0 | PRIMARY_KEY_FILE)
+        }
+        Relation::Index(table, place) => Some(table.indexes[*place].storage.0),
+        Relation::Virtual(table) if !table.is_view => Some(relation.oid()),
         _ => None,
     }
 }

@@ -1,9 +1,9 @@
 //! `pg_trigger`. As in PostgreSQL, each foreign key appears as four internal triggers, which show
-//! whether it is enabled.
+//! whether it is enabled. A deferrable unique key appears as one.
 
 use quorate_sql_functions::function_oids;
 use quorate_sql_schema::{
-    Deferral, Enabled, ForeignKey, KeyAction, Operation, Relation, Table, Trigger,
+    Deferral, Enabled, ForeignKey, Index, KeyAction, Operation, Relation, Table, Trigger,
     TriggerConstraint, TriggerLevel, TriggerTiming,
 };
 use quorate_sql_types::{Array, Oid, Result, Value};
@@ -26,6 +26,12 @@ pub(crate) fn triggers(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'
     if let Relation::Table(table) = relation {
         for key in &table.foreign_keys {
             [2, 3].into_iter().for_each(|place| internal_row(oid, table, key, place, out));
+        }
+        for index in &table.indexes {
+            if let Some(trigger) = recheck_trigger(index) {
+                fill!(out, tgisinternal = true, tgconstrindid = index.oid);
+                row(oid, &trigger, out);
+            }
         }
     }
     for trigger in relation.triggers() {
@@ -117,7 +123,7 @@ fn internal_trigger(child: &Table, key: &ForeignKey, place: Oid) -> Trigger {
     let oid = INTERNAL | key.oid << 2 | place;
     Trigger {
         oid,
-        name: format!("{}{side}_{oid}", Trigger::FOREIGN_KEY_PREFIX),
+        name: format!("RI{}{side}_{oid}", Trigger::INTERNAL_INFIX),
         function: function_oids(&format!("RI_FKey_{work}_{suffix}")).pop().unwrap_or(0),
         arguments: Vec::new(),
         timing: TriggerTiming::After,
@@ -132,6 +138,32 @@ fn internal_trigger(child: &Table, key: &ForeignKey, place: Oid) -> Trigger {
     }
 }
 
+/// `None` unless the index belongs to a deferrable key.
+fn recheck_trigger(index: &Index) -> Option<Trigger> {
+    let key = index.constraint.filter(|_| index.deferral.is_deferrable())?;
+    let oid = INTERNAL | key << 2;
+    let kind = if index.is_primary() { "PK" } else { "Unique" };
+    Some(Trigger {
+        oid,
+        name: format!("{kind}{}{oid}", Trigger::INTERNAL_INFIX),
+        function: function_oids("unique_key_recheck").pop().unwrap_or(0),
+        arguments: Vec::new(),
+        timing: TriggerTiming::After,
+        level: TriggerLevel::Row,
+        operations: vec![Operation::Insert, Operation::Update],
+        columns: Vec::new(),
+        condition: None,
+        old_table: None,
+        new_table: None,
+        constraint: Some(TriggerConstraint {
+            oid: key,
+            deferral: index.deferral,
+            referenced: None,
+        }),
+        enabled: Enabled::Origin,
+    })
+}
+
 impl<'a> Viewer<'a> {
     /// Any row of `pg_trigger`, with its relation.
     pub(crate) fn listed_trigger(self, oid: Oid) -> Option<(&'a Relation, Trigger)> {
@@ -142,6 +174,11 @@ impl<'a> Viewer<'a> {
         }
         let (constraint, place) = ((oid - INTERNAL) >> 2, oid % 4);
         let child = self.catalog.table(holder(constraint)?.oid())?;
+        if let Some(index) = child.indexes.iter().find(|index| index.constraint == Some(constraint))
+        {
+            return holder(constraint)
+                .zip(recheck_trigger(index).filter(|trigger| trigger.oid == oid));
+        }
         let key = child.foreign_keys.iter().find(|key| key.oid == constraint)?;
         let relation = self.relation(if place < 2 { key.parent } else { child.oid })?;
         Some((relation, internal_trigger(child, key, place)))

@@ -107,9 +107,9 @@ impl Context<'_> {
         };
         let only = match choice {
             TriggerChoice::Named(name) => match find_trigger(&table, name) {
-                Err(_) if name.starts_with(Trigger::FOREIGN_KEY_PREFIX) => {
-                    return Err(SqlError::unsupported("switching one trigger of a foreign key")
-                        .with_hint("Use TRIGGER ALL."));
+                Err(_) if name.contains(Trigger::INTERNAL_INFIX) => {
+                    return Err(SqlError::unsupported("switching one trigger of a key")
+                        .with_hint("For foreign keys, use TRIGGER ALL."));
                 }
                 found => Some(found?.oid),
             },
