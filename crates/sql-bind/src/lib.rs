@@ -88,7 +88,8 @@ pub use routine::{describe_parameter_default, plan_call};
 pub use row_expression::{Described, Purpose, WholeRow, compile_expression, describe_expression};
 pub use signature::RoutineSignature;
 pub use statement::{
-    plan, plan_arguments, plan_default, plan_validation, plan_view, relations_reached,
+    can_wait_for_run, outline, plan, plan_arguments, plan_default, plan_validation, plan_view,
+    relations_reached,
 };
 pub use target::updatable_columns;
 pub use trigger::has_row_trigger;

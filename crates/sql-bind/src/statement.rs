@@ -10,7 +10,7 @@ use quorate_sql_plan::{Command, Plan, PlanContext, ResultColumn, optimize};
 use quorate_sql_schema::{
     self as schema, Privileges, RelationUse, StoredSql, Table, TableLock, View,
 };
-use quorate_sql_types::{CastContext, Result, Type};
+use quorate_sql_types::{CastContext, Result, SqlError, Type};
 
 use crate::inline::Inlining;
 use crate::names::Clause;
@@ -30,6 +30,21 @@ pub fn plan(
     let mut binder = Binder::new(scope, parameters);
     let rows = binder.statement(query)?;
     binder.finish(rows, context)
+}
+
+/// A plan with only the columns, parameters and relations of a query. It must not run.
+/// Fails like [`plan`], but computes no constants.
+pub fn outline(query: &ast::Query, scope: &Scope<'_>, parameters: Parameters<'_>) -> Result<Plan> {
+    let mut binder = Binder::new(scope, parameters);
+    let mut rows = binder.statement(query)?;
+    binder.complete_outline(&mut rows)?;
+    Ok(binder.plan)
+}
+
+/// Whether PostgreSQL may raise this error of [`plan`] only when the query runs, as for `1 / 0` or an
+/// unpopulated view. [`outline`] then decides.
+pub fn can_wait_for_run(error: &SqlError) -> bool {
+    ["22", "23", "55000"].iter().any(|class| error.code.as_str().starts_with(class))
 }
 
 /// The relations that [`plan`] opens before it ends, also if it fails.
@@ -135,8 +150,8 @@ impl<'a> Binder<'a> {
         rows.columns.iter_mut().map(describe).collect()
     }
 
-    pub(crate) fn finish(mut self, mut rows: Rows<'a>, context: &dyn PlanContext) -> Result<Plan> {
-        self.plan.columns = self.result_columns(&mut rows)?;
+    fn complete_outline(&mut self, rows: &mut Rows<'a>) -> Result<()> {
+        self.plan.columns = self.result_columns(rows)?;
         for number in 1..=self.plan.parameters.len() {
             let ty = self.plan.parameters[number - 1];
             if ty == Type::UNKNOWN {
@@ -145,8 +160,13 @@ impl<'a> Binder<'a> {
             }
             self.note_text_form(ty);
         }
+        self.plan.relations = in_order_of_locks(std::mem::take(&mut self.mentions));
+        Ok(())
+    }
+
+    pub(crate) fn finish(mut self, mut rows: Rows<'a>, context: &dyn PlanContext) -> Result<Plan> {
+        self.complete_outline(&mut rows)?;
         let mut plan = self.plan;
-        plan.relations = in_order_of_locks(self.mentions);
         let mut tables = plan.relations.iter().filter_map(|it| self.scope.catalog.table(it.oid));
         if let Some(Table { name, .. }) = tables.find(|it| !it.is_populated()).map(Arc::as_ref) {
             return Err(error!(

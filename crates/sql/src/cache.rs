@@ -86,7 +86,7 @@ impl Source {
             Statement::Utility(Utility::Explain { statement, .. }) => match &**statement {
                 Statement::Ddl(Ddl::CreateMaterialized(create)) => return Some(&create.query.tree),
                 Statement::Ddl(Ddl::CreateTableAs(create)) => match &create.query {
-                    TableQuery::Written(query) => return Some(query),
+                    TableQuery::Written(query) | TableQuery::Resolved(query) => return Some(query),
                     TableQuery::Prepared(..) => return None,
                 },
                 other => other,

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use quorate_sql_bind::{Parameters, plan};
+use quorate_sql_bind::{Parameters, Scope, can_wait_for_run, outline, plan};
 use quorate_sql_exec::Execution;
 use quorate_sql_parser::Query;
 use quorate_sql_parser::ddl::{
     self, CreateTable, CreateTableAs, NewName, Parameter, Persistence, Rule, TableElement,
     TableQuery,
 };
-use quorate_sql_plan::Plan;
+use quorate_sql_plan::{Plan, PlanContext};
 use quorate_sql_schema::{CatalogVersion, OnCommit, Storage, Table};
 use quorate_sql_store::{Begun, Extent};
 use quorate_sql_types::{Result, SqlError, Value};
@@ -18,6 +18,8 @@ use super::partition::check_partitioned;
 use super::{Contents, Editor, columns_of_query};
 use crate::parameters::{Holder, storage_options};
 use crate::{Context, Profile};
+
+type Planner = fn(&Query, &Scope<'_>, Parameters<'_>, &dyn PlanContext) -> Result<Plan>;
 
 impl<'b> Context<'b> {
     pub(crate) async fn create_table(&mut self, create: &CreateTable) -> Result<()> {
@@ -67,10 +69,18 @@ impl<'b> Context<'b> {
         create: &CreateTableAs,
         tag: &mut String,
     ) -> Result<()> {
-        let TableQuery::Written(query) = &create.query else {
+        let (TableQuery::Written(query) | TableQuery::Resolved(query)) = &create.query else {
             return Err(SqlError::internal("the session has not resolved EXECUTE"));
         };
-        let plan = self.begin_query(query).await?;
+        // A constant that fails matters only if the query runs.
+        let (plan, runnable) = match self.begin_query(query).await {
+            Err(error) if can_wait_for_run(&error) => {
+                let planner: Planner =
+                    |query, scope, parameters, _| outline(query, scope, parameters);
+                (self.begin_query_with(query, planner).await?, Err(error))
+            }
+            planned => (planned?, Ok(())),
+        };
         let Some(mut editor) =
             self.new_table(&create.name, &create.parameters, create.on_commit).await?
         else {
@@ -84,9 +94,13 @@ impl<'b> Context<'b> {
         }
         let table = editor.save();
         if create.with_data {
+            runnable?;
             let values = self.arguments(&plan)?;
             let count = self.insert_all(&table, plan.into(), values).await?;
             *tag = format!("SELECT {count}");
+        } else if matches!(create.query, TableQuery::Resolved(_)) {
+            // PostgreSQL starts a prepared query even for no data.
+            *tag = "SELECT 0".into();
         }
         Ok(())
     }
@@ -132,11 +146,15 @@ impl<'b> Context<'b> {
 
     /// Turns the statement into an ordinary one, which reads at the transaction's isolation level.
     pub(super) async fn begin_query(&mut self, query: &Query) -> Result<Plan> {
+        self.begin_query_with(query, plan).await
+    }
+
+    async fn begin_query_with(&mut self, query: &Query, planner: Planner) -> Result<Plan> {
         let types = Vec::from_iter(self.parameters.iter().map(|(ty, _)| Some(*ty)));
         let parameters = self.variables.map_or(Parameters::Inferred(&types), Parameters::Variables);
         loop {
             let version = self.catalog().version();
-            let plan = self.plan(|scope, facts| plan(query, scope, parameters, facts)).await?;
+            let plan = self.plan(|scope, facts| planner(query, scope, parameters, facts)).await?;
             if self.variables.is_none() && plan.parameters.len() > types.len() {
                 return Err(error!(
                     UNDEFINED_PARAMETER,

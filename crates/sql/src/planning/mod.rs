@@ -6,7 +6,7 @@ mod facts;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use quorate_sql_bind::{Parameters, Variables};
+use quorate_sql_bind::{Parameters, Variables, can_wait_for_run, outline};
 use quorate_sql_parser::Statement;
 use quorate_sql_parser::utility::Utility;
 use quorate_sql_plan::{Plan, Rules};
@@ -46,6 +46,21 @@ impl Environment {
     /// The generic plan, with the types that the client has learned.
     pub(crate) fn plan_as(&self, source: &Source, prepared: &Prepared) -> Result<Arc<Plan>> {
         Ok(Arc::clone(&self.generic_as(source, prepared)?.plan))
+    }
+
+    /// For steps that only describe a statement: replaces a plan that has failed on a constant.
+    pub(crate) fn or_outline(
+        &self,
+        planned: Result<Arc<Plan>>,
+        source: &Source,
+    ) -> Result<Arc<Plan>> {
+        match (planned, &source.statement) {
+            (Err(error), Statement::Query(query)) if can_wait_for_run(&error) => {
+                let plan = outline(query, &self.scope(), source.parameters())?;
+                Ok(Arc::new(self.with_base_types(plan)))
+            }
+            (planned, _) => planned,
+        }
     }
 
     /// The plan to run.
@@ -169,14 +184,18 @@ impl Environment {
         } else {
             quorate_sql_bind::plan
         };
-        let mut plan = bind(query, &self.scope(), parameters, facts)?;
+        let plan = bind(query, &self.scope(), parameters, facts)?;
         if matches!(parameters, Parameters::Variables(_)) {
             return Ok(plan);
         }
-        // As in PostgreSQL, a client sees a column of a domain as its base.
+        Ok(self.with_base_types(plan))
+    }
+
+    /// As in PostgreSQL, a client sees a column of a domain as its base.
+    fn with_base_types(&self, mut plan: Plan) -> Plan {
         for column in &mut plan.columns {
             (column.ty, column.typmod) = self.catalog.base_type(column.ty, column.typmod);
         }
-        Ok(plan)
+        plan
     }
 }

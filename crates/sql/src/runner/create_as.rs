@@ -42,13 +42,19 @@ impl Runner<'_> {
         else {
             return self.run_ddl(ddl, invocation, profile).await;
         };
-        if self.environment.plan(invocation.source)?.command != Command::Select {
+        let plan = match self.environment.plan(invocation.source) {
+            Err(_) if self.skips_creation(ddl)? => {
+                return Ok(Outcome::Done("CREATE TABLE AS".into()));
+            }
+            planned => planned?,
+        };
+        if plan.command != Command::Select {
             return Err(SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,
                 "prepared statement is not a SELECT",
             ));
         }
-        let query = TableQuery::Written(query.clone().into());
+        let query = TableQuery::Resolved(query.clone().into());
         let resolved = CreateTableAs { query, ..CreateTableAs::clone(create) };
         self.run_ddl(&Ddl::CreateTableAs(resolved.into()), invocation, profile).await
     }

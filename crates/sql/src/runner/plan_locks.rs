@@ -79,7 +79,12 @@ impl Runner<'_> {
             return Ok(());
         };
         let planner = |environment: &Environment| {
-            let plan = environment.plan_as(source, &statement.prepared)?;
+            let planned = environment.plan_as(source, &statement.prepared);
+            let plan = if step == Step::Bind {
+                planned?
+            } else {
+                environment.or_outline(planned, source)?
+            };
             // PostgreSQL starts a SELECT at Bind, and any other statement at Execute.
             if step == Step::Bind
                 && matches!(source.statement, Statement::Query(_))

@@ -111,7 +111,10 @@ impl Runner<'_> {
         let time = Some(self.environment.statement_time);
         let mut prepared = Prepared { text, declared, command, time, ..Prepared::default() };
         if source.has_plan() {
-            let plan = self.lock_plan(source, &|environment| environment.plan(source)).await?;
+            let planner = |environment: &Environment| {
+                environment.or_outline(environment.plan(source), source)
+            };
+            let plan = self.lock_plan(source, &planner).await?;
             prepared.parameters.clone_from(&plan.parameters);
             prepared.columns = match &plan.procedure {
                 Some(procedure) => self.environment.output_columns(procedure),

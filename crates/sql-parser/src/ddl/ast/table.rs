@@ -81,6 +81,8 @@ pub enum TableQuery {
     Written(Box<Query>),
     /// `EXECUTE name (arguments)`. The session replaces it with the prepared query.
     Prepared(String, Vec<Expr>),
+    /// That prepared query.
+    Resolved(Box<Query>),
 }
 
 /// A new column, without its constraints.
