@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_sql_functions::SettingScope;
 use quorate_sql_parser::access::Access;
-use quorate_sql_parser::ddl::Ddl;
+use quorate_sql_parser::ddl::{Ddl, SettingChange};
 use quorate_sql_plan::Plan;
 use quorate_sql_schema::{Catalog, Privileges, Relation, RelationUse, Role, SessionDefault};
 use quorate_sql_store::FormatLevel;
@@ -31,8 +31,12 @@ pub(crate) fn names_a_role(setting: &str) -> bool {
 pub(crate) fn new_stored_setting(ddl: &Ddl) -> Option<&str> {
     let Ddl::Access(access) = ddl else { return None };
     let Access::SetDefault(default) = &**access else { return None };
-    let assignment = default.assignment.as_ref()?;
-    (!assignment.values.is_empty() && is_of_level_two(&assignment.name)).then_some(&assignment.name)
+    let name = match &default.change {
+        SettingChange::Assign(assignment) if !assignment.values.is_empty() => &assignment.name,
+        SettingChange::FromCurrent(name) => name,
+        _ => return None,
+    };
+    is_of_level_two(name).then_some(name)
 }
 
 /// The least specific come first.
@@ -187,10 +191,12 @@ impl Environment {
     pub(crate) fn with_checked_default(&self, ddl: &Ddl) -> Result<Option<Ddl>> {
         let Ddl::Access(access) = ddl else { return Ok(None) };
         let Access::SetDefault(mut default) = Access::clone(access) else { return Ok(None) };
-        if let Some(assignment) = &mut default.assignment
+        if let SettingChange::Assign(assignment) = &mut default.change
             && let Some(value) = assignment.text()?
         {
             assignment.name = self.check_stored_setting(&assignment.name, &value)?;
+        } else if let SettingChange::FromCurrent(name) = &mut default.change {
+            *name = self.check_stored_setting(name, &self.show(name)?)?;
         }
         Ok(Some(Ddl::Access(Access::SetDefault(default).into())))
     }

@@ -1,6 +1,7 @@
 //! The privileges of future objects, and the settings of future sessions.
 
 use quorate_sql_parser::access::{DefaultPrivileges, SetDefault};
+use quorate_sql_parser::ddl::SettingChange;
 use quorate_sql_schema::{Acl, DefaultAcl, Privileges, Securable, SessionDefault};
 use quorate_sql_types::{Oid, Result};
 
@@ -80,23 +81,26 @@ impl Context<'_> {
             Some(role) => self.check_manages(self.role(role)?, "alter")?,
             None => self.require_ownership(object)?,
         }
-        let (settings, assignment) = (&mut properties.settings, default.assignment.as_ref());
-        if let Some(assignment) = assignment {
-            self.host.check_reset(&assignment.name)?;
+        let (name, value) = match &default.change {
+            SettingChange::Assign(assignment) => (Some(&assignment.name), assignment.text()?),
+            SettingChange::FromCurrent(name) => (Some(name), Some(self.host.setting(name)?)),
+            SettingChange::ResetAll => (None, None),
+        };
+        if let Some(name) = name {
+            self.host.check_reset(name)?;
         }
+        let settings = &mut properties.settings;
         settings.retain(|old| {
-            let is_replaced = match assignment {
-                Some(new) => new.name.eq_ignore_ascii_case(&old.name),
+            let is_replaced = match name {
+                Some(name) => name.eq_ignore_ascii_case(&old.name),
                 // RESET ALL keeps the limits that a superuser has set.
                 None => self.host.check_reset(&old.name).is_ok(),
             };
             let is_orphan = old.database.is_some_and(|it| self.catalog().database(it).is_none());
             !(is_orphan || is_replaced && old.database == database)
         });
-        if let Some(assignment) = assignment
-            && let Some(value) = assignment.text()?
-        {
-            settings.push(SessionDefault { database, name: assignment.name.clone(), value });
+        if let (Some(name), Some(value)) = (name, value) {
+            settings.push(SessionDefault { database, name: name.clone(), value });
         }
         if settings.len() > SETTINGS_MAX {
             return Err(error!(

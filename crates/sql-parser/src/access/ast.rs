@@ -1,7 +1,6 @@
 //! The syntax trees of roles, grants and comments.
 
-use crate::ddl::{Behavior, RoleName, RoutineClass, RoutineName};
-use crate::utility::Assignment;
+use crate::ddl::{Behavior, RoleName, RoutineClass, RoutineName, SettingChange};
 use crate::{QualifiedName, TypeName};
 
 /// A statement of this grammar.
@@ -88,8 +87,8 @@ pub struct SetDefault {
     pub role: Option<RoleName>,
     /// Their database.
     pub database: Option<String>,
-    /// `None` for RESET ALL.
-    pub assignment: Option<Assignment>,
+    /// What it sets or resets.
+    pub change: SettingChange,
 }
 
 /// Whether a statement gives or takes.

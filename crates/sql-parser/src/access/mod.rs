@@ -10,7 +10,7 @@ use quorate_sql_types::Result;
 
 use crate::ddl::behavior;
 use crate::{QualifiedName, Tokens};
-pub(crate) use role::{assignment, role_name};
+pub(crate) use role::{role_name, setting_change};
 
 /// Returns `None`, and consumes nothing, if the statement belongs to another grammar.
 pub(crate) fn parse(tokens: &mut Tokens<'_>) -> Result<Option<Access>> {

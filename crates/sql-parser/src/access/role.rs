@@ -4,7 +4,7 @@ use quorate_sql_types::{Result, SqlError, SqlState};
 
 use super::{Access, MembershipChange, RoleOptions, SetDefault};
 use crate::Tokens;
-use crate::ddl::{RoleName, set_once};
+use crate::ddl::{RoleName, SettingChange, dotted_name, set_once};
 use crate::utility::{self, Assignment, Set, Utility};
 
 pub(crate) fn role_name(tokens: &mut Tokens<'_>) -> Result<RoleName> {
@@ -65,8 +65,8 @@ pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Access> {
     }
     let database = tokens.eat_all(&["in", "database"]).then(|| tokens.identifier()).transpose()?;
     if tokens.peek("set") || tokens.peek("reset") {
-        let assignment = assignment(tokens)?;
-        return Ok(Access::SetDefault(SetDefault { role: Some(role), database, assignment }));
+        let change = setting_change(tokens)?;
+        return Ok(Access::SetDefault(SetDefault { role: Some(role), database, change }));
     }
     if database.is_some() {
         return Err(tokens.syntax_error());
@@ -87,10 +87,21 @@ pub(super) fn drop(tokens: &mut Tokens<'_>) -> Result<Access> {
 
 pub(super) fn database_default(tokens: &mut Tokens<'_>) -> Result<Access> {
     let database = tokens.after("database", Tokens::identifier)?;
-    Ok(Access::SetDefault(SetDefault { role: None, database, assignment: assignment(tokens)? }))
+    Ok(Access::SetDefault(SetDefault { role: None, database, change: setting_change(tokens)? }))
 }
 
-pub(crate) fn assignment(tokens: &mut Tokens<'_>) -> Result<Option<Assignment>> {
+pub(crate) fn setting_change(tokens: &mut Tokens<'_>) -> Result<SettingChange> {
+    let start = tokens.mark();
+    if let Ok(Some(name)) = tokens.after("set", dotted_name)
+        && tokens.eat_all(&["from", "current"])
+    {
+        return Ok(SettingChange::FromCurrent(name.join(".")));
+    }
+    tokens.reset(start);
+    Ok(assignment(tokens)?.map_or(SettingChange::ResetAll, SettingChange::Assign))
+}
+
+fn assignment(tokens: &mut Tokens<'_>) -> Result<Option<Assignment>> {
     match utility::parse(tokens)? {
         Some(Utility::Reset(name)) => Ok(name.map(|name| Assignment { name, values: Vec::new() })),
         Some(Utility::Set(Set { local_command: None, mut assignments }))

@@ -264,7 +264,7 @@ fn column_names(tokens: &mut Tokens<'_>) -> Result<Vec<String>> {
     if tokens.peek("(") { tokens.parenthesized_list(Tokens::identifier) } else { Ok(Vec::new()) }
 }
 
-fn dotted_name(tokens: &mut Tokens<'_>) -> Result<Vec<String>> {
+pub(crate) fn dotted_name(tokens: &mut Tokens<'_>) -> Result<Vec<String>> {
     let mut parts = vec![tokens.label()?];
     while tokens.eat(".") {
         parts.push(tokens.label()?);

@@ -122,7 +122,7 @@ fn option(tokens: &mut Tokens<'_>, options: &mut RoutineOptions) -> Result<bool>
     let at = tokens.position();
     refuse(tokens, "a routine with ", "window,support,transform,depends on,no depends on")?;
     if tokens.peek("set") || tokens.peek("reset") {
-        options.settings.push(setting(tokens)?);
+        options.settings.push(access::setting_change(tokens)?);
     } else if tokens.eat("security") || tokens.eat_all(&["external", "security"]) {
         let is_definer = tokens.expect_any(&["definer", "invoker"])? == "definer";
         set_once(&mut options.is_security_definer, is_definer, at)?;
@@ -162,17 +162,6 @@ fn function_option(tokens: &mut Tokens<'_>, options: &mut RoutineOptions) -> Res
         }
     }
     Ok(true)
-}
-
-fn setting(tokens: &mut Tokens<'_>) -> Result<SettingChange> {
-    let start = tokens.mark();
-    if let Some(name) = tokens.after("set", super::dotted_name)?
-        && tokens.eat_all(&["from", "current"])
-    {
-        return Ok(SettingChange::FromCurrent(name.join(".")));
-    }
-    tokens.reset(start);
-    Ok(access::assignment(tokens)?.map_or(SettingChange::ResetAll, SettingChange::Assign))
 }
 
 pub(super) fn alter(tokens: &mut Tokens<'_>, class: RoutineClass) -> Result<Ddl> {

@@ -170,7 +170,7 @@ pub struct RoutineOptions {
     pub function_clause: Option<u32>,
 }
 
-/// A change of a routine's settings.
+/// A change of the settings of a routine, a role or a database.
 #[derive(Clone, Debug)]
 pub enum SettingChange {
     /// SET, or RESET of one setting.
