@@ -284,6 +284,14 @@ fn every_kind_of_row_keeps_its_bytes() {
     assert!(found == include_str!("format_1.txt"), "the bytes are now:\n{found}");
 }
 
+#[test]
+fn the_mark_of_a_row_that_left_its_partition_keeps_its_bytes() {
+    let key = keys::departure(&table(), HEADER.id);
+    assert_eq!(format!("{key:x}"), "1000000007fffc0281030282012c");
+    assert!(keys::is_departure(&key));
+    assert!(!keys::is_departure(&keys::forward(&table(), HEADER.id)));
+}
+
 /// What a range answers for one row. `work` encodes a variant of `Work`. Every program fails to load,
 /// as if it called a function of a later release.
 fn reduced_page(work: impl serde::Serialize) -> Option<bytes::Bytes> {
