@@ -3,8 +3,8 @@
 
 use quorate_sql_functions::function_oids;
 use quorate_sql_schema::{
-    Deferral, Enabled, ForeignKey, Index, KeyAction, Operation, Relation, Table, Trigger,
-    TriggerConstraint, TriggerLevel, TriggerTiming,
+    Deferral, Enabled, ForeignKey, Index, IndexKind, KeyAction, Operation, Relation, Table,
+    Trigger, TriggerConstraint, TriggerLevel, TriggerTiming,
 };
 use quorate_sql_types::{Array, Oid, Result, Value};
 
@@ -142,7 +142,7 @@ fn internal_trigger(child: &Table, key: &ForeignKey, place: Oid) -> Trigger {
 fn recheck_trigger(index: &Index) -> Option<Trigger> {
     let key = index.constraint.filter(|_| index.deferral.is_deferrable())?;
     let oid = INTERNAL | key << 2;
-    let kind = if index.is_primary() { "PK" } else { "Unique" };
+    let kind = if index.kind == IndexKind::Primary { "PK" } else { "Unique" };
     Some(Trigger {
         oid,
         name: format!("{kind}{}{oid}", Trigger::INTERNAL_INFIX),
