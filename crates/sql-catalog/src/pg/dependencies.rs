@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_sql_schema::{Acl, Class, Dependency, Object, Relation, oids};
+use quorate_sql_schema::{Acl, Address, Class, Dependency, DependencyKind, Object, Relation, oids};
 use quorate_sql_types::{Oid, Value};
 
 use crate::{Sink, Viewer, emit, fill};
@@ -30,7 +30,13 @@ pub(crate) fn all(viewer: Viewer<'_>, out: &mut Sink<'_>) {
         if let Some(table) = catalog.table(object).filter(|table| table.is_in_tree()) {
             super::partitions::restate_dependencies(catalog, table, &mut dependencies);
         }
-        for Dependency { dependent, needed, kind } in dependencies {
+        let rows = dependencies.into_iter().flat_map(|Dependency { dependent, needed, kind }| {
+            // A partition's copy of a part also belongs to the partition.
+            let is_copy = kind == DependencyKind::PartitionOf;
+            let secondary = is_copy.then_some((dependent, Address::of(object), b'S'));
+            [(dependent, needed, kind as u8)].into_iter().chain(secondary)
+        });
+        for (dependent, needed, letter) in rows {
             let [Some(dependent), Some(needed)] = [dependent, needed].map(|at| catalog.locate(at))
             else {
                 continue;
@@ -43,7 +49,7 @@ pub(crate) fn all(viewer: Viewer<'_>, out: &mut Sink<'_>) {
                 refclassid = needed.class,
                 refobjid = needed.oid,
                 refobjsubid = needed.column,
-                deptype = kind as u8
+                deptype = letter
             );
         }
     }
