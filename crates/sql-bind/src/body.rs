@@ -137,7 +137,7 @@ pub fn describe_body(
             let arguments = Arguments::new(&call, Vec::new(), 1);
             let stored =
                 describe_statement(&ast::Query::selecting(tree.clone()), text, &arguments, scope);
-            return stored.map(RoutineBody::Return);
+            return stored.map(|sql| RoutineBody::Return(sql.into()));
         }
         StandardBody::Atomic(statements) => statements,
     };

@@ -474,7 +474,7 @@ impl Catalog {
             Object::Enum(ref member) => drop(self.members.insert_cow(member.oid, object)),
             Object::Domain(ref member) => drop(self.members.insert_cow(member.oid, object)),
             Object::StatisticsObject(ref member) => {
-                drop(self.members.insert_cow(member.oid, object))
+                drop(self.members.insert_cow(member.oid, object));
             }
             Object::Composite(composite) => self.add_relation(Relation::Composite(composite)),
             Object::SearchConfiguration(ref own) => drop(self.members.insert_cow(own.oid, object)),

@@ -520,7 +520,7 @@ impl<'a> Walk<'a> {
         // As in PostgreSQL, the elements of an array are no dependencies.
         match (ty.base(), value.as_oid()) {
             (Type::REGCONFIG | Type::REGDICTIONARY, Some(mut oid)) => {
-                self.needs_search_object(&mut oid)
+                self.needs_search_object(&mut oid);
             }
             (Type::REGTYPE, Some(mut oid)) => self.type_oid(&mut oid),
             (

@@ -152,7 +152,7 @@ pub enum RoutineBody {
     /// Statements in SQL.
     Sql(String),
     /// The expression after RETURN.
-    Return(StoredSql),
+    Return(Box<StoredSql>),
     /// The statements of BEGIN ATOMIC.
     Atomic(Vec<StoredSql>),
     /// CREATE AGGREGATE.

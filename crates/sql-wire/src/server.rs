@@ -163,8 +163,8 @@ impl Server {
     ) -> Result<Option<(Session, Registration<'_>)>> {
         let (mut login, key_bytes) = match startup::decode(packet, &mut visitor.connection.output)?
         {
-            Wish::LogIn { login, minor_version: LATEST_MINOR_VERSION } => (login, 32),
-            Wish::LogIn { login, .. } => (login, 4),
+            Wish::LogIn { login, minor_version: LATEST_MINOR_VERSION } => (*login, 32),
+            Wish::LogIn { login, .. } => (*login, 4),
             Wish::Identify => {
                 let identity =
                     self.identity.lock().expect("nothing panics under this lock").clone();

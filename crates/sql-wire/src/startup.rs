@@ -40,7 +40,7 @@ pub(crate) enum Wish {
     /// Asks which node this is, without a login.
     Identify,
     LogIn {
-        login: Login,
+        login: Box<Login>,
         minor_version: u16,
     },
 }
@@ -137,7 +137,7 @@ pub(crate) fn decode(packet: BytesMut, output: &mut Output) -> Result<Wish> {
     login.database = truncate_name(&take("database").unwrap_or(user)).into();
     login.settings = settings_in(&take("options").unwrap_or_default())?;
     login.settings.extend(parameters);
-    Ok(Wish::LogIn { login, minor_version })
+    Ok(Wish::LogIn { login: login.into(), minor_version })
 }
 
 /// Reads `-c name=value` and `--name=value`. A backslash protects the next character.

@@ -14,8 +14,7 @@ const SHOP: &str = include_str!("../dumps/shop.sql");
 /// Without a fixed key, each dump has a random line.
 const PLAIN: &str = "pg_dump --restrict-key=k";
 const ONLY_ROLES: &str = "pg_dumpall --restrict-key=k --roles-only";
-const LISTS: &str =
-    r"\l \dn+ \dt \dt stock.* \di \dv \ds \du+ \drg \drds \dp \ddp \dT+ \dF \dF+ stock.* \dFd+ \dRp \dRp+ \d stock.*";
+const LISTS: &str = r"\l \dn+ \dt \dt stock.* \di \dv \ds \du+ \drg \drds \dp \ddp \dT+ \dF \dF+ stock.* \dFd+ \dRp \dRp+ \d stock.*";
 const ROUTINES: &str = r"\df+ stock.* \df grams|heavy|stamp \da earliest \dC stock.unit \dd
     \sf grams
     \sf heavy

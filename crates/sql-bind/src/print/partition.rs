@@ -186,7 +186,7 @@ impl<'a> KeyPrinter<'a> {
         for (part, (lower, upper)) in from.iter().zip(to).enumerate() {
             match lower {
                 RangeLimit::Value(value) if lower == upper => {
-                    conditions.push(self.comparison(part, "=", value)?)
+                    conditions.push(self.comparison(part, "=", value)?);
                 }
                 _ => break,
             }

@@ -71,7 +71,7 @@ pub(super) fn fill_inheritance(
     fill!(out, conislocal = is_local, coninhcount = i16::from(source.is_some()));
     match (own.rule, source) {
         (Rule::Key(_) | Rule::Foreign(_), Some(parent)) => {
-            fill!(out, conparentid = parent, connoinherit = false)
+            fill!(out, conparentid = parent, connoinherit = false);
         }
         (Rule::Foreign(_), None) => fill!(out, connoinherit = !table.is_partitioned()),
         _ => {}

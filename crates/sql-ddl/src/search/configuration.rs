@@ -23,8 +23,9 @@ impl Context<'_> {
             match &*option.name {
                 "parser" => has_parser = check_parser(value_of(option)?).map(|()| true)?,
                 "copy" => {
-                    original =
-                        Some(self.find_search_object(SearchKind::Configuration, value_of(option)?)?)
+                    original = Some(
+                        self.find_search_object(SearchKind::Configuration, value_of(option)?)?,
+                    );
                 }
                 other => {
                     return Err(error!(

@@ -21,7 +21,7 @@ impl Context<'_> {
             match (&*option.name, value_of(option)?) {
                 ("template", name) => template = Some(self.find_template(name)?),
                 (name, value) => {
-                    list.push(NamedValue { name: name.into(), value: value.to_string() })
+                    list.push(NamedValue { name: name.into(), value: value.to_string() });
                 }
             }
         }

@@ -59,7 +59,6 @@ pub(super) const EXTENSION: Extension = Extension {
         scalar("split_part", split_part).uses(Case),
         scalar("translate", translate).uses(Case),
     ],
-    ..Extension::EMPTY
 };
 
 const SIGNATURES: &[&str] = &[

@@ -132,7 +132,7 @@ pub(super) fn evaluation<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> f64 {
             Op::Call(_)
                 if part.ty == Type::TSVECTOR && !part.args.iter().any(|arg| arg.ty == part.ty) =>
             {
-                cost += PARSED_DOCUMENT
+                cost += PARSED_DOCUMENT;
             }
             Op::Call(function)
                 if matches!(
@@ -140,7 +140,7 @@ pub(super) fn evaluation<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> f64 {
                     Some(Role::Search(Similar(_)) | Role::SearchRight(Similar(_)))
                 ) =>
             {
-                cost += SIMILARITY
+                cost += SIMILARITY;
             }
             Op::Subquery(_) => cost += SUBQUERY,
             _ => cost += OPERATION,

@@ -79,7 +79,7 @@ fn print(pieces: &[Piece<'_>], options: &HeadlineOptions) -> Result<String> {
             match role {
                 _ if token.ty == TokenType::Tag && !options.highlights_all => out.push(' '),
                 Role::Match => {
-                    out.extend([options.start.as_str(), token.text, options.stop.as_str()])
+                    out.extend([options.start.as_str(), token.text, options.stop.as_str()]);
                 }
                 _ => out.push_str(token.text),
             }

@@ -124,7 +124,7 @@ impl QueryBuilder {
             match self.waiting.last() {
                 Some(Waiting::Not) => self.negate()?,
                 Some(&Waiting::Join(connective)) if connective.precedence() >= least => {
-                    self.join(connective)?
+                    self.join(connective)?;
                 }
                 _ => return Ok(()),
             }

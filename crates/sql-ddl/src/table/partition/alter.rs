@@ -104,7 +104,7 @@ impl Context<'_> {
             }
             (Effect::Identity, _) => self.share_identities(&partitions)?,
             (Effect::Triggers, Action::SwitchTriggers(_, choice)) => {
-                self.switch_copies(&new, choice)?
+                self.switch_copies(&new, choice)?;
             }
             _ => {}
         }

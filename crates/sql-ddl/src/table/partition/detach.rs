@@ -61,7 +61,7 @@ impl Context<'_> {
                 .with_hint(FINALIZE));
             }
             PartitionChange::DetachConcurrently if self.keys_into(table).is_empty() => {
-                self.hide(table).await?
+                self.hide(table).await?;
             }
             // Only the strong lock keeps other transactions from referencing more of its rows.
             _ => {
