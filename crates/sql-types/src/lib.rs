@@ -16,6 +16,7 @@ pub mod json;
 pub mod key;
 pub mod ltree;
 mod numeric;
+mod old_crc;
 pub mod search;
 mod settings;
 mod state;

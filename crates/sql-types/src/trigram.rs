@@ -5,7 +5,7 @@
 use std::fmt;
 
 use crate::collation::CharClass;
-use crate::{Collation, work};
+use crate::{Collation, old_crc, work};
 
 pub(crate) const BEFORE_WORD: &str = "  ";
 pub(crate) const AFTER_WORD: &str = " ";
@@ -20,7 +20,7 @@ impl Trigram {
     fn of(characters: &[u8]) -> Self {
         let [first, second, third, _] = match *characters {
             [first, second, third] => [first, second, third, 0],
-            _ => checksum(characters).to_le_bytes(),
+            _ => old_crc::checksum(characters).to_le_bytes(),
         };
         Self(u32::from_be_bytes([0, first, second, third]) ^ Self::SIGNS)
     }
@@ -40,12 +40,6 @@ impl fmt::Display for Trigram {
             write!(f, "{:#08x}", self.0 ^ Self::SIGNS)
         }
     }
-}
-
-/// PostgreSQL's old CRC, which uses the table of the reflected CRC-32, but shifts to the left.
-fn checksum(bytes: &[u8]) -> u32 {
-    let entry = |index| (0..8).fold(index, |bits: u32, _| (bits >> 1) ^ ((bits & 1) * 0xEDB8_8320));
-    !bytes.iter().fold(u32::MAX, |sum, byte| entry((sum >> 24) ^ u32::from(*byte)) ^ (sum << 8))
 }
 
 /// What a text is compared with.

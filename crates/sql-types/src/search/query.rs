@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::{CONTENT_BYTES_MAX, Weight, exceeded, write_quoted};
-use crate::{Result, SqlError, SqlState, work};
+use crate::{Result, SqlError, SqlState, old_crc, work};
 
 /// Operators nest at most so deeply, so a walk may recurse. `a & b & c` has two levels.
 pub const QUERY_DEPTH_MAX: usize = 5000;
@@ -54,13 +54,10 @@ impl Term {
             && lexeme.starts_with(self.lexeme.as_bytes())
     }
 
-    /// PostgreSQL orders terms by this number. It is a CRC-32 with the reflected table, whose
-    /// register nevertheless shifts to the left.
+    /// PostgreSQL orders terms by this number.
     pub fn checksum(&self) -> i32 {
         work::spend(1 + self.lexeme.len() / 4);
-        let divide = |bits: u32, _| bits >> 1 ^ ((bits & 1) * 0xEDB8_8320);
-        let add = |sum: u32, byte| (0..8).fold(sum >> 24 ^ u32::from(byte), divide) ^ sum << 8;
-        !self.lexeme.bytes().fold(u32::MAX, add) as i32
+        old_crc::checksum(self.lexeme.as_bytes()).cast_signed()
     }
 }
 
