@@ -3,8 +3,7 @@
 use super::{Expr, Op, Var};
 
 impl Expr {
-    /// Whether an error or a routine could reveal the values of these variables. Any function may
-    /// compute the other side of a comparison, so `id = current_setting(…)::int` can use an index.
+    /// Whether an error or a routine could reveal the values of these variables.
     pub fn can_leak(&self, is_hidden: &dyn Fn(Var) -> bool) -> bool {
         let is_secret =
             |part: &Self| part.op == Op::Operand || part.as_var().is_some_and(is_hidden);
@@ -13,6 +12,12 @@ impl Expr {
         self.is_volatile()
             || self.reads(is_hidden)
                 && self.any(&|part| !part.op.is_leakproof() && has_secret(part))
+    }
+
+    /// Whether a user can notice that it has run, by an error or a routine. For `a = 1 AND b = f()`,
+    /// that shows whether some row has `a = 1`.
+    pub(crate) fn is_observable(&self) -> bool {
+        self.any(&|part| !part.op.is_leakproof())
     }
 }
 

@@ -148,14 +148,7 @@ impl Planner<'_> {
                 input.then(kind).with_rows(groups)
             }
             Kind::Window(window) => self.window(window, input, filters, goal)?,
-            Kind::Barrier => {
-                let hidden = input.defined();
-                let is_harmless = |test: &mut Expr| !test.can_leak(&|var| hidden.contains(&var));
-                let harmless = filters.extract_if(.., is_harmless).collect();
-                let input = self.choose(input, harmless, self.goal_below(filters, goal))?;
-                // Without the operator, an aggregate or a lock can still merge with the scan.
-                if filters.is_empty() { input } else { input.then(kind) }
-            }
+            Kind::Barrier => self.barrier(input, filters, goal)?,
             Kind::Expand(expand) => self.expand(expand, input, filters, goal)?,
             Kind::Lock(mut lock) => {
                 let below = take_movable(filters, &|_| false);

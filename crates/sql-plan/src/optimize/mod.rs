@@ -10,6 +10,7 @@
 
 mod access;
 mod aggregate;
+mod barrier;
 mod choose;
 mod complete;
 mod correlation;

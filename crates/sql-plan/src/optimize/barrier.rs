@@ -1,0 +1,53 @@
+//! Keeps a query's conditions away from the rows that a policy or a security barrier hides.
+
+use quorate_sql_types::Result;
+
+use super::Planner;
+use super::goal::{Chosen, Goal};
+use crate::expr::{Expr, Op};
+use crate::tree::{Kind, Node};
+
+impl Planner<'_> {
+    /// Leaves the filters that can leak.
+    ///
+    /// A condition such as `id = f()` must not run on hidden rows either, but it can give a scan its
+    /// keys, which are computed before the first row. So a copy goes below the barrier as a hint.
+    pub(super) fn barrier(
+        &mut self,
+        input: Node,
+        filters: &mut Vec<Expr>,
+        goal: Goal<'_>,
+    ) -> Result<Chosen> {
+        let hidden = input.defined();
+        let (hinted, mut below): (Vec<_>, Vec<_>) = filters
+            .extract_if(.., |test| !test.can_leak(&|var| hidden.contains(&var)))
+            .partition(Expr::is_observable);
+        below.extend(hinted.iter().map(|test| test.clone().test(Op::MayHold)));
+        let mut input = self.choose(input, below, self.goal_below(filters, goal))?;
+        if hinted.is_empty() {
+            // Without the operator, an aggregate or a lock can still merge with the scan.
+            return Ok(if filters.is_empty() { input } else { input.then(Kind::Barrier) });
+        }
+        let rows = input.node.rows;
+        remove_hints(&mut input.node);
+        Ok(input.then(Kind::Barrier).tested(hinted).with_rows(rows))
+    }
+}
+
+/// The keys that came from the hints stay.
+fn remove_hints(node: &mut Node) {
+    let is_hint = |test: &Expr| test.op == Op::MayHold && test.is_observable();
+    node.inputs.iter_mut().for_each(remove_hints);
+    if let Kind::Filter(tests) = &mut node.kind {
+        tests.retain(|test| !is_hint(test));
+        if tests.is_empty() {
+            *node = node.inputs.remove(0);
+        }
+    } else {
+        node.kind.each_expr_mut(&mut |test| {
+            if is_hint(test) {
+                *test = Expr::truth(true);
+            }
+        });
+    }
+}
