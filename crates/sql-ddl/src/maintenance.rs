@@ -83,8 +83,10 @@ impl Context<'_> {
         let (mut known, mut done) = (BTreeSet::new(), 0);
         tables.retain(|table| known.insert(*table));
         while let Some(&parent) = tables.get(done) {
-            let outsider =
-                self.referring_tables(parent).find(|it| !known.contains(&it.oid)).cloned();
+            let outsider = self
+                .referring_tables(parent, behavior)
+                .find(|it| !known.contains(&it.oid))
+                .cloned();
             let Some(child) = outsider else {
                 done += 1;
                 continue;
@@ -106,7 +108,7 @@ impl Context<'_> {
             self.rights().require(child.oid, Privileges::TRUNCATE)?;
             // The key may be gone after the wait.
             self.seize(child.oid).await?;
-            if self.referring_tables(parent).any(|other| other.oid == child.oid) {
+            if self.referring_tables(parent, behavior).any(|other| other.oid == child.oid) {
                 self.notify(format!("truncate cascades to table \"{name}\""));
                 known.insert(child.oid);
                 tables.push(child.oid);
@@ -115,12 +117,18 @@ impl Context<'_> {
         Ok(tables)
     }
 
-    /// A foreign key reaches a partition through any of its ancestors.
-    fn referring_tables(&self, table: Oid) -> impl Iterator<Item = &Arc<Table>> {
+    /// A foreign key reaches a partition through any of its ancestors. A key that is not enforced
+    /// forbids nothing, but CASCADE follows it, as in PostgreSQL.
+    fn referring_tables(
+        &self,
+        table: Oid,
+        behavior: Behavior,
+    ) -> impl Iterator<Item = &Arc<Table>> {
         let catalog = self.catalog();
         self.with_ancestors(table)
             .into_iter()
             .flat_map(|oid| catalog.references_to(oid))
+            .filter(move |(_, key)| !key.is_unenforced || behavior == Behavior::Cascade)
             .map(|(child, _)| child)
     }
 
