@@ -21,8 +21,15 @@ use crate::{Expr, Query, Sourced, Statement, Tokens, TypeName};
 pub enum Utility {
     /// Begins or ends a transaction or a savepoint.
     Control(Control),
-    /// SET, in all its forms.
+    /// SET with a value.
     Set(Set),
+    /// `SET name FROM CURRENT`.
+    SetFromCurrent {
+        /// See [`Set::local_command`].
+        local_command: Option<&'static str>,
+        /// The setting.
+        name: String,
+    },
     /// SET CONSTRAINTS.
     SetConstraints(SetConstraints),
     /// RESET.
@@ -88,7 +95,7 @@ impl Utility {
             Self::Control(_) => "transaction control",
             Self::SetConstraints(_) => "SET CONSTRAINTS",
             Self::Declare(_) => "DECLARE CURSOR",
-            Self::Set(_) => "SET",
+            Self::Set(_) | Self::SetFromCurrent { .. } => "SET",
             Self::Reset(_) => "RESET",
             Self::Show(_) => "SHOW",
             Self::Discard(_) => "DISCARD",

@@ -57,13 +57,16 @@ impl Assignment {
 
 pub(super) fn set(tokens: &mut Tokens<'_>) -> Result<Utility> {
     // The keywords of this statement can all be names too.
-    let is_plain = |tokens: &Tokens<'_>| ["=", "to", "."].contains(&tokens.symbol(1));
+    let is_plain = |tokens: &Tokens<'_>| ["=", "to", ".", "from"].contains(&tokens.symbol(1));
     let has_scope =
         !is_plain(tokens) && !["characteristics", "authorization"].contains(&tokens.symbol(1));
     let is_local = has_scope && tokens.eat_any(&["local", "session"]) == Some("local");
     let mut local_command = is_local.then_some("SET LOCAL");
     let assignments = if is_plain(tokens) {
         let name = name(tokens)?;
+        if tokens.eat_all(&["from", "current"]) {
+            return Ok(Utility::SetFromCurrent { local_command, name });
+        }
         tokens.expect_any(&["=", "to"])?;
         let values = if tokens.eat("default") { Vec::new() } else { tokens.list(constant)? };
         vec![Assignment { name, values }]

@@ -259,6 +259,10 @@ impl Runner<'_> {
             matches!(utility, Utility::Prepare { .. } | Utility::Deallocate(_));
         let tag = match utility {
             Utility::Set(set) => self.set(set, invocation.place).await.map(|()| "SET")?,
+            Utility::SetFromCurrent { local_command, name } => {
+                let scope = self.setting_scope(*local_command, invocation.place);
+                self.set_from_current(name, scope).await.map(|()| "SET")?
+            }
             Utility::SetConstraints(set) => {
                 self.set_constraints(set, invocation.place).await.map(|()| "SET CONSTRAINTS")?
             }
@@ -317,17 +321,30 @@ impl Runner<'_> {
         Ok(Outcome::Done(tag.into()))
     }
 
-    async fn set(&mut self, set: &Set, place: Place) -> Result<()> {
-        if let Some(command) = set.local_command.filter(|_| !self.is_in_block(place)) {
+    /// Warns if the change would end at once.
+    fn setting_scope(&mut self, local_command: Option<&str>, place: Place) -> SettingScope {
+        if let Some(command) = local_command.filter(|_| !self.is_in_block(place)) {
             self.environment
                 .notify(Notice { severity: Severity::Warning, report: needs_block(command) });
         }
+        local_command.map_or(SettingScope::Session, |_| SettingScope::Transaction)
+    }
+
+    async fn set_from_current(&mut self, name: &str, scope: SettingScope) -> Result<()> {
+        if names_a_role(name) {
+            self.confirm_catalog().await?;
+        }
+        let value = self.environment.show(name)?;
+        self.environment.set(name, Some(&value), scope)
+    }
+
+    async fn set(&mut self, set: &Set, place: Place) -> Result<()> {
+        let scope = self.setting_scope(set.local_command, place);
         if let [only] = &set.assignments[..]
             && only.name == Assignment::SNAPSHOT
         {
             return self.import_snapshot(&only.text()?.unwrap_or_default()).await;
         }
-        let scope = set.local_command.map_or(SettingScope::Session, |_| SettingScope::Transaction);
         if set.assignments.iter().any(|it| names_a_role(&it.name)) {
             self.confirm_catalog().await?;
         }
