@@ -88,7 +88,9 @@ impl Binder<'_> {
         self.plan.calls_routines |= function.query_runner().is_some();
         self.plan.calls_volatile_routines |= function.query_runner().is_some();
         self.plan.has_feed |= function.is_feed();
-        self.plan.reads_catalog |= !function.is_operator() && function.reads_catalog();
+        let reads_catalog = !function.is_operator() && function.reads_catalog();
+        self.plan.reads_catalog |= reads_catalog;
+        self.catalog_calls += usize::from(reads_catalog || function.query_runner().is_some());
         self.check_explicit(Derivation::of_all(&args))?;
         if let FunctionKind::Aggregate | FunctionKind::Window(_) = function.kind() {
             // Their clauses come first.

@@ -161,6 +161,8 @@ struct Binder<'a> {
     converts_through_text: bool,
     text: Text<'a>,
     mentions: Vec<rights::Mention>,
+    /// The calls so far of built-in functions that read the catalog or run a query.
+    catalog_calls: usize,
     /// Present if the binder runs only to print one stored text.
     printer: Option<Box<print::Printer<'a>>>,
     /// The lists of fields to which the notes of expressions refer.
@@ -274,6 +276,7 @@ impl<'a> Binder<'a> {
                 ..Text::default()
             },
             mentions: Vec::new(),
+            catalog_calls: 0,
             converts_through_text: false,
             applies_policies: true,
             printer: None,

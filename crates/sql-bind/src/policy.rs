@@ -16,6 +16,7 @@ use crate::{Binder, Purpose, error};
 /// A mention of a table whose policies apply.
 #[derive(Clone, Copy)]
 pub(crate) struct Secured<'a> {
+    mention: usize,
     table: &'a Table,
     /// The user, or else `view_owner`.
     role: Oid,
@@ -44,7 +45,7 @@ impl<'a> Binder<'a> {
         };
         match catalog.table(needs.oid).filter(|table| catalog.is_under_policies(role, table)) {
             Some(table) if self.scope.path.refuses_policies => Err(table.policy_refusal()),
-            table => Ok(table.map(|table| Secured { table, role, view_owner })),
+            table => Ok(table.map(|table| Secured { mention, table, role, view_owner })),
         }
     }
 
@@ -185,7 +186,10 @@ impl<'a> Binder<'a> {
         let (mut permissive, mut all) = (Vec::new(), Vec::new());
         for policy in policies {
             let Some(sql) = clause(policy) else { continue };
+            let earlier_calls = self.catalog_calls;
             let condition = self.policy_condition(secured, sql, row)?;
+            self.mentions[secured.mention].needs.policy_reads_catalog |=
+                command == PolicyCommand::Select && self.catalog_calls > earlier_calls;
             if policy.is_restrictive {
                 all.push(Requirement { policy: Some(&policy.name), condition });
             } else {

@@ -60,12 +60,21 @@ pub struct RelationUse {
     pub privileges: Privileges,
     /// Grants on these columns suffice. For a privilege without an entry, any column does.
     pub columns: Vec<ColumnUse>,
+    /// Whether a policy for SELECT calls a function that reads the catalog, such as `pg_has_role`.
+    pub policy_reads_catalog: bool,
 }
 
 impl RelationUse {
     /// A use by the statement itself, of no particular column.
     pub fn new(oid: Oid, mode: TableLock, privileges: Privileges) -> Self {
-        Self { oid, mode, view_owner: None, privileges, columns: Vec::new() }
+        Self {
+            oid,
+            mode,
+            view_owner: None,
+            privileges,
+            columns: Vec::new(),
+            policy_reads_catalog: false,
+        }
     }
 }
 

@@ -317,18 +317,19 @@ impl Change {
 }
 
 impl Stage<'_> {
-    /// The rows of another table or the body of a routine can also take a right away. The replay does not
-    /// see those changes, so it accepts only policies that depend on neither.
+    /// The rows of another table, the body of a routine or any part of the catalog can also give or take
+    /// a right. The replay does not see those changes, so it accepts only policies that depend on none.
     fn check_policies(&self, user: Oid, used: &RelationUse, planned: &Catalog) -> Result<()> {
         let policies = self.catalog.read_policies(user, used).unwrap_or_default();
         let mut conditions = policies.iter().flat_map(|policy| &policy.using);
         if let Some(Relation::Table(table)) = self.relation
-            && conditions.any(|sql| {
-                !(sql.bindings.is_empty() && sql.routines.is_empty() && sql.casts.is_empty())
-            })
+            && (used.policy_reads_catalog
+                || conditions.any(|sql| {
+                    !(sql.bindings.is_empty() && sql.routines.is_empty() && sql.casts.is_empty())
+                }))
         {
             let detail =
-                "A policy that reads tables or calls routines applies only to the present.";
+                "A policy that uses tables, routines or the catalog applies only to the present.";
             return Err(table.policy_refusal().with_detail(detail));
         }
         self.catalog.check_planned_policies(user, used, planned)

@@ -273,6 +273,8 @@ async fn history_shows_no_row_that_a_policy_has_hidden_since() {
     let disable = "ALTER TABLE s.t DISABLE ROW LEVEL SECURITY";
     let open = "CREATE POLICY p ON s.t USING (id = 1)";
     let narrow = "CREATE POLICY q ON s.t AS RESTRICTIVE USING (false)";
+    let for_members = "CREATE POLICY p ON s.t USING ((SELECT pg_has_role('team', 'member')))";
+    let by_name = "CREATE POLICY p ON s.t USING (current_user = 'app')";
     // The visible rows at that moment, and in its snapshot.
     let stories: [(&[&str], &[&str], _); _] = [
         (&[GRANT, enable, open], &["ALTER POLICY p ON s.t RENAME TO q"], ["1", "1"]),
@@ -281,6 +283,8 @@ async fn history_shows_no_row_that_a_policy_has_hidden_since() {
         (&[GRANT, enable, open], &[narrow], [REFUSED, "0"]),
         (&[GRANT], &[enable, disable], [REFUSED; 2]),
         (&[GRANT, enable], &["ALTER ROLE app BYPASSRLS"], [REFUSED; 2]),
+        (&[GRANT, enable, for_members], &[JOIN], [REFUSED; 2]),
+        (&[GRANT, enable, by_name], &[], ["1", "1"]),
         (&[GRANT, enable, "CREATE POLICY p ON s.t TO team USING (true)"], &[JOIN], [REFUSED; 2]),
         (
             &[GRANT, enable, "CREATE POLICY p ON s.t USING (EXISTS (TABLE pg_am))"],
