@@ -317,7 +317,7 @@ impl Runner<'_> {
         let mark = block.savepoints.last().map_or(&block.before, |saved| &saved.mark);
         self.environment.portals.retain(|_, portal| portal.number <= mark.portals_opened);
         let were_modes_fixed = self.environment.settings.are_modes_fixed;
-        self.environment.settings = mark.settings.clone();
+        self.environment.settings.roll_back_to(&mark.settings);
         // The snapshot outlasts a rollback to a savepoint.
         self.environment.settings.are_modes_fixed |=
             were_modes_fixed && !block.savepoints.is_empty();

@@ -116,6 +116,16 @@ impl Settings {
         self.current = with_identity(&self.initial, &self.current.identity);
     }
 
+    /// As in PostgreSQL, an application's new settings continue to exist, with empty values.
+    pub(crate) fn roll_back_to(&mut self, earlier: &Self) {
+        let undone = std::mem::replace(self, earlier.clone()).current;
+        if !Arc::ptr_eq(&undone, &earlier.current) && earlier.current.lacks_names_of(&undone) {
+            for values in [&mut self.current, &mut self.lasting] {
+                *values = Arc::new(values.with_names_of(&undone));
+            }
+        }
+    }
+
     /// Forgets what was set only for the transaction.
     pub(crate) fn end_transaction(&mut self) {
         self.current = Arc::clone(&self.lasting);

@@ -138,6 +138,23 @@ impl Values {
         }
     }
 
+    pub(super) fn lacks_names_of(&self, other: &Self) -> bool {
+        other.texts.keys().any(|name| self.get(name).is_none())
+    }
+
+    /// Adds the other state's settings of an application with empty values, as far as there is room.
+    pub(super) fn with_names_of(&self, other: &Self) -> Self {
+        let mut values = self.clone();
+        let mut bytes: usize = self.texts.iter().map(|(name, text)| name.len() + text.len()).sum();
+        for name in other.texts.keys().filter(|name| self.get(name).is_none()) {
+            bytes += name.len();
+            if bytes <= TEXT_BYTES_MAX {
+                values.texts.insert(name.clone(), String::new());
+            }
+        }
+        values
+    }
+
     pub(crate) fn set(&mut self, name: &str, text: &str) -> Result<()> {
         let others = self.texts.iter().filter(|(other, _)| !other.eq_ignore_ascii_case(name));
         let bytes: usize = others.map(|(name, value)| name.len() + value.len()).sum();
