@@ -49,7 +49,13 @@ pub async fn execute(ddl: &Ddl, mut context: Context<'_>) -> Result<String> {
     check_place(ddl, &context)?;
     context.transaction.begin_ddl().await?;
     let mut tag = ddl.command().to_owned();
+    // DROP OWNED is among the statements on access.
+    let may_regroup = matches!(ddl, Ddl::AlterRelation(_) | Ddl::Drop(_) | Ddl::Access(_));
+    let before = context.transaction.catalog_before_regrouping().filter(|_| may_regroup);
     start(ddl, &mut context, &mut tag).await?;
+    if let Some(before) = before {
+        Box::pin(context.transaction.log_regroupings(&before)).await?;
+    }
     // The query of CREATE TABLE AS can change rows.
     Box::pin(context.enforcer().handle_events()).await?;
     context.transaction.end_statement().await?;

@@ -56,7 +56,7 @@ pub enum Event {
         catalog: Arc<Catalog>,
     },
     /// The following events have this catalog. Most rewrites first return to the former catalog, and
-    /// delete each row.
+    /// delete each row. A change from before an ATTACH, DETACH or DROP can have its own too.
     UseCatalog(Arc<Catalog>),
     /// The name or the columns of a table have changed.
     Alter {
@@ -73,7 +73,7 @@ pub enum Event {
     Drop(Arc<Table>),
     /// A change of one row.
     Row {
-        /// The descriptor at the commit. Both rows have its columns.
+        /// The descriptor in the event's catalog. Both rows have its columns.
         table: Arc<Table>,
         /// `None` for an insert.
         old: Option<Row>,

@@ -12,6 +12,7 @@ use quorate_sql_types::work::yield_now;
 
 use crate::poll::Subscription;
 use crate::recent::{Alarm, Period};
+use crate::regroupings::Regroupings;
 use crate::schema::Schema;
 use crate::service::Shared;
 use crate::table_rows::{Direction, TableRows};
@@ -151,7 +152,7 @@ impl Reader {
                 self.queue.push_back(Event::Commit(done.at));
                 self.advance(done.at);
             } else if let Some(transaction) = &mut self.transaction {
-                self.queue.extend(transaction.step(&self.schema)?);
+                transaction.step(&self.schema, &mut self.queue)?;
             } else if let Some(window) = self.window.take() {
                 Box::pin(self.continue_window(window)).await?;
             } else if self.position == self.end {
@@ -196,8 +197,9 @@ impl Reader {
             return Ok(());
         };
         let ddl = window.take_catalog(at)?;
+        let entries = window.take(at, Section::Regroupings)?;
         let truncations = window.take(at, Section::Truncations)?;
-        let mut unjoined = None;
+        let (mut unjoined, mut regroupings) = (None, Regroupings::default());
         if !ddl.is_empty() {
             let catalog = self.shared.store.catalog_after(&self.schema.catalog, &ddl)?;
             let schema = Schema::new(catalog, &self.interest.tables);
@@ -209,11 +211,15 @@ impl Reader {
                     TableRows::before(&self.shared, joined, Timestamp(at.0 + 1), Direction::Insert);
                 self.joined = Some(rows.await?.into());
             }
-            self.change_schema(schema, &truncations, at).await?;
+            regroupings =
+                Regroupings::read(entries, &self.schema.catalog, &schema, &self.interest.tables)
+                    .await?;
+            self.change_schema(schema, &truncations, &mut regroupings, at).await?;
         }
         let schema = unjoined.as_ref().unwrap_or(&self.schema);
+        let share = &self.shared.share;
         let rows =
-            Transaction::read(&mut window, at, truncations, schema, &self.shared.share).await?;
+            Transaction::read(&mut window, at, truncations, regroupings, schema, share).await?;
         if !self.queue.is_empty() || !rows.is_empty() || self.joined.is_some() {
             self.queue.push_front(Event::Begin { at, catalog: Arc::clone(&self.schema.catalog) });
             self.transaction = Some(rows);
@@ -227,6 +233,7 @@ impl Reader {
         &mut self,
         schema: Schema,
         truncations: &[Logged],
+        regroupings: &mut Regroupings,
         at: Timestamp,
     ) -> Result<()> {
         let logged = truncations.iter().filter_map(|logged| schema.table_of(&logged.change.key));
@@ -234,9 +241,24 @@ impl Reader {
         // A transaction logs its truncations only if it has rewritten no published table.
         let emptied =
             if logged.is_empty() { schema.emptied_by_row(&self.schema) } else { Vec::new() };
-        let removed = schema.removed_since(&self.schema, &emptied, &logged, self.interest.detail);
+        let removed = schema.removed_since(
+            &self.schema,
+            &emptied,
+            &logged,
+            regroupings,
+            self.interest.detail,
+        );
         let created = schema.created_since(&self.schema);
-        self.queue.extend(schema.events_since(&self.schema, &[&emptied[..], &logged].concat()));
+        let explained =
+            [&emptied[..], &logged, &regroupings.replaced_elsewhere(&schema.catalog)].concat();
+        self.queue.extend(schema.events_since(&self.schema, &explained));
+        let truncated = self.queue.iter().filter_map(|event| match event {
+            Event::Truncate(table) => Some(table),
+            _ => None,
+        });
+        for table in truncated.chain(emptied.iter().filter_map(|oid| schema.catalog.table(*oid))) {
+            regroupings.note_emptied(table);
+        }
         if !created.tables.is_empty() {
             // A restore writes the rows before it creates their tables.
             let mut rows = TableRows::before(&self.shared, created, at, Direction::Insert).await?;

@@ -6,6 +6,7 @@ mod feed;
 mod notify;
 mod poll;
 mod recent;
+mod regroupings;
 mod schema;
 mod service;
 mod sorter;

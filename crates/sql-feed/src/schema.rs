@@ -9,6 +9,7 @@ use quorate_sql_store::history::{RowDecoder, storage_of};
 use quorate_sql_types::Oid;
 
 use crate::recent::{Part, Topic};
+use crate::regroupings::Regroupings;
 use crate::{Detail, Event, Selector};
 
 pub(crate) struct Schema {
@@ -20,12 +21,12 @@ pub(crate) struct Followed {
     pub(crate) table: Arc<Table>,
     pub(crate) decoder: RowDecoder,
     /// The table that its events name: its topmost selected ancestor, or itself.
-    shown: Arc<Table>,
+    pub(crate) shown: Arc<Table>,
     columns: ColumnMap,
 }
 
 impl Followed {
-    fn new(table: &Arc<Table>, shown: &Arc<Table>) -> Self {
+    pub(crate) fn new(table: &Arc<Table>, shown: &Arc<Table>) -> Self {
         let (decoder, columns) = (RowDecoder::new(table), ColumnMap::new(table, shown));
         Self { table: Arc::clone(table), decoder, shown: Arc::clone(shown), columns }
     }
@@ -75,6 +76,11 @@ impl Schema {
         self.tables.get(&self.catalog.table(table)?.storage)
     }
 
+    /// Whether it has this table of another schema, and shows it as the same table.
+    pub(crate) fn shows_alike(&self, other: &Followed) -> bool {
+        self.followed(other.table.oid).is_some_and(|own| own.shown.oid == other.shown.oid)
+    }
+
     /// Whether ATTACH, DETACH or DROP lies between this schema, and the other one that has `followed`.
     fn shows_elsewhere(&self, followed: &Followed) -> bool {
         match self.followed(followed.table.oid) {
@@ -101,6 +107,7 @@ impl Schema {
         before: &Self,
         emptied: &[Oid],
         truncated: &[Oid],
+        regroupings: &Regroupings,
         detail: Detail,
     ) -> Self {
         let continued = self.continued_since(before);
@@ -109,6 +116,8 @@ impl Schema {
                 |old: &Table| self.catalog.table(old.oid).map(|new| new.storage != old.storage);
             let lost_rows = is_replaced(&former.table) == Some(true)
                 && !truncated.contains(&former.table.oid)
+                && (detail == Detail::NetEffect || self.shows_alike(former))
+                || !self.shows_alike(former) && regroupings.follow_rewrite_of(&former.table)
                 || detail == Detail::NetEffect && self.shows_elsewhere(former);
             emptied.contains(&former.shown.oid)
                 || continued.contains(&former.shown.oid) && lost_rows

@@ -7,21 +7,22 @@
 //! Inserts have ordinals, and so have the changes in a change log. All these come last, in the order in
 //! which the transaction made them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
 use quorate_range_placement::Timestamp;
 use quorate_range_txn::KeyChange;
 use quorate_sql_resources::Share;
-use quorate_sql_schema::{Index, IndexKind, Table};
+use quorate_sql_schema::{Index, IndexKind, StorageId, Table};
 use quorate_sql_store::LogEntry;
-use quorate_sql_store::history::{rows_span, storage_of};
+use quorate_sql_store::history::rows_span;
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, Value};
 
 use crate::Event;
 use crate::feed::STEPS_PER_YIELD;
+use crate::regroupings::{Place, Regroupings};
 use crate::schema::{Followed, Schema};
 use crate::sorter::{Ranked, Sorted, Sorter};
 use crate::window::{Logged, RowVersions, Section, Window};
@@ -49,6 +50,9 @@ pub(crate) struct Transaction {
     rows: Sorted,
     /// How many updates take each key.
     taken: BTreeMap<KeyHash, usize>,
+    regroupings: Regroupings,
+    /// The place whose catalog the reader has.
+    place: Place,
 }
 
 /// A collision only divides an update that could have stayed whole.
@@ -67,10 +71,19 @@ enum KeyFate {
 }
 
 /// Ranks the changes of one transaction.
-struct Ranking {
+struct Ranking<'a> {
+    regroupings: &'a Regroupings,
     sorter: Sorter,
     taken: BTreeMap<KeyHash, usize>,
     count: u64,
+}
+
+/// The table of a changed row.
+#[derive(Clone, Copy)]
+struct Source<'a> {
+    storage: StorageId,
+    /// `None` if the transaction has detached, dropped or rewritten the table, or truncated it first.
+    at_commit: Option<&'a Followed>,
 }
 
 impl Transaction {
@@ -79,36 +92,39 @@ impl Transaction {
         window: &mut Window,
         at: Timestamp,
         truncations: Vec<Logged>,
+        regroupings: Regroupings,
         schema: &Schema,
         share: &Share,
     ) -> Result<Self> {
-        let mut ranking = Ranking { sorter: Sorter::new(share), taken: BTreeMap::new(), count: 0 };
+        let mut ranking = Ranking {
+            regroupings: &regroupings,
+            sorter: Sorter::new(share),
+            taken: BTreeMap::new(),
+            count: 0,
+        };
         let mut by_former_storage = BTreeMap::new();
         for Logged { ordinal, change } in truncations {
             if let (Some(followed), LogEntry::Truncation { former, .. }) =
                 (schema.table_of(&change.key), entry_in(&change)?)
             {
                 by_former_storage.insert(former, followed);
-                ranking.push(LOGGED, ordinal, ENTRY, change).await?;
-            }
-        }
-        while let Some(Logged { ordinal, change }) = window.next_in(at, Section::Messages)? {
-            ranking.push(LOGGED, ordinal, ENTRY, change).await?;
-        }
-        while let Some(row) = window.next_row(at)? {
-            let former = || by_former_storage.get(&storage_of(&row.change.key)?).copied();
-            match schema.table_of(&row.change.key).or_else(former) {
-                Some(followed) => ranking.add_row(row, followed, window).await?,
-                // The same transaction has dropped or rewritten the table, or truncated it first.
-                None => {
-                    ranking.step().await;
-                    while window.next_change_of(&row)?.is_some() {
-                        ranking.step().await;
-                    }
+                if regroupings.place_of(former, ordinal) == Some(Place::AT_COMMIT) {
+                    ranking.push(LOGGED, ordinal, ENTRY, Place::AT_COMMIT, change).await?;
                 }
             }
         }
-        Ok(Self { at, rows: ranking.sorter.finish()?, taken: ranking.taken })
+        ranking.add_former_truncations().await?;
+        while let Some(Logged { ordinal, change }) = window.next_in(at, Section::Messages)? {
+            ranking.push(LOGGED, ordinal, ENTRY, Place::AT_COMMIT, change).await?;
+        }
+        while let Some(row) = window.next_row(at)? {
+            let storage = row.storage();
+            let at_commit =
+                schema.tables.get(&storage).or_else(|| by_former_storage.get(&storage).copied());
+            ranking.add_row(row, Source { storage, at_commit }, window).await?;
+        }
+        let Ranking { sorter, taken, .. } = ranking;
+        Ok(Self { at, rows: sorter.finish()?, taken, regroupings, place: Place::AT_COMMIT })
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -116,34 +132,77 @@ impl Transaction {
     }
 
     /// Takes one entry, which yields no event if it is an unused form of an update.
-    pub(crate) fn step(&mut self, schema: &Schema) -> Result<Option<Event>> {
-        let Some(Ranked { rank: [phase, ordinal, _, form, _], change }) = self.rows.next()? else {
-            return Ok(None);
-        };
-        let followed = |key: &[u8]| schema.table_of(key).expect("`read` has found it");
+    pub(crate) fn step(&mut self, schema: &Schema, events: &mut VecDeque<Event>) -> Result<()> {
+        let Some(ranked) = self.rows.next()? else { return Ok(()) };
+        let Ranked { rank: [phase, _, _, form, place], ref change } = ranked;
         if form == ENTRY {
-            if let LogEntry::Message { message, .. } = entry_in(&change)? {
-                return Ok(Some(Event::Message(message)));
-            }
-            let mut tables = vec![followed(&change.key)];
-            while let Some(next) = self.rows.next_with(&[phase, ordinal])? {
-                tables.push(followed(&next.change.key));
-            }
-            let shown =
-                tables.into_iter().filter(|own| !own.is_hidden()).map(|own| Arc::clone(&own.table));
-            return Ok(Some(Event::TruncateTogether(shown.collect())));
+            let LogEntry::Message { message, .. } = entry_in(change)? else {
+                return self.truncate(ranked, schema, events);
+            };
+            events.push_back(Event::Message(message));
+            return Ok(());
         }
-        let source @ Followed { table, decoder, .. } = followed(&change.key);
+        events.extend(self.enter(Place(place), schema));
+        let source @ Followed { table, decoder, .. } = self.followed(Place(place), change, schema);
         let [old, new] = [&change.old, &change.new]
             .map(|row| row.as_ref().map(|it| decoder.decode(it)).transpose());
         let (old, new) = (old?, new?);
         if let (MOVE, Some(old), Some(new)) = (form, &old, &new) {
             let stays_whole = !moves(table, old, new).any(|key| self.is_wanted_by_another(&key));
             if stays_whole != (phase == UPDATES) {
-                return Ok(None);
+                return Ok(());
             }
         }
-        Ok(Some(source.event(old.filter(|_| phase != INSERTS), new.filter(|_| phase != DELETES))))
+        let (old, new) = (old.filter(|_| phase != INSERTS), new.filter(|_| phase != DELETES));
+        events.push_back(source.event(old, new));
+        Ok(())
+    }
+
+    /// Takes all entries of one TRUNCATE. Its tables stay together as far as one catalog shows them.
+    fn truncate(
+        &mut self,
+        first: Ranked,
+        schema: &Schema,
+        events: &mut VecDeque<Event>,
+    ) -> Result<()> {
+        let (mut next, mut tables) = (Some(first), Vec::new());
+        while let Some(Ranked { rank: [phase, ordinal, .., place], change }) = next {
+            let followed = self.followed(Place(place), &change, schema);
+            if !followed.is_hidden() {
+                tables.push((Place(place), followed.table.oid));
+            }
+            next = self.rows.next_with(&[phase, ordinal])?;
+        }
+        while let Some(place) = tables.iter().map(|(place, _)| *place).min() {
+            events.extend(self.enter(place, schema));
+            let former = self.regroupings.former(place);
+            let catalog = former.map_or(&schema.catalog, |former| &former.catalog);
+            let together = tables.extract_if(.., |(own, oid)| {
+                *own == place || former.is_some_and(|former| former.companions.contains(oid))
+            });
+            let together = together.filter_map(|(_, oid)| catalog.table(oid).cloned());
+            events.push_back(Event::TruncateTogether(together.collect()));
+        }
+        Ok(())
+    }
+
+    fn followed<'a>(
+        &'a self,
+        place: Place,
+        change: &KeyChange,
+        schema: &'a Schema,
+    ) -> &'a Followed {
+        match self.regroupings.former(place) {
+            Some(former) => &former.followed,
+            None => schema.table_of(&change.key).expect("`read` has found it"),
+        }
+    }
+
+    fn enter(&mut self, place: Place, schema: &Schema) -> Option<Event> {
+        (std::mem::replace(&mut self.place, place) != place).then(|| {
+            let former = self.regroupings.former(place);
+            Event::UseCatalog(Arc::clone(former.map_or(&schema.catalog, |former| &former.catalog)))
+        })
     }
 
     fn is_wanted_by_another(&self, key: &KeyMove) -> bool {
@@ -153,28 +212,44 @@ impl Transaction {
     }
 }
 
-impl Ranking {
+impl Ranking<'_> {
+    async fn add_former_truncations(&mut self) -> Result<()> {
+        let regroupings = self.regroupings;
+        for step in regroupings.steps() {
+            let Some(place) = step.place.filter(|place| *place != Place::AT_COMMIT) else {
+                continue;
+            };
+            for truncation in &step.regrouping.truncations {
+                if regroupings.place_of(truncation.former, truncation.ordinal) == Some(place) {
+                    self.push(LOGGED, truncation.ordinal, ENTRY, place, step.entry.clone()).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Divides the net change of a row at the versions in its change log.
     async fn add_row(
         &mut self,
         mut row: RowVersions,
-        followed: &Followed,
+        source: Source<'_>,
         window: &mut Window,
     ) -> Result<()> {
-        let (key, at) = (rows_span(followed.table.storage).start, row.change.at);
+        let storage = source.at_commit.map_or(source.storage, |followed| followed.table.storage);
+        let (key, at) = (rows_span(storage).start, row.change.at);
         let (mut old, last) = (row.change.old.take(), row.change.new.take());
         // That of the change which replaces `old`. Only the first one can lack it.
         let mut ordinal = old.is_none().then(|| row.insert_ordinal());
         while let Some(next) = window.next_change_of(&row)? {
             if let Some(version) = next.change.old {
                 let change = KeyChange { key: key.clone(), at, old, new: Some(version.clone()) };
-                self.add_change(change, ordinal, KeyFate::MayChange, followed).await?;
+                self.add_change(change, ordinal, KeyFate::MayChange, source).await?;
                 old = Some(version);
             }
             ordinal = Some(next.ordinal);
         }
         let fate = if row.has_new_key { KeyFate::MayChange } else { KeyFate::Stays };
-        self.add_change(KeyChange { key, at, old, new: last }, ordinal, fate, followed).await
+        self.add_change(KeyChange { key, at, old, new: last }, ordinal, fate, source).await
     }
 
     async fn add_change(
@@ -182,10 +257,19 @@ impl Ranking {
         change: KeyChange,
         ordinal: Option<u64>,
         primary_key: KeyFate,
-        Followed { table, decoder, .. }: &Followed,
+        source: Source<'_>,
     ) -> Result<()> {
+        let regroupings = self.regroupings;
+        // A change without an ordinal precedes every regrouping of its table.
+        let place = regroupings.place_of(source.storage, ordinal.unwrap_or(0));
+        let former = place.and_then(|place| regroupings.former(place));
+        let followed = former.map(|former| &former.followed).or(source.at_commit);
+        let Some((place, Followed { table, decoder, .. })) = place.zip(followed) else {
+            self.step().await;
+            return Ok(());
+        };
         if let Some(ordinal) = ordinal {
-            return self.push(LOGGED, ordinal, WHOLE, change).await;
+            return self.push(LOGGED, ordinal, WHOLE, place, change).await;
         }
         let may_move =
             primary_key == KeyFate::MayChange || table.secondary_indexes().iter().any(is_unique);
@@ -204,14 +288,21 @@ impl Ranking {
         }
         let form = if phases.start() == phases.end() { WHOLE } else { MOVE };
         for phase in phases {
-            self.push(phase, 0, form, change.clone()).await?;
+            self.push(phase, 0, form, place, change.clone()).await?;
         }
         Ok(())
     }
 
-    async fn push(&mut self, phase: u64, ordinal: u64, form: u64, change: KeyChange) -> Result<()> {
+    async fn push(
+        &mut self,
+        phase: u64,
+        ordinal: u64,
+        form: u64,
+        place: Place,
+        change: KeyChange,
+    ) -> Result<()> {
         self.step().await;
-        self.sorter.push([phase, ordinal, self.count, form, 0], change).await
+        self.sorter.push([phase, ordinal, self.count, form, place.0], change).await
     }
 
     async fn step(&mut self) {
@@ -222,7 +313,7 @@ impl Ranking {
     }
 }
 
-fn entry_in(change: &KeyChange) -> Result<LogEntry> {
+pub(crate) fn entry_in(change: &KeyChange) -> Result<LogEntry> {
     LogEntry::decode(&change.key, change.new.clone().unwrap_or_default())
 }
 

@@ -43,6 +43,10 @@ pub(crate) struct RowVersions {
 }
 
 impl RowVersions {
+    pub(crate) fn storage(&self) -> StorageId {
+        StorageId(self.rank[3] as u32)
+    }
+
     /// If the transaction has inserted the row, the ordinal of that change.
     pub(crate) fn insert_ordinal(&self) -> u64 {
         self.rank[2]
@@ -60,6 +64,7 @@ pub(crate) struct Logged {
 #[derive(Clone, Copy)]
 pub(crate) enum Section {
     Catalog,
+    Regroupings,
     Truncations,
     Messages,
 }
@@ -86,8 +91,8 @@ impl Window {
     ) -> Result<Self> {
         loop {
             let (earliest, latest) = (period.until, period.after);
-            let truncated = BTreeSet::new();
-            let mut gatherer = Gatherer { shared, period, bytes: 0, earliest, latest, truncated };
+            let former = BTreeSet::new();
+            let mut gatherer = Gatherer { shared, period, bytes: 0, earliest, latest, former };
             let result = gatherer.gather(schema, interest).await;
             let middle = Timestamp(gatherer.earliest.0.midpoint(gatherer.latest.0));
             match result {
@@ -150,8 +155,8 @@ struct Gatherer<'a> {
     /// The first and the last commit that it has found.
     earliest: Timestamp,
     latest: Timestamp,
-    /// The storages that logged truncations have replaced.
-    truncated: BTreeSet<StorageId>,
+    /// The storages that logged truncations and regroupings name.
+    former: BTreeSet<StorageId>,
 }
 
 impl Gatherer<'_> {
@@ -183,9 +188,9 @@ impl Gatherer<'_> {
             yield_now().await;
         }
         self.read(topics.clone(), &mut all).await?;
-        // No committed catalog has a storage that one transaction has created and truncated.
-        let truncated = std::mem::take(&mut self.truncated).into_iter();
-        let further = truncated.flat_map(|storage| Topic::of_table(storage, interest.detail));
+        // No committed catalog has a storage that one transaction has created, and truncated or dropped.
+        let former = std::mem::take(&mut self.former).into_iter();
+        let further = former.flat_map(|storage| Topic::of_table(storage, interest.detail));
         self.read(further.filter(|topic| !topics.contains(topic)).collect(), &mut all).await?;
         all.finish()
     }
@@ -272,8 +277,15 @@ impl Gatherer<'_> {
                 sorter.push(rank, replacing(Some(version))).await
             }
             LogEntry::Truncation { ordinal, former } => {
-                self.truncated.insert(former);
+                self.former.insert(former);
                 sorter.push(Section::Truncations.rank(at, ordinal), change).await
+            }
+            LogEntry::Definition { ordinal, .. } => {
+                sorter.push(Section::Regroupings.rank(at, ordinal), change).await
+            }
+            LogEntry::Regrouping { ordinal, regrouping } => {
+                self.former.extend(regrouping.storages());
+                sorter.push(Section::Regroupings.rank(at, ordinal), change).await
             }
             LogEntry::Message { ordinal, .. } => {
                 sorter.push(Section::Messages.rank(at, ordinal), change).await

@@ -562,6 +562,13 @@ impl Catalog {
     }
 }
 
+impl Object {
+    /// The objects that its definition uses.
+    pub fn needs(&self) -> impl Iterator<Item = Oid> {
+        needs_of(self).into_iter().map(|(needed, _)| needed)
+    }
+}
+
 /// The object's pairs in [`Catalog::users`]. Its parts all go with it, so those ties need none.
 fn needs_of(object: &Object) -> BTreeSet<(Oid, Oid)> {
     let ObjectId::Oid(user) = object.id() else { return BTreeSet::new() };

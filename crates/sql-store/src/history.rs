@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_range_placement::{Span, Timestamp};
 use quorate_range_txn::{Error, KeyChange};
-use quorate_sql_schema::{Catalog, CatalogVersion, ObjectId, Row, StorageId, Table};
+use quorate_sql_schema::{Catalog, CatalogVersion, Object, ObjectId, Row, StorageId, Table};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use crate::Store;
@@ -37,6 +37,11 @@ pub fn is_definition(key: &[u8]) -> bool {
 /// Names a stored row through all its updates. Above zero, and ascending in each node's inserts.
 pub fn row_id(stored: &[u8]) -> Result<[u64; 2]> {
     Header::of(stored).map(|header| [header.id.epoch, header.id.number])
+}
+
+/// Reads the object of a [`LogEntry::Definition`](crate::LogEntry::Definition).
+pub fn logged_definition(descriptor: &[u8]) -> Result<Object> {
+    decode_object(descriptor, None)
 }
 
 /// Reads whole stored rows, also if they were written under an earlier descriptor.

@@ -31,7 +31,7 @@ pub mod transfer;
 mod upkeep;
 mod verify;
 
-pub use change_log::{LogEntry, LoggedChange, MESSAGES};
+pub use change_log::{LogEntry, LoggedChange, LoggedTruncation, MESSAGES, Regrouping};
 pub use events::{Cause, Event, EventKind, QueuedTrigger, Timing};
 pub use notifications::Notification;
 pub use past::ReadMode;

@@ -11,19 +11,21 @@ use bytes::{BufMut as _, Bytes};
 use quorate_range_placement::Span;
 use quorate_range_txn::Epoch;
 use quorate_sql_schema::{Message, StorageId};
-use quorate_sql_types::{Result, SqlError};
+use quorate_sql_types::{Oid, Result, SqlError};
 use serde::{Deserialize, Serialize};
 
 use crate::format::{keys, record};
 use crate::history::row_id;
 
-/// The storage whose change log has the messages of all databases. No table has so low a number.
+/// The storage whose change log has all messages and regroupings. No table has so low a number.
 pub const MESSAGES: StorageId = StorageId(1);
 
 const CHANGES: u8 = 0;
 const OVERWRITE: u8 = 1;
 const TRUNCATION: u8 = 2;
 const MESSAGE: u8 = 3;
+const DEFINITION: u8 = 4;
+const REGROUPING: u8 = 5;
 
 /// What one key of a change log says.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +53,49 @@ pub enum LogEntry {
         /// Its arguments.
         message: Message,
     },
+    /// An object of the transaction's catalog, as it was before the next regrouping.
+    Definition {
+        /// Its place in the transaction.
+        ordinal: u64,
+        /// For [`logged_definition`](crate::history::logged_definition).
+        descriptor: Bytes,
+    },
+    /// ATTACH, DETACH or DROP has changed the ancestors of a table.
+    Regrouping {
+        /// Its place in the transaction.
+        ordinal: u64,
+        /// The table.
+        regrouping: Regrouping,
+    },
+}
+
+/// Where the changes are that a table got under its former ancestors.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Regrouping {
+    /// The table.
+    pub table: Oid,
+    /// Its storage before the statement.
+    pub storage: StorageId,
+    /// Its new storage, if ATTACH has rewritten it for a primary key.
+    pub copy: Option<StorageId>,
+    /// The truncations that have led to `storage`.
+    pub truncations: Vec<LoggedTruncation>,
+}
+
+impl Regrouping {
+    /// The storages with the earlier changes.
+    pub fn storages(&self) -> impl Iterator<Item = StorageId> {
+        self.truncations.iter().map(|truncation| truncation.former).chain([self.storage])
+    }
+}
+
+/// A TRUNCATE before a regrouping.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoggedTruncation {
+    /// Its place in the transaction.
+    pub ordinal: u64,
+    /// The storage that it has replaced.
+    pub former: StorageId,
 }
 
 /// An update or deletion.
@@ -84,6 +129,8 @@ impl LogEntry {
             OVERWRITE => row_id(&value).map(|_| Self::Overwrite { ordinal, version: value })?,
             TRUNCATION => Self::Truncation { ordinal, former: record::decode(&value)? },
             MESSAGE => Self::Message { ordinal, message: record::decode(&value)? },
+            DEFINITION => Self::Definition { ordinal, descriptor: value },
+            REGROUPING => Self::Regrouping { ordinal, regrouping: record::decode(&value)? },
             _ => return Err(damaged()),
         })
     }
@@ -94,6 +141,8 @@ impl LogEntry {
             Self::Overwrite { ordinal, .. } => (keys::logged_data(storage), *ordinal, OVERWRITE),
             Self::Truncation { ordinal, .. } => (keys::logged_order(storage), *ordinal, TRUNCATION),
             Self::Message { ordinal, .. } => (keys::logged_data(storage), *ordinal, MESSAGE),
+            Self::Definition { ordinal, .. } => (keys::logged_data(storage), *ordinal, DEFINITION),
+            Self::Regrouping { ordinal, .. } => (keys::logged_data(storage), *ordinal, REGROUPING),
         };
         key.put_u64(epoch.0);
         key.put_u64(ordinal);
@@ -107,6 +156,8 @@ impl LogEntry {
             Self::Overwrite { version, .. } => version,
             Self::Truncation { former, .. } => record::encode(&former),
             Self::Message { message, .. } => record::encode(&message),
+            Self::Definition { descriptor, .. } => descriptor,
+            Self::Regrouping { regrouping, .. } => record::encode(&regrouping),
         }
     }
 }
@@ -125,16 +176,29 @@ mod tests {
     }
 
     #[test]
+    fn a_definition_is_stored_as_its_descriptor() {
+        let entry = LogEntry::Definition { ordinal: 7, descriptor: Bytes::from_static(&[2, 9]) };
+        let (key, stored) = (entry.key(MESSAGES, Epoch(2)), entry.clone().into_value());
+        assert_eq!(hex(&key), format!("1000000001fffd{:016x}{:016x}04", 2, 7));
+        assert_eq!(hex(&stored), "0209");
+        assert_eq!(LogEntry::decode(&key, stored).unwrap(), entry);
+    }
+
+    #[test]
     fn entries_match_their_samples_of_level_2() {
         let content = b"c".into();
         let message = Message { database: 5, is_transactional: true, prefix: "p".into(), content };
         let changes = vec![LoggedChange { ordinal: 7, row: [2, 3] }];
         let version = Bytes::from_static(&[1, 4, 3]);
+        let truncations = vec![LoggedTruncation { ordinal: 6, former: StorageId(8) }];
+        let regrouping =
+            Regrouping { table: 4, storage: StorageId(9), copy: Some(StorageId(10)), truncations };
         for (entry, part, kind, value) in [
             (LogEntry::Changes(changes), "fe", "00", "0101070203"),
             (LogEntry::Overwrite { ordinal: 7, version }, "fd", "01", "010403"),
             (LogEntry::Truncation { ordinal: 7, former: StorageId(9) }, "fe", "02", "0109"),
             (LogEntry::Message { ordinal: 7, message }, "fd", "03", "01050101700163"),
+            (LogEntry::Regrouping { ordinal: 7, regrouping }, "fd", "05", "010409010a010608"),
         ] {
             let (key, stored) = (entry.key(StorageId(16), Epoch(2)), entry.clone().into_value());
             assert_eq!(hex(&key), format!("1000000010ff{part}{:016x}{:016x}{kind}", 2, 7));

@@ -30,22 +30,34 @@ pub(crate) struct ChangeLog {
 }
 
 #[derive(Clone, Copy)]
-struct Truncation {
-    ordinal: u64,
-    former: StorageId,
+pub(super) struct Truncation {
+    pub(super) ordinal: u64,
+    pub(super) former: StorageId,
     successor: StorageId,
+    table: Oid,
+    /// If not, the table was unpublished, and only a later regrouping needs the truncation.
+    is_logged: bool,
 }
 
 impl ChangeLog {
     pub(crate) fn has_truncations(&self) -> bool {
-        !self.truncations.is_empty()
+        self.truncations.iter().any(|truncation| truncation.is_logged)
+    }
+
+    /// A slot must be able to tell on which side of it each change of the table lies.
+    pub(super) fn note_regrouping(&mut self, table: Oid) {
+        self.has_changes = true;
+        self.tables_with_entries.insert(table);
+        for truncation in &mut self.truncations {
+            truncation.is_logged |= truncation.table == table;
+        }
     }
 
     /// The truncations that have led to a storage, last first. A rolled-back truncation leads nowhere.
-    fn truncations_to(&self, storage: StorageId) -> Vec<Truncation> {
+    pub(super) fn truncations_to(&self, storage: StorageId) -> Vec<Truncation> {
         let mut wanted = storage;
         let leads_there = |truncation: &Truncation| {
-            let does = truncation.successor == wanted;
+            let does = truncation.is_logged && truncation.successor == wanted;
             if does {
                 wanted = truncation.former;
             }
@@ -102,14 +114,12 @@ impl SqlTransaction {
     pub fn log_truncation(&mut self, tables: &[Arc<Table>]) {
         let ordinal = self.shared.new_number();
         for table in tables {
-            if let Some(now) =
-                self.catalog().table(table.oid).filter(|_| self.logs_changes_of(table))
-            {
-                let truncation =
-                    Truncation { ordinal, former: table.storage, successor: now.storage };
-                self.change_log.truncations.push(truncation);
-                self.change_log.has_changes = true;
-            }
+            let Some(now) = self.catalog().table(table.oid) else { continue };
+            let (former, successor) = (table.storage, now.storage);
+            let is_logged = self.logs_changes_of(table);
+            let truncation = Truncation { ordinal, former, successor, table: table.oid, is_logged };
+            self.change_log.truncations.push(truncation);
+            self.change_log.has_changes |= is_logged;
         }
     }
 
@@ -168,7 +178,7 @@ impl SqlTransaction {
     }
 }
 
-async fn write(
+pub(super) async fn write(
     transaction: &mut Transaction,
     storage: StorageId,
     epoch: Epoch,

@@ -59,9 +59,77 @@ const STEPS: &[(&str, &str)] = &[
     ),
     ("TRUNCATE part_2; INSERT INTO part_2 VALUES (8, 4)", "I N(4,8)"),
     ("TRUNCATE parts", "T 1"),
+    // A change counts if its table was a partition at that time.
+    (
+        "INSERT INTO parts VALUES (1, 1); ALTER TABLE parts DETACH PARTITION part_1; UPDATE part_1 SET b = 2",
+        "I N(1,1)",
+    ),
+    (
+        "UPDATE part_1 SET b = 3; ALTER TABLE parts ATTACH PARTITION part_1 FOR VALUES IN (1); UPDATE part_1 SET b = 4",
+        "U N(1,4)",
+    ),
+    (
+        "UPDATE part_1 SET b = 5; ALTER TABLE parts DETACH PARTITION part_1; UPDATE part_1 SET b = 6;
+         ALTER TABLE parts ATTACH PARTITION part_1 FOR VALUES IN (1); UPDATE part_1 SET b = 7",
+        "U N(1,5); U N(1,7)",
+    ),
+    (
+        "BEGIN; UPDATE part_1 SET b = 8; SAVEPOINT s; ALTER TABLE parts DETACH PARTITION part_1;
+         ROLLBACK TO s; UPDATE part_1 SET b = 9; COMMIT",
+        "U N(1,8); U N(1,9)",
+    ),
+    (
+        "ALTER TABLE parts DETACH PARTITION part_1; TRUNCATE part_1; INSERT INTO parts VALUES (2, 1)",
+        "I N(2,1)",
+    ),
+    (
+        "BEGIN; INSERT INTO part_1 VALUES (1, 1); SAVEPOINT s; ALTER TABLE parts ATTACH PARTITION part_1 FOR VALUES IN (1);
+         UPDATE part_1 SET b = 2; ROLLBACK TO s; UPDATE part_1 SET b = 3; DELETE FROM parts; COMMIT",
+        "D K(2,null)",
+    ),
+    (
+        "ALTER TABLE parts ATTACH PARTITION part_1 FOR VALUES IN (1); UPDATE part_1 SET b = 4;
+         ALTER TABLE parts DETACH PARTITION part_1; UPDATE part_1 SET b = 5",
+        "U N(1,4)",
+    ),
+    (
+        "TRUNCATE part_1; INSERT INTO part_1 VALUES (1, 1); ALTER TABLE parts ATTACH PARTITION part_1 FOR VALUES IN (1);
+         UPDATE part_1 SET b = 2; TRUNCATE parts",
+        "U N(1,2); T 1",
+    ),
+    (
+        "INSERT INTO parts VALUES (1, 1), (2, 2); TRUNCATE parts; INSERT INTO parts VALUES (1, 3); DROP TABLE part_1",
+        "I N(1,1); I N(2,2); T 1; I N(1,3)",
+    ),
+    (
+        "CREATE TABLE middle PARTITION OF parts FOR VALUES IN (1) PARTITION BY LIST (a);
+         CREATE TABLE leaf PARTITION OF middle DEFAULT; INSERT INTO parts VALUES (1, 4);
+         ALTER TABLE parts DETACH PARTITION middle; DELETE FROM leaf; DROP TABLE middle",
+        "I N(1,4)",
+    ),
+    // This ATTACH adds a primary key, and so rewrites the table.
+    (
+        "CREATE TABLE part_1 (a int NOT NULL, b int); INSERT INTO part_1 VALUES (1, 5);
+         ALTER TABLE parts ATTACH PARTITION part_1 FOR VALUES IN (1); UPDATE part_1 SET b = 6",
+        "U N(1,6)",
+    ),
     (
         "ALTER PUBLICATION p SET (publish_via_partition_root = false); INSERT INTO parts VALUES (5, 9)",
         "I N(9,5)",
+    ),
+    (
+        "UPDATE part_1 SET b = 7; TRUNCATE parts; INSERT INTO parts VALUES (1, 8), (5, 8);
+         ALTER TABLE parts DETACH PARTITION part_1; TRUNCATE part_1",
+        "U N(1,7); T 2; I N(1,8); I N(8,5)",
+    ),
+    (
+        "TRUNCATE part_1; INSERT INTO part_1 VALUES (1, 1); ALTER TABLE parts ATTACH PARTITION part_1 FOR VALUES IN (1);
+         UPDATE part_1 SET b = 2",
+        "U N(1,2)",
+    ),
+    (
+        "DELETE FROM part_2; DROP TABLE part_2; INSERT INTO t VALUES (9, 9)",
+        "D K(null,5); I N(9,9)",
     ),
 ];
 

@@ -1,0 +1,151 @@
+//! Decides how a slot shows the changes that precede an ATTACH, DETACH or DROP in their transaction.
+//!
+//! A change belongs to the first regrouping of its table that follows it. Without one, the schema of
+//! the commit applies.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use quorate_range_txn::KeyChange;
+use quorate_sql_schema::{Catalog, StorageId, Table};
+use quorate_sql_store::history::logged_definition;
+use quorate_sql_store::{LogEntry, Regrouping};
+use quorate_sql_types::work::yield_now;
+use quorate_sql_types::{Oid, Result};
+
+use crate::Selector;
+use crate::schema::{Followed, Schema};
+use crate::transaction::entry_in;
+use crate::window::Logged;
+
+/// Those of one commit.
+#[derive(Default)]
+pub(crate) struct Regroupings {
+    /// Ascending by ordinal, for each table.
+    steps: BTreeMap<Oid, Vec<Step>>,
+    owners: BTreeMap<StorageId, Oid>,
+    places: BTreeMap<Place, FormerPlace>,
+}
+
+/// Where a table stood at a change: the ordinal of the regrouping that has ended this state.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Place(pub(crate) u64);
+
+impl Place {
+    pub(crate) const AT_COMMIT: Self = Self(u64::MAX);
+}
+
+pub(crate) struct Step {
+    ordinal: u64,
+    pub(crate) regrouping: Regrouping,
+    pub(crate) entry: KeyChange,
+    /// `None` if the slot did not have the table.
+    pub(crate) place: Option<Place>,
+}
+
+pub(crate) struct FormerPlace {
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) followed: Followed,
+    /// The tables that a truncation can name under that catalog. Empty without a truncation.
+    pub(crate) companions: BTreeSet<Oid>,
+}
+
+impl Regroupings {
+    /// `before` and `after` surround the commit.
+    pub(crate) async fn read(
+        entries: Vec<Logged>,
+        before: &Arc<Catalog>,
+        after: &Schema,
+        selector: &Selector,
+    ) -> Result<Self> {
+        let (mut all, mut catalog) = (Self::default(), Arc::clone(before));
+        for Logged { ordinal, change: entry } in entries {
+            match entry_in(&entry)? {
+                LogEntry::Definition { descriptor, .. } => {
+                    Arc::make_mut(&mut catalog).put(logged_definition(&descriptor)?);
+                }
+                LogEntry::Regrouping { regrouping, .. } => {
+                    let catalog = std::mem::replace(&mut catalog, Arc::clone(before));
+                    let place = FormerPlace::new(catalog, &regrouping, selector).map(|former| {
+                        if after.shows_alike(&former.followed) {
+                            return Place::AT_COMMIT;
+                        }
+                        all.places.insert(Place(ordinal), former);
+                        Place(ordinal)
+                    });
+                    let table = regrouping.table;
+                    let storages = regrouping.storages().chain(regrouping.copy);
+                    all.owners.extend(storages.map(|storage| (storage, table)));
+                    let step = Step { ordinal, regrouping, entry, place };
+                    all.steps.entry(table).or_default().push(step);
+                }
+                _ => {}
+            }
+            yield_now().await;
+        }
+        Ok(all)
+    }
+
+    /// `None` if the slot omits this change.
+    pub(crate) fn place_of(&self, storage: StorageId, ordinal: u64) -> Option<Place> {
+        let mut steps = self.owners.get(&storage).into_iter().flat_map(|table| &self.steps[table]);
+        let Some(step) = steps.find(|step| step.ordinal > ordinal) else {
+            return Some(Place::AT_COMMIT);
+        };
+        step.place.filter(|place| *place == Place::AT_COMMIT || step.has_storage(storage))
+    }
+
+    /// The slot empties this table ahead of all changes, as for a rewrite. So it must omit the changes
+    /// that were made before that.
+    pub(crate) fn note_emptied(&mut self, table: &Table) {
+        for step in self.steps.values_mut().flatten() {
+            let Some(former) = step.place.and_then(|place| self.places.get(&place)) else {
+                continue;
+            };
+            if former.followed.shown.oid == table.oid {
+                step.regrouping.truncations.clear();
+                step.place = step.place.filter(|_| former.followed.shown.storage == table.storage);
+            }
+        }
+    }
+
+    pub(crate) fn former(&self, place: Place) -> Option<&FormerPlace> {
+        self.places.get(&place)
+    }
+
+    pub(crate) fn steps(&self) -> impl Iterator<Item = &Step> {
+        self.steps.values().flatten()
+    }
+
+    /// Whether a table from before the commit was rewritten ahead of its first regrouping.
+    pub(crate) fn follow_rewrite_of(&self, old: &Table) -> bool {
+        self.steps.get(&old.oid).is_some_and(|steps| !steps[0].has_storage(old.storage))
+    }
+
+    /// The tables that had got their last storage when they reached their last place.
+    pub(crate) fn replaced_elsewhere(&self, after: &Catalog) -> Vec<Oid> {
+        let replaced = self.steps.iter().filter(|(oid, steps)| {
+            steps.iter().all(|step| step.place != Some(Place::AT_COMMIT))
+                && after.table(**oid).is_some_and(|new| self.owners.contains_key(&new.storage))
+        });
+        replaced.map(|(oid, _)| *oid).collect()
+    }
+}
+
+impl Step {
+    fn has_storage(&self, storage: StorageId) -> bool {
+        self.regrouping.storages().any(|own| own == storage)
+    }
+}
+
+impl FormerPlace {
+    fn new(catalog: Arc<Catalog>, regrouping: &Regrouping, selector: &Selector) -> Option<Self> {
+        let selected = BTreeSet::from_iter(selector(&catalog));
+        let table = catalog.table(regrouping.table)?;
+        let upwards = std::iter::once(table).chain(catalog.ancestors(table));
+        let shown = upwards.filter(|table| selected.contains(&table.oid)).last()?;
+        let followed = Followed::new(table, shown);
+        let companions = if regrouping.truncations.is_empty() { BTreeSet::new() } else { selected };
+        Some(Self { catalog, followed, companions })
+    }
+}
