@@ -16,7 +16,7 @@ pub(crate) struct CommonName<'a> {
     alias: ast::Alias,
     meaning: Meaning<'a>,
     subquery_depth: usize,
-    /// The number of open queries around the one that has the WITH.
+    /// The number of open queries around the query with the WITH.
     outer_levels: usize,
     /// Whether all parts of that WITH are bound.
     is_complete: bool,

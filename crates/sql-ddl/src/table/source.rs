@@ -119,7 +119,7 @@ impl Editor<'_, '_> {
     }
 
     /// PostgreSQL stores no default that is only NULL. It stores a NULL that still needs a cast or a
-    /// check of its length, and one that overrides the default of a domain.
+    /// check of its length, and a NULL that overrides the default of a domain.
     fn is_bare_null(&self, default: &Expr, position: usize) -> bool {
         let Column { ty, typmod, .. } = self.table.columns[position];
         let is_own_null = match &default.kind {

@@ -192,7 +192,7 @@ impl LeafScans {
             Box::pin(self.start(scan, run)).await?;
         }
         if self.merges {
-            // At first all leaves need a head, and later only the one that has given up its own.
+            // At first all leaves need a head, and later only the leaf that has given up its own.
             let first = if is_first { 0 } else { self.leaves.len() - 1 };
             for leaf in self.leaves.split_off(first) {
                 self.enqueue(leaf, scan, pull, run).await?;

@@ -77,7 +77,7 @@ async fn follow(flags: &mut ClusterFlags, choice: Choice) -> Result {
     Ok(())
 }
 
-/// Chooses between the `local` cluster at the default address, and the one that the surroundings have
+/// Chooses between the `local` cluster at the default address, and the cluster that the surroundings have
 /// `named`. Earlier releases knew only the former, and their scripts must never change another.
 fn route(
     purpose: Purpose,

@@ -66,7 +66,7 @@ pub enum Body {
 pub struct With {
     /// Whether the tables see themselves and each other.
     pub recursive: bool,
-    /// Whether a table has moved behind a later one that it reads.
+    /// Whether a table has moved behind a later table that it reads.
     pub is_reordered: bool,
     /// Otherwise in the order of the text.
     pub tables: Vec<CommonTable>,

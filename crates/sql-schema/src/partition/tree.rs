@@ -23,7 +23,7 @@ impl Catalog {
         std::iter::successors(parent, |table| self.table(table.parent()?))
     }
 
-    /// Its direct partitions, including one that is being detached.
+    /// Its direct partitions, even while they are being detached.
     pub fn children(&self, parent: Oid) -> Vec<Oid> {
         let partitions = self.partitions(parent);
         let mut children = partitions.in_order();

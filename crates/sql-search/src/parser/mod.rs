@@ -1,7 +1,7 @@
 //! Splits text into the tokens of PostgreSQL's parser `default`.
 //!
 //! Each recognizer takes the remaining text, and returns what follows its match. The first character
-//! selects the recognizers, and the first one that matches wins. A URL or a hyphenated word comes as
+//! selects the recognizers, and the first match wins. A URL or a hyphenated word comes as
 //! a whole, and then again in parts.
 
 mod address;
