@@ -9,7 +9,7 @@
 //! 0x10..=0x17  one varint: integer, oid, "char", date, time, timestamp, timestamptz, pg_lsn
 //! 0x20..=0x21  two varints: numeric (scale, units), timetz (time, offset)
 //! 0x28         three varints: interval (months, days, microseconds)
-//! 0x29..=0x3F  a length, and so many bytes:
+//! 0x2B..=0x3F  a length, and so many bytes:
 //!                tsvector (see `search/vector.rs`), tsquery (its binary form)
 //!                ltree (its text), lquery (0, its text), ltxtquery (1, its text)
 //!                string with a sort key (value, key), which no row holds
@@ -56,8 +56,8 @@ pub(crate) const LSN: u8 = 0x17;
 pub(crate) const NUMERIC: u8 = 0x20;
 pub(crate) const TIMETZ: u8 = 0x21;
 pub(crate) const INTERVAL: u8 = 0x28;
-pub(crate) const LTREE: u8 = 0x29;
-pub(crate) const LTREE_QUERY: u8 = 0x2A;
+pub(crate) const LTREE: u8 = 0x2B;
+pub(crate) const LTREE_QUERY: u8 = 0x2C;
 pub(crate) const TSVECTOR: u8 = 0x2D;
 pub(crate) const TSQUERY: u8 = 0x2E;
 pub(crate) const COLLATED: u8 = 0x2F;

@@ -112,6 +112,9 @@ fn version_1_keeps_its_bytes() {
     let in_lower_case = Collation::C.in_lower_case(Collation::C);
     found += &line("collated".into(), in_lower_case.collate(&"A".into()));
     found += &line("jsonpath".into(), read("$.a", Type::JSONPATH));
+    for ty in [Type::LQUERY, Type::LTXTQUERY] {
+        found += &format!("{} row {}\n", ty.name(), hex(row_of(&read("a", ty))));
+    }
     let (document, array) =
         (read(r#"{"a": [1.0, {"b": "c"}]}"#, Type::JSONB), read("{1,NULL}", Type::INT4_ARRAY));
     for (class, value) in [
