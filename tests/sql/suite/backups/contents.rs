@@ -33,7 +33,9 @@ const DEFINITIONS: [&str; 18] = [
     "SELECT oid::regtype, typbasetype::regtype, typdefault, typacl, obj_description(oid, 'pg_type') FROM pg_type
         WHERE typtype IN ('c', 'd') AND typname <> 'scratch'",
     "SELECT to_json(g) FROM gauges g WHERE reading = '(99,,piece)'::stock.measure AND (reading).unit = 'piece'",
-    "SELECT oid::regclass, relowner::regrole, relacl, reloptions, obj_description(oid, 'pg_class'),
+    // A TOAST table is named after an OID, which a copy changes.
+    "SELECT CASE WHEN relkind <> 't' THEN oid::regclass END, relowner::regrole, relacl, reloptions,
+        obj_description(oid, 'pg_class'),
         pg_get_viewdef(oid) FROM pg_class WHERE oid >= 16384 AND relpersistence <> 't'",
     "SELECT pg_get_indexdef(indexrelid), indisreplident FROM pg_index WHERE indrelid >= 16384",
     "SELECT conrelid::regclass, conindid::regclass, pg_get_constraintdef(oid), obj_description(oid, 'pg_constraint')
