@@ -200,7 +200,8 @@ impl Reader {
         let entries = window.take(at, Section::Regroupings)?;
         let truncations = window.take(at, Section::Truncations)?;
         let (mut unjoined, mut regroupings) = (None, Regroupings::default());
-        if !ddl.is_empty() {
+        // A partition that one transaction creates and drops leaves no change in the catalog.
+        if !ddl.is_empty() || !entries.is_empty() {
             let catalog = self.shared.store.catalog_after(&self.schema.catalog, &ddl)?;
             let schema = Schema::new(catalog, &self.interest.tables);
             let joined = schema.joined_since(&self.schema, self.interest.detail);

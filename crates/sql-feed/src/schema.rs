@@ -81,7 +81,7 @@ impl Schema {
         self.followed(other.table.oid).is_some_and(|own| own.shown.oid == other.shown.oid)
     }
 
-    /// Whether ATTACH, DETACH or DROP lies between this schema, and the other one that has `followed`.
+    /// Whether ATTACH, DETACH or DROP lies between this schema, and the schema with `followed`.
     fn shows_elsewhere(&self, followed: &Followed) -> bool {
         match self.followed(followed.table.oid) {
             Some(own) => own.shown.oid != followed.shown.oid,
