@@ -125,10 +125,10 @@ GRANT SELECT ON ALL TABLES IN SCHEMA stock TO "shop readers";
 GRANT INSERT, UPDATE ON "order" TO shop_app WITH GRANT OPTION;
 GRANT SELECT (id, email) ON customers TO PUBLIC;
 ALTER TABLE addresses ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
-CREATE POLICY own ON addresses TO shop_app, "shop readers"
+CREATE POLICY "Own" ON addresses TO shop_app, "shop readers"
     USING (EXISTS (SELECT FROM customers c WHERE c.id = customer AND email = current_user));
 CREATE POLICY "Same customer" ON addresses AS RESTRICTIVE FOR INSERT WITH CHECK (customer = current_setting('shop.customer')::bigint);
-COMMENT ON POLICY own ON addresses IS 'By login';
+COMMENT ON POLICY "Own" ON addresses IS 'By login';
 CREATE VIEW category_loops AS WITH RECURSIVE up (id) AS (SELECT id FROM categories UNION ALL SELECT parent FROM categories JOIN up USING (id))
     SEARCH DEPTH FIRST BY id SET place CYCLE id SET loops USING path SELECT id FROM up WHERE loops;
 GRANT USAGE ON ALL SEQUENCES IN SCHEMA public TO shop_app;
