@@ -88,8 +88,16 @@ impl Catalog {
     fn user_type_name(&self, ty: Type) -> Option<(Oid, String)> {
         let header = self.header(ty.definition()?)?;
         let (schema, mut name) = (header.parent?, header.name.to_owned());
+        if !ty.is_array() {
+            return Some((schema, name));
+        }
+        // The array of `a` takes `__a` if `_a` is a type too, so the array of `_a` needs a number.
+        let rivals = stems(&name).map_while(|stem| self.type_named(schema, stem)).count();
+        if rivals > 0 {
+            name = format!("{name}_{rivals}");
+        }
         // As in PostgreSQL, an array's name yields to a type that a user has named.
-        for _ in (0..NAME_BYTES_MAX).take_while(|_| ty.is_array()) {
+        for _ in 0..NAME_BYTES_MAX {
             name = truncate_name(&format!("_{name}")).into();
             if self.type_named(schema, &name).is_none() {
                 break;
@@ -100,8 +108,8 @@ impl Catalog {
 
     fn type_or_array_named(&self, schema: Oid, name: &str) -> Option<Type> {
         self.type_named(schema, name).or_else(|| {
-            let stems =
-                std::iter::successors(name.strip_prefix('_'), |stem| stem.strip_prefix('_'));
+            let unnumbered = name.rsplit_once('_').map_or("", |(start, _)| start);
+            let stems = stems(name).chain(stems(unnumbered));
             let mut arrays = stems.filter_map(|stem| self.type_named(schema, stem)?.array());
             arrays.find(|array| self.user_type_name(*array).is_some_and(|(_, own)| own == name))
         })
@@ -193,4 +201,9 @@ impl UserTypes for Catalog {
     fn domain_base(&self, ty: Type) -> Option<(Type, Typmod)> {
         self.domain(ty.oid()).map(|_| self.base_type(ty, Typmod::NONE))
     }
+}
+
+/// The name without its first underscore, without the first two, and so on.
+fn stems(name: &str) -> impl Iterator<Item = &str> {
+    std::iter::successors(name.strip_prefix('_'), |stem| stem.strip_prefix('_'))
 }
