@@ -88,7 +88,7 @@ async fn postgresql_confirms_the_shared_scripts() {
     let postgres = Postgres::start(0, "--fsync=off").await;
     for path in files("shared") {
         let mut server = Sessions { url: url(postgres.port), open: BTreeMap::new() };
-        server.send('a', "DROP SCHEMA IF EXISTS scripts CASCADE; CREATE SCHEMA scripts");
+        server.send('a', "DROP SCHEMA IF EXISTS scripts CASCADE; CREATE SCHEMA scripts GRANT USAGE ON SCHEMA scripts TO PUBLIC");
         assert_eq!((0..10).find_map(|_| server.receive('a')), Some(String::new()));
         let found = run(&mut server, &path);
         record_on_request(&path, &found);
