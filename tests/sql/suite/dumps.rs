@@ -15,7 +15,7 @@ const SHOP: &str = include_str!("../dumps/shop.sql");
 const PLAIN: &str = "pg_dump --restrict-key=k";
 const ONLY_ROLES: &str = "pg_dumpall --restrict-key=k --roles-only";
 /// The pattern for types omits the keys of PostgreSQL's GiST, such as `gtrgm` and `ltree_gist`.
-const LISTS: &str = r"\l \dn+ \dt \dt stock.* \di \dv \ds \du+ \drg \drds \dp \ddp \dT+ [^gl]*|ltree|l*query \dF \dF+ stock.* \dFd+ \dRp \dRp+ \d stock.*";
+const LISTS: &str = r"\l \dn+ \dt \dt stock.* \di \dv \ds \du+ \drg \drds \dp \ddp \dT+ public.[^gl]*|ltree|l*query \dF \dF+ stock.* \dFd+ \dRp \dRp+ \d stock.*";
 const ROUTINES: &str = r"\df+ stock.* \df grams|heavy|stamp \da earliest \dC stock.unit \dd
     \sf grams
     \sf heavy
