@@ -14,14 +14,19 @@ impl Planner<'_> {
     /// keys, which are computed before the first row. So a copy goes below the barrier as a hint.
     pub(super) fn barrier(
         &mut self,
-        input: Node,
+        mut input: Node,
         filters: &mut Vec<Expr>,
         goal: Goal<'_>,
     ) -> Result<Chosen> {
         let hidden = input.defined();
-        let (hinted, mut below): (Vec<_>, Vec<_>) = filters
+        let (mut hinted, mut below): (Vec<_>, Vec<_>) = filters
             .extract_if(.., |test| !test.can_leak(&|var| hidden.contains(&var)))
             .partition(Expr::is_observable);
+        if !hinted.is_empty() && hides_nothing(&input.kind) {
+            // A view must not lock the unwanted rows, or compute their columns, which could fail.
+            input.inputs = input.inputs.into_iter().map(|rows| rows.then(Kind::Barrier)).collect();
+            below.append(&mut hinted);
+        }
         below.extend(hinted.iter().map(|test| test.clone().test(Op::MayHold)));
         let mut input = self.choose(input, below, self.goal_below(filters, goal))?;
         if hinted.is_empty() {
@@ -32,6 +37,14 @@ impl Planner<'_> {
         remove_hints(&mut input.node);
         Ok(input.then(Kind::Barrier).tested(hinted).with_rows(rows))
     }
+}
+
+/// Whether a condition that can move below this operator meets no further values there.
+fn hides_nothing(kind: &Kind) -> bool {
+    matches!(
+        kind,
+        Kind::Compute(_) | Kind::Sort(_) | Kind::Lock(_) | Kind::Aggregate(_) | Kind::Append
+    )
 }
 
 /// The keys that came from the hints stay.
