@@ -18,6 +18,10 @@ impl Planner<'_> {
         filters: &mut Vec<Expr>,
         goal: Goal<'_>,
     ) -> Result<Chosen> {
+        // Two barriers in a row hide no more than one.
+        while let Kind::Barrier = input.kind {
+            input = input.inputs.remove(0);
+        }
         let hidden = input.defined();
         let (mut hinted, mut below): (Vec<_>, Vec<_>) = filters
             .extract_if(.., |test| !test.can_leak(&|var| hidden.contains(&var)))
