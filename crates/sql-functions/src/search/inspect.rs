@@ -1,12 +1,16 @@
 //! The functions that show what the parser and the dictionaries do.
 
 use quorate_sql_search::{Dictionary, Token, TokenType, Tokens, Verdict, built_in};
-use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value, split_identifiers};
+use quorate_sql_types::{
+    Oid, Result, SqlError, SqlState, Type, Value, split_identifiers, truncate_name,
+};
 
 use super::{analyzer, take_configuration};
 use crate::Rows;
 use crate::call::Call;
 
+/// `ts_debug` holds all its rows, and no cancel can interrupt freeing them.
+const DEBUG_TOKENS_MAX: usize = 100_000;
 const DEBUG_COLUMNS: [Type; 6] = [
     Type::TEXT,
     Type::TEXT,
@@ -64,14 +68,19 @@ pub(super) fn debug(call: &mut Call<'_>) -> Result<Rows> {
         let token = [ty.alias().into(), ty.description().into(), text.into(), all];
         Ok(Value::record(DEBUG_COLUMNS, token.into_iter().chain(answer).collect()))
     });
-    Ok(Box::new(Vec::from_iter(rows).into_iter()))
+    let rows = Vec::from_iter(rows.take(DEBUG_TOKENS_MAX + 1));
+    if rows.len() > DEBUG_TOKENS_MAX {
+        let message = format!("ts_debug shows at most {DEBUG_TOKENS_MAX} tokens");
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+    }
+    Ok(Box::new(rows.into_iter()))
 }
 
 fn check_parser(call: &Call<'_>) -> Result<()> {
     let name = match call.value(0)? {
         Value::Oid(built_in::PARSER) => return Ok(()),
         Value::Oid(oid) => oid.to_string(),
-        _ => split_identifiers(call.text(0)?, '.').unwrap_or_default().join("."),
+        _ => split_identifiers(truncate_name(call.text(0)?), '.').unwrap_or_default().join("."),
     };
     if matches!(&*name, "default" | "pg_catalog.default") {
         return Ok(());
