@@ -82,8 +82,8 @@ async fn a_database_returns_to_postgresql_unchanged() {
 
     // The rows have a cycle of foreign keys, and a trigger would change some of them.
     let schema = ours.run("pg_dump --schema-only shop").await;
-    // One review violates a check that is NOT VALID, so PostgreSQL would refuse it too.
-    ours.run("pg_dump -f data --data-only --disable-triggers -T *.reviews shop").await;
+    // A review and a flyer violate NOT VALID constraints, so PostgreSQL would refuse them too.
+    ours.run("pg_dump -f data --data-only --disable-triggers -T *.reviews|flyers shop").await;
     ours.load("rows", &format!("{schema}\\i data")).await;
     let query = "TABLE parcels; TABLE addresses; TABLE customers";
     assert_same(&ours.psql("shop", query).await, &ours.psql("rows", query).await);
