@@ -12,6 +12,7 @@ const PG_DEFAULT_ACL: Oid = 826;
 pub(crate) fn all(viewer: Viewer<'_>, out: &mut Sink<'_>) {
     super::routines::memberships(viewer, out);
     super::operator_classes::memberships(viewer, out);
+    super::publications::schema_dependencies(viewer, out);
     let catalog = viewer.catalog;
     let relations = viewer.candidates(out).into_iter().map(Relation::oid);
     let members = catalog.members().filter_map(Object::header);

@@ -1,11 +1,13 @@
 //! Publications, with their tables and schemas.
 
 use quorate_sql_bind::Style;
-use quorate_sql_schema::{ColumnId, Operation, Publication, Table};
-use quorate_sql_types::{Array, Result, Type, Value};
+use quorate_sql_schema::{Class, ColumnId, Operation, Publication, Table};
+use quorate_sql_types::{Array, Oid, Result, Type, Value};
 
 use crate::definitions::Tree;
 use crate::{Sink, Viewer, emit};
+
+const PG_PUBLICATION_NAMESPACE: Oid = 6237;
 
 pub(crate) fn publications(viewer: Viewer<'_>, out: &mut Sink<'_>) {
     for it in viewer.catalog.publications(viewer.path.database) {
@@ -29,6 +31,28 @@ pub(crate) fn schemas(viewer: Viewer<'_>, out: &mut Sink<'_>) {
     for publication in viewer.catalog.publications(viewer.path.database) {
         for it in publication.schemas.iter().filter(|it| viewer.is_listed(it.schema)) {
             emit!(out, oid = it.oid, pnpubid = publication.oid, pnnspid = it.schema);
+        }
+    }
+}
+
+/// The rows of `pg_depend` for published schemas, by which a parallel restore orders them.
+pub(super) fn schema_dependencies(viewer: Viewer<'_>, out: &mut Sink<'_>) {
+    for publication in viewer.catalog.publications(viewer.path.database) {
+        for entry in publication.schemas.iter().filter(|entry| viewer.is_listed(entry.schema)) {
+            for (class, needed) in
+                [(Class::Publication, publication.oid), (Class::Schema, entry.schema)]
+            {
+                emit!(
+                    out,
+                    classid = PG_PUBLICATION_NAMESPACE,
+                    objid = entry.oid,
+                    objsubid = 0,
+                    refclassid = class,
+                    refobjid = needed,
+                    refobjsubid = 0,
+                    deptype = b'a'
+                );
+            }
         }
     }
 }
