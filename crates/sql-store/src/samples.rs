@@ -8,7 +8,7 @@ use crate::rows::Recipe;
 use crate::schema::Head;
 use crate::sequences::counter::Counter;
 use crate::statistics::StoredSample;
-use crate::{Claim, LoggedChange, Notification, Slot};
+use crate::{Claim, LoggedChange, Notification, Regrouping, Slot};
 
 #[test]
 fn stored_and_sent_types_match_their_samples() {
@@ -25,6 +25,7 @@ fn stored_and_sent_types_match_their_samples() {
     samples.add::<Notification>();
     samples.add::<LoggedChange>();
     samples.add::<Message>();
+    samples.add::<Regrouping>();
     samples.add::<Question>();
     samples.add::<Answer>();
     samples.add::<Recipe>();

@@ -102,5 +102,5 @@ fn terms_and_paths_keep_their_bytes() {
     for ty in [Type::LTREE, Type::LQUERY, Type::LTXTQUERY] {
         codec::encode(&read("a", ty).unwrap(), &mut stored);
     }
-    assert_eq!(stored, b"\x29\x01a\x2a\x02\0a\x2a\x02\x01a");
+    assert_eq!(stored, b"\x2b\x01a\x2c\x02\0a\x2c\x02\x01a");
 }
