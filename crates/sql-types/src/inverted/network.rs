@@ -1,4 +1,4 @@
-//! An address has the term of a scalar, and one that spells out the bits of its network. So the
+//! An address has the term of a scalar, and a second term with the bits of its network. So the
 //! term of a network is a prefix of those of its subnets.
 
 use super::scalar::Scalars;

@@ -3,7 +3,7 @@
 //! A search is a tree over *lists*: the rows of one term, or of a range of terms. It passes through
 //! the rows in rounds:
 //!
-//! 1. It chooses the *leading* lists: the rarest ones that together have every match. That is one
+//! 1. It chooses the *leading* lists: the rarest lists that together have every match. That is one
 //!    operand of an AND, and all operands of an OR.
 //! 2. It reads a page of each. Their rows up to the earliest end of a page are the candidates.
 //! 3. Other lists then remove candidates, as long as that costs less than fetching their rows.
