@@ -21,6 +21,8 @@ pub enum Conditions {
     Seeded(u64),
     /// Three nodes. Every frame takes this time, and nothing else takes any.
     Steady(Micros),
+    /// The same with five nodes. All have the system range, and three have the other ranges.
+    SteadyFive(Micros),
     /// One node, on which nothing takes any time.
     Alone,
 }
@@ -47,6 +49,7 @@ impl Cluster<'_> {
                 (seed::with_first_program(settings, seed), rng)
             }
             Conditions::Steady(one_way) => (steady(3, one_way), Rng::new(0)),
+            Conditions::SteadyFive(one_way) => (steady(5, one_way), Rng::new(0)),
             Conditions::Alone => (steady(1, 0), Rng::new(0)),
         };
         configure(&mut settings.cluster);
@@ -153,6 +156,13 @@ impl Cluster<'_> {
     pub fn leads_any(&self, node: NodeNumber) -> bool {
         let ranges = self.world.replicas.ranges().map(|range| range.id);
         ranges.chain([RangeId::SYSTEM]).any(|range| self.world.leader(range) == Some(node))
+    }
+
+    /// Makes a node the leader of the range that holds a key.
+    pub fn lead(&mut self, key: &[u8], node: NodeNumber) -> Result<(), Violation> {
+        let holder = self.world.replicas.ranges().find(|range| range.span.contains(key));
+        let range = holder.expect("the ranges cover all keys").id;
+        self.world.lead(range, node)
     }
 
     /// Makes a node the leader of all ranges.

@@ -4,6 +4,7 @@ mod costs;
 mod feeds;
 mod levels;
 mod migrations;
+mod round_trips;
 mod scans;
 mod scene;
 mod scripts;
