@@ -8,7 +8,8 @@ use futures_util::{FutureExt, TryFutureExt};
 use quorate_range_host::{Command, Outcome, Proposal, Refusal, Request};
 use quorate_range_mvcc as mvcc;
 use quorate_range_placement::{
-    Descriptor, NodeNumber, Process, RangeId, Redirect, Route, Timestamp, Unavailable, Witness,
+    Descriptor, FormatLevel, NodeNumber, Process, RangeId, Redirect, Route, Timestamp, Unavailable,
+    Witness,
 };
 use quorate_range_txn::{
     self as txn, Deposed, Environment, Leadership, ProposeError, RangeView, Task, Unreachable,
@@ -34,6 +35,10 @@ impl NodeEnvironment {
 impl Environment for NodeEnvironment {
     fn process(&self) -> Process {
         self.0.process
+    }
+
+    fn format_level(&self) -> FormatLevel {
+        self.0.known().roster.level
     }
 
     fn now_ms(&self) -> u64 {

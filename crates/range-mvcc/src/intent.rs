@@ -60,6 +60,8 @@ pub enum Expect {
     Seen(Seen),
     /// The key has no row, counting the transaction's earlier steps.
     Absent,
+    /// The key has a row with exactly this timestamp. Since level 2.
+    Version(Timestamp),
 }
 
 /// The effect of a step on the row.

@@ -123,6 +123,9 @@ impl KeyState {
                 Expect::Seen(seen) if seen.is_outdated_by(self.seen(step.mode)) => {
                     return Err(Refusal::LockLost(key()));
                 }
+                Expect::Version(at) if at != self.head.newest.at || committed.is_none() => {
+                    return Err(Refusal::LockLost(key()));
+                }
                 Expect::Absent if value.is_some() => return Err(Refusal::Duplicate(key())),
                 _ => {}
             }

@@ -152,6 +152,10 @@ impl<'a> Call<'a> {
                 Box::pin(self.queued(WaitSite { node: route.leader, key }, header.wait_ms)).await?;
                 self.note_progress();
             }
+            Failure::Advanced(key) => {
+                self.continue_wait(&WaitSite { node: route.leader, key });
+                self.note_progress();
+            }
             Failure::Delayed => self.note_progress(),
             Failure::Ended => return Err(Conflict::Aborted.into()),
             Failure::Banned => return Err(Conflict::Banned.into()),
@@ -213,12 +217,7 @@ impl<'a> Call<'a> {
     /// Decides whether a wait continues. It ends only after a last attempt without patience, which
     /// shows that the lock is still taken, and leaves the queue.
     async fn queued(&mut self, site: WaitSite, waited_ms: u64) -> Result<(), Error> {
-        self.move_wait(Some(&site));
-        if let Some(waiter) = &mut self.waiter
-            && self.node.registry().is_interrupted(waiter.id)
-        {
-            waiter.gives_up_ms = 0;
-        }
+        self.continue_wait(&site);
         let waiter = self.waiter.as_mut().ok_or(Error::Protocol)?;
         if waiter.has_found_cycle {
             self.node.stats().deadlocks += 1;
@@ -228,8 +227,17 @@ impl<'a> Call<'a> {
             return if waited_ms == 0 { Err(Error::LockNotAvailable(site.key)) } else { Ok(()) };
         }
         waiter.has_found_cycle = self.node.is_deadlock_victim(waiter.id, site).await;
-        waiter.probe_ms = (waiter.probe_ms * 2).min(self.node.config.probe_ms_max);
         Ok(())
+    }
+
+    fn continue_wait(&mut self, site: &WaitSite) {
+        self.move_wait(Some(site));
+        if let Some(waiter) = &mut self.waiter {
+            waiter.probe_ms = (waiter.probe_ms * 2).min(self.node.config.probe_ms_max);
+            if self.node.registry().is_interrupted(waiter.id) {
+                waiter.gives_up_ms = 0;
+            }
+        }
     }
 
     fn move_wait(&mut self, site: Option<&WaitSite>) {

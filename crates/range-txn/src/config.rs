@@ -41,6 +41,10 @@ pub struct Config {
     pub probe_ms_min: u64,
     /// That interval doubles up to this.
     pub probe_ms_max: u64,
+    /// A lone change waits this long for its lock within its request, where no client can cancel it.
+    pub lone_wait_ms: u64,
+    /// A contended lock counts as hot if its grant takes this long.
+    pub hot_wait_ms: u64,
     /// Readers push a commit that has taken this long.
     pub push_after_ms: u64,
     /// A new leader waits this long for its predecessor's locks.
@@ -80,6 +84,8 @@ impl Default for Config {
             backoff_ms_max: 25,
             probe_ms_min: 100,
             probe_ms_max: 400,
+            lone_wait_ms: 20,
+            hot_wait_ms: 10,
             push_after_ms: 50,
             handover_timeout_ms: 500,
             eviction_interval_ms: 200,
@@ -103,6 +109,7 @@ impl Config {
             spans_bytes_max: 600,
             parallel_requests_max: 3,
             decisions_max: 8,
+            hot_wait_ms: 3,
             sweep_interval_ms: 1000,
             closing_ms: 1500,
             ..Self::default()

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use quorate_engine::View;
 use quorate_range_mvcc::{Command, Journal, Outcome, RangeState, StorageError, Store};
 use quorate_range_placement::{
-    Descriptor, NodeNumber, Process, RangeId, Redirect, Route, Timestamp, Unavailable, Witness,
+    Descriptor, FormatLevel, NodeNumber, Process, RangeId, Redirect, Route, Timestamp, Unavailable,
+    Witness,
 };
 
 use crate::{Request, Response};
@@ -20,6 +21,9 @@ pub type Task<T> = futures_util::future::BoxFuture<'static, T>;
 pub trait Environment: Send + Sync + 'static {
     /// This run of this node.
     fn process(&self) -> Process;
+
+    /// The cluster's level, as far as this node knows.
+    fn format_level(&self) -> FormatLevel;
 
     /// A monotonic clock.
     fn now_ms(&self) -> u64;

@@ -16,8 +16,25 @@ pub trait Extension: Send + Sync {
     /// Loads a program for one page of a scan. With `None`, the reader gets the rows themselves.
     fn reducer(&self, program: &[u8], effort: Effort) -> Option<Box<dyn Reducer>>;
 
+    /// Runs the program of a [`LoneChange`](crate::LoneChange) on a row's value, with brief effort.
+    /// With `None`, the client makes the change itself.
+    fn rewrite(&self, _program: &[u8], _value: &[u8]) -> Option<Rewritten> {
+        None
+    }
+
     /// The transactions that an [`ExternalWait`](crate::ExternalWait) waits for on this node.
     fn blockers(&self, lock: &[u8], waiter: TransactionId, edges: Edges) -> Vec<TransactionId>;
+}
+
+/// What a program makes of a row.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Rewritten {
+    /// The row fails the program's condition, and stays.
+    Unmatched,
+    /// The row gets this value.
+    Put(Bytes),
+    /// The row is removed.
+    Delete,
 }
 
 /// How long a program may compute for one request. Beyond that, it must give up.

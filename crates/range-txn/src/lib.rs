@@ -21,13 +21,14 @@ pub use changes::Changes;
 pub use config::Config;
 pub use coordinator::{
     Allowance, Answers, Batch, BusyKeys, Cursor, Existing, ExternalWait, Granted, Isolation,
-    Locked, PageLimit, Purpose, Savepoint, ScanOptions, Snapshot, Statement, Transaction, Wait,
+    Locked, LoneChange, LoneOutcome, PageLimit, Purpose, Savepoint, ScanOptions, Snapshot,
+    Statement, Transaction, Wait,
 };
 pub use environment::{
     Deposed, Environment, Leadership, ProposeError, RangeView, Task, Unreachable, Urgency,
 };
 pub use error::{Conflict, Error, Limit};
-pub use extension::{Edges, Effort, Extension, Reducer};
+pub use extension::{Edges, Effort, Extension, Reducer, Rewritten};
 pub use leader::{LockTable, MovedLock, Ticket};
 pub use message::{Request, Response};
 pub use quorate_range_mvcc::{

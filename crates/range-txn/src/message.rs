@@ -11,7 +11,7 @@ use quorate_range_placement::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{Edges, Error, MovedLock, Ticket};
+use crate::{Edges, Error, LoneOutcome, MovedLock, Ticket};
 
 /// A request to a node. The host only carries it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -25,6 +25,7 @@ impl Request {
             Operation::Read(query) | Operation::Reduce { query, .. } => {
                 return Some((header.range, query.spans.first()?.clone()));
             }
+            Operation::Change(request) => &request.meta.home,
             Operation::Lock(request) => &request.want.key,
             Operation::LockAll(request) | Operation::LockFree { request, .. } => {
                 &request.wants.first()?.key
@@ -87,7 +88,7 @@ pub(crate) enum Operation {
     /// Reads a record without changing it.
     Record(TransactionMeta),
     Lock(LockRequest),
-    /// Takes the locks of blind writes ahead of their `Prepare`.
+    /// Takes the locks of blind writes ahead of their `Prepare`, or of a lone change.
     Reserve(Vec<Want>),
     /// Frees locks that have no intents.
     Release {
@@ -130,6 +131,8 @@ pub(crate) enum Operation {
         range: RangeId,
         span: Span,
     },
+    /// Locks, changes and commits one row. Never sent again after a lost answer. Since level 2.
+    Change(LoneRequest),
 }
 
 impl Operation {
@@ -138,7 +141,9 @@ impl Operation {
             Self::Read(query) | Self::Reduce { query, .. } => {
                 query.spans.iter().all(|span| range.covers(span))
             }
-            Self::Record(meta) => range.contains(&meta.home),
+            Self::Record(meta) | Self::Change(LoneRequest { meta, .. }) => {
+                range.contains(&meta.home)
+            }
             Self::Lock(request) => range.contains(&request.want.key),
             Self::Reserve(wants)
             | Self::LockAll(LockAllRequest { wants, .. })
@@ -162,6 +167,7 @@ impl Operation {
             Self::Read(_)
                 | Self::Record(_)
                 | Self::Lock(_)
+                | Self::Change(_)
                 | Self::Reduce { .. }
                 | Self::LockAll(_)
                 | Self::LockFree { .. }
@@ -190,6 +196,15 @@ pub(crate) struct LockRequest {
 pub(crate) struct LockAllRequest {
     pub(crate) wants: Vec<Want>,
     pub(crate) terms: Terms,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct LoneRequest {
+    /// Its home is the row's key.
+    pub(crate) meta: TransactionMeta,
+    pub(crate) ticket: Ticket,
+    pub(crate) program: Bytes,
+    pub(crate) returns_old: bool,
 }
 
 /// Limits `LockFree` to the first keys that are free and unchanged. Changed ones count as busy.
@@ -224,6 +239,8 @@ pub(crate) enum Stage {
     Spill,
     /// The commit follows at once. The locks stay, so waiters need not ask the coordinator.
     Final,
+    /// The same, and the leader fetches a timestamp meanwhile. Since level 2.
+    Timed,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -259,6 +276,9 @@ pub(crate) enum Reply {
     Changes(ChangePage),
     /// An index of the range's log.
     Applied(u64),
+    Lone(LoneOutcome),
+    /// The intents are written, and were announced before this timestamp.
+    Prepared(Timestamp),
 }
 
 impl Reply {
@@ -359,4 +379,6 @@ pub(crate) enum Failure {
     /// No correct node sends this request.
     Protocol,
     Banned,
+    /// Like `Queued`, but all earlier blockers have left, so no search is due. Since level 2.
+    Advanced(Bytes),
 }

@@ -81,7 +81,7 @@ impl Transaction {
     }
 
     /// An attempt has failed, but an earlier one has no answer. Only the record knows the outcome.
-    async fn end_doubt(&mut self, cause: Error) -> Result<Timestamp, Error> {
+    pub(super) async fn end_doubt(&mut self, cause: Error) -> Result<Timestamp, Error> {
         let unknown = |cause| Error::UnknownOutcome(Box::new(cause));
         // The client has waited long enough. The cleanup keeps trying.
         if matches!(cause, Error::Unavailable(_)) {
@@ -161,26 +161,37 @@ impl Transaction {
         self.reserve(&slices).await?;
         let keys = Vec::from_iter(self.buffer.keys().cloned());
         self.progress.footprint = Footprint::Intents(keys.clone());
-        let (mut unprepared, mut may_commit_earlier) = (&slices[..], false);
-        if let [near, others @ ..] = unprepared
-            && reads.is_empty()
-            && self.may_commit_last(meta, near).await?
+        let (mut fetched, mut may_commit_earlier) = (None, false);
+        let has_home = |claims: &&[Claim]| claims.iter().any(|claim| claim.key == meta.home);
+        if reads.is_empty() && self.should_time_prepares() {
+            fetched = self.prepare_timed(meta, &slices).await?;
+        } else if reads.is_empty()
+            && let Some(place) = slices.iter().position(has_home)
+            && self.may_commit_last(meta, slices[place]).await?
         {
-            self.prepare(meta, others, Stage::Final).await?;
+            let mut others = slices;
+            let near = others.remove(place);
+            self.prepare(meta, &others, Stage::Final).await?;
             if let Some(decision) = self.commit_last(meta, near).await? {
-                self.progress.footprint = Footprint::Intents(keys[near.len()..].to_vec());
+                let prepared = others.into_iter().flatten().map(|claim| claim.key.clone());
+                self.progress.footprint = Footprint::Intents(prepared.collect());
                 return Ok(decision);
             }
-            (unprepared, may_commit_earlier) = (&slices[..1], self.progress.is_in_doubt);
+            may_commit_earlier = self.progress.is_in_doubt;
+            self.prepare(meta, &[near], Stage::Final).await?;
+        } else {
+            self.prepare(meta, &slices, Stage::Final).await?;
         }
-        self.prepare(meta, unprepared, Stage::Final).await?;
 
         // Every write is now announced, so no reader at a later timestamp can miss it.
         let mut push_ms = Some(self.node.now_ms() + self.node.config.push_after_ms);
         for _ in 0..self.node.config.commit_attempts_max {
             let phase = |at| Phase::Committing { meta: meta.clone(), at, push_ms };
             self.node.registry().set_phase(self.id, phase(None));
-            let at = self.node.environment.timestamp().await?;
+            let at = match fetched.take() {
+                Some(at) => at,
+                None => self.node.environment.timestamp().await?,
+            };
             // A reader below this timestamp would ignore the intents.
             if !may_commit_earlier {
                 self.node.registry().set_phase(self.id, phase(Some(at)));
@@ -195,15 +206,11 @@ impl Transaction {
         Err(Conflict::Pushed.into())
     }
 
-    /// Whether the first slice can skip its `Prepare`, and commit together with the record.
+    /// Whether the home's slice can skip its `Prepare`, and commit together with the record.
     async fn may_commit_last(&self, meta: &TransactionMeta, near: &[Claim]) -> Result<bool, Error> {
         // Readers of the other ranges wait for that request, so it should not wait for a lock.
         let may_wait = self.buffer.has_uncovered_writes && self.has_blind_write(near);
-        if may_wait
-            || self.progress.is_in_doubt
-            || !self.spilled.is_empty()
-            || near[0].key != meta.home
-        {
+        if may_wait || self.progress.is_in_doubt || !self.spilled.is_empty() {
             return Ok(false);
         }
         // A commit without an answer would block the other ranges' keys until the home is back.
@@ -289,22 +296,29 @@ impl Transaction {
         slices: &[&[Claim]],
         stage: Stage,
     ) -> Result<(), Error> {
-        let operation = |claims: &[Claim]| {
-            let prepare = Prepare {
-                meta: meta.clone(),
-                claims: claims.to_vec(),
-                snapshot: self.conflict_snapshot(),
-                void: self.void.clone(),
-                boundaries: self.boundaries.sequences(),
-                batched: self.buffer.is_bulk,
-            };
-            Operation::Prepare { prepare, stage }
-        };
+        let operation = |claims: &[Claim]| self.preparation(meta, claims, stage);
         let jobs = Vec::from_iter(slices.iter().map(|claims| async move {
             let call = Call::locking(&self.node, self.id, self.lock_timeout_ms);
             call.send_each(claims, operation).await
         }));
         self.node.in_parallel(jobs).await.map(drop)
+    }
+
+    pub(super) fn preparation(
+        &self,
+        meta: &TransactionMeta,
+        claims: &[Claim],
+        stage: Stage,
+    ) -> Operation {
+        let prepare = Prepare {
+            meta: meta.clone(),
+            claims: claims.to_vec(),
+            snapshot: self.conflict_snapshot(),
+            void: self.void.clone(),
+            boundaries: self.boundaries.sequences(),
+            batched: self.buffer.is_bulk,
+        };
+        Operation::Prepare { prepare, stage }
     }
 
     /// Checks that the reads would return the same at the commit timestamp.

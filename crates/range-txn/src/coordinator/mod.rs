@@ -3,8 +3,10 @@
 mod buffer;
 mod cleanup;
 mod commit;
+mod contention;
 mod deadlock;
 mod lock_all;
+mod lone;
 mod read;
 mod read_ahead;
 mod registry;
@@ -18,6 +20,7 @@ mod write;
 
 pub use deadlock::ExternalWait;
 pub use lock_all::{BusyKeys, Granted};
+pub use lone::{LoneChange, LoneOutcome};
 pub(crate) use registry::Registry;
 pub use savepoint::{Savepoint, Statement};
 pub use scan::{Batch, Cursor, PageLimit, ScanOptions, Snapshot};

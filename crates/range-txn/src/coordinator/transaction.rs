@@ -11,6 +11,7 @@ use quorate_range_placement::{KEY_END, Span, Timestamp};
 
 use super::Savepoint;
 use super::buffer::Buffer;
+use super::contention::Contention;
 use super::row_sizes::RowSizes;
 use super::savepoint::Boundaries;
 use super::span_set::SpanSet;
@@ -56,9 +57,10 @@ pub struct Transaction {
     /// Set together with the entry in the registry. Fixed once a lock or intent depends on it.
     pub(super) start: Option<Timestamp>,
     pub(super) snapshot: Option<Timestamp>,
-    /// The first key whose lock had a queue, or else the first key of the first command. The home's
+    /// The most contended key, or else the first key of the first command. The home's
     /// range frees its locks earliest. Never changes.
     pub(super) home: Option<Bytes>,
+    pub(super) contention: Contention,
     pub(super) next_sequence: Sequence,
     pub(super) statement: Option<Savepoint>,
     pub(super) boundaries: Boundaries,
@@ -113,6 +115,7 @@ impl Transaction {
             start: None,
             snapshot: None,
             home: None,
+            contention: Contention::default(),
             next_sequence: Sequence::default(),
             statement: None,
             boundaries: Boundaries::default(),
@@ -307,7 +310,7 @@ impl Transaction {
     pub(super) async fn fix_meta(&mut self) -> Result<TransactionMeta, Error> {
         self.start().await?;
         if self.home.is_none() {
-            self.home = self.buffer.keys().next().cloned();
+            self.home = self.contention.key.as_ref().or(self.buffer.keys().next()).cloned();
         }
         Ok(self.meta().expect("the buffer has a key, or a spill has fixed the home"))
     }

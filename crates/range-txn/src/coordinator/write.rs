@@ -339,7 +339,7 @@ impl Transaction {
     pub(super) fn hold(&mut self, key: &Bytes, ticket: Ticket, grant: Grant) -> Option<Row> {
         let Ticket { sequence, mode, .. } = ticket;
         if grant.was_contended {
-            self.home.get_or_insert_with(|| key.clone());
+            self.contention.note_grant(key, self.node.now_ms());
         }
         self.progress.footprint = Footprint::Locks;
         self.row_sizes.add(grant.row.as_ref().map_or(0, |row| row.value.len()));
@@ -398,6 +398,7 @@ impl Transaction {
     }
 
     pub(super) async fn terms(&mut self, wants: &[Want], purpose: Purpose) -> Result<Terms, Error> {
+        self.contention.requested_ms = self.node.now_ms();
         let is_spilled = wants.iter().any(|want| self.spilled.contains(&want.key));
         let own = is_spilled.then(|| self.own_writes(self.next_sequence));
         let confirm = match purpose {

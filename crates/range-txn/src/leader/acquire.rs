@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures_channel::oneshot::{Canceled, Receiver};
-use quorate_range_mvcc::{Claim, Decision, Query, Row, Selection, TransactionId};
-use quorate_range_placement::Span;
+use futures_util::future::{Either, select};
+use quorate_range_mvcc::{Claim, Decision, LockMode, Query, Row, Selection, TransactionId};
+use quorate_range_placement::{FormatLevel, Span};
 
 use super::{Leader, Ticket};
-use crate::RangeView;
 use crate::message::{Confirm, Failure, Grant, LockRequest, Reply, Terms, Want};
+use crate::{Deposed, RangeView};
 
 pub(super) struct Acquired {
     /// Taken after the last grant.
@@ -22,6 +23,13 @@ pub(super) struct Acquired {
 pub(super) struct DecidedIntents {
     pub(super) decision: Decision,
     pub(super) keys: Vec<Bytes>,
+}
+
+/// What a new holder does about the lone changes that have freed the lock, but are still committing.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Forecasts {
+    Await,
+    Ignore,
 }
 
 struct Queued {
@@ -73,8 +81,21 @@ impl Leader<'_> {
                 return Ok(grants);
             }
         }
-        self.barrier(&Vec::from_iter(wants.iter().map(|want| Span::of_key(&want.key)))).await?;
+        self.confirm_for(wants).await?;
         self.grant(wants, terms).await
+    }
+
+    /// A barrier whose Raft read runs during the wait for the marks, so the lock does not lie idle
+    /// after them. If a mark ends with its term, the grant gets no view.
+    async fn confirm_for(&self, wants: &[Want]) -> Result<(), Failure> {
+        let spans = Vec::from_iter(wants.iter().map(|want| Span::of_key(&want.key)));
+        let marks = self.node.tables().marks.watch(&spans);
+        let confirmed = self.node.environment.barrier(&self.leadership, self.header.witness);
+        confirmed.await.map_err(|Deposed| self.moved())?;
+        for mark in marks {
+            let _ = mark.await;
+        }
+        Ok(())
     }
 
     async fn grant(&self, wants: &[Want], terms: &Terms) -> Result<Vec<Grant>, Failure> {
@@ -85,6 +106,9 @@ impl Leader<'_> {
         if view.state.is_banned(terms.pass) {
             return Err(Failure::Banned);
         }
+        // The lock may have been granted between two attempts.
+        let was_contended = was_contended
+            || matches!(wants, [only] if self.node.tables().locks.has_queue(&only.key));
         let mut store = view.store();
         let (mut grants, mut bytes) = (Vec::with_capacity(wants.len()), 0);
         for Want { key, ticket } in wants {
@@ -109,15 +133,28 @@ impl Leader<'_> {
     }
 
     /// Takes the locks in order. The locks that it got stay, even if it fails.
-    pub(super) async fn acquire(&self, mut wants: &[Want]) -> Result<Acquired, Failure> {
+    pub(super) async fn acquire(&self, wants: &[Want]) -> Result<Acquired, Failure> {
+        self.acquire_with(wants, Forecasts::Await).await
+    }
+
+    pub(super) async fn acquire_with(
+        &self,
+        mut wants: &[Want],
+        forecasts: Forecasts,
+    ) -> Result<Acquired, Failure> {
         let deadline_ms = self.node.now_ms().saturating_add(self.header.wait_ms);
         let (mut decided, mut was_contended) = (BTreeMap::new(), false);
         loop {
             // The table comes before the view. A holder leaves the table only after its intent is
             // visible, so this order cannot miss both.
             let queued = self.take_tickets(wants)?;
-            let view = self.view()?;
             let granted = queued.as_ref().map_or(wants.len(), |queued| queued.index);
+            if forecasts == Forecasts::Await {
+                for ended in self.watch_forecasts(&wants[..granted]) {
+                    let _ = ended.await;
+                }
+            }
+            let view = self.view()?;
             let yielded = self.yield_to_intents(&view, &wants[..granted], &mut decided)?;
             if yielded.is_none() && queued.is_none() {
                 if was_contended {
@@ -134,6 +171,15 @@ impl Leader<'_> {
                 None => self.examine_blockers(&wants[0]).await?,
             }
         }
+    }
+
+    fn watch_forecasts(&self, granted: &[Want]) -> Vec<Receiver<()>> {
+        let marks = &mut self.node.tables().marks;
+        let changing = granted.iter().filter(|want| {
+            want.ticket.mode > LockMode::KeyShare && marks.forecast(&want.key).is_some()
+        });
+        let spans = Vec::from_iter(changing.map(|want| Span::of_key(&want.key)));
+        marks.watch(&spans)
     }
 
     fn take_tickets(&self, wants: &[Want]) -> Result<Option<Queued>, Failure> {
@@ -193,13 +239,25 @@ impl Leader<'_> {
         mut granted: Receiver<()>,
         deadline_ms: u64,
     ) -> Result<(), Failure> {
+        let blockers = || self.node.tables().locks.blockers(&want.key, want.ticket.id);
+        let before = blockers();
         if self.node.now_ms() < deadline_ms
             && let Some(result) = self.node.until(deadline_ms, &mut granted).await
         {
             return result.map_err(|Canceled| Failure::Retry);
         }
+        // A queue that moves needs no repair, and its next grant should find a waiting request.
+        if self.header.wait_ms > 0
+            && blockers().iter().all(|id| before.binary_search(id).is_err())
+            && self.node.environment.format_level() >= FormatLevel::TWO
+        {
+            return Err(Failure::Advanced(want.key.clone()));
+        }
         // The message that frees the lock may be lost, or still on its way.
-        self.examine_blockers(want).await?;
+        match select(Box::pin(self.examine_blockers(want)), &mut granted).await {
+            Either::Left((examined, _)) => examined?,
+            Either::Right((result, _)) => return result.map_err(|Canceled| Failure::Retry),
+        }
         if granted.try_recv().map_err(|Canceled| Failure::Retry)?.is_some() {
             return Ok(());
         }

@@ -173,6 +173,11 @@ impl LockTable {
         self.locks.get(key).into_iter().flat_map(Lock::tickets)
     }
 
+    /// Whether a ticket waits for this key.
+    pub fn has_queue(&self, key: &[u8]) -> bool {
+        self.locks.get(key).is_some_and(|lock| !lock.queue.is_empty())
+    }
+
     /// The transactions that hold or wait.
     pub fn owners(&self) -> impl Iterator<Item = TransactionId> {
         self.owners.keys().copied()

@@ -1,10 +1,11 @@
 //! Announces commits in one round to readers, and keeps these commits in timestamp order.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures_channel::oneshot::{self, Receiver, Sender};
-use quorate_range_placement::{RangeId, Span};
+use quorate_range_placement::{RangeId, Span, Timestamp};
 
 /// A key is marked from before its commit's timestamp is requested, until the entry has an outcome
 /// or its term has ended. All channels here signal by closing.
@@ -12,8 +13,16 @@ use quorate_range_placement::{RangeId, Span};
 pub(crate) struct Marks {
     last_number: u64,
     keys: BTreeSet<(Bytes, u64)>,
+    forecasts: BTreeMap<(Bytes, u64), Arc<Forecast>>,
     readers: BTreeMap<u64, Vec<Sender<()>>>,
     last_in_range: BTreeMap<RangeId, LastMark>,
+}
+
+/// The row that a key will have if its marked commit succeeds. No client may learn of it.
+pub(super) struct Forecast {
+    pub(super) value: Bytes,
+    /// Set in the commit's turn.
+    pub(super) at: OnceLock<Timestamp>,
 }
 
 struct LastMark {
@@ -42,19 +51,38 @@ impl Turn {
 }
 
 impl Marks {
-    pub(crate) fn place(&mut self, range: RangeId, keys: Vec<Bytes>) -> (Mark, Turn) {
+    pub(crate) fn place(&mut self, range: RangeId, keys: Vec<Bytes>) -> Mark {
         self.last_number += 1;
         let number = self.last_number;
         self.keys.extend(keys.iter().map(|key| (key.clone(), number)));
+        Mark { number, range, keys }
+    }
+
+    pub(crate) fn take_turn(&mut self, &Mark { number, range, .. }: &Mark) -> Turn {
         let (sender, proposed) = oneshot::channel();
         let previous = self.last_in_range.insert(range, LastMark { number, proposed });
-        let turn = Turn { previous: previous.map(|last| last.proposed), _proposed: sender };
-        (Mark { number, range, keys }, turn)
+        Turn { previous: previous.map(|last| last.proposed), _proposed: sender }
+    }
+
+    /// For a mark with one key.
+    pub(super) fn add_forecast(&mut self, mark: &Mark, forecast: &Arc<Forecast>) {
+        self.forecasts.insert((mark.keys[0].clone(), mark.number), forecast.clone());
+    }
+
+    /// The latest forecast for a key.
+    pub(super) fn forecast(&self, key: &Bytes) -> Option<Arc<Forecast>> {
+        if self.forecasts.is_empty() {
+            return None;
+        }
+        let mut all = self.forecasts.range((key.clone(), 0)..(key.clone(), u64::MAX));
+        all.next_back().map(|(_, forecast)| forecast.clone())
     }
 
     pub(crate) fn remove(&mut self, mark: Mark) {
         for key in mark.keys {
-            self.keys.remove(&(key, mark.number));
+            let entry = (key, mark.number);
+            self.keys.remove(&entry);
+            self.forecasts.remove(&entry);
         }
         self.readers.remove(&mark.number);
         if self.last_in_range.get(&mark.range).is_some_and(|last| last.number == mark.number) {

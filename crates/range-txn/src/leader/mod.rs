@@ -4,6 +4,7 @@ mod acquire;
 mod dead_spans;
 mod handover;
 mod lock_table;
+mod lone;
 mod marks;
 mod read;
 mod recovery;
@@ -18,6 +19,7 @@ use quorate_range_placement::Redirect;
 pub(crate) use sweep::start_sweepers;
 pub(crate) use tables::Tables;
 
+use self::acquire::Forecasts;
 use crate::message::{Failure, Header, Operation, Reply};
 use crate::node::Node;
 use crate::{Leadership, ProposeError, RangeView, Urgency};
@@ -55,16 +57,17 @@ impl<'a> Leader<'a> {
                 Box::pin(leader.lock_free(&request, &around, quota)).await
             }
             Operation::Reduce { query, program } => leader.read(&query, Some(&program)).await,
-            Operation::Reserve(wants) => leader.acquire(&wants).await.map(|_| Reply::DONE),
+            Operation::Reserve(wants) => {
+                leader.acquire_with(&wants, Forecasts::Ignore).await.map(|_| Reply::DONE)
+            }
+            Operation::Change(request) => Box::pin(leader.change_alone(&request)).await,
             Operation::Release { id, verdict, keys } => {
                 node.tables().learn(id, &verdict, &keys);
                 Ok(Reply::DONE)
             }
             Operation::CommitOne(commit) => leader.commit_one(commit).await.map(Reply::Outcome),
             Operation::CommitLast(commit) => leader.commit_last(commit).await.map(Reply::Outcome),
-            Operation::Prepare { prepare, stage } => {
-                leader.prepare(prepare, stage).await.map(Reply::Outcome)
-            }
+            Operation::Prepare { prepare, stage } => leader.prepare(prepare, stage).await,
             Operation::Propose(command) => leader.conclude(command).await.map(Reply::Outcome),
             Operation::Collection { span, horizon, phase } => {
                 Box::pin(leader.collect(&span, horizon, phase)).await

@@ -1,12 +1,25 @@
 //! Proposes the commands of transactions, and keeps the lock table in step with them.
 
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
 use quorate_range_mvcc::{
     Claim, Command, CommitOne, Outcome, Prepare, Record, Refusal, Target, TransactionId, Verdict,
 };
+use quorate_range_placement::{Timestamp, Unavailable};
 
-use super::Leader;
-use crate::Urgency;
-use crate::message::{Failure, Stage, Want};
+use super::acquire::DecidedIntents;
+use super::marks::{Mark, Turn};
+use super::{Leader, Tables};
+use crate::message::{Failure, Reply, Stage, Want};
+use crate::{Task, Urgency};
+
+/// A commit in one round that readers wait for.
+pub(super) struct Announced {
+    pub(super) mark: Mark,
+    turn: Turn,
+    timestamp: Task<Result<Timestamp, Unavailable>>,
+}
 
 impl Leader<'_> {
     pub(super) async fn commit_one(&self, commit: CommitOne) -> Result<Outcome, Failure> {
@@ -30,57 +43,91 @@ impl Leader<'_> {
 
     async fn mark_and_commit(&self, commit: CommitOne) -> Result<Outcome, Failure> {
         self.clear_way(commit.meta.id, &commit.claims).await?;
-
-        // The mark comes before the timestamp, so every reader with a later snapshot waits for it.
-        // Both happen under the mutex, so turns and timestamps have the same order.
         let written = commit.claims.iter().filter(|claim| claim.is_write());
         let keys = written.map(|claim| claim.key.clone()).collect();
-        let ((mark, mut turn), timestamp) = {
-            let mut tables = self.node.tables();
-            (tables.marks.place(self.header.range, keys), self.node.environment.timestamp())
-        };
+        let announced = self.announce(&mut self.node.tables(), keys);
+        self.commit_in_turn(announced, |_| commit).await
+    }
+
+    /// The mark comes before the timestamp, so every reader with a later snapshot waits for it.
+    /// Both happen under the mutex, so turns and timestamps have the same order.
+    pub(super) fn announce(&self, tables: &mut Tables, keys: Vec<Bytes>) -> Announced {
+        let mark = tables.marks.place(self.header.range, keys);
+        let turn = tables.marks.take_turn(&mark);
+        Announced { mark, turn, timestamp: self.node.environment.timestamp() }
+    }
+
+    pub(super) async fn commit_in_turn(
+        &self,
+        Announced { mark, mut turn, timestamp }: Announced,
+        commit: impl FnOnce(Timestamp) -> CommitOne,
+    ) -> Result<Outcome, Failure> {
         let timestamp = timestamp.await;
         turn.wait().await;
-        let proposal =
-            timestamp.map(|at| self.propose(Command::CommitOne { commit, at }, Urgency::Now));
+        let proposal = timestamp
+            .map(|at| self.propose(Command::CommitOne { commit: commit(at), at }, Urgency::Now));
         drop(turn);
         let result = match proposal {
             Ok(proposal) => proposal.await,
             Err(unavailable) => Err(Failure::Unavailable(unavailable)),
         };
-
-        let mut tables = self.node.tables();
-        mark.keys.iter().for_each(|key| tables.dead_spans.note_write(key));
-        tables.marks.remove(mark);
+        self.unmark(mark);
         result
     }
 
-    pub(super) async fn prepare(&self, prepare: Prepare, stage: Stage) -> Result<Outcome, Failure> {
+    fn unmark(&self, mark: Mark) {
+        let mut tables = self.node.tables();
+        mark.keys.iter().for_each(|key| tables.dead_spans.note_write(key));
+        tables.marks.remove(mark);
+    }
+
+    pub(super) async fn prepare(&self, prepare: Prepare, stage: Stage) -> Result<Reply, Failure> {
         let id = prepare.meta.id;
         let wants = self.clear_way(id, &prepare.claims).await?;
         let steps = prepare.claims.iter().flat_map(|claim| &claim.steps);
         let last = steps.map(|step| step.sequence).max().unwrap_or_default();
         let written = prepare.claims.iter().filter(|claim| claim.is_write());
         let written = Vec::from_iter(written.map(|claim| claim.key.clone()));
+        if stage == Stage::Timed {
+            return self.prepare_timed(prepare, written).await;
+        }
         let outcome = self.propose(Command::Prepare(prepare), Urgency::Now).await?;
         let mut tables = self.node.tables();
         written.iter().for_each(|key| tables.dead_spans.note_write(key));
         if stage == Stage::Spill && outcome == Outcome::Done {
             wants.iter().for_each(|want| tables.locks.forget(&want.key, id, last));
         }
-        Ok(outcome)
+        Ok(Reply::Outcome(outcome))
     }
 
-    /// Takes the locks of claims, and resolves the decided intents on their keys. The caller's entry
-    /// follows in the log, so it need not wait for that.
+    /// A mark announces the writes until their intents do. The timestamp comes after the proposal, so
+    /// it is also above each commit that precedes the intents in the log.
+    async fn prepare_timed(&self, prepare: Prepare, written: Vec<Bytes>) -> Result<Reply, Failure> {
+        let mark = self.node.tables().marks.place(self.header.range, written);
+        let proposal = self.propose(Command::Prepare(prepare), Urgency::Now);
+        let timestamp = self.node.environment.timestamp();
+        let result = proposal.await;
+        self.unmark(mark);
+        match result? {
+            Outcome::Done => timestamp.await.map(Reply::Prepared).map_err(Failure::Unavailable),
+            refused => Ok(Reply::Outcome(refused)),
+        }
+    }
+
+    /// Takes the locks of claims, and resolves the decided intents on their keys.
     async fn clear_way(&self, id: TransactionId, claims: &[Claim]) -> Result<Vec<Want>, Failure> {
         let wants = Want::of_claims(id, claims);
-        for (id, intents) in self.acquire(&wants).await?.decided {
+        self.resolve_ahead(self.acquire(&wants).await?.decided);
+        Ok(wants)
+    }
+
+    /// The caller's entry follows in the log, so it need not wait for these entries.
+    pub(super) fn resolve_ahead(&self, decided: BTreeMap<TransactionId, DecidedIntents>) {
+        for (id, intents) in decided {
             let (verdict, target) =
                 (Verdict::Decided(intents.decision), Target::Keys(intents.keys));
             drop(self.propose(Command::Resolve { id, verdict, target }, Urgency::Lazy));
         }
-        Ok(wants)
     }
 
     /// Proposes a command that can end a transaction or some of its steps, and frees their locks.

@@ -13,8 +13,8 @@ use quorate_range_mvcc::{
     COMMAND_BYTES_MAX, Command, Journal, Outcome, RangeState, StorageError, apply,
 };
 use quorate_range_placement::{
-    Descriptor, NodeNumber, Process, RangeId, Redirect, ReplicaId, Route, Timestamp, Unavailable,
-    Witness,
+    Descriptor, FormatLevel, NodeNumber, Process, RangeId, Redirect, ReplicaId, Route, Timestamp,
+    Unavailable, Witness,
 };
 use quorate_range_txn::{
     Deposed, Environment, Leadership, ProposeError, RangeView, Request, Response, Task,
@@ -156,6 +156,10 @@ pub(super) struct Host {
 impl Environment for Host {
     fn process(&self) -> Process {
         Process { node: NodeNumber(self.node), boot: 1 }
+    }
+
+    fn format_level(&self) -> FormatLevel {
+        FormatLevel::LATEST
     }
 
     fn now_ms(&self) -> u64 {

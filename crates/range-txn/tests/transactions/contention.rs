@@ -1,0 +1,128 @@
+//! Commits of transactions that have waited for a lock.
+
+use futures_util::future::{join, join_all};
+use quorate_range_txn::{Answers, LockMode, Transaction};
+
+use crate::cluster::{Cluster, Succession, run, text};
+
+/// Writes `a`, `c` and `x`, after a wait for `x`.
+async fn after_wait(cluster: &Cluster, wait_ms: u64) -> Transaction {
+    cluster.report_quorums();
+    let (mut holder, mut transaction) = (cluster.begin(4), cluster.begin(1));
+    holder.put("x", "0").await.unwrap();
+    for key in ["a", "c"] {
+        transaction.put(key, "1").await.unwrap();
+    }
+    let release = async {
+        cluster.sleep(wait_ms).await;
+        holder.rollback();
+    };
+    join(transaction.put("x", "1"), release).await.0.unwrap();
+    cluster.take_events();
+    transaction
+}
+
+#[test]
+fn the_range_of_a_contended_key_commits_last() {
+    run(async |cluster| {
+        after_wait(cluster, 3).await.commit().await.unwrap();
+        cluster.sleep(100).await;
+        assert_eq!(
+            cluster.take_events(),
+            "1>2 Prepare, r2 Prepare, 1>3 CommitLast, 3 timestamp, r3 CommitOne, \
+             1>2 Resolve, r2 lazy Resolve"
+        );
+        cluster.assert_clean();
+    });
+}
+
+#[test]
+fn the_timestamps_of_a_hot_commit_overlap_its_prepares() {
+    run(async |cluster| {
+        after_wait(cluster, 30).await.commit().await.unwrap();
+        assert_eq!(
+            cluster.take_events(),
+            "1>2 Prepare, 1>3 Prepare, r2 Prepare, 2 timestamp, r3 Prepare, 3 timestamp, \
+             1>3 Commit, r3 Commit"
+        );
+    });
+}
+
+const EVENTS: [&str; 6] =
+    ["1>2 Prepare", "r2 Prepare", "2 timestamp", "1<2 Prepare", "1>3 Commit", "r3 Commit"];
+
+#[test]
+fn a_reader_sees_all_or_nothing_of_a_hot_commit() {
+    for event in EVENTS {
+        // The longer delay makes the reader push.
+        for (key, delay_ms) in [("a", 0), ("a", 100), ("x", 0), ("x", 100)] {
+            run(async |cluster| {
+                let (transaction, held) = (after_wait(cluster, 30).await, cluster.hold(event));
+                let commit = cluster.start(transaction.commit()).await;
+                let mut reader = cluster.reader().await;
+                let snapshot = reader.current_snapshot();
+                let read = cluster.start(async move { reader.get(key).await.unwrap() }).await;
+                cluster.sleep(delay_ms).await;
+                drop(held);
+                let is_visible = commit.end().await.unwrap() < snapshot;
+                assert_eq!(read.end().await.is_some(), is_visible, "{key} at {event}");
+            });
+        }
+    }
+}
+
+#[test]
+fn a_split_or_failover_fails_no_hot_commit() {
+    for event in EVENTS {
+        for failover in [None, Some(Succession::Crash), Some(Succession::CrashLosingEntries)] {
+            run(async |cluster| {
+                let (transaction, held) = (after_wait(cluster, 30).await, cluster.hold(event));
+                let commit = cluster.start(transaction.commit()).await;
+                match failover {
+                    Some(how) => cluster.elect(2, 4, how),
+                    None => _ = cluster.split("b", 2),
+                }
+                drop(held);
+                commit.end().await.unwrap();
+                cluster.sleep(100).await;
+                cluster.assert_clean();
+                assert_eq!(cluster.rows().await, "a=1 c=1 x=1");
+            });
+        }
+    }
+}
+
+#[test]
+fn a_queue_that_moves_causes_no_search() {
+    run(async |cluster| {
+        join_all((0..8).map(async |_| {
+            let mut transaction = cluster.begin(1);
+            transaction.put("a", "1").await.unwrap();
+            cluster.sleep(60).await;
+            transaction.commit().await.unwrap();
+        }))
+        .await;
+        let events = cluster.take_events();
+        assert!(!events.contains("Status") && !events.contains("Blockers"), "{events}");
+    });
+}
+
+#[test]
+fn a_grant_confirms_its_leader_during_the_last_commit() {
+    for failover in [None, Some(Succession::Crash)] {
+        run(async |cluster| {
+            let entry = cluster.hold("r2 CommitOne");
+            cluster.start(cluster.writing(4, "a=1").await.commit()).await;
+            let mut next = cluster.begin(1);
+            next.set_answers(Answers::BeforeCommit);
+            let lock = async move { text(next.lock_for_write("a", LockMode::Update).await) };
+            let lock = cluster.start(lock).await;
+            assert!(cluster.take_events().ends_with("1>2 Lock, r2 barrier"));
+            if let Some(how) = failover {
+                cluster.elect(2, 3, how);
+            }
+            drop(entry);
+            assert_eq!(lock.end().await, "a=1");
+        });
+    }
+}
