@@ -4,6 +4,7 @@
 mod effect;
 mod execution;
 mod host;
+mod lone;
 mod operator;
 mod program;
 mod routine;
@@ -14,6 +15,7 @@ mod subquery;
 pub use effect::SequenceValues;
 pub use execution::Execution;
 pub use host::{Context, Firing, Host, RoleSwitch, RowStream, TransitionRows};
+pub use lone::{LonePlan, LonePrograms};
 pub use program::{SentProgram, load_program};
 pub use routine::evaluate;
 pub use spill::{BufferPosition, Finger, RowArray, RowBuffer};

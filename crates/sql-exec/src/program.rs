@@ -79,6 +79,24 @@ pub(crate) fn compile(
     }))
 }
 
+/// A program that computes values from a row, as the key of its group.
+pub(crate) fn compile_values(
+    filter: &[&Expr],
+    values: &[&Expr],
+    row: Vars,
+    evaluator: &mut Evaluator<'_>,
+) -> Result<Vec<u8>> {
+    let [filter, keys] = [filter, values].map(|exprs| {
+        let mut list = Vec::new();
+        exprs
+            .iter()
+            .for_each(|expr| flatten(expr, row, &ColumnMap::IDENTITY, evaluator, &mut list));
+        list
+    });
+    let program = SentProgram(Code { filter, keys, calls: Vec::new() });
+    postcard::to_extend(&program, vec![VERSION]).map_err(|_| malformed())
+}
+
 fn flatten(
     expr: &Expr,
     row: Vars,

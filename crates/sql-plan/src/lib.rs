@@ -15,7 +15,7 @@ pub mod tree;
 pub use context::PlanContext;
 pub use explain::{ExplainFormat, ExplainOptions, Explanation, Measured, Serialization};
 pub use leaf_use::LeafUse;
-pub use optimize::{optimize, too_complex};
+pub use optimize::{can_push, optimize, too_complex};
 pub use plan::{
     ColumnCollation, Command, CommonTable, Plan, ResultColumn, Subquery, SubqueryKind, Timing, Tree,
 };

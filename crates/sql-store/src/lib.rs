@@ -43,6 +43,7 @@ pub use placement::{
 pub use quorate_range_placement::FormatLevel;
 pub use quorate_range_txn::Isolation;
 pub use routines::{DdlMark, StatementView};
+pub use rows::{LoneChange, LoneResult, LoneStatement};
 pub use schema::Claim;
 pub use sequences::Position;
 pub use services::{IndexProgram, PlainFormat, Services};

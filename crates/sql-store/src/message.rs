@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_range_placement::NodeNumber;
-use quorate_range_txn::{Edges, Effort, Extension, Reducer, Task, TransactionId};
+use quorate_range_txn::{Edges, Effort, Extension, Reducer, Rewritten, Task, TransactionId};
 use quorate_sql_schema::TableLock;
 use quorate_sql_types::Oid;
 use serde::{Deserialize, Serialize};
 
 use crate::format::record;
 use crate::locks::{Listed, Request, RequestId, Turn};
-use crate::rows::PushedReader;
+use crate::rows::{ChangeRecipe, PushedReader};
 use crate::schema::Member;
 use crate::sequences::{Draw, Position};
 use crate::sessions::{self, SessionAnswer, SessionQuestion};
@@ -118,6 +118,10 @@ impl Extension for Shared {
             return Some(Box::new(draw));
         }
         Some(Box::new(PushedReader::load(self.services.evaluator, program, effort).ok()?))
+    }
+
+    fn rewrite(&self, program: &[u8], value: &[u8]) -> Option<Rewritten> {
+        ChangeRecipe::rewrite(self.services.evaluator, program, value)
     }
 
     fn blockers(&self, lock: &[u8], waiter: TransactionId, edges: Edges) -> Vec<TransactionId> {

@@ -33,6 +33,7 @@ use std::mem::take;
 use quorate_sql_schema::{TriggerLevel, TriggerTiming};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
+pub use self::access::pushed::can_push;
 use self::estimate::Estimator;
 use self::goal::Goal;
 use crate::expr::{Expr, Folder, Op};

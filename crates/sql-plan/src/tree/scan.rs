@@ -250,7 +250,7 @@ impl Scan {
     }
 
     /// Whether it names exactly one primary key.
-    pub(crate) fn is_point(&self) -> bool {
+    pub fn is_point(&self) -> bool {
         let (Some(key), Some(0), [range]) =
             (self.table.primary_key(), self.index, &self.ranges[..])
         else {

@@ -2,6 +2,7 @@
 
 mod costs;
 mod feeds;
+mod hot_rows;
 mod levels;
 mod migrations;
 mod round_trips;

@@ -17,7 +17,7 @@ use super::scene::ONE_WAY;
 use crate::services::Services;
 
 const CASES: &str = "src/scenarios/round_trips.txt";
-const SCHEMA: &str = "
+pub(super) const SCHEMA: &str = "
     CREATE TABLE branches (id int PRIMARY KEY, balance int);
     CREATE TABLE users (id int PRIMARY KEY, email text UNIQUE, version int);
     CREATE TABLE tellers (id int PRIMARY KEY, balance int);
@@ -37,7 +37,7 @@ const SCHEMA: &str = "
 /// The tables are small, but must get the plans of large ones.
 const SETTINGS: &str = "SET enable_seqscan = off; SET enable_hashjoin = off";
 /// Leads the catalog and the system range.
-const FIRST: NodeNumber = NodeNumber(1);
+pub(super) const FIRST: NodeNumber = NodeNumber(1);
 /// Lets the background work of the last commit end.
 const REST: Micros = 20 * MS;
 /// A first run fills caches, and another can meet a periodic task.
@@ -106,13 +106,13 @@ impl Place {
     }
 }
 
-struct Bench<'a> {
-    cluster: Cluster<'a>,
-    services: Services,
-    sessions: BTreeMap<NodeNumber, Session>,
+pub(super) struct Bench<'a> {
+    pub(super) cluster: Cluster<'a>,
+    pub(super) services: Services,
+    pub(super) sessions: BTreeMap<NodeNumber, Session>,
     /// Multiplies the rows of tables and statements.
-    scale: usize,
-    runs: usize,
+    pub(super) scale: usize,
+    pub(super) runs: usize,
 }
 
 impl Bench<'_> {
@@ -125,7 +125,7 @@ impl Bench<'_> {
     }
 
     /// Sends each statement on its own. Logs in first if the node has no session.
-    fn execute(&mut self, node: NodeNumber, script: &str) {
+    pub(super) fn execute(&mut self, node: NodeNumber, script: &str) {
         let (service, idle) = (self.services.on(node), self.sessions.remove(&node));
         let script = expand(&script.replace("{n}", &self.runs.to_string()), self.scale);
         let session = self.call(node, async move {
@@ -147,7 +147,7 @@ impl Bench<'_> {
         self.call(reader, scan).unwrap().into_iter().map(|row| row.key.to_vec()).collect()
     }
 
-    fn spread_tables(&mut self) {
+    pub(super) fn spread_tables(&mut self) {
         let store = self.services.on(FIRST).store().clone();
         let (catalog, mut leaders) = (store.catalog(), BTreeMap::new());
         for place in catalog.all_relations().filter_map(|relation| Place::of(&catalog, relation)) {

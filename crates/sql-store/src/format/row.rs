@@ -130,6 +130,17 @@ impl Projection {
         2 * self.fields.len() <= usize::from(self.width)
     }
 
+    /// Encodes a row as [`encode_row`] does. The projection must be whole.
+    pub(crate) fn write(&self, header: Header, row: &[Value]) -> Bytes {
+        let (mut bytes, mut next) = (header.begin(), 0);
+        for (field, value) in self.fields.iter().zip(row) {
+            (next..field.stored).for_each(|_| codec::encode(&Value::Null, &mut bytes));
+            codec::encode(value, &mut bytes);
+            next = field.stored.saturating_add(1);
+        }
+        bytes.into_boxed_slice().into()
+    }
+
     /// Fills an empty row, or reuses the last row of this projection. Leaves room for a handle.
     pub(crate) fn read(&self, stored: &[u8], row: &mut Row) -> Result<Header> {
         let mut input = stored;

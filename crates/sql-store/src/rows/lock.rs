@@ -21,7 +21,7 @@ use crate::format::{keys, record};
 /// How often a statement follows a row or a key that other transactions keep changing.
 pub(super) const ATTEMPTS_MAX: usize = 1000;
 /// Milliseconds after which a statement without a snapshot notes which row it waits for.
-const LOOK_AFTER_MS: u64 = 100;
+pub(super) const LOOK_AFTER_MS: u64 = 100;
 /// The rows in [`LockedRows`].
 const REMEMBERED_ROWS_MAX: usize = 32;
 /// The size of each.

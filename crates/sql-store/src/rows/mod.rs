@@ -7,6 +7,7 @@ mod held;
 mod indexer;
 mod inverted;
 mod lock;
+mod lone;
 mod partitions;
 mod reader;
 mod references;
@@ -22,6 +23,8 @@ use std::sync::Arc;
 pub(crate) use held::HeldRows;
 pub(crate) use indexer::{Indexer, Programs};
 pub(crate) use lock::LockedRows;
+pub(crate) use lone::ChangeRecipe;
+pub use lone::{LoneChange, LoneResult, LoneStatement};
 use quorate_sql_schema::{
     AdvisoryCall, Catalog, Conflict, Cursor, Enabled, Locked, Locking, Message, Operation, Pending,
     Privileges, Row, RowLock, RowPage, RowWrite, Scan, Storage, Table, TableLock, Trigger,

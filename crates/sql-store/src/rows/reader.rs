@@ -12,7 +12,7 @@ use crate::format::record;
 use crate::format::row::{Handle, Projection};
 
 /// The steps of a program for a brief request: about 3 ms, which suffices for a simple filter.
-const BRIEF_STEPS_MAX: usize = 60_000;
+pub(super) const BRIEF_STEPS_MAX: usize = 60_000;
 /// The same for a long request. No client can cancel it, so it must end by itself.
 const LONG_STEPS_MAX: usize = 2_000_000;
 

@@ -13,6 +13,7 @@ mod current_row;
 mod cursor;
 mod explain;
 mod leaf_locks;
+mod lone;
 mod plan_locks;
 mod portal;
 mod prepared;

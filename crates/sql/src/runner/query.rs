@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_sql_exec::Execution;
+use quorate_sql_exec::{Execution, LonePlan};
 use quorate_sql_parser::Statement;
 use quorate_sql_parser::utility::Utility;
 use quorate_sql_plan::{Command, Plan, ResultColumn};
@@ -280,7 +280,14 @@ impl Runner<'_> {
         }
         let plan = self.begin_query(invocation, extent).await?;
         self.admit_plan(&plan)?;
-        let execution = Execution::new(Arc::clone(&plan), invocation.arguments(&plan)?);
+        let arguments = invocation.arguments(&plan)?;
+        if extent == Extent::WholeTransaction
+            && let Some(lone) = LonePlan::of(&plan)
+            && let Some(outcome) = Box::pin(self.change_alone(&plan, lone, &arguments)).await?
+        {
+            return Ok(outcome);
+        }
+        let execution = Execution::new(Arc::clone(&plan), arguments);
         let mut rows = Rows::running(Arc::clone(&plan), execution);
         // A function may write too. If its rows wait for the commit, a failover can be hidden.
         let may_write = plan.calls_volatile_routines

@@ -12,7 +12,8 @@ use crate::tree::PUSHED_DEPTH_MAX;
 /// The most operations in the conditions of a scan, and in its aggregates.
 pub(crate) const PUSHED_SIZE_MAX: usize = 500;
 
-pub(crate) fn can_push(expr: &Expr, row: Vars) -> bool {
+/// Whether a range may evaluate the expression on a row with these variables.
+pub fn can_push(expr: &Expr, row: Vars) -> bool {
     expr.is_repeatable() && !expr.calls_routine() && fits(expr, row, PUSHED_DEPTH_MAX)
 }
 

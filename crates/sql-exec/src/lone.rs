@@ -1,0 +1,117 @@
+//! Turns an UPDATE or DELETE by primary key into programs, so that its range can run all of it.
+//!
+//! The programs read the change's variables: the old row, and then the new one.
+
+use std::sync::Arc;
+
+use quorate_sql_plan::expr::{Evaluator, Expr, Op, Vars};
+use quorate_sql_plan::tree::{Action, Change, Definition, KeyMatch, Kind, Scan};
+use quorate_sql_plan::{Plan, can_push};
+use quorate_sql_schema::{Operation, Row, Table};
+use quorate_sql_types::Value;
+
+use crate::Host;
+use crate::program::compile_values;
+
+/// A statement that changes at most one row, and reads no other.
+///
+/// Each program computes its values as the key of a group.
+pub struct LonePlan<'a> {
+    /// The row's table.
+    pub table: &'a Arc<Table>,
+    /// UPDATE or DELETE.
+    pub operation: Operation,
+    /// The positions of the assigned columns.
+    pub assigned: Vec<usize>,
+    plan: &'a Plan,
+    change: &'a Change,
+    scan: &'a Scan,
+    /// Those above the scan.
+    conditions: &'a [Expr],
+}
+
+/// A [`LonePlan`] with the values of its parameters.
+pub struct LonePrograms {
+    /// The values of the primary key. None is NULL.
+    pub key: Row,
+    /// Tests the old row, and computes the assigned columns.
+    pub assign: Vec<u8>,
+    /// Computes each CHECK of an updated table, and then the columns of RETURNING.
+    pub review: Option<Vec<u8>>,
+}
+
+impl<'a> LonePlan<'a> {
+    /// `None` if the statement needs more than its row.
+    pub fn of(plan: &'a Plan) -> Option<Self> {
+        let (Kind::Change(change), [input]) = (&plan.main.root.kind, &plan.main.root.inputs[..])
+        else {
+            return None;
+        };
+        let operation = match change.action {
+            Action::Update(_) => Operation::Update,
+            Action::Delete => Operation::Delete,
+            Action::Insert(..) | Action::Merge(_) => return None,
+        };
+        let (conditions, source) = match &input.kind {
+            Kind::Filter(conditions) => (&conditions[..], &input.inputs[0]),
+            _ => (&[][..], input),
+        };
+        let Kind::Scan(scan) = &source.kind else { return None };
+        let is_plain = scan.is_point()
+            && scan.vars.range() == change.old.range()
+            && change.old.range().end == change.new.first
+            && !change.has_partitions()
+            && change.triggers.is_empty()
+            && change.generated.is_empty()
+            && change.view_checks.is_empty()
+            && change.policy_checks.is_empty()
+            && plan.common_tables.is_empty()
+            && plan.lists.is_empty()
+            && plan.routines.is_empty()
+            && !plan.reads_system_columns;
+        let table = change.table().filter(|_| is_plain)?;
+        let assigned = change.action.assignments().iter().map(|set| change.new.position(set.var));
+        let assigned = assigned.collect::<Option<_>>()?;
+        Some(Self { table, operation, assigned, plan, change, scan, conditions })
+    }
+
+    /// `None` if an expression cannot travel. It leaves all errors to an ordinary execution.
+    pub fn compile(&self, parameters: &[Value], host: &mut dyn Host) -> Option<LonePrograms> {
+        let Self { change, scan, .. } = self;
+        let evaluator = &mut Evaluator::new(&[], parameters, host);
+        let key = scan.ranges[0].prefix.iter().map(|part| match part {
+            KeyMatch::Equal(expr) if can_travel(expr, Vars { first: 0, count: 0 }) => {
+                evaluator.immediate(expr).ok().filter(|value| !value.is_null())
+            }
+            _ => None,
+        });
+        let key = key.collect::<Option<_>>()?;
+        let mut compile = |filter: &[&Expr], values: &[&Expr], row| {
+            let travels = filter.iter().chain(values).all(|expr| can_travel(expr, row));
+            travels.then(|| compile_values(filter, values, row, evaluator).ok())?
+        };
+
+        let filter = Vec::from_iter(scan.filter.iter().chain(self.conditions));
+        let values = Vec::from_iter(change.action.assignments().iter().map(|set| &set.expr));
+        let assign = compile(&filter, &values, change.old)?;
+
+        let checks = change.checks.iter().filter(|_| self.operation == Operation::Update);
+        let mut reviewed = Vec::from_iter(checks);
+        for output in &self.plan.main.outputs {
+            let is_output = |column: &&Definition| output.as_var() == Some(column.var);
+            reviewed.push(&change.returning.iter().flatten().find(is_output)?.expr);
+        }
+        let both = Vars { first: change.old.first, count: change.old.count + change.new.count };
+        let review = if reviewed.is_empty() { None } else { Some(compile(&[], &reviewed, both)?) };
+        Some(LonePrograms { key, assign, review })
+    }
+}
+
+fn can_travel(expr: &Expr, row: Vars) -> bool {
+    // A scan pushes no modifier, since padding each row is costly. This is only one row.
+    let inner = match (&expr.op, &expr.args[..]) {
+        (Op::Fit(..), [inner]) => inner,
+        _ => expr,
+    };
+    can_push(inner, row) && !inner.reads(&|var| !row.contains(var))
+}

@@ -1,0 +1,258 @@
+//! An UPDATE or DELETE by primary key that is a whole transaction, and runs where its row is.
+
+use std::mem;
+use std::pin::pin;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::{Either, select};
+use quorate_range_placement::FormatLevel;
+use quorate_range_txn::{self as txn, Isolation, LockMode, LoneOutcome, Rewritten};
+use quorate_sql_schema::{Evaluator, Operation, Program, Row, Table};
+use quorate_sql_types::{Result, SqlError, Value, work};
+use serde::{Deserialize, Serialize};
+
+use super::lock::LOOK_AFTER_MS;
+use super::reader::BRIEF_STEPS_MAX;
+use super::scan::primary_key;
+use crate::format::record;
+use crate::format::row::{Header, Projection};
+use crate::locks::HeldLocks;
+use crate::{Extent, SqlTransaction};
+
+/// Larger programs stay on the client's node, which charges their values to the session.
+const PROGRAM_BYTES_MAX: usize = 64 << 10;
+
+/// The statement, as the executor has compiled it.
+pub struct LoneStatement<'a> {
+    /// The row's table.
+    pub table: &'a Table,
+    /// UPDATE or DELETE.
+    pub operation: Operation,
+    /// The values of the primary key.
+    pub key: Row,
+    /// The positions of the assigned columns.
+    pub assigned: Vec<usize>,
+    /// Tests the old row, and computes those columns as the key of a group.
+    pub assign: Vec<u8>,
+    /// Reads the old and the new row, each with a handle. Computes the CHECKs of an update, and then
+    /// the columns of RETURNING.
+    pub review: Option<Vec<u8>>,
+    /// Whether it has RETURNING.
+    pub returns_row: bool,
+}
+
+/// A [`LoneStatement`] that is ready for its range.
+pub struct LoneChange<'a> {
+    table: &'a Table,
+    recipe: ChangeRecipe,
+    request: txn::LoneChange,
+}
+
+/// The result of [`SqlTransaction::change_alone`].
+pub enum LoneResult {
+    /// The transaction has committed. These are the values of RETURNING, if any.
+    Committed(Row),
+    /// No row matches.
+    Unmatched,
+    /// Nothing has happened, and the statement must run in the ordinary way.
+    Declined,
+    /// Call [`SqlTransaction::await_turn`], and try again.
+    Queued,
+}
+
+/// All that a range needs for the change.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ChangeRecipe {
+    projection: Projection,
+    assign: Bytes,
+    review: Option<Bytes>,
+    /// `None` deletes the row.
+    update: Option<UpdateRecipe>,
+    /// After a long wait, the header of the awaited row. A row that replaces it is no match.
+    awaited: Option<Vec<u8>>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct UpdateRecipe {
+    assigned: Vec<usize>,
+    not_null: Vec<usize>,
+    check_count: usize,
+    revision_seed: u64,
+}
+
+struct Computed {
+    rewritten: Rewritten,
+    returned: Row,
+}
+
+impl ChangeRecipe {
+    /// Follows an encoded recipe at a range.
+    pub(crate) fn rewrite(evaluator: Evaluator, recipe: &[u8], stored: &[u8]) -> Option<Rewritten> {
+        let (recipe, mut steps_left) = (record::decode::<Self>(recipe).ok()?, BRIEF_STEPS_MAX);
+        Some(work::within_steps(&mut steps_left, || recipe.run(evaluator, stored))??.rewritten)
+    }
+
+    /// `None` after any error or violation. The ordinary path then reports it.
+    fn run(&self, evaluator: Evaluator, stored: &[u8]) -> Option<Computed> {
+        let mut old = Row::new();
+        let header = self.projection.read(stored, &mut old).ok()?;
+        let awaited = self.awaited.as_deref().map_or(Ok(header), Header::of).ok()?;
+        // Expressions only ask whether a row has a handle.
+        old.push(true.into());
+        let mut assign = evaluator(&self.assign).ok()?;
+        if awaited.id != header.id || !assign.matches(&old).ok()? {
+            return Some(Computed { rewritten: Rewritten::Unmatched, returned: Row::new() });
+        }
+        let review = |new: &[Value]| match &self.review {
+            Some(code) => values(&mut *evaluator(code).ok()?, &[&old, new].concat()),
+            None => Some(Row::new()),
+        };
+        let Some(update) = &self.update else {
+            // A row that has moved also has a forward to delete.
+            let returned = review(&vec![Value::Null; old.len()]).filter(|_| !header.has_moved)?;
+            return Some(Computed { rewritten: Rewritten::Delete, returned });
+        };
+        let mut new = old.clone();
+        for (position, value) in update.assigned.iter().zip(values(&mut *assign, &old)?) {
+            *new.get_mut(*position)? = value;
+        }
+        let reviewed = review(&new)?;
+        let (checks, returned) = reviewed.split_at_checked(update.check_count)?;
+        if update.not_null.iter().any(|position| new.get(*position).is_none_or(Value::is_null))
+            || checks.iter().any(|check| check.as_bool() == Some(false))
+        {
+            return None;
+        }
+        let value = self.projection.write(header.revised(update.revision_seed), &new);
+        Some(Computed { rewritten: Rewritten::Put(value), returned: returned.to_vec() })
+    }
+}
+
+fn values(program: &mut dyn Program, row: &[Value]) -> Option<Row> {
+    program.accumulate(row).ok()?;
+    program.finish().ok()?.pop()
+}
+
+impl SqlTransaction {
+    /// Whether such a change is all of the transaction, and concerns no key but its row's.
+    pub fn may_change_alone(
+        &self,
+        table: &Table,
+        operation: Operation,
+        assigned: &[usize],
+    ) -> bool {
+        let is_free = |position: &usize| {
+            let id = table.columns[*position].id;
+            table.indexes.iter().all(|index| !index.uses(table, *position))
+                && table.foreign_keys.iter().all(|key| !key.columns.contains(&id))
+        };
+        let has_dependents = || {
+            !table.secondary_indexes().is_empty()
+                || self.catalog().references_to(table.oid).next().is_some()
+        };
+        self.statement.extent == Extent::WholeTransaction
+            && self.inner.isolation() == Isolation::ReadCommitted
+            && !self.inner.has_steps()
+            && !self.has_written()
+            && self.holds.is_empty()
+            && self.format_level() >= FormatLevel::TWO
+            && table.partition.is_none()
+            && assigned.iter().all(is_free)
+            && !(operation == Operation::Delete && has_dependents())
+            && !self.catalog().is_published(table)
+    }
+
+    /// For a statement that [may change alone](Self::may_change_alone). `None` if it is too large.
+    pub fn prepare_change<'a>(&self, statement: LoneStatement<'a>) -> Option<LoneChange<'a>> {
+        let LoneStatement { table, operation, key, assigned, assign, review, returns_row } =
+            statement;
+        let is_required = |position: &usize| table.columns[*position].not_null.is_some();
+        let update = (operation == Operation::Update).then(|| UpdateRecipe {
+            assigned,
+            not_null: (0..table.columns.len()).filter(is_required).collect(),
+            check_count: table.checks.len(),
+            revision_seed: self.reviser().seed,
+        });
+        let mode = if update.is_some() { LockMode::NoKeyUpdate } else { LockMode::Update };
+        let recipe = ChangeRecipe {
+            projection: Projection::whole(table),
+            assign: assign.into(),
+            review: review.map(Bytes::from),
+            update,
+            awaited: None,
+        };
+        let program =
+            Some(record::encode(&recipe)).filter(|code| code.len() <= PROGRAM_BYTES_MAX)?;
+        let key = primary_key(table, &key).ok()??;
+        let request = txn::LoneChange { key, mode, program, returns_old: returns_row };
+        Some(LoneChange { table, recipe, request })
+    }
+
+    /// Runs and commits the change with one request.
+    ///
+    /// # Errors
+    /// As for [`commit`](Self::commit). The transaction must then be dropped.
+    pub async fn change_alone(&mut self, change: &LoneChange<'_>) -> Result<LoneResult> {
+        // If the locks ended while the commit was in doubt, DDL could overlook the row.
+        let locks = Arc::new(mem::replace(&mut self.locks, HeldLocks::new(self.shared.clone())));
+        let holds = self.holds_for_commit();
+        self.inner.keep_until_decided(Box::new((locks.clone(), holds)));
+        let outcome = self.inner.change_alone(&change.request).await;
+        let outcome = outcome.map_err(|error| self.explain(error))?;
+        self.inner.keep_until_decided(Box::new(()));
+        self.locks = Arc::into_inner(locks).expect("the other owner was just dropped");
+
+        let LoneChange { table, recipe, .. } = change;
+        let (at, old) = match outcome {
+            LoneOutcome::Committed { at, old } => (at, old),
+            LoneOutcome::Declined => return Ok(LoneResult::Declined),
+            LoneOutcome::Queued => return Ok(LoneResult::Queued),
+            LoneOutcome::Unmatched => {
+                self.count_key_lookup(table, None::<&()>);
+                return Ok(LoneResult::Unmatched);
+            }
+        };
+        self.count_change(change);
+        self.shared.note_commit(self.catalog(), &self.written, at);
+        let Some(old) = old else { return Ok(LoneResult::Committed(Row::new())) };
+        // The range has run the same recipe on the same row without an error.
+        let computed = recipe.run(self.shared.services.evaluator, &old).ok_or_else(|| {
+            SqlError::internal("the change has committed, but its RETURNING has failed")
+        })?;
+        Ok(LoneResult::Committed(computed.returned))
+    }
+
+    fn count_change(&mut self, LoneChange { table, recipe, .. }: &LoneChange<'_>) {
+        self.count_key_lookup(table, Some(&()));
+        self.rows_read += 1;
+        let written = self.written.entry(table.storage).or_default();
+        if recipe.update.is_some() {
+            written.note_updates(1);
+            self.count_use(table.oid, |usage| usage.updated += 1);
+        } else {
+            written.note_deletes(1);
+            self.count_use(table.oid, |usage| usage.deleted += 1);
+        }
+    }
+
+    /// Waits for the row's lock. During a long wait, it notes which row has the key.
+    pub async fn await_turn(&mut self, change: &mut LoneChange<'_>) -> Result<()> {
+        let (seen, waited) = {
+            let (shared, key) = (&self.shared, change.request.key.clone());
+            let looking = pin!(async {
+                shared.sleep(LOOK_AFTER_MS).await;
+                Box::pin(shared.node.transactions().get(key)).await.ok().flatten()
+            });
+            match select(pin!(self.inner.await_turn(&change.request)), looking).await {
+                Either::Left((waited, _)) => (None, waited),
+                Either::Right((seen, waiting)) => (seen, waiting.await),
+            }
+        };
+        if let (Some(seen), None) = (seen, &change.recipe.awaited) {
+            change.recipe.awaited = Some(Header::of(&seen.value)?.begin());
+            change.request.program = record::encode(&change.recipe);
+        }
+        waited.map_err(|error| self.explain(error))
+    }
+}

@@ -1,0 +1,72 @@
+//! Hands a whole transaction to the range of its only row.
+
+use quorate_sql_exec::{LonePlan, LonePrograms};
+use quorate_sql_plan::Plan;
+use quorate_sql_schema::Operation;
+use quorate_sql_store::{LoneChange, LoneResult, LoneStatement};
+use quorate_sql_types::{Result, SqlError, SqlState, Value};
+
+use super::Runner;
+use super::rows::Rows;
+use super::statement::Outcome;
+
+/// The waits of one change for its lock. Only a lost lock causes a second wait.
+const WAITS_MAX: u32 = 16;
+
+impl Runner<'_> {
+    /// Runs and commits the open statement. With `None`, nothing has happened.
+    pub(super) async fn change_alone(
+        &mut self,
+        plan: &Plan,
+        lone: LonePlan<'_>,
+        arguments: &[Value],
+    ) -> Result<Option<Outcome>> {
+        let command = if lone.operation == Operation::Update { "UPDATE" } else { "DELETE" };
+        let Some(mut change) = self.prepare_change(plan, lone, arguments) else { return Ok(None) };
+        for _ in 0..WAITS_MAX {
+            self.environment.interrupt.begin_commit();
+            let rows = match self.storage().change_alone(&change).await? {
+                LoneResult::Committed(row) => vec![row],
+                LoneResult::Unmatched => Vec::new(),
+                LoneResult::Declined => return self.resume_interrupts().map(|()| None),
+                LoneResult::Queued => {
+                    self.resume_interrupts()?;
+                    Box::pin(self.storage().await_turn(&mut change)).await?;
+                    continue;
+                }
+            };
+            self.storage().end_statement().await?;
+            self.commit_if_implicit().await?;
+            let tag = format!("{command} {}", rows.len()).into();
+            return Ok(Some(if plan.returns_rows {
+                Outcome::Rows(Rows::listed(plan.columns.clone(), rows, tag))
+            } else {
+                Outcome::Done(tag)
+            }));
+        }
+        Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, "the row's lock keeps getting lost"))
+    }
+
+    fn prepare_change<'a>(
+        &mut self,
+        plan: &Plan,
+        lone: LonePlan<'a>,
+        arguments: &[Value],
+    ) -> Option<LoneChange<'a>> {
+        if !self.storage().may_change_alone(lone.table, lone.operation, &lone.assigned) {
+            return None;
+        }
+        let LonePrograms { key, assign, review } = lone.compile(arguments, self.environment)?;
+        let LonePlan { table, operation, assigned, .. } = lone;
+        let returns_row = plan.returns_rows;
+        let statement =
+            LoneStatement { table, operation, key, assigned, assign, review, returns_row };
+        self.storage().prepare_change(statement)
+    }
+
+    /// Follows a request that has committed nothing.
+    fn resume_interrupts(&self) -> Result<()> {
+        self.environment.interrupt.permit();
+        self.environment.interrupt.cause().map_or(Ok(()), |cause| Err(cause.into()))
+    }
+}
