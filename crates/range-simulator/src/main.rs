@@ -146,10 +146,17 @@ fn repeats(seed: u64) -> bool {
 
 /// Returns whether the cluster carried its load.
 fn show_work(nodes: usize) -> bool {
-    let Ok(work) = measure_work(nodes, 2000 * MS).map_err(say) else { return false };
+    // At most 5,000 transactions.
+    let time = 20_000 * MS / nodes.max(10) as u64;
+    let Ok(work) = measure_work(nodes, time).map_err(say) else { return false };
     say(format_args!("{nodes} nodes, {} transactions", work.transactions));
     say("  for each transaction     mean  system leader  busiest other");
-    for (name, it) in [("messages", work.messages), ("syncs", work.syncs), ("bytes", work.bytes)] {
+    for (name, it) in [
+        ("messages", work.messages),
+        ("with timestamps", work.all_messages),
+        ("syncs", work.syncs),
+        ("bytes", work.bytes),
+    ] {
         say(format_args!(
             "  {name:20}{:9.1}{:15.1}{:15.1}",
             it.mean, it.system_leader, it.busiest_other

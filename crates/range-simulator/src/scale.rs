@@ -12,6 +12,8 @@ use crate::rng::Rng;
 use crate::world::{MS, Micros, Settings, World};
 
 const RANGES_PER_NODE: u64 = 6;
+/// Large clusters get fewer for each node, since the planner would move them for minutes.
+const RANGES_MAX: u64 = 200;
 const ROWS_PER_RANGE: u64 = 10_000;
 /// The mean time between two transactions of one node.
 const GAP: Micros = 4 * MS;
@@ -24,6 +26,8 @@ pub struct Work {
     pub transactions: u64,
     /// Calls, answers and messages of replicas, without the calls for timestamps and their answers.
     pub messages: Shares,
+    /// The same with those calls and answers.
+    pub all_messages: Shares,
     /// Batches of the log, each with one sync.
     pub syncs: Shares,
     /// Bytes of all frames.
@@ -80,6 +84,7 @@ pub fn measure_work(nodes: usize, time: Micros) -> Result<Work, Violation> {
         messages: shares(|it| {
             it.traffic.messages - it.traffic.timestamp_calls - it.traffic.timestamp_answers
         }),
+        all_messages: shares(|it| it.traffic.messages),
         syncs: shares(|it| it.host.log_batches),
         bytes: shares(|it| it.traffic.bytes),
         heartbeats_per_second: per_second(|it| it.traffic.heartbeats) / nodes as f64,
@@ -91,7 +96,7 @@ fn balanced(nodes: usize) -> Checked<World> {
     let mut settings = Settings::full_size(nodes);
     settings.cluster.plan_interval_ms = 200;
     let mut world = World::new(settings, Rng::new(0), Detail::Off);
-    for range in 1..nodes as u64 * RANGES_PER_NODE {
+    for range in 1..range_count(nodes as u64) {
         world
             .command("a split", async move |node| node.split(key(range * ROWS_PER_RANGE)).await)?;
     }
@@ -109,7 +114,7 @@ fn run_load(world: &mut World, rng: &mut Rng, time: Micros) -> Checked<u64> {
     let (nodes, end, mut clients) = (world.nodes(), world.now() + time, Vec::new());
     let count = nodes.len() as u64;
     while world.now() < end {
-        let keys = [(); 2].map(|()| key(rng.below(count * RANGES_PER_NODE * ROWS_PER_RANGE)));
+        let keys = [(); 2].map(|()| key(rng.below(range_count(count) * ROWS_PER_RANGE)));
         let steps = keys.into_iter().flat_map(|key| {
             [Step::LockForWrite(key.clone(), LockMode::NoKeyUpdate), Step::Write(Write::Put, key)]
         });
@@ -122,6 +127,10 @@ fn run_load(world: &mut World, rng: &mut Rng, time: Micros) -> Checked<u64> {
         ensure!(matches!(result, Some(Ok(_))), Liveness, "a transaction ends with {result:?}");
     }
     Ok(clients.len() as u64)
+}
+
+fn range_count(nodes: u64) -> u64 {
+    (nodes * RANGES_PER_NODE).min(RANGES_MAX).max(nodes)
 }
 
 fn key(row: u64) -> Bytes {

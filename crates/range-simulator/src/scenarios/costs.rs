@@ -89,3 +89,15 @@ fn a_transfer_under_load_keeps_its_budget() -> Checked {
     assert!((20.0..32.0).contains(&work.messages.mean) && work.syncs.mean < 4.5, "{work:?}");
     Ok(())
 }
+
+#[test]
+#[ignore = "slow"]
+fn ten_times_the_nodes_burden_only_the_system_leader() -> Checked {
+    let ten = crate::measure_work(10, 400 * MS)?;
+    println!("{ten:?}");
+    let hundred = crate::measure_work(100, 100 * MS)?;
+    println!("{hundred:?}");
+    assert!(hundred.all_messages.mean < 1.5 * ten.all_messages.mean);
+    assert!(hundred.all_messages.system_leader < 10.0 * ten.all_messages.system_leader);
+    Ok(())
+}
