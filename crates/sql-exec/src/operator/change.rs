@@ -15,7 +15,7 @@ use quorate_sql_plan::tree::{
 use quorate_sql_schema::{Conflict, Operation, Row, RowChange, RowWrite, Transition};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
 
-use super::draw::draws_per_row;
+use super::draw::{draws_of_list, draws_per_row};
 use super::lock::Locker;
 use super::trigger::{self, Triggers};
 use super::{Cursor, Demand, Pull, constraint, policy, routing};
@@ -45,6 +45,10 @@ pub(super) async fn apply(
     let mut writer =
         Writer { change, action: &change.action, cursor, leaf: None, held: None, count: 0 };
     let (input, draws) = (pull.input(), draws_per_row(&change.action));
+    let listed = draws_of_list(&change.action, input);
+    if !listed.is_empty() {
+        Box::pin(writer.draw_for_list(listed, run)).await?;
+    }
     if !change.lock.targets.is_empty() {
         Box::pin(writer.write_locking(input, run)).await?;
     } else if let Action::Merge(merge) = &change.action {

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use quorate_sql_functions::{Effect, FunctionKind};
-use quorate_sql_plan::expr::Op;
-use quorate_sql_plan::tree::{Action, Node};
+use quorate_sql_plan::expr::{Expr, Op};
+use quorate_sql_plan::tree::{Action, Kind, Node};
 use quorate_sql_schema::{TriggerLevel, TriggerTiming};
 use quorate_sql_types::{Oid, Result, Value};
 
@@ -20,9 +20,38 @@ pub(super) struct Draw {
     calls_nextval: bool,
 }
 
+impl Draw {
+    async fn run(&self, sequence: Oid, rows: usize, run: &mut Run<'_>) -> Result<()> {
+        let values = if self.calls_nextval {
+            run.storage.next_values(sequence, rows * self.count).await?
+        } else {
+            run.storage.identity_values(sequence, rows * self.count).await?
+        };
+        run.state.drawn.insert(sequence, values.into_iter());
+        Ok(())
+    }
+}
+
 pub(super) fn draws_per_row(action: &Action) -> BTreeMap<Oid, Draw> {
+    let Action::Insert(values, _) = action else { return BTreeMap::new() };
+    draws_of(values)
+}
+
+/// What all rows of an INSERT's VALUES draw together, as in `VALUES (nextval('s')), (nextval('s'))`.
+pub(super) fn draws_of_list(action: &Action, mut input: &Node) -> BTreeMap<Oid, Draw> {
+    while let Kind::Compute(_) = input.kind {
+        input = &input.inputs[0];
+    }
+    match (action, &input.kind) {
+        (Action::Insert(..), Kind::Values(_, rows)) if rows.len() > 1 => {
+            draws_of(rows.iter().flatten())
+        }
+        _ => BTreeMap::new(),
+    }
+}
+
+fn draws_of<'a>(values: impl IntoIterator<Item = &'a Expr>) -> BTreeMap<Oid, Draw> {
     let mut draws = BTreeMap::<Oid, Draw>::new();
-    let Action::Insert(values, _) = action else { return draws };
     for mut value in values {
         while let Op::Cast(_) | Op::Fit(..) = value.op {
             value = &value.args[0];
@@ -43,6 +72,31 @@ pub(super) fn draws_per_row(action: &Action) -> BTreeMap<Oid, Draw> {
 }
 
 impl Writer<'_> {
+    /// Draws for a whole list, unless a routine, a default or a part of WITH may draw between its rows.
+    pub(super) async fn draw_for_list(
+        &self,
+        draws: BTreeMap<Oid, Draw>,
+        run: &mut Run<'_>,
+    ) -> Result<()> {
+        let of_defaults = draws_per_row(self.action);
+        for (sequence, draw) in draws {
+            if !self.runs_routines(run)
+                && !of_defaults.contains_key(&sequence)
+                && run.plan.common_tables.is_empty()
+            {
+                draw.run(sequence, 1, run).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn runs_routines(&self, run: &Run<'_>) -> bool {
+        run.plan.calls_volatile_routines
+            || self.change.fires(TriggerTiming::Before, TriggerLevel::Row)
+            || self.change.partitioning.routing.as_ref().is_some_and(|own| own.layout.has_triggers)
+            || self.change.table().is_none()
+    }
+
     pub(super) async fn write_drawing(
         &mut self,
         input: &Node,
@@ -51,22 +105,13 @@ impl Writer<'_> {
     ) -> Result<()> {
         // A routine may use the same sequences. The first row finds that out, before any value is
         // drawn ahead.
-        let runs_routines = run.plan.calls_volatile_routines
-            || self.change.fires(TriggerTiming::Before, TriggerLevel::Row)
-            || self.change.partitioning.routing.as_ref().is_some_and(|own| own.layout.has_triggers)
-            || self.change.table().is_none();
+        let runs_routines = self.runs_routines(run);
         let mut later_demand = lookahead(input, run);
         let mut demand = if runs_routines { ONE_ROW } else { later_demand };
         let mut batch = Batch::default();
         while batch.fill(input, &input.output, demand, run).await? {
             for (&sequence, per_row) in draws {
-                let count = per_row.count * batch.rows.len();
-                let values = if per_row.calls_nextval {
-                    run.storage.next_values(sequence, count).await?
-                } else {
-                    run.storage.identity_values(sequence, count).await?
-                };
-                run.state.drawn.insert(sequence, values.into_iter());
+                per_row.run(sequence, batch.rows.len(), run).await?;
             }
             while batch.advance(input, run) {
                 let expected = if runs_routines { last_values(draws, run) } else { Vec::new() };
