@@ -23,6 +23,7 @@ mod parameters;
 mod placement;
 mod planning;
 mod publication;
+mod rehearsal;
 mod removal;
 mod rename;
 mod routine;
@@ -47,7 +48,7 @@ use quorate_sql_types::Result;
 /// PostgreSQL's. The caller must then roll back, as after a dropped future.
 pub async fn execute(ddl: &Ddl, mut context: Context<'_>) -> Result<String> {
     check_place(ddl, &context)?;
-    context.transaction.begin_ddl().await?;
+    Box::pin(context.begin(ddl)).await?;
     let mut tag = ddl.command().to_owned();
     // DROP OWNED is among the statements on access.
     let may_regroup = matches!(ddl, Ddl::AlterRelation(_) | Ddl::Drop(_) | Ddl::Access(_));

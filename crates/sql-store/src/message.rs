@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use crate::format::record;
 use crate::locks::{Listed, Request, RequestId, Turn};
 use crate::rows::{ChangeRecipe, PushedReader};
-use crate::schema::Member;
-use crate::sequences::{Draw, Position};
+use crate::schema::{Delta, Member};
+use crate::sequences::{Draw, Offer, Position};
 use crate::sessions::{self, SessionAnswer, SessionQuestion};
 use crate::slots::Owner;
 use crate::statistics;
@@ -32,6 +32,10 @@ pub(crate) enum Question {
     Nudge,
     /// Does this owner still use its slot?
     SlotOwner(Owner),
+    /// Level 2: to the node that has last had the counter, before the caller has read its row.
+    Offer(Draw),
+    /// Level 2: like `Release`, with the change of the catalog that the transaction has committed.
+    ReleaseWith(Vec<RequestId>, Delta),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -61,6 +65,8 @@ pub(crate) enum Answer {
     SlotOwner {
         counts: bool,
     },
+    /// `None` if the node has no block that it can continue.
+    Offer(Option<Offer>),
 }
 
 impl Shared {
@@ -77,6 +83,10 @@ impl Shared {
                 Answer::SlotOwner { counts: self.state().slots.owners.contains(&owner) }
             }
             Question::Draw(draw) => Answer::Drawn(self.serve_draw(&draw).await.ok()?),
+            Question::Offer(draw) => Answer::Offer(self.serve_offer(&draw).await.ok()?),
+            Question::ReleaseWith(ids, delta) => {
+                self.release_with(&ids, &delta).await.map(|()| Answer::Released).ok()?
+            }
             Question::Nudge => {
                 Answer::Nudged { has_listeners: self.on_nudge.get().is_some_and(|nudge| nudge()) }
             }

@@ -19,7 +19,7 @@ use crate::events::{Agenda, EventQueue};
 use crate::locks::{CATALOG, HeldLocks};
 use crate::nesting::{Nesting, NestingMark};
 use crate::rows::{Contest, HeldRows, LockedRows};
-use crate::schema::Draft;
+use crate::schema::{Delta, Draft, Needs};
 use crate::sessions::Session;
 use crate::statistics::{OwnSamples, Written};
 use crate::store::{Shared, State};
@@ -42,6 +42,8 @@ pub struct SqlTransaction {
     /// The table locks of a change in several steps.
     pub(crate) shared_locks: Option<Arc<HeldLocks>>,
     pub(crate) draft: Draft,
+    /// Present in a rehearsal.
+    pub(crate) needs: Option<Box<Needs>>,
     pub(crate) statement: StatementState,
     /// The DDL statements that have begun.
     pub(crate) ddl_count: u64,
@@ -163,6 +165,7 @@ impl SqlTransaction {
             session: None,
             holds: Vec::new(),
             draft: Draft::new(shared.catalog()),
+            needs: None,
             statement: StatementState::default(),
             ddl_count: 0,
             nesting: Nesting::default(),
@@ -483,8 +486,9 @@ impl SqlTransaction {
         if self.change_log.has_truncations() {
             Box::pin(self.write_truncations()).await.map_err(|fault| self.explain(fault))?;
         }
+        let mut delta = None;
         if changes_catalog || self.locks.has_strong() {
-            Box::pin(self.write_catalog()).await.map_err(|fault| self.explain(fault))?;
+            delta = Box::pin(self.write_catalog()).await.map_err(|fault| self.explain(fault))?;
         }
         if !self.inner.has_steps() {
             return Ok(());
@@ -498,7 +502,7 @@ impl SqlTransaction {
         let at =
             committed.map_err(|error| explain(&shared, epoch, &draft.catalog, error.into()))?;
         if let Some(locks) = Arc::into_inner(locks) {
-            locks.release().await;
+            locks.release(delta.map(|delta| Delta { committed_at: at, ..delta })).await;
         }
         shared.note_commit(&draft.catalog, &written, at.unwrap_or_default());
         Ok(())
@@ -533,6 +537,9 @@ impl SqlTransaction {
 
     /// Moves to the node's cached catalog.
     pub(crate) fn catch_up(&mut self) -> Attempt {
+        if self.is_rehearsal() {
+            return Ok(());
+        }
         let state = self.shared.state();
         self.check_epoch(&state)?;
         let committed = state.catalog.clone();
@@ -543,7 +550,7 @@ impl SqlTransaction {
 
     /// Moves to the current catalog.
     pub(crate) async fn confirm(&mut self) -> Attempt {
-        if self.reads_past() {
+        if self.reads_past() || self.is_rehearsal() {
             return Ok(());
         }
         self.shared.serving().await?;

@@ -69,6 +69,8 @@ pub enum Purpose {
     /// The client gets the newest row, even if it is later than the snapshot. The transaction must
     /// not read this key in any other way.
     Newest,
+    /// Like `Newest`, but the row decides nothing before the commit. So the grant needs no barrier.
+    Tentative,
     /// The row must keep existing, with the same unique keys. Its other columns may be outdated, and
     /// do not count as read. A row whose commit is not resolved yet may be missing.
     Reference,
@@ -381,7 +383,7 @@ impl Transaction {
         if let Some(step) = self.buffer.last_write(key) {
             (grant.row, grant.written) = (Row::written(key, &step.change), Some(step.sequence));
         }
-        if purpose == Purpose::Newest {
+        if matches!(purpose, Purpose::Newest | Purpose::Tentative) {
             return Ok(());
         }
         let has_changed = self.conflict_snapshot().is_some_and(|snapshot| grant.changed > snapshot);
@@ -405,6 +407,7 @@ impl Transaction {
             Purpose::Overwrite => Confirm::Never,
             // A deposed leader can lack own intents. A savepoint can undo the step, with its check.
             _ if own.is_some() || self.boundaries.has_savepoint() => Confirm::Always,
+            Purpose::Tentative => Confirm::Never,
             _ if self.verification.answers == Answers::BeforeCommit => Confirm::Always,
             Purpose::Read | Purpose::Newest => Confirm::Always,
             Purpose::Modify | Purpose::Reference => Confirm::IfAbsent,

@@ -124,6 +124,9 @@ impl Editor<'_, '_> {
         if !default.is_uniform() {
             return self.rewrite(&table, &[default], &[]).await;
         }
+        if self.context.transaction.is_rehearsal() {
+            return Ok(());
+        }
         self.context.transaction.freeze(table.oid);
         // One value can stand for all stored rows.
         match self.context.enforcer().evaluate(&default, &[]).await {

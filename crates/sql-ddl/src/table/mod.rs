@@ -49,7 +49,7 @@ pub(crate) struct Editor<'a, 'b> {
 /// Whether a change must deal with rows.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Contents {
-    /// This statement has created the table.
+    /// This statement has created the table, or is a rehearsal.
     Empty,
     Stored,
 }
@@ -57,7 +57,9 @@ pub(crate) enum Contents {
 impl<'b> Context<'b> {
     /// Begins a change of a locked table.
     pub(crate) fn edit(&mut self, table: Oid) -> Result<Editor<'_, 'b>> {
-        Ok(Editor { table: self.table(table)?, context: self, contents: Contents::Stored })
+        let contents =
+            if self.transaction.is_rehearsal() { Contents::Empty } else { Contents::Stored };
+        Ok(Editor { table: self.table(table)?, context: self, contents })
     }
 
     pub(crate) async fn describe_for(

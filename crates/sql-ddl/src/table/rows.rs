@@ -41,6 +41,9 @@ impl Editor<'_, '_> {
         redefined: &[ColumnId],
     ) -> Result<()> {
         self.check_republication()?;
+        if self.context.transaction.is_rehearsal() {
+            return self.renew_storage().await.map(|()| drop(self.save()));
+        }
         self.context.transaction.freeze(old.oid);
         let mut computed = self.compute_ahead(old, formulas).await?;
         let formulas = if computed.is_some() { &[] } else { formulas };
@@ -139,7 +142,7 @@ impl Editor<'_, '_> {
     pub(crate) async fn build_index(&mut self, place: usize) -> Result<()> {
         let index = &mut self.table.indexes[place];
         index.storage = self.context.transaction.new_storage().await?;
-        if self.contents == Contents::Empty {
+        if self.contents == Contents::Empty || self.context.transaction.is_rehearsal() {
             self.save();
             return Ok(());
         }

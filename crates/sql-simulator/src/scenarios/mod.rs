@@ -1,6 +1,7 @@
 //! Directed tests, and a taste of the seeds.
 
 mod costs;
+mod ddl_shortcuts;
 mod feeds;
 mod hot_rows;
 mod levels;

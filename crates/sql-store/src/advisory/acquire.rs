@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures_util::future::{join, join_all};
 use quorate_range_txn::{Edges, Error};
 use quorate_sql_schema::{AdvisoryCall, AdvisoryLock, TableLock, Tenure, Wait};
 use quorate_sql_types::{SqlError, SqlState};
@@ -138,6 +139,9 @@ impl SqlTransaction {
             }
         }
         // A failing attempt stays out of the queue, where it would make other attempts fail.
+        if wait != Wait::Block {
+            shared.drop_ended(&mut rivals, mode).await;
+        }
         while wait != Wait::Block
             && let Some((rival, numbers)) = rivals.pop_last()
         {
@@ -147,7 +151,10 @@ impl SqlTransaction {
         }
         queue.push(Place { member, number: hold.number, mode });
         queue::write(&mut transaction, key, &queue).await?;
-        transaction.commit().await.map_err(Fault::of_side_commit)?;
+        // An ended ticket never returns, so the answers need not follow the commit.
+        let (committed, ()) =
+            join(transaction.commit(), shared.drop_ended(&mut rivals, mode)).await;
+        committed.map_err(Fault::of_side_commit)?;
         Ok(Some(rivals))
     }
 
@@ -176,6 +183,23 @@ impl SqlTransaction {
 }
 
 impl Shared {
+    /// Asks all rivals at once. Those without an answer keep their tickets.
+    async fn drop_ended(&self, rivals: &mut Rivals, mode: TableLock) {
+        let mut questions = Vec::new();
+        for (&member, numbers) in &mut *rivals {
+            let question = MemberQuestion::Tickets { numbers: numbers.clone(), mode, wait_ms: 0 };
+            questions.push(async move {
+                let answer =
+                    self.ask(member.process.node, &Question::Member(member, question)).await;
+                if let Some(Answer::Tickets(rest)) = answer {
+                    *numbers = rest;
+                }
+            });
+        }
+        join_all(questions).await;
+        rivals.retain(|_, numbers| !numbers.is_empty());
+    }
+
     /// Which of a member's tickets still conflict after a wait.
     async fn conflicting(
         &self,

@@ -32,12 +32,13 @@ pub(crate) struct Place {
     pub(crate) mode: TableLock,
 }
 
-/// Locks and reads the queues with these ascending keys.
+/// Locks and reads the queues with these ascending keys. A queue may be outdated, and then the commit
+/// fails.
 pub(super) async fn open(
     transaction: &mut Transaction,
     keys: &[Bytes],
 ) -> Attempt<Vec<Vec<Place>>> {
-    let granted = transaction.lock_all(keys, LockMode::Update, Purpose::Newest).await?;
+    let granted = transaction.lock_all(keys, LockMode::Update, Purpose::Tentative).await?;
     granted
         .into_iter()
         .map(|it| Ok(it.row.map_or(Ok(Vec::new()), |row| record::decode(&row.value))?))

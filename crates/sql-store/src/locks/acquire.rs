@@ -25,6 +25,11 @@ enum Outcome {
     InTheWay,
 }
 
+/// Whether one mode makes another needless.
+pub(crate) fn covers(held: TableLock, wanted: TableLock) -> bool {
+    held == wanted || (held > wanted && held != TableLock::Share)
+}
+
 impl SqlTransaction {
     /// Locks a relation or a database until the transaction ends, and brings the catalog up to date.
     /// The object may be gone by then.
@@ -51,6 +56,7 @@ impl SqlTransaction {
     /// # Errors
     /// 55P03 and 40P01.
     pub async fn outwait_holders(&mut self, table: Oid, mode: TableLock) -> Result<()> {
+        self.refuse_rehearsal()?;
         self.confirm_catalog().await?;
         let observes = Some(self.catalog().version().committed);
         let (request, count) =
@@ -68,11 +74,11 @@ impl SqlTransaction {
         mode: TableLock,
         wait: Wait,
     ) -> Attempt<bool> {
-        let covers = |held| held == mode || (held > mode && held != TableLock::Share);
-        if self.locks.modes(object).any(covers)
-            || self.shared_locks.as_ref().is_some_and(|locks| locks.modes(object).any(covers))
-            || self.has_created(object)
-        {
+        if self.has_lock(object, mode) {
+            return Ok(false);
+        }
+        if let Some(needs) = &mut self.needs {
+            needs.locks.push((object, mode));
             return Ok(false);
         }
         let request = self.request(object, mode);
@@ -82,6 +88,14 @@ impl SqlTransaction {
         Ok(true)
     }
 
+    /// Whether it has this lock or a stronger one, or needs none.
+    pub(crate) fn has_lock(&self, object: Oid, mode: TableLock) -> bool {
+        let covers = |held| covers(held, mode);
+        self.locks.modes(object).any(covers)
+            || self.shared_locks.as_ref().is_some_and(|locks| locks.modes(object).any(covers))
+            || self.has_created(object)
+    }
+
     /// No other transaction can see such an object.
     fn has_created(&self, object: Oid) -> bool {
         self.draft.change_count() > 0
@@ -89,7 +103,7 @@ impl SqlTransaction {
             && self.draft.catalog.object(ObjectId::Oid(object)).is_some()
     }
 
-    fn request(&self, object: Oid, mode: TableLock) -> Request {
+    pub(crate) fn request(&self, object: Oid, mode: TableLock) -> Request {
         let id = RequestId { object, owner: self.inner.id(), number: self.shared.new_number() };
         Request {
             id,
@@ -123,7 +137,7 @@ impl SqlTransaction {
                 }
             }
         }
-        self.locks.grant_last();
+        self.locks.grant_after(self.locks.count() - 1);
         Ok(())
     }
 

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Request, RequestId};
 use crate::message::Question;
+use crate::schema::Delta;
 use crate::store::Shared;
 
 /// So many locks are searched in turn. A scan of partitions can take thousands.
@@ -65,7 +66,7 @@ impl HeldLocks {
     }
 
     /// Enters a weak request in the node's table, or lists a strong one. Returns whether it is granted.
-    pub(super) fn add(&mut self, request: Request) -> bool {
+    pub(crate) fn add(&mut self, request: Request) -> bool {
         let (id, mode) = (request.id, request.mode);
         let mut state = self.shared.state();
         let is_granted = if mode.is_weak() {
@@ -81,11 +82,13 @@ impl HeldLocks {
         is_granted
     }
 
-    pub(super) fn grant_last(&mut self) {
-        let last = self.locks.last_mut().expect("a grant follows a request");
-        last.is_granted = true;
-        if let Some(listed) = self.shared.state().own_requests.get_mut(&last.id) {
-            listed.is_firm = true;
+    /// Notes the grant of all but the first requests.
+    pub(crate) fn grant_after(&mut self, count: usize) {
+        for lock in &mut self.locks[count..] {
+            lock.is_granted = true;
+            if let Some(listed) = self.shared.state().own_requests.get_mut(&lock.id) {
+                listed.is_firm = true;
+            }
         }
     }
 
@@ -93,15 +96,20 @@ impl HeldLocks {
     pub(crate) fn truncate(&mut self, count: usize) {
         let strong = self.forget(count);
         if !strong.is_empty() {
-            self.shared.node.runtime().spawn(Box::pin(announce(self.shared.clone(), strong)));
+            let announcing = announce(self.shared.clone(), Question::Release(strong));
+            self.shared.node.runtime().spawn(Box::pin(announcing));
         }
     }
 
     /// Frees all locks, and waits until the members that answer have the transaction's changes.
-    pub(crate) async fn release(mut self) {
+    pub(crate) async fn release(mut self, delta: Option<Delta>) {
         let strong = self.forget(0);
         if !strong.is_empty() {
-            Box::pin(announce(self.shared.clone(), strong)).await;
+            let question = match delta.filter(|delta| delta.can_travel(&self.shared)) {
+                Some(delta) => Question::ReleaseWith(strong, delta),
+                None => Question::Release(strong),
+            };
+            Box::pin(announce(self.shared.clone(), question)).await;
         }
     }
 
@@ -131,7 +139,7 @@ impl Drop for HeldLocks {
 }
 
 /// A member that misses this message soon asks by itself.
-async fn announce(shared: Arc<Shared>, released: Vec<RequestId>) {
-    let (members, question) = (shared.state().members.clone(), Question::Release(released));
+async fn announce(shared: Arc<Shared>, question: Question) {
+    let members = shared.state().members.clone();
     join_all(members.iter().map(|member| shared.ask(member.process.node, &question))).await;
 }

@@ -2,10 +2,12 @@
 //! granted by every member.
 
 mod acquire;
+mod at_once;
 mod held;
 mod serve;
 mod table;
 
+pub(crate) use acquire::covers;
 pub(crate) use held::{HeldLocks, Listed};
 use quorate_sql_types::Oid;
 pub(crate) use table::{LockTable, Request, RequestId, Turn};

@@ -9,7 +9,7 @@ use quorate_range_txn::Error;
 use super::{Listed, Request, RequestId, Turn};
 use crate::errors::Attempt;
 use crate::message::{Answer, MemberQuestion};
-use crate::schema::Member;
+use crate::schema::{Delta, Member};
 use crate::store::Shared;
 
 /// Milliseconds between two reviews.
@@ -40,10 +40,17 @@ impl Shared {
 
     /// The holder may have changed the catalog, so the node loads that before any waiter continues.
     pub(crate) async fn release(&self, ids: &[RequestId]) -> Attempt {
-        self.refresh().await?;
+        self.refresh().await.map(|_| self.remove_requests(ids))
+    }
+
+    /// The same without a read, if the node has the catalog from just before the holder's change.
+    pub(crate) async fn release_with(&self, ids: &[RequestId], delta: &Delta) -> Attempt {
+        self.apply_delta(delta).await.map(|()| self.remove_requests(ids))
+    }
+
+    fn remove_requests(&self, ids: &[RequestId]) {
         let locks = &mut self.state().locks;
         ids.iter().for_each(|id| locks.remove(*id));
-        Ok(())
     }
 
     pub(crate) async fn watch_locks(self: Arc<Self>) {

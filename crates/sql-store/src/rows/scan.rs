@@ -216,6 +216,7 @@ impl SqlTransaction {
     }
 
     pub(super) fn open_scan(&mut self, scan: &Scan<'_>, work: Work) -> Attempt<OpenScan> {
+        self.refuse_rehearsal()?;
         let Scan { table, with_handles, skips_first_column: skips, .. } = *scan;
         let (access, index) = Access::of(scan, self);
         let derives_handles = with_handles

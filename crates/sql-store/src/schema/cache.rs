@@ -2,16 +2,44 @@
 
 use std::sync::Arc;
 
-use quorate_range_placement::Timestamp;
+use bytes::Bytes;
+use quorate_range_placement::{FormatLevel, Timestamp};
 use quorate_range_txn::{Isolation, ScanOptions, Transaction};
-use quorate_sql_schema::{Catalog, CatalogVersion, Object, ValidFrom};
+use quorate_sql_schema::{Catalog, CatalogVersion, Object, ObjectId, ValidFrom};
 use quorate_sql_types::Result;
+use serde::{Deserialize, Serialize};
 
 use super::Head;
 use crate::ClusterSetting;
 use crate::errors::Attempt;
 use crate::format::{descriptor, keys};
 use crate::store::Shared;
+
+/// Members load a larger change from the catalog's range.
+const DELTA_BYTES_MAX: usize = 256 << 10;
+
+/// What one version of the catalog has changed.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Delta {
+    pub(crate) version: u64,
+    /// The timestamp of its commit, once that is known.
+    pub(crate) committed_at: Option<Timestamp>,
+    pub(crate) restored_row_number: u64,
+    /// The stored descriptors. `None` removes the object.
+    pub(crate) objects: Vec<(ObjectId, Option<Bytes>)>,
+}
+
+impl Delta {
+    pub(crate) fn can_travel(&self, shared: &Shared) -> bool {
+        let bytes =
+            size_of_val(&self.objects[..]) + self.descriptors().map(Bytes::len).sum::<usize>();
+        bytes <= DELTA_BYTES_MAX && shared.node.format_level() >= FormatLevel::TWO
+    }
+
+    fn descriptors(&self) -> impl Iterator<Item = &Bytes> {
+        self.objects.iter().filter_map(|(_, descriptor)| descriptor.as_ref())
+    }
+}
 
 impl Shared {
     /// Afterwards, the cache has every change that committed before the call. If there is none, that
@@ -30,15 +58,37 @@ impl Shared {
             let _loading = self.loading.lock().await;
             if is_behind() {
                 let catalog = Box::pin(self.load(&self.catalog())).await?;
-                self.node
-                    .set_range_bytes_max(ClusterSetting::RangeMaxBytes.stored_number(&catalog));
-                Box::pin(self.preload_samples(&catalog)).await;
-                let state = &mut *self.state();
-                state.samples.follow(&state.catalog, &catalog);
-                state.catalog = Arc::new(catalog);
+                Box::pin(self.install(catalog)).await;
             }
         }
         Ok(())
+    }
+
+    /// Like `reach`, but reads nothing if the cache lacks only this version.
+    pub(crate) async fn apply_delta(&self, delta: &Delta) -> Attempt {
+        let loading = self.loading.lock().await;
+        let cached = self.catalog();
+        if cached.version().committed + 1 == delta.version {
+            self.skip_numbers(delta.restored_row_number);
+            let mut catalog = Catalog::clone(&cached);
+            delta.objects.iter().for_each(|(id, _)| catalog.remove(*id));
+            for descriptor in delta.descriptors() {
+                catalog.put(decode_object(descriptor, delta.committed_at)?);
+            }
+            catalog.set_version(CatalogVersion { committed: delta.version, private: 0 });
+            Box::pin(self.install(catalog)).await;
+        }
+        drop(loading);
+        self.reach(delta.version).await
+    }
+
+    /// The caller holds the lock for loading.
+    async fn install(&self, catalog: Catalog) {
+        self.node.set_range_bytes_max(ClusterSetting::RangeMaxBytes.stored_number(&catalog));
+        self.preload_samples(&catalog).await;
+        let state = &mut *self.state();
+        state.samples.follow(&state.catalog, &catalog);
+        state.catalog = Arc::new(catalog);
     }
 
     async fn load(&self, cached: &Catalog) -> Attempt<Catalog> {

@@ -1,12 +1,13 @@
 //! What DDL does to a transaction, and how its changes commit.
 
+use futures_util::future::join;
 use quorate_range_placement::FormatLevel;
 use quorate_range_txn::{Conflict, LockMode, Purpose};
 use quorate_sql_schema::{Object, ObjectId, StorageId, TableLock, Wait};
 use quorate_sql_types::{Oid, Result};
 use serde::Serialize;
 
-use super::Head;
+use super::{Changes, Delta, EarlyLocks, Head};
 use crate::SqlTransaction;
 use crate::errors::Attempt;
 use crate::format::{descriptor, keys, record};
@@ -48,6 +49,10 @@ impl SqlTransaction {
     }
 
     async fn lock_claims(&mut self, claims: &[Claim<'_>], mode: LockMode) -> Attempt {
+        if let Some(needs) = &mut self.needs {
+            needs.add_claims(claims, mode);
+            return Ok(());
+        }
         let mut wanted = Vec::from_iter(claims.iter().map(keys::claim));
         wanted.retain(|key| !self.inner.holds(key, mode));
         if wanted.is_empty() {
@@ -55,7 +60,7 @@ impl SqlTransaction {
         }
         wanted.sort();
         wanted.dedup();
-        self.inner.lock_all(&wanted, mode, Purpose::Newest).await?;
+        self.inner.lock_all(&wanted, mode, Purpose::Tentative).await?;
         self.confirm().await
     }
 
@@ -90,20 +95,16 @@ impl SqlTransaction {
     }
 
     /// Prepares the commit of a transaction with DDL or strong locks.
-    pub(crate) async fn write_catalog(&mut self) -> Attempt {
+    pub(crate) async fn write_catalog(&mut self) -> Attempt<Option<Delta>> {
         if self.draft.change_count() == 0 {
             if self.inner.has_steps() {
-                return self.lock_head(LockMode::Share).await.map(drop);
+                return self.lock_head(LockMode::Share).await.map(|_| None);
             }
-            return self.confirm().await;
+            return self.confirm().await.map(|()| None);
         }
         for object in self.draft.changes().values().flatten() {
             self.shared.require_level_for(object).await?;
         }
-        // While a member knows this lock, each of its statements checks the head first. So the
-        // change appears on all nodes at the same moment.
-        self.acquire(CATALOG, TableLock::Share, Wait::Block).await?;
-
         let mut changes = self.draft.changes();
         let abandoned = self.draft.abandoned(&changes);
         self.new_counters.retain(|storage, _| !abandoned.contains(storage));
@@ -115,15 +116,39 @@ impl SqlTransaction {
                 .write_covered(keys::dropped(storage), Some(record::encode(&storage)))
                 .await?;
         }
-        let mut head = self.lock_head(LockMode::Update).await?;
+        let mut head = self.lock_catalog(&changes).await?;
         if self.changes_ruled_relation(&changes) {
             self.shared.reach(head.version).await?;
             self.catch_up()?;
             check_rule_count(self.catalog())?;
         }
         self.write_own_samples(&changes, head.version).await?;
-        head.add_version(&mut self.inner, &changes, self.shared.node.format_level()).await?;
-        head.write(&mut self.inner).await
+        let level = self.format_level();
+        let delta = head.add_version(&mut self.inner, &changes, level).await?;
+        head.write(&mut self.inner).await.map(|()| Some(delta))
+    }
+
+    /// Locks the head, and takes the table lock on the catalog. While a member knows that lock, each of
+    /// its statements checks the head first. So the change appears on all nodes at the same moment.
+    async fn lock_catalog(&mut self, changes: &Changes) -> Attempt<Head> {
+        let mut wanted = Vec::from_iter(changes.keys().copied().map(keys::object));
+        wanted.sort();
+        wanted.insert(0, keys::head());
+        let mut early = EarlyLocks::new(self, self.epoch());
+        let request = self.request(CATALOG, TableLock::Share);
+        self.locks.add(request.clone());
+        let locking = self.inner.lock_all(&wanted, LockMode::Update, Purpose::Newest);
+        let (grants, is_granted) = join(locking, self.shared.grant_at_once(&[request])).await;
+        let mut grants = grants?;
+        if is_granted? {
+            self.locks.grant_after(self.locks.count() - 1);
+            return self.check_membership(Head::of(grants.swap_remove(0).row)?);
+        }
+        // To expel and ban a member, another transaction must lock the head.
+        early.add_keys(&wanted, &grants);
+        self.give_back(early);
+        self.acquire(CATALOG, TableLock::Share, Wait::Block).await?;
+        self.lock_head(LockMode::Update).await
     }
 
     /// The rights at a drop decide who may read the object's past. If the same transaction has changed
@@ -140,9 +165,13 @@ impl SqlTransaction {
         Ok(())
     }
 
-    /// Other members free the locks of an expelled member, so its transaction must not commit.
     async fn lock_head(&mut self, mode: LockMode) -> Attempt<Head> {
         let head = Head::lock(&mut self.inner, mode).await?;
+        self.check_membership(head)
+    }
+
+    /// Other members free the locks of an expelled member, so its transaction must not commit.
+    fn check_membership(&self, head: Head) -> Attempt<Head> {
         if head.has_member(self.epoch()) { Ok(head) } else { Err(Conflict::Banned.into()) }
     }
 }

@@ -8,7 +8,7 @@ use quorate_sql_schema::ObjectId;
 use quorate_sql_types::{Result, SqlError};
 use serde::{Deserialize, Serialize};
 
-use super::Changes;
+use super::{Changes, Delta};
 use crate::errors::{Attempt, Fault};
 use crate::format::{descriptor, keys, record};
 
@@ -66,27 +66,30 @@ impl Head {
         transaction: &mut Transaction,
         changes: &Changes,
         level: FormatLevel,
-    ) -> Attempt {
+    ) -> Attempt<Delta> {
         // The head's lock already covers these keys. Their own locks exempt them from the
         // comparison with a snapshot.
         let mut changed = Vec::from_iter(changes.keys().copied().map(keys::object));
+        changed.retain(|key| !transaction.holds(key, LockMode::Update));
         changed.sort();
         transaction.lock_all(&changed, LockMode::Update, Purpose::Newest).await?;
         let encode = |object| {
             descriptor::encode(object, level)
                 .ok_or_else(|| SqlError::internal("a descriptor needs a later format level"))
         };
+        let mut objects = Vec::new();
         for (id, object) in changes {
-            transaction
-                .write_covered(keys::object(*id), object.as_ref().map(encode).transpose()?)
-                .await?;
+            let descriptor = object.as_ref().map(encode).transpose()?;
+            transaction.write_covered(keys::object(*id), descriptor.clone()).await?;
+            objects.push((*id, descriptor));
         }
         self.version += 1;
         self.recent.push_front(changes.keys().copied().collect());
         while self.recent.iter().map(Vec::len).sum::<usize>() > RECENT_OBJECTS_MAX {
             self.recent.pop_back();
         }
-        Ok(())
+        let Self { version, restored_row_number, .. } = *self;
+        Ok(Delta { version, committed_at: None, restored_row_number, objects })
     }
 
     /// `None` if the head no longer lists all of them.

@@ -8,9 +8,11 @@ mod head;
 mod local;
 mod membership;
 mod recovery;
+mod rehearsal;
 mod steps;
 
-pub(crate) use cache::decode_object;
+pub(crate) use cache::{Delta, decode_object};
 pub use changes::Claim;
 pub(crate) use draft::{Changes, Draft};
 pub(crate) use head::{Head, Member};
+pub use rehearsal::{EarlyLocks, Needs};

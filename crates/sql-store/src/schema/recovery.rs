@@ -69,6 +69,7 @@ impl Shared {
         head.recent.clear();
         head.add_version(transaction, &missing_first_objects(&objects), self.node.format_level())
             .await
+            .map(drop)
     }
 }
 

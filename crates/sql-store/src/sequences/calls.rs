@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_range_txn::Transaction;
+use quorate_range_txn::{Epoch, Transaction};
 use quorate_sql_schema::{Privileges, Relation, Sequence, StorageId, TableLock, Wait, oids};
 use quorate_sql_types::{DRAWN_OIDS_END, Oid, Result, SqlError, SqlState};
 
@@ -13,6 +13,7 @@ use crate::SqlTransaction;
 use crate::errors::{Attempt, Fault};
 use crate::format::keys::{self, OID_COUNTER};
 use crate::format::record;
+use crate::store::Shared;
 
 /// Many clients read an OID as a signed number.
 const OIDS: Series = Series {
@@ -35,9 +36,24 @@ pub(crate) async fn raise_oid_counter(transaction: &mut Transaction, least: Oid)
     counter::write(transaction, OID_COUNTER, position).await
 }
 
+impl Shared {
+    /// Draws whole batches for this many OIDs, or as many as one request can.
+    pub(crate) async fn draw_oids(&self, epoch: Epoch, count: usize) -> Attempt<Vec<Oid>> {
+        if count == 0 {
+            return Ok(Vec::new());
+        }
+        let count = count.next_multiple_of(OID_BATCH).min(DRAWN_MAX.into());
+        let before = self.draw(epoch, OID_COUNTER, OIDS, count as u16).await?;
+        Ok(OIDS.after(before).take(count).map(|oid| oid as Oid).collect())
+    }
+}
+
 impl SqlTransaction {
     /// An OID that no object has had.
     pub async fn new_oid(&mut self) -> Result<Oid> {
+        if let Some(needs) = &mut self.needs {
+            return needs.make_up_oid();
+        }
         if self.spare_oids.is_empty() {
             self.prefetch_oids(OID_BATCH).await?;
         }
@@ -67,7 +83,9 @@ impl SqlTransaction {
 
     pub(crate) async fn write_new_counters(&mut self) -> Attempt {
         for (storage, position) in &self.new_counters {
-            counter::write(&mut self.inner, *storage, *position).await?;
+            let row = record::encode(&counter::Counter { limit: *position, owner: None });
+            // No other transaction knows the storage.
+            self.inner.write_covered(keys::counter(*storage), Some(row)).await?;
         }
         Ok(())
     }
@@ -193,6 +211,7 @@ impl SqlTransaction {
         if let Some(own) = self.new_counters.get_mut(&storage) {
             return Ok(std::mem::replace(own, series.advance(*own, count.into())));
         }
+        self.refuse_rehearsal()?;
         self.side_trips += 1;
         self.shared.draw(self.epoch(), storage, series, count).await
     }

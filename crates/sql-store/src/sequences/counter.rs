@@ -3,20 +3,21 @@
 //! One node reserves a block of values by writing its end into the counter's row. A caller first
 //! reads the row, and then asks that node, which answers only from a block that is at least as new.
 //! If it does not answer, the caller reserves the next block itself. That leaves a gap, but values
-//! never repeat or fall.
+//! never repeat or fall. A caller that remembers the [owner](super::owner) does both at once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures_util::future::join;
 use futures_util::lock::Mutex;
-use quorate_range_placement::{Process, Timestamp};
+use quorate_range_placement::{NodeNumber, Process, Timestamp};
 use quorate_range_txn::{Conflict, Epoch, LockMode, Row, Transaction};
 use quorate_sql_schema::{Catalog, Object, ObjectId, Relation, Statistics, StorageId};
 use quorate_sql_types::{Result, SqlError, SqlState};
 use serde::{Deserialize, Serialize};
 
-use super::Position;
 use super::position::Series;
+use super::{Offer, Position};
 use crate::errors::{Attempt, Fault};
 use crate::format::{keys, record};
 use crate::message::{Answer, Question};
@@ -40,17 +41,19 @@ pub(crate) struct Counter {
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Draw {
-    storage: StorageId,
-    series: Series,
-    count: u16,
+    pub(super) storage: StorageId,
+    pub(super) series: Series,
+    pub(super) count: u16,
     /// The version of the row that the caller has read.
-    seen: Timestamp,
+    pub(super) seen: Timestamp,
 }
 
 /// What a node remembers about counters. Forgetting any of it only leaves a gap.
 #[derive(Default)]
 pub(crate) struct Counters {
-    blocks: BTreeMap<StorageId, Arc<Mutex<Option<Block>>>>,
+    pub(super) blocks: BTreeMap<StorageId, Arc<Mutex<Option<Block>>>>,
+    /// The other nodes that have answered the last draws.
+    pub(super) owners: BTreeMap<StorageId, NodeNumber>,
     pub(super) cached: BTreeMap<StorageId, Cached>,
 }
 
@@ -69,17 +72,38 @@ pub(super) fn resets_of(catalog: &Catalog, storage: StorageId) -> u64 {
 }
 
 #[derive(Clone, Copy)]
-struct Block {
+pub(super) struct Block {
     /// The commit that reserved it.
     version: Timestamp,
+    /// The commit since which only this process has written the row.
+    first: Timestamp,
     position: Position,
-    left: usize,
+    pub(super) left: usize,
     ahead: usize,
+}
+
+impl Block {
+    /// It must have enough values.
+    pub(super) fn take(&mut self, draw: &Draw) -> Offer {
+        let offer = Offer { position: self.position, first: self.first, last: self.version };
+        self.left -= usize::from(draw.count);
+        self.position = draw.series.advance(self.position, draw.count.into());
+        offer
+    }
+}
+
+/// Whether a node may reserve a block that does not continue its last one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Takeover {
+    Never,
+    /// Unless another node has reserved one since the caller's read.
+    IfUncontested,
 }
 
 impl Counters {
     pub(crate) fn retain(&mut self, is_used: impl Fn(StorageId) -> bool) {
         self.blocks.retain(|storage, _| *storage == keys::OID_COUNTER || is_used(*storage));
+        self.owners.retain(|storage, _| *storage == keys::OID_COUNTER || is_used(*storage));
         self.cached.retain(|storage, _| is_used(*storage));
     }
 }
@@ -138,17 +162,27 @@ impl Shared {
     ) -> Attempt<Position> {
         let mut reader = self.side_transaction();
         reader.set_epoch(epoch);
+        let mut draw = Draw { storage, series, count, seen: Timestamp::ZERO };
         for _ in 0..ATTEMPTS_MAX {
-            let (counter, seen) =
-                self.counter_in(storage, reader.get(keys::counter(storage)).await?)?;
-            let draw = Draw { storage, series, count, seen };
-            let answer = match counter.owner.filter(|owner| *owner != self.node.process()) {
-                Some(owner) => self.ask(owner.node, &Question::Draw(draw)).await,
-                None => None,
-            };
-            let drawn = match answer {
-                Some(Answer::Drawn(drawn)) => drawn,
-                _ => self.serve_draw(&draw).await?,
+            let (row, offer) =
+                join(reader.get(keys::counter(storage)), self.ask_last_owner(draw)).await;
+            let (counter, seen) = self.counter_in(storage, row?)?;
+            draw.seen = seen;
+            if let Some(offer) = offer
+                && self.is_current(offer, &counter, draw).await
+            {
+                return Ok(offer.position);
+            }
+            self.state().counters.owners.remove(&storage);
+            let drawn = if let Some(owner) = counter.owner
+                && owner != self.node.process()
+                && let Some(Answer::Drawn(drawn)) =
+                    self.ask(owner.node, &Question::Draw(draw)).await
+            {
+                self.state().counters.owners.insert(storage, owner.node);
+                drawn
+            } else {
+                self.serve_draw(&draw).await?
             };
             if let Some(position) = drawn {
                 return Ok(position);
@@ -167,24 +201,27 @@ impl Shared {
                 let row = self.node.transactions().get(keys::counter(draw.storage)).await?;
                 return Ok(Some(self.counter_in(draw.storage, row)?.0.limit));
             }
-            *slot = Box::pin(self.reserve(draw, *slot)).await?;
+            *slot = Box::pin(self.reserve(draw, *slot, Takeover::IfUncontested)).await?;
         }
-        Ok(slot.as_mut().map(|block| {
-            block.left -= count;
-            let after = draw.series.advance(block.position, count);
-            std::mem::replace(&mut block.position, after)
-        }))
+        Ok(slot.as_mut().map(|block| block.take(draw).position))
     }
 
-    async fn reserve(&self, draw: &Draw, last: Option<Block>) -> Attempt<Option<Block>> {
+    pub(super) async fn reserve(
+        &self,
+        draw: &Draw,
+        last: Option<Block>,
+        takeover: Takeover,
+    ) -> Attempt<Option<Block>> {
         let (key, own) = (keys::counter(draw.storage), self.node.process());
         let mut transaction = self.side_transaction();
         let (counter, version) = self.counter_in(
             draw.storage,
             transaction.lock_for_write(key.clone(), LockMode::Update).await?,
         )?;
-        let (position, ahead) = match last {
-            Some(last) if last.version == version => (last.position, AHEAD_MAX.min(2 * last.ahead)),
+        let continued = last.filter(|last| last.version == version);
+        let (position, ahead) = match continued {
+            Some(last) => (last.position, AHEAD_MAX.min(2 * last.ahead)),
+            None if takeover == Takeover::Never => return Ok(None),
             _ if version > draw.seen && counter.owner.is_some_and(|it| it != own) => {
                 return Ok(None);
             }
@@ -194,6 +231,9 @@ impl Shared {
         let counter = Counter { limit: draw.series.advance(position, left), owner: Some(own) };
         transaction.put(key, record::encode(&counter)).await?;
         let version = transaction.commit().await.map_err(Fault::of_side_commit)?;
-        Ok(version.map(|version| Block { version, position, left, ahead }))
+        Ok(version.map(|version| {
+            let first = continued.map_or(version, |last| last.first);
+            Block { version, first, position, left, ahead }
+        }))
     }
 }

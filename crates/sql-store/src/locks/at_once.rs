@@ -1,0 +1,38 @@
+//! Takes several table locks in one round trip, if all are free.
+//!
+//! Locks usually have an order: one after the other, and at the first member before the rest. That order
+//! only prevents deadlocks. An attempt that steps back at the first obstacle needs none.
+
+use futures_util::future::{join, join_all};
+
+use super::{Request, Turn};
+use crate::errors::Attempt;
+use crate::message::{Answer, MemberQuestion, Question};
+use crate::store::Shared;
+
+/// Milliseconds that a member waits for holders, which lets short statements end.
+const WAIT_MS: u64 = 5;
+
+impl Shared {
+    /// Whether all members have granted these listed strong requests. If not, the caller must withdraw them.
+    pub(crate) async fn grant_at_once(&self, requests: &[Request]) -> Attempt<bool> {
+        if requests.is_empty() {
+            return Ok(true);
+        }
+        let (asked, mut questions) = (self.state().members.clone(), Vec::new());
+        for &member in &asked {
+            for request in requests {
+                let lock = MemberQuestion::Lock { request: request.clone(), wait_ms: WAIT_MS };
+                questions.push(async move {
+                    self.ask(member.process.node, &Question::Member(member, lock)).await
+                });
+            }
+        }
+        // The requests were listed before this read, so a member that it misses will copy them.
+        let (head, answers) = join(self.refresh(), join_all(questions)).await;
+        let head = head?;
+        Ok(head.members == asked
+            && head.departed.is_empty()
+            && answers.iter().all(|answer| matches!(answer, Some(Answer::Turn(Turn::Granted)))))
+    }
+}
