@@ -14,15 +14,17 @@ mod workload;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use clap::builder::PossibleValue;
 use clap::{Parser, ValueEnum, value_parser};
+use sql_tests::network::Network;
 use sql_tests::postgres::Postgres;
 use testkit::bars::Bars;
 
 use self::growth::Item;
 use self::program::Program;
-use self::side::Side;
+use self::side::{STEADY_HISTORY, Side};
 use self::workload::Workload;
 
 /// Needs Linux, and PostgreSQL 18, sysbench and go-tpc in PATH. Exits with status 1 if a figure exceeds its limit.
@@ -70,9 +72,24 @@ struct Options {
     /// A build of quorate or of quorate-sql-tested [default: the latter, of this build].
     #[arg(long)]
     program: Option<PathBuf>,
+    /// Another build, which takes turns in the workloads too. The program must not be slower.
+    #[arg(long)]
+    baseline: Option<PathBuf>,
+    /// Milliseconds that are added to each round trip between the servers of a workload.
+    #[arg(long, default_value_t = 0)]
+    delay_ms: u64,
+    /// Include the cleanup in each block: nodes collect old versions, and PostgreSQL vacuums and checkpoints.
+    #[arg(long)]
+    steady: bool,
     /// More flags for every node, separated by spaces.
     #[arg(long, default_value = "", allow_hyphen_values = true)]
     server_flags: String,
+}
+
+impl Options {
+    fn network(&self) -> Network {
+        Network { round_trip: Duration::from_millis(self.delay_ms) }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -109,7 +126,7 @@ impl ValueEnum for Row {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     let options = Options::parse();
-    let program = Program::new(options.program.as_deref(), &options.server_flags).await;
+    let program = Program::new(options.program.as_deref(), &options).await;
     let (mut workloads, mut bars) = (Vec::new(), Bars::default());
     if options.rows.is_empty() {
         workloads.extend(Workload::value_variants());
@@ -123,15 +140,36 @@ async fn main() -> ExitCode {
         }
     }
     if !workloads.is_empty() {
-        // A quarter of the memory that a node has, as PostgreSQL's manual advises.
-        let postgres = Postgres::start(2, "--shared-buffers=256MB --max-wal-size=4GB");
-        let (mut cluster, postgres) = tokio::join!(program.cluster(""), postgres);
-        let sides = [Side::of_nodes(&mut cluster), Side::of_postgres(&postgres)];
-        match options.queue_jobs {
-            Some(jobs) => queue::compare(&sides, &options, jobs).await,
-            None => throughput::compare(&sides, &workloads, &options, &mut bars).await,
-        }
+        compare_workloads(&program, &workloads, &options, &mut bars).await;
     }
     bars.print();
     if bars.all_hold() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+async fn compare_workloads(
+    program: &Program,
+    workloads: &[Workload],
+    options: &Options,
+    bars: &mut Bars,
+) {
+    // A quarter of the memory that a node has, as PostgreSQL's manual advises.
+    let mut settings = String::from("--shared-buffers=256MB --max-wal-size=4GB");
+    let mut flags = String::new();
+    if options.steady {
+        // 30 s is the shortest interval that PostgreSQL accepts.
+        settings += " --checkpoint-timeout=30s --autovacuum-naptime=5s";
+        flags = format!("--history={}s", STEADY_HISTORY.as_secs());
+    }
+    let postgres = Postgres::start_on(options.network(), 2, &settings);
+    let (mut cluster, postgres) = tokio::join!(program.cluster(&flags), postgres);
+    let sides = [Side::of_nodes(&mut cluster), Side::of_postgres(&postgres)];
+    if let Some(jobs) = options.queue_jobs {
+        return queue::compare(&sides, options, jobs).await;
+    }
+    let mut baseline = match &options.baseline {
+        Some(path) => Some(Program::new(Some(path), options).await.cluster(&flags).await),
+        None => None,
+    };
+    let sides = Vec::from_iter(sides.into_iter().chain(baseline.as_mut().map(Side::of_nodes)));
+    throughput::compare(&sides, workloads, options, bars).await;
 }

@@ -5,14 +5,28 @@ use testkit::statistics::{Interval, geometric_mean};
 /// For each side, a result for each pair.
 pub(crate) struct Pairs<T>(pub(crate) [Vec<T>; 2]);
 
-impl<T> Pairs<T> {
-    /// Calls `block` with the index of a side, in the order AB BA AB, so that a drift cancels out.
-    pub(crate) async fn take(count: u32, mut block: impl AsyncFnMut(usize) -> T) -> Self {
-        let mut results = [Vec::new(), Vec::new()];
-        for side in (0..count as usize).flat_map(|pair| [pair % 2, 1 - pair % 2]) {
+/// Calls `block` with the index of a side, in the order ABC CBA ABC, so that a drift cancels out.
+/// Returns the results of each side.
+pub(crate) async fn take_turns<T>(
+    sides: usize,
+    rounds: u32,
+    mut block: impl AsyncFnMut(usize) -> T,
+) -> Vec<Vec<T>> {
+    let mut results = Vec::from_iter((0..sides).map(|_| Vec::new()));
+    let mut order = Vec::from_iter(0..sides);
+    for _ in 0..rounds {
+        for &side in &order {
             results[side].push(block(side).await);
         }
-        Self(results)
+        order.reverse();
+    }
+    results
+}
+
+impl<T> Pairs<T> {
+    pub(crate) async fn take(count: u32, block: impl AsyncFnMut(usize) -> T) -> Self {
+        let mut results = take_turns(2, count, block).await;
+        Self([results.remove(0), results.remove(0)])
     }
 
     /// The geometric mean of each side.

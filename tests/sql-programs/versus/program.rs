@@ -1,40 +1,33 @@
 //! The measured program: `quorate-sql-tested`, or the whole `quorate`.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::{PermissionsExt as _, symlink};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use sql_tests::cluster::Cluster;
-use tempfile::TempDir;
-use testkit::process;
+use sql_tests::network::Network;
+use testkit::{database, process};
+
+use crate::Options;
 
 pub(crate) struct Program {
-    /// Takes the arguments that follow `quorate sql`.
-    path: PathBuf,
+    build: database::Program,
     flags: String,
-    _directory: TempDir,
+    network: Network,
 }
 
 impl Program {
-    pub(crate) async fn new(given: Option<&Path>, flags: &str) -> Self {
+    pub(crate) async fn new(given: Option<&Path>, options: &Options) -> Self {
         let own =
             std::env::current_exe().expect("it has a path").with_file_name("quorate-sql-tested");
-        let mut path = given.unwrap_or(&own).canonicalize().expect("--program names a file");
-        let directory = tempfile::tempdir().expect("a directory");
+        let path = given.unwrap_or(&own).canonicalize().expect("the program is a file");
         let mut help = process::program(&path);
         help.args(["sql", "--help"]);
-        if process::run(help).await.status == Some(0) {
-            // `Cluster` passes no command `sql`, so a script adds it.
-            let script = directory.path().join("sql");
-            symlink(&path, directory.path().join("quorate"))
-                .and_then(|()| {
-                    fs::write(&script, "#!/bin/sh\nexec \"${0%/*}/quorate\" sql \"$@\"\n")
-                })
-                .and_then(|()| fs::set_permissions(&script, Permissions::from_mode(0o700)))
-                .expect("the directory is writable");
-            path = script;
+        let is_whole = process::run(help).await.status == Some(0);
+        let prefix: &[&str] = if is_whole { &["sql"] } else { &[] };
+        Self {
+            build: database::Program { prefix, ..database::Program::sql(&path) },
+            flags: options.server_flags.clone(),
+            network: options.network(),
         }
-        Self { path, flags: flags.to_owned(), _directory: directory }
     }
 
     /// Starts three new nodes, with more flags that are separated by spaces.
@@ -45,6 +38,11 @@ impl Program {
     /// The same for any number of nodes.
     pub(crate) async fn nodes(&self, count: usize, flags: &str) -> Cluster {
         let flags = Vec::from_iter(self.flags.split_whitespace().chain(flags.split_whitespace()));
-        Cluster::waiting(&self.path, count, &flags).init().await
+        let mut cluster = Cluster::prepare(self.build.clone(), count, &flags);
+        for node in &mut cluster.nodes {
+            node.advertised = Some(self.network.route(&node.peer));
+        }
+        (0..count).for_each(|index| cluster.start_node(index));
+        cluster.init().await
     }
 }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use sql_tests::cluster::Cluster;
+use sql_tests::cluster::{Cluster, connect, rows};
 use sql_tests::postgres::Postgres;
 use sql_tests::programs::figure;
 use testkit::process::Process;
@@ -14,8 +14,16 @@ const REST: Duration = Duration::from_millis(500);
 /// Nodes need minutes for the deferred work of ten million rows.
 const REST_TIMEOUT: Duration = Duration::from_secs(600);
 const RUNNING: &str = "the servers run";
+/// With `--steady`, nodes keep old versions only for this long, so they collect during a block.
+pub(crate) const STEADY_HISTORY: Duration = Duration::from_secs(4);
+
+enum Product {
+    Quorate,
+    Postgres,
+}
 
 pub(crate) struct Side {
+    product: Product,
     pub(crate) ports: [u16; 3],
     processes: Vec<u32>,
 }
@@ -23,6 +31,7 @@ pub(crate) struct Side {
 impl Side {
     pub(crate) fn of_nodes(cluster: &mut Cluster) -> Self {
         Self {
+            product: Product::Quorate,
             ports: [0, 1, 2].map(|index| cluster.nodes[index % cluster.nodes.len()].port),
             processes: cluster.nodes.iter_mut().map(|node| node.running().id()).collect(),
         }
@@ -30,7 +39,7 @@ impl Side {
 
     pub(crate) fn of_postgres(postgres: &Postgres) -> Self {
         let processes = postgres.servers.iter().map(Process::id).collect();
-        Self { ports: [postgres.port; 3], processes }
+        Self { product: Product::Postgres, ports: [postgres.port; 3], processes }
     }
 
     /// Waits for rest too. So deferred work counts for this block, and does not slow the other side.
@@ -39,6 +48,15 @@ impl Side {
         let done = work.await;
         self.rest().await;
         (done, before.since().expect(RUNNING))
+    }
+
+    /// Lets the last cleanup of a steady block begin. It would otherwise slow the next side.
+    pub(crate) async fn clean_up(&self) {
+        match self.product {
+            // Collection runs four times within the history.
+            Product::Quorate => tokio::time::sleep(STEADY_HISTORY + STEADY_HISTORY / 4).await,
+            Product::Postgres => drop(rows(&mut connect(self.ports[0]).await, "CHECKPOINT").await),
+        }
     }
 
     pub(crate) async fn rest(&self) {

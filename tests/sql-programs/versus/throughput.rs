@@ -9,7 +9,7 @@ use testkit::bars::Bars;
 use testkit::processor::{SINGLE_THREAD_PERCENT_MAX, Usage};
 
 use crate::Options;
-use crate::pairs::Pairs;
+use crate::pairs::{Pairs, take_turns};
 use crate::side::Side;
 use crate::workload::{Done, Workload};
 
@@ -18,8 +18,9 @@ struct Block {
     used: Usage,
 }
 
+/// The sides are Quorate, PostgreSQL, and perhaps a baseline.
 pub(crate) async fn compare(
-    sides: &[Side; 2],
+    sides: &[Side],
     workloads: &[Workload],
     options: &Options,
     bars: &mut Bars,
@@ -31,6 +32,7 @@ pub(crate) async fn compare(
     );
     println!("|---|---|---|---|---|---|---|---|");
     let (mut prepared, mut threads) = (BTreeSet::new(), String::new());
+    let mut gains = String::new();
     for &workload in workloads {
         let preparations = sides.iter().filter_map(|side| {
             let line = workload.preparation(side.ports[0], options)?;
@@ -42,22 +44,35 @@ pub(crate) async fn compare(
         });
         join_all(preparations).await;
         let block = async |index: usize| {
-            let (done, used) =
-                sides[index].measure(workload.run(sides[index].ports, options)).await;
+            let side = &sides[index];
+            let work = async {
+                let done = workload.run(side.ports, options).await;
+                if options.steady && !workload.only_reads() {
+                    side.clean_up().await;
+                }
+                done
+            };
+            let (done, used) = side.measure(work).await;
             Block { done, used }
         };
-        let blocks = Pairs::take(options.pairs, block).await;
-        report(workload, &blocks, options, bars);
-        threads.extend(blocks.0[0].last().map(|block| format!("\n{workload:?}: {}", block.used)));
+        let blocks = take_turns(sides.len(), options.pairs, block).await;
+        let beside = |other: usize| Pairs([0, other].map(|side| Vec::from_iter(&blocks[side])));
+        report(workload, &beside(1), options, bars);
+        if options.baseline.is_some() {
+            let gain = beside(2).ratio(|block| block.done.per_second);
+            gains.extend([format!("\n{workload:?}: {gain:.2} times the baseline's throughput")]);
+            bars.at_least(format!("{workload:?}: throughput beside the baseline"), gain.mean, 1.0);
+        }
+        threads.extend(blocks[0].last().map(|block| format!("\n{workload:?}: {}", block.used)));
         workload.check(sides[0].ports[0], options).await;
     }
-    println!("\nThe threads of a node in the last block:{threads}");
+    println!("\nThe threads of a node in the last block:{threads}\n{gains}");
 }
 
-fn report(workload: Workload, blocks: &Pairs<Block>, options: &Options, bars: &mut Bars) {
+fn report(workload: Workload, blocks: &Pairs<&Block>, options: &Options, bars: &mut Bars) {
     let ratio = blocks.ratio(|block| block.done.per_second);
     let [single_percent, _] = blocks.means(|block| block.used.single_thread_percent());
-    let estimate = |block: &Block| block.used.rate_on_eight_cores(block.done.count);
+    let estimate = |block: &&Block| block.used.rate_on_eight_cores(block.done.count);
     // No client pauses, so Little's law gives the latency.
     let under_way = f64::from(workload.under_way(options));
     println!(
@@ -69,7 +84,7 @@ fn report(workload: Workload, blocks: &Pairs<Block>, options: &Options, bars: &m
         blocks.ratio(estimate).mean,
     );
     bars.at_least(format!("{workload:?}: throughput"), ratio.mean, workload.ratio_min());
-    if matches!(workload, Workload::Select | Workload::Aggregate) {
+    if workload.only_reads() {
         let label = format!("{workload:?}: busiest single thread, %");
         bars.at_most(label, single_percent, SINGLE_THREAD_PERCENT_MAX);
     }

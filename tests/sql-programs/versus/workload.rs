@@ -47,11 +47,15 @@ impl Workload {
     /// The lowest acceptable ratio of its throughput to PostgreSQL's.
     pub(crate) fn ratio_min(self) -> f64 {
         match self {
-            Self::Update => 0.8,
-            Self::Tpcb | Self::Sysbench | Self::Tpcc => 0.6,
-            Self::Select | Self::Aggregate => 0.5,
-            Self::Copy => 0.33,
+            Self::Select | Self::Update | Self::Tpcb | Self::Tpcc => 0.8,
+            Self::Copy => 0.7,
+            Self::Sysbench => 0.6,
+            Self::Aggregate => 0.5,
         }
+    }
+
+    pub(crate) fn only_reads(self) -> bool {
+        matches!(self, Self::Select | Self::Aggregate)
     }
 
     /// The transactions or rows for which clients wait at any time.

@@ -2,5 +2,6 @@
 //! returning errors.
 
 pub mod cluster;
+pub mod network;
 pub mod postgres;
 pub mod programs;

@@ -7,6 +7,7 @@ use testkit::process::{Process, free_port, until};
 use testkit::unprivileged::Home;
 
 use crate::cluster::{connect, rows, url};
+use crate::network::Network;
 use crate::programs::{command, output};
 
 /// A primary and its standbys. They end when it is dropped.
@@ -22,6 +23,11 @@ impl Postgres {
     /// Starts a primary in the locale C, with settings such as `--fsync=off`. If it has standbys,
     /// each commit waits for the disk of one.
     pub async fn start(standbys: usize, settings: &str) -> Self {
+        Self::start_on(Network::default(), standbys, settings).await
+    }
+
+    /// The same, with this network between the primary and its standbys.
+    pub async fn start_on(network: Network, standbys: usize, settings: &str) -> Self {
         let version = output(command("postgres --version")).await;
         assert!(version.contains(") 18"), "put PostgreSQL 18 into PATH, not {version}");
         let port = free_port();
@@ -30,9 +36,10 @@ impl Postgres {
             .await;
         let names = Vec::from_iter((1..=standbys).map(|number| format!("s{number}")));
         postgres.serve("primary", port, settings).await;
+        let primary =
+            format!("postgres://postgres@{}", network.route(&format!("127.0.0.1:{port}")));
         for name in &names {
-            let copy =
-                format!("pg_basebackup -R -N -c fast -C -S {name} -D {name} -d {}", url(port));
+            let copy = format!("pg_basebackup -R -N -c fast -C -S {name} -D {name} -d {primary}");
             output(postgres.command(&copy)).await;
             postgres.serve(name, free_port(), settings).await;
         }
