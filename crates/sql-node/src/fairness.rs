@@ -30,6 +30,9 @@ use tokio::task::block_in_place;
 
 /// A read by key takes much less.
 const LONG_TURN: Duration = Duration::from_micros(400);
+/// The same for a turn that ends in a wait, such as a whole small write. On a busy machine, those
+/// often exceed `LONG_TURN`, and a change of threads would cost about as much as their work.
+const LONG_TURN_BEFORE_WAIT: Duration = Duration::from_micros(1500);
 /// A long turn adds this to a session's strain, and a short one takes 1 away.
 const STRAIN_PER_LONG_TURN: u8 = 2;
 /// From this strain on, a session needs a slot. One turn that the system has delayed is not enough.
@@ -193,8 +196,10 @@ impl<F: Future + Unpin> Driver<F> {
                 break polled;
             }
         };
+        let has_yielded = self.alarm.has_rung.load(SeqCst);
+        let long_turn = if has_yielded { LONG_TURN } else { LONG_TURN_BEFORE_WAIT };
         self.strain = match began.elapsed() {
-            took if took < LONG_TURN => self.strain.saturating_sub(1),
+            took if took < long_turn => self.strain.saturating_sub(1),
             _ => STRAIN_MAX.min(self.strain + STRAIN_PER_LONG_TURN),
         };
         polled
