@@ -263,13 +263,22 @@ impl Core {
             Order::Host(request) => self.host.request(request),
             Order::Call { node, call, reply } => {
                 self.traffic.calls += 1;
-                self.traffic.timestamp_calls +=
-                    u64::from(matches!(call, Call::System(SystemCall::Timestamps(_), _)));
+                self.traffic.timestamp_calls += u64::from(matches!(
+                    call,
+                    Call::System(
+                        SystemCall::Timestamps(_) | SystemCall::WitnessedTimestamps { .. },
+                        _
+                    )
+                ));
                 self.with_peer(node, |peer| peer.call(call, reply));
             }
             Order::Answer { to, id, answer } => {
-                self.traffic.timestamp_answers +=
-                    u64::from(matches!(answer, Answer::System(SystemAnswer::Timestamps(_))));
+                self.traffic.timestamp_answers += u64::from(matches!(
+                    answer,
+                    Answer::System(
+                        SystemAnswer::Timestamps(_) | SystemAnswer::UnconfirmedTimestamps { .. }
+                    )
+                ));
                 self.with_peer(to.node, |peer| peer.answer(to.boot, id, answer));
             }
             Order::Report(report) => self.reports.push(report),

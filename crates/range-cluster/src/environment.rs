@@ -8,8 +8,8 @@ use futures_util::{FutureExt, TryFutureExt};
 use quorate_range_host::{Command, Outcome, Proposal, Refusal, Request};
 use quorate_range_mvcc as mvcc;
 use quorate_range_placement::{
-    Descriptor, FormatLevel, NodeNumber, Process, RangeId, Redirect, Route, Timestamp, Unavailable,
-    Witness,
+    Descriptor, FormatLevel, NodeNumber, Process, RangeId, Redirect, ReplicaId, Route, Timestamp,
+    Unavailable, Witness,
 };
 use quorate_range_txn::{
     self as txn, Deposed, Environment, Leadership, ProposeError, RangeView, Task, Unreachable,
@@ -123,6 +123,10 @@ impl Environment for NodeEnvironment {
         witness: Option<Witness>,
     ) -> Task<Result<(), Deposed>> {
         self.0.barrier(leadership, witness).map_err(|_| Deposed).boxed()
+    }
+
+    fn would_confirm(&self, leadership: &Leadership, witnesses: &[ReplicaId]) -> bool {
+        self.0.would_confirm(leadership, witnesses)
     }
 
     fn propose(

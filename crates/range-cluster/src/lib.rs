@@ -53,6 +53,7 @@ mod steps;
 mod survey;
 mod system;
 mod timeline;
+mod timestamp_queue;
 mod timestamps;
 mod unnested;
 mod watchdog;

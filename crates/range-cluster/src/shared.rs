@@ -10,8 +10,8 @@ use quorate_range_host::{
     Command, HostError, Outcome, Proposal, RangeStatus, Refusal, Reply, Request, States, Stats,
 };
 use quorate_range_placement::{
-    Descriptor, FormatLevel, NodeNumber, Process, RangeId, Release, Roster, Step, Timeline,
-    Timestamp, Unavailable, Witness,
+    Descriptor, FormatLevel, NodeNumber, Process, RangeId, Release, ReplicaId, Roster, Step,
+    Timeline, Timestamp, Unavailable, Witness,
 };
 use quorate_range_txn::{Leadership, Task, Transactions};
 
@@ -280,6 +280,15 @@ impl Shared {
         let known = self.known();
         let status = known.replicas.get(&range)?;
         status.is_confirmed(self.process.node, witness?).then_some(status.term)
+    }
+
+    /// Whether these replicas prove the leadership, if they were in its term.
+    pub(crate) fn would_confirm(&self, leadership: &Leadership, witnesses: &[ReplicaId]) -> bool {
+        let known = self.known();
+        let status = known.replicas.get(&leadership.descriptor.id);
+        status.is_some_and(|status| {
+            status.is_confirmed_by(self.process.node, leadership.term, witnesses)
+        })
     }
 
     pub(crate) async fn propose(

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_engine::View;
 use quorate_range_host::{Command, Outcome};
 use quorate_range_placement::{
-    Descriptor, RangeId, Timeline, Timestamp, Unavailable, Witness, system,
+    Descriptor, RangeId, ReplicaId, Route, Timeline, Timestamp, Unavailable, Witness, system,
 };
 use quorate_range_txn::Leadership;
 use serde::{Deserialize, Serialize};
@@ -28,6 +28,11 @@ pub(crate) enum SystemCall {
     Change(system::Command),
     /// Needs format level 2.
     Timeline,
+    /// Requests timestamps while the caller asks these voters for their terms. Needs format level 2.
+    WitnessedTimestamps {
+        count: u16,
+        witnesses: Vec<ReplicaId>,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -37,6 +42,11 @@ pub(crate) enum SystemAnswer {
     Ranges(Vec<Arc<Descriptor>>),
     Changed(system::Outcome),
     Timeline(Box<Timeline>),
+    /// They count only if the caller's witnesses were in this term.
+    UnconfirmedTimestamps {
+        first: Timestamp,
+        term: u64,
+    },
 }
 
 impl Shared {
@@ -46,8 +56,28 @@ impl Shared {
         call: SystemCall,
     ) -> Option<SystemAnswer> {
         let route = self.known().directory.system.clone();
-        match attempts.call(self, &route, Call::System(call, self.witness(RangeId::SYSTEM))).await?
+        if let SystemCall::Timestamps(count) = call
+            && let Some(transactions) = self.transactions()
+            && let Some(witnesses) = transactions.ask_witnesses(&route)
         {
+            let call = SystemCall::WitnessedTimestamps { count, witnesses: witnesses.replicas() };
+            return match self.send_to_system(attempts, &route, call).await? {
+                SystemAnswer::UnconfirmedTimestamps { first, term } => {
+                    witnesses.confirm(term).await.then_some(SystemAnswer::Timestamps(first))
+                }
+                answer => Some(answer),
+            };
+        }
+        self.send_to_system(attempts, &route, call).await
+    }
+
+    async fn send_to_system(
+        self: &Arc<Self>,
+        attempts: &Attempts,
+        route: &Route,
+        call: SystemCall,
+    ) -> Option<SystemAnswer> {
+        match attempts.call(self, route, Call::System(call, self.witness(RangeId::SYSTEM))).await? {
             Answer::System(answer) => Some(answer),
             _ => None,
         }
@@ -99,7 +129,13 @@ impl Shared {
     ) -> Option<SystemAnswer> {
         let leadership = self.leadership(RangeId::SYSTEM)?;
         match call {
-            SystemCall::Timestamps(count) => {
+            SystemCall::WitnessedTimestamps { count, witnesses }
+                if self.would_confirm(&leadership, &witnesses) =>
+            {
+                let first = self.draw_timestamps(&leadership, count).await?;
+                Some(SystemAnswer::UnconfirmedTimestamps { first, term: leadership.term })
+            }
+            SystemCall::Timestamps(count) | SystemCall::WitnessedTimestamps { count, .. } => {
                 self.hand_out(&leadership, witness, count).await.map(SystemAnswer::Timestamps)
             }
             SystemCall::Change(command) => {

@@ -1,14 +1,13 @@
 //! Timestamps whose order is the order of real time, without trust in any clock.
 //!
 //! The leader of the system range reserves timestamps through its log, so a later term has later
-//! ones. It hands them out only after a barrier, so a deposed leader hands out none. Each node has
-//! one request under way, for all callers that came before it was sent, and keeps none for later.
+//! ones. It hands them out only after a barrier, so a deposed leader hands out none. A node
+//! [shares each request](crate::timestamp_queue) among its callers, and keeps no timestamp for later.
 //!
 //! Their milliseconds follow the [time of the cluster](crate::clock). They never fall, so they are
 //! *ahead* after most clocks have been set back. They then advance at half speed until the clocks
 //! have caught up. If they stood still, nothing would grow old enough to be deleted.
 
-use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
@@ -22,6 +21,7 @@ use crate::clock::CLOCKS_APART_MS_MAX;
 use crate::node::Node;
 use crate::shared::{Shared, lock};
 use crate::system::{SystemAnswer, SystemCall};
+use crate::timestamp_queue::TimestampQueue;
 
 /// Milliseconds between two reservations.
 const RENEWAL_MS: u64 = 1000;
@@ -29,20 +29,14 @@ const RENEWAL_MS: u64 = 1000;
 const RECENT_MS: u64 = 3 * RENEWAL_MS;
 const _: () = assert!(LEAD_MS_MAX == RESERVED_MS + CLOCKS_APART_MS_MAX + RENEWAL_MS);
 /// The least distance between two timestamps. Logical replication numbers the rows of a commit in it.
-const STEP: u64 = 256;
+pub(crate) const STEP: u64 = 256;
 
 #[derive(Default)]
 pub(crate) struct Timestamps {
-    callers: Mutex<Callers>,
+    callers: Mutex<TimestampQueue>,
     reservation: Mutex<Reservation>,
     /// The latest timestamp that this node has seen, and when it did.
     latest: Mutex<Option<(Timestamp, u64)>>,
-}
-
-#[derive(Default)]
-struct Callers {
-    waiting: VecDeque<oneshot::Sender<Result<Timestamp, Unavailable>>>,
-    is_fetching: bool,
 }
 
 /// The timestamps that this node may hand out while it leads `term`.
@@ -117,12 +111,8 @@ impl Shared {
         self: &Arc<Self>,
     ) -> impl Future<Output = Result<Timestamp, Unavailable>> + use<> {
         let (reply, timestamp) = oneshot::channel();
-        let was_fetching = {
-            let mut callers = lock(&self.timestamps.callers);
-            callers.waiting.push_back(reply);
-            std::mem::replace(&mut callers.is_fetching, true)
-        };
-        if !was_fetching {
+        let needs_task = lock(&self.timestamps.callers).join(reply);
+        if needs_task {
             self.spawn(Self::fetch_timestamps);
         }
         let shared = Arc::clone(self);
@@ -130,36 +120,20 @@ impl Shared {
     }
 
     async fn fetch_timestamps(self: Arc<Self>) {
-        loop {
-            let count = {
-                let mut callers = lock(&self.timestamps.callers);
-                callers.is_fetching = !callers.waiting.is_empty();
-                u16::try_from(callers.waiting.len()).unwrap_or(u16::MAX)
-            };
-            if count == 0 {
-                return;
+        let expected = |answer| match answer {
+            SystemAnswer::Timestamps(first) => Some(first),
+            _ => None,
+        };
+        let mut next = lock(&self.timestamps.callers).first_request(self.runtime.now_ms());
+        while let Some(request) = next {
+            let fetched = self.call_system(SystemCall::Timestamps(request.count), expected).await;
+            let now_ms = self.runtime.now_ms();
+            if let Ok(first) = fetched {
+                self.timestamps.observe(request.last(first), now_ms);
             }
-            let expected = |answer| match answer {
-                SystemAnswer::Timestamps(first) => Some(first),
-                _ => None,
-            };
-            let fetched = self.call_system(SystemCall::Timestamps(count), expected).await;
-            let waiting = &mut lock(&self.timestamps.callers).waiting;
-            match fetched {
-                Ok(first) => {
-                    self.timestamps.observe(
-                        Timestamp(first.0 + STEP * u64::from(count - 1)),
-                        self.runtime.now_ms(),
-                    );
-                    for (reply, place) in waiting.drain(..usize::from(count)).zip(0..) {
-                        let _ = reply.send(Ok(Timestamp(first.0 + STEP * place)));
-                    }
-                }
-                // Later callers fail too, or they would wait twice as long.
-                Err(error) => {
-                    waiting.drain(..).for_each(|reply| drop(reply.send(Err(error.clone()))));
-                }
-            }
+            let mut callers = lock(&self.timestamps.callers);
+            callers.answer(&request, fetched, now_ms);
+            next = callers.next_request(now_ms);
         }
     }
 
@@ -171,6 +145,15 @@ impl Shared {
         count: u16,
     ) -> Option<Timestamp> {
         self.barrier(leadership, witness).await.ok()?;
+        self.draw_timestamps(leadership, count).await
+    }
+
+    /// The same without the proof that this node still leads.
+    pub(crate) async fn draw_timestamps(
+        self: &Arc<Self>,
+        leadership: &Leadership,
+        count: u16,
+    ) -> Option<Timestamp> {
         let take = || {
             let clock = Timestamp::of_unix_ms(self.cluster_unix_ms().unwrap_or(0));
             lock(&self.timestamps.reservation).take(leadership.term, count, clock)

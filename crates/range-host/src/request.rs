@@ -120,12 +120,18 @@ impl RangeStatus {
     /// The leader may have committed more than it has applied, but no proposer knows those outcomes
     /// yet. Only a split or a merge could let another range act on them first.
     pub fn is_confirmed(&self, own: NodeNumber, witness: Witness) -> bool {
+        witness.range == self.descriptor.id
+            && self.is_confirmed_by(own, witness.term, &[witness.replica])
+    }
+
+    /// The same for several replicas, which were all in this term.
+    pub fn is_confirmed_by(&self, own: NodeNumber, term: u64, witnesses: &[ReplicaId]) -> bool {
         let range = &self.descriptor;
-        let agrees = |&node: &_| node == own || range.replica_on(node) == Some(witness.replica);
+        let is_witness = |replica| witnesses.contains(&replica);
+        let agrees = |&node: &_| node == own || range.replica_on(node).is_some_and(is_witness);
         self.is_steady
             && !self.is_closed()
-            && witness.range == range.id
-            && witness.term == self.term
+            && term == self.term
             && 2 * range.voters().filter(agrees).count() > range.voters().count()
     }
 }

@@ -114,10 +114,20 @@ impl<'a> Call<'a> {
     }
 
     /// Returns `None` when it is time for another attempt.
-    pub(crate) async fn attempt(
+    pub(crate) fn attempt(
         &mut self,
         route: &Route,
         operation: Operation,
+    ) -> impl Future<Output = Result<Option<Reply>, Error>> {
+        self.attempt_as(route, operation, |header, operation| Question::Range { header, operation })
+    }
+
+    /// The same, in another kind of question.
+    pub(crate) async fn attempt_as(
+        &mut self,
+        route: &Route,
+        operation: Operation,
+        question: impl FnOnce(Header, Operation) -> Question,
     ) -> Result<Option<Reply>, Error> {
         if self.source == Source::Nearest
             && let Some(reply) = Box::pin(self.node.ask_nearest(route, operation.clone())).await
@@ -130,7 +140,7 @@ impl<'a> Call<'a> {
         // The witness is read now, so after the operation's snapshot was received.
         let witness = operation.may_need_barrier().then(|| environment.witness(range)).flatten();
         let header = Header { range, witness, wait_ms: self.wait_ms() };
-        let answer = environment.call(route.leader, Request(Question::Range { header, operation }));
+        let answer = environment.call(route.leader, Request(question(header, operation)));
         let failure = match self.wait_for(route, answer).await {
             Some(Ok(Response(Ok(reply)))) => {
                 self.note_progress();
@@ -187,7 +197,7 @@ impl<'a> Call<'a> {
         Ok(())
     }
 
-    fn note_progress(&mut self) {
+    pub(crate) fn note_progress(&mut self) {
         self.extensions = 0;
         self.deadline_ms = self.node.now_ms() + self.timeout_ms;
         self.backoff_ms = 1;

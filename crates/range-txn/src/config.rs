@@ -25,6 +25,8 @@ pub struct Config {
     pub void_intervals_max: usize,
     /// The requests that one operation has in flight.
     pub parallel_requests_max: usize,
+    /// The same for the pages of a scan, which share a budget of memory.
+    pub parallel_reads_max: usize,
     /// The outcomes that a node remembers, so that their intents block nothing.
     pub decisions_max: usize,
     /// The transactions that one search for a deadlock visits.
@@ -76,6 +78,7 @@ impl Default for Config {
             boundaries_max: 1 << 15,
             void_intervals_max: 1 << 14,
             parallel_requests_max: 64,
+            parallel_reads_max: 256,
             decisions_max: 4096,
             probed_transactions_max: 4096,
             commit_attempts_max: 16,
@@ -108,6 +111,7 @@ impl Config {
             dead_keys_min: 1,
             spans_bytes_max: 600,
             parallel_requests_max: 3,
+            parallel_reads_max: 6,
             decisions_max: 8,
             hot_wait_ms: 3,
             sweep_interval_ms: 1000,

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use quorate_engine::View;
 use quorate_range_mvcc::{Command, Journal, Outcome, RangeState, StorageError, Store};
 use quorate_range_placement::{
-    Descriptor, FormatLevel, NodeNumber, Process, RangeId, Redirect, Route, Timestamp, Unavailable,
-    Witness,
+    Descriptor, FormatLevel, NodeNumber, Process, RangeId, Redirect, ReplicaId, Route, Timestamp,
+    Unavailable, Witness,
 };
 
 use crate::{Request, Response};
@@ -85,6 +85,12 @@ pub trait Environment: Send + Sync + 'static {
         leadership: &Leadership,
         witness: Option<Witness>,
     ) -> Task<Result<(), Deposed>>;
+
+    /// Whether a call needs no barrier, provided that these replicas were in the leader's term after
+    /// the caller's need arose.
+    fn would_confirm(&self, _leadership: &Leadership, _witnesses: &[ReplicaId]) -> bool {
+        false
+    }
 
     /// Appends an entry, in call order within a range. Ready once `view` shows its effect.
     fn propose(

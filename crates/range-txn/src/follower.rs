@@ -36,6 +36,8 @@ pub(crate) enum Source {
 #[derive(Default)]
 pub(crate) struct Followed {
     pub(crate) writers: BTreeMap<RangeId, Arc<Writers>>,
+    /// Until when scans avoid a replica, because it has runs of deleted keys.
+    pub(crate) littered_until_ms: BTreeMap<RangeId, u64>,
     closed: BTreeMap<RangeId, Arc<Closed>>,
     /// The last two timestamps that all replicas have closed, the older one first.
     complete: [Option<Moment>; 2],
@@ -64,6 +66,7 @@ impl Followed {
 
     pub(crate) fn remove(&mut self, range: RangeId) {
         self.writers.remove(&range);
+        self.littered_until_ms.remove(&range);
         self.closed.remove(&range);
     }
 }

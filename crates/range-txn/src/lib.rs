@@ -14,7 +14,10 @@ mod leader;
 mod message;
 mod node;
 mod page;
+mod read_call;
+mod receipts;
 mod transactions;
+mod witnesses;
 mod writers;
 
 pub use changes::Changes;
@@ -36,3 +39,4 @@ pub use quorate_range_mvcc::{
     Row, RowRef, TransactionId, VALUE_BYTES_MAX,
 };
 pub use transactions::{Stats, Transactions};
+pub use witnesses::Witnesses;

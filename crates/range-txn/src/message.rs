@@ -11,6 +11,7 @@ use quorate_range_placement::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::receipts::{Proof, Receipted};
 use crate::{Edges, Error, LoneOutcome, MovedLock, Ticket};
 
 /// A request to a node. The host only carries it.
@@ -20,7 +21,11 @@ pub struct Request(pub(crate) Question);
 impl Request {
     /// The range and the first key or span, if it is a client's read or write.
     pub fn target(&self) -> Option<(RangeId, Span)> {
-        let Question::Range { header, operation } = &self.0 else { return None };
+        let (Question::Range { header, operation } | Question::Read { header, operation, .. }) =
+            &self.0
+        else {
+            return None;
+        };
         let key = match operation {
             Operation::Read(query) | Operation::Reduce { query, .. } => {
                 return Some((header.range, query.spans.first()?.clone()));
@@ -72,6 +77,17 @@ pub(crate) enum Question {
     Extension(Bytes),
     /// A read of the past, to any replica of a range.
     Replica { range: RangeId, query: Query, program: Option<Bytes> },
+    /// `Read` or `Reduce`, to the leader of a range, which adds a receipt. Needs format level 2.
+    Read { header: Header, operation: Operation, terms: Box<ReadTerms> },
+    /// Asks a replica for its term. Needs format level 2.
+    Witness(RangeId),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ReadTerms {
+    pub(crate) proof: Proof,
+    /// The memory that the page may take. Without it, a page has at least one row of any size.
+    pub(crate) room_bytes: Option<usize>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -279,6 +295,10 @@ pub(crate) enum Reply {
     Lone(LoneOutcome),
     /// The intents are written, and were announced before this timestamp.
     Prepared(Timestamp),
+    Receipted(Box<Receipted>),
+    /// The first row, or the output of the program, exceeds the reader's room.
+    NoRoom,
+    Witness(Option<Witness>),
 }
 
 impl Reply {

@@ -1,6 +1,7 @@
 //! The state that a node's coordinators and leaders share.
 
 use std::pin::pin;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 
 use futures_util::future::{Either, select};
@@ -18,6 +19,7 @@ pub(crate) struct Node {
     pub(crate) environment: Arc<dyn Environment>,
     pub(crate) config: Config,
     pub(crate) extension: OnceLock<Weak<dyn Extension>>,
+    pub(crate) witnesses_paused_until_ms: AtomicU64,
     tables: Mutex<Tables>,
     registry: Mutex<Registry>,
     followed: Mutex<Followed>,
@@ -31,6 +33,7 @@ impl Node {
             environment,
             config,
             extension: OnceLock::new(),
+            witnesses_paused_until_ms: AtomicU64::new(0),
             tables,
             registry: Mutex::default(),
             followed: Mutex::default(),

@@ -1,6 +1,6 @@
 //! Reads one page from a view, on a leader or on any other replica.
 
-use quorate_range_mvcc::{Query, Survey, TransactionMeta};
+use quorate_range_mvcc::{Query, Row, Survey, TransactionMeta};
 
 use crate::message::{Failure, Reply};
 use crate::node::Node;
@@ -9,6 +9,37 @@ use crate::{Effort, RangeView};
 
 /// The reply, or the transactions whose fates the reader must learn first.
 pub(crate) type Attempt = Result<Reply, Vec<TransactionMeta>>;
+
+fn row_bytes(row: &Row) -> usize {
+    size_of::<Row>() + row.key.len() + row.value.len()
+}
+
+impl Reply {
+    /// The memory of its rows or its output.
+    pub(crate) fn page_bytes(&self) -> usize {
+        match self {
+            Self::Page(page) => page.rows.iter().map(row_bytes).sum(),
+            Self::Reduced { output, .. } => output.len(),
+            _ => 0,
+        }
+    }
+
+    /// Ends a page early, so that it fits the reader's memory.
+    pub(crate) fn cut_to(self, room_bytes: Option<usize>) -> Self {
+        let Some(room_bytes) = room_bytes.filter(|room| self.page_bytes() > *room) else {
+            return self;
+        };
+        let Self::Page(mut page) = self else { return Self::NoRoom };
+        let mut bytes = 0;
+        page.rows.retain(|row| {
+            bytes += row_bytes(row);
+            bytes <= room_bytes
+        });
+        page.rows.shrink_to_fit();
+        page.stopped_at = page.rows.last().map(|row| row.key.clone());
+        if page.rows.is_empty() { Self::NoRoom } else { Self::Page(page) }
+    }
+}
 
 impl Node {
     /// Passes the rows through the program. If that fails or takes too long, or if its output exceeds

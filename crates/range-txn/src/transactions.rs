@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use quorate_range_placement::{Descriptor, KEY_END, NodeNumber, RangeId, Span, Timestamp};
+use quorate_range_placement::{Descriptor, KEY_END, NodeNumber, RangeId, Route, Span, Timestamp};
 
 use crate::follower::Source;
 use crate::leader::{Leader, start_sweepers};
@@ -11,7 +11,7 @@ use crate::message::{Failure, Question, Reply};
 use crate::node::Node;
 use crate::{
     Changes, Config, Environment, Error, Extension, Isolation, Pass, Request, Response, Row,
-    ScanOptions, Task, Transaction, TransactionId,
+    ScanOptions, Task, Transaction, TransactionId, Witnesses,
 };
 
 /// One for each node: its coordinators, and the locks and marks of the ranges that it leads.
@@ -42,6 +42,12 @@ impl Transactions {
             Reply::Extension(answer) => Some(answer),
             _ => None,
         }
+    }
+
+    /// Asks voters for their terms, beside a call that follows. Returns `None` if the leader can
+    /// prove its term as quickly.
+    pub fn ask_witnesses(&self, route: &Route) -> Option<Witnesses<'_>> {
+        Witnesses::ask(&self.node, route)
     }
 
     /// Begins a transaction. That sends no message.
@@ -112,6 +118,10 @@ impl Transactions {
                 Question::Range { header, operation } => {
                     Leader::serve(&node, header, operation).await
                 }
+                Question::Read { header, operation, terms } => {
+                    Leader::serve_read(&node, header, &operation, &terms).await
+                }
+                Question::Witness(range) => Ok(Reply::Witness(node.environment.witness(range))),
                 Question::Extension(message) => match node.extension() {
                     Some(extension) => extension
                         .answer(message)
@@ -237,4 +247,12 @@ pub struct Stats {
     pub scanned_keys: u64,
     /// Stale reads that this node's replicas have served.
     pub replica_reads: u64,
+    /// Reads whose receipt has spared this node's leaders a barrier.
+    pub spared_barriers: u64,
+    /// Reads whose receipt has let them use this node's replica, without any call.
+    pub local_reads: u64,
+    /// Pages that this node's scans have requested ahead of their turn.
+    pub fanned_reads: u64,
+    /// Calls for which this node has collected the witnesses.
+    pub witnessed_calls: u64,
 }

@@ -149,6 +149,10 @@ impl txn::Allowance for Buffers {
     fn permits(&mut self, bytes: usize) -> bool {
         self.memory.try_resize(bytes, Need::Speed, &self.share)
     }
+
+    fn another(&self) -> Box<dyn txn::Allowance> {
+        Box::new(Self { share: self.share.clone(), memory: Reservation::default() })
+    }
 }
 
 impl SqlTransaction {

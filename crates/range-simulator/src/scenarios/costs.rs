@@ -84,6 +84,20 @@ fn transactions_take_no_needless_exchange() -> Checked {
 }
 
 #[test]
+fn a_timestamp_does_not_wait_for_the_request_under_way() -> Checked {
+    let mut scene = scene()?;
+    for node in [N1, N2] {
+        scene.call(node, async |client| client.timestamp().await)?.unwrap();
+        scene.spawn(node, async |client| client.timestamp().await);
+        scene.run_for(ONE_WAY / 2)?;
+        let second = scene.spawn(node, async |client| client.timestamp().await);
+        scene.run_for(2 * ONE_WAY + ONE_WAY / 2)?;
+        assert!(!second.is_running());
+    }
+    Ok(())
+}
+
+#[test]
 fn a_transfer_under_load_keeps_its_budget() -> Checked {
     let work = crate::measure_work(3, 100 * MS)?;
     assert!((20.0..32.0).contains(&work.messages.mean) && work.syncs.mean < 4.5, "{work:?}");

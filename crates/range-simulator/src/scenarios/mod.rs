@@ -13,6 +13,7 @@ mod merges;
 mod moves;
 mod overload;
 mod placement;
+mod receipts;
 mod recovery;
 mod rest;
 mod seeds;

@@ -38,6 +38,24 @@ fn one_witness_is_no_quorum_of_five() -> Checked {
     Scene::depose(&[N1, NodeNumber(4)], 5)?.ask_and_finish(NodeNumber(4))
 }
 
+/// Node 4 has no replica. It reaches all nodes, and still takes node 1 for the leader.
+#[test]
+fn a_caller_discards_an_answer_that_its_witness_contradicts() -> Checked {
+    let mut settings = without_detours(large_log(4));
+    settings.host.election_timeout_ms = 3000;
+    let mut scene = Scene::with(settings, 0)?;
+    scene.put(N4, &["a"])?;
+    scene.call(N4, async |client| client.timestamp().await)?.unwrap();
+    for node in [N2, N3] {
+        scene.cut(N1, node, LONG);
+        scene.cut(node, N1, LONG);
+    }
+    scene.successor(SYSTEM)?;
+    scene.put(N3, &["a"])?;
+    assert!(scene.status(N1).replicas.iter().all(|replica| replica.serves));
+    scene.ask_and_finish(N4)
+}
+
 /// After its restart, node 2 knows the new term, but reaches only the old leader.
 #[test]
 fn a_witness_of_a_later_term_proves_nothing() -> Checked {

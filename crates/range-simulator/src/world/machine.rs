@@ -174,6 +174,10 @@ impl World {
             ("transactions: deadlocks", transactions.deadlocks),
             ("transactions: pushes", transactions.pushes),
             ("transactions: stale reads from replicas", transactions.replica_reads),
+            ("transactions: barriers spared by a receipt", transactions.spared_barriers),
+            ("transactions: reads from the own replica", transactions.local_reads),
+            ("transactions: pages requested ahead", transactions.fanned_reads),
+            ("transactions: calls with collected witnesses", transactions.witnessed_calls),
             ("transactions: recoveries", transactions.recoveries),
         ];
         counts.into_iter().for_each(|(name, count)| self.journal.count(name, count));

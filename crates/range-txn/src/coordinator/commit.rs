@@ -330,7 +330,7 @@ impl Transaction {
             rows_max: 1,
             ..self.node.query(Some(at), self.pass())
         };
-        match self.node.read_spans(reads, &query, self.source).await?.pop() {
+        match self.node.find_any(reads, query).await? {
             Some(changed) => Err(Conflict::Read(changed.key).into()),
             None => Ok(()),
         }

@@ -5,6 +5,7 @@ mod cleanup;
 mod commit;
 mod contention;
 mod deadlock;
+mod fan_out;
 mod lock_all;
 mod lone;
 mod read;

@@ -12,7 +12,12 @@ use crate::call::Call;
 use crate::follower::Source;
 use crate::message::{Operation, Reply};
 use crate::node::Node;
+use crate::read_call::ReadCall;
+use crate::receipts::Receipts;
 use crate::{Conflict, Error};
+
+/// The pages that one request searches for a single row.
+const SEARCHED_PAGES: usize = 4;
 
 /// The moment that a read shows.
 #[derive(Clone, Copy)]
@@ -85,8 +90,19 @@ impl Transaction {
             query.at = Some(self.new_snapshot().await?);
         }
         self.round_trips += 1;
-        let rows = self.node.read_spans(spans, &query, self.source).await?;
+        let receipts = self.receipts(query.at);
+        let rows = self.node.read_spans(spans, &query, self.source, receipts).await?;
         self.confirm_intents(query.own.as_ref()).await.map(|()| rows)
+    }
+
+    /// Makes the next read of each range pass a barrier, even at an old snapshot. That read then
+    /// notices any ban from before this call.
+    pub fn forget_barriers(&mut self) {
+        self.receipts = None;
+    }
+
+    pub(super) fn receipts(&mut self, at: Option<Timestamp>) -> Option<Receipts> {
+        at.map(|_| self.receipts.get_or_insert_default().clone())
     }
 
     pub(super) fn note_read(&mut self, span: Span) {
@@ -140,16 +156,16 @@ impl Node {
 
     /// Reads without a timestamp. Returns `None` unless one request gives the whole answer.
     async fn read_at_once(&self, spans: &[Span], query: &Query) -> Result<Option<Vec<Row>>, Error> {
-        let mut call = Call::new(self);
+        let mut read = ReadCall::new(self, Source::Leader, None);
         loop {
-            let route = call.route(&spans[0].start).await?;
+            let route = read.call.route(&spans[0].start).await?;
             let operation = Operation::Read(Query { spans: spans.to_vec(), ..query.clone() });
             if self.slice_len(spans, &route) < spans.len()
                 || !operation.is_within(&route.descriptor.span)
             {
                 return Ok(None);
             }
-            match call.attempt(&route, operation).await? {
+            match read.attempt(&route, operation).await? {
                 Some(Reply::Page(page)) => {
                     let is_whole = page.stopped_at.is_none() || page.rows.len() >= query.rows_max;
                     return Ok(is_whole.then_some(page.rows));
@@ -161,17 +177,39 @@ impl Node {
         }
     }
 
+    /// Searches ascending spans for a row of the query, in all their ranges at once.
+    pub(super) async fn find_any(
+        &self,
+        spans: &[Span],
+        mut query: Query,
+    ) -> Result<Option<Row>, Error> {
+        query.keys_max *= SEARCHED_PAGES;
+        query.bytes_max *= SEARCHED_PAGES;
+        let (mut parts, mut range_end) = (Vec::with_capacity(spans.len()), Bytes::new());
+        for mut rest in spans.iter().cloned() {
+            while !rest.is_empty() {
+                if rest.start >= range_end {
+                    let route = self.environment.locate(&rest.start).await?;
+                    range_end = route.descriptor.span.end.clone();
+                }
+                let end = (&rest.end).min(&range_end).clone();
+                parts.push(Span::new(std::mem::replace(&mut rest.start, end.clone()), end));
+            }
+        }
+        Ok(self.read_spans(&parts, &query, Source::Leader, None).await?.pop())
+    }
+
     /// Reads ascending spans from all their ranges in parallel. The rows have no order. Each range
     /// stops at the query's `rows_max`.
-    pub(super) async fn read_spans(
+    async fn read_spans(
         &self,
         spans: &[Span],
         query: &Query,
         source: Source,
+        receipts: Option<Receipts>,
     ) -> Result<Vec<Row>, Error> {
-        let slices = self.slices(spans).await?;
-        let jobs =
-            Vec::from_iter(slices.into_iter().map(|spans| self.read_in_turn(spans, query, source)));
+        let read = |spans| self.read_in_turn(spans, query, source, receipts.clone());
+        let jobs = Vec::from_iter(self.slices(spans).await?.into_iter().map(read));
         Ok(self.in_parallel(jobs).await?.into_iter().flatten().collect())
     }
 
@@ -180,16 +218,17 @@ impl Node {
         mut spans: &[Span],
         query: &Query,
         source: Source,
+        receipts: Option<Receipts>,
     ) -> Result<Vec<Row>, Error> {
-        let mut call = Call::reading(self, source);
+        let mut read = ReadCall::new(self, source, receipts);
         let (mut rows, mut from) = (Vec::new(), Bytes::new());
         while let Some(first) = spans.first().filter(|_| rows.len() < query.rows_max) {
             from = from.max(first.start.clone());
-            let route = call.route(&from).await?;
+            let route = read.call.route(&from).await?;
             let window = Span::new(from.clone(), route.descriptor.span.end.clone());
             let parts = spans.iter().map_while(|span| span.intersection(&window)).collect();
             let operation = Operation::Read(Query { spans: parts, ..query.clone() });
-            let Some(reply) = call.attempt(&route, operation).await? else { continue };
+            let Some(reply) = read.attempt(&route, operation).await? else { continue };
             let Reply::Page(page) = reply else { return Err(reply.into_error()) };
             rows.extend(page.rows);
             from = page.stopped_at.map_or(window.end, |key| Direction::Forward.border_after(&key));

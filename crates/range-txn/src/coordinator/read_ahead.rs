@@ -67,6 +67,7 @@ impl Transaction {
             cursor.ahead.end();
             return Ok(None);
         }
+        cursor.fan.clear();
         self.add_parts(cursor, program).await?;
         let Some(part) = cursor.ahead.parts.front_mut() else { return Ok(None) };
         let received = match part.pages.next().now_or_never() {
@@ -80,7 +81,8 @@ impl Transaction {
             return received.transpose().map(|_| None);
         };
         self.round_trips += 1;
-        self.advance(cursor, &batch, next.as_ref().unwrap_or(&exit));
+        cursor.note_output(&batch, self.node.config.page_bytes_max);
+        self.advance(cursor, next.as_ref().unwrap_or(&exit));
         match next {
             _ if !cursor.is_long_and_reduced() => cursor.ahead.end(),
             None => drop(cursor.ahead.parts.pop_front()),

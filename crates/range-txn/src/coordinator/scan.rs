@@ -6,14 +6,18 @@ use bytes::Bytes;
 use quorate_range_mvcc::{Direction, Filter, KEY_BYTES_MAX, Query, Row, Selection};
 use quorate_range_placement::{Route, Span, Timestamp};
 
+use super::fan_out::FanOut;
 use super::read_ahead::ReadAhead;
 use super::{Isolation, Savepoint, Transaction};
 use crate::Error;
 use crate::call::Call;
 use crate::message::{Operation, Reply};
+use crate::read_call::ReadCall;
 
 /// The pages that one request passes through a program. They occupy a thread of the leader.
 const REDUCED_PAGES_MAX: usize = 8;
+/// A list of keys has few rows, which may be wide. A program gets the bytes of this many pages at once.
+const LIST_PAGES: usize = 4;
 /// An output is small if this many of them fit into a page.
 const SMALL_OUTPUTS_PER_PAGE: usize = 16;
 
@@ -50,6 +54,25 @@ pub enum Batch {
     Reduced(Bytes),
 }
 
+/// A page as its range has returned it.
+pub(super) struct Fetched {
+    batch: Batch,
+    stopped_at: Option<Bytes>,
+    /// Where the keys of its request end.
+    exit: Bytes,
+}
+
+impl Fetched {
+    pub(super) fn of(reply: Reply, exit: Bytes) -> Result<Self, Error> {
+        let (batch, stopped_at) = match reply {
+            Reply::Page(page) => (Batch::Rows(page.rows), page.stopped_at),
+            Reply::Reduced { output, stopped_at } => (Batch::Reduced(output), stopped_at),
+            other => return Err(other.into_error()),
+        };
+        Ok(Self { batch, stopped_at, exit })
+    }
+}
+
 /// Makes pages smaller than the node's settings do. A page still has one row of any size.
 #[derive(Clone, Copy, Debug)]
 pub struct PageLimit {
@@ -70,14 +93,15 @@ pub struct Cursor {
     /// In the order of the scan. None is empty.
     rest: VecDeque<Span>,
     /// Its limit counts the rows that are still to come.
-    options: ScanOptions,
+    pub(super) options: ScanOptions,
     snapshot: Snapshot,
     at: Option<Timestamp>,
-    opened: Savepoint,
+    pub(super) opened: Savepoint,
     output: Output,
     /// It applies from the next request on.
     pub page_limit: PageLimit,
     pub(super) ahead: ReadAhead,
+    pub(super) fan: FanOut,
 }
 
 /// How much a scan expects its program to return.
@@ -111,6 +135,14 @@ impl Output {
 }
 
 impl Cursor {
+    /// Lets it ask many ranges at once, for the memory of a few more pages. Once it has had a program,
+    /// it must keep that.
+    #[must_use]
+    pub fn fanning_out(mut self) -> Self {
+        self.fan.is_enabled = true;
+        self
+    }
+
     /// Makes a new cursor show the same moment as another, which has returned a page.
     pub fn align_with(&mut self, other: &Self) {
         (self.snapshot, self.at, self.opened) = (other.snapshot, other.at, other.opened.clone());
@@ -130,7 +162,14 @@ impl Cursor {
     pub(super) fn between(&self, entry: &Bytes, exit: &Bytes, opened: Savepoint) -> Self {
         let (_, after) = self.divide(entry);
         let rest = self.until(exit).filter_map(|span| span.intersection(&after)).collect();
-        Self { rest, options: self.options.clone(), opened, ahead: ReadAhead::default(), ..*self }
+        Self {
+            rest,
+            options: self.options.clone(),
+            opened,
+            ahead: ReadAhead::default(),
+            fan: FanOut::default(),
+            ..*self
+        }
     }
 
     /// The border at which the remaining keys begin.
@@ -145,7 +184,7 @@ impl Cursor {
         Some(self.entry_of(&self.rest.get(next)?.intersection(&after)?).clone())
     }
 
-    fn entry_of<'a>(&self, span: &'a Span) -> &'a Bytes {
+    pub(super) fn entry_of<'a>(&self, span: &'a Span) -> &'a Bytes {
         match self.options.direction {
             Direction::Forward => &span.start,
             Direction::Backward => &span.end,
@@ -160,7 +199,24 @@ impl Cursor {
         }
     }
 
-    fn rows_left(&self) -> usize {
+    pub(super) fn has_one_span(&self) -> bool {
+        self.rest.len() == 1
+    }
+
+    pub(super) fn note_output(&mut self, batch: &Batch, page_bytes_max: usize) {
+        self.output = self.output.after(batch, page_bytes_max);
+    }
+
+    /// The request that passes this many pages through a program.
+    pub(super) fn reduction(&self, mut query: Query, program: &Bytes, pages: usize) -> Operation {
+        let is_list = query.spans.len() > 1 && !matches!(self.output, Output::Large);
+        let bytes = query.bytes_max * if is_list { pages.max(LIST_PAGES) } else { pages };
+        query.keys_max *= pages;
+        query.bytes_max = self.page_limit.bytes.min(bytes);
+        Operation::Reduce { query, program: program.clone() }
+    }
+
+    pub(super) fn rows_left(&self) -> usize {
         if self.rest.is_empty() { 0 } else { self.options.limit.unwrap_or(usize::MAX) }
     }
 
@@ -175,7 +231,7 @@ impl Cursor {
     }
 
     /// The remaining keys before a border.
-    fn until(&self, border: &Bytes) -> impl Iterator<Item = Span> + use<'_> {
+    pub(super) fn until(&self, border: &Bytes) -> impl Iterator<Item = Span> + use<'_> {
         let (before, _) = self.divide(border);
         self.rest.iter().map_while(move |span| span.intersection(&before))
     }
@@ -196,7 +252,7 @@ impl Cursor {
 impl Transaction {
     /// Reads the rows of a span at one snapshot, into memory. Use a cursor if there can be many.
     pub async fn scan(&mut self, span: Span, options: ScanOptions) -> Result<Vec<Row>, Error> {
-        let mut cursor = self.open(vec![span], options, Snapshot::IfNeeded)?;
+        let mut cursor = self.open(vec![span], options, Snapshot::IfNeeded)?.fanning_out();
         if self.keeps_snapshot() {
             cursor.at = Some(self.snapshot().await?);
         }
@@ -210,7 +266,7 @@ impl Transaction {
     /// Opens a scan at the snapshot.
     pub async fn cursor(&mut self, span: Span, options: ScanOptions) -> Result<Cursor, Error> {
         let at = Some(self.snapshot().await?);
-        Ok(Cursor { at, ..self.open(vec![span], options, Snapshot::Statement)? })
+        Ok(Cursor { at, ..self.open(vec![span], options, Snapshot::Statement)?.fanning_out() })
     }
 
     /// Opens a scan of disjoint, ascending spans, without a message. Fetch its first page in the same
@@ -244,6 +300,7 @@ impl Transaction {
             output: Output::Unknown,
             page_limit: PageLimit::NONE,
             ahead: ReadAhead::default(),
+            fan: FanOut::default(),
         })
     }
 
@@ -291,78 +348,114 @@ impl Transaction {
         program: Option<&Bytes>,
     ) -> Result<Option<Batch>, Error> {
         assert!(cursor.ahead.is_idle(), "a scan keeps its program");
-        let node = self.node.clone();
-        let mut call = Call::reading(&node, self.source);
-        let direction = cursor.options.direction;
+        if !cursor.fan.is_idle()
+            && let Some(page) = Box::pin(self.take_part(cursor)).await?
+        {
+            return Ok(self.pass_page(cursor, page));
+        }
         while cursor.rows_left() > 0 {
-            if self.fix_snapshot(cursor).await? {
-                call = Call::reading(&node, self.source);
-            }
-            let route = cursor.route(&call, cursor.entry_of(&cursor.rest[0])).await?;
-            let mut query = self.scan_query(cursor, &route, rows_max);
-            let exit = cursor.exit(query.spans.last().unwrap_or(&route.descriptor.span));
-            if cursor.at.is_none() && !cursor.ends_by(&exit) {
-                cursor.snapshot = Snapshot::Statement;
-                continue;
-            }
-            let own = query.own.clone();
-            let operation = match program.filter(|_| self.may_reduce(cursor, &route, &query)) {
-                Some(program) => {
-                    query.keys_max *= cursor.output.pages();
-                    query.bytes_max =
-                        cursor.page_limit.bytes.min(query.bytes_max * cursor.output.pages());
-                    Operation::Reduce { query, program: program.clone() }
-                }
-                None => Operation::Read(query),
-            };
-            let Some(reply) = call.attempt(&route, operation).await? else { continue };
-            self.round_trips += 1;
-            let (mut batch, stopped_at) = match reply {
-                Reply::Page(page) => (Batch::Rows(page.rows), page.stopped_at),
-                Reply::Reduced { output, stopped_at } => (Batch::Reduced(output), stopped_at),
-                Reply::NeedsTimestamp if cursor.at.is_none() => {
-                    cursor.snapshot = Snapshot::Statement;
-                    continue;
-                }
-                other => return Err(other.into_error()),
-            };
-            self.confirm_intents(own.as_ref()).await?;
-            let mut border = stopped_at.map_or(exit, |key| direction.border_after(&key));
-            let count = match &mut batch {
-                Batch::Rows(rows) => self.overlay(cursor, rows, &mut border),
-                Batch::Reduced(_) => 0,
-            };
-            if cursor.at.is_some() || cursor.ends_by(&border) || count == cursor.rows_left() {
-                cursor.options.limit = cursor.options.limit.map(|limit| limit - count);
-                self.advance(cursor, &batch, &border);
+            self.fix_snapshot(cursor).await?;
+            if let Some(page) = self.request_page(cursor, rows_max, program).await?
+                && let Some(batch) = self.pass_page(cursor, page)
+            {
+                cursor.note_output(&batch, self.node.config.page_bytes_max);
                 return Ok(Some(batch));
             }
-            // A second page would show another moment.
             cursor.snapshot = Snapshot::Statement;
         }
         Ok(None)
     }
 
-    /// Returns whether the cursor has got its timestamp just now.
-    async fn fix_snapshot(&mut self, cursor: &mut Cursor) -> Result<bool, Error> {
+    /// Returns `None` if the cursor needs a timestamp.
+    async fn request_page(
+        &mut self,
+        cursor: &mut Cursor,
+        rows_max: usize,
+        program: Option<&Bytes>,
+    ) -> Result<Option<Fetched>, Error> {
+        let node = self.node.clone();
+        let mut read = ReadCall::new(&node, self.source, self.receipts(cursor.at));
+        loop {
+            let entry = cursor.entry_of(&cursor.rest[0]);
+            let route = cursor.route(&read.call, entry).await?;
+            let query = self.scan_query(cursor, entry, &route, rows_max);
+            let exit = cursor.exit(query.spans.last().unwrap_or(&route.descriptor.span));
+            if !cursor.ends_by(&exit) {
+                if cursor.at.is_none() {
+                    return Ok(None);
+                }
+                if cursor.fan.is_enabled && cursor.fan.is_idle() {
+                    Box::pin(self.fan_out(cursor, &query, rows_max, program)).await;
+                }
+            }
+            let own = query.own.clone();
+            let reduces =
+                || self.may_reduce(cursor, &query) && !self.prefers_rows(cursor, &route, &query);
+            let operation = match program.filter(|_| reduces()) {
+                Some(program) => cursor.reduction(query, program, cursor.output.pages()),
+                None => Operation::Read(query),
+            };
+            let Some(reply) = read.attempt(&route, operation).await? else { continue };
+            self.round_trips += 1;
+            if matches!(reply, Reply::NeedsTimestamp) && cursor.at.is_none() {
+                return Ok(None);
+            }
+            let page = Fetched::of(reply, exit)?;
+            self.confirm_intents(own.as_ref()).await?;
+            return Ok(Some(page));
+        }
+    }
+
+    /// Adds the own writes to a page, and moves the cursor past it. Returns `None` if the cursor needs
+    /// a timestamp, because a second page would show another moment.
+    fn pass_page(&mut self, cursor: &mut Cursor, page: Fetched) -> Option<Batch> {
+        let Fetched { mut batch, stopped_at, exit } = page;
+        cursor.fan.short_pages += usize::from(stopped_at.is_none());
+        let mut border = stopped_at.map_or(exit, |key| cursor.options.direction.border_after(&key));
+        let count = match &mut batch {
+            Batch::Rows(rows) => self.overlay(cursor, rows, &mut border),
+            Batch::Reduced(_) => 0,
+        };
+        if cursor.at.is_none() && !cursor.ends_by(&border) && count < cursor.rows_left() {
+            return None;
+        }
+        cursor.options.limit = cursor.options.limit.map(|limit| limit - count);
+        self.advance(cursor, &border);
+        if cursor.rows_left() == 0 {
+            cursor.fan.clear();
+        }
+        Some(batch)
+    }
+
+    async fn fix_snapshot(&mut self, cursor: &mut Cursor) -> Result<(), Error> {
         let has_choice = self.isolation == Isolation::ReadCommitted && self.snapshot.is_none();
         cursor.at = Some(match cursor.snapshot {
-            _ if cursor.at.is_some() => return Ok(false),
-            Snapshot::IfNeeded if has_choice => return Ok(false),
+            _ if cursor.at.is_some() => return Ok(()),
+            Snapshot::IfNeeded if has_choice => return Ok(()),
             Snapshot::IfNeeded | Snapshot::Statement => self.snapshot().await?,
             Snapshot::Newest => self.new_snapshot().await?,
         });
-        Ok(true)
+        Ok(())
     }
 
-    fn scan_query(&self, cursor: &Cursor, route: &Route, rows_max: usize) -> Query {
+    /// The request for the keys of a range, from a border on.
+    pub(super) fn scan_query(
+        &self,
+        cursor: &Cursor,
+        entry: &Bytes,
+        route: &Route,
+        rows_max: usize,
+    ) -> Query {
         let mut bytes = 0;
         let has_room = |span: &Span| {
             let has_room = bytes < self.node.config.slice_bytes_max;
             bytes += span.start.len() + span.end.len();
             has_room
         };
-        let in_range = cursor.until(&cursor.exit(&route.descriptor.span));
+        let (_, after) = cursor.divide(entry);
+        let window = after.intersection(&route.descriptor.span).unwrap_or_default();
+        let first = cursor.rest.partition_point(|span| !span.overlaps(&after));
+        let in_range = cursor.rest.range(first..).map_while(|span| span.intersection(&window));
         let spans =
             Vec::from_iter(in_range.take(self.node.config.slice_keys_max).take_while(has_room));
         Query {
@@ -376,11 +469,16 @@ impl Transaction {
         }
     }
 
-    fn may_reduce(&self, cursor: &Cursor, route: &Route, query: &Query) -> bool {
+    /// On this node, encoding a large output would cost more than passing the rows.
+    fn prefers_rows(&self, cursor: &Cursor, route: &Route, query: &Query) -> bool {
+        let local_view = || self.receipts.as_ref()?.local_view(&self.node, route, query);
+        !matches!(cursor.output, Output::Small { .. })
+            && (route.leader == self.id.coordinator.node || local_view().is_some())
+    }
+
+    pub(super) fn may_reduce(&self, cursor: &Cursor, query: &Query) -> bool {
         let before = cursor.opened.sequence(self.id);
-        // On this node, encoding a large output would cost more than passing the rows.
-        (route.leader != self.id.coordinator.node || matches!(cursor.output, Output::Small { .. }))
-            && cursor.options.limit.is_none()
+        cursor.options.limit.is_none()
             && query.spans.iter().all(|span| self.buffer.writes(span, before).next().is_none())
     }
 
@@ -412,8 +510,8 @@ impl Transaction {
         rows.len()
     }
 
-    /// Moves the cursor past a batch, to a border.
-    pub(super) fn advance(&mut self, cursor: &mut Cursor, batch: &Batch, border: &Bytes) {
+    /// Moves the cursor to a border.
+    pub(super) fn advance(&mut self, cursor: &mut Cursor, border: &Bytes) {
         if self.isolation == Isolation::Serializable && cursor.snapshot != Snapshot::Newest {
             cursor.until(border).for_each(|passed| self.note_read(passed));
         }
@@ -424,6 +522,5 @@ impl Transaction {
                 break;
             }
         }
-        cursor.output = cursor.output.after(batch, self.node.config.page_bytes_max);
     }
 }

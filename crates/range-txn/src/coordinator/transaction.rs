@@ -18,6 +18,7 @@ use super::span_set::SpanSet;
 use super::verify::Verification;
 use crate::follower::Source;
 use crate::node::Node;
+use crate::receipts::Receipts;
 use crate::{Error, Limit};
 
 /// An allowance shrinks no buffer and no set of spans that is smaller than this.
@@ -39,6 +40,9 @@ pub enum Isolation {
 pub trait Allowance: Send + Sync {
     /// Whether the transaction may hold this much from now on. If not, it shrinks, and asks again.
     fn permits(&mut self, bytes: usize) -> bool;
+
+    /// An allowance for another holder of the same client. Dropping it returns its memory.
+    fn another(&self) -> Box<dyn Allowance>;
 }
 
 /// A running transaction. Dropping it rolls it back.
@@ -53,6 +57,8 @@ pub struct Transaction {
     pub(super) isolation: Isolation,
     pub(super) is_read_only: bool,
     pub(crate) source: Source,
+    /// Present from the first read at a timestamp on.
+    pub(super) receipts: Option<Receipts>,
     pub(super) lock_timeout_ms: Option<u64>,
     /// Set together with the entry in the registry. Fixed once a lock or intent depends on it.
     pub(super) start: Option<Timestamp>,
@@ -111,6 +117,7 @@ impl Transaction {
             isolation,
             is_read_only: false,
             source: Source::Leader,
+            receipts: None,
             lock_timeout_ms: None,
             start: None,
             snapshot: None,

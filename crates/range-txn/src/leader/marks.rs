@@ -94,6 +94,15 @@ impl Marks {
         self.within(spans).next().is_some()
     }
 
+    /// Later marks have higher numbers.
+    pub(crate) fn last_number(&self) -> u64 {
+        self.last_number
+    }
+
+    pub(crate) fn has_any_up_to(&self, spans: &[Span], last_number: u64) -> bool {
+        self.within(spans).any(|number| number <= last_number)
+    }
+
     /// One signal for the end of each mark that is on the spans now.
     pub(crate) fn watch(&mut self, spans: &[Span]) -> Vec<Receiver<()>> {
         let numbers = BTreeSet::from_iter(self.within(spans));

@@ -20,7 +20,7 @@ pub(crate) use sweep::start_sweepers;
 pub(crate) use tables::Tables;
 
 use self::acquire::Forecasts;
-use crate::message::{Failure, Header, Operation, Reply};
+use crate::message::{Failure, Header, Operation, ReadTerms, Reply};
 use crate::node::Node;
 use crate::{Leadership, ProposeError, RangeView, Urgency};
 
@@ -32,17 +32,35 @@ pub(crate) struct Leader<'a> {
 }
 
 impl<'a> Leader<'a> {
-    pub(crate) async fn serve(
-        node: &'a Node,
-        header: Header,
-        operation: Operation,
-    ) -> Result<Reply, Failure> {
+    fn of(node: &'a Node, header: Header, operation: &Operation) -> Result<Self, Failure> {
         let leadership = node.environment.leadership(header.range);
         let Some(leadership) = leadership.filter(|led| operation.is_within(&led.descriptor.span))
         else {
             return Err(Failure::Redirect(node.environment.redirect(header.range)));
         };
-        let leader = Self { node, leadership, header };
+        Ok(Self { node, leadership, header })
+    }
+
+    pub(crate) async fn serve_read(
+        node: &'a Node,
+        header: Header,
+        operation: &Operation,
+        terms: &ReadTerms,
+    ) -> Result<Reply, Failure> {
+        let (query, program) = match operation {
+            Operation::Read(query) => (query, None),
+            Operation::Reduce { query, program } => (query, Some(&program[..])),
+            _ => return Err(Failure::Protocol),
+        };
+        Self::of(node, header, operation)?.read_with_receipt(query, program, terms).await
+    }
+
+    pub(crate) async fn serve(
+        node: &'a Node,
+        header: Header,
+        operation: Operation,
+    ) -> Result<Reply, Failure> {
+        let leader = Self::of(node, header, &operation)?;
         match operation {
             Operation::Read(query) => leader.read(&query, None).await,
             Operation::Changes(query) => Box::pin(leader.read_changes(&query)).await,

@@ -9,21 +9,65 @@ use quorate_range_placement::{RangeId, Span, Timestamp};
 
 use super::Leader;
 use super::dead_spans::{Shortcut, Tenure};
-use crate::message::{Failure, Reply};
+use crate::message::{Failure, ReadTerms, Reply};
 use crate::page::Attempt;
+use crate::receipts::{Proof, ReadReply, Receipt, Receipted};
 use crate::{Deposed, RangeView};
 
 impl Leader<'_> {
     /// Afterwards, a view has each write in these spans whose timestamp was handed out before the
     /// request was sent, as a version or as an intent.
     pub(super) async fn barrier(&self, spans: &[Span]) -> Result<(), Failure> {
+        self.outwait_marks(spans).await;
+        // A mark also ends with its term, when its entry can still commit. Then this fails.
+        let confirmed = self.node.environment.barrier(&self.leadership, self.header.witness);
+        confirmed.await.map_err(|Deposed| self.moved())
+    }
+
+    async fn outwait_marks(&self, spans: &[Span]) {
         let marks = self.node.tables().marks.watch(spans);
         for mark in marks {
             let _ = mark.await;
         }
-        // A mark also ends with its term, when its entry can still commit. Then this fails.
-        let confirmed = self.node.environment.barrier(&self.leadership, self.header.witness);
-        confirmed.await.map_err(|Deposed| self.moved())
+    }
+
+    pub(super) async fn read_with_receipt(
+        &self,
+        query: &Query,
+        program: Option<&[u8]>,
+        terms: &ReadTerms,
+    ) -> Result<Reply, Failure> {
+        let Tenure { term, generation, .. } = self.tenure();
+        let shown = match terms.proof {
+            Proof::Receipt(shown) if (shown.term, shown.generation) == (term, generation) => {
+                self.node.stats().spared_barriers += 1;
+                Some(shown)
+            }
+            _ => None,
+        };
+        let mut receipt = shown.unwrap_or_else(|| {
+            let last_mark = self.node.tables().marks.last_number();
+            Receipt { term, generation, last_mark, complete_at: None }
+        });
+        // If a mark ends with its term, the read gets no view.
+        self.outwait_marks(&query.spans).await;
+        let needs_witnesses = matches!(&terms.proof, Proof::Witnesses(replicas)
+            if self.node.environment.would_confirm(&self.leadership, replicas));
+        if shown.is_none() && !needs_witnesses {
+            self.barrier(&[]).await?;
+        }
+        let whole_range = std::slice::from_ref(&self.leadership.descriptor.span);
+        if receipt.complete_at.is_none()
+            && !self.node.tables().marks.has_any_up_to(whole_range, receipt.last_mark)
+        {
+            receipt.complete_at = Some(self.view()?.applied);
+        }
+        let reply = self.read_after_barrier(query, program).await?.cut_to(terms.room_bytes);
+        Ok(Reply::Receipted(Box::new(Receipted {
+            reply: ReadReply::of(reply)?,
+            receipt,
+            needs_witnesses,
+        })))
     }
 
     pub(super) async fn read(
@@ -32,6 +76,14 @@ impl Leader<'_> {
         program: Option<&[u8]>,
     ) -> Result<Reply, Failure> {
         self.barrier(&query.spans).await?;
+        self.read_after_barrier(query, program).await
+    }
+
+    async fn read_after_barrier(
+        &self,
+        query: &Query,
+        program: Option<&[u8]>,
+    ) -> Result<Reply, Failure> {
         match (query.at, &query.spans[..]) {
             (Some(snapshot), _) => self.read_at(query, program, snapshot).await,
             (None, [span]) if is_single_key(span) => self.read_key(query),

@@ -81,6 +81,8 @@ impl SqlTransaction {
             needs.locks.push((object, mode));
             return Ok(false);
         }
+        // A banned node grants locks that it should not. The next read must notice the ban.
+        self.inner.forget_barriers();
         let request = self.request(object, mode);
         if !self.locks.add(request.clone()) {
             Box::pin(self.wait_for(request, wait)).await?;

@@ -24,8 +24,10 @@ const FIRST_PAGE_ROWS_MIN: usize = 16;
 const PAGE_GROWTH: usize = 4;
 /// The rows that one batch fetches for the entries of an index.
 const FETCHED_ROWS_MAX: usize = 2048;
-/// A batch requests no further page once its rows have this size.
+/// A page of fetched rows ends at this size. So does a batch, while the node is short of memory.
 const FETCHED_BYTES: usize = 512 << 10;
+/// Otherwise a batch requests no further page once its rows have this size.
+const FETCHED_BYTES_MAX: usize = 4 << 20;
 /// A larger program runs on this node, since it would travel with the request for each page.
 const PROGRAM_BYTES_MAX: usize = 128 << 10;
 /// The size of a page while the node is short of memory.
@@ -90,6 +92,27 @@ struct Fetch {
     keys: VecDeque<Span>,
     /// It adapts to the size of the rows.
     batch_rows: usize,
+    /// The rest of the last batch. It comes before `keys`.
+    rows: VecDeque<txn::Row>,
+    /// That of a batch with more than one page.
+    memory: Reservation,
+}
+
+impl Fetch {
+    fn take_page(&mut self) -> Vec<txn::Row> {
+        let mut bytes = 0;
+        let has_room = |row: &&txn::Row| {
+            let has_room = bytes < FETCHED_BYTES;
+            bytes += row.value.len();
+            has_room
+        };
+        let count = self.rows.iter().take_while(has_room).count();
+        if count < self.rows.len() {
+            return self.rows.drain(..count).collect();
+        }
+        self.memory = Reservation::default();
+        std::mem::take(&mut self.rows).into()
+    }
 }
 
 impl Access {
@@ -97,7 +120,13 @@ impl Access {
     fn of<'a>(scan: &Scan<'a>, transaction: &SqlTransaction) -> (Self, Option<&'a Index>) {
         let table = scan.table;
         let fetch = |source| {
-            Self::Fetch(Fetch { source, keys: VecDeque::new(), batch_rows: FETCHED_ROWS_MAX })
+            Self::Fetch(Fetch {
+                source,
+                keys: VecDeque::new(),
+                batch_rows: FETCHED_ROWS_MAX,
+                rows: VecDeque::new(),
+                memory: Reservation::default(),
+            })
         };
         let Some(index) =
             scan.index.map(|place| &table.indexes[place]).filter(|it| !it.is_primary())
@@ -258,7 +287,7 @@ impl SqlTransaction {
             Direction::Backward => txn::Direction::Backward,
         };
         let options = ScanOptions { direction, limit, ..ScanOptions::default() };
-        let cursor = self.inner.open(spans, options, snapshot)?;
+        let cursor = self.inner.open(spans, options, snapshot)?.fanning_out();
 
         let saves_traffic =
             !is_point && limit.is_none() && (!returns_all || projection.is_narrow());
@@ -317,14 +346,17 @@ impl SqlTransaction {
     async fn read_page(&mut self, scan: &mut OpenScan) -> Attempt<Option<RowPage>> {
         scan.size_next_page(&self.share);
         if let Access::Fetch(fetch) = &mut scan.access
-            && !fetch.keys.is_empty()
+            && !(fetch.keys.is_empty() && fetch.rows.is_empty())
         {
             if let Source::Terms(_) = fetch.source {
                 // A round can find far more rows than the caller wants.
                 fetch.batch_rows = fetch.batch_rows.min(scan.page_rows);
                 scan.page_rows = scan.page_rows.saturating_mul(PAGE_GROWTH);
             }
-            let page = self.fetch(&scan.table, fetch, &scan.cursor).await?;
+            if fetch.rows.is_empty() {
+                fetch.rows = self.fetch(&scan.table, fetch, &scan.cursor).await?.into();
+            }
+            let page = fetch.take_page();
             self.count_use(scan.counted, |usage| usage.fetched += page.len() as u64);
             let mut rows = scan.reader.read(&page, scan.rows_left)?;
             rows.is_exact = matches!(&fetch.source, Source::Terms(search) if search.is_round_exact);
@@ -399,19 +431,26 @@ impl SqlTransaction {
         let wanted =
             Vec::from_iter(places.chunk_by(|one, next| keys[*one].start == keys[*next].start));
         let spans = wanted.iter().map(|places| keys[places[0]].clone()).collect();
-        let mut cursor = self.inner.open(spans, ScanOptions::default(), Snapshot::Statement)?;
+        let mut cursor =
+            self.inner.open(spans, ScanOptions::default(), Snapshot::Statement)?.fanning_out();
         cursor.align_with(entries);
         cursor.page_limit = limit;
         let (mut rows, mut bytes) = (Vec::new(), 0);
-        while rows.len() < wanted.len() && bytes < FETCHED_BYTES.min(limit.bytes) {
+        let mut bytes_max = FETCHED_BYTES_MAX.min(limit.bytes);
+        while rows.len() < wanted.len() && bytes < bytes_max {
             let Some(page) = self.inner.next_page(&mut cursor).await? else {
                 return Err(missing_row(table).into());
             };
             bytes += page.iter().map(|row| row.value.len()).sum::<usize>();
             rows.extend(page);
+            if bytes >= FETCHED_BYTES && !fetch.memory.try_resize(bytes, Need::Speed, &self.share) {
+                fetch.memory.record(bytes, &self.share);
+                bytes_max = bytes_max.min(FETCHED_BYTES);
+            }
         }
         self.rows_read += rows.len() as u64;
-        fetch.batch_rows = (rows.len() * FETCHED_BYTES / bytes.max(1)).clamp(1, FETCHED_ROWS_MAX);
+        // Aiming at half leaves room for wider rows.
+        fetch.batch_rows = (rows.len() * (bytes_max / 2) / bytes.max(1)).clamp(1, FETCHED_ROWS_MAX);
 
         // Rows arrive in the order of their keys. If the batch was cut short, some are read again.
         let mut ordered = vec![None; count];

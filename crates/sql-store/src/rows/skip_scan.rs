@@ -121,7 +121,7 @@ impl SqlTransaction {
         spans: Vec<Span>,
         options: ScanOptions,
     ) -> Attempt {
-        let mut next = self.inner.open(spans, options, Snapshot::Statement)?;
+        let mut next = self.inner.open(spans, options, Snapshot::Statement)?.fanning_out();
         next.align_with(cursor);
         *cursor = next;
         Ok(())

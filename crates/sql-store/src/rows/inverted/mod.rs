@@ -277,7 +277,8 @@ impl Round<'_> {
     /// The keys of the first entries in disjoint, ascending spans.
     async fn read(&mut self, spans: Vec<Span>, limit: usize) -> Attempt<Vec<Bytes>> {
         let options = ScanOptions { limit: Some(limit), ..ScanOptions::default() };
-        let mut cursor = self.transaction.inner.open(spans, options, Snapshot::Statement)?;
+        let mut cursor =
+            self.transaction.inner.open(spans, options, Snapshot::Statement)?.fanning_out();
         cursor.align_with(self.moment);
         let mut keys = Vec::new();
         while let Some(entries) = self.transaction.inner.next_page(&mut cursor).await? {
