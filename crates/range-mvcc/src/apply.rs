@@ -101,6 +101,16 @@ impl Store<'_, &mut Writer> {
             Command::Resolve { id, verdict, target } => {
                 self.resolve(*id, verdict, target)?.map_or(Outcome::Done, Outcome::Resume)
             }
+            Command::ResolveAll(parts) => {
+                for part in parts {
+                    self.resolve_keys(
+                        part.id,
+                        &Verdict::Decided(part.decision.clone()),
+                        &part.keys,
+                    )?;
+                }
+                Outcome::Done
+            }
             Command::Fence(horizon) => {
                 self.state.horizon = self.state.horizon.max(*horizon);
                 Outcome::Done

@@ -86,6 +86,8 @@ pub enum Command {
         /// The slice ends after this many keys, or earlier if their values are large.
         keys_max: usize,
     },
+    /// `Resolve` for several small transactions that have ended. Since level 2.
+    ResolveAll(Vec<Resolution>),
 }
 
 impl Command {
@@ -109,6 +111,7 @@ impl Command {
             Self::Abort(meta) | Self::Push { meta, .. } => span.contains(&meta.home),
             Self::Resolve { target: Target::Keys(keys), .. } => has_all(keys),
             Self::Resolve { target: Target::Span { span: target, .. }, .. } => span.covers(target),
+            Self::ResolveAll(parts) => parts.iter().all(|part| has_all(&part.keys)),
             Self::Fence(_) => true,
             Self::Ban { span: target, .. } | Self::Erase { span: target, .. } => {
                 span.covers(target)
@@ -194,6 +197,17 @@ pub enum Verdict {
     Decided(Decision),
     /// The transaction continues without these steps.
     Undone(Void),
+}
+
+/// The intents of a transaction that has ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Resolution {
+    /// The transaction.
+    pub id: TransactionId,
+    /// Its outcome.
+    pub decision: Decision,
+    /// Ascending.
+    pub keys: Vec<Bytes>,
 }
 
 /// The intents to resolve.

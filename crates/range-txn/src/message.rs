@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use quorate_range_mvcc::{
     ChangePage, ChangeQuery, Command, CommitOne, Decision, Fate, Filter, Outcome, OwnWrites, Page,
-    Pass, Prepare, Query, Record, Row, Seen, Sequence, StoredKey, TransactionId, TransactionMeta,
-    Verdict, Void,
+    Pass, Prepare, Query, Record, Resolution, Row, Seen, Sequence, StoredKey, TransactionId,
+    TransactionMeta, Verdict, Void,
 };
 use quorate_range_placement::{
     NodeNumber, RangeId, Redirect, Span, Timestamp, Unavailable, Witness,
@@ -149,6 +149,8 @@ pub(crate) enum Operation {
     },
     /// Locks, changes and commits one row. Never sent again after a lost answer. Since level 2.
     Change(LoneRequest),
+    /// Resolves the intents of a small transaction, in an entry that others may share. Since level 2.
+    Resolve(Resolution),
 }
 
 impl Operation {
@@ -166,7 +168,9 @@ impl Operation {
             | Self::LockFree { request: LockAllRequest { wants, .. }, .. } => {
                 wants.iter().all(|want| range.contains(&want.key))
             }
-            Self::Release { keys, .. } => keys.iter().all(|key| range.contains(key)),
+            Self::Release { keys, .. } | Self::Resolve(Resolution { keys, .. }) => {
+                keys.iter().all(|key| range.contains(key))
+            }
             Self::CommitOne(commit) | Self::CommitLast(commit) => commit.is_within(range),
             Self::Prepare { prepare, .. } => {
                 prepare.claims.iter().all(|claim| range.contains(&claim.key))

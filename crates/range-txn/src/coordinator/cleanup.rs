@@ -7,9 +7,9 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use quorate_range_mvcc::{
-    Command, Decision, Sequence, Target, TransactionId, TransactionMeta, Verdict, Void,
+    Command, Decision, Resolution, Sequence, Target, TransactionId, TransactionMeta, Verdict, Void,
 };
-use quorate_range_placement::Span;
+use quorate_range_placement::{FormatLevel, Span};
 
 use super::Transaction;
 use super::commit::decision_in;
@@ -25,6 +25,8 @@ use crate::node::Node;
 const SPAN_PARTS_MAX: usize = 4;
 /// A span is a slice of a spill, so this is about one range. Parts within a range would gain nothing.
 const PART_SPANS_MIN: usize = 128;
+/// A transaction with more old and new data shares no entry with others.
+const SMALL_BYTES_MAX: usize = 16 << 10;
 
 /// What leaders may hold. Each list ascends.
 #[derive(Default)]
@@ -34,6 +36,8 @@ pub(super) struct Leftovers {
     pub(super) spans: Vec<Span>,
     /// How many keys of the spans one entry may resolve, if the rows are wide.
     pub(super) keys_max: Option<usize>,
+    /// Whether the intents may share their `Resolve` with those of other transactions.
+    pub(super) are_small: bool,
 }
 
 impl Leftovers {
@@ -75,7 +79,13 @@ impl Drop for Transaction {
         match footprint {
             Footprint::Nothing => {}
             Footprint::Locks => leftovers.locks.extend(self.buffer.keys().cloned()),
-            Footprint::Intents(keys) => leftovers.intents = keys,
+            Footprint::Intents(keys) => {
+                leftovers.intents = keys;
+                let bytes = self.buffer.bytes() + self.row_sizes.total_bytes;
+                leftovers.are_small = bytes <= SMALL_BYTES_MAX
+                    && leftovers.spans.is_empty()
+                    && self.node.environment.format_level() >= FormatLevel::TWO;
+            }
         }
         let kept = self.kept.take().filter(|_| is_in_doubt);
         if leftovers.is_empty() && kept.is_none() {
@@ -130,7 +140,14 @@ impl Node {
                 if matches!(verdict, Verdict::Undone(_)) { keys.to_vec() } else { Vec::new() };
             Operation::Release { id, verdict: verdict.clone(), keys }
         };
-        let resolve = |keys: &[Bytes]| resolution(id, verdict, Target::Keys(keys.to_vec()));
+        let resolve = |keys: &[Bytes]| match verdict {
+            Verdict::Decided(decision) if leftovers.are_small => Operation::Resolve(Resolution {
+                id,
+                decision: decision.clone(),
+                keys: keys.to_vec(),
+            }),
+            _ => resolution(id, verdict, Target::Keys(keys.to_vec())),
+        };
         let mut jobs: Vec<BoxFuture<'_, Result<(), Error>>> = Vec::new();
         for keys in self.slices(&leftovers.locks).await.unwrap_or_default() {
             jobs.push(Box::pin(async move { Call::new(self).send_each(keys, release).await }));

@@ -11,7 +11,7 @@ const EXCESS_MAX: usize = 16;
 #[derive(Default)]
 pub(super) struct RowSizes {
     count: usize,
-    total_bytes: usize,
+    pub(super) total_bytes: usize,
     widest_bytes: usize,
 }
 

@@ -8,6 +8,7 @@ mod lone;
 mod marks;
 mod read;
 mod recovery;
+mod resolutions;
 mod skip;
 mod sweep;
 mod tables;
@@ -86,6 +87,7 @@ impl<'a> Leader<'a> {
             Operation::CommitOne(commit) => leader.commit_one(commit).await.map(Reply::Outcome),
             Operation::CommitLast(commit) => leader.commit_last(commit).await.map(Reply::Outcome),
             Operation::Prepare { prepare, stage } => leader.prepare(prepare, stage).await,
+            Operation::Resolve(part) => leader.resolve_shared(part).await.map(Reply::Outcome),
             Operation::Propose(command) => leader.conclude(command).await.map(Reply::Outcome),
             Operation::Collection { span, horizon, phase } => {
                 Box::pin(leader.collect(&span, horizon, phase)).await

@@ -8,6 +8,7 @@ use quorate_range_placement::{RangeId, Span};
 
 use super::dead_spans::DeadSpans;
 use super::marks::Marks;
+use super::resolutions::NextResolutions;
 use super::{LockTable, MovedLock};
 
 #[derive(Default)]
@@ -16,6 +17,7 @@ pub(crate) struct Tables {
     pub(super) marks: Marks,
     pub(super) dead_spans: DeadSpans,
     pub(super) gates: BTreeMap<RangeId, Gate>,
+    pub(super) resolutions: NextResolutions,
     decisions: BTreeMap<TransactionId, Decision>,
     /// The keys of `decisions`, oldest first.
     decided: VecDeque<TransactionId>,

@@ -163,6 +163,7 @@ impl Leader<'_> {
             // These have operations of their own, with locks, marks or a search.
             Command::CommitOne { .. }
             | Command::Prepare(_)
+            | Command::ResolveAll(_)
             | Command::Fence(_)
             | Command::Collect { .. } => Err(Failure::Protocol),
         }

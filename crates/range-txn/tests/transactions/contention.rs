@@ -126,3 +126,27 @@ fn a_grant_confirms_its_leader_during_the_last_commit() {
         });
     }
 }
+
+#[test]
+fn small_transactions_share_the_entry_that_resolves_them() {
+    for splits in [false, true] {
+        run(async |cluster| {
+            let mut commits = Vec::new();
+            for rows in ["a=1 w=1", "b=1 x=1", "c=1 y=1", "d=1 z=1"] {
+                commits.push(cluster.writing(1, rows).await.commit());
+            }
+            let shared = cluster.hold("r3 lazy ResolveAll");
+            assert!(join_all(commits).await.iter().all(Result::is_ok));
+            cluster.sleep(20).await;
+            assert_eq!(cluster.take_events().matches("r3 lazy").count(), 2);
+            assert_eq!(cluster.node(3).stats().locked_keys, 0);
+            if splits {
+                cluster.split("y", 3);
+            }
+            drop(shared);
+            cluster.sleep(50).await;
+            cluster.assert_clean();
+            assert_eq!(cluster.rows().await, "a=1 b=1 c=1 d=1 w=1 x=1 y=1 z=1");
+        });
+    }
+}
