@@ -104,8 +104,8 @@ fn routines_that_only_compute_take_no_exchange() {
                 AS 'BEGIN NEW.bid := twice(OLD.bid); RETURN NEW; END'";
         scene.query('a', PGBENCH);
         scene.query('a', routines);
-        let changes =
-            ["UPDATE accounts SET abalance = 1", "UPDATE accounts SET abalance = 2 WHERE aid = 7"];
+        let by_key = "BEGIN; UPDATE accounts SET abalance = 2 WHERE aid = 7; COMMIT";
+        let changes = ["UPDATE accounts SET abalance = 1", by_key];
         let before = changes.map(|change| scene.exchanges('b', change));
         scene.query(
             'a',

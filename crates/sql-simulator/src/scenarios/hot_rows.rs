@@ -18,7 +18,7 @@ const TPC_B: &str = "BEGIN;
 const THEN_INSERT: &str = "BEGIN; {hot};
     INSERT INTO posts (author, slug, topic) VALUES (7, '{client}-{run}', 'z') RETURNING id; COMMIT";
 /// Of each client.
-const RUNS: usize = 8;
+const RUNS: usize = 5;
 
 fn commits_per_round_trip(bench: &mut Bench<'_>, script: &str) -> f64 {
     let (began, nodes, mut clients) = (bench.cluster.now(), bench.cluster.nodes(), Vec::new());
@@ -52,7 +52,7 @@ fn a_hot_row_passes_quickly_between_writers() {
         let mut bench = Bench { cluster, services, sessions: BTreeMap::new(), scale: 1, runs: 0 };
         bench.execute(FIRST, SCHEMA);
         bench.spread_tables();
-        let cases = [(HOT, 0.8), ("BEGIN; {hot}; COMMIT", 0.3), (TPC_B, 0.2), (THEN_INSERT, 0.1)];
+        let cases = [(HOT, 1.2), ("BEGIN; {hot}; COMMIT", 0.3), (TPC_B, 0.24), (THEN_INSERT, 0.1)];
         for (script, least) in cases {
             let rate = commits_per_round_trip(&mut bench, script);
             println!("{rate:.3} for {script}");
