@@ -93,18 +93,20 @@ fn a_split_or_failover_fails_no_hot_commit() {
 }
 
 #[test]
-fn a_queue_that_moves_causes_no_search() {
-    run(async |cluster| {
-        join_all((0..8).map(async |_| {
-            let mut transaction = cluster.begin(1);
-            transaction.put("a", "1").await.unwrap();
-            cluster.sleep(60).await;
-            transaction.commit().await.unwrap();
-        }))
-        .await;
-        let events = cluster.take_events();
-        assert!(!events.contains("Status") && !events.contains("Blockers"), "{events}");
-    });
+fn only_a_queue_that_stands_causes_a_search() {
+    for (hold_ms, searches) in [(60, false), (500, true)] {
+        run(async |cluster| {
+            join_all((0..8).map(async |_| {
+                let mut transaction = cluster.begin(1);
+                transaction.put("a", "1").await.unwrap();
+                cluster.sleep(hold_ms).await;
+                transaction.commit().await.unwrap();
+            }))
+            .await;
+            let events = cluster.take_events();
+            assert_eq!([events.contains("Status"), events.contains("Blockers")], [searches; 2]);
+        });
+    }
 }
 
 #[test]
