@@ -56,6 +56,7 @@ impl Command {
             Self::RaiseLevel(level) | Self::System(system::Command::RaiseLevel { level, .. }) => {
                 *level
             }
+            Self::Data(mvcc::Command::Load(_)) => FormatLevel::TWO,
             _ => FormatLevel::ONE,
         }
     }

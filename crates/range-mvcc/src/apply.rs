@@ -123,6 +123,7 @@ impl Store<'_, &mut Writer> {
                 passes.iter().for_each(|pass| self.state.ban(*pass));
                 Outcome::Done
             }
+            Command::Load(load) => self.load_rows(load)?,
             Command::Erase { span, keys_max } => {
                 self.erase(span, *keys_max)?.map_or(Outcome::Done, Outcome::Resume)
             }

@@ -5,7 +5,7 @@ use quorate_range_placement::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Decision, Pass, Record, Sequence, Step, StoredKey, TransactionId, TransactionMeta, Void,
+    Decision, Load, Pass, Record, Sequence, Step, StoredKey, TransactionId, TransactionMeta, Void,
 };
 
 /// The limit of an encoded command. Ordinary commands stay under about 1 MiB.
@@ -88,11 +88,16 @@ pub enum Command {
     },
     /// `Resolve` for several small transactions that have ended. Since level 2.
     ResolveAll(Vec<Resolution>),
+    /// Stores rows without intents. Returns the keys that it has skipped. Needs level 2.
+    Load(Load),
 }
 
 impl Command {
     /// Whether it adds data, so that a full disk must refuse it.
     pub fn grows(&self) -> bool {
+        if matches!(self, Self::Load(_)) {
+            return true;
+        }
         self.claims()
             .iter()
             .filter(|claim| claim.key.first() >= Some(&FIRST_DATA_BYTE))
@@ -113,6 +118,7 @@ impl Command {
             Self::Resolve { target: Target::Span { span: target, .. }, .. } => span.covers(target),
             Self::ResolveAll(parts) => parts.iter().all(|part| has_all(&part.keys)),
             Self::Fence(_) => true,
+            Self::Load(load) => load.is_within(span),
             Self::Ban { span: target, .. } | Self::Erase { span: target, .. } => {
                 span.covers(target)
             }
@@ -235,6 +241,8 @@ pub enum Outcome {
     Record(Record),
     /// It had no effect.
     Refused(Refusal),
+    /// It loaded all rows except those with these keys.
+    Skipped(Vec<Bytes>),
 }
 
 /// Why a command had no effect.

@@ -24,6 +24,13 @@ pub struct Journal(Arc<Mutex<Parts>>);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct JournalPosition(u64);
 
+impl JournalPosition {
+    /// The notes before it.
+    pub fn count(self) -> u64 {
+        self.0
+    }
+}
+
 #[derive(Default)]
 struct Parts {
     /// Oldest first.

@@ -4,7 +4,9 @@ use bytes::Bytes;
 use quorate_range_placement::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::{Claim, Decision, Expect, Intent, LockMode, Refusal, Seen, Step, TransactionId, Void};
+use crate::{
+    Claim, Decision, Expect, Intent, LOADED, LockMode, Refusal, Seen, Step, TransactionId, Void,
+};
 
 /// A committed value. The default stands for a key that was never written.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +28,11 @@ pub(crate) struct Head {
 }
 
 impl Head {
+    pub(crate) fn loaded(value: Bytes) -> Self {
+        let newest = Version { at: LOADED, value: Some(value) };
+        Self { newest, key_changed: LOADED, ..Self::default() }
+    }
+
     /// The last version that conflicts with this mode.
     fn changed(&self, mode: LockMode) -> Timestamp {
         if mode == LockMode::KeyShare { self.key_changed } else { self.newest.at }

@@ -242,7 +242,7 @@ impl<'a, D: Deref<Target: Read>> Store<'a, D> {
 }
 
 impl Store<'_, &mut Writer> {
-    fn put(&mut self, slot: Slot, row: &impl Serialize) {
+    pub(crate) fn put(&mut self, slot: Slot, row: &impl Serialize) {
         let value = encode(row);
         self.state.bytes += (slot.key.len() + value.len()) as u64;
         self.state.bytes = self.state.bytes.saturating_sub(slot.bytes as u64);

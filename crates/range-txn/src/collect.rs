@@ -20,6 +20,10 @@ impl Node {
         Ok(())
     }
 
+    pub(crate) async fn fence(&self, horizon: Timestamp) -> Result<(), Error> {
+        self.walk(horizon, CollectionPhase::Fence).await.map(drop)
+    }
+
     pub(crate) async fn ban(&self, passes: &[Pass]) -> Result<(), Error> {
         let mut rest = Span::all();
         while !rest.is_empty() {

@@ -10,6 +10,8 @@ pub struct Config {
     pub slice_keys_max: usize,
     /// The size of a command with several keys.
     pub slice_bytes_max: usize,
+    /// Bulk work with fewer keys writes intents.
+    pub load_keys_min: usize,
     /// The keys that one read request examines.
     pub page_keys_max: usize,
     /// A read request ends once it has examined this much.
@@ -71,6 +73,7 @@ impl Default for Config {
             buffer_bytes_max: 4 << 20,
             slice_keys_max: 2048,
             slice_bytes_max: 1 << 20,
+            load_keys_min: 2048,
             page_keys_max: 2048,
             page_bytes_max: 1 << 20,
             dead_keys_min: 32,
@@ -107,6 +110,7 @@ impl Config {
         Self {
             buffer_bytes_max: 1000,
             slice_keys_max: 3,
+            load_keys_min: 2,
             page_keys_max: 3,
             dead_keys_min: 1,
             spans_bytes_max: 600,

@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
 
+mod activity;
 mod call;
 mod changes;
 mod collect;
@@ -35,8 +36,8 @@ pub use extension::{Edges, Effort, Extension, Reducer, Rewritten};
 pub use leader::{LockTable, MovedLock, Ticket};
 pub use message::{Request, Response};
 pub use quorate_range_mvcc::{
-    Direction, Epoch, FIRST_DATA_BYTE, Filter, KEY_BYTES_MAX, KeyChange, LockMode, NOTE_MARK, Pass,
-    Row, RowRef, TransactionId, VALUE_BYTES_MAX,
+    Direction, Epoch, FIRST_DATA_BYTE, Filter, KEY_BYTES_MAX, KeyChange, LOADED, LoadRow, LockMode,
+    NOTE_MARK, Pass, Row, RowRef, TransactionId, VALUE_BYTES_MAX,
 };
 pub use transactions::{Stats, Transactions};
 pub use witnesses::Witnesses;

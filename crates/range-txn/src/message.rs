@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use quorate_range_mvcc::{
-    ChangePage, ChangeQuery, Command, CommitOne, Decision, Fate, Filter, Outcome, OwnWrites, Page,
-    Pass, Prepare, Query, Record, Resolution, Row, Seen, Sequence, StoredKey, TransactionId,
+    ChangePage, ChangeQuery, Command, CommitOne, Decision, Fate, Filter, Load, Outcome, OwnWrites,
+    Page, Pass, Prepare, Query, Record, Resolution, Row, Seen, Sequence, StoredKey, TransactionId,
     TransactionMeta, Verdict, Void,
 };
 use quorate_range_placement::{
@@ -151,6 +151,7 @@ pub(crate) enum Operation {
     Change(LoneRequest),
     /// Resolves the intents of a small transaction, in an entry that others may share. Since level 2.
     Resolve(Resolution),
+    Load(Load),
 }
 
 impl Operation {
@@ -175,6 +176,7 @@ impl Operation {
             Self::Prepare { prepare, .. } => {
                 prepare.claims.iter().all(|claim| range.contains(&claim.key))
             }
+            Self::Load(load) => load.is_within(range),
             Self::Propose(command) => command.is_within(range),
             Self::Collection { span, .. } | Self::Barrier { span, .. } => range.covers(span),
             Self::Changes(query) => query.spans.iter().all(|span| range.covers(span)),
@@ -303,6 +305,11 @@ pub(crate) enum Reply {
     /// The first row, or the output of the program, exceeds the reader's room.
     NoRoom,
     Witness(Option<Witness>),
+    Loaded {
+        skipped: Vec<Bytes>,
+        /// Whether the leader's node also serves statements.
+        is_busy: bool,
+    },
 }
 
 impl Reply {

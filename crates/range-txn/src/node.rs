@@ -8,6 +8,7 @@ use futures_util::future::{Either, select};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use quorate_range_placement::{NodeNumber, Timestamp};
 
+use crate::activity::Activity;
 use crate::coordinator::Registry;
 use crate::follower::Followed;
 use crate::leader::Tables;
@@ -20,6 +21,7 @@ pub(crate) struct Node {
     pub(crate) config: Config,
     pub(crate) extension: OnceLock<Weak<dyn Extension>>,
     pub(crate) witnesses_paused_until_ms: AtomicU64,
+    pub(crate) activity: Activity,
     tables: Mutex<Tables>,
     registry: Mutex<Registry>,
     followed: Mutex<Followed>,
@@ -34,6 +36,7 @@ impl Node {
             config,
             extension: OnceLock::new(),
             witnesses_paused_until_ms: AtomicU64::new(0),
+            activity: Activity::default(),
             tables,
             registry: Mutex::default(),
             followed: Mutex::default(),

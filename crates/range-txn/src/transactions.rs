@@ -181,6 +181,12 @@ impl Transactions {
         self.node.collect(horizon).await
     }
 
+    /// Raises the horizon of all ranges, even without garbage. Afterwards, each transaction from before
+    /// it has committed or never will, and its loads are refused.
+    pub async fn fence(&self, horizon: Timestamp) -> Result<(), Error> {
+        self.node.fence(horizon).await
+    }
+
     /// Bans passes in all ranges. Afterwards, each of their transactions has either committed, or
     /// never will. After an error, it can run again.
     pub async fn ban(&self, passes: &[Pass]) -> Result<(), Error> {
@@ -255,4 +261,6 @@ pub struct Stats {
     pub fanned_reads: u64,
     /// Calls for which this node has collected the witnesses.
     pub witnessed_calls: u64,
+    /// Rows and index entries that this node has written without intents.
+    pub loaded_rows: u64,
 }

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use quorate_range_placement::{FormatLevel, Span, Timeline, Timestamp};
-use quorate_range_txn::{Changes, Cursor, Error as RangeError, ScanOptions, Snapshot, Transaction};
+use quorate_range_txn::{Cursor, Error as RangeError, ScanOptions, Snapshot, Transaction};
 use quorate_sql::{BackupKind, Completion};
 use quorate_sql_schema::{ObjectId, StorageId};
 use quorate_sql_store::{BackupSettings, transfer};
@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::error::{BackupError, Result, retry};
 use crate::format::{Entry, Manifest, Name, Series};
+use crate::increment::Increment;
 use crate::job::Job;
 use crate::ledger::{Base, Ledger, Phase};
 use crate::listing::Listing;
@@ -39,7 +40,7 @@ struct Backup<'a> {
 
 enum Source<'a> {
     Rows(&'a mut Transaction, &'a mut Cursor),
-    Changes(&'a mut Changes),
+    Changes(&'a mut Increment),
 }
 
 /// Continues the location's chain if that is possible. It does so even before a full backup, so that
@@ -95,8 +96,7 @@ impl Backup<'_> {
         // The hold may expire meanwhile.
         let _history = retry!(transactions.begin_at(base.at))?;
         let length = self.target.chain(listing, base).await?.len();
-        let spans = vec![transfer::objects_span(), transfer::data_span()];
-        let mut changes = transactions.changes(spans, base.at, self.full.at).in_key_order();
+        let mut changes = Box::new(Increment::new(&self.job.store, base.at, self.full.at));
         self.job.begin_phase(Phase::CopyingChanges, None);
         self.copy(Source::Changes(&mut changes), Some(base)).await?;
         Ok(length + 1)
@@ -220,9 +220,7 @@ impl Source<'_> {
                     .map(|row| Entry { key: row.key, at, value: Some(row.value) })
                     .collect()
             }),
-            Self::Changes(changes) => changes.next_page().await?.map(|page| {
-                page.into_iter().map(|it| Entry { key: it.key, at: it.at, value: it.new }).collect()
-            }),
+            Self::Changes(changes) => changes.next_page().await?,
         })
     }
 }

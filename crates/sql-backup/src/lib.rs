@@ -5,6 +5,7 @@ mod agent;
 mod backup;
 mod error;
 mod format;
+mod increment;
 mod inspect;
 mod job;
 mod ledger;

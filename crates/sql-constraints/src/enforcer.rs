@@ -42,6 +42,7 @@ impl Enforcer<'_> {
     /// # Errors
     /// 23503, 23001 or 23505; the errors of changed children and of triggers; those of locks.
     pub async fn handle_events(&mut self) -> Result<()> {
+        self.transaction.write_gathered().await?;
         let result = self.drain().await;
         // PostgreSQL would have found a duplicate first.
         if result.as_ref().is_err_and(|error| error.code == SqlState::FOREIGN_KEY_VIOLATION) {

@@ -69,14 +69,14 @@ struct Reader {
     // Each of these is used up before the next.
     queue: VecDeque<Event>,
     initial: Option<TableRows>,
-    earlier: VecDeque<EarlierRows>,
+    earlier: Option<Box<EarlierRows>>,
     transaction: Option<Transaction>,
     /// The rows of attached tables. They end the transaction, which may free their keys in other partitions.
     joined: Option<Box<TableRows>>,
     window: Option<Window>,
 }
 
-/// Rows that a commit adds or removes without writing them, and the events that wait for them.
+/// Rows that a commit removes without writing them, and the events that wait for them.
 struct EarlierRows {
     rows: TableRows,
     then: VecDeque<Event>,
@@ -115,7 +115,7 @@ impl Reader {
             steps: 0,
             queue: [first].into(),
             initial,
-            earlier: VecDeque::new(),
+            earlier: None,
             transaction: None,
             joined: None,
             window: None,
@@ -133,12 +133,11 @@ impl Reader {
                     Some(row) => self.queue.push_back(row),
                     None => Box::pin(self.end_initial_rows()).await?,
                 }
-            } else if let Some(earlier) = self.earlier.front_mut() {
+            } else if let Some(earlier) = &mut self.earlier {
                 match earlier.rows.next(&self.shared).await? {
                     Some(row) => self.queue.push_back(row),
                     None => {
-                        self.queue
-                            .extend(self.earlier.pop_front().into_iter().flat_map(|it| it.then));
+                        self.queue.extend(self.earlier.take().into_iter().flat_map(|it| it.then));
                     }
                 }
             } else if let Some(joined) = &mut self.joined
@@ -249,7 +248,6 @@ impl Reader {
             regroupings,
             self.interest.detail,
         );
-        let created = schema.created_since(&self.schema);
         let explained =
             [&emptied[..], &logged, &regroupings.replaced_elsewhere(&schema.catalog)].concat();
         self.queue.extend(schema.events_since(&self.schema, &explained));
@@ -260,21 +258,13 @@ impl Reader {
         for table in truncated.chain(emptied.iter().filter_map(|oid| schema.catalog.table(*oid))) {
             regroupings.note_emptied(table);
         }
-        if !created.tables.is_empty() {
-            // A restore writes the rows before it creates their tables.
-            let mut rows = TableRows::before(&self.shared, created, at, Direction::Insert).await?;
-            if let Some(first) = rows.next(&self.shared).await? {
-                self.queue.push_back(first);
-                self.earlier.push_back(EarlierRows { rows, then: VecDeque::new() });
-            }
-        }
         // The deletes go before all of that.
         if !removed.tables.is_empty() {
             let former = Arc::clone(&self.schema.catalog);
             let rows = TableRows::before(&self.shared, removed, at, Direction::Delete).await?;
             self.queue.push_front(Event::UseCatalog(Arc::clone(&schema.catalog)));
             let then = std::mem::replace(&mut self.queue, [Event::UseCatalog(former)].into());
-            self.earlier.push_front(EarlierRows { rows, then });
+            self.earlier = Some(Box::new(EarlierRows { rows, then }));
         }
         self.subscription.follow(schema.topics(self.interest.detail));
         self.schema = schema;

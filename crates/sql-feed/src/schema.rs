@@ -124,10 +124,6 @@ impl Schema {
         })
     }
 
-    pub(crate) fn created_since(&self, before: &Self) -> Self {
-        self.only(|new| before.catalog.table(new.table.oid).is_none())
-    }
-
     /// The existing tables that ATTACH or DETACH has brought. A slot does not report their rows.
     pub(crate) fn joined_since(&self, before: &Self, detail: Detail) -> Self {
         self.only(|new| {

@@ -4,15 +4,15 @@
 //! changed primary key become neighbours, and a node's inserts keep their order. The row's logged
 //! changes follow, by their ordinals. Changes of the catalog, truncations and messages precede all rows.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use quorate_range_placement::Timestamp;
-use quorate_range_txn::KeyChange;
+use quorate_range_txn::{KeyChange, Row};
 use quorate_sql_schema::StorageId;
 use quorate_sql_store::history::{is_definition, row_id, rows_span, storage_of};
-use quorate_sql_store::{LogEntry, LoggedChange};
+use quorate_sql_store::{LogEntry, LoggedChange, PublishedRows, published_storages};
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, SqlError, SqlState};
 
@@ -91,8 +91,9 @@ impl Window {
     ) -> Result<Self> {
         loop {
             let (earliest, latest) = (period.until, period.after);
-            let former = BTreeSet::new();
-            let mut gatherer = Gatherer { shared, period, bytes: 0, earliest, latest, former };
+            let (former, published) = Default::default();
+            let mut gatherer =
+                Gatherer { shared, period, bytes: 0, earliest, latest, former, published };
             let result = gatherer.gather(schema, interest).await;
             let middle = Timestamp(gatherer.earliest.0.midpoint(gatherer.latest.0));
             match result {
@@ -157,6 +158,8 @@ struct Gatherer<'a> {
     latest: Timestamp,
     /// The storages that logged truncations and regroupings name.
     former: BTreeSet<StorageId>,
+    /// The storages that may have had rows before these commits gave them to a followed table.
+    published: BTreeMap<StorageId, Timestamp>,
 }
 
 impl Gatherer<'_> {
@@ -181,13 +184,22 @@ impl Gatherer<'_> {
             let tables = selected
                 .flat_map(|oid| catalog.partition_tree(oid))
                 .filter_map(|oid| catalog.table(oid));
-            topics.extend(tables.flat_map(|table| Topic::of_table(table.storage, interest.detail)));
+            let followed = BTreeSet::from_iter(tables.map(|table| table.storage));
+            topics.extend(
+                followed.iter().flat_map(|storage| Topic::of_table(*storage, interest.detail)),
+            );
             for change in commit {
+                let mut storages = published_storages(&change)?;
+                storages.retain(|storage| followed.contains(storage));
+                self.published.extend(storages.into_iter().map(|storage| (storage, at)));
                 all.push(Section::Catalog.rank(at, 0), change).await?;
             }
             yield_now().await;
         }
         self.read(topics.clone(), &mut all).await?;
+        for (storage, at) in self.published.clone() {
+            Box::pin(self.read_published(storage, at, &mut all)).await?;
+        }
         // No committed catalog has a storage that one transaction has created, and truncated or dropped.
         let former = std::mem::take(&mut self.former).into_iter();
         let further = former.flat_map(|storage| Topic::of_table(storage, interest.detail));
@@ -225,6 +237,29 @@ impl Gatherer<'_> {
         Ok(())
     }
 
+    /// Loaded and restored rows count as inserts of the commit that has published them.
+    async fn read_published(
+        &mut self,
+        storage: StorageId,
+        at: Timestamp,
+        sorter: &mut Sorter,
+    ) -> Result<()> {
+        let mut rows = loop {
+            match PublishedRows::open(&self.shared.store, rows_span(storage), at).await {
+                Ok(rows) => break rows,
+                Err(error) => self.shared.outlast(error).await?,
+            }
+        };
+        let insert = |row: Row| KeyChange { key: row.key, at, old: None, new: Some(row.value) };
+        loop {
+            match rows.next_page().await {
+                Ok(Some(page)) => self.add(page.into_iter().map(insert).collect(), sorter).await?,
+                Ok(None) => return Ok(()),
+                Err(error) => self.shared.outlast(error).await?,
+            }
+        }
+    }
+
     async fn add(&mut self, changes: Vec<KeyChange>, sorter: &mut Sorter) -> Result<()> {
         for mut change in changes {
             let at = change.at;
@@ -240,6 +275,10 @@ impl Gatherer<'_> {
             if LogEntry::has_key(&change.key) {
                 self.add_entry(storage, change, sorter).await?;
                 continue;
+            }
+            // The commit has replaced a row that it had loaded itself.
+            if self.published.get(&storage) == Some(&at) {
+                change.old = None;
             }
             let rank = |row| row_id(row).map(|id| row_rank(at, id, storage, 0));
             let old_rank = change.old.as_deref().map(rank).transpose()?;

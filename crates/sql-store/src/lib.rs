@@ -8,6 +8,7 @@ mod events;
 mod format;
 pub mod history;
 mod level;
+mod loaded;
 mod locks;
 mod message;
 mod nesting;
@@ -33,6 +34,7 @@ mod verify;
 
 pub use change_log::{LogEntry, LoggedChange, LoggedTruncation, MESSAGES, Regrouping};
 pub use events::{Cause, Event, EventKind, QueuedTrigger, Timing};
+pub use loaded::{PublishedRows, published_storages};
 pub use notifications::Notification;
 pub use past::ReadMode;
 pub use past_rights::{PastRights, Reader};

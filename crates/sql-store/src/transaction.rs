@@ -18,7 +18,7 @@ use crate::errors::{self, Attempt, Fault};
 use crate::events::{Agenda, EventQueue};
 use crate::locks::{CATALOG, HeldLocks};
 use crate::nesting::{Nesting, NestingMark};
-use crate::rows::{Contest, HeldRows, LockedRows};
+use crate::rows::{Bulk, Contest, HeldRows, LockedRows};
 use crate::schema::{Delta, Draft, Needs};
 use crate::sessions::Session;
 use crate::statistics::{OwnSamples, Written};
@@ -49,6 +49,7 @@ pub struct SqlTransaction {
     pub(crate) ddl_count: u64,
     pub(crate) nesting: Nesting,
     pub(crate) held: HeldRows,
+    pub(crate) bulk: Bulk,
     pub(crate) locked_rows: LockedRows,
     pub(crate) contest: Contest,
     pub(crate) verified: Verified,
@@ -111,6 +112,8 @@ pub(crate) struct StatementState {
     pub(crate) is_enforcing: bool,
     /// ON CONFLICT needs that, and so do routines that read the new rows.
     pub(crate) checks_keys_at_once: bool,
+    /// Whether it may keep its inserted rows in a sorter until it ends.
+    pub(crate) may_gather: bool,
     pub(crate) has_unchecked_keys: bool,
     pub(crate) has_verified_locks: bool,
     pub(crate) inserted_rows: usize,
@@ -134,6 +137,7 @@ pub struct Savepoint {
     lock_count: usize,
     hold_count: usize,
     change_count: usize,
+    loaded_count: usize,
     agenda: Agenda,
     nesting: NestingMark,
     written: BTreeMap<StorageId, Written>,
@@ -174,6 +178,7 @@ impl SqlTransaction {
             ddl_count: 0,
             nesting: Nesting::default(),
             held: HeldRows::default(),
+            bulk: Bulk::default(),
             locked_rows: LockedRows::default(),
             contest: Contest::default(),
             verified: Verified::default(),
@@ -403,6 +408,7 @@ impl SqlTransaction {
     /// 23505 if it has inserted many rows, and one of them is a duplicate.
     pub async fn end_statement(&mut self) -> Result<()> {
         self.end_contest();
+        self.write_gathered().await?;
         // A key that derives from an unconfirmed row may be no duplicate, so its error needs a
         // transaction that can still verify it.
         if self.statement.extent == Extent::Part || self.inner.has_unconfirmed_rows() {
@@ -416,6 +422,7 @@ impl SqlTransaction {
 
     /// Reports the duplicates among the rows that the statement has inserted so far.
     pub async fn check_keys(&mut self) -> Result<()> {
+        self.write_gathered().await?;
         if std::mem::take(&mut self.statement.has_unchecked_keys) {
             self.inner.flush().await.map_err(|error| self.explain(error))?;
         }
@@ -451,6 +458,7 @@ impl SqlTransaction {
             lock_count: self.locks.count(),
             hold_count: self.holds.len(),
             change_count: self.draft.seal(),
+            loaded_count: self.bulk.savepoint(),
             agenda: self.events.agenda.clone(),
             nesting: self.nesting.mark(),
             written: self.written.clone(),
@@ -466,6 +474,7 @@ impl SqlTransaction {
         self.is_planning_again = false;
         self.locked_rows.clear();
         self.held = HeldRows::default();
+        self.bulk.roll_back(savepoint.loaded_count);
         self.nesting.restore(savepoint.nesting);
         self.restore_agenda(&savepoint.agenda);
         self.written.clone_from(&savepoint.written);
@@ -497,6 +506,7 @@ impl SqlTransaction {
         if !self.inner.has_steps() {
             return Ok(());
         }
+        self.bulk.keep_loaded();
         let (epoch, holds) = (self.epoch(), self.holds_for_commit());
         let Self { shared, mut inner, locks, shared_locks, draft, written, .. } = self;
         // If the locks ended while the commit was in doubt, DDL could overlook its rows.

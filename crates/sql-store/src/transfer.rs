@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use quorate_range_placement::Span;
-use quorate_range_txn::{Existing, Isolation, LockMode, ScanOptions, Snapshot, Transaction};
+use quorate_range_txn::{Isolation, LockMode, ScanOptions, Snapshot, Transaction};
 use quorate_sql_resources::Reservation;
 use quorate_sql_schema::{Catalog, Object, StorageId};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value, work};
@@ -12,6 +12,7 @@ use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value, work};
 use crate::errors::{Attempt, Fault};
 use crate::format::row::{Header, convert_values, without_revision};
 use crate::format::{descriptor, keys, record};
+use crate::rows::Item;
 use crate::schema::Head;
 use crate::sequences::counter::{self, Counter};
 use crate::{Position, SqlTransaction, Store};
@@ -53,6 +54,11 @@ pub fn moved_key(key: &[u8], to: StorageId) -> Option<Bytes> {
     keys::moved(key, to)
 }
 
+/// Whether the key is the counter of a sequence.
+pub fn is_counter(key: &[u8]) -> bool {
+    keys::split(key).is_some_and(|(_, rest)| rest.is_empty())
+}
+
 /// Prepares the value of a key for another storage, and raises `row_number` to that of its row ID.
 /// Fails if the value is damaged.
 pub fn moved_value(
@@ -62,7 +68,7 @@ pub fn moved_value(
     conversion: Option<Conversion<'_>>,
     row_number: &mut u64,
 ) -> Result<Bytes> {
-    if keys::split(key).is_some_and(|(_, rest)| rest.is_empty()) {
+    if is_counter(key) {
         return Ok(record::encode(&Counter { owner: None, ..record::decode(&value)? }));
     }
     let header = Header::of(&value)?;
@@ -150,7 +156,7 @@ impl SqlTransaction {
     ) -> Result<()> {
         let opened =
             reader.open(vec![keys::all_of(from)], ScanOptions::default(), Snapshot::Statement);
-        let mut cursor = opened.map_err(explain)?;
+        let (mut cursor, share) = (opened.map_err(explain)?, self.share.clone());
         while let Some(page) = reader.next_page(&mut cursor).await.map_err(explain)? {
             let mut memory = Reservation::default();
             memory
@@ -161,12 +167,13 @@ impl SqlTransaction {
                     Some(convert) => convert_values(&row.value, convert)?,
                     None => row.value,
                 };
-                let written = self.inner.write_sorted([(key, value)], Existing::Replace).await;
-                written.map_err(|error| self.explain(error))?;
+                let item = Item { key: &key, value: &value, is_unique: false, row_key: &[] };
+                self.sorter_for(to).push(item, &share);
             }
+            self.make_room_to_gather().await.map_err(|fault| self.explain(fault))?;
             work::yield_now().await;
         }
-        Ok(())
+        self.write_gathered().await
     }
 
     /// The transaction below it, so that the ledger can change in the same commit.

@@ -94,10 +94,17 @@ impl Shared {
     }
 
     async fn erase_before(&self, horizon: Timestamp) -> Attempt {
-        let mut rest = keys::all_dropped();
+        let (mut rest, mut is_fenced) = (keys::all_dropped(), false);
         loop {
             let options = ScanOptions { limit: Some(DROPPED_PAGE), ..ScanOptions::default() };
             let page = self.node.transactions().scan(rest.clone(), options).await?;
+            // A loading transaction can still remove its mark, until a fence has ended it. Collection
+            // sets none if it finds no garbage.
+            if !is_fenced && page.iter().any(|row| row.version < Some(horizon)) {
+                self.node.transactions().fence(horizon).await?;
+                is_fenced = true;
+                continue;
+            }
             let Some(last) = page.last() else { return Ok(()) };
             rest.start = Span::of_key(&last.key).end;
             let mut transaction = self.side_transaction();
@@ -111,7 +118,7 @@ impl Shared {
         }
     }
 
-    async fn erase(&self, mut span: Span) -> Attempt {
+    pub(crate) async fn erase(&self, mut span: Span) -> Attempt {
         while !span.is_empty() {
             let began_ms = self.now_ms();
             span = self.node.transactions().erase(span).await?;

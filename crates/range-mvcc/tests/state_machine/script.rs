@@ -105,6 +105,7 @@ impl Runner {
             Outcome::Record(Record::Pending { after }) => format!("pending after {after}"),
             Outcome::Record(Record::Forgotten) => "forgotten".to_owned(),
             Outcome::Resume(key) => format!("resume at {}", key.escape_ascii()),
+            Outcome::Skipped(keys) => format!("skipped {keys:?}"),
             Outcome::Done => "done".to_owned(),
         }
     }

@@ -6,6 +6,7 @@ mod commit;
 mod contention;
 mod deadlock;
 mod fan_out;
+mod load;
 mod lock_all;
 mod lone;
 mod read;

@@ -102,6 +102,13 @@ impl Transaction {
         self.snapshot = self.snapshot.or(statement.snapshot);
     }
 
+    /// Whether a cursor or a suspended statement must not see the open statement's writes.
+    pub fn has_other_readers(&self) -> bool {
+        let open = self.boundaries.0.iter().filter_map(Weak::upgrade);
+        let readers = open.filter(|boundary| boundary.purpose == Purpose::Visibility);
+        readers.count() > usize::from(self.statement.is_some())
+    }
+
     /// Marks the present state. Sends no message.
     pub fn savepoint(&mut self) -> Result<Savepoint, Error> {
         self.boundary(Purpose::Client)

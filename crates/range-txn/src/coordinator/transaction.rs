@@ -86,6 +86,8 @@ pub struct Transaction {
     pub(super) interrupt: Option<Arc<AtomicBool>>,
     pub(super) allowance: Option<Box<dyn Allowance>>,
     pub(super) round_trips: u64,
+    /// In its last load.
+    pub(super) has_met_busy_leader: bool,
     /// Dropped once the transaction has committed, or never will.
     pub(super) kept: Option<Box<dyn Send + Sync>>,
 }
@@ -111,6 +113,7 @@ pub(super) enum Footprint {
 
 impl Transaction {
     pub(crate) fn new(node: Arc<Node>, isolation: Isolation) -> Self {
+        node.activity.note();
         let number = node.registry().next_number();
         Self {
             id: TransactionId { number, coordinator: node.environment.process() },
@@ -138,6 +141,7 @@ impl Transaction {
             interrupt: None,
             allowance: None,
             round_trips: 0,
+            has_met_busy_leader: false,
             kept: None,
             node,
         }
@@ -283,7 +287,8 @@ impl Transaction {
         Ok(snapshot)
     }
 
-    pub(super) async fn start(&mut self) -> Result<Timestamp, Error> {
+    /// The timestamp that the horizon must not pass. The first lock fixes it.
+    pub async fn start(&mut self) -> Result<Timestamp, Error> {
         if let Some(start) = self.start {
             return Ok(start);
         }

@@ -189,6 +189,9 @@ impl Leader<'_> {
         if tables.is_gated(&self.leadership.descriptor.span, self.node.now_ms()) {
             return Err(Failure::Retry);
         }
+        if tables.loading.iter().any(|span| wants.iter().any(|want| span.contains(&want.key))) {
+            return Err(Failure::Retry);
+        }
         if wants.first().is_some_and(|want| tables.decision(want.ticket.id).is_some()) {
             return Err(Failure::Ended);
         }

@@ -126,6 +126,17 @@ impl DeadSpans {
         self.recent.push_back(key.clone());
         self.write_count += 1;
     }
+
+    /// The same for any keys of a span. The scans under way then report nothing.
+    pub(super) fn note_load(&mut self, span: &Span) {
+        for layer in &mut self.layers {
+            for known in Vec::from_iter(layer.touching(span).cloned()) {
+                layer.0.remove(&known.dead.span.start);
+            }
+        }
+        self.recent.clear();
+        self.write_count += 1;
+    }
 }
 
 struct Search {

@@ -3,6 +3,7 @@
 mod acquire;
 mod dead_spans;
 mod handover;
+mod load;
 mod lock_table;
 mod lone;
 mod marks;
@@ -39,6 +40,9 @@ impl<'a> Leader<'a> {
         else {
             return Err(Failure::Redirect(node.environment.redirect(header.range)));
         };
+        if !matches!(operation, Operation::Load(_)) {
+            node.activity.note();
+        }
         Ok(Self { node, leadership, header })
     }
 
@@ -88,6 +92,7 @@ impl<'a> Leader<'a> {
             Operation::CommitLast(commit) => leader.commit_last(commit).await.map(Reply::Outcome),
             Operation::Prepare { prepare, stage } => leader.prepare(prepare, stage).await,
             Operation::Resolve(part) => leader.resolve_shared(part).await.map(Reply::Outcome),
+            Operation::Load(load) => Box::pin(leader.load(load)).await,
             Operation::Propose(command) => leader.conclude(command).await.map(Reply::Outcome),
             Operation::Collection { span, horizon, phase } => {
                 Box::pin(leader.collect(&span, horizon, phase)).await

@@ -18,6 +18,8 @@ pub(crate) struct Tables {
     pub(super) dead_spans: DeadSpans,
     pub(super) gates: BTreeMap<RangeId, Gate>,
     pub(super) resolutions: NextResolutions,
+    /// The keys of the loads under way.
+    pub(super) loading: Vec<Span>,
     decisions: BTreeMap<TransactionId, Decision>,
     /// The keys of `decisions`, oldest first.
     decided: VecDeque<TransactionId>,

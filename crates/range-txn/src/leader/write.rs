@@ -164,6 +164,7 @@ impl Leader<'_> {
             Command::CommitOne { .. }
             | Command::Prepare(_)
             | Command::ResolveAll(_)
+            | Command::Load(_)
             | Command::Fence(_)
             | Command::Collect { .. } => Err(Failure::Protocol),
         }

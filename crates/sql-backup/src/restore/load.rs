@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_range_placement::Timestamp;
-use quorate_range_txn::{Existing, Isolation, Transactions};
+use quorate_range_placement::{FormatLevel, Timestamp};
+use quorate_range_txn::{Existing, Isolation, LoadRow, Transactions};
 use quorate_sql_schema::{Object, StorageId, renumbered_value};
 use quorate_sql_store::transfer::{self, Conversion};
 use tokio::task::JoinSet;
@@ -28,6 +28,13 @@ pub(super) enum Pace {
     Full,
     /// One commit at a time, with an equal pause after it, and within the rate of backups.
     Gentle,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Method {
+    /// The rows of a full backup meet no others, so they need no intents.
+    Load,
+    Intents,
 }
 
 pub(super) struct Loader<'a> {
@@ -77,6 +84,9 @@ impl<'a> Loader<'a> {
     ) -> Result<u64> {
         self.job.begin_phase(Phase::Loading, Some(chain.iter().map(Manifest::bytes).sum()));
         for manifest in chain {
+            let can_load = manifest.after.is_none()
+                && self.job.store.node().format_level() >= FormatLevel::TWO;
+            let method = if can_load { Method::Load } else { Method::Intents };
             for file in &manifest.files {
                 let mut blocks = target.open(manifest.name, file).await?;
                 let mut left = blocks.rest.len();
@@ -87,13 +97,13 @@ impl<'a> Loader<'a> {
                         .try_for_each(|entry| self.add(entry))?;
                     // The next block may have a later version of the last key.
                     let last = self.batch.pop();
-                    self.send().await?;
+                    self.send(method).await?;
                     self.batch.extend(last);
                     self.job.advance(std::mem::replace(&mut left, blocks.rest.len()) - left)?;
                 }
             }
             // The next backup may write the same keys.
-            self.send().await?;
+            self.send(method).await?;
             self.until_running(0).await?;
         }
         Ok(self.row_number)
@@ -117,7 +127,7 @@ impl<'a> Loader<'a> {
         Ok(())
     }
 
-    async fn send(&mut self) -> Result {
+    async fn send(&mut self, method: Method) -> Result {
         if self.batch.is_empty() {
             return Ok(());
         }
@@ -127,7 +137,7 @@ impl<'a> Loader<'a> {
         let (transactions, job) = (self.job.store.node().transactions().clone(), self.job.started);
         self.commits.spawn(async move {
             retry!(async {
-                commit(&transactions, job, &batch).await.map_err(BackupError::of_writer)
+                commit(&transactions, job, &batch, method).await.map_err(BackupError::of_writer)
             })
         });
         if self.pace == Pace::Gentle {
@@ -151,14 +161,30 @@ impl<'a> Loader<'a> {
 
 /// The snapshot makes a late commit harmless. It cannot overwrite a later batch. And since it saw the
 /// job, it began before any mark for erasure, so collection settles it before that erasure.
-async fn commit(transactions: &Transactions, job: Timestamp, batch: &[Entry]) -> Result {
+async fn commit(
+    transactions: &Transactions,
+    job: Timestamp,
+    batch: &[Entry],
+    method: Method,
+) -> Result {
     let mut transaction = transactions.begin(Isolation::RepeatableRead);
     Ledger::of(transaction.get(transfer::ledger_key()).await?)?.job(job)?;
+    let mut rows = Vec::new();
     for Entry { key, value, .. } in batch.iter().cloned() {
         match value {
+            // An incremental backup looks for loaded rows only in tables and indexes.
+            Some(value) if method == Method::Load && !transfer::is_counter(&key) => {
+                rows.push(LoadRow { key, value });
+            }
             Some(value) => transaction.write_sorted([(key, value)], Existing::Replace).await?,
             None => transaction.delete_blind(key).await?,
         }
+    }
+    rows.sort_by(|one, other| one.key.cmp(&other.key));
+    let skipped = transaction.load(&rows).await?;
+    rows.retain(|row| skipped.binary_search(&row.key).is_ok());
+    for LoadRow { key, value } in rows {
+        transaction.put_blind(key, value).await?;
     }
     transaction.commit().await?;
     Ok(())

@@ -117,11 +117,15 @@ impl<'b> Context<'b> {
             None => Execution::new(Arc::clone(&plan), arguments),
         };
         self.transaction.mark_in_use(table.oid);
+        if !plan.calls_routines && !plan.writes {
+            self.transaction.permit_gathering(&plan.relations);
+        }
         let mut count = 0;
         while let Some(rows) = self.next_rows(&mut source).await? {
             self.transaction.insert(table, &rows).await?;
             count += rows.len();
         }
+        self.transaction.write_gathered().await?;
         if let Some(profile) = self.profile {
             profile.get_or_init(|| Profile { plan, measured: source.into_measured() });
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quorate_range_placement::{FormatLevel, Timestamp};
+use quorate_range_placement::FormatLevel;
 use quorate_range_txn::{Epoch, Transaction, VALUE_BYTES_MAX};
 use quorate_sql_schema::{Message, Object, Row, StorageId, Table};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
@@ -68,7 +68,7 @@ impl ChangeLog {
 }
 
 impl SqlTransaction {
-    fn logs_changes_of(&self, table: &Table) -> bool {
+    pub(crate) fn logs_changes_of(&self, table: &Table) -> bool {
         self.change_log.tables_with_entries.contains(&table.oid)
             || (self.catalog().is_published(table) && self.format_level() >= FormatLevel::TWO)
     }
@@ -91,7 +91,7 @@ impl SqlTransaction {
             let Handle { header, read_at, .. } = Handle::of_row(table, row)?;
             let follows_others = std::mem::replace(&mut self.change_log.has_changes, true);
             let ordinal = self.shared.new_number();
-            if read_at == Timestamp::ZERO {
+            if read_at <= self.bulk.last_own_version(table) {
                 let version = encode_row(table, header, row);
                 self.write_entry(table, LogEntry::Overwrite { ordinal, version }).await?;
             } else if follows_others {

@@ -170,13 +170,14 @@ impl Recorder {
         table: &Table,
         RowChange { old, new }: &RowChange,
         address: &[u8],
+        last_own_version: Timestamp,
     ) -> Result<()> {
         if self.watches.is_empty() {
             return Ok(());
         }
         // An earlier event of this transaction may look for the row at its old address.
         let handle = Handle::of_row(table, old)?;
-        let has_escaped = handle.read_at == Timestamp::ZERO && handle.key != address;
+        let has_escaped = handle.read_at <= last_own_version && handle.key != address;
         for watch in &mut self.watches {
             let mut positions = watch.positions.iter();
             if watch.cause.kind == EventKind::Updated {

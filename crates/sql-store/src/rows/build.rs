@@ -1,30 +1,30 @@
-//! Fills a new index, with or without writers beside it.
+//! Fills a new index of a table without writers.
 
-use std::slice;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use quorate_range_txn::{Error, LockMode, Purpose};
-use quorate_sql_schema::{Index, Row, Scan, Table, TableLock};
+use quorate_sql_resources::Share;
+use quorate_sql_schema::{Index, Row, Scan, Table};
 use quorate_sql_types::Result;
 use quorate_sql_types::work::yield_now;
 
-use super::edits::Edits;
+use super::bulk::{Item, Sorter};
+use super::edits::check_key;
 use super::indexer::Indexer;
 use super::reader::Work;
-use crate::errors::{Attempt, Fault};
-use crate::format::row::{Handle, Projection};
+use super::scan::OpenScan;
+use crate::errors::Attempt;
+use crate::format::row::{Handle, encode_entry};
 use crate::{SqlTransaction, Task};
 
-/// The rows that one transaction of a concurrent build locks.
-const BATCH_ROWS_MAX: usize = 512;
-/// Milliseconds that such a transaction waits while it holds locks. Writers search for deadlocks only
-/// later, so they do not become its victims.
-const BATCH_WAIT_MS: u64 = 20;
-/// Milliseconds that it waits for a single row, while it holds nothing.
-const ROW_WAIT_MS: u64 = 1000;
-/// How often in a row a batch may fail because of the cluster.
-const FAILURES_MAX: usize = 8;
+/// Other tasks run after the entries of this many rows.
+const ROWS_PER_YIELD: usize = 512;
+
+/// Whether sorted entries come with the keys of their rows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum RowKeys {
+    Kept,
+    Omitted,
+}
 
 impl SqlTransaction {
     /// Fills a new index of a table in the transaction's catalog. The caller must have excluded
@@ -40,83 +40,55 @@ impl SqlTransaction {
 
     async fn write_entries(&mut self, table: &Arc<Table>, index: &Index) -> Attempt {
         let indexer = self.shared.indexer(self.catalog(), table, index)?;
-        let columns = Vec::from_iter(indexer.inputs());
-        let all = Scan { with_handles: true, ..Scan::all(table, &columns) };
-        let mut scan = self.open_scan(&all, Work::Project)?;
+        let (mut scan, share) = (self.scan_inputs(table, &indexer)?, self.share.clone());
         let mut finished_rows = 0;
         while let Some(page) = self.next_rows(&mut scan).await? {
             self.report_rows(finished_rows);
             finished_rows += page.len() as u64;
             let mut rows = &page[..];
             while !rows.is_empty() {
-                let mut edits = Edits::new(table, slice::from_ref(&indexer), &self.share);
-                while let Some(row) = edits.admit(&mut rows) {
-                    let handle = Handle::of_row(table, row)?;
-                    edits.index(handle.header.id, row, &handle.key)?;
-                }
-                self.write_in_bulk(edits).await?;
+                let sorter = self.sorter_for(index.storage);
+                indexer.sort_entries(&mut rows, RowKeys::Omitted, sorter, &share)?;
+                self.make_room_to_gather().await?;
                 yield_now().await;
             }
         }
         Ok(())
     }
 
-    /// Adds the entries of the present rows in small [steps](Self::step). All writers must already
-    /// maintain the index. Fails like [`build_index`](Self::build_index).
-    pub async fn backfill_index(&mut self, table: &Arc<Table>, index: &Index) -> Result<()> {
-        self.backfill(table, index).await.map_err(|fault| self.explain(fault))
+    pub(super) fn scan_inputs(
+        &mut self,
+        table: &Arc<Table>,
+        indexer: &Indexer<'_>,
+    ) -> Attempt<OpenScan> {
+        let columns = Vec::from_iter(indexer.inputs());
+        self.open_scan(&Scan { with_handles: true, ..Scan::all(table, &columns) }, Work::Project)
     }
+}
 
-    async fn backfill(&mut self, table: &Arc<Table>, index: &Index) -> Attempt {
-        let indexer = self.shared.indexer(self.catalog(), table, index)?;
-        let all = Scan { with_handles: true, ..Scan::all(table, &[]) };
-        let mut scan = self.open_scan(&all, Work::Project)?;
-        let (mut batch_rows, mut failures) = (BATCH_ROWS_MAX, 0);
-        let mut finished_rows = 0;
-        while let Some(page) = self.next_rows(&mut scan).await? {
-            self.report_rows(finished_rows);
-            finished_rows += page.len() as u64;
-            let keys = page.iter().map(|row| Ok(Handle::of_row(table, row)?.key));
-            let mut keys = &keys.collect::<Result<Vec<_>>>()?[..];
-            while !keys.is_empty() {
-                let batch = &keys[..batch_rows.min(keys.len())];
-                match Box::pin(self.step().fill_batch(&indexer, batch)).await {
-                    Ok(count) => {
-                        (keys, batch_rows, failures) =
-                            (&keys[count..], BATCH_ROWS_MAX.min(2 * batch_rows), 0);
-                    }
-                    Err(Fault::Range(Error::LockNotAvailable(_) | Error::Deadlock(_))) => {
-                        // The holder may be waiting for this transaction's table lock. Only a wait
-                        // of this transaction itself reveals that.
-                        if batch.len() == 1 {
-                            self.outwait_holders(table.oid, TableLock::Exclusive).await?;
-                        }
-                        batch_rows = batch.len().div_ceil(2);
-                    }
-                    // Writing a batch twice does no harm.
-                    Err(Fault::Range(_)) if failures < FAILURES_MAX => failures += 1,
-                    Err(fault) => return Err(fault),
-                }
+impl Indexer<'_> {
+    /// Takes some of the first rows, and gives their entries to the sorter.
+    pub(super) fn sort_entries(
+        &self,
+        rows: &mut &[Row],
+        row_keys: RowKeys,
+        sorter: &mut Sorter,
+        share: &Share,
+    ) -> Result<()> {
+        for row in std::iter::from_fn(|| rows.split_off_first()).take(ROWS_PER_YIELD) {
+            let handle = Handle::of_row(self.table, row)?;
+            let entries = self.entries(row, &handle.key)?;
+            let value = encode_entry(self.table, self.index, handle.header.id, row);
+            let is_unique = entries.unique.is_some() && self.index.is_unique();
+            let row_key = if row_keys == RowKeys::Kept { &handle.key[..] } else { &[] };
+            for key in &entries.keys {
+                check_key(self.index, key)?;
+                sorter.push(Item { key, value: &value, is_unique, row_key }, share);
+            }
+            if sorter.is_full() {
+                break;
             }
         }
         Ok(())
-    }
-
-    /// The locks keep each row as it is until its entries have committed. Returns how many of the
-    /// first keys it has served.
-    async fn fill_batch(mut self, indexer: &Indexer<'_>, keys: &[Bytes]) -> Attempt<usize> {
-        self.set_lock_timeout_ms(Some(if keys.len() == 1 { ROW_WAIT_MS } else { BATCH_WAIT_MS }));
-        let grants = self.inner.lock_page(keys, LockMode::Share, Purpose::Modify).await?;
-        let count = grants.len();
-        self.set_lock_timeout_ms(Some(BATCH_WAIT_MS));
-        let projection = Projection::of_rows(indexer.table, indexer.inputs());
-        let (mut edits, mut row) =
-            (Edits::new(indexer.table, slice::from_ref(indexer), &self.share), Row::new());
-        for stored in grants.into_iter().filter_map(|granted| granted.row) {
-            let header = projection.read(&stored.value, &mut row)?;
-            edits.index(header.id, &row, &stored.key)?;
-        }
-        self.write_checked(edits).await?;
-        self.inner.commit().await.map(|_| count).map_err(Fault::of_side_commit)
     }
 }

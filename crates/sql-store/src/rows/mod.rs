@@ -1,6 +1,8 @@
 //! Rows and indexes on a transaction.
 
+mod backfill;
 mod build;
+mod bulk;
 mod count;
 mod edits;
 mod held;
@@ -20,6 +22,7 @@ mod write;
 use std::any::Any;
 use std::sync::Arc;
 
+pub(crate) use bulk::{Bulk, Item};
 pub(crate) use held::HeldRows;
 pub(crate) use indexer::{Indexer, Programs};
 pub(crate) use lock::LockedRows;

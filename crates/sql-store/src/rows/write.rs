@@ -15,7 +15,7 @@ use crate::format::row::{Header, Reviser, RowId};
 use crate::{Extent, SqlTransaction};
 
 /// A statement that inserts this many rows takes no locks ahead of its intents.
-const BULK_ROWS_MIN: usize = 200;
+pub(super) const BULK_ROWS_MIN: usize = 200;
 
 /// Why rows leave their table.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -70,6 +70,9 @@ impl SqlTransaction {
     }
 
     async fn write_new(&mut self, table: &Table, edits: Edits<'_>) -> Attempt {
+        if self.gathers_rows_of(table) {
+            return Box::pin(self.gather_rows(table, edits)).await;
+        }
         // Only a lock can tell a duplicate from a conflict with what SERIALIZABLE has read.
         let (statement, isolation) = (self.statement, self.inner.isolation());
         let may_defer = !statement.checks_keys_at_once && isolation != Isolation::Serializable;
@@ -103,7 +106,8 @@ impl SqlTransaction {
         while !changes.is_empty() {
             let mut edits = Edits::new(table, &indexers, &self.share);
             while let Some(change) = edits.admit(&mut changes) {
-                recorder.update(table, change, &edits.update(change, reviser)?)?;
+                let address = edits.update(change, reviser)?;
+                recorder.update(table, change, &address, self.bulk.last_own_version(table))?;
             }
             self.write_checked(edits).await?;
         }

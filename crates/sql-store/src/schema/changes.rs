@@ -69,6 +69,7 @@ impl SqlTransaction {
     pub async fn new_storage(&mut self) -> Result<StorageId> {
         let storage = StorageId(self.new_oid().await?);
         self.draft.created.insert(storage);
+        self.bulk.fresh.insert(storage);
         Ok(storage)
     }
 
@@ -106,6 +107,7 @@ impl SqlTransaction {
             self.shared.require_level_for(object).await?;
         }
         let mut changes = self.draft.changes();
+        self.bulk.date_tables(&mut changes);
         let abandoned = self.draft.abandoned(&changes);
         self.new_counters.retain(|storage, _| !abandoned.contains(storage));
         self.write_new_counters().await?;

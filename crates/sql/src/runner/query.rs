@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_sql_exec::{Execution, LonePlan};
 use quorate_sql_parser::Statement;
 use quorate_sql_parser::utility::Utility;
-use quorate_sql_plan::{Command, Plan, ResultColumn};
+use quorate_sql_plan::{Action, Command, Kind, Plan, ResultColumn, Timing};
 use quorate_sql_schema::{Relation, RelationUse, TableLock};
 use quorate_sql_store::{Begun, Extent, Isolation};
 use quorate_sql_types::{Result, SqlError, SqlState};
@@ -52,6 +52,14 @@ pub(crate) fn schema_keeps_changing() -> SqlError {
 /// Unlike `Plan::writes`, this does not count row locks.
 pub(crate) fn changes_rows(plan: &Plan) -> bool {
     plan.relations.iter().any(|relation| relation.mode == TableLock::RowExclusive)
+}
+
+/// Whether nothing can look for the inserted rows before the statement ends.
+fn is_plain_insert(plan: &Plan) -> bool {
+    let Kind::Change(change) = &plan.main.root.kind else { return false };
+    matches!(change.action, Action::Insert(_, None))
+        && !(plan.returns_rows || plan.calls_routines || plan.has_triggers)
+        && plan.common_tables.iter().all(|table| table.timing == Timing::OnDemand)
 }
 
 impl Runner<'_> {
@@ -141,6 +149,9 @@ impl Runner<'_> {
                     self.environment.admit_views(&plan.relations)?;
                     if plan.returns_rows && changes_rows(&plan) {
                         self.storage().forget_locked_rows();
+                    }
+                    if self.storage().has_new_storage() && is_plain_insert(&plan) {
+                        self.storage().permit_gathering(&plan.relations);
                     }
                     if self.environment.calls.fixed_view().is_some() {
                         if Box::pin(self.enter_fixed_view(&plan)).await? == Begun::PlanAgain {

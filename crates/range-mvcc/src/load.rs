@@ -1,0 +1,72 @@
+//! Stores rows without intents, in keys that no other transaction reads yet.
+
+use bytes::Bytes;
+use quorate_engine::Writer;
+use quorate_range_placement::{Span, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use crate::key_state::Head;
+use crate::{Outcome, Pass, Refusal, StorageError, Store};
+
+/// The version of every loaded row. It is below all commits, so every snapshot shows the row, and a
+/// read of changes does not report it.
+pub const LOADED: Timestamp = Timestamp(1);
+
+/// Rows for keys that no transaction has used.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Load {
+    /// The start of the loading transaction.
+    pub start: Timestamp,
+    /// Its pass.
+    pub pass: Option<Pass>,
+    /// Strictly ascending by key.
+    pub rows: Vec<LoadRow>,
+}
+
+/// A row of a [`Load`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoadRow {
+    /// Its key.
+    pub key: Bytes,
+    /// Its value.
+    pub value: Bytes,
+}
+
+impl Load {
+    /// From its first key to its last. `None` without rows.
+    pub fn span(&self) -> Option<Span> {
+        Some(Span { start: self.rows.first()?.key.clone(), ..Span::of_key(&self.rows.last()?.key) })
+    }
+
+    /// Whether the span has all of its keys.
+    pub fn is_within(&self, span: &Span) -> bool {
+        self.span().is_none_or(|own| span.covers(&own))
+    }
+}
+
+impl Store<'_, &mut Writer> {
+    /// Skips each key that has a version, a stamp or an intent. So a late load replaces nothing.
+    pub(crate) fn load_rows(&mut self, load: &Load) -> Result<Outcome, StorageError> {
+        if self.state.is_banned(load.pass) {
+            return Ok(Outcome::Refused(Refusal::Banned));
+        }
+        // Collection or erasure may have removed the traces of later writes.
+        if load.start < self.state.horizon {
+            return Ok(Outcome::Refused(Refusal::TooOld));
+        }
+        let mut skipped = Vec::new();
+        for (index, LoadRow { key, value }) in load.rows.iter().enumerate() {
+            self.look_ahead(index, key, load.rows.len())?;
+            let (slot, head) = self.load_head(key)?;
+            let may_have_intents = self.state.has_batches || !self.gap.contains(key);
+            let has_intents = may_have_intents && !self.intents(key)?.is_empty();
+            let loaded = Head::loaded(value.clone());
+            if head == Head::default() && !has_intents {
+                self.put(slot, &loaded);
+            } else if head != loaded || has_intents {
+                skipped.push(key.clone());
+            }
+        }
+        Ok(Outcome::Skipped(skipped))
+    }
+}

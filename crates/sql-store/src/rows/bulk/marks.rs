@@ -1,0 +1,100 @@
+//! Ensures that loaded rows are erased, unless their transaction commits.
+//!
+//! Before the first load, a separate transaction marks the storage as dropped. The loading transaction
+//! deletes that mark, so the mark goes exactly if the storage's descriptor commits.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use quorate_range_placement::Timestamp;
+use quorate_range_txn::{Error, LOADED, LockMode, Purpose};
+use quorate_sql_schema::{Object, StorageId, Table, ValidFrom};
+
+use super::Bulk;
+use crate::SqlTransaction;
+use crate::errors::{Attempt, Fault};
+use crate::format::{keys, record};
+use crate::schema::Changes;
+use crate::store::Shared;
+
+/// Dropping it erases the storage. Its mark would do so only after the history has passed, and a
+/// failed load may have filled the disk.
+pub(super) struct LoadedStorage {
+    storage: StorageId,
+    /// `None` once the transaction may commit.
+    eraser: Option<Arc<Shared>>,
+}
+
+impl Drop for LoadedStorage {
+    fn drop(&mut self) {
+        let Some(shared) = self.eraser.take() else { return };
+        let (node, span) = (shared.node.clone(), keys::all_of(self.storage));
+        // If this fails, or misses a late request, the mark still leads to an erasure.
+        node.runtime().spawn(Box::pin(async move { drop(shared.erase(span).await) }));
+    }
+}
+
+impl Bulk {
+    fn has_loaded(&self, storage: StorageId) -> bool {
+        self.loaded.iter().any(|loaded| loaded.storage == storage)
+    }
+
+    /// The transaction itself has written a row of this table whose handle has at most this timestamp.
+    pub(crate) fn last_own_version(&self, table: &Table) -> Timestamp {
+        if self.has_loaded(table.storage) { LOADED } else { Timestamp::ZERO }
+    }
+
+    /// Keeps older snapshots away from loaded tables, since they would see the rows.
+    pub(crate) fn date_tables(&self, changes: &mut Changes) {
+        for object in changes.values_mut().flatten() {
+            if let Object::Table(table) = object
+                && self.has_loaded(table.storage)
+            {
+                Arc::make_mut(table).valid_from = ValidFrom::Commit;
+            }
+        }
+    }
+
+    /// Comes just before the commit. From then on, only the marks tell what to erase.
+    pub(crate) fn keep_loaded(&mut self) {
+        self.loaded.iter_mut().for_each(|loaded| loaded.eraser = None);
+    }
+}
+
+impl SqlTransaction {
+    pub(super) async fn prepare_load(&mut self, mut storages: BTreeSet<StorageId>) -> Attempt {
+        storages.retain(|storage| !self.bulk.has_loaded(*storage));
+        if !storages.is_empty() {
+            self.mark_until_commit(&storages).await?;
+        }
+        // Ranges must know the transaction's earlier writes, to skip their keys.
+        self.inner.flush().await?;
+        for storage in storages {
+            self.inner.rely_on_load(keys::all_of(storage));
+            self.bulk.loaded.push(LoadedStorage { storage, eraser: Some(self.shared.clone()) });
+        }
+        Ok(())
+    }
+
+    async fn mark_until_commit(&mut self, storages: &BTreeSet<StorageId>) -> Attempt {
+        // This takes a start if the transaction has none yet.
+        self.inner.start().await?;
+        let mut marker = self.shared.side_transaction();
+        for storage in storages {
+            marker.write_covered(keys::dropped(*storage), Some(record::encode(storage))).await?;
+        }
+        let marked = marker.commit().await.map_err(Fault::of_side_commit)?;
+        self.side_trips += 1;
+        let mut marks = Vec::from_iter(storages.iter().copied().map(keys::dropped));
+        marks.sort();
+        self.inner.lock_all(&marks, LockMode::Update, Purpose::Newest).await?;
+        // Erasure waits for a horizon above the marks. That must end this transaction.
+        if Some(self.inner.start().await?) > marked {
+            return Err(Error::TooOld.into());
+        }
+        for mark in marks {
+            self.inner.write_covered(mark, None).await?;
+        }
+        Ok(())
+    }
+}

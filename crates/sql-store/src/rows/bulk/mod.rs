@@ -1,0 +1,182 @@
+//! Fills the storages that a transaction has created. `docs/internals/bulk.md` explains the rules.
+//!
+//! A statement *gathers* its rows and entries in a sorter. At its end, or when the sorter is full, it
+//! *loads* them without intents. Where that is unsafe or not worthwhile, they become sorted intents.
+
+mod marks;
+mod sorter;
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use quorate_range_placement::FormatLevel;
+use quorate_range_txn::{Error, Existing, LoadRow, LockMode, Purpose};
+use quorate_sql_schema::{Privileges, RelationUse, StorageId, Table};
+use quorate_sql_types::work::yield_now;
+use quorate_sql_types::{Oid, Result};
+
+use self::marks::LoadedStorage;
+use self::sorter::Chunk;
+pub(crate) use self::sorter::{Item, Sorter};
+use super::edits::{Edits, Need};
+use super::write::BULK_ROWS_MIN;
+use crate::SqlTransaction;
+use crate::errors::Attempt;
+
+/// Rows of this total size are worth a load, however few they are.
+const LOAD_BYTES_MIN: usize = 1 << 20;
+
+#[derive(Default)]
+pub(crate) struct Bulk {
+    /// Created after the last savepoint, so every rollback abandons them.
+    pub(crate) fresh: BTreeSet<StorageId>,
+    /// In the order of their first loads.
+    loaded: Vec<LoadedStorage>,
+    /// The relations that the gathering statement reads.
+    read: Vec<Oid>,
+    gathered: Option<Box<Gathered>>,
+}
+
+#[derive(Default)]
+struct Gathered {
+    sorter: Sorter,
+    storages: BTreeSet<StorageId>,
+    needs_intents: bool,
+}
+
+impl Bulk {
+    /// Returns the argument for `roll_back`.
+    pub(crate) fn savepoint(&mut self) -> usize {
+        self.fresh.clear();
+        self.loaded.len()
+    }
+
+    pub(crate) fn roll_back(&mut self, loaded_count: usize) {
+        self.fresh.clear();
+        self.loaded.truncate(loaded_count);
+        self.gathered = None;
+    }
+}
+
+impl SqlTransaction {
+    /// Whether it has created, truncated or rewritten anything with keys.
+    pub fn has_new_storage(&self) -> bool {
+        !self.draft.created.is_empty()
+    }
+
+    /// Lets the open statement gather its rows. It must only insert, without ON CONFLICT, and must call
+    /// no routine.
+    pub fn permit_gathering(&mut self, relations: &[RelationUse]) {
+        let read = relations.iter().filter(|used| used.privileges.contains(Privileges::SELECT));
+        self.bulk.read = read.map(|used| used.oid).collect();
+        self.statement.may_gather = true;
+    }
+
+    pub(super) fn gathers_rows_of(&self, table: &Table) -> bool {
+        let is_large_insert = self.statement.may_gather
+            && self.statement.inserted_rows >= BULK_ROWS_MIN.min(self.inner.load_keys_min())
+            && table.triggers.is_empty();
+        (self.statement.is_ddl || is_large_insert) && self.draft.created.contains(&table.storage)
+    }
+
+    pub(super) async fn gather_rows(&mut self, table: &Table, edits: Edits<'_>) -> Attempt {
+        let needs_intents = self.logs_changes_of(table) || self.must_hide_rows_of(table);
+        let indexes = table.secondary_indexes().iter().map(|index| index.storage);
+        let gathered = self.bulk.gathered.get_or_insert_default();
+        gathered.needs_intents |= needs_intents;
+        gathered.storages.extend(indexes.chain([table.storage]));
+        for edit in edits.list {
+            let Some(value) = &edit.value else { continue };
+            let is_unique = matches!(edit.need, Need::Vacancy(..));
+            gathered
+                .sorter
+                .push(Item { key: &edit.key, value, is_unique, row_key: &[] }, &self.share);
+        }
+        self.make_room_to_gather().await
+    }
+
+    /// Loaded rows would appear to the statement itself, to its callers, and to open cursors.
+    fn must_hide_rows_of(&self, table: &Table) -> bool {
+        let mut names = self.catalog().ancestors(table).map(|parent| parent.oid).chain([table.oid]);
+        !self.statement.is_ddl
+            && (self.inner.has_other_readers() || names.any(|oid| self.bulk.read.contains(&oid)))
+    }
+
+    /// The sorter for the items of a new storage.
+    pub(crate) fn sorter_for(&mut self, storage: StorageId) -> &mut Sorter {
+        let gathered = self.bulk.gathered.get_or_insert_default();
+        gathered.storages.insert(storage);
+        &mut gathered.sorter
+    }
+
+    pub(crate) async fn make_room_to_gather(&mut self) -> Attempt {
+        match self.bulk.gathered.take_if(|gathered| gathered.sorter.is_full()) {
+            Some(gathered) => Box::pin(self.write_in_order(gathered)).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Writes the rows that the statement has gathered, so that reads find them.
+    ///
+    /// # Errors
+    /// 23505, and those of writes.
+    pub async fn write_gathered(&mut self) -> Result<()> {
+        let Some(gathered) = self.bulk.gathered.take() else { return Ok(()) };
+        Box::pin(self.write_in_order(gathered)).await.map_err(|fault| self.explain(fault))
+    }
+
+    async fn write_in_order(&mut self, gathered: Box<Gathered>) -> Attempt {
+        let Gathered { sorter, storages, needs_intents } = *gathered;
+        let is_large = sorter.is_full()
+            || sorter.count >= self.inner.load_keys_min()
+            || sorter.bytes >= LOAD_BYTES_MIN;
+        let loads = is_large
+            && !needs_intents
+            && storages.is_subset(&self.bulk.fresh)
+            && self.format_level() >= FormatLevel::TWO;
+        if loads {
+            self.prepare_load(storages).await?;
+        }
+        let mut sorted = sorter.finish()?;
+        while let Some(chunk) = sorted.next_chunk(&self.share)? {
+            if loads {
+                let skipped = self.inner.load(&chunk.rows).await?;
+                self.write_skipped(&chunk, &skipped).await?;
+            } else {
+                self.write_as_intents(chunk).await?;
+            }
+            yield_now().await;
+        }
+        Ok(())
+    }
+
+    async fn write_as_intents(&mut self, chunk: Chunk) -> Attempt {
+        for (LoadRow { key, value }, details) in chunk.rows.into_iter().zip(chunk.details) {
+            self.statement.has_unchecked_keys |= details.is_unique;
+            let existing = if details.is_unique { Existing::Refuse } else { Existing::Replace };
+            self.inner.write_sorted([(key, value)], existing).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes the keys that this transaction has used before. Most are duplicates.
+    async fn write_skipped(&mut self, chunk: &Chunk, mut skipped: &[Bytes]) -> Attempt {
+        while !skipped.is_empty() {
+            let grants = self.inner.lock_page(skipped, LockMode::Update, Purpose::Newest).await?;
+            let count = grants.len();
+            for (granted, key) in grants.into_iter().zip(skipped) {
+                let place = chunk.place_of(key)?;
+                let value = &chunk.rows[place].value;
+                // Each value has its row's ID. An equal one comes from a repeated request.
+                let has_other_row = granted.row.is_some_and(|row| row.value != value);
+                if has_other_row && chunk.details[place].is_unique {
+                    return Err(Error::Duplicate(key.clone()).into());
+                }
+                // A slice would keep its neighbours in memory.
+                self.inner.write_covered(key.clone(), Some(Bytes::copy_from_slice(value))).await?;
+            }
+            skipped = &skipped[count..];
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,269 @@
+//! Sorts encoded rows and entries by key, in bounded memory.
+//!
+//! A full buffer becomes a sorted *run* in a temporary file. Runs are merged only once, while they are
+//! read. A sorter that can take no further run is *full*, and its caller must empty it. So bulk work of
+//! any size succeeds, also without room for a file.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::collections::binary_heap::PeekMut;
+
+use bytes::{Bytes, BytesMut};
+use quorate_range_txn::{Error, LoadRow};
+use quorate_sql_resources::{Need, Reservation, Share, SpillFile, SpillReader};
+use quorate_sql_types::{Result, SqlError, work};
+
+use crate::errors::Attempt;
+
+/// The memory of a buffer.
+const BUFFER_BYTES_MAX: usize = 16 << 20;
+/// The runs in the file, which thus has at most about 1 GiB.
+const RUNS_MAX: usize = 64;
+/// The rows of a [`Chunk`].
+const CHUNK_ROWS_MAX: usize = 8192;
+/// Small rows of a chunk share an allocation of this size.
+const COPIES_BYTES: usize = 16 << 10;
+/// About the steps of work that sorting takes for each item.
+const SORT_STEPS: usize = 3;
+
+/// A row of a table, or an entry of an index.
+#[derive(Clone, Copy)]
+pub(crate) struct Item<'a> {
+    pub(crate) key: &'a [u8],
+    pub(crate) value: &'a [u8],
+    /// Whether a second item with this key violates a constraint.
+    pub(crate) is_unique: bool,
+    /// The key of an entry's row, if the caller needs it again.
+    pub(crate) row_key: &'a [u8],
+}
+
+impl<'a> Item<'a> {
+    /// The *body* is all but the key.
+    fn write_body(self, out: &mut Vec<u8>) {
+        let [low, high] = (self.row_key.len() as u16).to_le_bytes();
+        out.extend_from_slice(&[self.is_unique.into(), low, high]);
+        out.extend_from_slice(self.row_key);
+        out.extend_from_slice(self.value);
+    }
+
+    fn read(key: &'a [u8], body: &'a [u8]) -> Option<Self> {
+        let (&[unique, low, high], rest) = body.split_first_chunk()?;
+        let (row_key, value) = rest.split_at_checked(u16::from_le_bytes([low, high]).into())?;
+        Some(Self { key, value, is_unique: unique != 0, row_key })
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Sorter {
+    buffer: Buffer,
+    /// Each item is two records: its key, and its body.
+    file: SpillFile,
+    runs: Vec<Run>,
+    readers_memory: Reservation,
+    pub(super) count: usize,
+    pub(super) bytes: usize,
+    is_full: bool,
+}
+
+#[derive(Default)]
+struct Buffer {
+    /// Keys and bodies.
+    bytes: Vec<u8>,
+    places: Vec<Place>,
+    memory: Reservation,
+}
+
+#[derive(Clone, Copy)]
+struct Place {
+    /// The start of the key, which decides most comparisons.
+    prefix: u128,
+    start: usize,
+    key_bytes: u32,
+    body_bytes: u32,
+}
+
+impl Place {
+    fn key(self, bytes: &[u8]) -> &[u8] {
+        &bytes[self.start..][..self.key_bytes as usize]
+    }
+
+    fn body(self, bytes: &[u8]) -> &[u8] {
+        &bytes[self.start + self.key_bytes as usize..][..self.body_bytes as usize]
+    }
+}
+
+impl Buffer {
+    fn is_sorted(&self) -> bool {
+        self.places.is_sorted_by_key(|place| place.key(&self.bytes))
+    }
+
+    fn sort(&mut self) {
+        work::spend(self.places.len() * SORT_STEPS);
+        let bytes = &self.bytes;
+        self.places.sort_unstable_by(|one, other| {
+            one.prefix.cmp(&other.prefix).then_with(|| one.key(bytes).cmp(other.key(bytes)))
+        });
+    }
+}
+
+struct Run {
+    reader: SpillReader,
+    end: u64,
+}
+
+impl Sorter {
+    pub(crate) fn is_full(&self) -> bool {
+        self.is_full
+    }
+
+    pub(crate) fn push(&mut self, item: Item<'_>, share: &Share) {
+        let Buffer { bytes, places, memory } = &mut self.buffer;
+        let (start, mut prefix) = (bytes.len(), [0; size_of::<u128>()]);
+        let shared = item.key.len().min(prefix.len());
+        prefix[..shared].copy_from_slice(&item.key[..shared]);
+        bytes.extend_from_slice(item.key);
+        item.write_body(bytes);
+        let length = bytes.len() - start;
+        let (key_bytes, body_bytes) = (item.key.len() as u32, (length - item.key.len()) as u32);
+        places.push(Place { prefix: u128::from_be_bytes(prefix), start, key_bytes, body_bytes });
+        work::read(length);
+        (self.count, self.bytes) = (self.count + 1, self.bytes + length);
+
+        // Both lists grow by doubling.
+        let used = bytes.len() + size_of_val(&places[..]);
+        memory.record(2 * used, share);
+        if !self.is_full && (used >= BUFFER_BYTES_MAX || memory.should_shrink(share)) {
+            self.is_full = !self.try_spill(share);
+        }
+    }
+
+    fn try_spill(&mut self, share: &Share) -> bool {
+        // Input that is in order gains nothing from a file.
+        if self.runs.len() == RUNS_MAX || (self.runs.is_empty() && self.buffer.is_sorted()) {
+            return false;
+        }
+        let readers_bytes = (self.runs.len() + 1) * SpillReader::BYTES;
+        if !self.readers_memory.try_resize(readers_bytes, Need::Keep, share) {
+            return false;
+        }
+        self.buffer.sort();
+        let (start, Buffer { bytes, places, .. }) = (self.file.end(), &self.buffer);
+        for record in places.iter().flat_map(|place| [place.key(bytes), place.body(bytes)]) {
+            // The buffer and the earlier runs stay complete.
+            if self.file.push(share, |out| out.extend_from_slice(record)).is_err() {
+                return false;
+            }
+        }
+        self.runs.push(Run { reader: SpillReader::at(start), end: self.file.end() });
+        self.buffer = Buffer::default();
+        true
+    }
+
+    pub(crate) fn finish(mut self) -> Result<Sorted> {
+        self.buffer.sort();
+        self.buffer.places.reverse();
+        let mut heads = BinaryHeap::new();
+        for (run, Run { reader, .. }) in self.runs.iter_mut().enumerate() {
+            heads.push(Reverse(Head { key: self.file.read(reader)?.to_vec(), run }));
+        }
+        Ok(Sorted { sorter: self, heads, last_key: Bytes::new() })
+    }
+}
+
+pub(crate) struct Sorted {
+    /// Its buffer descends.
+    sorter: Sorter,
+    heads: BinaryHeap<Reverse<Head>>,
+    /// That of the previous chunk.
+    last_key: Bytes,
+}
+
+/// The next key of a run. Its body stays in the file, because it can be large.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Head {
+    key: Vec<u8>,
+    run: usize,
+}
+
+impl Sorted {
+    /// Fails at a duplicate.
+    pub(crate) fn next_chunk(&mut self, share: &Share) -> Attempt<Option<Chunk>> {
+        let Sorter { buffer: Buffer { bytes, places, .. }, file, runs, .. } = &mut self.sorter;
+        let mut chunk = Chunk { key_before: self.last_key.clone(), ..Chunk::default() };
+        while chunk.rows.len() < CHUNK_ROWS_MAX && !chunk.memory.is_full_batch(share) {
+            let head = self.heads.peek_mut();
+            let is_least = |place: &mut Place| {
+                head.as_ref().is_none_or(|head| *place.key(bytes) < *head.0.key)
+            };
+            if let Some(place) = places.pop_if(is_least) {
+                chunk.add(place.key(bytes), place.body(bytes), share)?;
+                continue;
+            }
+            let Some(mut head) = head else { break };
+            let Run { reader, end } = &mut runs[head.0.run];
+            chunk.add(&head.0.key, file.read(reader)?, share)?;
+            if reader.offset < *end {
+                file.read(reader)?.clone_into(&mut head.0.key);
+            } else {
+                *reader = SpillReader::default();
+                PeekMut::pop(head);
+            }
+        }
+        let Some(last) = chunk.rows.last() else { return Ok(None) };
+        self.last_key = last.key.clone();
+        Ok(Some(chunk))
+    }
+}
+
+/// The next items, strictly ascending.
+#[derive(Default)]
+pub(crate) struct Chunk {
+    pub(crate) rows: Vec<LoadRow>,
+    /// One for each row.
+    pub(crate) details: Vec<Details>,
+    key_before: Bytes,
+    copies: BytesMut,
+    memory: Reservation,
+}
+
+/// The other fields of an [`Item`].
+pub(crate) struct Details {
+    pub(crate) is_unique: bool,
+    pub(crate) row_key: Bytes,
+}
+
+impl Chunk {
+    /// The place of one of its keys.
+    pub(crate) fn place_of(&self, key: &Bytes) -> Attempt<usize> {
+        Ok(self.rows.binary_search_by(|row| row.key.cmp(key)).map_err(|_| Error::Protocol)?)
+    }
+
+    fn add(&mut self, key: &[u8], body: &[u8], share: &Share) -> Attempt {
+        let item = Item::read(key, body).ok_or_else(|| SqlError::corrupt("temporary file"))?;
+        let previous = self.rows.last().map_or(&self.key_before, |row| &row.key);
+        if previous == key {
+            // Other entries repeat only together with their primary key, which reports that.
+            return if item.is_unique {
+                Err(Error::Duplicate(previous.clone()).into())
+            } else {
+                Ok(())
+            };
+        }
+        let bytes = key.len() + body.len();
+        if self.copies.capacity() < bytes {
+            self.copies = BytesMut::with_capacity(bytes.max(COPIES_BYTES));
+        }
+        let [key, value, row_key] = [key, item.value, item.row_key].map(|part| {
+            if part.is_empty() {
+                return Bytes::new();
+            }
+            self.copies.extend_from_slice(part);
+            self.copies.split().freeze()
+        });
+        self.rows.push(LoadRow { key, value });
+        self.details.push(Details { is_unique: item.is_unique, row_key });
+        work::read(bytes);
+        self.memory.record(self.memory.bytes() + bytes + size_of::<(LoadRow, Details)>(), share);
+        Ok(())
+    }
+}
