@@ -38,6 +38,8 @@ const SLICE_MS: u64 = 200;
 const PAUSE_MS_MAX: u64 = 10_000;
 /// A move copies its file into the engine this many times faster than it has fetched it.
 const COPY_SPEEDUP: u64 = 4;
+/// Milliseconds between two slices of a move, at least. Its installation can then still pause.
+const MOVE_INTERVAL_MS_MIN: u64 = 2 * COPY_SPEEDUP;
 /// Bytes of a transfer's first slice, and of the smallest.
 const SLICE_BYTES_MIN: usize = 16 << 10;
 
@@ -83,6 +85,14 @@ impl Receiving {
         let bytes = if is_quick { self.slice_bytes * 3 / 2 } else { self.slice_bytes / 2 };
         self.slice_bytes = bytes.max(SLICE_BYTES_MIN).min(bytes_max);
     }
+}
+
+/// The smallest slice that keeps up the rate of a move. Sending and installing a slice delays the
+/// entries of statements, so a larger one would only raise their latency.
+fn move_slice_bytes(bytes_per_second: u64, answered_in_ms: u64) -> usize {
+    let interval_ms = (2 * answered_in_ms).max(MOVE_INTERVAL_MS_MIN);
+    let needed = bytes_per_second.saturating_mul(interval_ms).div_ceil(1000);
+    needed.max(SLICE_BYTES_MIN as u64).min(bytes_per_second) as usize
 }
 
 #[derive(PartialEq, Eq)]
@@ -235,8 +245,10 @@ impl Host {
                     receiving.is_move_to(self.process.node) && !self.intake.is_hurried,
                     receiving.asked_at,
                 );
-                let rate = if is_move { self.move_bytes_per_second as usize } else { usize::MAX };
-                receiving.pace(self.now, self.config.slice_bytes.min(rate));
+                let for_move =
+                    move_slice_bytes(self.move_bytes_per_second, self.now.since(asked_at));
+                let bytes_max = if is_move { for_move } else { usize::MAX };
+                receiving.pace(self.now, self.config.slice_bytes.min(bytes_max));
                 receiving.step = Step::Staging(rows.last().map(|(key, _)| Span::of_key(key).end));
                 let bytes = rows.iter().map(|(key, value)| key.len() + value.len()).sum();
                 self.stats.snapshot_bytes += bytes as u64;
