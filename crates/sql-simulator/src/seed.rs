@@ -49,6 +49,8 @@ fn configure(config: &mut Config, history_ms: u64, rng: &mut Rng) {
     if rng.chance(600) {
         config.transactions = quorate_range_txn::Config::default();
     }
+    // The tables have few rows.
+    config.transactions.load_keys_min = 2;
 }
 
 struct Run<'a> {
@@ -79,6 +81,10 @@ impl Run<'_> {
         }
         self.insist(NodeNumber(1), &[Job::AwaitCleanup, Job::CheckLeague])?;
         self.insist(NodeNumber(1), &[Job::CheckIndexes, Job::CheckEvents, Job::RaiseGeneration])?;
+        for node in self.cluster.nodes() {
+            let stats = self.services.on(node).store().node().transactions().stats();
+            self.cluster.count("sql: loaded rows", stats.loaded_rows);
+        }
         self.ledger
             .borrow()
             .counts

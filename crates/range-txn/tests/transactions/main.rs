@@ -11,6 +11,7 @@ mod failures;
 mod fan_out;
 mod isolation;
 mod large;
+mod loads;
 mod lock_table;
 mod locks;
 mod lone;

@@ -14,11 +14,11 @@ use sql_cases::script::Server as _;
 
 use super::scene::{ONE_WAY, Scene, play};
 
-fn short_history(config: &mut Config) {
+pub(super) fn short_history(config: &mut Config) {
     (config.history_ms, config.collection_interval_ms) = (1000, 400);
 }
 
-fn outcome(scene: &mut Scene<'_>, session: char, statement: &str) -> String {
+pub(super) fn outcome(scene: &mut Scene<'_>, session: char, statement: &str) -> String {
     scene.send(session, statement);
     scene.receive(session).unwrap_or("waits".into())
 }

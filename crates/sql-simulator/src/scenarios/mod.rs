@@ -5,6 +5,7 @@ mod ddl_shortcuts;
 mod feeds;
 mod hot_rows;
 mod levels;
+mod loads;
 mod migrations;
 mod round_trips;
 mod scans;

@@ -4,10 +4,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_range_placement::Span;
+use quorate_range_placement::{Span, Timestamp};
 use quorate_range_txn::{self as txn, Batch, KEY_BYTES_MAX, PageLimit, ScanOptions, Snapshot};
 use quorate_sql_resources::{BATCH_BYTES_MAX, Need, Reservation, Share, row_size};
-use quorate_sql_schema::{Cursor, Direction, Index, IndexMethod, Reads, Row, RowPage, Scan, Table};
+use quorate_sql_schema::{
+    Cursor, Direction, Index, IndexMethod, Reads, Row, RowPage, Scan, Table, ValidFrom,
+};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
 
 use super::inverted::{Candidates, Round, TermSearch};
@@ -176,12 +178,18 @@ fn rows_of_entries(
 }
 
 /// Turns the handle of each entry into that of its row.
-fn with_row_handles(table: &Table, entries: RowPage) -> Result<RowPage> {
+fn with_row_handles(table: &Table, index: Oid, entries: RowPage) -> Result<RowPage> {
+    // A loaded entry has no commit, but its row existed when the index became valid.
+    let built = match table.indexes.iter().find(|own| own.oid == index).map(|own| own.valid_from) {
+        Some(ValidFrom::Timestamp(at)) => Timestamp(at),
+        _ => txn::LOADED,
+    };
     let mut rows = entries.into_rows();
     for row in &mut rows {
         let entry = Handle::of_row(table, row)?;
         let key = keys::row(table, entry.header.id, row);
-        row[table.columns.len()] = Handle { key, ..entry }.to_value();
+        let read_at = if entry.read_at == txn::LOADED { built } else { entry.read_at };
+        row[table.columns.len()] = Handle { key, read_at, ..entry }.to_value();
     }
     Ok(RowPage::of_rows(rows))
 }
@@ -326,7 +334,7 @@ impl SqlTransaction {
             scan.rows_left -= rows.count();
             if rows.count() > 0 {
                 if scan.derives_handles {
-                    rows = with_row_handles(&scan.table, rows)?;
+                    rows = with_row_handles(&scan.table, scan.counted, rows)?;
                 }
                 scan.memory.resize(rows.memory_size(), &self.share)?;
                 self.verify_read().await?;

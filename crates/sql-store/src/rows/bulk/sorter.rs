@@ -267,3 +267,54 @@ impl Chunk {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use quorate_sql_resources::{Account, Budget, FilesInMemory};
+
+    use super::*;
+
+    const COUNT: usize = 5003;
+
+    /// Returns how often the sorter had to be emptied.
+    fn sort_in_rounds(files_max: usize) -> usize {
+        let budget = Budget { sessions_max: 1, share_bytes: 512 << 10, common_bytes: 0, files_max };
+        let share = Account::new(budget, Arc::new(FilesInMemory)).open_share();
+        let mut keys = (0..COUNT).map(|step| format!("{:018}", step * 1237 % COUNT).into_bytes());
+        let mut rounds = 0;
+        while keys.len() > 0 {
+            let (mut sorter, mut expected) = (Sorter::default(), Vec::new());
+            while !sorter.is_full()
+                && let Some(key) = keys.next()
+            {
+                let value = key.repeat(5);
+                sorter.push(
+                    Item { key: &key, value: &value, is_unique: true, row_key: &key },
+                    &share,
+                );
+                expected.push(LoadRow { key: key.into(), value: value.into() });
+            }
+            expected.sort_by_key(|row| row.key.clone());
+            let (mut sorted, mut found) = (sorter.finish().unwrap(), Vec::new());
+            while let Some(chunk) = sorted.next_chunk(&share).unwrap() {
+                assert_eq!(chunk.details[0].row_key, chunk.rows[0].key);
+                found.extend(chunk.rows);
+            }
+            assert!(found == expected);
+            rounds += 1;
+        }
+        rounds
+    }
+
+    #[test]
+    fn a_file_sorts_more_than_the_memory_holds() {
+        assert_eq!(sort_in_rounds(8), 1);
+    }
+
+    #[test]
+    fn without_a_file_all_items_arrive_in_several_rounds() {
+        assert!(sort_in_rounds(0) > 1);
+    }
+}
