@@ -273,3 +273,26 @@ async fn a_restore_drops_the_dependents_of_a_temporary_function() {
         .await;
     assert_eq!(rows(restored, "INSERT INTO t DEFAULT VALUES RETURNING n IS NULL").await, ["t"]);
 }
+
+#[tokio::test]
+async fn an_incremental_backup_has_the_rows_that_were_loaded_without_intents() {
+    let (cluster, directory) = (start(1, &[]).await, tempfile::tempdir().unwrap());
+    let to = directory.path().display();
+    rows(&mut cluster.connect(0).await, "CREATE DATABASE first").await;
+    let first = &mut open(&cluster, 0, "first").await;
+    rows(first, "CREATE TABLE early AS SELECT generate_series(1, 9) n").await;
+    succeeds(&cluster, &format!("backup {to}"), "the full backup").await;
+    rows(first, "CREATE UNIQUE INDEX CONCURRENTLY ON early (n)").await;
+    rows(first, "CREATE TABLE late AS SELECT generate_series(1, 2100) n").await;
+    rows(first, "DELETE FROM late WHERE n % 700 = 0").await;
+    // A restore loads too, so the second round copies its result.
+    for (source, copy) in [("first", "second"), ("second", "third")] {
+        succeeds(&cluster, &format!("backup {to}"), "the incremental backup").await;
+        succeeds(&cluster, &format!("restore {to} --database {source} --as {copy}"), "restored")
+            .await;
+        let copy = &mut open(&cluster, 0, copy).await;
+        let counts = "SELECT count(*), (SELECT count(*) FROM early) FROM late";
+        assert_eq!(rows(copy, counts).await, ["2097|9"]);
+        assert_eq!(code(copy.query("INSERT INTO early VALUES (5)").await), "23505");
+    }
+}

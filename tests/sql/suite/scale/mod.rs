@@ -6,6 +6,7 @@ mod clients;
 mod feeds;
 mod growth;
 mod idle;
+mod yielding;
 mod zones;
 
 use sql_tests::cluster::Cluster;
