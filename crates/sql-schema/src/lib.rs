@@ -82,7 +82,7 @@ pub use storage::{
     Conflict, Cursor, Direction, Evaluator, KeySpan, Locked, Locking, Pending, Program, Pushed,
     Reads, Row, RowChange, Scan, Storage, TermSpan,
 };
-pub use storage::{RowWrite, TriggerEvent};
+pub use storage::{Forecast, RowWrite, TriggerEvent};
 pub use stored::{
     Binding, CollationBinding, ColumnName, Literal, RoutineBinding, StoredSql, TypeBinding,
 };

@@ -79,6 +79,25 @@ pub trait Storage: Any + Send {
         mode: Option<RowLock>,
     ) -> Pending<'a, Conflict>;
 
+    /// Takes the free locks that these calls will probably need, in all ranges at once. A wrong guess
+    /// changes no result. Returns for each the row that [`Conflict::Locked`] will probably have.
+    fn lock_ahead<'a>(&'a mut self, calls: &'a [Forecast]) -> Pending<'a, Vec<Option<Row>>> {
+        Box::pin(async { Ok(vec![None; calls.len()]) })
+    }
+
+    /// Gives back the locks that were taken ahead, and that no call has needed.
+    fn free_spare_locks(&mut self) {}
+
+    /// May replace the only scan of a statement that locks each result for a change. Returns all its
+    /// rows, for which `lock` then needs no request. After `None`, the caller scans as usual.
+    fn scan_locking<'a>(
+        &'a mut self,
+        _scan: Scan<'a>,
+        _mode: RowLock,
+    ) -> Pending<'a, Option<RowPage>> {
+        Box::pin(async { Ok(None) })
+    }
+
     /// Adds rows, for DDL. A duplicate may be reported later in the statement, or at its end.
     fn insert<'a>(&'a mut self, table: &'a Arc<Table>, rows: &'a [Row]) -> Pending<'a, ()>;
 
@@ -343,6 +362,24 @@ pub enum Conflict {
     Locked(Row),
     /// This statement has inserted or updated the row that has the key. Only with a mode.
     ChangedByStatement,
+}
+
+/// A call that a statement expects to make, for [`Storage::lock_ahead`].
+#[derive(Clone, Debug)]
+pub enum Forecast {
+    /// [`Storage::find_conflict`], and without a conflict the insert of the row.
+    Upsert {
+        /// The table that stores the row.
+        table: Arc<Table>,
+        /// Unknown values are NULL.
+        row: Row,
+        /// Places in [`Table::indexes`].
+        arbiters: Vec<usize>,
+        /// The lock for a row in the way.
+        mode: Option<RowLock>,
+    },
+    /// [`Storage::hold`], and the write of its batch.
+    Write(Arc<Table>, RowWrite),
 }
 
 /// An update.
