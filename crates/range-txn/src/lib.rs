@@ -25,8 +25,8 @@ pub use changes::Changes;
 pub use config::Config;
 pub use coordinator::{
     Allowance, Answers, Batch, BusyKeys, Cursor, Existing, ExternalWait, Granted, Isolation,
-    Locked, LoneChange, LoneOutcome, PageLimit, Purpose, Savepoint, ScanOptions, Snapshot,
-    Statement, Transaction, Wait,
+    LikelyLocks, Locked, LoneChange, LoneOutcome, PageLimit, Purpose, Savepoint, ScanOptions,
+    Snapshot, Statement, Transaction, Wait,
 };
 pub use environment::{
     Deposed, Environment, Leadership, ProposeError, RangeView, Task, Unreachable, Urgency,

@@ -107,6 +107,10 @@ impl Buffer {
         self.steps.get(key)?.iter().rfind(|step| step.change.is_write())
     }
 
+    pub(super) fn last_sequence(&self, key: &[u8]) -> Option<Sequence> {
+        Some(self.steps.get(key)?.last()?.sequence)
+    }
+
     /// Removes the last step of a key, if that is a granted lock.
     pub(super) fn pop_lock(&mut self, key: &[u8]) -> Option<Sequence> {
         let steps = self.steps.get_mut(key)?;

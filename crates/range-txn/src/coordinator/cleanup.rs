@@ -70,6 +70,7 @@ impl Drop for Transaction {
         if self.start.is_none() {
             return;
         }
+        self.free_spare_locks();
         let Progress { footprint, is_in_doubt, decision } = std::mem::take(&mut self.progress);
         let mut leftovers = Leftovers {
             spans: self.spilled.spans(),
@@ -190,6 +191,6 @@ impl Node {
     }
 }
 
-fn resolution(id: TransactionId, verdict: &Verdict, target: Target) -> Operation {
+pub(super) fn resolution(id: TransactionId, verdict: &Verdict, target: Target) -> Operation {
     Operation::Propose(Command::Resolve { id, verdict: verdict.clone(), target })
 }

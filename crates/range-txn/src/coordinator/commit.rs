@@ -12,7 +12,7 @@ use super::buffer::Buffer;
 use super::registry::Phase;
 use super::transaction::{Footprint, SHRINKABLE_BYTES_MIN};
 use crate::call::Call;
-use crate::message::{Operation, Reply, Stage, Want};
+use crate::message::{Operation, Reply, Stage};
 use crate::{Conflict, Error, Limit};
 
 impl Transaction {
@@ -157,8 +157,6 @@ impl Transaction {
         }
         let claims = self.buffer.claims();
         let slices = self.node.slices(&claims).await?;
-        self.progress.footprint = Footprint::Locks;
-        self.reserve(&slices).await?;
         let keys = Vec::from_iter(self.buffer.keys().cloned());
         self.progress.footprint = Footprint::Intents(keys.clone());
         let (mut fetched, mut may_commit_earlier) = (None, false);
@@ -171,7 +169,7 @@ impl Transaction {
         {
             let mut others = slices;
             let near = others.remove(place);
-            self.prepare(meta, &others, Stage::Final).await?;
+            self.lock_and_prepare(meta, &others).await?;
             if let Some(decision) = self.commit_last(meta, near).await? {
                 let prepared = others.into_iter().flatten().map(|claim| claim.key.clone());
                 self.progress.footprint = Footprint::Intents(prepared.collect());
@@ -180,7 +178,7 @@ impl Transaction {
             may_commit_earlier = self.progress.is_in_doubt;
             self.prepare(meta, &[near], Stage::Final).await?;
         } else {
-            self.prepare(meta, &slices, Stage::Final).await?;
+            self.lock_and_prepare(meta, &slices).await?;
         }
 
         // Every write is now announced, so no reader at a later timestamp can miss it.
@@ -242,29 +240,6 @@ impl Transaction {
         reply?.map(|reply| decision_in(reply.into_record()?)).transpose()
     }
 
-    fn has_blind_write(&self, claims: &[Claim]) -> bool {
-        claims.iter().any(|claim| {
-            claim.steps.iter().any(|step| self.buffer.lock(&claim.key, step.mode).is_none())
-        })
-    }
-
-    /// Takes the locks of blind writes in key order, since parallel `Prepare`s could deadlock. The
-    /// last slice that needs locks takes them in its `Prepare`.
-    async fn reserve(&self, slices: &[&[Claim]]) -> Result<(), Error> {
-        if !self.buffer.has_uncovered_writes {
-            return Ok(());
-        }
-        let mut blind = slices.to_vec();
-        blind.retain(|claims| self.has_blind_write(claims));
-        blind.pop();
-        for claims in blind {
-            let call = Call::locking(&self.node, self.id, self.lock_timeout_ms);
-            call.send_each(claims, |claims| Operation::Reserve(Want::of_claims(self.id, claims)))
-                .await?;
-        }
-        Ok(())
-    }
-
     /// Turns the buffer into intents, and keeps only their spans. After a failure the buffer stays,
     /// and the next spill repeats its steps.
     pub(super) async fn spill(&mut self) -> Result<(), Error> {
@@ -290,7 +265,7 @@ impl Transaction {
         Ok(())
     }
 
-    async fn prepare(
+    pub(super) async fn prepare(
         &self,
         meta: &TransactionMeta,
         slices: &[&[Claim]],

@@ -24,6 +24,7 @@ pub struct ExternalWait {
 impl Transaction {
     /// Begins a wait for the lock with this name.
     pub async fn begin_wait(&mut self, lock: &[u8]) -> Result<ExternalWait, Error> {
+        self.free_spare_locks();
         self.start().await?;
         let key = [KEY_END, lock].concat().into();
         Ok(ExternalWait { node: self.node.clone(), id: self.id, key, sites: Vec::new() })

@@ -1,10 +1,11 @@
-//! Locks many keys with one request for each range.
+//! Locks many keys with one request for each range: all at once, or after a conflict in key order.
 
 use bytes::Bytes;
 use quorate_range_mvcc::{Expect, LockMode, Row, Seen, Sequence, Step, Void};
 use quorate_range_placement::Span;
 
 use super::cleanup::Leftovers;
+use super::lock_ahead::{LikelyLocks, Tried};
 use super::transaction::check_key;
 use super::{Isolation, Purpose, Transaction};
 use crate::call::Call;
@@ -47,7 +48,7 @@ impl BusyKeys {
 
 /// How many of its keys a call locks.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Extent {
+pub(super) enum Extent {
     All,
     /// The first ones, until their rows fill a page.
     Page,
@@ -127,12 +128,28 @@ impl Transaction {
             self.snapshot().await?;
         }
 
-        let first = self.next_sequence;
         let mut results = Vec::from_iter(keys.iter().map(|key| self.known_grant(key, mode)));
         let is_busy = |key| busy.as_ref().is_some_and(|busy| busy.contains(key));
         let unknown = Vec::from_iter(
             (0..keys.len()).filter(|it| results[*it].is_none() && !is_busy(&keys[*it])),
         );
+        if unknown.is_empty() {
+            return Ok(results);
+        }
+        if busy.is_none() && (!self.spare.is_empty() || self.spans_ranges(keys, &unknown).await?) {
+            let wanted = unknown.iter().map(|place| keys[*place].clone()).collect();
+            let likely = LikelyLocks { keys: wanted, mode, purpose };
+            if let Some(grants) = Box::pin(self.lock_at_once(likely, extent)).await? {
+                results.truncate(unknown.get(grants.len()).copied().unwrap_or(keys.len()));
+                for (place, granted) in unknown.into_iter().zip(grants) {
+                    results[place] = Some(granted);
+                }
+                return Ok(results);
+            }
+        }
+
+        self.free_spare_locks();
+        let first = self.next_sequence;
         let wants = Vec::from_iter(unknown.iter().map(|place| self.want(&keys[*place], mode)));
         let mut pending = PendingLocks { transaction: self, first, wants: &wants };
         let mut grants =
@@ -148,21 +165,76 @@ impl Transaction {
         results.truncate(unknown.get(grants.len()).copied().unwrap_or(keys.len()));
 
         let mut skipped = Vec::new();
-        for ((place, Want { key, ticket }), grant) in unknown.into_iter().zip(wants).zip(grants) {
-            let is_new = ticket.sequence >= first;
-            let Some(grant) = grant else {
-                skipped.extend(is_new.then(|| ticket.sequence..ticket.sequence.next()));
-                continue;
-            };
-            let is_from_statement = grant.written.is_some_and(|step| self.is_in_statement(step));
-            let row = if is_new { self.hold(&key, ticket, grant) } else { grant.row };
-            results[place] = Some(Granted { row, is_from_statement, is_new });
+        for ((place, want), grant) in unknown.into_iter().zip(wants).zip(grants) {
+            let sequence = want.ticket.sequence;
+            match grant {
+                Some(grant) => results[place] = Some(self.adopt(&want, grant)),
+                None => skipped.extend((sequence >= first).then(|| sequence..sequence.next())),
+            }
         }
         // A late copy of the request could still get these tickets.
         if !skipped.is_empty() {
             self.undo_all(Void::default().with(skipped), Leftovers::default());
         }
         Ok(results)
+    }
+
+    async fn spans_ranges(&self, keys: &[Bytes], places: &[usize]) -> Result<bool, Error> {
+        let [first, .., last] = *places else { return Ok(false) };
+        let route = self.node.environment.locate(&keys[first]).await?;
+        Ok(!route.descriptor.span.contains(&keys[last]))
+    }
+
+    /// Requests the missing locks without a wait, and adopts them. Returns `None` after a conflict.
+    async fn lock_at_once(
+        &mut self,
+        likely: LikelyLocks,
+        extent: Extent,
+    ) -> Result<Option<Vec<Granted>>, Error> {
+        let scope = SpareScope { owns_locks: self.spare.is_empty(), transaction: self };
+        let (transaction, LikelyLocks { mode, purpose, .. }) = (&mut *scope.transaction, &likely);
+        // Once rows have filled the memory for spare locks, the caller takes those before any more.
+        let is_full = transaction.has_enough_spare_rows();
+        let has_first = !transaction.needs_request(&likely.keys[0], *mode, *purpose);
+        if is_full && !has_first {
+            transaction.free_spare_locks();
+        }
+        let has_page = is_full && has_first && extent == Extent::Page;
+        if !has_page
+            && transaction.try_locks(std::slice::from_ref(&likely), extent).await? == Tried::Refused
+        {
+            return Ok(None);
+        }
+
+        let (mut wants, mut grants, mut bytes) = (Vec::new(), Vec::new(), 0);
+        for key in &likely.keys {
+            let Some((ticket, grant)) = transaction.spare_grant(key, *mode, *purpose) else {
+                break;
+            };
+            let mut grant = grant.clone();
+            transaction.review(key, &mut grant, *purpose)?;
+            bytes += grant.row.as_ref().map_or(0, |row| row.value.len());
+            wants.push(Want { key: key.clone(), ticket });
+            grants.push(Some(grant));
+            if extent == Extent::Page && bytes >= transaction.node.config.page_bytes_max {
+                break;
+            }
+        }
+        if grants.is_empty() {
+            return Ok(None);
+        }
+        if *mode == LockMode::KeyShare && *purpose != Purpose::Reference {
+            transaction.read_again(&wants, &mut grants).await?;
+        }
+        let granted = wants.iter().zip(grants.into_iter().flatten());
+        Ok(Some(granted.map(|(want, grant)| transaction.adopt(want, grant)).collect()))
+    }
+
+    fn adopt(&mut self, Want { key, ticket }: &Want, grant: Grant) -> Granted {
+        let is_new = !self.holds(key, ticket.mode);
+        let is_from_statement = grant.written.is_some_and(|step| self.is_in_statement(step));
+        let row = if is_new { self.hold(key, *ticket, grant) } else { grant.row };
+        Granted { row, is_from_statement, is_new }
     }
 
     /// `KeyShare` admits writers, so a granted version can be outdated, or after the snapshot.
@@ -182,12 +254,18 @@ impl Transaction {
 
     /// Gives back locks that the last call added, on ascending keys. The commit will not check what
     /// they returned.
-    pub fn unlock(&mut self, keys: Vec<Bytes>) {
+    pub fn unlock(&mut self, mut keys: Vec<Bytes>) {
+        let mut sequences = Vec::new();
+        // Locks that were requested ahead go back together, with one request for each range.
+        keys.retain(|key| {
+            let freed = self.buffer.pop_lock(key).filter(|lock| !self.spare.take_back(key, *lock));
+            sequences.extend(freed.map(|sequence| sequence..sequence.next()));
+            freed.is_some()
+        });
         if keys.is_empty() {
             return;
         }
-        let sequences = keys.iter().filter_map(|key| self.buffer.pop_lock(key));
-        let undone = Void::default().with(sequences.map(|sequence| sequence..sequence.next()));
+        let undone = Void::default().with(sequences);
         self.undo_all(undone, Leftovers { locks: keys, ..Leftovers::default() });
     }
 
@@ -214,7 +292,7 @@ impl Transaction {
     }
 
     /// The result for a held key whose row needs no request.
-    fn known_grant(&self, key: &Bytes, mode: LockMode) -> Option<Granted> {
+    pub(super) fn known_grant(&self, key: &Bytes, mode: LockMode) -> Option<Granted> {
         let held = self.buffer.lock(key, mode)?;
         let Some(write) = self.buffer.last_write(key) else {
             let was_absent = matches!(held.expect, Expect::Seen(Seen { exists: false, .. }));
@@ -226,7 +304,7 @@ impl Transaction {
     }
 
     /// A held lock keeps its ticket, and with it what its first grant saw.
-    fn want(&mut self, key: &Bytes, mode: LockMode) -> Want {
+    pub(super) fn want(&mut self, key: &Bytes, mode: LockMode) -> Want {
         let ticket = match self.buffer.lock(key, mode) {
             Some(held) => Ticket { id: self.id, sequence: held.sequence, mode: held.mode },
             None => Ticket { id: self.id, sequence: self.take_sequence(), mode },
@@ -317,6 +395,20 @@ impl Drop for PendingLocks<'_> {
             let locks = self.wants.iter().map(|want| want.key.clone()).collect();
             let sequences = self.first..self.transaction.next_sequence;
             self.transaction.undo(sequences, Leftovers { locks, ..Leftovers::default() });
+        }
+    }
+}
+
+/// Frees the spare locks at the end of a call, unless its caller has asked for them.
+struct SpareScope<'a> {
+    transaction: &'a mut Transaction,
+    owns_locks: bool,
+}
+
+impl Drop for SpareScope<'_> {
+    fn drop(&mut self) {
+        if self.owns_locks {
+            self.transaction.free_spare_locks();
         }
     }
 }

@@ -111,6 +111,8 @@ impl Transaction {
 
     /// Marks the present state. Sends no message.
     pub fn savepoint(&mut self) -> Result<Savepoint, Error> {
+        // A later step must have a later sequence.
+        self.free_spare_locks();
         self.boundary(Purpose::Client)
     }
 
@@ -119,6 +121,7 @@ impl Transaction {
     /// # Panics
     /// If the savepoint belongs to another transaction.
     pub fn rollback_to(&mut self, savepoint: &Savepoint) {
+        self.free_spare_locks();
         let undone = savepoint.sequence(self.id)..self.next_sequence;
         if undone.is_empty() {
             return;

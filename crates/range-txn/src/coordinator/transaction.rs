@@ -12,6 +12,7 @@ use quorate_range_placement::{KEY_END, Span, Timestamp};
 use super::Savepoint;
 use super::buffer::Buffer;
 use super::contention::Contention;
+use super::lock_ahead::SpareLocks;
 use super::row_sizes::RowSizes;
 use super::savepoint::Boundaries;
 use super::span_set::SpanSet;
@@ -71,6 +72,7 @@ pub struct Transaction {
     pub(super) statement: Option<Savepoint>,
     pub(super) boundaries: Boundaries,
     pub(super) buffer: Buffer,
+    pub(super) spare: SpareLocks,
     pub(super) row_sizes: RowSizes,
     /// What a serializable transaction has read. Rollbacks keep it, since the client saw the rows.
     pub(super) reads: SpanSet,
@@ -130,6 +132,7 @@ impl Transaction {
             statement: None,
             boundaries: Boundaries::default(),
             buffer: Buffer::default(),
+            spare: SpareLocks::default(),
             row_sizes: RowSizes::default(),
             reads: SpanSet::new(node.config.spans_bytes_max),
             spilled: SpanSet::new(node.config.spans_bytes_max),
@@ -219,7 +222,8 @@ impl Transaction {
 
     pub(super) fn fits_allowance(&mut self) -> bool {
         // While the buffer becomes intents, a copy of it travels.
-        let bytes = 2 * self.buffer.bytes() + self.reads.bytes() + self.spilled.bytes();
+        let bytes =
+            2 * self.buffer.bytes() + self.reads.bytes() + self.spilled.bytes() + self.spare.bytes;
         self.allowance.as_mut().is_none_or(|allowance| allowance.permits(bytes))
     }
 
@@ -320,6 +324,8 @@ impl Transaction {
 
     /// Fixes start and home. The transaction must have a lock or a write.
     pub(super) async fn fix_meta(&mut self) -> Result<TransactionMeta, Error> {
+        // A spill or commit follows, which can wait for locks.
+        self.free_spare_locks();
         self.start().await?;
         if self.home.is_none() {
             self.home = self.contention.key.as_ref().or(self.buffer.keys().next()).cloned();

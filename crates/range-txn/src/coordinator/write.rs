@@ -64,6 +64,8 @@ pub enum Purpose {
     Modify,
     /// The key must have no row.
     Insert,
+    /// Like `Insert`, but the client changes a row in the way. It must keep a lock that proves the result.
+    Upsert,
     /// The row does not matter.
     Overwrite,
     /// The client gets the newest row, even if it is later than the snapshot. The transaction must
@@ -387,7 +389,8 @@ impl Transaction {
             return Ok(());
         }
         let has_changed = self.conflict_snapshot().is_some_and(|snapshot| grant.changed > snapshot);
-        let is_duplicate = purpose == Purpose::Insert && grant.row.is_some();
+        let is_duplicate =
+            matches!(purpose, Purpose::Insert | Purpose::Upsert) && grant.row.is_some();
         // A duplicate must not contradict what a serializable transaction has read.
         if has_changed && (!is_duplicate || self.reads.contains(key)) {
             return Err(Conflict::Write(key.clone()).into());
@@ -412,9 +415,10 @@ impl Transaction {
             Purpose::Read | Purpose::Newest => Confirm::Always,
             Purpose::Modify | Purpose::Reference => Confirm::IfAbsent,
             Purpose::Insert => Confirm::IfPresent,
+            Purpose::Upsert => Confirm::Never,
         };
         self.verification.has_unconfirmed_rows |=
-            purpose == Purpose::Modify && confirm != Confirm::Always;
+            matches!(purpose, Purpose::Modify | Purpose::Upsert) && confirm != Confirm::Always;
         let own = own.filter(|_| purpose != Purpose::Overwrite);
         Ok(Terms { start: self.start().await?, pass: self.pass(), own, confirm })
     }
@@ -426,6 +430,7 @@ impl Transaction {
         purpose: Purpose,
         filter: Option<Filter>,
     ) -> Result<Reply, Error> {
+        self.free_spare_locks();
         let terms = self.terms(std::slice::from_ref(&want), purpose).await?;
         self.round_trips += 1;
         let wait_ms = match wait {

@@ -1,5 +1,6 @@
 //! Transactions on a small deterministic cluster, in which a test can hold back any message or entry.
 
+mod at_once;
 mod batches;
 mod changes;
 mod cluster;
