@@ -92,14 +92,11 @@ impl Enforcer<'_> {
     ) -> Result<()> {
         // The lock waits for a transaction that is deleting the child.
         let locking = Locking::Read(RowLock::KeyShare, Wait::Block);
-        let mut children = self.open_children(link, moves).await?;
+        let mut children = self.open_children(link, moves, locking).await?;
         while let Some(found) = self.next_children(&mut children).await? {
             for child in &found {
                 if self.transaction.is_after_snapshot(child.handle())?
-                    || !self
-                        .lock_children(&children, &mut slice::from_ref(child), locking)
-                        .await?
-                        .is_empty()
+                    || !self.lock_children(&children, &mut slice::from_ref(child)).await?.is_empty()
                 {
                     return Err(self.parent_error(link, action, &child.parent.old_key));
                 }
@@ -142,7 +139,7 @@ impl Enforcer<'_> {
             _ => (ChildChange::Set(&positions), RowLock::NoKeyUpdate),
         };
         let mut writer = ChildWriter { link, change, execution: None };
-        let mut children = self.open_children(link, moves).await?;
+        let mut children = self.open_children(link, moves, Locking::Write(mode)).await?;
         let has_triggers = !link.child.triggers.is_empty();
         if has_triggers {
             // Statement triggers come first, and also fire without children.
@@ -155,9 +152,7 @@ impl Enforcer<'_> {
             let mut rest = &found[..];
             while !rest.is_empty() {
                 let mut rows = Vec::new();
-                for mut child in
-                    self.lock_children(&children, &mut rest, Locking::Write(mode)).await?
-                {
+                for mut child in self.lock_children(&children, &mut rest).await? {
                     let supplied = match (action, kind) {
                         (KeyAction::SetNull, _) => vec![Value::Null; positions.len()],
                         (KeyAction::Cascade, EventKind::Updated) => self.new_key(link, &child)?,

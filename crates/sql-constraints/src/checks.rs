@@ -1,9 +1,9 @@
 //! Checks that children have their parents.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use quorate_sql_schema::{Cursor, KeySpan, Row, Scan, Storage};
-use quorate_sql_store::Event;
+use quorate_sql_store::{Event, EventKind, ParentKeys};
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Oid, Result, SqlError, Value};
 
@@ -12,6 +12,24 @@ use crate::link::Link;
 use crate::partitions::Share;
 
 impl Enforcer<'_> {
+    /// Lets the checks of several foreign keys share one exchange, as far as they come first.
+    pub(crate) async fn lock_parents_ahead(&mut self, events: &VecDeque<Event>) -> Result<()> {
+        let is_check = |event: &&Event| event.cause.kind == EventKind::Referenced;
+        let count = events.iter().take_while(is_check).count();
+        if count < 2 {
+            return Ok(());
+        }
+        let mut parents = Vec::new();
+        for Event { cause, rows, .. } in events.iter().take(count) {
+            let link = Link::find(self.transaction.catalog(), cause.owner, cause.constraint);
+            if let Some(link) = link.filter(|link| !link.parent.is_partitioned()) {
+                let keys = rows.iter().filter_map(|row| self.index_key(&link, row)).collect();
+                parents.push(ParentKeys { table: link.parent, index: link.place, keys });
+            }
+        }
+        self.transaction.lock_parents_ahead(&parents).await
+    }
+
     /// Locks the parents for these events, and removes each row that has one.
     pub(crate) async fn find_parents(
         &mut self,

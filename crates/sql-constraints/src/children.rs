@@ -28,6 +28,7 @@ pub(crate) struct Move {
 pub(crate) struct Children<'a> {
     link: &'a Link,
     moves: &'a Moves,
+    locking: Locking,
     models: Vec<Row>,
     /// The tables that are still to be searched: the child, or its leaves.
     shares: std::vec::IntoIter<Share>,
@@ -53,6 +54,7 @@ impl Enforcer<'_> {
         &mut self,
         link: &'a Link,
         moves: &'a Moves,
+        locking: Locking,
     ) -> Result<Children<'a>> {
         let models =
             Vec::from_iter(moves.values().filter_map(|moved| self.model(link, &moved.old_key)));
@@ -61,8 +63,15 @@ impl Enforcer<'_> {
                 .is_some_and(|pair| pair.equality == part.key_collation.for_equality())
         };
         let shares = self.divide(&link.child, &models, &is_known).await?.into_iter();
-        let mut children =
-            Children { link, moves, models, shares, cursor: None, columns: ColumnMap::IDENTITY };
+        let mut children = Children {
+            link,
+            moves,
+            locking,
+            models,
+            shares,
+            cursor: None,
+            columns: ColumnMap::IDENTITY,
+        };
         self.search_next_table(&mut children).map(|()| children)
     }
 
@@ -70,21 +79,25 @@ impl Enforcer<'_> {
         children.cursor = match children.shares.next() {
             None => None,
             Some(_) if !children.link.child.is_partitioned() => {
-                Some(self.search(children.link, &children.models)?)
+                Some(self.search(children.link, &children.models, children.locking)?)
             }
             Some(Share { table, places }) => {
                 children.columns = ColumnMap::new(&table, &children.link.child);
                 let models = places
                     .iter()
                     .map(|place| children.columns.leaf_row(children.models[*place].clone()));
-                Some(self.search(&children.link.for_leaf(table), &Vec::from_iter(models))?)
+                Some(self.search(
+                    &children.link.for_leaf(table),
+                    &Vec::from_iter(models),
+                    children.locking,
+                )?)
             }
         };
         Ok(())
     }
 
     /// Without a suitable index, one scan of the table serves all keys.
-    fn search(&mut self, link: &Link, models: &[Row]) -> Result<Cursor> {
+    fn search(&mut self, link: &Link, models: &[Row], locking: Locking) -> Result<Cursor> {
         let indexes = link.child.indexes.iter().enumerate().rev();
         let best = indexes
             .map(|(place, index)| (place, leading_columns(link, index)))
@@ -101,8 +114,15 @@ impl Enforcer<'_> {
             })),
         };
         let (index, columns) = (best.map(|(place, _)| place), link.child_columns());
-        let scan =
-            Scan { index, spans: &spans, with_handles: true, ..Scan::all(&link.child, &columns) };
+        // An action locks every child, which returns its row. So the entries of an index suffice.
+        let derives_handles = matches!(locking, Locking::Write(_));
+        let scan = Scan {
+            index,
+            spans: &spans,
+            with_handles: true,
+            derives_handles,
+            ..Scan::all(&link.child, &columns)
+        };
         self.transaction.scan(scan)
     }
 
@@ -151,10 +171,10 @@ impl Enforcer<'_> {
         &mut self,
         children: &Children<'a>,
         found: &mut &[Child<'a>],
-        locking: Locking,
     ) -> Result<Vec<Child<'a>>> {
         let handles = Vec::from_iter(found.iter().map(|child| child.handle().clone()));
-        let locked = self.transaction.lock(&children.link.child, &handles, locking).await?;
+        let locked =
+            self.transaction.lock(&children.link.child, &handles, children.locking).await?;
         *found = &found[locked.len()..];
         let remaining = locked.into_iter().filter_map(|locked| match locked {
             Locked::Row { row, .. } => self.as_child(children, row),

@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use quorate_sql_exec::{Context, Host};
 use quorate_sql_resources::Reservation;
-use quorate_sql_schema::{ForeignKey, KeyAction, TableLock};
+use quorate_sql_schema::{ForeignKey, KeyAction, Storage, TableLock};
 use quorate_sql_store::{Cause, Event, EventKind, SqlTransaction};
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, SqlState};
@@ -80,6 +80,7 @@ impl Enforcer<'_> {
         loop {
             let mut batch = Batch::default();
             let has_more = self.fill(&mut batch)?;
+            self.lock_parents_ahead(&batch.events).await?;
             while let Some(event) = batch.events.pop_front() {
                 match &event.trigger {
                     Some(queued) => Box::pin(self.fire_queued(queued)).await?,
@@ -91,6 +92,7 @@ impl Enforcer<'_> {
                     self.transaction.enter_view(view);
                 }
             }
+            self.transaction.free_spare_locks();
             if !has_more {
                 return Ok(());
             }

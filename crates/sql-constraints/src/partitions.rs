@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use quorate_sql_plan::partition_for;
 use quorate_sql_schema::{IndexColumn, Row, Storage, Table, TableLock};
+use quorate_sql_store::ParentKeys;
 use quorate_sql_types::{Oid, Result, SqlError, Value};
 
 use crate::Enforcer;
@@ -77,10 +78,19 @@ impl Enforcer<'_> {
             return self.transaction.hold_parents(&link.parent, link.index(), keys).await;
         }
         let mut found = vec![false; keys.len()];
-        for Share { table, places } in Box::pin(self.divide_parents(link, keys)).await? {
-            let index = &table.indexes[self.referenced_index(link, &table)?];
-            let own = Vec::from_iter(places.iter().map(|place| keys[*place].clone()));
-            let held = self.transaction.hold_parents(&table, index, &own).await?;
+        let shares = Box::pin(self.divide_parents(link, keys)).await?;
+        let mut parents = Vec::with_capacity(shares.len());
+        for Share { table, places } in &shares {
+            let keys = places.iter().map(|place| keys[*place].clone()).collect();
+            let index = self.referenced_index(link, table)?;
+            parents.push(ParentKeys { table: table.clone(), index, keys });
+        }
+        if parents.len() > 1 {
+            self.transaction.lock_parents_ahead(&parents).await?;
+        }
+        for (Share { places, .. }, ParentKeys { table, index, keys }) in shares.iter().zip(parents)
+        {
+            let held = self.transaction.hold_parents(&table, &table.indexes[index], &keys).await?;
             places.iter().zip(held).for_each(|(place, exists)| found[*place] |= exists);
         }
         Ok(found)

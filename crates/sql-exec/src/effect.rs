@@ -44,6 +44,7 @@ impl Run<'_> {
     }
 
     async fn sleep(&mut self, seconds: f64) -> Result<Value> {
+        self.storage.free_spare_locks();
         let duration = Duration::try_from_secs_f64(seconds.clamp(0.0, SLEEP_SECONDS_MAX));
         self.host.sleep(duration.unwrap_or_default()).await.map(|()| Value::void())
     }

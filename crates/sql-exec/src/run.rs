@@ -210,6 +210,11 @@ impl Run<'_> {
         result
     }
 
+    /// `None` if the expression fails, or would have to wait.
+    pub(crate) fn value_at_once(&mut self, expr: &Expr) -> Option<Value> {
+        self.attempt(expr, &mut Vec::new()).ok()
+    }
+
     pub(crate) async fn value(&mut self, expr: &Expr) -> Result<Value> {
         if let Some(var) = expr.as_var() {
             return Ok(self.state.row.0[var.0].clone());

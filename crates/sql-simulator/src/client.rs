@@ -266,8 +266,12 @@ impl Client {
         let (token, name) = (self.ledger.borrow().events.len(), self.rng.below(8));
         self.ledger.borrow_mut().events.push(Fate::Unknown);
         let insert = format!("INSERT INTO events (token) VALUES ({token}), ({token})");
+        let rows = match name % 2 {
+            0 => format!("({name}, 1)"),
+            _ => format!("({name}, 3), ({name} + 1, -1), ({name} + 4, -1)"),
+        };
         let count = format!(
-            "INSERT INTO tally VALUES ({name}, 1) ON CONFLICT (name) DO UPDATE SET hits = tally.hits + 1"
+            "INSERT INTO tally VALUES {rows} ON CONFLICT (name) DO UPDATE SET hits = tally.hits + excluded.hits"
         );
         let transaction = async {
             if self.rng.chance(400) {

@@ -15,11 +15,12 @@ use crate::ledger::Fate;
 const ITEMS: u64 = 8;
 const SCHEMA: &str = include_str!("shop.sql");
 /// Each `?` becomes the ID of an item.
-const CHANGES: [&str; 10] = [
+const CHANGES: [&str; 11] = [
     "INSERT INTO items (id, shelf, stock) VALUES (?, ? % 2, 3), (?, NULL, 4) ON CONFLICT DO NOTHING",
     "INSERT INTO items (id, stock) VALUES (?, 1) ON CONFLICT (id) DO UPDATE SET stock = items.stock + 1",
     "UPDATE items SET stock = stock + 2 WHERE id = ?",
     "UPDATE items SET stock = stock - 1 WHERE id >= ?",
+    "UPDATE items SET stock = stock + 1 WHERE id IN (?, ?)",
     "DELETE FROM items WHERE id = ?",
     "MERGE INTO items USING (VALUES (?)) wanted (id) ON items.id <= wanted.id \
      WHEN MATCHED AND stock < 0 THEN DELETE WHEN MATCHED THEN UPDATE SET stock = stock + 1",

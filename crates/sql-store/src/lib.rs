@@ -45,7 +45,7 @@ pub use placement::{
 pub use quorate_range_placement::FormatLevel;
 pub use quorate_range_txn::Isolation;
 pub use routines::{DdlMark, StatementView};
-pub use rows::{LoneChange, LoneResult, LoneStatement};
+pub use rows::{LoneChange, LoneResult, LoneStatement, ParentKeys};
 pub use schema::{Claim, EarlyLocks, Needs};
 pub use sequences::Position;
 pub use services::{IndexProgram, PlainFormat, Services};

@@ -408,6 +408,7 @@ impl SqlTransaction {
     /// 23505 if it has inserted many rows, and one of them is a duplicate.
     pub async fn end_statement(&mut self) -> Result<()> {
         self.end_contest();
+        self.inner.free_spare_locks();
         self.write_gathered().await?;
         // A key that derives from an unconfirmed row may be no duplicate, so its error needs a
         // transaction that can still verify it.
@@ -432,6 +433,7 @@ impl SqlTransaction {
     /// Sets the open statement aside.
     pub fn suspend_statement(&mut self) -> Suspended {
         self.end_contest();
+        self.inner.free_spare_locks();
         Suspended {
             inner: self.inner.suspend_statement(),
             state: std::mem::take(&mut self.statement),

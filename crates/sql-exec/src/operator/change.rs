@@ -16,6 +16,7 @@ use quorate_sql_schema::{Conflict, Operation, Row, RowChange, RowWrite, Transiti
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
 
 use super::draw::{draws_of_list, draws_per_row};
+use super::forecast::EarlyIds;
 use super::lock::Locker;
 use super::trigger::{self, Triggers};
 use super::{Cursor, Demand, Pull, constraint, policy, routing};
@@ -42,8 +43,15 @@ pub(super) async fn apply(
     if !change.triggers.is_empty() {
         Box::pin(trigger::begin_statement(change, run)).await?;
     }
-    let mut writer =
-        Writer { change, action: &change.action, cursor, leaf: None, held: None, count: 0 };
+    let mut writer = Writer {
+        change,
+        action: &change.action,
+        cursor,
+        leaf: None,
+        held: None,
+        early_ids: EarlyIds::default(),
+        count: 0,
+    };
     let (input, draws) = (pull.input(), draws_per_row(&change.action));
     let listed = draws_of_list(&change.action, input);
     if !listed.is_empty() {
@@ -53,8 +61,8 @@ pub(super) async fn apply(
         Box::pin(writer.write_locking(input, run)).await?;
     } else if let Action::Merge(merge) = &change.action {
         Box::pin(writer.merge(merge, input, run)).await?;
-    } else if !draws.is_empty() {
-        Box::pin(writer.write_drawing(input, &draws, run)).await?;
+    } else if !draws.is_empty() || writer.is_upsert() {
+        Box::pin(writer.insert_batches(input, &draws, run)).await?;
     } else {
         let mut cursor = Cursor::default();
         while run.pull(input, &mut cursor, Demand::All).await? {
@@ -98,6 +106,7 @@ pub(super) struct Writer<'a> {
     leaf: Option<Arc<LeafChange>>,
     /// The table and the kind of what it has added to the storage's batch since the last flush.
     held: Option<(Oid, Operation)>,
+    pub(super) early_ids: EarlyIds,
     pub(super) count: u64,
 }
 
@@ -169,7 +178,8 @@ impl Writer<'_> {
     /// The row to insert, unless a trigger skips it.
     async fn new_row(&mut self, values: &[Expr], run: &mut Run<'_>) -> Result<Option<Row>> {
         let change = self.change;
-        let row = run.values(values).await?;
+        let mut row = run.values(values).await?;
+        self.early_ids.apply(values, &mut row);
         if !change.generated.is_empty() || !change.triggers.is_empty() || change.has_partitions() {
             run.state.row.load(change.new, row.into_iter().chain([true.into()]));
             return Box::pin(self.admit(PolicyMoment::Inserted, run)).await;

@@ -1,4 +1,4 @@
-//! Draws the values of sequences for an INSERT, with one request for each batch.
+//! Reads the input of an INSERT ahead, so that a batch shares its requests for sequences and locks.
 
 use std::collections::BTreeMap;
 
@@ -8,16 +8,36 @@ use quorate_sql_plan::tree::{Action, Kind, Node};
 use quorate_sql_schema::{TriggerLevel, TriggerTiming};
 use quorate_sql_types::{Oid, Result, Value};
 
+use super::Demand;
 use super::batch::Batch;
 use super::change::{ONE_ROW, Writer, lookahead};
+use super::forecast::Window;
 use crate::run::Run;
 
-/// What each inserted row is certain to draw from one sequence.
+/// The classes of SQLSTATE that one row of the input can cause.
+const ROW_ERROR_CLASSES: [&str; 3] = ["21", "22", "23"];
+
+/// What inserted rows are certain to draw from one sequence.
 #[derive(Default)]
 pub(super) struct Draw {
     count: usize,
     /// Only identity columns need no right on the sequence.
     calls_nextval: bool,
+}
+
+/// The sequence whose next value this is, and the operation that draws it.
+pub(super) fn drawn_sequence(mut value: &Expr) -> Option<(Oid, &Op)> {
+    while let Op::Cast(_) | Op::Fit(..) = value.op {
+        value = &value.args[0];
+    }
+    let sequence = match &value.op {
+        Op::Identity(sequence) => *sequence,
+        Op::Call(function) if function.kind() == FunctionKind::Effect(Effect::NextVal) => {
+            value.args[0].as_constant().and_then(Value::as_oid)?
+        }
+        _ => return None,
+    };
+    Some((sequence, &value.op))
 }
 
 impl Draw {
@@ -50,23 +70,22 @@ pub(super) fn draws_of_list(action: &Action, mut input: &Node) -> BTreeMap<Oid, 
     }
 }
 
+/// What a batch of MERGE draws, with one row for each of these actions.
+pub(super) fn draws_of_actions<'a>(
+    actions: impl Iterator<Item = &'a Action>,
+) -> BTreeMap<Oid, Draw> {
+    draws_of(actions.flat_map(|action| match action {
+        Action::Insert(values, _) => values.as_slice(),
+        _ => &[],
+    }))
+}
+
 fn draws_of<'a>(values: impl IntoIterator<Item = &'a Expr>) -> BTreeMap<Oid, Draw> {
     let mut draws = BTreeMap::<Oid, Draw>::new();
-    for mut value in values {
-        while let Op::Cast(_) | Op::Fit(..) = value.op {
-            value = &value.args[0];
-        }
-        let sequence = match &value.op {
-            Op::Identity(sequence) => Some(*sequence),
-            Op::Call(function) if function.kind() == FunctionKind::Effect(Effect::NextVal) => {
-                value.args[0].as_constant().and_then(Value::as_oid)
-            }
-            _ => None,
-        };
-        if let Some(draw) = sequence.map(|oid| draws.entry(oid).or_default()) {
-            draw.count += 1;
-            draw.calls_nextval |= matches!(value.op, Op::Call(_));
-        }
+    for (sequence, op) in values.into_iter().filter_map(drawn_sequence) {
+        let draw = draws.entry(sequence).or_default();
+        draw.count += 1;
+        draw.calls_nextval |= matches!(op, Op::Call(_));
     }
     draws
 }
@@ -90,6 +109,11 @@ impl Writer<'_> {
         Ok(())
     }
 
+    pub(super) fn is_upsert(&self) -> bool {
+        matches!(self.action, Action::Insert(_, Some(_))) && self.change.table().is_some()
+    }
+
+    /// Whether a routine with effects can run between two rows.
     fn runs_routines(&self, run: &Run<'_>) -> bool {
         run.plan.calls_volatile_routines
             || self.change.fires(TriggerTiming::Before, TriggerLevel::Row)
@@ -97,7 +121,18 @@ impl Writer<'_> {
             || self.change.table().is_none()
     }
 
-    pub(super) async fn write_drawing(
+    /// An upsert keeps the order between the effects of its input and its own, such as `nextval` and
+    /// `currval`.
+    fn input_demand(&self, input: &Node, run: &Run<'_>) -> Demand {
+        let returned = self.change.returning.iter().flatten();
+        let mut computed = self.action.assignments().iter().chain(returned);
+        let keeps_order = self.is_upsert()
+            && (self.runs_routines(run) || computed.any(|column| column.expr.is_volatile()))
+            && input.is_volatile();
+        if keeps_order { ONE_ROW } else { lookahead(input, run) }
+    }
+
+    pub(super) async fn insert_batches(
         &mut self,
         input: &Node,
         draws: &BTreeMap<Oid, Draw>,
@@ -105,17 +140,39 @@ impl Writer<'_> {
     ) -> Result<()> {
         // A routine may use the same sequences. The first row finds that out, before any value is
         // drawn ahead.
-        let runs_routines = self.runs_routines(run);
-        let mut later_demand = lookahead(input, run);
-        let mut demand = if runs_routines { ONE_ROW } else { later_demand };
-        let mut batch = Batch::default();
-        while batch.fill(input, &input.output, demand, run).await? {
+        let may_share = !draws.is_empty() && self.runs_routines(run);
+        let mut later_demand = self.input_demand(input, run);
+        let mut demand = if may_share { ONE_ROW } else { later_demand };
+        let (mut batch, mut window, is_upsert) =
+            (Batch::default(), Window::new(), self.is_upsert());
+        loop {
+            let filled = batch.fill(input, &input.output, demand, run).await;
+            // The errors of earlier rows come before an error of the input.
+            let has_rows = match &filled {
+                Ok(has_rows) => *has_rows,
+                Err(error) => {
+                    let is_about_row = ROW_ERROR_CLASSES.contains(&&error.code.as_str()[..2]);
+                    let is_intact = !run.plan.calls_routines && run.plan.common_tables.is_empty();
+                    is_upsert && is_about_row && is_intact && !batch.rows.is_empty()
+                }
+            };
+            if !has_rows {
+                return filled.map(drop);
+            }
             for (&sequence, per_row) in draws {
                 per_row.run(sequence, batch.rows.len(), run).await?;
             }
-            while batch.advance(input, run) {
-                let expected = if runs_routines { last_values(draws, run) } else { Vec::new() };
+            let is_forecast = is_upsert && batch.rows.len() > 1;
+            while !batch.rows.is_empty() {
+                if is_forecast && let Some(count) = window.due(batch.rows.len()) {
+                    let rows = &batch.rows.make_contiguous()[..count];
+                    Box::pin(self.forecast_upserts(input, rows, run)).await?;
+                }
+                batch.advance(input, run);
+                let expected = if may_share { last_values(draws, run) } else { Vec::new() };
+                let round_trips = run.storage.round_trips();
                 self.write(run).await?;
+                window.note_row(run.storage.round_trips() - round_trips);
                 for (sequence, value) in expected {
                     if run.host.sequences().current.get(&sequence) != Some(&value) {
                         run.state.drawn.remove(&sequence);
@@ -124,9 +181,12 @@ impl Writer<'_> {
                 }
                 run.pace().await;
             }
+            if is_forecast {
+                run.storage.free_spare_locks();
+            }
+            filled?;
             demand = later_demand;
         }
-        Ok(())
     }
 }
 

@@ -1,6 +1,6 @@
 //! MERGE. Each batch chooses its actions, locks the rows that they change, and then applies them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::mem::discriminant;
 
 use quorate_sql_plan::tree::{Action, Merge, MergeArm, Node};
@@ -10,6 +10,7 @@ use quorate_sql_types::{Result, SqlError, SqlState, Value};
 
 use super::batch::Batch;
 use super::change::{ONE_ROW, Writer};
+use super::draw::draws_of_actions;
 use super::{Cursor, Demand};
 use crate::run::Run;
 
@@ -33,7 +34,13 @@ async fn action_for<'a>(merge: &'a Merge, run: &mut Run<'_>) -> Result<Option<&'
     choose(arms, run).await
 }
 
-fn needs_lock(action: Option<&Action>) -> bool {
+/// Each run of one kind of action is a write of its own, which may need locks.
+fn has_many_runs(actions: &VecDeque<Option<&Action>>) -> bool {
+    let kinds = || actions.iter().flatten().map(|action| discriminant(*action));
+    kinds().zip(kinds().skip(1)).filter(|(kind, next)| kind != next).count() > 1
+}
+
+pub(super) fn needs_lock(action: Option<&Action>) -> bool {
     matches!(action, Some(Action::Update(_) | Action::Delete))
 }
 
@@ -58,17 +65,22 @@ impl<'a> Writer<'a> {
             Vec::from_iter(input.output.iter().copied().chain(self.change.old.iter()));
         let mut batch = Batch::default();
         while batch.fill(input, &overwritten, demand, run).await? {
-            let (mut actions, mut handles) = (Vec::new(), Vec::new());
+            let (mut actions, mut handles) = (VecDeque::new(), Vec::new());
             for row in &batch.rows {
                 run.state.row.restore(&input.output, row.iter().cloned());
                 let handle = run.value(&merge.handle).await?;
                 let action = action_for(merge, run).await?;
                 handles.extend(needs_lock(action).then_some(handle));
-                actions.push(action);
+                actions.push_back(action);
             }
-            let (mut actions, mut handles) = (actions.into_iter().peekable(), &handles[..]);
+            self.action = &self.change.action;
+            let draws = draws_of_actions(actions.iter().flatten().copied());
+            self.draw_for_list(draws, run).await?;
+            let is_forecast =
+                has_many_runs(&actions) || (table.is_partitioned() && actions.len() > 1);
+            let mut handles = &handles[..];
             // Wide rows are locked a few at a time.
-            while actions.peek().is_some() {
+            while !actions.is_empty() {
                 let locking = Locking::Write(lock_mode(merge));
                 let locks = run.storage.lock(table, handles, locking).await?;
                 handles = &handles[locks.len()..];
@@ -77,8 +89,13 @@ impl<'a> Writer<'a> {
                     .map(|it| if let Locked::Row { row, .. } = it { row_size(row) } else { 0 });
                 let mut memory = Reservation::default();
                 memory.grow(sizes.sum(), run.host.share())?;
+                if is_forecast {
+                    self.forecast_merge(input, &batch.rows, &actions, &locks, run).await?;
+                }
                 let (mut locks, mut changed) = (locks.into_iter(), BTreeSet::new());
-                while let Some(action) = actions.next_if(|it| !needs_lock(*it) || locks.len() > 0) {
+                while let Some(action) =
+                    actions.pop_front_if(|next| !needs_lock(*next) || locks.len() > 0)
+                {
                     batch.advance(input, run);
                     match needs_lock(action).then(|| locks.next()).flatten() {
                         Some(locked) => {
@@ -89,6 +106,9 @@ impl<'a> Writer<'a> {
                 }
                 // The storage must know these rows as changed, in case later handles repeat them.
                 self.flush(run).await?;
+                if is_forecast {
+                    run.storage.free_spare_locks();
+                }
             }
         }
         Ok(())

@@ -9,6 +9,7 @@ mod constraint;
 mod distinct;
 mod draw;
 mod expand;
+mod forecast;
 mod join;
 mod lock;
 mod lookahead;

@@ -92,6 +92,22 @@ pub(super) async fn leaf_for_new_row(
     }
 }
 
+/// The leaf for a guess of the new row, whose NULLs may be unknown values.
+pub(super) async fn likely_leaf(
+    change: &Change,
+    routing: &Routing,
+    run: &mut Run<'_>,
+) -> Result<Option<Arc<LeafChange>>> {
+    let row = &run.state.row.0[change.new.range()];
+    let is_known = |part: &Expr| part.as_var().is_some_and(|var| !row[var.0].is_null());
+    if !routing.keys.values().flatten().all(is_known) {
+        return Ok(None);
+    }
+    let Ok(Route::Table(table)) = route(change, run).await else { return Ok(None) };
+    let place = routing.layout.place_of(table).expect("a layout has all its leaves");
+    planned(change, routing, &routing.layout.leaves[place], run).await.map(Some)
+}
+
 pub(super) async fn leaf_of_old_row(
     change: &Change,
     routing: &Routing,

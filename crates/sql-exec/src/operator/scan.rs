@@ -54,6 +54,7 @@ pub(super) struct Scanning {
     cursor: Option<schema::Cursor>,
     /// The cursor holds the reservation for these rows.
     page: RowPage,
+    has_last_page: bool,
 }
 
 impl Scanning {
@@ -82,8 +83,19 @@ impl Scanning {
     }
 
     async fn fetch(&mut self, scan: &Scan, pull: Pull<'_>, run: &mut Run<'_>) -> Result<bool> {
+        if self.has_last_page {
+            return Ok(false);
+        }
         if !self.is_open() {
             let keys = wanted_keys(scan, run).await?;
+            if let (Access::BeforeWrite(mode), []) = (scan.access, &scan.filter[..]) {
+                let all = schema::Scan::all(&scan.table, &[]);
+                let listed = schema::Scan { index: scan.index, spans: &keys.spans, ..all };
+                if let Some(page) = run.storage.scan_locking(listed, mode).await? {
+                    (self.page, self.has_last_page) = (page, true);
+                    return Ok(self.advance(scan, run));
+                }
+            }
             *self = Self::open(scan, Source::of(scan), &keys.spans, pull, run)?;
         }
         let cursor = self.cursor.as_mut().expect("the scan is open");
@@ -104,22 +116,27 @@ impl Scanning {
         run: &mut Run<'_>,
     ) -> Result<Self> {
         let pushed = program::compile(scan, columns, run)?;
+        let precedes_write = matches!(scan.access, Access::BeforeWrite(_));
+        // The lock returns the whole row, so an entry of an index needs no fetch.
+        let needs_only_handles = precedes_write && scan.filter.is_empty();
+        let positions = if needs_only_handles { &[] } else { &scan.columns[..] };
+        let is_only = precedes_write || scan.access == Access::Only;
         let cursor = run.storage.scan(schema::Scan {
             table,
             index,
             spans,
             skips_first_column: scan.skips(),
             direction: scan.direction,
-            columns: &columns.leaf_positions(&scan.columns),
+            columns: &columns.leaf_positions(positions),
             with_handles: pull.node.output.contains(&scan.vars.last()),
-            derives_handles: scan.derives_handles,
+            derives_handles: scan.derives_handles || needs_only_handles,
             offset: scan.offset,
             limit: pull.demand.at_most(),
             expected: pull.demand.likely(),
             pushed: pushed.as_ref(),
-            reads: if scan.access == Access::Only { Reads::Only } else { Reads::Several },
+            reads: if is_only { Reads::Only } else { Reads::Several },
         })?;
-        Ok(Self { cursor: Some(cursor), columns: columns.clone(), page: RowPage::default() })
+        Ok(Self { cursor: Some(cursor), columns: columns.clone(), ..Self::default() })
     }
 }
 

@@ -72,7 +72,7 @@ impl Planner<'_> {
     fn complete_node(&mut self, node: &mut Node, usage: Usage) -> Result<()> {
         node.id = self.plan.new_node_id();
         self.plan.reads_snapshot |= matches!(&node.kind, Kind::Scan(scan)
-            if !matches!(scan.access, Access::Get | Access::Only | Access::LockOne(_)));
+            if matches!(scan.access, Access::Snapshot | Access::Lookup));
         let leaves = LeafUse::of(node, self.plan);
         self.plan.leaf_uses.extend(leaves);
         node.width = self.estimator.width(&node.output);

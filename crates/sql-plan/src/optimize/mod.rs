@@ -30,7 +30,7 @@ mod window;
 
 use std::mem::take;
 
-use quorate_sql_schema::{TriggerLevel, TriggerTiming};
+use quorate_sql_schema::{Locking, TriggerLevel, TriggerTiming};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 pub use self::access::pushed::can_push;
@@ -182,5 +182,11 @@ fn avoid_snapshot(node: &mut Node) {
         && scan.reads_one_table()
     {
         scan.access = Access::LockOne(take(lock).targets[0].locking);
+    } else if let Kind::Scan(scan) = &mut input.kind
+        && let Locking::Write(mode) = lock.targets[0].locking
+        && scan.partitions.is_none()
+        && scan.names_unique_keys()
+    {
+        scan.access = Access::BeforeWrite(mode);
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_sql_functions::IndexTest;
-use quorate_sql_schema::{Direction, Index, IndexColumn, Locking, Table};
+use quorate_sql_schema::{Direction, Index, IndexColumn, Locking, RowLock, Table};
 use quorate_sql_types::inverted::TermClass;
 
 use super::{Aggregate, Definition, PartitionScan};
@@ -69,6 +69,8 @@ pub enum Access {
     Get,
     /// The same, and the request also locks the row.
     LockOne(Locking),
+    /// It is the only read of an UPDATE or DELETE, names unique keys, and each result gets this lock.
+    BeforeWrite(RowLock),
 }
 
 /// How far an outer row narrows the keys of a scan.
@@ -205,6 +207,16 @@ impl Scan {
     pub(crate) fn is_covered_by(&self, index: &Index) -> bool {
         (!self.needs_handle || self.derives_handles)
             && self.columns.iter().all(|&position| self.table.covers(index, position))
+    }
+
+    /// Whether it lists whole keys of a unique index.
+    pub(crate) fn names_unique_keys(&self) -> bool {
+        let Some(index) = self.index.map(|place| &self.table.indexes[place]) else { return false };
+        let is_value = |part: &KeyMatch| matches!(part, KeyMatch::Equal(_) | KeyMatch::AnyOf(_));
+        let is_key = |range: &KeyRange| {
+            range.prefix.len() == index.columns.len() && range.prefix.iter().all(is_value)
+        };
+        index.is_unique() && !index.is_on_ctid() && self.ranges.iter().all(is_key)
     }
 
     /// The conditions that remain for a row of an [exact](quorate_sql_schema::TermSpan::is_exact)

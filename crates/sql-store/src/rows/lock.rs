@@ -1,17 +1,14 @@
 //! Locks rows, and finds out what became of them during the wait.
 
 use std::pin::pin;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::{Either, select};
-use quorate_range_txn::{self as txn, Filter, Granted, Isolation, LockMode, Purpose};
+use quorate_range_txn::{self as txn, Filter, Granted, LockMode, Purpose};
 use quorate_sql_resources::BATCH_BYTES_MAX;
-use quorate_sql_schema::{Conflict, Index, Locked, Locking, Operation, Row, RowLock, Table, Wait};
+use quorate_sql_schema::{Index, Locked, Locking, Operation, Row, RowLock, Table, Wait};
 use quorate_sql_types::{Result, Value};
 
-use super::edits::check_key;
-use super::indexer::Indexer;
 use super::scan::primary_key;
 use crate::SqlTransaction;
 use crate::errors::Attempt;
@@ -99,7 +96,12 @@ struct Awaited {
     locked: Option<txn::Row>,
 }
 
-fn with_handle(whole: &Projection, stored: &txn::Row) -> Result<Row> {
+/// The lock for a change of a row.
+pub(super) fn write_mode(mode: RowLock) -> LockMode {
+    Terms::of(Locking::Write(mode)).mode
+}
+
+pub(super) fn with_handle(whole: &Projection, stored: &txn::Row) -> Result<Row> {
     let mut row = Row::new();
     let header = whole.read(&stored.value, &mut row)?;
     let read_at = stored.version.unwrap_or_default();
@@ -327,6 +329,11 @@ impl SqlTransaction {
             }
         }
         results.is_full = grants.len() < wanted.len() || results.bytes >= BATCH_BYTES_MAX;
+        // An entry's handle can be older than its row, and no commit checks a lock that is given back.
+        let is_replaced = |granted: &Granted| granted.is_new && granted.row.is_some();
+        if self.inner.has_unconfirmed_rows() && grants.iter().flatten().any(is_replaced) {
+            Box::pin(self.inner.verify_locks()).await?;
+        }
         let is_needless = |granted: &Option<Granted>| granted.as_ref().is_some_and(|it| it.is_new);
         let needless = wanted.iter().zip(&grants).filter(|(_, granted)| is_needless(granted));
         self.inner.unlock(needless.map(|(key, _)| key.clone()).collect());
@@ -335,14 +342,14 @@ impl SqlTransaction {
             && !further.is_empty()
             && !sought.is_sorted_by_key(|row| &row.handle.key)
         {
-            Box::pin(self.lock_ahead(further, Terms::of(locking))).await?;
+            Box::pin(self.lock_rest(further, Terms::of(locking))).await?;
         }
         Ok(vanished)
     }
 
     /// Locks the rest of a batch now, and drops the rows. The caller asks for them in the order of its
     /// handles, and a mix of that order and the order of the keys could deadlock.
-    async fn lock_ahead(&mut self, keys: &[Bytes], terms: Terms) -> Attempt {
+    async fn lock_rest(&mut self, keys: &[Bytes], terms: Terms) -> Attempt {
         let unlocked = keys.iter().filter(|key| !self.inner.may_hold(key, terms.mode));
         let mut keys = Vec::from_iter(unlocked.cloned()).into_iter();
         while keys.len() > 0 {
@@ -367,89 +374,5 @@ impl SqlTransaction {
             return Ok(grants.into_iter().map(Some).collect());
         }
         Box::pin(self.lock_without_wait(table, wanted, terms.mode, terms.wait)).await
-    }
-
-    pub(super) async fn arbitrate(
-        &mut self,
-        table: &Arc<Table>,
-        row: &[Value],
-        arbiters: &[usize],
-        mode: Option<RowLock>,
-    ) -> Attempt<Conflict> {
-        self.statement.checks_keys_at_once = true;
-        let mut candidates = Vec::with_capacity(arbiters.len());
-        for index in arbiters.iter().map(|place| &table.indexes[*place]) {
-            let indexer = self.shared.indexer(self.catalog(), table, index)?;
-            if let Some(key) = indexer.unique_key(row)? {
-                check_key(index, &key)?;
-                self.count_use(index.oid, |usage| usage.scans += 1);
-                candidates.push((indexer, key));
-            }
-        }
-        let wanted = ascending(candidates.iter().map(|(_, key)| key.clone()));
-        self.end_contest();
-        let had_touched = self.has_touched(table);
-        for _ in 0..ATTEMPTS_MAX {
-            let grants =
-                self.inner.lock_all(&wanted, LockMode::NoKeyUpdate, Purpose::Insert).await?;
-            let taken = candidates.iter().find_map(|(indexer, key)| {
-                let granted = &grants[place_of(key, &wanted)];
-                Some((indexer, granted, granted.row.as_ref()?))
-            });
-            let Some((indexer, granted, stored)) = taken else { return Ok(Conflict::None) };
-            if self.inner.isolation() != Isolation::ReadCommitted
-                && stored.version > self.inner.current_snapshot()
-            {
-                return Err(txn::Conflict::Write(stored.key.clone()).into());
-            }
-
-            // Writers lock a row before its entries, so keeping an entry could cause a deadlock.
-            let keeps_row = indexer.index.is_primary() && mode.is_some();
-            let new = wanted.iter().zip(&grants).filter(|(_, it)| it.is_new).map(|(key, _)| key);
-            self.inner
-                .unlock(new.filter(|key| !keeps_row || **key != stored.key).cloned().collect());
-            if had_touched {
-                self.verify_row(Some(stored)).await?;
-            }
-            let Some(mode) = mode else { return Ok(Conflict::Found) };
-            if granted.is_from_statement {
-                return Ok(Conflict::ChangedByStatement);
-            }
-            if keeps_row && mode <= RowLock::NoKeyUpdate {
-                return Ok(Conflict::Locked(with_handle(&Projection::whole(table), stored)?));
-            }
-            if let Some(conflict) = Box::pin(self.lock_owner(indexer, stored, mode)).await? {
-                return Ok(conflict);
-            }
-        }
-        Err(txn::Conflict::Write(wanted[0].clone()).into())
-    }
-
-    /// Locks the row of a unique entry. Returns `None` if the row has given up that key meanwhile.
-    async fn lock_owner(
-        &mut self,
-        indexer: &Indexer<'_>,
-        entry: &txn::Row,
-        mode: RowLock,
-    ) -> Attempt<Option<Conflict>> {
-        let table = indexer.table;
-        let key = row_key(table, indexer.index, entry)?;
-        let (wanted, mode) = (vec![key], Terms::of(Locking::Write(mode)).mode);
-        let granted = self.inner.lock_all(&wanted, mode, Purpose::Read).await?.swap_remove(0);
-        if let Some(stored) = &granted.row {
-            let row = with_handle(&Projection::whole(table), stored)?;
-            if indexer.unique_key(&row)?.as_ref() == Some(&entry.key) {
-                let is_own = granted.is_from_statement;
-                return Ok(Some(if is_own {
-                    Conflict::ChangedByStatement
-                } else {
-                    Conflict::Locked(row)
-                }));
-            }
-        }
-        if granted.is_new {
-            self.inner.unlock(wanted);
-        }
-        Ok(None)
     }
 }

@@ -5,9 +5,11 @@ mod build;
 mod bulk;
 mod count;
 mod edits;
+mod forecast;
 mod held;
 mod indexer;
 mod inverted;
+mod listed;
 mod lock;
 mod lone;
 mod partitions;
@@ -17,21 +19,23 @@ mod renumber;
 mod scan;
 mod skip;
 mod skip_scan;
+mod upsert;
 mod write;
 
 use std::any::Any;
 use std::sync::Arc;
 
 pub(crate) use bulk::{Bulk, Item};
+pub use forecast::ParentKeys;
 pub(crate) use held::HeldRows;
 pub(crate) use indexer::{Indexer, Programs};
 pub(crate) use lock::LockedRows;
 pub(crate) use lone::ChangeRecipe;
 pub use lone::{LoneChange, LoneResult, LoneStatement};
 use quorate_sql_schema::{
-    AdvisoryCall, Catalog, Conflict, Cursor, Enabled, Locked, Locking, Message, Operation, Pending,
-    Privileges, Row, RowLock, RowPage, RowWrite, Scan, Storage, Table, TableLock, Trigger,
-    TriggerEvent,
+    AdvisoryCall, Catalog, Conflict, Cursor, Enabled, Forecast, Locked, Locking, Message,
+    Operation, Pending, Privileges, Row, RowLock, RowPage, RowWrite, Scan, Storage, Table,
+    TableLock, Trigger, TriggerEvent,
 };
 use quorate_sql_types::{Oid, Result, SqlError, Value};
 pub(crate) use reader::PushedReader;
@@ -104,6 +108,22 @@ impl Storage for SqlTransaction {
         mode: Option<RowLock>,
     ) -> Pending<'a, Conflict> {
         pending!(self.arbitrate(table, row, arbiters, mode))
+    }
+
+    fn lock_ahead<'a>(&'a mut self, calls: &'a [Forecast]) -> Pending<'a, Vec<Option<Row>>> {
+        pending!(self.lock_for_calls(calls))
+    }
+
+    fn free_spare_locks(&mut self) {
+        self.inner.free_spare_locks();
+    }
+
+    fn scan_locking<'a>(
+        &'a mut self,
+        scan: Scan<'a>,
+        mode: RowLock,
+    ) -> Pending<'a, Option<RowPage>> {
+        pending!(self.lock_listed(scan, mode))
     }
 
     fn insert<'a>(&'a mut self, table: &'a Arc<Table>, rows: &'a [Row]) -> Pending<'a, ()> {

@@ -4,15 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_range_txn::Isolation;
+use quorate_range_txn::{Isolation, Purpose};
 use quorate_sql_resources::{BATCH_BYTES_MAX, row_size};
 use quorate_sql_schema::{Locked, Locking, Row, Table, TableLock, Wait};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
 
+use super::forecast::Guesses;
+use super::lock::write_mode;
 use crate::errors::{Attempt, not_serializable};
 use crate::events::Recorder;
 use crate::format::keys;
-use crate::format::row::RowId;
+use crate::format::row::{Handle, RowId};
 use crate::{Begun, SqlTransaction};
 
 fn changed_partition() -> SqlError {
@@ -77,6 +79,13 @@ impl SqlTransaction {
             }
             by_leaf.entry(leaf).or_default().push(place);
         }
+        if let (Locking::Write(mode), 2..) = (locking, by_leaf.len()) {
+            let mut guesses = Guesses::default();
+            for handle in handles {
+                guesses.add(Handle::of_value(handle)?.key, write_mode(mode), Purpose::Modify);
+            }
+            self.lock_guesses(guesses).await?;
+        }
         let (mut results, mut bytes) = (BTreeMap::new(), 0);
         for (leaf, places) in by_leaf {
             if bytes >= BATCH_BYTES_MAX && places[0] > 0 {
@@ -95,6 +104,7 @@ impl SqlTransaction {
                 results.insert(place, locked);
             }
         }
+        self.inner.free_spare_locks();
         Ok((0..handles.len()).map_while(|place| results.remove(&place)).collect())
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_range_txn::{Existing, Isolation, LockMode, Purpose};
+use quorate_range_txn::{Existing, Isolation, LikelyLocks, LockMode, Purpose};
 use quorate_sql_schema::{Operation, Row, RowChange, Table, TriggerTiming, ValidFrom};
 
 use super::edits::{Edit, Edits, Need};
@@ -60,19 +60,18 @@ impl SqlTransaction {
         };
         while !rows.is_empty() {
             let mut edits = Edits::new(table, &indexers, &self.share);
+            let admitted = rows;
             while let Some(row) = edits.admit(&mut rows) {
                 let id = drawn_ids.split_off_first().copied().unwrap_or_else(|| self.new_row_id());
                 recorder.insert(row, &edits.insert(id, row)?);
             }
-            self.write_new(table, edits).await?;
+            self.write_new(table, &admitted[..admitted.len() - rows.len()], edits).await?;
         }
         Ok(self.record(recorder, triggers)?)
     }
 
-    async fn write_new(&mut self, table: &Table, edits: Edits<'_>) -> Attempt {
-        if self.gathers_rows_of(table) {
-            return Box::pin(self.gather_rows(table, edits)).await;
-        }
+    /// Whether new rows can take their unique keys without a lock ahead of their intents.
+    pub(super) fn defers_keys(&self, table: &Table) -> bool {
         // Only a lock can tell a duplicate from a conflict with what SERIALIZABLE has read.
         let (statement, isolation) = (self.statement, self.inner.isolation());
         let may_defer = !statement.checks_keys_at_once && isolation != Isolation::Serializable;
@@ -80,11 +79,22 @@ impl SqlTransaction {
         let is_alone = statement.extent == Extent::WholeTransaction
             && isolation == Isolation::ReadCommitted
             && table.triggers.iter().all(|trigger| trigger.timing != TriggerTiming::After);
+        may_defer && (is_alone || statement.inserted_rows >= BULK_ROWS_MIN)
+    }
+
+    async fn write_new(&mut self, table: &Table, rows: &[Row], edits: Edits<'_>) -> Attempt {
+        if self.gathers_rows_of(table) {
+            return Box::pin(self.gather_rows(table, edits)).await;
+        }
+        let (statement, may_defer) = (self.statement, self.defers_keys(table));
         if statement.is_ddl || (may_defer && statement.inserted_rows >= BULK_ROWS_MIN) {
             self.write_in_bulk(edits).await
-        } else if may_defer && is_alone && edits.list.iter().all(is_told_by_key) {
+        } else if may_defer && edits.list.iter().all(is_told_by_key) {
             self.write_unchecked(edits).await
         } else {
+            if !table.foreign_keys.is_empty() && statement.inserted_rows < BULK_ROWS_MIN {
+                Box::pin(self.lock_keys_and_parents(table, rows, &edits)).await?;
+            }
             self.write_checked(edits).await
         }
     }
@@ -161,8 +171,8 @@ impl SqlTransaction {
         Ok(())
     }
 
-    /// Returns the row that has each newly locked key.
-    async fn lock_edits(&mut self, edits: &Edits<'_>) -> Attempt<BTreeMap<Bytes, Option<RowId>>> {
+    /// The locks that must precede the edits.
+    pub(super) fn locks_for(&self, edits: &Edits<'_>) -> [LikelyLocks; 2] {
         // A lock for the newest version exempts a key from the comparison with the snapshot.
         let (mut usual, mut newest) = (Vec::new(), edits.freed.clone());
         let has_snapshot = self.inner.isolation() != Isolation::ReadCommitted;
@@ -178,9 +188,17 @@ impl SqlTransaction {
                 _ => usual.push(key.clone()),
             }
         }
+        [(usual, Purpose::Insert), (newest, Purpose::Newest)].map(|(keys, purpose)| LikelyLocks {
+            keys: ascending(keys.into_iter()),
+            mode,
+            purpose,
+        })
+    }
+
+    /// Returns the row that has each newly locked key.
+    async fn lock_edits(&mut self, edits: &Edits<'_>) -> Attempt<BTreeMap<Bytes, Option<RowId>>> {
         let mut owners = BTreeMap::new();
-        for (keys, purpose) in [(usual, Purpose::Insert), (newest, Purpose::Newest)] {
-            let keys = ascending(keys.into_iter());
+        for LikelyLocks { keys, mode, purpose } in self.locks_for(edits) {
             let mut keys = keys.into_iter();
             while keys.len() > 0 {
                 let grants = self.inner.lock_page(keys.as_slice(), mode, purpose).await?;
