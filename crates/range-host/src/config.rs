@@ -25,6 +25,10 @@ pub struct Config {
     pub fast_failover_ms: u64,
     /// Milliseconds without a request after which a group stops its heartbeats.
     pub rest_after_ms: u64,
+    /// Milliseconds, above zero, for which barriers use the followers that answered first.
+    pub race_ms: u64,
+    /// Milliseconds, above zero, for which followers gather small entries before they apply them.
+    pub gather_ms: u64,
     /// Groups that are awake at a time because a node has started or failed.
     pub woken_max: usize,
     /// Bytes in the write buffer at which it is flushed. Applying waits while two buffers are full.
@@ -62,6 +66,8 @@ impl Config {
             election_timeout_ms: 1000,
             fast_failover_ms: 100,
             rest_after_ms: 500,
+            race_ms: 20,
+            gather_ms: 10,
             woken_max: 256,
             flush_bytes: (memory_bytes / 16).min(32 << 20),
             flush_interval_ms: 2000,

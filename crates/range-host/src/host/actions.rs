@@ -55,7 +55,9 @@ impl Host {
                 if envelope.message == quorate_raft::Message::TimeoutNow {
                     self.groups.running(range).successor = Some(to);
                 }
-                self.send(to, Message::Raft(envelope));
+                if let Some(envelope) = self.hold_spare_heartbeat(envelope) {
+                    self.send(to, Message::Raft(envelope));
+                }
             }
             Action::Persist { persist, commit } => {
                 self.stats.backlog_bytes +=

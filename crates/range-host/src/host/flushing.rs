@@ -24,6 +24,8 @@ const SYSTEM_FLUSH_INTERVALS: u64 = 30;
 pub(super) struct Pipeline {
     /// Limited by `backlog_bytes_max`.
     queue: VecDeque<ApplyJob>,
+    /// Until when the queue waits for further entries. `None` once it has an urgent job.
+    pub(super) gathering_until: Option<Millis>,
     applying_jobs: usize,
     applying_bytes: usize,
     buffered_bytes: usize,
@@ -43,8 +45,26 @@ impl Host {
         match job {
             // All transactions wait for its timestamps, and it adds little to the buffer.
             ApplyJob::Entries { range: RangeId::SYSTEM, .. } => self.begin_apply(job),
-            _ => self.pipeline.queue.push_back(job),
+            _ => {
+                if !self.can_wait(&job) {
+                    self.pipeline.gathering_until = None;
+                }
+                self.pipeline.queue.push_back(job);
+            }
         }
+    }
+
+    /// No commit waits for a follower's applier, and waking it costs more than a small entry does.
+    fn can_wait(&self, job: &ApplyJob) -> bool {
+        let ApplyJob::Entries { range, .. } = job else { return false };
+        self.groups.get(*range).is_some_and(|group| !group.leads())
+            && self.stats.backlog_bytes < self.config.slice_bytes / 2
+    }
+
+    /// The end of the wait, if the queue has entries that wait for further ones.
+    pub(super) fn gathers_until(&self) -> Option<Millis> {
+        let Pipeline { gathering_until, queue, .. } = &self.pipeline;
+        gathering_until.filter(|&until| self.now < until && !queue.is_empty())
     }
 
     pub(crate) fn flush_within(&mut self, intervals: u64) {
@@ -80,6 +100,9 @@ impl Host {
             self.pipeline.is_flushing = true;
             self.begin_apply(ApplyJob::Seal);
         }
+        if self.pipeline.queue.is_empty() || self.gathers_until().is_some() {
+            return;
+        }
         while !is_full
             && self.pipeline.applying_jobs < APPLYING_JOBS_MAX
             && self.pipeline.applying_bytes
@@ -88,6 +111,8 @@ impl Host {
         {
             self.begin_apply(job);
         }
+        let until = Millis((self.now.0 + 1).next_multiple_of(self.config.gather_ms));
+        self.pipeline.gathering_until = self.pipeline.queue.is_empty().then_some(until);
     }
 
     /// Whether committed entries wait for room in the write buffer.

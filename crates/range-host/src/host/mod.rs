@@ -10,6 +10,7 @@ mod group;
 mod groups;
 mod intake;
 mod membership;
+mod races;
 mod recovery;
 mod removals;
 mod repairs;
@@ -31,6 +32,7 @@ use self::flushing::Pipeline;
 use self::group::Group;
 use self::groups::Groups;
 use self::intake::Intake;
+use self::races::Races;
 use self::removals::Removals;
 use self::rest::Wakes;
 pub use self::sickness::Duty;
@@ -125,6 +127,7 @@ pub struct Host {
     lent: BTreeMap<NodeNumber, Lent>,
     move_bytes_per_second: u64,
     removals: Removals,
+    races: Races,
     wakes: Wakes,
     /// A range that a recovery has created, until it is flushed.
     creating: Option<Record>,
@@ -167,6 +170,7 @@ impl Host {
             lent: BTreeMap::new(),
             move_bytes_per_second: Settings::default().move_bytes_per_second,
             removals: Removals::default(),
+            races: Races::default(),
             wakes: Wakes::default(),
             creating: None,
             reachable: BTreeSet::from([process.node]),
@@ -195,6 +199,8 @@ impl Host {
             self.groups.next_deadline(),
             self.intake.next_deadline(),
             self.removals.next_deadline(),
+            self.races.next_deadline(),
+            self.gathers_until(),
             self.pipeline.copy_due.filter(|&due| due > self.now),
         ];
         others.into_iter().flatten().fold(self.tick_due, Ord::min).0
@@ -291,6 +297,9 @@ impl Host {
         // Otherwise a leader's own heartbeats would keep it awake.
         let is_echo = matches!(envelope.message, quorate_raft::Message::HeartbeatResponse { .. })
             && self.groups.get(range).is_some_and(|group| group.node().term() == envelope.term);
+        if is_echo {
+            self.note_race_answer(&envelope);
+        }
         let group = if is_echo { self.groups.touch(range) } else { self.groups.wake(range) };
         let Some(group) = group else { return self.keep_early(envelope) };
         match envelope.message {
@@ -301,6 +310,10 @@ impl Host {
                     && group.votes() =>
             {
                 self.lagged_at = self.now;
+            }
+            // A leader announces only urgent commits, such as that of a split.
+            quorate_raft::Message::AppendRequest { ref entries, .. } if entries.is_empty() => {
+                self.pipeline.gathering_until = None;
             }
             quorate_raft::Message::TimeoutNow if group.is_fenced => return,
             quorate_raft::Message::TimeoutNow => {
@@ -360,6 +373,7 @@ impl Host {
         if self.now >= self.tick_due {
             self.tick();
         }
+        self.end_races_if_due();
         self.wake_queued();
         self.groups.run_timers();
         self.step_touched()?;
