@@ -9,6 +9,7 @@ use quorate_range_placement::{NodeNumber, RangeId, Redirect, Route, Unavailable,
 use quorate_range_txn as txn;
 use serde::{Deserialize, Serialize};
 
+use crate::frame::Encoded;
 use crate::questions::{Question, Reply};
 use crate::shared::{Order, Shared};
 use crate::steps::{Progress, RangeCall, StepError, Target};
@@ -100,7 +101,7 @@ impl Shared {
         if node == self.process.node {
             self.serve(call, |_, answer| drop(reply.send(answer)));
         } else {
-            self.order(Order::Call { node, call, reply });
+            self.order(Order::Call { node, call: Encoded::call(&call), reply });
         }
         answer
     }

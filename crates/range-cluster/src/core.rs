@@ -1,31 +1,30 @@
-//! The part of a node that runs on one thread: its replicas, and its frames to and from peers.
+//! The part of a node that runs one step at a time: its replicas, and its frames to and from peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use quorate_range_host::{Done, Duty, Host, HostError, Job, Notice, Pressure, Setup, Worker};
 use quorate_range_placement::{NodeNumber, Process, Redirect, Roster};
 use quorate_range_txn::Transactions;
 
 use crate::calls::{Answer, Call};
 use crate::config::{Config, Runtime};
+use crate::deliveries::{Deliveries, Delivery};
 use crate::environment::NodeEnvironment;
-use crate::frame::{Condition, Frame, Item};
+use crate::frame::{Arrival, Condition, Encoded, Item};
 use crate::health::Health;
 use crate::node::Node;
 use crate::peer::{HEARTBEAT_MS, Peer, PeerStatus, SILENCE_MS};
 use crate::questions::Question;
 use crate::report::Report;
 use crate::shared::{Order, Shared, Traffic, lock};
-use crate::system::{SystemAnswer, SystemCall};
 use crate::watchdog::{Access, Part, Pulse, Sickness};
 
 /// Something that happened to a node.
 pub enum Input {
     /// A frame of this node arrived.
-    Frame(NodeNumber, Bytes),
+    Frame(NodeNumber, Arrival),
     /// A part of a frame of this node arrived. On a slow link, a large frame is not silence.
     Arriving(NodeNumber),
     /// The connection to this node closed. That spares the wait for its silence.
@@ -58,6 +57,8 @@ pub struct Outputs {
     pub frames: Vec<(NodeNumber, Vec<u8>)>,
     /// Pass these to their lanes, in order.
     pub jobs: Vec<Job>,
+    /// Deliver these.
+    pub deliveries: Deliveries,
     /// Log these.
     pub reports: Vec<Report>,
     /// The roster, if it has changed.
@@ -92,6 +93,7 @@ pub struct Core {
     /// The end of this node's last stall.
     listening_since: u64,
     traffic: Traffic,
+    deliveries: Vec<Delivery>,
     reports: Vec<Report>,
 }
 
@@ -138,6 +140,7 @@ pub fn start(
         now: 0,
         listening_since: 0,
         traffic: Traffic::default(),
+        deliveries: Vec::new(),
         reports: Vec::new(),
     };
     core.follow_roster();
@@ -172,7 +175,9 @@ impl Core {
             let _ = reply.send(Err(refusal));
         }
         for (node, message) in outputs.messages {
-            self.with_peer(node, |peer| peer.send(&Item::Host(message)));
+            if let Some(peer) = self.peers.get_mut(&node) {
+                peer.send(&Item::Host(message));
+            }
         }
         let frames = self.take_frames();
         let stats = self.host.stats();
@@ -186,6 +191,10 @@ impl Core {
         Ok(Outputs {
             frames,
             jobs: outputs.jobs,
+            deliveries: Deliveries {
+                shared: Arc::clone(&self.shared),
+                waiting: mem::take(&mut self.deliveries),
+            },
             reports: mem::take(&mut self.reports),
             roster: mem::take(&mut self.is_roster_new).then(|| Arc::clone(&self.roster)),
             deadline_ms,
@@ -194,7 +203,7 @@ impl Core {
 
     fn handle(&mut self, input: Input) {
         match input {
-            Input::Frame(from, bytes) => self.receive(from, None, &bytes),
+            Input::Frame(from, arrival) => self.receive(from, None, arrival),
             Input::Disconnected(node) => drop(self.with_peer(node, Peer::disconnected)),
             Input::Arriving(node) => {
                 let now = self.now;
@@ -216,30 +225,30 @@ impl Core {
         }
     }
 
-    fn receive(&mut self, node: NodeNumber, via: Option<NodeNumber>, bytes: &[u8]) {
+    fn receive(&mut self, node: NodeNumber, via: Option<NodeNumber>, arrival: Arrival) {
         if !self.peers.contains_key(&node) {
             return;
         }
-        let frame = match Frame::decode(bytes) {
+        let frame = match arrival.0 {
             Ok(frame) => frame,
             Err(error) => return self.reports.push(Report::BadFrame(node, error)),
         };
         let (from, now) = (Process { node, boot: frame.header.boot }, self.now);
         self.shared.timestamps.observe(frame.header.condition.timestamp, now);
+        let mut deliveries = mem::take(&mut self.deliveries);
         let items = self.with_peer(node, |peer| {
             peer.detour.heard(now, via);
-            peer.receive(now, frame)
+            peer.receive(now, frame, &mut deliveries)
         });
+        self.deliveries = deliveries;
         for item in items.unwrap_or_default() {
             match item {
                 Item::Host(message) => self.host.receive(node, message),
                 Item::Call(id, _) if self.health.are_tasks_blocked => {
                     let elsewhere = Answer::Redirect(Redirect::default());
-                    self.with_peer(node, |peer| peer.answer(from.boot, id, elsewhere));
+                    self.answer(from, id, &Encoded::answer(&elsewhere));
                 }
-                Item::Call(id, call) => self.shared.serve(call, move |shared, answer| {
-                    shared.order(Order::Answer { to: from, id, answer });
-                }),
+                Item::Call(id, call) => self.deliveries.push(Delivery::Call { from, id, call }),
                 Item::Answer(..) => unreachable!("the peer has handled it"),
                 // A detour has one relay, so frames cannot circle.
                 Item::RelayTo(..) | Item::RelayedFrom(..) if via.is_some() => {}
@@ -248,7 +257,9 @@ impl Core {
                         peer.send(&Item::RelayedFrom(node, frame));
                     }
                 }
-                Item::RelayedFrom(origin, frame) => self.receive(origin, Some(node), &frame),
+                Item::RelayedFrom(origin, frame) => {
+                    self.receive(origin, Some(node), Arrival::decode(&frame))
+                }
                 Item::AskRoster => {
                     let roster = Item::Roster(Arc::clone(&self.roster));
                     self.with_peer(node, |peer| peer.send(&roster));
@@ -263,28 +274,23 @@ impl Core {
             Order::Host(request) => self.host.request(request),
             Order::Call { node, call, reply } => {
                 self.traffic.calls += 1;
-                self.traffic.timestamp_calls += u64::from(matches!(
-                    call,
-                    Call::System(
-                        SystemCall::Timestamps(_) | SystemCall::WitnessedTimestamps { .. },
-                        _
-                    )
-                ));
-                self.with_peer(node, |peer| peer.call(call, reply));
+                self.traffic.timestamp_calls += u64::from(call.is_for_timestamps);
+                if let Some(peer) = self.peers.get_mut(&node) {
+                    peer.call(&call, reply);
+                }
             }
-            Order::Answer { to, id, answer } => {
-                self.traffic.timestamp_answers += u64::from(matches!(
-                    answer,
-                    Answer::System(
-                        SystemAnswer::Timestamps(_) | SystemAnswer::UnconfirmedTimestamps { .. }
-                    )
-                ));
-                self.with_peer(to.node, |peer| peer.answer(to.boot, id, answer));
-            }
+            Order::Answer { to, id, answer } => self.answer(to, id, &answer),
             Order::Report(report) => self.reports.push(report),
             Order::Fail(error) => return Err(error),
         }
         Ok(())
+    }
+
+    fn answer(&mut self, to: Process, id: u64, answer: &Encoded) {
+        self.traffic.timestamp_answers += u64::from(answer.is_for_timestamps);
+        if let Some(peer) = self.peers.get_mut(&to.node) {
+            peer.answer(to.boot, id, answer);
+        }
     }
 
     /// Uses a peer, and passes a change of its status on. Ignores a node outside the cluster.
@@ -478,6 +484,9 @@ impl Core {
     }
 
     fn take_frames(&mut self) -> Vec<(NodeNumber, Vec<u8>)> {
+        if !self.peers.values().any(|peer| peer.has_frames(self.now)) {
+            return Vec::new();
+        }
         self.peers.values_mut().for_each(|peer| peer.count_unsent(self.now, &mut self.traffic));
         let mut frames = self.take_detoured_frames();
         for (&node, peer) in &mut self.peers {

@@ -8,6 +8,7 @@ use quorate_range_placement::{NodeNumber, Roster, RosterVersion, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::calls::{Answer, Call};
+use crate::system::{SystemAnswer, SystemCall};
 
 /// The version of frames.
 pub const PROTOCOL_VERSION: u8 = 1;
@@ -60,6 +61,59 @@ pub(crate) enum Item {
     /// The sender has seen that the receiver has a later roster.
     AskRoster,
     Roster(Arc<Roster>),
+}
+
+/// An [`Item::Call`] or [`Item::Answer`] without its ID. Its task encodes it, which spares the core
+/// that work, and the freeing of its keys and rows.
+pub(crate) struct Encoded {
+    /// Its place among the variants of [`Item`].
+    variant: u32,
+    body: Vec<u8>,
+    pub(crate) is_for_timestamps: bool,
+}
+
+impl Encoded {
+    /// Enough for a typical key and row.
+    const USUAL_BYTES: usize = 256;
+
+    pub(crate) fn call(call: &Call) -> Self {
+        let is_for_timestamps = matches!(
+            call,
+            Call::System(SystemCall::Timestamps(_) | SystemCall::WitnessedTimestamps { .. }, _)
+        );
+        Self { variant: 1, body: Self::body(call), is_for_timestamps }
+    }
+
+    pub(crate) fn answer(answer: &Answer) -> Self {
+        let is_for_timestamps = matches!(
+            answer,
+            Answer::System(
+                SystemAnswer::Timestamps(_) | SystemAnswer::UnconfirmedTimestamps { .. }
+            )
+        );
+        Self { variant: 2, body: Self::body(answer), is_for_timestamps }
+    }
+
+    fn body(value: &impl Serialize) -> Vec<u8> {
+        let mut body = Vec::with_capacity(Self::USUAL_BYTES);
+        append(&mut body, value);
+        body
+    }
+
+    pub(crate) fn append_to(&self, items: &mut Vec<u8>, id: u64) {
+        append(items, &(self.variant, id));
+        items.extend_from_slice(&self.body);
+    }
+}
+
+/// A frame that has arrived. The driver decodes it outside the core's step.
+pub struct Arrival(pub(crate) Result<Frame, FrameError>);
+
+impl Arrival {
+    /// If the bytes are not a frame, the core reports that.
+    pub fn decode(bytes: &[u8]) -> Self {
+        Self(Frame::decode(bytes))
+    }
 }
 
 /// A frame cannot be read.
@@ -122,7 +176,28 @@ pub(crate) fn length(items: &[u8]) -> u64 {
 }
 
 pub(crate) fn append(bytes: &mut Vec<u8>, value: &impl Serialize) {
-    *bytes = postcard::to_extend(value, std::mem::take(bytes)).expect("our types can be encoded");
+    postcard::serialize_with_flavor(value, Appender(bytes)).expect("our types can be encoded");
+}
+
+/// Copies whole slices, where `postcard::to_extend` would pass each through an iterator.
+struct Appender<'a>(&'a mut Vec<u8>);
+
+impl postcard::ser_flavors::Flavor for Appender<'_> {
+    type Output = ();
+
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.0.push(byte);
+        Ok(())
+    }
+
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        self.0.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<()> {
+        Ok(())
+    }
 }
 
 fn take<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u8]), FrameError> {

@@ -11,7 +11,8 @@
 //! ```
 //!
 //! - Call [`Core::step`] with all inputs that wait: after an input, after [`Runtime::wake`], and at
-//!   the deadline that the last step returned.
+//!   the deadline that the last step returned. Any thread may do that, but only one at a time.
+//! - [Deliver](Deliveries::deliver) the calls and answers of each step.
 //! - Send each frame to its node. Frames may be lost, late or repeated, but not altered, and the
 //!   receiver must know their true sender. Every loss fails the calls that are under way.
 //! - Store each new [roster](Outputs::roster), and connect to its members. Exchange rosters when a
@@ -29,6 +30,7 @@ mod clock;
 mod collection;
 mod config;
 mod core;
+mod deliveries;
 mod detour;
 mod directory;
 mod environment;
@@ -64,7 +66,8 @@ pub use quorate_range_placement::LevelTooLow;
 pub use self::clock::{Agreement, CLOCKS_APART_MS_MAX};
 pub use self::config::{Config, Runtime};
 pub use self::core::{Core, Input, Outputs, Space, Started, start};
-pub use self::frame::{FRAME_BYTES_MAX, FrameError, PROTOCOL_VERSION, describe_frame};
+pub use self::deliveries::Deliveries;
+pub use self::frame::{Arrival, FRAME_BYTES_MAX, FrameError, PROTOCOL_VERSION, describe_frame};
 pub use self::node::{AdminError, Node, Status};
 pub use self::peer::PeerStatus;
 pub use self::placement::Planned;

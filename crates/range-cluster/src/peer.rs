@@ -10,9 +10,10 @@ use futures_channel::oneshot;
 use quorate_range_host::Duty;
 use quorate_range_placement::{NodeNumber, Timestamp};
 
-use crate::calls::{Answer, Call};
+use crate::calls::Answer;
+use crate::deliveries::Delivery;
 use crate::detour::Detour;
-use crate::frame::{self, Condition, Frame, Header, Item};
+use crate::frame::{self, Condition, Encoded, Frame, Header, Item};
 use crate::shared::Traffic;
 
 /// Milliseconds between two frames, at most.
@@ -173,8 +174,13 @@ impl Peer {
         }
     }
 
-    /// Returns the items to handle. It handles answers itself.
-    pub(crate) fn receive(&mut self, now: u64, frame: Frame) -> Vec<Item> {
+    /// Returns the items to handle. Answers go to `deliveries` instead.
+    pub(crate) fn receive(
+        &mut self,
+        now: u64,
+        frame: Frame,
+        deliveries: &mut Vec<Delivery>,
+    ) -> Vec<Item> {
         let Frame { header, mut items, end } = frame;
         let known = self.runs.iter().find(|run| run.boot == header.boot);
         let expected = known.map_or(0, |run| run.received);
@@ -191,7 +197,7 @@ impl Peer {
             if let Item::Answer(id, answer) = answer
                 && let Some(reply) = self.calls.remove(&id)
             {
-                let _ = reply.send(answer);
+                deliveries.push(Delivery::Answer(reply, answer));
             }
         }
         items
@@ -252,26 +258,35 @@ impl Peer {
     }
 
     /// Drops `reply` if the call fails.
-    pub(crate) fn call(&mut self, call: Call, reply: oneshot::Sender<Answer>) {
+    pub(crate) fn call(&mut self, call: &Encoded, reply: oneshot::Sender<Answer>) {
         if self.mutual().is_some() && !self.is_withdrawn && self.calls.len() < CALLS_MAX {
             self.call_last += 1;
-            self.calls.insert(self.call_last, reply);
-            self.send(&Item::Call(self.call_last, call));
+            let id = self.call_last;
+            self.calls.insert(id, reply);
+            call.append_to(self.room_for_item(), id);
         }
     }
 
-    pub(crate) fn answer(&mut self, boot: u64, id: u64, answer: Answer) {
+    pub(crate) fn answer(&mut self, boot: u64, id: u64, answer: &Encoded) {
         if self.runs.back().is_some_and(|run| run.boot == boot) {
-            self.send(&Item::Answer(id, answer));
+            answer.append_to(self.room_for_item(), id);
         }
     }
 
     pub(crate) fn send(&mut self, item: &Item) {
+        frame::append(self.room_for_item(), item);
+    }
+
+    fn room_for_item(&mut self) -> &mut Vec<u8> {
         self.unsent_items += 1;
         if self.unsent.last().is_none_or(|items| items.len() >= FRAME_BYTES) {
             self.unsent.push(Vec::with_capacity(1024));
         }
-        frame::append(self.unsent.last_mut().expect("just ensured"), item);
+        self.unsent.last_mut().expect("just ensured")
+    }
+
+    pub(crate) fn has_frames(&self, now: u64) -> bool {
+        !self.unsent.is_empty() || now >= self.frame_due
     }
 
     pub(crate) fn take_frames(

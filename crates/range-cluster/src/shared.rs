@@ -15,11 +15,12 @@ use quorate_range_placement::{
 };
 use quorate_range_txn::{Leadership, Task, Transactions};
 
-use crate::calls::{Answer, Call};
+use crate::calls::Answer;
 use crate::checks::Checkpoints;
 use crate::clock::Clock;
 use crate::config::{Config, Runtime};
 use crate::directory::Directory;
+use crate::frame::Encoded;
 use crate::load::Loads;
 use crate::peer::PeerStatus;
 use crate::placement::Planned;
@@ -34,13 +35,13 @@ pub(crate) enum Order {
     Host(Request),
     Call {
         node: NodeNumber,
-        call: Call,
+        call: Encoded,
         reply: oneshot::Sender<Answer>,
     },
     Answer {
         to: Process,
         id: u64,
-        answer: Answer,
+        answer: Encoded,
     },
     Report(Report),
     /// A read met damaged data.
@@ -243,11 +244,9 @@ impl Shared {
     }
 
     pub(crate) fn order(&self, order: Order) {
-        let is_first = lock(&self.orders).as_mut().is_some_and(|orders| {
-            orders.push(order);
-            orders.len() == 1
-        });
-        if is_first {
+        let is_queued = lock(&self.orders).as_mut().map(|orders| orders.push(order)).is_some();
+        // Also if orders wait already, since the thread that gave those may be busy for long.
+        if is_queued {
             self.runtime.wake();
         }
     }

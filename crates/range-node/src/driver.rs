@@ -1,23 +1,24 @@
-//! The loop around the core. It reads and writes the peers' sockets itself, so a frame passes no
-//! queue between threads, and each step takes everything that waits.
+//! The main thread's loop. It reads the peers' sockets and keeps the core's timers, so heartbeats need
+//! no other thread. Other threads [take steps too](crate::stepper).
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use quorate_net::rate_limit::RateLimit;
-use quorate_range_cluster::{Access, Core, HostError, Input, Report};
+use quorate_range_cluster::{Access, Arrival, HostError, Input, Report};
 use quorate_range_placement::NodeNumber;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use crate::lanes::Lanes;
 use crate::link::Link;
 use crate::shared::Shared;
+use crate::stepper::{News, Stepper};
 use crate::watched_disk::DiskWatch;
 
 /// Silence is counted in ticks, so a pause of this process does not count against its peers.
@@ -31,7 +32,7 @@ const DETOUR_PATIENCE: Duration = Duration::from_secs(1);
 
 pub(crate) enum Event {
     Input(Input),
-    /// A task has orders for the core.
+    /// Another thread leaves a step to the driver.
     Wake,
     Linked(NodeNumber, Box<Link>),
     Failed(HostError),
@@ -49,12 +50,12 @@ impl Events {
 }
 
 pub(crate) struct Driver {
-    core: Core,
+    stepper: Arc<Stepper>,
     disk: DiskWatch,
     events: mpsc::UnboundedReceiver<Event>,
     links: BTreeMap<NodeNumber, Box<Link>>,
-    /// For each link.
-    unsent_bytes_max: usize,
+    /// Whether the stepper has yet to learn of a new or closed link.
+    have_links_changed: bool,
     inputs: Vec<Input>,
     warnings: RateLimit,
     /// The peers whose detour is not logged yet, and since when they have it.
@@ -63,24 +64,17 @@ pub(crate) struct Driver {
 
 impl Driver {
     pub(crate) fn new(
-        core: Core,
+        stepper: Arc<Stepper>,
         disk: DiskWatch,
         events: mpsc::UnboundedReceiver<Event>,
-        unsent_bytes_max: usize,
     ) -> Self {
         let (links, inputs, warnings, detours) = Default::default();
-        Self { core, disk, events, links, unsent_bytes_max, inputs, warnings, detours }
+        Self { stepper, disk, events, links, have_links_changed: false, inputs, warnings, detours }
     }
 
-    /// `epoch` is the start of the core's clock.
-    pub(crate) async fn run(
-        mut self,
-        shared: &Shared,
-        lanes: &Lanes,
-        epoch: Instant,
-    ) -> Result<Infallible, HostError> {
-        let mut timer = pin!(sleep_until(epoch));
-        let mut tick_due = epoch;
+    pub(crate) async fn run(mut self, shared: &Shared) -> Result<Infallible, HostError> {
+        let mut tick_due = self.stepper.epoch;
+        let mut timer = pin!(sleep_until(tick_due));
         loop {
             self.wait(timer.as_mut()).await?;
             if timer.is_elapsed() && Instant::now() >= tick_due {
@@ -88,40 +82,54 @@ impl Driver {
                 while tick_due <= Instant::now() {
                     tick_due += TICK;
                 }
-                let arriving = self.links.iter().filter(|(_, link)| link.is_within_frame());
-                self.inputs.extend(arriving.map(|(&node, _)| Input::Arriving(node)));
-                for access in [Access::Read, Access::Write] {
-                    self.inputs.push(Input::Disk(access, self.disk.pulse(access)));
-                }
-                self.close_silent_links();
-                for (node, _) in
-                    self.detours.extract_if(.., |_, it| it.elapsed() >= DETOUR_PATIENCE)
-                {
-                    tracing::warn!("{}", Report::Relayed(node));
-                }
+                self.tick();
             }
-            let outputs = self.core.step(self.inputs.drain(..))?;
-            for (node, frame) in outputs.frames {
-                if let Some(link) = self.links.get_mut(&node) {
-                    link.queue(frame, self.unsent_bytes_max);
-                }
-            }
-            if let Some(roster) = outputs.roster {
-                // An excluded node learns the reason when it connects again.
-                self.links.retain(|&node, _| !roster.excludes(node));
-                shared.learn(&roster);
-            }
-            lanes.submit(outputs.jobs);
-            outputs.reports.iter().for_each(|report| self.report(report));
-            // An early step is harmless, and cheaper than moving the timer each time.
-            let deadline = tick_due.min(epoch + Duration::from_millis(outputs.deadline_ms));
-            if timer.is_elapsed() || deadline < timer.deadline() {
-                timer.as_mut().reset(deadline);
+            self.publish_links();
+            let Some((news, due)) = self.stepper.drive(&mut self.inputs, tick_due) else {
+                // The error is among the events.
+                continue;
+            };
+            self.follow(news, shared);
+            if timer.is_elapsed() || due != timer.deadline() {
+                timer.as_mut().reset(due);
             }
         }
     }
 
-    /// Sends the queued frames, and gathers inputs until a step is due.
+    fn tick(&mut self) {
+        self.stepper.begin_tick();
+        let arriving = self.links.iter().filter(|(_, link)| link.is_within_frame());
+        self.inputs.extend(arriving.map(|(&node, _)| Input::Arriving(node)));
+        for access in [Access::Read, Access::Write] {
+            self.inputs.push(Input::Disk(access, self.disk.pulse(access)));
+        }
+        self.close_silent_links();
+        for (node, _) in self.detours.extract_if(.., |_, since| since.elapsed() >= DETOUR_PATIENCE)
+        {
+            tracing::warn!("{}", Report::Relayed(node));
+        }
+    }
+
+    fn follow(&mut self, news: News, shared: &Shared) {
+        shared.metrics.count_core_time(news.busy);
+        if let Some(roster) = news.roster {
+            // An excluded node learns the reason when it connects again.
+            self.links.retain(|&node, _| !roster.excludes(node));
+            self.have_links_changed = true;
+            self.publish_links();
+            shared.learn(&roster);
+        }
+        news.reports.iter().for_each(|report| self.report(report));
+    }
+
+    fn publish_links(&mut self) {
+        if std::mem::take(&mut self.have_links_changed) {
+            let wires = self.links.iter().map(|(&node, link)| (node, Arc::clone(&link.wire)));
+            self.stepper.set_wires(wires.collect());
+        }
+    }
+
+    /// Gathers inputs until a step is due.
     async fn wait(&mut self, mut timer: Pin<&mut Sleep>) -> Result<(), HostError> {
         let mut polls = 0_u64;
         poll_fn(|context| {
@@ -156,19 +164,25 @@ impl Driver {
         if is_due || !self.inputs.is_empty() { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
 
-    fn poll_links(&mut self, context: &mut Context<'_>) {
-        self.links.retain(|&node, link| {
-            let result = match link.poll_send(context) {
-                Poll::Ready(Err(error)) => Err(error),
-                _ => link.receive(context, |frame| self.inputs.push(Input::Frame(node, frame))),
-            };
-            let Err(error) = result else { return true };
-            if error.kind() == io::ErrorKind::InvalidData && self.warnings.report().is_some() {
-                tracing::warn!("closed the connection to node {node}: {error}");
+    fn poll_links(&mut self, context: &Context<'_>) {
+        let mut broken = Vec::new();
+        for (&node, link) in &mut self.links {
+            let deliver =
+                |frame: &[u8]| self.inputs.push(Input::Frame(node, Arrival::decode(frame)));
+            if let Err(error) = link.poll(context, deliver) {
+                if error.kind() == io::ErrorKind::InvalidData && self.warnings.report().is_some() {
+                    tracing::warn!("closed the connection to node {node}: {error}");
+                }
+                broken.push(node);
             }
-            self.inputs.push(Input::Disconnected(node));
-            false
-        });
+        }
+        broken.into_iter().for_each(|node| self.close_link(node));
+    }
+
+    fn close_link(&mut self, node: NodeNumber) {
+        self.links.remove(&node);
+        self.have_links_changed = true;
+        self.inputs.push(Input::Disconnected(node));
     }
 
     fn add_link(&mut self, node: NodeNumber, link: Box<Link>) {
@@ -180,15 +194,20 @@ impl Driver {
                      that runs on a copy of its directory"
                 );
             }
-        } else if self.links.insert(node, link).is_some() {
+            return;
+        }
+        self.have_links_changed = true;
+        if self.links.insert(node, link).is_some() {
             self.inputs.push(Input::Disconnected(node));
         }
     }
 
     fn close_silent_links(&mut self) {
         self.links.values_mut().for_each(|link| link.silent_ticks += 1);
-        let silent = self.links.extract_if(.., |_, link| link.silent_ticks > SILENT_TICKS_MAX);
-        self.inputs.extend(silent.map(|(node, _)| Input::Disconnected(node)));
+        let silent = self.links.iter().filter(|(_, link)| link.silent_ticks > SILENT_TICKS_MAX);
+        for node in Vec::from_iter(silent.map(|(&node, _)| node)) {
+            self.close_link(node);
+        }
     }
 
     fn report(&mut self, report: &Report) {
@@ -202,8 +221,7 @@ impl Driver {
             _ => {}
         }
         if let Report::BadFrame(node, _) = report {
-            self.links.remove(node);
-            self.inputs.push(Input::Disconnected(*node));
+            self.close_link(*node);
             if self.warnings.report().is_none() {
                 return;
             }
@@ -213,5 +231,11 @@ impl Driver {
         } else {
             tracing::info!("{report}");
         }
+    }
+}
+
+impl Drop for Driver {
+    fn drop(&mut self) {
+        self.stepper.stop();
     }
 }

@@ -2,15 +2,15 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
-use std::thread::{self, JoinHandle};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, TryRecvError};
+use std::thread::{self, JoinHandle, Thread};
 use std::time::{Duration, Instant};
 
-use quorate_range_cluster::{HostError, Idle, Input, Job, Lane, Worker};
+use quorate_range_cluster::{HostError, Idle, Job, Lane, Worker};
 use quorate_range_host::{Pool, PoolTask};
 use rayon_core::{ThreadPool, ThreadPoolBuilder};
 
-use crate::driver::{Event, Events};
+use crate::stepper::Stepper;
 use crate::tasks::cores;
 
 /// The pause that [`Idle::Later`] asks for.
@@ -47,46 +47,85 @@ impl Pool for ApplyPool {
     }
 }
 
-/// The host bounds the jobs that are under way, so the queues need no limit of their own.
-#[derive(Default)]
-pub(crate) struct Lanes {
-    queues: Vec<Sender<Vec<Job>>>,
-    threads: Vec<JoinHandle<()>>,
+pub(crate) struct Lanes(Vec<JoinHandle<()>>);
+
+/// The host bounds the jobs that are under way, so the queues need no limit of their own. Dropping
+/// them ends the lanes.
+pub(crate) struct Queues(Vec<Queue>);
+
+struct Queue {
+    jobs: Sender<Vec<Job>>,
+    thread: Thread,
 }
 
 impl Lanes {
-    pub(crate) fn start(workers: [Worker; 4], events: &Events) -> io::Result<Self> {
-        let (mut lanes, pool) = (Self::default(), Arc::new(ApplyPool::start()?));
+    pub(crate) fn start(
+        workers: [Worker; 4],
+        stepper: &Arc<Stepper>,
+    ) -> io::Result<(Self, Queues)> {
+        let (mut lanes, mut queues) = (Self(Vec::new()), Queues(Vec::new()));
+        let pool = Arc::new(ApplyPool::start()?);
         for (lane, worker) in Lane::ALL.into_iter().zip(workers) {
-            let ((queue, jobs), events, pool) =
-                (mpsc::channel(), events.clone(), Arc::clone(&pool));
-            let thread = thread::Builder::new().name(format!("{lane:?}").to_lowercase());
-            lanes.queues.push(queue);
-            lanes.threads.push(thread.spawn(move || {
-                if let Err(error) = work(worker, &jobs, &pool, &events) {
-                    events.send(Event::Failed(error));
+            let ((jobs, queue), stepper, pool) =
+                (mpsc::channel(), Arc::clone(stepper), Arc::clone(&pool));
+            let builder = thread::Builder::new().name(format!("{lane:?}").to_lowercase());
+            let handle = builder.spawn(move || {
+                if let Err(error) = work(worker, &queue, &pool, &stepper) {
+                    stepper.fail(error);
                 }
-            })?);
+            })?;
+            queues.0.push(Queue { jobs, thread: handle.thread().clone() });
+            lanes.0.push(handle);
         }
-        Ok(lanes)
+        Ok((lanes, queues))
     }
 
-    /// Wakes each lane at most once.
-    pub(crate) fn submit(&self, jobs: Vec<Job>) {
-        let mut batches = Lane::ALL.map(|_| Vec::new());
+    /// Blocks until all workers have closed their files. The queues must be dropped first.
+    pub(crate) fn join(self) {
+        self.0.into_iter().for_each(|thread| thread.join().expect("a panic ends the process"));
+    }
+}
+
+impl Queues {
+    /// Makes no system call. Returns the threads that the caller must unpark.
+    pub(crate) fn submit(&self, jobs: Vec<Job>) -> [Option<Thread>; 4] {
+        let mut threads = [const { None }; 4];
+        if jobs.is_empty() {
+            return threads;
+        }
+        let mut batches = [const { Vec::new() }; 4];
         jobs.into_iter().for_each(|job| batches[job.lane() as usize].push(job));
-        for (queue, batch) in self.queues.iter().zip(batches).filter(|(_, jobs)| !jobs.is_empty()) {
+        for (lane, batch) in batches.into_iter().enumerate().filter(|(_, jobs)| !jobs.is_empty()) {
             // A lane that has ended has reported why.
-            let _ = queue.send(batch);
+            let _ = self.0[lane].jobs.send(batch);
+            threads[lane] = Some(self.0[lane].thread.clone());
+        }
+        threads
+    }
+}
+
+impl Drop for Queues {
+    fn drop(&mut self) {
+        for Queue { jobs, thread } in self.0.drain(..) {
+            drop(jobs);
+            thread.unpark();
         }
     }
+}
 
-    /// Blocks until all workers have closed their files.
-    pub(crate) fn stop(self) {
-        drop(self.queues);
-        self.threads
-            .into_iter()
-            .for_each(|thread| thread.join().expect("a panic ends the process"));
+/// Waits outside the channel, which would wake this thread while the sender still holds the core.
+fn receive(queue: &Receiver<Vec<Job>>, due: Option<Instant>) -> Result<Vec<Job>, RecvTimeoutError> {
+    loop {
+        match queue.try_recv() {
+            Ok(jobs) => return Ok(jobs),
+            Err(TryRecvError::Disconnected) => return Err(RecvTimeoutError::Disconnected),
+            Err(TryRecvError::Empty) => {}
+        }
+        match due.map(|due| due.saturating_duration_since(Instant::now())) {
+            Some(Duration::ZERO) => return Err(RecvTimeoutError::Timeout),
+            Some(left) => thread::park_timeout(left),
+            None => thread::park(),
+        }
     }
 }
 
@@ -95,18 +134,14 @@ fn work(
     mut worker: Worker,
     queue: &Receiver<Vec<Job>>,
     pool: &ApplyPool,
-    events: &Events,
+    stepper: &Stepper,
 ) -> Result<(), HostError> {
     let mut idle_due = Some(Instant::now());
     loop {
-        let received = match idle_due {
-            Some(due) => queue.recv_timeout(due.saturating_duration_since(Instant::now())),
-            None => queue.recv().map_err(RecvTimeoutError::from),
-        };
-        match received {
+        match receive(queue, idle_due) {
             Ok(mut jobs) => {
                 jobs.extend(queue.try_iter().flatten());
-                events.send(Event::Input(Input::Done(timed(|| worker.work(jobs, pool))?)));
+                stepper.finished(timed(|| worker.work(jobs, pool))?);
                 idle_due.get_or_insert_with(Instant::now);
             }
             Err(RecvTimeoutError::Timeout) => {

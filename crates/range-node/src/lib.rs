@@ -14,6 +14,7 @@
 
 mod address;
 mod admin;
+mod bell;
 mod directory;
 mod driver;
 mod error;
@@ -40,6 +41,7 @@ mod service;
 mod shared;
 mod space;
 mod start;
+mod stepper;
 mod tasks;
 mod watched_disk;
 

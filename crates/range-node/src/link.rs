@@ -1,18 +1,24 @@
-//! An established connection to a peer. The core's thread polls it, and never waits for it.
+//! An established connection to a peer. The driver reads it, and the thread that has taken a step
+//! writes that step's frames. No thread waits for the socket.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf as _, Bytes, BytesMut};
+use quorate_net::tls::Stream;
 use quorate_range_cluster::FRAME_BYTES_MAX;
 use tokio::io::{AsyncReadExt as _, AsyncWrite as _};
 use tokio::sync::oneshot;
 
+use crate::bell::Bell;
 use crate::frame;
 use crate::hello::Connection;
+use crate::stepper::lock;
 
 /// The least room for one read.
 const READ_BYTES: usize = 64 << 10;
@@ -24,93 +30,137 @@ const SLICES_MAX: usize = 16;
 /// Completes when the link is dropped.
 pub(crate) type Closed = oneshot::Receiver<Infallible>;
 
+/// The driver's end.
 pub(crate) struct Link {
-    connection: Connection,
+    pub(crate) wire: Arc<Wire>,
+    /// Bytes that were read, but not yet delivered.
+    received: BytesMut,
     /// Identifies the peer's process.
     pub(crate) run: u64,
     /// The driver counts this up, and every read resets it.
     pub(crate) silent_ticks: u32,
-    unsent: VecDeque<Bytes>,
-    unsent_bytes: usize,
     _closed: oneshot::Sender<Infallible>,
+}
+
+/// The part of a link that all threads use.
+pub(crate) struct Wire {
+    /// Frames in the order of the steps. A step must not wait for a write, so they have their own mutex.
+    queued: Mutex<Vec<Vec<u8>>>,
+    socket: Mutex<Socket>,
+    /// In both of these.
+    unsent_bytes: AtomicUsize,
+    /// Asks the driver to poll the link.
+    bell: Bell,
+}
+
+struct Socket {
+    stream: Stream,
+    unsent: VecDeque<Bytes>,
 }
 
 impl Link {
     pub(crate) fn new(connection: Connection, run: u64) -> (Self, Closed) {
-        let (sender, closed) = oneshot::channel();
-        let unsent = VecDeque::new();
-        (
-            Self { connection, run, silent_ticks: 0, unsent, unsent_bytes: 0, _closed: sender },
-            closed,
-        )
+        let (Connection { stream, received }, (sender, closed)) = (connection, oneshot::channel());
+        let wire = Arc::new(Wire {
+            queued: Mutex::default(),
+            socket: Mutex::new(Socket { stream, unsent: VecDeque::new() }),
+            unsent_bytes: AtomicUsize::new(0),
+            bell: Bell::new(),
+        });
+        wire.bell.ring();
+        (Self { wire, received, run, silent_ticks: 0, _closed: sender }, closed)
     }
 
     /// Whether a part of a frame has arrived since the last tick.
     pub(crate) fn is_within_frame(&self) -> bool {
-        self.silent_ticks == 0 && !self.connection.received.is_empty()
+        self.silent_ticks == 0 && !self.received.is_empty()
     }
 
-    /// Drops the frame if `unsent_bytes_max` already wait. The cores notice every loss.
-    pub(crate) fn queue(&mut self, body: Vec<u8>, unsent_bytes_max: usize) {
-        if self.unsent_bytes < unsent_bytes_max {
-            self.unsent_bytes += frame::HEADER_BYTES + body.len();
-            let header = Bytes::copy_from_slice(&frame::header(&body));
-            self.unsent.extend([header, body.into()]);
-        }
-    }
-
-    /// Writes as much as the socket takes.
-    pub(crate) fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut stream = Pin::new(&mut self.connection.stream);
-        while self.unsent_bytes > 0 {
-            let mut slices = [IoSlice::new(&[]); SLICES_MAX];
-            slices.iter_mut().zip(&self.unsent).for_each(|(to, part)| *to = IoSlice::new(part));
-            let slices = &slices[..self.unsent.len().min(SLICES_MAX)];
-            let mut written = ready!(stream.as_mut().poll_write_vectored(context, slices))?;
-            if written == 0 {
-                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
-            }
-            self.unsent_bytes -= written;
-            while let Some(part) = self.unsent.pop_front_if(|part| part.len() <= written) {
-                written -= part.len();
-            }
-            if let Some(part) = self.unsent.front_mut() {
-                part.advance(written);
-            }
-        }
-        stream.poll_flush(context)
-    }
-
-    /// Delivers the frames that have arrived. The context is woken when there may be more.
-    pub(crate) fn receive(
+    /// Continues to send, and delivers the frames that have arrived. The context is woken when there
+    /// may be more to do.
+    pub(crate) fn poll(
         &mut self,
-        context: &mut Context<'_>,
-        mut deliver: impl FnMut(Bytes),
+        context: &Context<'_>,
+        mut deliver: impl FnMut(&[u8]),
     ) -> io::Result<()> {
-        let Connection { stream, received } = &mut self.connection;
+        if self.wire.bell.poll(context).is_pending() {
+            return Ok(());
+        }
+        // The last frames before the end of a connection count too.
+        let exchanged = self.exchange();
+        while let Some(body) = frame::take(&mut self.received, FRAME_BYTES_MAX)? {
+            if body.len() > 2 * POLL_BYTES_MAX {
+                // A rare large frame must not leave a large buffer behind.
+                self.received = BytesMut::from(&self.received[..]);
+            }
+            deliver(&body);
+        }
+        exchanged
+    }
+
+    fn exchange(&mut self) -> io::Result<()> {
+        let Self { wire, received, silent_ticks, .. } = self;
+        let mut socket = lock(&wire.socket);
+        let _ = wire.poll_send(&mut socket)?;
         let mut read_bytes = 0;
-        loop {
-            while let Some(body) = frame::take(received, FRAME_BYTES_MAX)? {
-                if body.len() > 2 * POLL_BYTES_MAX {
-                    // A rare large frame must not leave a large buffer behind.
-                    *received = BytesMut::from(&received[..]);
-                }
-                deliver(body);
-            }
-            if read_bytes >= POLL_BYTES_MAX {
-                context.waker().wake_by_ref();
-                return Ok(());
-            }
+        while read_bytes < POLL_BYTES_MAX {
             if received.capacity() - received.len() < READ_BYTES {
                 received.reserve(2 * READ_BYTES);
             }
-            match pin!(stream.read_buf(received)).poll(context)? {
+            match pin!(socket.stream.read_buf(received)).poll(&mut wire.bell.context())? {
                 Poll::Pending => return Ok(()),
                 Poll::Ready(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Poll::Ready(bytes) => read_bytes += bytes,
             }
-            self.silent_ticks = 0;
+            *silent_ticks = 0;
         }
+        wire.bell.ring();
+        Ok(())
+    }
+}
+
+impl Wire {
+    /// Drops the frame if `unsent_bytes_max` already wait. The cores notice every loss.
+    pub(crate) fn queue(&self, body: Vec<u8>, unsent_bytes_max: usize) {
+        if self.unsent_bytes.load(Relaxed) < unsent_bytes_max {
+            self.unsent_bytes.fetch_add(frame::HEADER_BYTES + body.len(), Relaxed);
+            lock(&self.queued).push(body);
+        }
+    }
+
+    /// Writes the queued frames. The driver takes over if the socket is in use, full or broken.
+    pub(crate) fn send(&self) {
+        let sent = self.socket.try_lock().ok().map(|mut socket| self.poll_send(&mut socket));
+        if matches!(sent, None | Some(Poll::Ready(Err(_)))) {
+            self.bell.ring();
+        }
+    }
+
+    /// Writes as much as the socket takes. The bell rings when it takes more.
+    fn poll_send(&self, Socket { stream, unsent }: &mut Socket) -> Poll<io::Result<()>> {
+        let queued = std::mem::take(&mut *lock(&self.queued));
+        for body in queued {
+            unsent.push_back(Bytes::copy_from_slice(&frame::header(&body)));
+            unsent.push_back(body.into());
+        }
+        let (mut stream, context) = (Pin::new(stream), &mut self.bell.context());
+        while !unsent.is_empty() {
+            let mut slices = [IoSlice::new(&[]); SLICES_MAX];
+            slices.iter_mut().zip(&*unsent).for_each(|(to, part)| *to = IoSlice::new(part));
+            let slices = &slices[..unsent.len().min(SLICES_MAX)];
+            let mut written = ready!(stream.as_mut().poll_write_vectored(context, slices))?;
+            if written == 0 {
+                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
+            }
+            self.unsent_bytes.fetch_sub(written, Relaxed);
+            while let Some(part) = unsent.pop_front_if(|part| part.len() <= written) {
+                written -= part.len();
+            }
+            if let Some(part) = unsent.front_mut() {
+                part.advance(written);
+            }
+        }
+        stream.poll_flush(context)
     }
 }
 
@@ -118,24 +168,59 @@ impl Link {
 mod tests {
     use std::future::poll_fn;
 
-    use quorate_net::tls::Stream;
     use tokio::net::UnixStream;
 
     use super::*;
 
+    fn linked() -> [Link; 2] {
+        <[_; 2]>::from(UnixStream::pair().unwrap())
+            .map(|socket| Link::new(Connection::new(Stream::Plain(socket.into())), 0).0)
+    }
+
+    #[tokio::test]
+    async fn the_frames_of_several_threads_arrive_in_the_order_of_their_steps() {
+        const THREADS: usize = 4;
+        const FRAMES: usize = 500;
+        let [mut sender, mut receiver] = linked();
+        let steps = Arc::new(Mutex::new(0_usize));
+        for _ in 0..THREADS {
+            let (wire, steps) = (Arc::clone(&sender.wire), Arc::clone(&steps));
+            std::thread::spawn(move || {
+                for _ in 0..FRAMES {
+                    let mut step = lock(&steps);
+                    wire.queue(step.to_le_bytes().repeat(100), usize::MAX);
+                    *step += 1;
+                    drop(step);
+                    wire.send();
+                }
+            });
+        }
+        let mut expected = 0..THREADS * FRAMES;
+        let all = poll_fn(|context| {
+            sender.poll(context, |_| ()).unwrap();
+            let check =
+                |body: &[u8]| assert_eq!(body, expected.next().unwrap().to_le_bytes().repeat(100));
+            receiver.poll(context, check).unwrap();
+            if expected.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+        });
+        tokio::time::timeout(testkit_core::PATIENCE, all).await.unwrap();
+    }
+
     #[tokio::test]
     async fn a_slow_peer_loses_whole_frames_and_gets_the_others_in_order() {
-        let [mut sender, mut receiver] = <[_; 2]>::from(UnixStream::pair().unwrap())
-            .map(|socket| Link::new(Connection::new(Stream::Plain(socket.into())), 0).0);
+        let [sender, mut receiver] = linked();
         let body = |length: usize| Vec::from_iter((0..length).map(|at| (at % 251) as u8));
         let kept = Vec::from_iter((0..40).chain([3 << 20, 7, 1 << 20]).map(body));
         for body in kept.iter().cloned().chain([body(5)]) {
-            sender.queue(body, 4 << 20);
+            sender.wire.queue(body, 4 << 20);
         }
         let (mut sender, mut received) = (Some(sender), Vec::new());
         let end = poll_fn(|context| {
-            sender.take_if(|sender| sender.poll_send(context).is_ready());
-            let result = receiver.receive(context, |body| received.push(body));
+            sender.take_if(|sender| {
+                sender.poll(context, |_| ()).unwrap();
+                sender.wire.unsent_bytes.load(Relaxed) == 0
+            });
+            let result = receiver.poll(context, |body| received.push(body.to_vec()));
             result.err().map_or(Poll::Pending, Poll::Ready)
         });
         assert_eq!(end.await.kind(), io::ErrorKind::UnexpectedEof);

@@ -2,10 +2,11 @@
 //! scrape builds its own registry.
 
 use std::collections::BTreeSet;
-use std::time::Instant;
+use std::sync::atomic::AtomicU64;
+use std::time::{Duration, Instant};
 
 use prometheus_client::encoding::text::{encode, encode_registry};
-use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 use quorate_net::tls::certificate_expires;
@@ -25,12 +26,20 @@ pub struct MetricsPage(Registry);
 pub(crate) struct Metrics {
     registry: Registry,
     process: ProcessMetrics,
+    core_seconds: Counter<f64, AtomicU64>,
 }
 
 impl Metrics {
     pub(crate) fn new() -> Self {
         let mut registry = Registry::default();
-        Self { process: ProcessMetrics::register(&mut registry), registry }
+        let core_seconds = Counter::<f64, AtomicU64>::default();
+        let help = "Time in the steps of Raft and calls, which run one at a time";
+        registry.register("quorate_sql_core_busy_seconds", help, core_seconds.clone());
+        Self { process: ProcessMetrics::register(&mut registry), registry, core_seconds }
+    }
+
+    pub(crate) fn count_core_time(&self, busy: Duration) {
+        self.core_seconds.inc_by(busy.as_secs_f64());
     }
 
     pub(crate) fn render(&self, shared: &Shared, state: &State) -> String {

@@ -21,6 +21,7 @@ use crate::error::NodeError;
 use crate::lanes::{Lanes, apply_threads};
 use crate::node_file::{NodeFile, Seat};
 use crate::shared::{Data, Shared};
+use crate::stepper::Stepper;
 use crate::tasks::{self, Tasks, in_pool, unix_ms};
 use crate::watched_disk::{DiskWatch, Watched};
 use crate::{healing, health, membership, peers, space};
@@ -104,15 +105,15 @@ async fn serve(shared: &Arc<Shared>) -> Result<(), NodeError> {
     let opener = Arc::clone(shared);
     let Opened { roster, node, driver, lanes, tasks, mut threads } =
         in_pool(move || open(&opener, &file)).await?;
-    let own = node.process().node;
+    let (own, events) = (node.process().node, &tasks.stepper.events);
     tracing::info!("serving as node {own} of cluster {:016x}", roster.cluster);
-    shared.state().data = Data::Open { node: node.clone(), events: tasks.events.clone() };
+    shared.state().data = Data::Open { node: node.clone(), events: events.clone() };
     shared.news.notify_waiters();
     // A handshake may have brought news while the data was opened.
-    tasks.events.send(Event::Input(Input::Roster(shared.roster())));
+    events.send(Event::Input(Input::Roster(shared.roster())));
 
     let mut helpers = JoinSet::new();
-    helpers.spawn(space::watch(Arc::clone(shared), tasks.events.clone()).boxed());
+    helpers.spawn(space::watch(Arc::clone(shared), events.clone()).boxed());
     helpers.spawn(peers::follow_roster(Arc::clone(shared), node.clone()).boxed());
     helpers.spawn(membership::keep_stored(Arc::clone(shared), Arc::clone(&roster)).boxed());
     helpers.spawn(membership::store_levels(Arc::clone(shared), node.clone()).boxed());
@@ -128,7 +129,7 @@ async fn serve(shared: &Arc<Shared>) -> Result<(), NodeError> {
             is_replaceable = true;
             Ok(())
         }
-        Err(error) = driver.run(shared, &lanes, tasks.epoch) => Err(error),
+        Err(error) = driver.run(shared) => Err(error),
     };
 
     shared.state().data = Data::Closed;
@@ -141,7 +142,7 @@ async fn serve(shared: &Arc<Shared>) -> Result<(), NodeError> {
         // No thread may still use the files when they are opened again.
         in_pool(move || {
             drop(threads.0.take());
-            lanes.stop();
+            lanes.join();
         })
         .await;
     }
@@ -175,17 +176,20 @@ fn open(shared: &Shared, file: &NodeFile) -> Result<Opened, NodeError> {
     let thread_count = flags.client_threads.try_into().ok();
     let runtime = tasks::start_threads(thread_count).map_err(NodeError::Threads)?;
     let (sender, receiver) = mpsc::unbounded_channel();
-    let tasks = Arc::new(Tasks::new(runtime.handle().clone(), Events(sender)));
+    let stepper = Arc::new(Stepper::new(Events(sender)));
+    let tasks = Arc::new(Tasks::new(runtime.handle().clone(), Arc::clone(&stepper)));
     let Started { core, workers, node } = quorate_range_cluster::start(
         &setup,
         flags.cluster_config(file.required_level()),
         Arc::<Tasks>::clone(&tasks),
     )?;
+    let (lanes, queues) = Lanes::start(workers, &stepper).map_err(NodeError::Threads)?;
+    stepper.start(core, queues, flags.memory() / UNSENT_SHARE);
     Ok(Opened {
         roster: setup.roster.into(),
         node,
-        driver: Driver::new(core, watch, receiver, flags.memory() / UNSENT_SHARE),
-        lanes: Lanes::start(workers, &tasks.events).map_err(NodeError::Threads)?,
+        driver: Driver::new(stepper, watch, receiver),
+        lanes,
         tasks,
         threads: TaskThreads(Some(runtime)),
     })

@@ -3,6 +3,7 @@
 
 use std::io;
 use std::num::NonZeroU16;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use quorate_range_txn::Task;
@@ -10,7 +11,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 
-use crate::driver::{Event, Events};
+use crate::stepper::Stepper;
 
 pub(crate) const THREADS_MAX: usize = 256;
 /// SQL recurses over its expressions. Only the pages that are used take memory.
@@ -27,16 +28,16 @@ const LONG_PROGRAMS_MIN: usize = 4;
 
 pub(crate) struct Tasks {
     pub(crate) handle: Handle,
-    pub(crate) epoch: Instant,
-    pub(crate) events: Events,
+    pub(crate) stepper: Arc<Stepper>,
     /// One permit for each call of `maybe_run_aside` that may begin.
     long_programs: Semaphore,
 }
 
 impl Tasks {
-    pub(crate) fn new(handle: Handle, events: Events) -> Self {
+    pub(crate) fn new(handle: Handle, stepper: Arc<Stepper>) -> Self {
         let long_programs = Semaphore::new(handle.metrics().num_workers().max(LONG_PROGRAMS_MIN));
-        Self { handle, epoch: Instant::now(), events, long_programs }
+        handle.spawn(Arc::clone(&stepper).step_for_orders());
+        Self { handle, stepper, long_programs }
     }
 }
 
@@ -69,7 +70,7 @@ pub(crate) fn unix_ms() -> u64 {
 
 impl quorate_range_cluster::Runtime for Tasks {
     fn now_ms(&self) -> u64 {
-        self.epoch.elapsed().as_millis() as u64
+        self.stepper.epoch.elapsed().as_millis() as u64
     }
 
     fn unix_ms(&self) -> u64 {
@@ -93,6 +94,6 @@ impl quorate_range_cluster::Runtime for Tasks {
     }
 
     fn wake(&self) {
-        self.events.send(Event::Wake);
+        self.stepper.ordered();
     }
 }

@@ -1,6 +1,7 @@
 use quorate_range_placement::Redirect;
 
 use super::*;
+use crate::calls::Call;
 use crate::frame::FrameError;
 use crate::system::SystemCall;
 
@@ -9,7 +10,16 @@ fn frames(from: &mut Peer, now: u64) -> Vec<Vec<u8>> {
 }
 
 fn deliver(frames: &[Vec<u8>], to: &mut Peer, now: u64) -> Vec<Item> {
-    frames.iter().flat_map(|bytes| to.receive(now, Frame::decode(bytes).unwrap())).collect()
+    let (mut items, mut deliveries) = (Vec::new(), Vec::new());
+    for bytes in frames {
+        items.extend(to.receive(now, Frame::decode(bytes).unwrap(), &mut deliveries));
+    }
+    for delivery in deliveries {
+        if let Delivery::Answer(reply, answer) = delivery {
+            let _ = reply.send(answer);
+        }
+    }
+    items
 }
 
 fn greet(a: &mut Peer, b: &mut Peer, now: u64) {
@@ -28,12 +38,12 @@ fn connected() -> (Peer, Peer) {
 
 fn call(from: &mut Peer) -> oneshot::Receiver<Answer> {
     let (reply, answer) = oneshot::channel();
-    from.call(Call::System(SystemCall::Timestamps(1), None), reply);
+    from.call(&Encoded::call(&Call::System(SystemCall::Timestamps(1), None)), reply);
     answer
 }
 
-fn moved() -> Answer {
-    Answer::Redirect(Redirect::default())
+fn moved() -> Encoded {
+    Encoded::answer(&Answer::Redirect(Redirect::default()))
 }
 
 #[test]
@@ -47,7 +57,7 @@ fn a_call_waits_as_long_as_heartbeats_pass_and_runs_once() {
         greet(&mut a, &mut b, now);
         a.watch(now, 0);
     }
-    b.answer(1, 1, moved());
+    b.answer(1, 1, &moved());
     deliver(&frames(&mut b, 9000), &mut a, 9000);
     assert!(matches!(answer.try_recv(), Ok(Some(_))));
 }
@@ -67,7 +77,7 @@ fn a_lost_answer_fails_its_call() {
     let (mut a, mut b) = connected();
     let mut answer = call(&mut a);
     deliver(&frames(&mut a, 1), &mut b, 1);
-    b.answer(1, 1, moved());
+    b.answer(1, 1, &moved());
     frames(&mut b, 1);
     greet(&mut a, &mut b, 101);
     assert!(answer.try_recv().is_err());
@@ -103,12 +113,12 @@ fn an_answer_never_reaches_a_later_run() {
     let (mut a, mut b) = connected();
     drop(call(&mut a));
     deliver(&frames(&mut a, 1), &mut b, 1);
-    b.answer(1, 1, moved());
+    b.answer(1, 1, &moved());
     let late = frames(&mut b, 1);
     let mut a = Peer::new(3);
     greet(&mut a, &mut b, 2);
     let mut answer = call(&mut a);
-    b.answer(1, 1, moved());
+    b.answer(1, 1, &moved());
     deliver(&[late, frames(&mut b, 3)].concat(), &mut a, 3);
     assert!(matches!(answer.try_recv(), Ok(None)));
 }
@@ -128,8 +138,8 @@ fn frames_keep_their_bytes_and_name_another_version() {
 fn fuzz_frames() {
     let (mut a, mut b) = connected();
     drop(call(&mut a));
-    a.answer(2, 1, moved());
+    a.answer(2, 1, &moved());
     quorate_fuzz::fuzz(1, &frames(&mut a, 1), |bytes| {
-        Frame::decode(bytes).map(|frame| b.receive(1, frame)).is_ok()
+        Frame::decode(bytes).map(|frame| b.receive(1, frame, &mut Vec::new())).is_ok()
     });
 }

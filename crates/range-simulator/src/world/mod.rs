@@ -16,7 +16,9 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use quorate_range_cluster::{Input, News, Node, Outputs, Report, Sickness, describe_frame};
+use quorate_range_cluster::{
+    Arrival, Input, News, Node, Outputs, Report, Sickness, describe_frame,
+};
 use quorate_range_placement::{NodeNumber, NodeRecord, NodeState, Policy, RangeId, Roster};
 
 pub(crate) use self::executor::{Clock, Handle};
@@ -267,7 +269,8 @@ impl World {
                 self.journal.note(format_args!("n{from} -> n{to} {item}"));
             }
         }
-        let input = frame.map_or(Input::Disconnected(from), |frame| Input::Frame(from, frame));
+        let input = frame
+            .map_or(Input::Disconnected(from), |frame| Input::Frame(from, Arrival::decode(&frame)));
         self.with_process(to, |process, now| process.input(input, now));
     }
 

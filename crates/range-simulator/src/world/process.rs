@@ -207,6 +207,7 @@ impl Process {
             Input::Disk(access, if is_hung { Pulse::Stuck } else { Pulse::Moving })
         });
         let mut outputs = self.core.step(self.inputs.drain(..).chain(pulses))?;
+        outputs.deliveries.deliver();
         self.core_due = self.executor.handle.origin + outputs.deadline_ms * MS;
         if let Some(roster) = outputs.roster.take() {
             self.roster = roster;
