@@ -51,6 +51,7 @@ pub(crate) struct Lanes(Vec<JoinHandle<()>>);
 
 /// The host bounds the jobs that are under way, so the queues need no limit of their own. Dropping
 /// them ends the lanes.
+#[derive(Default)]
 pub(crate) struct Queues(Vec<Queue>);
 
 struct Queue {
@@ -63,7 +64,7 @@ impl Lanes {
         workers: [Worker; 4],
         stepper: &Arc<Stepper>,
     ) -> io::Result<(Self, Queues)> {
-        let (mut lanes, mut queues) = (Self(Vec::new()), Queues(Vec::new()));
+        let (mut lanes, mut queues) = (Self(Vec::new()), Queues::default());
         let pool = Arc::new(ApplyPool::start()?);
         for (lane, worker) in Lane::ALL.into_iter().zip(workers) {
             let ((jobs, queue), stepper, pool) =
@@ -95,10 +96,12 @@ impl Queues {
         }
         let mut batches = [const { Vec::new() }; 4];
         jobs.into_iter().for_each(|job| batches[job.lane() as usize].push(job));
-        for (lane, batch) in batches.into_iter().enumerate().filter(|(_, jobs)| !jobs.is_empty()) {
-            // A lane that has ended has reported why.
-            let _ = self.0[lane].jobs.send(batch);
-            threads[lane] = Some(self.0[lane].thread.clone());
+        for ((queue, batch), thread) in self.0.iter().zip(batches).zip(&mut threads) {
+            if !batch.is_empty() {
+                // A lane that has ended has reported why.
+                let _ = queue.jobs.send(batch);
+                *thread = Some(queue.thread.clone());
+            }
         }
         threads
     }

@@ -270,3 +270,6 @@ impl Running {
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("a panic ends the process")
 }
+
+#[cfg(test)]
+mod tests;

@@ -22,6 +22,7 @@ mod snapshots;
 mod splits;
 mod stale;
 mod steps;
+mod thrift;
 mod timestamps;
 
 use std::ops::{Deref, DerefMut};
