@@ -19,6 +19,7 @@ use crate::peer::{HEARTBEAT_MS, Peer, PeerStatus, SILENCE_MS};
 use crate::questions::Question;
 use crate::report::Report;
 use crate::shared::{Order, Shared, Traffic, lock};
+use crate::system::{SystemAnswer, SystemCall};
 use crate::watchdog::{Access, Part, Pulse, Sickness};
 
 /// Something that happened to a node.
@@ -244,11 +245,10 @@ impl Core {
         for item in items.unwrap_or_default() {
             match item {
                 Item::Host(message) => self.host.receive(node, message),
-                Item::Call(id, _) if self.health.are_tasks_blocked => {
-                    let elsewhere = Answer::Redirect(Redirect::default());
-                    self.answer(from, id, &Encoded::answer(&elsewhere));
-                }
-                Item::Call(id, call) => self.deliveries.push(Delivery::Call { from, id, call }),
+                Item::Call(id, call) => match self.answer_without_task(&call) {
+                    Some(answer) => self.answer(from, id, &Encoded::answer(&answer)),
+                    None => self.deliveries.push(Delivery::Call { from, id, call }),
+                },
                 Item::Answer(..) => unreachable!("the peer has handled it"),
                 // A detour has one relay, so frames cannot circle.
                 Item::RelayTo(..) | Item::RelayedFrom(..) if via.is_some() => {}
@@ -267,6 +267,15 @@ impl Core {
                 Item::Roster(roster) => self.learn_roster(&roster),
             }
         }
+    }
+
+    fn answer_without_task(&self, call: &Call) -> Option<Answer> {
+        if self.health.are_tasks_blocked {
+            return Some(Answer::Redirect(Redirect::default()));
+        }
+        let &Call::System(SystemCall::Timestamps(count), witness) = call else { return None };
+        let first = self.shared.hand_out_at_once(witness, count)?;
+        Some(Answer::System(SystemAnswer::Timestamps(first)))
     }
 
     fn obey(&mut self, order: Order) -> Result<(), HostError> {

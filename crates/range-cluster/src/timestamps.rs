@@ -183,6 +183,20 @@ impl Shared {
         }
     }
 
+    /// As [`Self::hand_out`], if that need not wait. The core calls it, which spares a task.
+    pub(crate) fn hand_out_at_once(
+        &self,
+        witness: Option<Witness>,
+        count: u16,
+    ) -> Option<Timestamp> {
+        let term = self.leadership(RangeId::SYSTEM)?.term;
+        if self.confirmed_term(RangeId::SYSTEM, witness) != Some(term) {
+            return None;
+        }
+        let clock = Timestamp::of_unix_ms(self.cluster_unix_ms().unwrap_or(0));
+        lock(&self.timestamps.reservation).take(term, count, clock)
+    }
+
     /// Reserves ahead, so that no caller waits for the log. The timestamp that it draws reaches all
     /// nodes with the heartbeats, and serves them as a recent one.
     pub(crate) async fn renew_reservation(self: Arc<Self>) {

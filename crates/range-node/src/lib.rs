@@ -3,10 +3,12 @@
 //! # Threads
 //!
 //! ```text
-//!   main    the core, all sockets and signals; never waits for the disk
+//!   main    reads the peers' sockets, keeps the core's timers, and takes signals; never waits for the disk
 //!   lanes   log, apply, flush, files
 //!   tasks   coordinators, reads and the guest; one thread for each core
 //! ```
+//!
+//! All three take steps of the core, one at a time (`stepper.rs`).
 //!
 //! A small pool opens files, looks up host names and renders HTTP pages. Lanes and tasks end when
 //! the node closes its data. The ports stay open, so a node with a full disk can report that.

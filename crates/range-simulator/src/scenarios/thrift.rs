@@ -45,7 +45,8 @@ fn barriers_use_the_quicker_follower_until_it_falls_silent() -> Checked {
 #[test]
 fn a_follower_applies_small_entries_together_and_soon() -> Checked {
     let mut scene = quick_scene()?;
-    let applied = |scene: &Scene, node| scene.node(node).unwrap().states().get(FIRST).unwrap().last.index.0;
+    let applied =
+        |scene: &Scene, node| scene.node(node).unwrap().states().get(FIRST).unwrap().last.index.0;
     let writer = scene.spawn(N1, async |client| {
         for _ in 0..30 {
             client.run(Script::put(["a"])).await.unwrap();
