@@ -101,6 +101,13 @@ impl FanOut {
     }
 }
 
+impl Cursor {
+    /// Whether its next page was requested together with an earlier one.
+    pub fn has_requested_page(&self) -> bool {
+        self.fan.parts.front().is_some_and(|part| self.entry().as_ref() == Some(&part.entry))
+    }
+}
+
 fn expected_rows(spans: &[Span]) -> usize {
     spans.iter().map(|span| if is_single_key(span) { 1 } else { ROWS_PER_SPAN }).sum()
 }

@@ -123,13 +123,14 @@ fn a_paused_scan_reads_only_a_part_of_four_ranges() {
         let mut scan = Scan::begun(cluster.begin(4)).await;
         cluster.sleep(500).await;
         let events = cluster.take_events();
-        let requests =
+        let barriers =
             [4, 5, 6, 7].map(|range| events.matches(&format!("r{range} barrier")).count());
-        assert!(matches!(requests, [2..10, 2..10, 2..10, 0]), "{requests:?}");
+        assert_eq!(barriers, [1, 1, 1, 0]);
+        assert!((6..28).contains(&events.matches("4>3 Reduce").count()), "{events}");
         // The scan continues where a task has stopped, and so reads no page twice.
         assert_eq!(scan.finish().await, all_values());
-        let pages = (events + &cluster.take_events()).matches("r4 barrier").count();
-        assert!(pages <= ROWS_PER_RANGE / 8 + 1, "{pages}");
+        let pages = (events + &cluster.take_events()).matches("4>3 Reduce").count();
+        assert!(pages <= 5 * (ROWS_PER_RANGE / 8 + 1) + 1, "{pages}");
     });
 }
 

@@ -90,7 +90,7 @@ enum Source {
 
 struct Fetch {
     source: Source,
-    /// The rows of the current page of entries that are still to come.
+    /// The rows of the current entries that are still to come.
     keys: VecDeque<Span>,
     /// It adapts to the size of the rows.
     batch_rows: usize,
@@ -101,6 +101,13 @@ struct Fetch {
 }
 
 impl Fetch {
+    /// Whether rows come before further entries. Entries that arrive together share one batch.
+    fn is_due(&self, entries: &txn::Cursor, page_rows: usize) -> bool {
+        let can_grow =
+            entries.has_requested_page() && self.keys.len() < self.batch_rows.min(page_rows);
+        !self.rows.is_empty() || (!self.keys.is_empty() && !can_grow)
+    }
+
     fn take_page(&mut self) -> Vec<txn::Row> {
         let mut bytes = 0;
         let has_room = |row: &&txn::Row| {
@@ -354,7 +361,7 @@ impl SqlTransaction {
     async fn read_page(&mut self, scan: &mut OpenScan) -> Attempt<Option<RowPage>> {
         scan.size_next_page(&self.share);
         if let Access::Fetch(fetch) = &mut scan.access
-            && !(fetch.keys.is_empty() && fetch.rows.is_empty())
+            && fetch.is_due(&scan.cursor, scan.page_rows)
         {
             if let Source::Terms(_) = fetch.source {
                 // A round can find far more rows than the caller wants.
