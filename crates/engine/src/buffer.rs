@@ -2,15 +2,16 @@
 //!
 //! A write copies the nodes on its path that a clone still uses, and changes the others in place.
 //! So a clone is an immutable snapshot that costs one reference count, and readers need no lock. A
-//! key has one slot however often it is written, unlike in a skip list of versions. A deletion
-//! writes a tombstone, so nodes only ever split.
+//! key has one slot however often it is written, unlike in a skip list of versions.
+
+mod removal;
 
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 
-use crate::cursor::{Borrower, Cursor, Direction, Entry};
+use crate::cursor::{Borrower, Cursor, Direction, Entry, Lookup};
 use crate::error::EngineError;
 use crate::spans::{Span, Spans};
 
@@ -67,7 +68,7 @@ enum Node {
 #[derive(Clone)]
 struct Child {
     prefix: Prefix,
-    /// The lowest key below `node`. Searches ignore that of a branch's first child.
+    /// No key below `node` is lower. Searches ignore that of a branch's first child.
     start: Arc<[u8]>,
     node: Arc<Node>,
 }
@@ -147,12 +148,47 @@ impl Buffer {
         }
     }
 
-    pub(crate) fn get(&self, key: &[u8]) -> Option<Entry> {
+    pub(crate) fn get(&self, key: &[u8]) -> Lookup {
+        match self.find(key) {
+            None => Lookup::Absent,
+            Some(slot) if slot.is_tombstone => Lookup::Found(None),
+            Some(slot) => {
+                let mut value = Bytes::from_owner(Arc::clone(&slot.bytes));
+                value.advance(slot.key_bytes as usize);
+                Lookup::Found(Some(value))
+            }
+        }
+    }
+
+    pub(crate) fn has_value(&self, key: &[u8]) -> bool {
+        self.find(key).is_some_and(|slot| !slot.is_tombstone)
+    }
+
+    /// Ascending keys, with about this many bytes of keys and values between them.
+    pub(crate) fn sample_keys(&self, distance_bytes: usize) -> Vec<&[u8]> {
+        let (mut samples, mut bytes) = (Vec::new(), 0);
+        let mut unvisited = Vec::from_iter(self.root.as_deref());
+        while let Some(node) = unvisited.pop() {
+            if let Node::Branch(children) = node {
+                unvisited.extend(children.iter().rev().map(|child| &*child.node));
+            }
+            for slot in node.slots().iter().filter(|slot| !slot.is_tombstone) {
+                bytes += slot.bytes.len();
+                if bytes >= distance_bytes {
+                    samples.push(slot.key());
+                    bytes = 0;
+                }
+            }
+        }
+        samples
+    }
+
+    fn find(&self, key: &[u8]) -> Option<&Slot> {
         let (mut node, prefix) = (self.root.as_ref()?, Prefix::of(key));
         while let Node::Branch(children) = &**node {
             node = &children[child_for(children, prefix, key)].node;
         }
-        slot_for(node.slots(), prefix, key).ok().map(|at| node.slots()[at].entry())
+        slot_for(node.slots(), prefix, key).ok().map(|at| &node.slots()[at])
     }
 
     /// `None` if the buffer is empty.
@@ -272,7 +308,7 @@ impl Node {
             }
             Self::Branch(children) => {
                 let at = children[1..].partition_point(|child| *child.start < *end);
-                children[at].node.last_below(end)
+                children[..=at].iter().rev().find_map(|child| child.node.last_below(end))
             }
         }
     }
@@ -327,6 +363,10 @@ impl Cursor for BufferCursor {
 
     fn entry(&self) -> Result<Entry, EngineError> {
         Ok(self.position.as_ref().expect("the cursor is at a key").slot().entry())
+    }
+
+    fn is_at_tombstone(&self) -> bool {
+        self.position.as_ref().is_some_and(|position| position.slot().is_tombstone)
     }
 
     fn lend(&mut self, end: &[u8], borrower: Borrower<'_>) {

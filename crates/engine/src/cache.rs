@@ -75,11 +75,12 @@ impl Cache {
         }
     }
 
-    pub(crate) fn get(&self, id: BlockId) -> Option<Block> {
+    /// Shows a block under the lock. For a short look, that costs less than a reference to it.
+    pub(crate) fn inspect<T>(&self, id: BlockId, look: impl FnOnce(&Block) -> T) -> Option<T> {
         let mut shard = lock(self.shard(id));
         let cached = shard.blocks.get_mut(&id)?;
         cached.credit = CREDIT_MAX.min(cached.credit + 1);
-        Some(cached.block.clone())
+        Some(look(&cached.block))
     }
 
     pub(crate) fn insert(&self, id: BlockId, block: &Block) {

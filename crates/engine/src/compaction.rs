@@ -17,30 +17,41 @@ use crate::cursor::Direction;
 use crate::error::EngineError;
 use crate::manifest::{Format, LEVELS};
 use crate::run::Run;
-use crate::table::Table;
+use crate::table::{Summary, Table};
 use crate::tree::Tree;
 
 /// The number of fresh runs at which they are merged. Every scan seeks in each of them.
 pub(crate) const FRESH_RUNS_TARGET: usize = 4;
 const BOTTOM: usize = LEVELS - 1;
-/// A table below this fraction of the full size joins any merge next to it, to keep files few.
-const SMALL_TABLE_DIVISOR: u64 = 4;
 /// A table is rewritten once this fraction of it is hidden.
 const HIDDEN_DIVISOR: u64 = 4;
 /// It is also rewritten with more hidden spans than this, because every manifest repeats them.
 const HIDDEN_SPANS_MAX: usize = 64;
+/// With more tables, merges rewrite sorted loads too. Flushed tables are rarely full, and each takes
+/// a file descriptor.
+const TABLES_FOR_MOVES_MAX: usize = 2048;
 
-pub(crate) enum Plan {
-    /// Gives a table to a level in which it overlaps nothing. Only the manifest changes.
-    Move { table: Arc<Table>, level: usize },
-    /// Merges `inputs`, the newest first. `fences` are tables between them that stay in place.
-    Merge { inputs: Vec<Run>, fences: Run, destination: Destination },
+pub(crate) struct Plan {
+    /// The runs to merge, the newest first.
+    pub(crate) inputs: Vec<Run>,
+    /// Tables that reach the destination as they are.
+    pub(crate) moved: Vec<Arc<Table>>,
+    /// Tables that will share a run with the output, which therefore must not span them.
+    pub(crate) fences: Run,
+    pub(crate) destination: Destination,
 }
 
 #[derive(Clone, Copy)]
 pub(crate) enum Destination {
-    OldestFreshRun,
+    /// The place of the inputs, which are the newest fresh runs.
+    FreshRun,
     Level(usize),
+}
+
+impl Plan {
+    fn merging(inputs: Vec<Run>, destination: Destination) -> Self {
+        Self { inputs, moved: Vec::new(), fences: Run::default(), destination }
+    }
 }
 
 struct Planner<'a> {
@@ -59,18 +70,13 @@ pub(crate) fn plan(tree: &Tree, config: &Config) -> Result<Option<Plan>, EngineE
     Planner { tree, config, bottom_bytes: bytes(&tree.levels[BOTTOM]), tombstone_bytes }.plan()
 }
 
-/// Tables that can be rewritten in their place, to save space.
-pub(crate) struct Stale {
-    pub(crate) inputs: Vec<Run>,
-    pub(crate) destination: Destination,
-}
-
-/// Passes over the tables with the numbers in `skipped`.
+/// Tables that can be rewritten in their place, to save space. Passes over the tables with the
+/// numbers in `skipped`.
 pub(crate) fn find_stale(
     tree: &Tree,
     format: Format,
     skipped: &BTreeSet<u64>,
-) -> Result<Option<Stale>, EngineError> {
+) -> Result<Option<Plan>, EngineError> {
     let is_due = |tables: &[Arc<Table>]| {
         if tables.iter().any(|table| skipped.contains(&table.summary.number)) {
             return Ok(false);
@@ -85,13 +91,12 @@ pub(crate) fn find_stale(
         for table in run.chunks(1) {
             if is_due(table)? {
                 let inputs = vec![Run::new(table.to_vec())];
-                return Ok(Some(Stale { inputs, destination: Destination::Level(level) }));
+                return Ok(Some(Plan::merging(inputs, Destination::Level(level))));
             }
         }
     }
     let fresh = Vec::from_iter(tree.fresh.iter().flat_map(|run| run.iter().cloned()));
-    let destination = Destination::OldestFreshRun;
-    Ok(is_due(&fresh)?.then(|| Stale { inputs: tree.fresh.clone(), destination }))
+    Ok(is_due(&fresh)?.then(|| Plan::merging(tree.fresh.clone(), Destination::FreshRun)))
 }
 
 /// Whether it pays to rewrite these tables together.
@@ -110,8 +115,7 @@ impl Planner<'_> {
     fn plan(&self) -> Result<Option<Plan>, EngineError> {
         let fresh_weight = self.tree.fresh.iter().map(|run| self.weight(run)).sum();
         let fresh_runs = percent(self.tree.fresh.len() as u64, FRESH_RUNS_TARGET as u64);
-        let fresh = fresh_runs
-            .max(percent(fresh_weight, FRESH_RUNS_TARGET as u64 * self.config.table_bytes));
+        let fresh = fresh_runs.max(percent(fresh_weight, self.fresh_target()));
         let fullness =
             |level: usize| percent(self.weight(&self.tree.levels[level]), self.target(level));
         let fullest = (0..BOTTOM).max_by_key(|level| fullness(*level)).expect("there are levels");
@@ -122,6 +126,10 @@ impl Planner<'_> {
         } else {
             self.compact_level(fullest).map(Some)
         }
+    }
+
+    fn fresh_target(&self) -> u64 {
+        FRESH_RUNS_TARGET as u64 * self.config.table_bytes
     }
 
     /// In bytes. It is 0 for a level that would hold less than a table, and so stays empty.
@@ -137,21 +145,36 @@ impl Planner<'_> {
         bytes(tables) + tombstones * self.tombstone_bytes
     }
 
+    /// Merges all fresh runs into the top level, or else the newest of them with each other.
     fn compact_fresh(&self, weight: u64) -> Result<Plan, EngineError> {
-        let inputs = self.tree.fresh.clone();
+        let fresh = &self.tree.fresh;
         let is_used =
             |level: &usize| self.target(*level) > 0 || !self.tree.levels[*level].is_empty();
         let top = (0..BOTTOM).find(is_used).unwrap_or(BOTTOM);
-        // A trickle of small flushes must not rewrite the top level each time.
-        let is_trickle = weight * self.config.level_ratio < bytes(&self.tree.levels[top]);
-        if is_trickle && inputs.len() >= FRESH_RUNS_TARGET {
-            return Ok(Plan::Merge {
-                inputs,
-                fences: Run::default(),
-                destination: Destination::OldestFreshRun,
-            });
+        let top_bytes = bytes(&self.tree.levels[top]);
+        // A run joins a merge if it is at most `growth` times as large as the newer runs together.
+        // Four steps lead from a flush to the top level, and equal steps write the least.
+        let growth = (top_bytes / bytes(&fresh[0]).max(1)).isqrt().isqrt().max(2);
+        let is_due = weight >= self.fresh_target() || weight * growth >= top_bytes;
+        if is_due || weight * self.config.level_ratio >= top_bytes {
+            let plan = self.merge_into(top, fresh.clone())?;
+            // Waiting would make scans step over the tombstones, and rewrite the movable tables.
+            let tombstone_weight = weight - fresh.iter().map(|run| bytes(run)).sum::<u64>();
+            let urgent_weight = tombstone_weight + bytes(&plan.moved);
+            if is_due || urgent_weight * self.config.level_ratio >= top_bytes {
+                return Ok(plan);
+            }
         }
-        self.merge_into(top, inputs)
+        let (mut inputs, mut merged_weight) = (Vec::new(), 0);
+        for run in fresh {
+            let runs_afterwards = 1 + fresh.len() - inputs.len();
+            if runs_afterwards < FRESH_RUNS_TARGET && bytes(run) > merged_weight * growth {
+                break;
+            }
+            merged_weight += self.weight(run);
+            inputs.push(run.clone());
+        }
+        Ok(Plan::merging(inputs, Destination::FreshRun))
     }
 
     /// Sinks the table that rewrites the fewest bytes below it, in relation to its own weight.
@@ -165,7 +188,8 @@ impl Planner<'_> {
             |table: &&Arc<Table>| percent(overlap(table), self.weight(std::slice::from_ref(table)));
         let table = self.tree.levels[source].iter().min_by_key(cost).expect("the level is full");
         if overlap(table) == 0 && table.summary.tombstones == 0 && !self.is_small(table) {
-            return Ok(Plan::Move { table: Arc::clone(table), level });
+            let moved = vec![Arc::clone(table)];
+            return Ok(Plan { moved, ..Plan::merging(Vec::new(), Destination::Level(level)) });
         }
         self.merge_into(level, vec![Run::new(vec![Arc::clone(table)])])
     }
@@ -188,12 +212,38 @@ impl Planner<'_> {
                 fences.push(Arc::clone(table));
             }
         }
+        let (sources, mut fences) = (inputs.len(), Run::new(fences));
         inputs.push(Run::new(joining));
-        Ok(Plan::Merge { inputs, fences: Run::new(fences), destination: Destination::Level(level) })
+        let mut moved = Vec::new();
+        for source in 0..sources {
+            let mut merged = Vec::new();
+            for table in std::mem::take(&mut inputs[source]).iter() {
+                if self.can_move(table, &inputs, &fences)? {
+                    fences = Run::new([&fences[..], std::slice::from_ref(table)].concat());
+                    moved.push(Arc::clone(table));
+                } else {
+                    merged.push(Arc::clone(table));
+                }
+            }
+            inputs[source] = Run::new(merged);
+        }
+        Ok(Plan { inputs, moved, fences, destination: Destination::Level(level) })
+    }
+
+    /// Whether a merge with these other runs would only copy the table.
+    fn can_move(&self, table: &Table, others: &[Run], fences: &Run) -> Result<bool, EngineError> {
+        let Summary { first, last, tombstones, hidden, .. } = &table.summary;
+        // The search for keys passes over hidden ones, but they count for the span of a table.
+        Ok(!self.is_small(table)
+            && self.tree.runs().map(|run| run.len()).sum::<usize>() <= TABLES_FOR_MOVES_MAX
+            && *tombstones == 0
+            && hidden.is_empty()
+            && fences.overlapping(first, last).is_empty()
+            && !has_key_within(others, table)?)
     }
 
     fn is_small(&self, table: &Table) -> bool {
-        table.summary.plain_bytes < self.config.table_bytes / SMALL_TABLE_DIVISOR
+        table.summary.plain_bytes < self.config.small_table_bytes()
     }
 }
 

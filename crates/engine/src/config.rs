@@ -28,6 +28,11 @@ impl Config {
         }
     }
 
+    /// A table below this size joins any merge next to it, to keep files few.
+    pub(crate) fn small_table_bytes(&self) -> u64 {
+        self.table_bytes / 4
+    }
+
     /// Settings for tests: a few kilobytes fill several tables and levels.
     pub fn tiny() -> Self {
         Self {

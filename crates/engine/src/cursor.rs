@@ -6,12 +6,30 @@ use bytes::Bytes;
 
 use crate::error::EngineError;
 
+/// Ends a loan that has no other end. Higher keys merely take a step each.
+const HIGH_KEY: &[u8] = &[u8::MAX];
+
 /// A layer's last write to a key.
 pub struct Entry {
     /// The key.
     pub key: Bytes,
     /// `None` is a tombstone: it hides the values in older layers.
     pub value: Option<Bytes>,
+}
+
+/// What one layer knows about a key.
+pub(crate) enum Lookup {
+    /// The older layers decide.
+    Absent,
+    /// `None` is a tombstone.
+    Found(Option<Bytes>),
+}
+
+/// What a walk does with deleted keys.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Tombstones {
+    Yield,
+    Skip,
 }
 
 /// Sees a key and its value in place, and returns whether it accepts them.
@@ -67,6 +85,9 @@ pub(crate) trait Cursor: Send + Sync {
     /// Reads the entry of the current key, which must exist.
     fn entry(&self) -> Result<Entry, EngineError>;
 
+    /// Costs far less than [`entry`](Self::entry).
+    fn is_at_tombstone(&self) -> bool;
+
     /// Ascends from the current key, which must exist, through the values below `end` that lie next
     /// to it in memory. Stays at the last key that the borrower has accepted.
     fn lend(&mut self, end: &[u8], borrower: Borrower<'_>);
@@ -118,9 +139,16 @@ impl Merge {
     }
 
     /// The next entry, unless it lies beyond the bound `limit`.
-    pub(crate) fn next(&mut self, limit: Option<&[u8]>) -> Result<Option<Entry>, EngineError> {
+    pub(crate) fn next(
+        &mut self,
+        limit: Option<&[u8]>,
+        tombstones: Tombstones,
+    ) -> Result<Option<Entry>, EngineError> {
         // An error ends the merge: without the failed layer, hidden values would show.
-        self.find_next(limit).inspect_err(|_| self.layers.clear())
+        self.find_next(limit, tombstones).inspect_err(|_| {
+            self.layers.clear();
+            self.yielded = 0;
+        })
     }
 
     /// The entry of a key that an ascending merge has not passed. The merge continues after it.
@@ -159,30 +187,40 @@ impl Merge {
     }
 
     /// Continues in the layer of the last entry, up to the next key of any other layer.
-    pub(crate) fn lend(&mut self, limit: &[u8], borrower: Borrower<'_>) {
+    pub(crate) fn lend(&mut self, limit: Option<&[u8]>, borrower: Borrower<'_>) {
         if let [first, others @ ..] = &mut self.layers[..]
             && self.yielded == 1
             && self.skip_to.is_none()
             && self.direction == Direction::Ascending
         {
             let other_key = others.first().and_then(|layer| layer.cursor.key());
-            first.cursor.lend(other_key.map_or(limit, |key| key.min(limit)), borrower);
+            let end = other_key.into_iter().chain(limit).min();
+            first.cursor.lend(end.unwrap_or(HIGH_KEY), borrower);
         }
     }
 
-    fn find_next(&mut self, limit: Option<&[u8]>) -> Result<Option<Entry>, EngineError> {
+    fn find_next(
+        &mut self,
+        limit: Option<&[u8]>,
+        tombstones: Tombstones,
+    ) -> Result<Option<Entry>, EngineError> {
         self.leave_last_key()?;
         if let Some(bound) = self.skip_to.take() {
             self.skip(&bound)?;
         }
-        let Some((first, older)) = self.layers.split_first() else { return Ok(None) };
-        let key = first.cursor.key().expect("an ended layer leaves the list");
-        if limit.is_some_and(|limit| !self.direction.is_before(key, limit)) {
-            return Ok(None);
+        while let Some((first, older)) = self.layers.split_first() {
+            let key = first.cursor.key().expect("an ended layer leaves the list");
+            if limit.is_some_and(|limit| !self.direction.is_before(key, limit)) {
+                return Ok(None);
+            }
+            self.yielded =
+                1 + older.iter().take_while(|layer| layer.cursor.key() == Some(key)).count();
+            if tombstones == Tombstones::Yield || !first.cursor.is_at_tombstone() {
+                return first.cursor.entry().map(Some);
+            }
+            self.leave_last_key()?;
         }
-        let entry = first.cursor.entry()?;
-        self.yielded = 1 + older.iter().take_while(|layer| layer.cursor.key() == Some(key)).count();
-        Ok(Some(entry))
+        Ok(None)
     }
 
     fn leave_last_key(&mut self) -> Result<(), EngineError> {

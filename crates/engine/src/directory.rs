@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 
 use quorate_disk::{Disk, DiskError, File, OpenOptions};
 
@@ -19,10 +19,20 @@ const MANIFEST: &str = "manifest";
 const NEW_MANIFEST: &str = "manifest.new";
 const TABLE_SUFFIX: &str = ".table";
 
+/// The bytes of the tables that an engine has completed since it was opened.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Written {
+    /// By flushes.
+    pub flushed_bytes: u64,
+    /// By compactions.
+    pub compacted_bytes: u64,
+}
+
 pub(crate) struct Directory {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     pub(crate) cache: Cache,
+    pub(crate) written: Mutex<Written>,
     next_table: AtomicU64,
     table_bytes: AtomicU64,
     is_upgraded: AtomicBool,
@@ -35,6 +45,7 @@ impl Directory {
             disk,
             path: path.into(),
             cache,
+            written: Mutex::default(),
             next_table: 0.into(),
             table_bytes: 0.into(),
             is_upgraded: false.into(),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::cache::Caching;
-use crate::compaction::{self, Destination, FRESH_RUNS_TARGET, Plan, Stale};
+use crate::compaction::{self, Destination, FRESH_RUNS_TARGET, Plan};
 use crate::config::Config;
 use crate::cursor::Direction;
 use crate::directory::Directory;
@@ -15,6 +15,7 @@ use crate::spans::Spans;
 use crate::tree::Tree;
 use crate::view::Reader;
 use crate::writer::Sealed;
+use crate::{gaps, lock};
 
 /// A flush compacts for as long as it takes to stay within this many fresh runs.
 const FRESH_RUNS_MAX: usize = 24;
@@ -52,7 +53,11 @@ struct Compaction {
     rewrite: Rewrite,
     /// The numbers of the tables that it replaces.
     inputs: BTreeSet<u64>,
+    /// The numbers of the tables that it passes to the destination.
+    moved: BTreeSet<u64>,
     destination: Destination,
+    /// Tables from this number on are newer than its inputs.
+    first_newer_table: u64,
     /// The spans deleted since it began. It still reads their keys, so its output must hide them.
     deleted: Spans,
     /// Whether it only saves space. Flushes can go on without it.
@@ -138,13 +143,15 @@ impl Flusher {
             compaction.inputs.retain(|number| !dropped.contains(number));
         }
         let layers = sealed.buffer.cursor(Direction::Ascending).into_iter().collect();
-        let older = self.tree.runs().cloned().collect();
-        let mut rewrite = Rewrite::new(&self.directory, self.config, layers, older, Run::default());
+        let older = Vec::from_iter(self.tree.runs().cloned());
+        let borders = gaps::borders(&sealed.buffer, &older, &self.config)?;
+        let mut rewrite = Rewrite::new(&self.directory, self.config, layers, older, borders);
         let run = loop {
             if let Some(run) = rewrite.step()? {
                 break run;
             }
         };
+        lock(&self.directory.written).flushed_bytes += compaction::file_bytes(&run);
         let has_changes = !run.is_empty() || !deleted.is_empty();
         if !run.is_empty() {
             self.tree.fresh.insert(0, run);
@@ -170,14 +177,7 @@ impl Flusher {
                     Some(compaction) => compaction,
                     None => return Ok(Maintained::Done),
                 },
-                Some(Plan::Merge { inputs, fences, destination }) => {
-                    self.begin(&inputs, fences, destination)
-                }
-                Some(Plan::Move { table, level }) => {
-                    let moved = BTreeSet::from([table.summary.number]);
-                    self.replace(&moved, Run::new(vec![table]), Destination::Level(level))?;
-                    return Ok(Maintained::More);
-                }
+                Some(plan) => self.begin(&plan),
             },
         };
         match compaction.rewrite.step() {
@@ -189,9 +189,10 @@ impl Flusher {
             Err(error) => return Err(error),
             Ok(None) => self.compaction = Some(compaction),
             Ok(Some(mut output)) => {
+                lock(&self.directory.written).compacted_bytes += compaction::file_bytes(&output);
                 let mut dropped = compaction.inputs.clone();
                 output.delete(&compaction.deleted, &mut dropped);
-                self.replace(&compaction.inputs, output, compaction.destination)?;
+                self.replace(&compaction, output)?;
                 self.remove_files(&dropped)?;
             }
         }
@@ -205,44 +206,46 @@ impl Flusher {
             return Ok(None);
         }
         let stale = compaction::find_stale(&self.tree, self.directory.format(), &self.skipped)?;
-        Ok(stale.map(|Stale { inputs, destination }| Compaction {
-            is_optional: true,
-            ..self.begin(&inputs, Run::default(), destination)
-        }))
+        Ok(stale.map(|plan| Compaction { is_optional: true, ..self.begin(&plan) }))
     }
 
-    fn begin(&self, inputs: &[Run], fences: Run, destination: Destination) -> Compaction {
+    fn begin(&self, Plan { inputs, moved, fences, destination }: &Plan) -> Compaction {
         let layers = inputs.iter().map(|run| run.cursor(Direction::Ascending, Caching::Bypass));
-        let older = match destination {
-            Destination::OldestFreshRun => self.tree.levels.clone(),
+        let older = match *destination {
+            Destination::FreshRun => self.tree.runs().skip(inputs.len()).cloned().collect(),
             Destination::Level(level) => self.tree.levels[level + 1..].to_vec(),
         };
+        let borders = fences.iter().map(|fence| gaps::after(&fence.summary.last)).collect();
         Compaction {
-            rewrite: Rewrite::new(&self.directory, self.config, layers.collect(), older, fences),
+            rewrite: Rewrite::new(&self.directory, self.config, layers.collect(), older, borders),
             inputs: inputs
                 .iter()
                 .flat_map(|run| run.iter())
                 .map(|table| table.summary.number)
                 .collect(),
-            destination,
+            moved: moved.iter().map(|table| table.summary.number).collect(),
+            destination: *destination,
+            first_newer_table: self.directory.next_table_number(),
             deleted: Spans::default(),
             is_optional: false,
         }
     }
 
-    fn replace(
-        &mut self,
-        inputs: &BTreeSet<u64>,
-        output: Run,
-        destination: Destination,
-    ) -> Result<(), EngineError> {
-        self.tree.remove(inputs);
-        match destination {
-            Destination::OldestFreshRun if output.is_empty() => {}
-            Destination::OldestFreshRun => self.tree.fresh.push(output),
+    fn replace(&mut self, compaction: &Compaction, output: Run) -> Result<(), EngineError> {
+        // The plan's copies of the moved tables would lack the spans that were deleted since.
+        let tables = self.tree.runs().flat_map(|run| run.iter());
+        let moved = tables.filter(|table| compaction.moved.contains(&table.summary.number));
+        let moved = Vec::from_iter(moved.cloned());
+        self.tree.remove(&(&compaction.inputs | &compaction.moved));
+        match compaction.destination {
+            Destination::FreshRun if output.is_empty() => {}
+            Destination::FreshRun => {
+                let is_newer = |run: &Run| run[0].summary.number >= compaction.first_newer_table;
+                self.tree.fresh.insert(self.tree.fresh.partition_point(is_newer), output);
+            }
             Destination::Level(level) => {
                 let run = &mut self.tree.levels[level];
-                *run = Run::new([&run[..], &output[..]].concat());
+                *run = Run::new([&run[..], &moved[..], &output[..]].concat());
             }
         }
         self.commit()

@@ -57,8 +57,10 @@ impl Engine {
         let Config { block_bytes, .. } = self.flusher.config;
         let mut builder = None;
         let lost = damaged.read_intact(&mut |entry| match &mut builder {
-            Some(builder) => TableBuilder::add(builder, entry),
-            none => none.insert(TableBuilder::create(&directory, block_bytes)?).add(entry),
+            Some(builder) => TableBuilder::add(builder, &entry.key, entry.value.as_deref()),
+            none => none
+                .insert(TableBuilder::create(&directory, block_bytes)?)
+                .add(&entry.key, entry.value.as_deref()),
         })?;
         let copy = builder.map(TableBuilder::finish).transpose()?.map(Arc::new);
         let damaged_table = damaged.summary.number;

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::cursor::{Borrower, Cursor, Direction, Entry, Merge};
+use crate::cursor::{Borrower, Cursor, Direction, Entry, Merge, Tombstones};
 use crate::error::EngineError;
 
 /// The keys and values of a span, in order. It ends after its first error.
@@ -97,7 +97,11 @@ impl Scan<'_> {
     /// # Errors
     /// If the disk fails or holds damaged data.
     pub fn next_entry(&mut self) -> Result<Option<Entry>, EngineError> {
-        let next = self.merge.next(Some(&self.limit));
+        self.step(Tombstones::Yield)
+    }
+
+    fn step(&mut self, tombstones: Tombstones) -> Result<Option<Entry>, EngineError> {
+        let next = self.merge.next(Some(&self.limit), tombstones);
         match self.lost_table.take_if(|_| !matches!(next, Ok(Some(_)))) {
             Some(table) => next.and(Err(EngineError::Lost { table })),
             None => next,
@@ -107,7 +111,7 @@ impl Scan<'_> {
     /// Shows some of the next values in place, which costs far less than a step for each. The scan
     /// then continues after the last accepted key. It may show none, so alternate it with steps.
     pub fn lend(&mut self, borrower: Borrower<'_>) {
-        self.merge.lend(&self.limit, borrower);
+        self.merge.lend(Some(&self.limit), borrower);
     }
 }
 
@@ -115,12 +119,7 @@ impl Iterator for Scan<'_> {
     type Item = Result<(Bytes, Bytes), EngineError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        loop {
-            match self.next_entry().transpose()? {
-                Ok(Entry { key, value: Some(value) }) => return Some(Ok((key, value))),
-                Ok(Entry { value: None, .. }) => {}
-                Err(error) => return Some(Err(error)),
-            }
-        }
+        let entry = self.step(Tombstones::Skip).transpose()?;
+        Some(entry.map(|Entry { key, value }| (key, value.expect("tombstones are skipped"))))
     }
 }

@@ -144,6 +144,10 @@ impl Cursor for Masked {
         self.cursor.entry()
     }
 
+    fn is_at_tombstone(&self) -> bool {
+        self.cursor.is_at_tombstone()
+    }
+
     fn lend(&mut self, end: &[u8], borrower: Borrower<'_>) {
         let next = self.cursor.key().and_then(|key| self.hidden.ending_above(key).first());
         self.cursor.lend(next.map_or(end, |span| end.min(&span.start)), borrower);

@@ -34,7 +34,7 @@ use quorate_codec::{Decoder, Malformed, put_varint};
 use quorate_disk::File;
 
 use crate::cache::{BlockId, Caching};
-use crate::cursor::Entry;
+use crate::cursor::{Entry, Lookup};
 use crate::directory::Directory;
 use crate::error::{Damage, EngineError};
 use crate::manifest::Format;
@@ -42,6 +42,7 @@ use crate::spans::Spans;
 pub(crate) use block::Block;
 pub(crate) use builder::TableBuilder;
 pub(crate) use cursor::RunCursor;
+pub(crate) use filter::HashedKey;
 
 /// Every lookup needs the root, so a table keeps it outside the cache, unless long keys bloat it.
 const KEPT_ROOT_BYTES_MAX: usize = 8 << 10;
@@ -55,6 +56,11 @@ const LARGE_VALUE: u8 = 2;
 pub(crate) struct Extent {
     offset: u64,
     bytes: u64,
+}
+
+struct Partition {
+    index: Extent,
+    filter: Extent,
 }
 
 /// What the manifest records about a table.
@@ -167,26 +173,45 @@ impl Table {
         self.file.bytes
     }
 
-    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Entry>, EngineError> {
-        let Some(index) = self.index_for(key)? else { return Ok(None) };
+    pub(crate) fn get(&self, key: HashedKey<'_>) -> Result<Lookup, EngineError> {
+        let Some(index) = self.index_for(key)? else { return Ok(Lookup::Absent) };
         let index = self.block(index, Caching::Keep)?;
-        let data = self.child(&index, index.search(key), Caching::Keep)?;
-        let at = data.search(key);
-        (data.key(at) == key).then(|| self.entry(&data, at)).transpose()
+        let data = self.child(&index, index.search(key.bytes), Caching::Keep)?;
+        match data.pair(data.search(key.bytes)) {
+            (found, payload) if found == key.bytes => self.value(&data, payload).map(Lookup::Found),
+            _ => Ok(Lookup::Absent),
+        }
     }
 
     /// False only if the table has no entry for the key. Reads no data block.
-    pub(crate) fn may_contain(&self, key: &[u8]) -> Result<bool, EngineError> {
+    pub(crate) fn may_contain(&self, key: HashedKey<'_>) -> Result<bool, EngineError> {
         Ok(self.index_for(key)?.is_some())
     }
 
+    /// Whether a filter in memory excludes the key. Never reads the disk.
+    pub(crate) fn is_known_to_lack(&self, key: HashedKey<'_>) -> bool {
+        let partition = self.file.root.get().and_then(|root| self.partition(root, key.bytes).ok());
+        partition.and_then(|partition| self.ask_cached_filter(partition.filter, key)) == Some(false)
+    }
+
     /// The index of the key's partition, unless its filter excludes the key.
-    fn index_for(&self, key: &[u8]) -> Result<Option<Extent>, EngineError> {
-        let root = self.root()?;
-        let mut partition = Decoder::new(root.payload(root.search(key)));
-        let index = self.extent(&mut partition)?;
-        let filter = self.block(self.extent(&mut partition)?, Caching::Keep)?;
-        Ok(filter::may_contain(filter.payload(0), key).then_some(index))
+    fn index_for(&self, key: HashedKey<'_>) -> Result<Option<Extent>, EngineError> {
+        let Partition { index, filter } = self.partition(&*self.root()?, key.bytes)?;
+        let may_contain = match self.ask_cached_filter(filter, key) {
+            Some(answer) => answer,
+            None => filter::may_contain(self.block(filter, Caching::Keep)?.payload(0), key),
+        };
+        Ok(may_contain.then_some(index))
+    }
+
+    fn partition(&self, root: &Block, key: &[u8]) -> Result<Partition, EngineError> {
+        let mut extents = Decoder::new(root.payload(root.search(key)));
+        Ok(Partition { index: self.extent(&mut extents)?, filter: self.extent(&mut extents)? })
+    }
+
+    fn ask_cached_filter(&self, filter: Extent, key: HashedKey<'_>) -> Option<bool> {
+        let id = BlockId { table: self.summary.number, offset: filter.offset };
+        self.file.directory.cache.inspect(id, |block| filter::may_contain(block.payload(0), key))
     }
 
     fn root(&self) -> Result<Cow<'_, Block>, EngineError> {
@@ -202,13 +227,16 @@ impl Table {
 
     fn entry(&self, data: &Block, at: usize) -> Result<Entry, EngineError> {
         let (key, payload) = data.pair(at);
-        let value = match payload {
+        Ok(Entry { key: data.bytes().slice_ref(key), value: self.value(data, payload)? })
+    }
+
+    fn value(&self, data: &Block, payload: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        Ok(match payload {
             [TOMBSTONE] => None,
             [INLINE_VALUE, value @ ..] => Some(data.bytes().slice_ref(value)),
             [LARGE_VALUE, extent @ ..] => Some(self.read(self.extent(&mut Decoder::new(extent))?)?),
             _ => return Err(self.damaged(Damage::Malformed)),
-        };
-        Ok(Entry { key: data.bytes().slice_ref(key), value })
+        })
     }
 
     /// The block of the next tier that a pair of the root or of an index points to.
@@ -227,7 +255,7 @@ impl Table {
             return load();
         }
         let id = BlockId { table: self.summary.number, offset: extent.offset };
-        match self.file.directory.cache.get(id) {
+        match self.file.directory.cache.inspect(id, Block::clone) {
             Some(block) => Ok(block),
             None => load().inspect(|block| self.file.directory.cache.insert(id, block)),
         }

@@ -1,5 +1,6 @@
 //! Tests of the engine through its public API, on a disk in memory.
 
+mod amplification;
 mod faults;
 mod format;
 mod model;

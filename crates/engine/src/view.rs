@@ -8,12 +8,13 @@ use bytes::Bytes;
 
 use crate::buffer::Buffer;
 use crate::cache::Caching;
-use crate::cursor::Direction;
-use crate::directory::Directory;
+use crate::cursor::{Direction, Lookup};
+use crate::directory::{Directory, Written};
 use crate::error::EngineError;
 use crate::lock;
 use crate::scan::Scan;
 use crate::spans::Spans;
+use crate::table::HashedKey;
 use crate::tree::Tree;
 
 /// Reads of the key space. Returned bytes may share a block of a few kilobytes, so copy the ones
@@ -75,6 +76,11 @@ impl Reader {
         self.directory.table_bytes()
     }
 
+    /// How much the engine has written.
+    pub fn written(&self) -> Written {
+        *lock(&self.directory.written)
+    }
+
     pub(crate) fn base(&self) -> Arc<Base> {
         Arc::clone(&lock(&self.published).base)
     }
@@ -101,8 +107,8 @@ impl Reader {
 impl Base {
     pub(crate) fn get(&self, top: &Buffer, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         for buffer in once(top).chain(&self.sealed) {
-            if let Some(entry) = buffer.get(key) {
-                return Ok(entry.value);
+            if let Lookup::Found(value) = buffer.get(key) {
+                return Ok(value);
             }
             if buffer.deleted.containing(key).is_some() {
                 return Ok(None);
@@ -113,12 +119,22 @@ impl Base {
         {
             return Err(EngineError::Lost { table: loss.table });
         }
+        let hashed = HashedKey::new(key);
         for table in self.tree.runs().filter_map(|run| run.table_for(key)) {
-            if let Some(entry) = table.get(key)? {
-                return Ok(entry.value);
+            if let Lookup::Found(value) = table.get(hashed)? {
+                return Ok(value);
             }
         }
         Ok(None)
+    }
+
+    /// Whether the memory alone shows that no layer has a value for the key.
+    pub(crate) fn is_known_to_lack(&self, key: &[u8]) -> bool {
+        let hashed = HashedKey::new(key);
+        let mut tables = self.tree.runs().filter_map(|run| run.table_for(key));
+        self.tree.losses.is_empty()
+            && !self.sealed.iter().any(|buffer| buffer.has_value(key))
+            && tables.all(|table| table.is_known_to_lack(hashed))
     }
 
     pub(crate) fn scan<'a>(

@@ -20,6 +20,7 @@ pub struct Writer {
     buffer: Buffer,
     reader: Reader,
     seals: u64,
+    is_fork: bool,
 }
 
 /// A buffer that waits for [`Flusher::flush`](crate::Flusher::flush).
@@ -33,7 +34,7 @@ pub struct Sealed {
 #[expect(clippy::needless_pass_by_value, reason = "whether it copies is the buffer's own choice")]
 impl Writer {
     pub(crate) fn new(reader: Reader) -> Self {
-        Self { buffer: Buffer::default(), reader, seals: 0 }
+        Self { buffer: Buffer::default(), reader, seals: 0, is_fork: false }
     }
 
     /// Sets the value of a key.
@@ -84,14 +85,24 @@ impl Writer {
 
     fn write(&mut self, key: &[u8], value: Option<&[u8]>) {
         assert!(key.len() <= KEY_BYTES_MAX, "a key of {} bytes is too long", key.len());
-        self.buffer.insert(key, value);
+        if value.is_none() && self.is_only_buffered(key) {
+            self.buffer.remove(key);
+        } else {
+            self.buffer.insert(key, value);
+        }
+    }
+
+    /// The deletion of such a key needs no tombstone, which scans would step over until the flush.
+    /// A fork cannot tell, because it does not see what its parent writes meanwhile.
+    fn is_only_buffered(&self, key: &[u8]) -> bool {
+        !self.is_fork && self.buffer.has_value(key) && self.reader.base().is_known_to_lack(key)
     }
 
     /// A writer for another thread. It sees all writes so far, and keeps its own to itself until
     /// [`join`](Self::join).
     #[must_use]
     pub fn fork(&self) -> Self {
-        Self::new(self.reader.fork(self.buffer.clone()))
+        Self { is_fork: true, ..Self::new(self.reader.fork(self.buffer.clone())) }
     }
 
     /// Adds the writes of a fork, as if they were made now.

@@ -2,14 +2,12 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use quorate_disk::File;
 
 use super::block::BlockBuilder;
 use super::{
     Extent, INLINE_VALUE, LARGE_VALUE, Summary, TOMBSTONE, Table, checksum, compression, filter,
 };
-use crate::cursor::Entry;
 use crate::directory::Directory;
 use crate::error::EngineError;
 use crate::manifest::Format;
@@ -31,7 +29,7 @@ pub(crate) struct TableBuilder {
     /// The hashes of the current partition's keys.
     hashes: Vec<u64>,
     first: Option<Box<[u8]>>,
-    last: Bytes,
+    last: Vec<u8>,
     values: u64,
     tombstones: u64,
 }
@@ -73,7 +71,7 @@ impl TableBuilder {
             root: BlockBuilder::default(),
             hashes: Vec::new(),
             first: None,
-            last: Bytes::new(),
+            last: Vec::new(),
             values: 0,
             tombstones: 0,
         })
@@ -88,8 +86,8 @@ impl TableBuilder {
         self.output.plain_bytes
     }
 
-    pub(crate) fn add(&mut self, Entry { key, value }: Entry) -> Result<(), EngineError> {
-        assert!(self.first.is_none() || self.last < key, "the keys of a table must rise");
+    pub(crate) fn add(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), EngineError> {
+        assert!(self.first.is_none() || *self.last < *key, "the keys of a table must rise");
         // A full block ends only now, so `finish` never meets an empty one.
         if self.data.bytes() >= self.block_bytes {
             self.end_data_block();
@@ -97,7 +95,7 @@ impl TableBuilder {
                 self.end_partition();
             }
         }
-        self.data.add(&key, |payload| match &value {
+        self.data.add(key, |payload| match value {
             None => payload.push(TOMBSTONE),
             Some(value) if value.len() <= self.block_bytes => {
                 payload.push(INLINE_VALUE);
@@ -110,9 +108,9 @@ impl TableBuilder {
         });
         self.values += u64::from(value.is_some());
         self.tombstones += u64::from(value.is_none());
-        self.hashes.push(filter::hash(&key));
-        self.first.get_or_insert_with(|| key[..].into());
-        self.last = key;
+        self.hashes.push(filter::hash(key));
+        self.first.get_or_insert_with(|| key.into());
+        key.clone_into(&mut self.last);
         self.output.write_if_full()
     }
 

@@ -1,6 +1,6 @@
 //! Walks the entries of a run, block by block and table by table.
 
-use super::{Block, INLINE_VALUE};
+use super::{Block, HashedKey, INLINE_VALUE, TOMBSTONE};
 use crate::cache::Caching;
 use crate::cursor::{Borrower, Cursor, Direction, Entry};
 use crate::error::EngineError;
@@ -72,7 +72,7 @@ impl Cursor for RunCursor {
         if key <= index.key((at + 1).min(index.count() - 1)) {
             return Ok(true);
         }
-        self.run.table_for(key).map_or(Ok(false), |table| table.may_contain(key))
+        self.run.table_for(key).map_or(Ok(false), |table| table.may_contain(HashedKey::new(key)))
     }
 
     fn advance(&mut self) -> Result<(), EngineError> {
@@ -100,6 +100,10 @@ impl Cursor for RunCursor {
     fn entry(&self) -> Result<Entry, EngineError> {
         let data = &self.path[TIERS - 1];
         self.run[self.table].entry(&data.block, data.at)
+    }
+
+    fn is_at_tombstone(&self) -> bool {
+        self.path.last().is_some_and(|data| matches!(data.block.payload(data.at), [TOMBSTONE]))
     }
 
     fn lend(&mut self, end: &[u8], borrower: Borrower<'_>) {

@@ -5,6 +5,19 @@
 const BITS_PER_KEY: usize = 12;
 const PROBES: u64 = 8;
 
+/// A key with its hash, which serves the filters of all runs.
+#[derive(Clone, Copy)]
+pub(crate) struct HashedKey<'a> {
+    pub(super) bytes: &'a [u8],
+    hash: u64,
+}
+
+impl<'a> HashedKey<'a> {
+    pub(crate) fn new(bytes: &'a [u8]) -> Self {
+        Self { bytes, hash: hash(bytes) }
+    }
+}
+
 /// A key's CRC-32C, spread by the finalizer of SplitMix64. A filter holds a few thousand keys, so
 /// 32 bits are enough.
 pub(super) fn hash(key: &[u8]) -> u64 {
@@ -28,9 +41,9 @@ pub(super) fn build(hashes: &[u64]) -> Vec<u8> {
     filter
 }
 
-pub(super) fn may_contain(filter: &[u8], key: &[u8]) -> bool {
+pub(super) fn may_contain(filter: &[u8], key: HashedKey<'_>) -> bool {
     filter.is_empty()
-        || probes(hash(key), filter.len()).all(|bit| filter[bit / 8] & (1 << (bit % 8)) != 0)
+        || probes(key.hash, filter.len()).all(|bit| filter[bit / 8] & (1 << (bit % 8)) != 0)
 }
 
 /// Double hashing. A multiplication maps each probe to a bit, which is cheaper than a division.

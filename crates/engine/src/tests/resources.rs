@@ -48,9 +48,29 @@ fn a_key_that_comes_and_goes_takes_one_slot_and_never_reaches_the_disk() {
         engine.writer.publish();
         engine.writer.delete(intent.clone());
     }
-    assert_eq!(engine.writer.buffered_bytes(), one_slot);
+    assert!(engine.writer.buffered_bytes() <= one_slot);
     flush(&mut engine).unwrap();
     assert_eq!(disk.operations(), operations);
+}
+
+#[test]
+fn only_a_key_of_an_older_layer_leaves_a_tombstone_in_the_buffer() {
+    let (_, mut engine) = loaded(10);
+    engine.writer.put(key(20), VALUE);
+    let _unflushed = engine.writer.seal();
+    engine.writer.get(&key(9)).unwrap();
+    (9..900).for_each(|number| engine.writer.put(key(number), VALUE));
+    engine.writer.publish();
+    let deleted = (9..900).filter(|number| number % 301 != 0);
+    deleted.for_each(|number| engine.writer.delete(key(number)));
+
+    let keys = |scan: crate::Scan<'_>| {
+        Vec::from_iter(scan.with_tombstones().map(|entry| entry.unwrap().key))
+    };
+    assert_eq!(keys(engine.writer.scan(&key(9), END)), [9, 20, 301, 602].map(key));
+    assert_eq!(keys(engine.writer.scan_back(&key(9), END)), [602, 301, 20, 9].map(key));
+    assert_eq!([9, 20].map(|number| engine.writer.get(&key(number)).unwrap()), [None, None]);
+    assert_eq!(content(&engine.reader.view()).unwrap().len(), 900);
 }
 
 #[test]
