@@ -33,7 +33,8 @@ pub struct Config {
     pub woken_max: usize,
     /// Bytes in the write buffer at which it is flushed. Applying waits while two buffers are full.
     pub flush_bytes: usize,
-    /// Milliseconds after which applied entries are flushed.
+    /// Milliseconds without a write after which the buffer is flushed. While writes continue, only
+    /// the count of flushes is stored this often.
     pub flush_interval_ms: u64,
     /// Bytes of entries that may wait for the log or to be applied. Further ones are refused.
     pub backlog_bytes_max: usize,

@@ -2,7 +2,14 @@
 //!
 //! A log whose last batches have vanished looks like an intact, shorter log. Its node would forget
 //! votes and acknowledged entries. A count behind the engine's reveals that.
+//!
+//! Steady writes are flushed rarely. In between, the count also rises without a flush, and a small
+//! file takes the engine's part.
 
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use quorate_disk::{Disk, OpenOptions};
 use quorate_engine::{Read, Writer};
 use quorate_raft::{GroupId, HardState, Persist, SnapshotMeta, Term, WriteId};
 use quorate_wal::shared::{GroupLog, GroupWrite};
@@ -44,5 +51,48 @@ impl FlushCount {
         let persist =
             Persist { write: WriteId(0), hard_state, snapshot: None, entries: Vec::new() };
         GroupWrite::Persist { group: GROUP, persist }
+    }
+}
+
+/// Holds `count u64 | CRC-32C u32`, both little-endian. It lies among the engine's files, so that it
+/// vanishes when a node replaces its data.
+pub(crate) struct CountFile {
+    disk: Arc<dyn Disk>,
+    directory: PathBuf,
+    has_durable_name: bool,
+}
+
+impl CountFile {
+    const NAME: &str = "flush-count";
+
+    pub(crate) fn new(disk: &Arc<dyn Disk>, directory: &Path) -> Self {
+        Self { disk: Arc::clone(disk), directory: directory.into(), has_durable_name: false }
+    }
+
+    /// Zero if the file is missing or torn. The engine's count then still holds.
+    pub(crate) fn read(&self) -> Result<FlushCount, HostError> {
+        let (path, mut bytes) = (self.directory.join(Self::NAME), [0; 12]);
+        if self.disk.exists(&path)? {
+            self.disk.open(&path, OpenOptions::ReadOnly)?.read_at(0, &mut bytes)?;
+        }
+        let [count @ .., _, _, _, _] = bytes;
+        let count = FlushCount(u64::from_le_bytes(count));
+        Ok(if Self::encode(count) == bytes { count } else { FlushCount(0) })
+    }
+
+    /// The log must have this count durably.
+    pub(crate) fn write(&mut self, count: FlushCount) -> Result<(), HostError> {
+        let file = self.disk.open(&self.directory.join(Self::NAME), OpenOptions::Create)?;
+        file.write_durable_at(0, &Self::encode(count))?;
+        if !self.has_durable_name {
+            self.disk.sync_directory(&self.directory)?;
+            self.has_durable_name = true;
+        }
+        Ok(())
+    }
+
+    fn encode(count: FlushCount) -> Vec<u8> {
+        let count = count.0.to_le_bytes();
+        [&count[..], &crc32c::crc32c(&count).to_le_bytes()].concat()
     }
 }

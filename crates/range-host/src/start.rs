@@ -15,7 +15,7 @@ use quorate_wal::{Identity, WalError};
 
 use crate::config::Config;
 use crate::error::HostError;
-use crate::flush_count::{self, FlushCount};
+use crate::flush_count::{self, CountFile, FlushCount};
 use crate::host::Host;
 use crate::record::Record;
 use crate::request::News;
@@ -101,6 +101,8 @@ pub fn start(setup: &Setup, now_ms: impl FnOnce() -> u64) -> Result<Started, Hos
     let snapshots = SnapshotFiles::open(Arc::clone(disk), directory)?;
     let mut applier =
         Applier::open(process.node, writer, states.clone(), snapshots.clone(), config.clone())?;
+    let count_file = CountFile::new(disk, &directory.join("data"));
+    applier.flush_count = applier.flush_count.max(count_file.read()?);
 
     let flushed = applier.records().map(|record| (GroupId(record.id().0), record.applied.clone()));
     let (log, flushed) = (directory.join("log"), flushed.collect());
@@ -143,7 +145,11 @@ pub fn start(setup: &Setup, now_ms: impl FnOnce() -> u64) -> Result<Started, Hos
     applier.tombstones().for_each(|tombstone| host.note_tombstone(tombstone));
     opened.problem.into_iter().for_each(|problem| host.report(News::LogDamaged(problem)));
     let files = FileWorker::new(opened.log.reader(), states.clone(), snapshots);
-    Ok(Started { host, workers: Worker::all(opened.log, applier, flusher, files), states })
+    Ok(Started {
+        host,
+        workers: Worker::all(opened.log, applier, flusher, count_file, files),
+        states,
+    })
 }
 
 /// Whether a tombstone was flushed, and the log had not dropped that replica yet.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 
-use quorate_engine::{Reader, View, Writer};
+use quorate_engine::{Reader, View, Writer, Written};
 use quorate_raft::EntryId;
 use quorate_range_mvcc::{Journal, RangeState};
 use quorate_range_placement::{Descriptor, FormatLevel, MergeRole, RangeId};
@@ -107,6 +107,11 @@ impl States {
     /// The size of the engine's files.
     pub fn disk_bytes(&self) -> u64 {
         self.reader.disk_bytes()
+    }
+
+    /// How much the engine has written since the start.
+    pub fn written(&self) -> Written {
+        self.reader.written()
     }
 
     /// Hides these replicas from readers, until a publication names them as changed.

@@ -12,10 +12,11 @@ use quorate_range_placement::{
 use quorate_wal::WalConfig;
 
 use crate::command::Guarded;
+use crate::flush_count::{CountFile, FlushCount};
 use crate::record::{Record, encode_versioned};
 use crate::snapshot_file::{SnapshotFiles, SnapshotName};
 use crate::tombstone::Tombstone;
-use crate::{Command, Config, HostError, Proposal, Request, Setup};
+use crate::{Command, Config, HostError, Pressure, Proposal, Request, Setup, Started};
 
 const SNAPSHOT: &str = "22000000a4e04e4101070161017a04000103000001010001030000010300000000000000000000000000\
     0c0000007684c7f90101036b65790576616c75650200000000ccd1690100";
@@ -104,9 +105,8 @@ fn entries_keep_their_bytes_and_name_a_newer_format() {
     assert_eq!(refused, "a log entry has format 3, but this program knows only 2: upgrade it");
 }
 
-/// Regression test: such a node started, and could help to elect a leader without acknowledged writes.
-#[test]
-fn a_log_that_has_lost_its_end_is_refused_at_every_start() {
+/// Lets a new node work, and then takes that work out of its log.
+fn assert_lost_log_is_refused(level: FormatLevel, work: impl FnOnce(&mut Started)) {
     let (disk, node) = (Arc::new(MemoryDisk::new(0)), NodeNumber(1));
     let record = NodeRecord {
         number: node,
@@ -118,7 +118,7 @@ fn a_log_that_has_lost_its_end_is_refused_at_every_start() {
     let setup = Setup {
         disk: disk.clone(),
         directory: "node".into(),
-        roster: Roster::of_founders(1, vec![record]),
+        roster: Roster { level, ..Roster::of_founders(1, vec![record]) },
         process: Process { node, boot: 1 },
         config: Config {
             log: WalConfig { segment_bytes: 1 << 18, ..WalConfig::default() },
@@ -133,20 +133,67 @@ fn a_log_that_has_lost_its_end_is_refused_at_every_start() {
         (disk.open(&log.join(segment), OpenOptions::ReadWrite).unwrap(), vec![0; 1 << 18]);
     segment.read_at(0, &mut earlier).unwrap();
 
-    let mut started = crate::start(&setup, || 0).unwrap();
-    let (reply, mut flushed) = futures_channel::oneshot::channel();
-    started.host.request(Request::Flush(reply));
-    while flushed.try_recv().unwrap().is_none() {
-        for job in started.host.take_outputs().unwrap().jobs {
-            started.host.done(
-                started.workers[job.lane() as usize].work(vec![job], &crate::InTurn).unwrap(),
-            );
-        }
-    }
-    drop(started);
+    work(&mut crate::start(&setup, || 0).unwrap());
     assert!(crate::start(&setup, || 0).is_ok());
     segment.write_durable_at(0, &earlier).unwrap();
     for _ in 0..2 {
         assert!(matches!(crate::start(&setup, || 0), Err(HostError::LogLost(_))));
     }
+}
+
+fn run_jobs(Started { host, workers, .. }: &mut Started) {
+    loop {
+        let jobs = host.take_outputs().unwrap().jobs;
+        if jobs.is_empty() {
+            return;
+        }
+        for job in jobs {
+            host.done(workers[job.lane() as usize].work(vec![job], &crate::InTurn).unwrap());
+        }
+    }
+}
+
+/// Regression test: such a node started, and could help to elect a leader without acknowledged writes.
+#[test]
+fn a_log_that_has_lost_its_end_is_refused_at_every_start() {
+    assert_lost_log_is_refused(FormatLevel::ONE, |started| {
+        let (reply, mut flushed) = futures_channel::oneshot::channel();
+        started.host.request(Request::Flush(reply));
+        while flushed.try_recv().unwrap().is_none() {
+            run_jobs(started);
+        }
+    });
+}
+
+#[test]
+fn steady_writes_put_off_the_flush_but_a_lost_log_still_shows() {
+    for level in [FormatLevel::ONE, FormatLevel::TWO] {
+        assert_lost_log_is_refused(level, |started| {
+            for now_ms in (0..3000).step_by(300) {
+                started.host.begin(now_ms, Pressure::default());
+                let range = started.states.all().pop().unwrap();
+                let proposal =
+                    Proposal::new(&range.descriptor, range.last.term.0, Command::CorrectSize(1));
+                let (reply, _outcome) = futures_channel::oneshot::channel();
+                started.host.request(Request::Propose { proposal, reply });
+                run_jobs(started);
+            }
+            assert_eq!(started.states.written().flushed_bytes == 0, level == FormatLevel::TWO);
+        });
+    }
+}
+
+#[test]
+fn the_count_of_flushes_keeps_its_bytes_and_ignores_damage() {
+    let (memory, directory) = (MemoryDisk::new(0), Path::new("data"));
+    let (disk, path): (Arc<dyn Disk>, _) =
+        (Arc::new(memory.clone()), directory.join("flush-count"));
+    disk.create_directory(directory).unwrap();
+    let (mut file, mut bytes) = (CountFile::new(&disk, directory), [0; 12]);
+    file.write(FlushCount(258)).unwrap();
+    disk.open(&path, OpenOptions::ReadOnly).unwrap().read_at(0, &mut bytes).unwrap();
+    assert_eq!(bytes, [2, 1, 0, 0, 0, 0, 0, 0, 12, 100, 83, 118]);
+    assert_eq!(file.read().unwrap(), FlushCount(258));
+    memory.flip_bit(&path, 5, 0).unwrap();
+    assert_eq!(file.read().unwrap(), FlushCount(0));
 }

@@ -2,7 +2,8 @@
 //! scrape builds its own registry.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::AtomicU64;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use prometheus_client::encoding::text::{encode, encode_registry};
@@ -27,6 +28,7 @@ pub(crate) struct Metrics {
     registry: Registry,
     process: ProcessMetrics,
     core_seconds: Counter<f64, AtomicU64>,
+    pub(crate) written_bytes: Arc<AtomicU64>,
 }
 
 impl Metrics {
@@ -35,7 +37,12 @@ impl Metrics {
         let core_seconds = Counter::<f64, AtomicU64>::default();
         let help = "Time in the steps of Raft and calls, which run one at a time";
         registry.register("quorate_sql_core_busy_seconds", help, core_seconds.clone());
-        Self { process: ProcessMetrics::register(&mut registry), registry, core_seconds }
+        Self {
+            process: ProcessMetrics::register(&mut registry),
+            registry,
+            core_seconds,
+            written_bytes: Arc::default(),
+        }
     }
 
     pub(crate) fn count_core_time(&self, busy: Duration) {
@@ -45,6 +52,8 @@ impl Metrics {
     pub(crate) fn render(&self, shared: &Shared, state: &State) -> String {
         let mut page = MetricsPage(Registry::default());
         page.process(shared, state);
+        let help = "Bytes written to the log, the engine's files and snapshots";
+        page.counter("written_bytes", help, self.written_bytes.load(Relaxed));
         shared.guest.metrics(&mut page);
         if let Some(node) = state.serving_node() {
             let status = node.status();
@@ -245,6 +254,10 @@ impl MetricsPage {
         self.counter("proposals", "Commands that this node proposed", host.proposals);
         self.counter("log_batches", "Writes to the log, usually with one sync", host.log_batches);
         self.counter("flushes", "Flushes of the write buffer", host.flushes);
+        let written = node.states().written();
+        self.counter("written_flush_bytes", "Bytes that flushes wrote", written.flushed_bytes);
+        let help = "Bytes that compactions wrote";
+        self.counter("written_compaction_bytes", help, written.compacted_bytes);
         self.counter("splits", "Splits that this node applied", host.splits);
         self.counter("snapshots_installed", "Snapshots that this node installed", host.snapshots);
     }

@@ -173,7 +173,9 @@ pub(crate) fn setup(shared: &Shared, file: &NodeFile, disk: Arc<dyn Disk>) -> Se
 fn open(shared: &Shared, file: &NodeFile) -> Result<Opened, NodeError> {
     let Shared { flags, directory, .. } = shared;
     let watch = DiskWatch::default();
-    let setup = setup(shared, file, Arc::new(Watched { inner: RealDisk, watch: watch.clone() }));
+    let written_bytes = Arc::clone(&shared.metrics.written_bytes);
+    let disk = Watched { inner: RealDisk, watch: watch.clone(), written_bytes };
+    let setup = setup(shared, file, Arc::new(disk));
     directory.furnish(file, &setup)?;
 
     let thread_count = flags.client_threads.try_into().ok();

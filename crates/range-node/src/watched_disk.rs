@@ -1,8 +1,9 @@
-//! A disk that shows whether its operations end, whichever thread runs them.
+//! A disk that shows whether its operations end, whichever thread runs them, and counts the
+//! written bytes.
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 use quorate_disk::{Disk, DiskError, File, Lock, OpenOptions};
 use quorate_range_cluster::{Access, Pulse};
@@ -57,12 +58,17 @@ impl DiskWatch {
 pub(crate) struct Watched<T> {
     pub(crate) inner: T,
     pub(crate) watch: DiskWatch,
+    pub(crate) written_bytes: Arc<AtomicU64>,
 }
 
 impl<T: Disk> Disk for Watched<T> {
     fn open(&self, path: &Path, options: OpenOptions) -> Result<Box<dyn File>, DiskError> {
         let inner = self.watch.run(Access::Write, || self.inner.open(path, options))?;
-        Ok(Box::new(Watched { inner, watch: self.watch.clone() }))
+        Ok(Box::new(Watched {
+            inner,
+            watch: self.watch.clone(),
+            written_bytes: Arc::clone(&self.written_bytes),
+        }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<(), DiskError> {
@@ -100,10 +106,12 @@ impl File for Watched<Box<dyn File>> {
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), DiskError> {
+        self.written_bytes.fetch_add(bytes.len() as u64, Relaxed);
         self.watch.run_if_small(Access::Write, bytes.len(), || self.inner.write_at(offset, bytes))
     }
 
     fn write_durable_at(&self, offset: u64, bytes: &[u8]) -> Result<(), DiskError> {
+        self.written_bytes.fetch_add(bytes.len() as u64, Relaxed);
         let write = || self.inner.write_durable_at(offset, bytes);
         self.watch.run_if_small(Access::Write, bytes.len(), write)
     }

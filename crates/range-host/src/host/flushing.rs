@@ -16,9 +16,9 @@ use crate::workers::{ApplyDone, ApplyJob, Copying, Job, Lifecycle, LogJob, Store
 /// Jobs that the applier has at a time. A small entry can write a whole slice, for example when it
 /// resolves intents, so their bytes alone would not limit the buffer.
 const APPLYING_JOBS_MAX: usize = 256;
-/// The system range reserves timestamps all the time. Its entries wait this many times longer for a
-/// flush, or an idle node would never stop compacting.
-const SYSTEM_FLUSH_INTERVALS: u64 = 30;
+/// Intervals after which the buffer is flushed although writes continue. Small flushes cause much
+/// compaction, and store rows that the next seconds overwrite.
+const BUSY_FLUSH_INTERVALS: u64 = 30;
 
 #[derive(Default)]
 pub(super) struct Pipeline {
@@ -31,7 +31,12 @@ pub(super) struct Pipeline {
     buffered_bytes: usize,
     /// When to seal the buffer; `None` while it has nothing new.
     flush_due: Option<Millis>,
-    is_flushing: bool,
+    /// When to seal it earlier, unless another write comes first.
+    pause_due: Option<Millis>,
+    /// When to raise the count of flushes; `None` without a write since the last count.
+    count_due: Option<Millis>,
+    /// Whether a flush or a count is under way.
+    pub(super) is_flushing: bool,
     /// When an installation copies its next slice; `None` unless it waits for that.
     pub(super) copy_due: Option<Millis>,
     /// Requests for the next flush, and for the present one.
@@ -72,6 +77,22 @@ impl Host {
         self.pipeline.flush_due = Some(self.pipeline.flush_due.map_or(due, |set| set.min(due)));
     }
 
+    /// Plans the flush of what was applied to this range, or to a removed replica.
+    fn plan_flush(&mut self, range: Option<RangeId>) {
+        match range {
+            // It reserves timestamps all the time, also on an idle node.
+            Some(RangeId::SYSTEM) => self.flush_within(BUSY_FLUSH_INTERVALS),
+            Some(_) if !self.pressure.disk => {
+                let due = self.now.after(self.config.flush_interval_ms);
+                self.pipeline.pause_due = Some(due);
+                self.pipeline.count_due.get_or_insert(due);
+                self.flush_within(BUSY_FLUSH_INTERVALS);
+            }
+            // Only a flush frees the space of deleted rows.
+            _ => self.flush_within(1),
+        }
+    }
+
     /// Flushes what was applied so far, without waiting for more.
     pub(super) fn flush_soon(&mut self) {
         self.pipeline.flush_due = self.pipeline.flush_due.map(|_| self.now);
@@ -92,13 +113,17 @@ impl Host {
 
     pub(super) fn feed_applier(&mut self) {
         self.continue_installation();
-        let Pipeline { buffered_bytes, flush_due, is_flushing, .. } = self.pipeline;
+        let Pipeline { buffered_bytes, flush_due, pause_due, count_due, is_flushing, .. } =
+            self.pipeline;
         let is_full = buffered_bytes >= self.config.flush_bytes;
-        let is_due = flush_due.is_some_and(|due| due <= self.now);
+        let is_due = flush_due.into_iter().chain(pause_due).any(|due| due <= self.now);
         if !is_flushing && (is_full || is_due || !self.pipeline.awaiting_seal.is_empty()) {
             self.pipeline.awaiting_flush.append(&mut self.pipeline.awaiting_seal);
             self.pipeline.is_flushing = true;
             self.begin_apply(ApplyJob::Seal);
+        } else if !is_flushing && count_due.is_some_and(|due| due <= self.now) {
+            self.pipeline.is_flushing = true;
+            self.begin_apply(ApplyJob::Count);
         }
         if self.pipeline.queue.is_empty() || self.gathers_until().is_some() {
             return;
@@ -137,9 +162,7 @@ impl Host {
                 ApplyDone::Applied { replica, bytes } => {
                     self.stats.backlog_bytes -= bytes;
                     self.pipeline.applying_bytes -= bytes;
-                    let is_system =
-                        replica.as_ref().is_some_and(|it| it.descriptor.id == RangeId::SYSTEM);
-                    self.flush_within(if is_system { SYSTEM_FLUSH_INTERVALS } else { 1 });
+                    self.plan_flush(replica.as_ref().map(|applied| applied.descriptor.id));
                     if let Some(applied) = replica {
                         self.groups
                             .touch(applied.descriptor.id)
@@ -156,7 +179,13 @@ impl Host {
                     self.erased(range, rest);
                 }
                 ApplyDone::Exported { to, transfer, export } => self.exported(to, transfer, export),
+                ApplyDone::Counted(count) => {
+                    self.pipeline.count_due = None;
+                    self.log_job(LogJob::Count(count));
+                }
                 ApplyDone::Sealed(flush) => {
+                    self.pipeline.count_due = None;
+                    self.pipeline.pause_due = None;
                     self.pipeline.flush_due = None;
                     self.log_job(LogJob::Fence(flush));
                 }
@@ -168,6 +197,8 @@ impl Host {
     fn follow_lifecycle(&mut self, event: Lifecycle) {
         match event {
             Lifecycle::Split { left, right } => {
+                // Until then, a crash would leave the right half dormant.
+                self.flush_within(1);
                 self.start_right_half(left.descriptor, left.last.index, &right);
             }
             Lifecycle::Removed(tombstone) => self.removed(&tombstone),

@@ -333,6 +333,7 @@ impl Host {
                 done.into_iter().for_each(|done| self.log_done(done));
             }
             Results::Apply { done, buffered_bytes } => self.applied(done, buffered_bytes),
+            Results::Counted => self.pipeline.is_flushing = false,
             Results::Flushed(stored) => self.flushed(stored),
             Results::Files(done) => done.into_iter().for_each(|done| self.file_done(done)),
         }
@@ -344,6 +345,7 @@ impl Host {
                 self.stats.backlog_bytes -= bytes;
                 self.groups.event(range, Event::Persisted(write));
             }
+            LogDone::Counted(count) => self.outputs.jobs.push(Job(Work::Count(count))),
             LogDone::Fenced(flush) => self.outputs.jobs.push(Job(Work::Flush(flush))),
             LogDone::Reset(range, log) => self.install_absent(range, *log),
             LogDone::Pins { segment, pins } => self.unpin(segment, &pins),

@@ -65,6 +65,8 @@ pub(crate) enum ApplyJob {
         transfer: u64,
     },
     Seal,
+    /// Raises the count of flushes, and keeps the buffer. Below format level 2 it seals.
+    Count,
 }
 
 /// Each job ends with one of these, which is not `Lifecycle`.
@@ -86,6 +88,7 @@ pub(crate) enum ApplyDone {
         export: Option<Arc<Export>>,
     },
     Sealed(Flush),
+    Counted(FlushCount),
 }
 
 /// Something that happened in the course of a job.
@@ -230,7 +233,11 @@ impl Applier {
                 ApplyJob::Export { range, to, transfer } => {
                     ApplyDone::Exported { to, transfer, export: self.export(range) }
                 }
-                ApplyJob::Seal => {
+                ApplyJob::Count if self.writer.is_upgraded() => {
+                    self.flush_count.0 += 1;
+                    ApplyDone::Counted(self.flush_count)
+                }
+                ApplyJob::Seal | ApplyJob::Count => {
                     self.flush_count.0 += 1;
                     self.flush_count.store(&mut self.writer);
                     ApplyDone::Sealed(self.seal())

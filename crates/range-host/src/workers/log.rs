@@ -6,12 +6,15 @@ use quorate_wal::shared::{GroupLog, GroupWrite, SharedWal};
 
 use super::Flush;
 use crate::error::HostError;
+use crate::flush_count::FlushCount;
 use crate::request::News;
 
 pub(crate) enum LogJob {
     Write(GroupWrite),
     /// Returns the flush once all earlier writes are durable.
     Fence(Flush),
+    /// Likewise for a count without a flush.
+    Count(FlushCount),
     /// Writes for a range that has no running replica, and returns its log.
     Reset(RangeId, GroupWrite),
     /// Finds the entries in the oldest segment.
@@ -28,6 +31,7 @@ pub(crate) enum LogJob {
 pub(crate) enum LogDone {
     Persisted { range: RangeId, write: WriteId, bytes: usize },
     Fenced(Flush),
+    Counted(FlushCount),
     Reset(RangeId, Box<GroupLog>),
     Pins { segment: u32, pins: Vec<(GroupId, LogIndex)> },
     Freed,
@@ -56,6 +60,10 @@ pub(super) fn work(
             LogJob::Fence(flush) => {
                 writes.push(flush.count.write_to_log());
                 done.push(LogDone::Fenced(flush));
+            }
+            LogJob::Count(count) => {
+                writes.push(count.write_to_log());
+                done.push(LogDone::Counted(count));
             }
             LogJob::Reset(range, write) => {
                 writes.push(write);

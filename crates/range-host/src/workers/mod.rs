@@ -15,6 +15,7 @@ pub(crate) use self::apply::{
 pub(crate) use self::files::{FileDone, FileJob, FileWorker};
 pub(crate) use self::log::{LogDone, LogJob};
 use crate::error::HostError;
+use crate::flush_count::{CountFile, FlushCount};
 
 /// A queue of jobs that run in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,6 +42,7 @@ pub(crate) enum Work {
     Log(LogJob),
     Apply(ApplyJob),
     Flush(Flush),
+    Count(FlushCount),
     Files(FileJob),
 }
 
@@ -50,7 +52,7 @@ impl Job {
         match self.0 {
             Work::Log(_) => Lane::Log,
             Work::Apply(_) => Lane::Apply,
-            Work::Flush(_) => Lane::Flush,
+            Work::Flush(_) | Work::Count(_) => Lane::Flush,
             Work::Files(_) => Lane::Files,
         }
     }
@@ -68,7 +70,7 @@ impl Done {
         match self.results {
             Results::Log { .. } => Lane::Log,
             Results::Apply { .. } => Lane::Apply,
-            Results::Flushed(_) => Lane::Flush,
+            Results::Flushed(_) | Results::Counted => Lane::Flush,
             Results::Files(_) => Lane::Files,
         }
     }
@@ -83,6 +85,7 @@ pub(crate) enum Results {
     Log { done: Vec<LogDone>, log_bytes: u64 },
     Apply { done: Vec<ApplyDone>, buffered_bytes: usize },
     Flushed(Vec<Stored>),
+    Counted,
     Files(Vec<FileDone>),
 }
 
@@ -121,7 +124,7 @@ pub struct Worker(Box<Kind>);
 enum Kind {
     Log(SharedWal),
     Apply(Applier),
-    Flush(Box<Flusher>),
+    Flush(Box<Flusher>, CountFile),
     Files(FileWorker),
 }
 
@@ -140,10 +143,16 @@ impl Worker {
         log: SharedWal,
         apply: Applier,
         flush: Flusher,
+        count_file: CountFile,
         files: FileWorker,
     ) -> [Self; 4] {
-        [Kind::Log(log), Kind::Apply(apply), Kind::Flush(Box::new(flush)), Kind::Files(files)]
-            .map(|kind| Self(Box::new(kind)))
+        [
+            Kind::Log(log),
+            Kind::Apply(apply),
+            Kind::Flush(Box::new(flush), count_file),
+            Kind::Files(files),
+        ]
+        .map(|kind| Self(Box::new(kind)))
     }
 
     /// Runs one or more jobs. Pass all that wait, so that they share a sync.
@@ -165,14 +174,17 @@ impl Worker {
                 let done = applier.work(of_lane!(jobs, Work::Apply).collect(), pool)?;
                 Results::Apply { done, buffered_bytes: applier.buffered_bytes() }
             }
-            Kind::Flush(flusher) => {
-                let mut flushed = Vec::new();
-                for flush in of_lane!(jobs, Work::Flush) {
+            Kind::Flush(flusher, count_file) => match <[Job; 1]>::try_from(jobs) {
+                Ok([Job(Work::Flush(flush))]) => {
                     flusher.flush(flush.buffer)?;
-                    flushed.extend(flush.stored);
+                    Results::Flushed(flush.stored)
                 }
-                Results::Flushed(flushed)
-            }
+                Ok([Job(Work::Count(count))]) => {
+                    count_file.write(count)?;
+                    Results::Counted
+                }
+                _ => panic!("this lane gets one flush or count at a time"),
+            },
             Kind::Files(files) => Results::Files(files.work(of_lane!(jobs, Work::Files))?),
         };
         Ok(Done { results, jobs: count })
@@ -190,7 +202,7 @@ impl Worker {
                 Prepared::More => Idle::More,
                 Prepared::Freed => Idle::Later,
             },
-            Kind::Flush(flusher) => match flusher.maintain()? {
+            Kind::Flush(flusher, _) => match flusher.maintain()? {
                 Maintained::More => Idle::More,
                 Maintained::Done => Idle::Done,
             },

@@ -6,6 +6,7 @@ mod clients;
 mod feeds;
 mod growth;
 mod idle;
+mod written;
 mod yielding;
 mod zones;
 
