@@ -45,7 +45,6 @@ fn sorted(flushes: usize) -> impl Iterator<Item = Vec<usize>> {
 fn a_sorted_load_is_written_about_once() {
     let mut engine = scaled_engine();
     let factor = amplification(&mut engine, sorted(60));
-    println!("FACTOR sorted {factor}");
     assert!(factor < 1.2, "{factor}");
     assert_eq!(content(&engine.writer).unwrap().len(), 60 * 120 + 2);
 }
@@ -57,7 +56,6 @@ fn random_updates_are_written_a_few_times() {
         amplification(&mut engine, sorted(16));
         let updates = |_| Vec::from_iter((0..rows).map(|_| 1 + random.below(16 * 120)));
         let factor = amplification(&mut engine, (0..2400 / rows).map(updates));
-        println!("FACTOR {rows} {factor}");
         assert!(factor < factor_max, "{factor} with {rows} rows in a flush");
     }
 }
