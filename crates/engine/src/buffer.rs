@@ -22,6 +22,9 @@ const NODE_WIDTH_MAX: usize = 16;
 /// the allocator's rounding, and its share of the branches.
 const SLOT_OVERHEAD_BYTES: usize = 2 * size_of::<Slot>() + 64;
 
+/// Up to this size, key and value are joined on the stack, which saves an allocation.
+const SHORT_SLOT_BYTES: usize = 256;
+
 /// What a deleted span counts towards the size. Each deletion copies the list of spans, so a buffer
 /// should be sealed before it has more than a few thousand.
 const SPAN_COST_BYTES: usize = 8 << 10;
@@ -59,25 +62,49 @@ impl Prefix {
     }
 }
 
-#[derive(Clone)]
 enum Node {
     Leaf(Vec<Slot>),
     Branch(Vec<Child>),
+}
+
+impl Clone for Node {
+    fn clone(&self) -> Self {
+        match self {
+            // Only a write copies a leaf, and it usually adds a slot.
+            Self::Leaf(slots) => {
+                let mut copy = Vec::with_capacity(slots.len() + 1);
+                copy.extend_from_slice(slots);
+                Self::Leaf(copy)
+            }
+            Self::Branch(children) => Self::Branch(children.clone()),
+        }
+    }
 }
 
 #[derive(Clone)]
 struct Child {
     prefix: Prefix,
     /// No key below `node` is lower. Searches ignore that of a branch's first child.
-    start: Arc<[u8]>,
+    /// `None` if the prefix alone parts it from its left neighbour, which makes copies cheaper.
+    start: Option<Arc<[u8]>>,
     node: Arc<Node>,
 }
 
 impl Slot {
     fn new(key: &[u8], value: Option<&[u8]>) -> Self {
+        let bytes = match value {
+            None => key.into(),
+            Some(value) if key.len() + value.len() <= SHORT_SLOT_BYTES => {
+                let (mut joined, length) = ([0; SHORT_SLOT_BYTES], key.len() + value.len());
+                joined[..key.len()].copy_from_slice(key);
+                joined[key.len()..length].copy_from_slice(value);
+                joined[..length].into()
+            }
+            Some(value) => [key, value].concat().into(),
+        };
         Self {
             prefix: Prefix::of(key),
-            bytes: [key, value.unwrap_or_default()].concat().into(),
+            bytes,
             key_bytes: u32::try_from(key.len()).expect("the writer bounds keys"),
             is_tombstone: value.is_none(),
         }
@@ -142,8 +169,7 @@ impl Buffer {
             self.bytes -= replaced.memory_bytes();
         }
         if let Some(right) = node.split_if_full() {
-            let left =
-                Child { prefix: Prefix::default(), start: Arc::default(), node: Arc::clone(root) };
+            let left = Child { prefix: Prefix::default(), start: None, node: Arc::clone(root) };
             *root = Arc::new(Node::Branch(vec![left, right]));
         }
     }
@@ -199,7 +225,7 @@ impl Buffer {
 
 fn child_for(children: &[Child], prefix: Prefix, key: &[u8]) -> usize {
     children[1..].partition_point(|child| {
-        child.prefix < prefix || (child.prefix == prefix && *child.start <= *key)
+        child.prefix < prefix || (child.prefix == prefix && child.start.as_deref() <= Some(key))
     })
 }
 
@@ -215,7 +241,9 @@ impl Node {
             Self::Leaf(slots) => match slot_for(slots, slot.prefix, slot.key()) {
                 Ok(at) => Some(std::mem::replace(&mut slots[at], slot)),
                 Err(at) => {
-                    slots.reserve_exact(NODE_WIDTH_MAX - slots.len());
+                    if slots.len() == slots.capacity() {
+                        slots.reserve_exact(NODE_WIDTH_MAX - slots.len());
+                    }
                     slots.insert(at, slot);
                     None
                 }
@@ -239,13 +267,16 @@ impl Node {
                 let upper = slots.split_off(NODE_WIDTH_MAX / 2);
                 Some(Child {
                     prefix: upper[0].prefix,
-                    start: upper[0].key().into(),
+                    start: slots
+                        .last()
+                        .filter(|lower| lower.prefix == upper[0].prefix)
+                        .map(|_| upper[0].key().into()),
                     node: Arc::new(Self::Leaf(upper)),
                 })
             }
             Self::Branch(children) if children.len() == NODE_WIDTH_MAX => {
                 let upper = children.split_off(NODE_WIDTH_MAX / 2);
-                let start = Arc::clone(&upper[0].start);
+                let start = upper[0].start.clone();
                 Some(Child { prefix: upper[0].prefix, start, node: Arc::new(Self::Branch(upper)) })
             }
             _ => None,
@@ -307,7 +338,7 @@ impl Node {
                 Some(Position { leaf: Arc::clone(self), at })
             }
             Self::Branch(children) => {
-                let at = children[1..].partition_point(|child| *child.start < *end);
+                let at = child_for(children, Prefix::of(end), end);
                 children[..=at].iter().rev().find_map(|child| child.node.last_below(end))
             }
         }

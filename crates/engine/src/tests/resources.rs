@@ -74,6 +74,22 @@ fn only_a_key_of_an_older_layer_leaves_a_tombstone_in_the_buffer() {
 }
 
 #[test]
+fn the_buffer_orders_keys_with_long_common_prefixes() {
+    let ((_, mut engine), mut model, random) = (loaded(0), Model::new(), &mut Random::new(1));
+    for _ in 0..3000 {
+        let key = Bytes::from(format!("{:016}{}", random.below(40), "\0".repeat(random.below(20))));
+        let below = engine.writer.scan_back(b"", &key).next().transpose().unwrap();
+        assert_eq!(
+            below.as_ref().map(|row| &row.0),
+            model.range(..key.clone()).next_back().map(|row| row.0)
+        );
+        assert_eq!(engine.writer.get(&key).unwrap().as_ref(), model.get(&key));
+        write(&mut engine, &mut model, random, key);
+    }
+    assert_eq!(content(&engine.writer).unwrap(), model);
+}
+
+#[test]
 fn flushes_bound_the_runs_without_maintenance() {
     let (disk, mut engine) = loaded(0);
     for number in 0..100 {
