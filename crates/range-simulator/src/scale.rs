@@ -1,19 +1,22 @@
 //! Counts the work of each node, while the load grows with the number of nodes.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use bytes::Bytes;
 use quorate_range_cluster::{Node, Status};
-use quorate_range_placement::RangeId;
+use quorate_range_placement::{self as placement, Action, Descriptor, NodeNumber, RangeId};
 use quorate_range_txn::{Isolation, LockMode};
 
-use crate::checks::{Checked, Violation, ensure};
+use crate::checks::{Checked, Checker, Violation, ensure};
 use crate::clients::{Script, Step, Write};
 use crate::journal::Detail;
 use crate::rng::Rng;
-use crate::world::{MS, Micros, Settings, World};
+use crate::world::{MS, Micros, Pending, Settings, World};
 
 const RANGES_PER_NODE: u64 = 6;
-/// Large clusters get fewer for each node, since the planner would move them for minutes.
-const RANGES_MAX: u64 = 200;
+/// Large clusters get fewer for each node, which shortens the run.
+const RANGES_MAX: u64 = 100;
 const ROWS_PER_RANGE: u64 = 10_000;
 /// The mean time between two transactions of one node.
 const GAP: Micros = 4 * MS;
@@ -49,7 +52,7 @@ pub struct Shares {
     pub busiest_other: f64,
 }
 
-/// Lets the planner balance a cluster, and then measures it for this time.
+/// Spreads ranges evenly over a cluster, and then measures it for this time.
 ///
 /// # Errors
 /// If the cluster does not settle, or a transaction fails.
@@ -93,9 +96,7 @@ pub fn measure_work(nodes: usize, time: Micros) -> Result<Work, Violation> {
 }
 
 fn balanced(nodes: usize) -> Checked<World> {
-    let mut settings = Settings::full_size(nodes);
-    settings.cluster.plan_interval_ms = 200;
-    let mut world = World::new(settings, Rng::new(0), Detail::Off);
+    let mut world = World::new(Settings::full_size(nodes), Rng::new(0), Detail::Off);
     for range in 1..range_count(nodes as u64) {
         world
             .command("a split", async move |node| node.split(key(range * ROWS_PER_RANGE)).await)?;
@@ -103,10 +104,52 @@ fn balanced(nodes: usize) -> Checked<World> {
     world.run_until("all nodes may lead", 100, |world| {
         world.running().all(|node| !node.status().host.is_catching_up)
     })?;
+    spread(&mut world)?;
     world.settle()?;
     // The checks of replicas would take most of the time.
     world.replicas.ignored = world.nodes().into_iter().collect();
     Ok(world)
+}
+
+/// Moves all ranges at once. The planner takes its time, and each second of a large cluster is costly.
+fn spread(world: &mut World) -> Checked {
+    const ROUNDS_MAX: usize = 1000;
+    let (nodes, mut steps) = (world.nodes(), BTreeMap::<RangeId, Pending<()>>::new());
+    for _ in 0..ROUNDS_MAX {
+        steps.retain(|_, step| step.is_running());
+        let mut led = Vec::from_iter(world.running().flat_map(|node| node.status().replicas));
+        led.retain(|replica| replica.serves && replica.descriptor.id != RangeId::SYSTEM);
+        for replica in &led {
+            let range = Arc::clone(&replica.descriptor);
+            if let Some(leader) = replica.leader.filter(|_| !steps.contains_key(&range.id))
+                && let Some(action) = next_action(&range, leader, &nodes)
+            {
+                let (id, step) = (range.id, placement::Step { range, action });
+                // The next round repeats a failed step.
+                steps.insert(
+                    id,
+                    world.spawn(leader, async |client| drop(client.node.execute(step).await)),
+                );
+            }
+        }
+        if steps.is_empty() && led.len() as u64 == range_count(nodes.len() as u64) {
+            return Ok(());
+        }
+        world.run_for(20 * MS)?;
+    }
+    Err(Checker::Liveness.violation("the ranges do not reach their nodes"))
+}
+
+/// A range belongs on three nodes at equal distances, of which the first leads.
+fn next_action(range: &Descriptor, leader: NodeNumber, nodes: &[NodeNumber]) -> Option<Action> {
+    let count = nodes.len();
+    let wanted = [0, 1, 2].map(|third| nodes[(range.id.0 as usize + third * count / 3) % count]);
+    let add = wanted.into_iter().find(|node| range.voters().all(|voter| voter != *node));
+    let strays = range.voters().filter(|voter| !wanted.contains(voter));
+    if leader != wanted[0] && add != Some(wanted[0]) {
+        return Some(Action::Lead(wanted[0]));
+    }
+    add.map(|_| Action::Move { add, remove: strays.min_by_key(|voter| *voter == leader) })
 }
 
 /// Returns the number of transactions.
