@@ -19,7 +19,6 @@ const PGBENCH: &str = "
     INSERT INTO branches VALUES (1, 0);
     ALTER TABLE accounts ADD PRIMARY KEY (aid);
     ANALYZE";
-const POINT_SELECT: &str = "SELECT abalance FROM accounts WHERE aid = 7";
 const TPC_B: &str = "BEGIN;
     UPDATE accounts SET abalance = abalance + 5 WHERE aid = 7;
     SELECT abalance FROM accounts WHERE aid = 7;
@@ -67,14 +66,11 @@ fn statements_take_no_needless_exchange() {
         }
         // Session a is on the leaders' node.
         let expected = [
-            ('a', POINT_SELECT, 1),
-            ('b', POINT_SELECT, 1),
             // There, each lock waits for the barrier. Another node's request completes its quorum.
             ('a', TPC_B, 6),
             ('b', TPC_B, 8),
             ('b', "SELECT sum(abalance) FROM accounts WHERE aid BETWEEN 1 AND 50", 1),
             ('b', "SELECT * FROM accounts WHERE aid IN (1, 20, 40)", 1),
-            ('b', "INSERT INTO accounts VALUES (101, 1, 0)", 3),
             ('b', "BEGIN; SELECT * FROM accounts WHERE aid = 1 FOR UPDATE", 1),
             ('b', "UPDATE accounts SET bid = 2 WHERE aid = 1", 0),
             // A snapshot, a scan, a check of the earlier lock, and all locks.

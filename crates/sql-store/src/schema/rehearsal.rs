@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use futures_util::future::join3;
-use quorate_range_txn::{Epoch, Error, Granted, Isolation, LockMode, Purpose, Transaction};
+use quorate_range_txn::{Epoch, Granted, Isolation, LikelyLocks, LockMode, Purpose, Transaction};
 use quorate_sql_schema::TableLock;
 use quorate_sql_types::{DRAWN_OIDS_END, Oid, Result, SqlError};
 
@@ -124,6 +124,7 @@ impl SqlTransaction {
     pub fn give_back(&mut self, early: EarlyLocks) {
         self.locks.truncate(early.lock_count);
         early.keys.into_iter().rev().for_each(|keys| self.inner.unlock(keys));
+        self.inner.free_spare_locks();
     }
 
     /// Returns false if a lock is taken.
@@ -163,26 +164,19 @@ async fn claim_free(
     needs: &Needs,
     early: &mut EarlyLocks,
 ) -> Attempt<bool> {
-    let guard = TimeoutGuard { timeout_ms: transaction.lock_timeout_ms(), transaction };
-    guard.transaction.set_lock_timeout_ms(Some(0));
-    for (&mode, keys) in &needs.claims {
-        let keys = Vec::from_iter(keys.iter().cloned());
-        match guard.transaction.lock_all(&keys, mode, Purpose::Tentative).await {
-            Err(Error::LockNotAvailable(_)) => return Ok(false),
-            grants => early.add_keys(&keys, &grants?),
+    let purpose = Purpose::Tentative;
+    let likely = Vec::from_iter(needs.claims.iter().map(|(&mode, keys)| LikelyLocks {
+        keys: keys.iter().cloned().collect(),
+        mode,
+        purpose,
+    }));
+    transaction.lock_ahead(&likely).await?;
+    for LikelyLocks { keys, mode, .. } in likely {
+        if keys.iter().any(|key| transaction.needs_request(key, mode, purpose)) {
+            return Ok(false);
         }
+        early.add_keys(&keys, &transaction.lock_all(&keys, mode, purpose).await?);
     }
+    transaction.free_spare_locks();
     Ok(true)
-}
-
-/// Restores the lock timeout, also if a future is dropped.
-struct TimeoutGuard<'a> {
-    timeout_ms: Option<u64>,
-    transaction: &'a mut Transaction,
-}
-
-impl Drop for TimeoutGuard<'_> {
-    fn drop(&mut self) {
-        self.transaction.set_lock_timeout_ms(self.timeout_ms);
-    }
 }
