@@ -55,9 +55,11 @@ struct Prefix(u128);
 
 impl Prefix {
     fn of(key: &[u8]) -> Self {
+        if let Some(start) = key.first_chunk() {
+            return Self(u128::from_be_bytes(*start));
+        }
         let mut bytes = [0; size_of::<Self>()];
-        let length = key.len().min(bytes.len());
-        bytes[..length].copy_from_slice(&key[..length]);
+        bytes[..key.len()].copy_from_slice(key);
         Self(u128::from_be_bytes(bytes))
     }
 }
@@ -264,7 +266,8 @@ impl Node {
     fn split_if_full(&mut self) -> Option<Child> {
         match self {
             Self::Leaf(slots) if slots.len() == NODE_WIDTH_MAX => {
-                let upper = slots.split_off(NODE_WIDTH_MAX / 2);
+                let mut upper = Vec::with_capacity(NODE_WIDTH_MAX);
+                upper.extend(slots.drain(NODE_WIDTH_MAX / 2..));
                 Some(Child {
                     prefix: upper[0].prefix,
                     start: slots
@@ -365,6 +368,15 @@ struct BufferCursor {
 
 impl Cursor for BufferCursor {
     fn seek(&mut self, bound: &[u8]) -> Result<(), EngineError> {
+        // Most seeks within a scan end in the same leaf.
+        if self.direction == Direction::Ascending
+            && let Some(Position { leaf, at }) = &mut self.position
+            && let Ok(found) | Err(found @ 1..) = slot_for(leaf.slots(), Prefix::of(bound), bound)
+            && found < leaf.slots().len()
+        {
+            *at = found;
+            return Ok(());
+        }
         self.position = match self.direction {
             Direction::Ascending => self.root.first_from(Prefix::of(bound), bound, Ordering::Equal),
             Direction::Descending => self.root.last_below(bound),

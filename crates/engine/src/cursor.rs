@@ -65,6 +65,13 @@ impl Direction {
     }
 }
 
+/// Whether a wanted key is expected to exist.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Presence {
+    Likely,
+    Unknown,
+}
+
 /// Walks one layer in one direction. It must not be used after an error.
 pub(crate) trait Cursor: Send + Sync {
     /// Moves to the first key at or above `bound`; if descending, to the last key below it.
@@ -152,16 +159,20 @@ impl Merge {
     }
 
     /// The entry of a key that an ascending merge has not passed. The merge continues after it.
-    pub(crate) fn get(&mut self, key: &[u8]) -> Result<Option<Entry>, EngineError> {
+    pub(crate) fn get(
+        &mut self,
+        key: &[u8],
+        presence: Presence,
+    ) -> Result<Option<Entry>, EngineError> {
         // The next step makes up for the layers that stay behind, and sorts all again.
         let bound = self.skip_to.get_or_insert_default();
         key.clone_into(bound);
         bound.push(0);
         self.yielded = 0;
-        self.find(key).inspect_err(|_| self.layers.clear())
+        self.find(key, presence).inspect_err(|_| self.layers.clear())
     }
 
-    fn find(&mut self, key: &[u8]) -> Result<Option<Entry>, EngineError> {
+    fn find(&mut self, key: &[u8], presence: Presence) -> Result<Option<Entry>, EngineError> {
         if !self.layers.is_sorted_by_key(|layer| layer.age) {
             self.layers.sort_unstable_by_key(|layer| layer.age);
         }
@@ -170,8 +181,9 @@ impl Merge {
             let is_possible = match cursor.key().map(|current| current.cmp(key)) {
                 Some(Ordering::Equal) => return cursor.entry().map(Some),
                 Some(Ordering::Greater) => false,
-                // Most wanted keys exist, so the oldest layer's filter would save nothing.
-                Some(Ordering::Less) => older.is_empty() || cursor.may_hold(key)?,
+                // If the key exists, the oldest layer's filter saves nothing.
+                Some(Ordering::Less) if older.is_empty() && presence == Presence::Likely => true,
+                Some(Ordering::Less) => cursor.may_hold(key)?,
                 None => true,
             };
             if !is_possible {
@@ -186,16 +198,29 @@ impl Merge {
         Ok(None)
     }
 
-    /// Continues in the layer of the last entry, up to the next key of any other layer.
+    /// Continues in the layers of the last entry, up to the next key of any other layer.
     pub(crate) fn lend(&mut self, limit: Option<&[u8]>, borrower: Borrower<'_>) {
-        if let [first, others @ ..] = &mut self.layers[..]
-            && self.yielded == 1
-            && self.skip_to.is_none()
-            && self.direction == Direction::Ascending
-        {
-            let other_key = others.first().and_then(|layer| layer.cursor.key());
-            let end = other_key.into_iter().chain(limit).min();
-            first.cursor.lend(end.unwrap_or(HIGH_KEY), borrower);
+        if self.skip_to.is_some() || self.direction != Direction::Ascending {
+            return;
+        }
+        let Some((current, others)) = self.layers.split_at_mut_checked(self.yielded) else {
+            return;
+        };
+        let other_key = others.first().and_then(|layer| layer.cursor.key());
+        let end = other_key.into_iter().chain(limit).min().unwrap_or(HIGH_KEY);
+        match current {
+            [only] => only.cursor.lend(end, borrower),
+            // After a change of many rows, two layers have the same keys. They move in step.
+            [newer, older] => newer.cursor.lend(end, &mut |key, value| {
+                let mut is_accepted = false;
+                older.cursor.lend(end, &mut |hidden, _| {
+                    let moves = !is_accepted && hidden == key && borrower(key, value);
+                    is_accepted |= moves;
+                    moves
+                });
+                is_accepted
+            }),
+            _ => {}
         }
     }
 

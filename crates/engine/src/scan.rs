@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::cursor::{Borrower, Cursor, Direction, Entry, Merge, Tombstones};
+use crate::cursor::{Borrower, Cursor, Direction, Entry, Merge, Presence, Tombstones};
 use crate::error::EngineError;
 
 /// The keys and values of a span, in order. It ends after its first error.
@@ -83,7 +83,20 @@ impl Scan<'_> {
     /// Unless the scan [can leap](Self::can_leap).
     pub fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         assert!(self.can_leap());
-        Ok(self.merge.get(key)?.and_then(|entry| entry.value))
+        Ok(self.merge.get(key, Presence::Likely)?.and_then(|entry| entry.value))
+    }
+
+    /// Like [`get`](Self::get), for keys that are often absent. A filter usually saves the read of
+    /// a distant block.
+    ///
+    /// # Errors
+    /// As `get`.
+    ///
+    /// # Panics
+    /// As `get`.
+    pub fn probe(&mut self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        assert!(self.can_leap());
+        Ok(self.merge.get(key, Presence::Unknown)?.and_then(|entry| entry.value))
     }
 
     /// Also yields the deletions that no compaction has removed yet, so that each step is short.

@@ -83,7 +83,11 @@ impl Writer {
         self.reader.directory.format() == Format::Two
     }
 
-    fn write(&mut self, key: &[u8], value: Option<&[u8]>) {
+    /// Like `put` or, without a value, like `delete`.
+    ///
+    /// # Panics
+    /// As `put`.
+    pub fn write(&mut self, key: &[u8], value: Option<&[u8]>) {
         assert!(key.len() <= KEY_BYTES_MAX, "a key of {} bytes is too long", key.len());
         if value.is_none() && self.is_only_buffered(key) {
             self.buffer.remove(key);

@@ -1,16 +1,12 @@
 //! Checks and applies commands. All checks come before the first write.
 
-use bytes::Bytes;
 use quorate_engine::Writer;
 use quorate_range_placement::{Span, Timestamp};
 
-use crate::journal::Written;
-use crate::key_state::new_steps;
-use crate::store::{Batch, Slot};
+use crate::lookup::Found;
 use crate::{
-    COMMAND_BYTES_MAX, Claim, Command, CommitOne, Decision, Direction, Expect, Intent, Journal,
-    KeyState, Outcome, Prepare, RangeState, Record, Refusal, Step, StorageError, Store,
-    TransactionMeta, Verdict, Void, prune,
+    Command, CommitOne, Decision, Direction, Intent, Journal, KeyState, Outcome, RangeState,
+    Record, Refusal, StorageError, Store, TransactionMeta, Verdict, Void,
 };
 
 // These limits decide outcomes, so all replicas must agree on them.
@@ -19,10 +15,6 @@ use crate::{
 const CHECKED_KEYS_MAX: usize = 1024;
 /// The size of their values.
 const CHECKED_BYTES_MAX: usize = 4 << 20;
-/// A lookup decodes a whole batch, so a batch ends once it has this size.
-const BATCH_BYTES: usize = 16 << 10;
-/// The steps of one transaction on one key.
-const INTENT_BYTES_MAX: usize = COMMAND_BYTES_MAX - (1 << 20);
 
 /// Applies a committed command to the range that has this span and state.
 ///
@@ -50,7 +42,7 @@ pub fn apply(
     Ok(outcome)
 }
 
-enum Stop {
+pub(crate) enum Stop {
     Refused(Refusal),
     Storage(StorageError),
 }
@@ -65,16 +57,6 @@ impl From<StorageError> for Stop {
     fn from(error: StorageError) -> Self {
         Self::Storage(error)
     }
-}
-
-/// An intent that has passed its checks.
-struct Staged {
-    slot: Slot,
-    others: Vec<Intent>,
-    /// All steps of the transaction on this key.
-    claim: Claim,
-    /// Whether the transaction had no intent on this key.
-    is_first: bool,
 }
 
 impl Store<'_, &mut Writer> {
@@ -171,22 +153,23 @@ impl Store<'_, &mut Writer> {
         if at <= after || at <= self.state.last_commit_one {
             return Err(Refusal::OutOfOrder.into());
         }
-        let mut heads = Vec::with_capacity(commit.claims.len());
-        for (index, claim) in commit.claims.iter().enumerate() {
-            self.look_ahead(index, &claim.key, commit.claims.len())?;
-            let (slot, head) = self.load_head(&claim.key)?;
-            let state = KeyState { head, intents: self.intents(&claim.key)? };
+        let (void, mut commits) = (Void::default(), Vec::with_capacity(commit.claims.len()));
+        let mut finder = self.finder(commit.claims.iter().map(|claim| &claim.key[..]));
+        for claim in &commit.claims {
+            let Found { row: head, bytes } = finder.head(&claim.key)?;
+            let state = KeyState { head, intents: finder.intents(&claim.key)? };
             state.check(commit.meta.id, claim, &[], commit.snapshot)?;
             if claim.steps.iter().any(|step| state.head.stamp(step.mode) >= at) {
                 return Err(Refusal::OutOfOrder.into());
             }
-            heads.push((slot, state.head));
+            let head = Found { row: state.head, bytes };
+            commits.push(finder.commit_steps(&claim.key, head, &claim.steps, at, &void)?);
         }
+        let gap = finder.into_gap();
         self.check_reads(commit)?;
 
-        let void = Void::default();
-        for (claim, head) in commit.claims.iter().zip(heads) {
-            self.commit_steps(&claim.key, head, &claim.steps, at, &void)?;
+        for (claim, rows) in commit.claims.iter().zip(commits) {
+            self.put_commit(&claim.key, rows, &gap);
         }
         self.state.last_commit_one = at;
         let record = Record::Decided(Decision::Committed { at, void });
@@ -194,7 +177,7 @@ impl Store<'_, &mut Writer> {
         Ok(record)
     }
 
-    fn check_start(&self, meta: &TransactionMeta) -> Result<(), Refusal> {
+    pub(crate) fn check_start(&self, meta: &TransactionMeta) -> Result<(), Refusal> {
         if self.state.is_banned(meta.pass()) {
             return Err(Refusal::Banned);
         }
@@ -217,89 +200,6 @@ impl Store<'_, &mut Writer> {
                 Ok((is_costly || may_have_changed).then_some(Refusal::ReadsUnchecked))
             })?;
             refusal.map_or(Ok(()), Err)?;
-        }
-        Ok(())
-    }
-
-    fn prepare(&mut self, prepare: &Prepare) -> Result<(), Stop> {
-        self.check_start(&prepare.meta)?;
-        let mut staged = Vec::with_capacity(prepare.claims.len());
-        for (index, claim) in prepare.claims.iter().enumerate() {
-            self.look_ahead(index, &claim.key, prepare.claims.len())?;
-            staged.extend(self.stage(prepare, claim)?);
-        }
-
-        let (mut run, mut run_bytes) = (Vec::new(), 0);
-        for intent in staged {
-            if intent.claim.is_write() {
-                self.notes.add_key(&intent.claim.key, Written::Intents, &self.gap);
-            }
-            if !prepare.batched || !intent.is_first {
-                self.store_separately(&prepare.meta, intent);
-                continue;
-            }
-            run_bytes += intent.claim.bytes();
-            run.push(intent);
-            if run_bytes >= BATCH_BYTES {
-                self.store_together(&prepare.meta, std::mem::take(&mut run))?;
-                run_bytes = 0;
-            }
-        }
-        self.store_together(&prepare.meta, run)
-    }
-
-    /// Checks a claim, and joins it with the stored steps. Returns `None` if it adds nothing.
-    fn stage(&mut self, prepare: &Prepare, claim: &Claim) -> Result<Option<Staged>, Stop> {
-        let id = prepare.meta.id;
-        let (slot, mut intents) = self.load_intents(&claim.key)?;
-        let own = intents.extract_if(.., |intent| intent.owner.id == id).next();
-        let mut steps = own.map_or_else(Vec::new, |intent| intent.steps);
-        let is_first = steps.is_empty();
-        steps.retain(|step| !prepare.void.contains(step.sequence));
-        let added = new_steps(claim, &steps);
-        if added.is_empty() {
-            return Ok(None);
-        }
-        let state = KeyState { head: self.load_head(&claim.key)?.1, intents };
-        state.check(id, claim, &steps, prepare.snapshot)?;
-
-        steps.reserve_exact(added.len());
-        steps.extend(added.iter().map(|step| Step { expect: Expect::Nothing, ..step.clone() }));
-        prune(&mut steps, &prepare.boundaries);
-        let claim = Claim { key: claim.key.clone(), steps };
-        if claim.bytes() > INTENT_BYTES_MAX {
-            return Err(Refusal::IntentTooLarge(claim.key).into());
-        }
-        Ok(Some(Staged { slot, others: state.intents, claim, is_first }))
-    }
-
-    fn store_separately(&mut self, owner: &TransactionMeta, staged: Staged) {
-        let mut intents = staged.others;
-        intents.push(Intent { owner: owner.clone(), steps: staged.claim.steps });
-        self.put_intents(staged.slot, &intents);
-    }
-
-    /// Returns whether a batch can have these first and last keys. The last batch of a load often also
-    /// has keys of another table or index. It then surrounds all further rows, unless it is cut.
-    fn make_room(&mut self, first: &Bytes, last: &Bytes) -> Result<bool, StorageError> {
-        let Some(next) = self.batch_from(first)? else { return Ok(true) };
-        let below = next.claims.partition_point(|claim| claim.key < first);
-        let has_room = next.claims.get(below).is_some_and(|claim| claim.key > last);
-        if has_room && below > 0 {
-            self.cut_batch(&next, first)?;
-        }
-        Ok(has_room)
-    }
-
-    /// Stores a batch, unless it would overlap another.
-    fn store_together(&mut self, owner: &TransactionMeta, run: Vec<Staged>) -> Result<(), Stop> {
-        if let [first, .., last] = &run[..]
-            && self.make_room(&first.claim.key, &last.claim.key)?
-        {
-            let claims = run.into_iter().map(|staged| staged.claim).collect();
-            self.put_batch(&Batch { owner: owner.clone(), claims });
-        } else {
-            run.into_iter().for_each(|staged| self.store_separately(owner, staged));
         }
         Ok(())
     }

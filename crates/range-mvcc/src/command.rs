@@ -147,13 +147,17 @@ pub struct Claim {
 impl Claim {
     /// An upper bound of its encoded size.
     pub fn bytes(&self) -> usize {
-        8 + self.key.len() + self.steps.iter().map(Step::bytes).sum::<usize>()
+        claim_bytes(&self.key, &self.steps)
     }
 
     /// Whether it makes a version.
     pub fn is_write(&self) -> bool {
         self.steps.iter().any(|step| step.change.is_write())
     }
+}
+
+pub(crate) fn claim_bytes(key: &[u8], steps: &[Step]) -> usize {
+    8 + key.len() + steps.iter().map(Step::bytes).sum::<usize>()
 }
 
 /// A whole transaction.
@@ -192,7 +196,8 @@ pub struct Prepare {
     pub void: Void,
     /// Says which replaced steps must stay: see [`prune`](crate::prune).
     pub boundaries: Vec<Sequence>,
-    /// Stores the intents of neighbouring keys together. That suits sorted bulk writes.
+    /// Stores the intents of neighbouring keys together. That suits sorted bulk writes. From level
+    /// 2 on, a range also does so for any large part.
     pub batched: bool,
 }
 

@@ -20,11 +20,13 @@ use quorate_range_placement::{Span, Timestamp};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::batch::Batch;
 use crate::key_state::Head;
-use crate::store::{Batch, StoredRecord};
+use crate::store::StoredRecord;
 use crate::{Intent, TransactionMeta, Version};
 
 const FORMAT: u8 = 1;
+const POSTCARD_NONE: u8 = 0;
 const POSTCARD_SOME: u8 = 1;
 
 /// One value of each kind, for the test of their formats.
@@ -66,7 +68,7 @@ impl StorageError {
         }
     }
 
-    fn malformed(key: &[u8]) -> Self {
+    pub(crate) fn malformed(key: &[u8]) -> Self {
         Self::Malformed { key: Bytes::copy_from_slice(key) }
     }
 }
@@ -112,6 +114,15 @@ impl Table {
         stored
     }
 
+    /// Like [`key`](Self::key) for a table without a suffix, but it reuses memory.
+    pub(crate) fn key_in<'a>(self, key: &[u8], room: &'a mut Vec<u8>) -> &'a [u8] {
+        room.clear();
+        room.reserve(1 + key.len());
+        room.push(self as u8);
+        room.extend_from_slice(key);
+        room
+    }
+
     pub(crate) fn span(self, span: &Span) -> Span {
         Span::new(self.key(&span.start), self.key(&span.end))
     }
@@ -154,20 +165,58 @@ pub(crate) fn record_key(meta: &TransactionMeta) -> Vec<u8> {
     stored
 }
 
-pub(crate) fn encode(value: &impl Serialize) -> Bytes {
-    // The exact size saves reallocations, and memory in the engine's buffer.
-    let size = postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default());
-    let mut bytes = vec![FORMAT; 1 + size.expect("postcard encodes every row")];
-    postcard::to_slice(value, &mut bytes[1..]).expect("the buffer has the measured size");
-    bytes.into()
+pub(crate) fn encode_into(out: &mut Vec<u8>, value: &impl Serialize) {
+    out.push(FORMAT);
+    append(out, value);
+}
+
+/// Appends plain postcard.
+pub(crate) fn append(out: &mut Vec<u8>, value: &impl Serialize) {
+    postcard::serialize_with_flavor(value, Appender(out)).expect("postcard encodes every row");
+}
+
+struct Appender<'a>(&'a mut Vec<u8>);
+
+impl postcard::ser_flavors::Flavor for Appender<'_> {
+    type Output = ();
+
+    #[inline]
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.0.push(byte);
+        Ok(())
+    }
+
+    #[inline]
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        match bytes {
+            // Most numbers have one byte, and do not repay the call of a copy.
+            [byte] => self.0.push(*byte),
+            _ => self.0.extend_from_slice(bytes),
+        }
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<()> {
+        Ok(())
+    }
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(key: &[u8], value: &[u8]) -> Result<T, StorageError> {
+    match decode_start(key, value)? {
+        (row, []) => Ok(row),
+        _ => Err(StorageError::malformed(key)),
+    }
+}
+
+/// Also returns the rest of the value.
+pub(crate) fn decode_start<'a, T: DeserializeOwned>(
+    key: &[u8],
+    value: &'a [u8],
+) -> Result<(T, &'a [u8]), StorageError> {
     match value.split_first() {
-        Some((&FORMAT, body)) => match postcard::take_from_bytes(body) {
-            Ok((row, [])) => Ok(row),
-            _ => Err(StorageError::malformed(key)),
-        },
+        Some((&FORMAT, body)) => {
+            postcard::take_from_bytes(body).map_err(|_| StorageError::malformed(key))
+        }
         Some((&format, _)) if format > FORMAT => Err(StorageError::NewerFormat { format }),
         _ => Err(StorageError::malformed(key)),
     }
@@ -186,8 +235,22 @@ pub(crate) fn locate_newest(head: &[u8]) -> Option<(Timestamp, Range<usize>)> {
     (length <= input.len()).then(|| (at, start..start + length))
 }
 
+/// The timestamp of the newest version in a head, if that is a deletion or the key has only stamps.
 #[inline]
-fn take_varint(input: &mut &[u8]) -> Option<u64> {
+pub(crate) fn locate_deletion(head: &[u8]) -> Option<Timestamp> {
+    let mut input = head.strip_prefix(&[FORMAT])?;
+    let at = Timestamp(take_varint(&mut input)?);
+    (input.first() == Some(&POSTCARD_NONE)).then_some(at)
+}
+
+#[inline]
+pub(crate) fn take_bytes<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = usize::try_from(take_varint(input)?).ok()?;
+    input.split_off(..length)
+}
+
+#[inline]
+pub(crate) fn take_varint(input: &mut &[u8]) -> Option<u64> {
     let (mut number, mut shift) = (0, 0);
     while let [byte, rest @ ..] = *input
         && (shift < u64::BITS - 1 || *byte <= 1)

@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 mod apply;
+mod batch;
 mod changes;
 mod command;
 mod garbage;
@@ -10,6 +11,8 @@ mod journal;
 mod key_state;
 mod layout;
 mod load;
+mod lookup;
+mod prepare;
 mod read;
 mod resolve;
 mod scan;
@@ -19,6 +22,7 @@ mod store;
 mod survey;
 mod sweep;
 mod transaction;
+mod versions;
 mod writers;
 
 pub use apply::apply;
@@ -33,6 +37,7 @@ pub use journal::{Journal, JournalPosition};
 pub use key_state::{KeyState, Version};
 pub use layout::{StorageError, StoredRows, stored_spans};
 pub use load::{LOADED, Load, LoadRow};
+pub use lookup::Finder;
 pub use read::{Fate, Filter, OwnWrites, Page, Query, Row, RowRef, Selection};
 pub use scan::{Direction, is_single_key};
 pub use split::{SplitPoint, split, split_point, stored_bytes};

@@ -6,6 +6,7 @@ use quorate_range_placement::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::key_state::Head;
+use crate::layout::Table;
 use crate::{Outcome, Pass, Refusal, StorageError, Store};
 
 /// The version of every loaded row. It is below all commits, so every snapshot shows the row, and a
@@ -54,18 +55,20 @@ impl Store<'_, &mut Writer> {
         if load.start < self.state.horizon {
             return Ok(Outcome::Refused(Refusal::TooOld));
         }
-        let mut skipped = Vec::new();
-        for (index, LoadRow { key, value }) in load.rows.iter().enumerate() {
-            self.look_ahead(index, key, load.rows.len())?;
-            let (slot, head) = self.load_head(key)?;
-            let may_have_intents = self.state.has_batches || !self.gap.contains(key);
-            let has_intents = may_have_intents && !self.intents(key)?.is_empty();
-            let loaded = Head::loaded(value.clone());
+        let (mut fresh, mut skipped) = (Vec::with_capacity(load.rows.len()), Vec::new());
+        let mut finder = self.finder(load.rows.iter().map(|row| &row.key[..]));
+        for row @ LoadRow { key, value } in &load.rows {
+            let head = finder.head(key)?.row;
+            let has_intents = !finder.intents(key)?.is_empty();
             if head == Head::default() && !has_intents {
-                self.put(slot, &loaded);
-            } else if head != loaded || has_intents {
+                fresh.push(row);
+            } else if head != Head::loaded(value.clone()) || has_intents {
                 skipped.push(key.clone());
             }
+        }
+        drop(finder);
+        for LoadRow { key, value } in fresh {
+            self.put_in(Table::Heads, key, 0, &Head::loaded(value.clone()));
         }
         Ok(Outcome::Skipped(skipped))
     }

@@ -8,7 +8,7 @@ use quorate_engine::Read;
 use quorate_range_placement::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::scan::Walk;
+use crate::scan::{Settled, Walk};
 use crate::sweep::Sweep;
 use crate::{
     Change, Decision, Direction, KeyState, Pass, Sequence, Step, StorageError, Store, Survey,
@@ -284,30 +284,51 @@ impl<'a> PageReader<'a> {
     ) -> Result<Option<Bytes>, StorageError> {
         let (query, snapshot) = (self.query, self.query.at.unwrap_or(Timestamp::MAX));
         while let Some(mut stored) = walk.step()? {
-            let Some(row) = stored.take_settled_row(snapshot) else {
+            if let Some(row) = stored.take_settled_row(snapshot) {
+                self.pass_settled(span, row);
+                if self.sink.is_some() {
+                    walk.lend(snapshot, |settled| self.pass_lent(span, settled));
+                }
+            } else if let Some(at) = stored.settled_deletion(snapshot) {
+                self.pass_deletion(&stored.key, at);
+                walk.lend(snapshot, |settled| self.pass_lent(span, settled));
+            } else {
                 let (key, state) = stored.decode()?;
                 match self.pass(store, span, key, state)? {
                     None => continue,
                     last => return Ok(last),
                 }
-            };
-            self.pass_settled(span, row);
-            if let Some(sink) = &mut self.sink {
-                walk.lend(snapshot, |row| {
-                    let has_room = !self.tally.fills(query);
-                    if has_room {
-                        self.survey.pass_live(span, query.direction, row.key);
-                        self.tally.add(row);
-                        sink(row);
-                    }
-                    has_room
-                });
             }
             if self.tally.fills(query) {
-                return Ok(self.survey.last_live().map(Bytes::copy_from_slice));
+                return Ok(self.survey.last_key().map(Bytes::copy_from_slice));
             }
         }
         Ok(None)
+    }
+
+    /// Returns whether it takes the key. Only a sink can use a row in place.
+    #[inline]
+    fn pass_lent(&mut self, span: &Span, settled: Settled<'_>) -> bool {
+        if self.tally.fills(self.query) {
+            return false;
+        }
+        match (settled, &mut self.sink) {
+            (Settled::Row(row), Some(sink)) => {
+                self.survey.pass_live(span, self.query.direction, row.key);
+                self.tally.add(row);
+                sink(row);
+            }
+            (Settled::Row(_), None) => return false,
+            (Settled::Deletion { key, at }, _) => self.pass_deletion(key, at),
+        }
+        true
+    }
+
+    #[inline]
+    fn pass_deletion(&mut self, key: &[u8], at: Timestamp) {
+        self.survey.pass_dead(key, at);
+        self.tally.keys += 1;
+        self.tally.bytes += key.len();
     }
 
     #[inline]

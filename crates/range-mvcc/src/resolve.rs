@@ -4,15 +4,20 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_engine::Writer;
-use quorate_range_placement::Span;
+use quorate_range_placement::{FormatLevel, Span};
 
+use crate::batch::{PackedBatch, claim_count};
 use crate::layout::Table;
+use crate::lookup::Found;
 use crate::scan::{Keys, join};
-use crate::store::{Batch, add_batched};
+use crate::versions::KeyCommit;
 use crate::{
-    Claim, Decision, Direction, Intent, StorageError, Store, Target, TransactionId, Verdict,
+    Decision, Direction, Finder, Intent, Step, StorageError, Store, Target, TransactionId,
+    TransactionMeta, Verdict,
 };
 
+/// The keys with separate intents that are read before their writes. Their rows may be wide.
+const RUN_KEYS_MAX: usize = 256;
 /// A slice of a span ends once its intents have this size.
 const SLICE_BYTES: usize = 256 << 10;
 
@@ -20,6 +25,29 @@ const SLICE_BYTES: usize = 256 << 10;
 struct Slice {
     keys: Vec<Bytes>,
     resume: Option<Bytes>,
+}
+
+/// What counts towards the limits of a slice.
+#[derive(Clone, Copy, Default)]
+struct Weight {
+    keys: usize,
+    bytes: usize,
+}
+
+impl Weight {
+    /// For a key with a separate intent, a batch that ends at it, or both.
+    fn of_key(separate: Option<Self>, batch: Option<Self>) -> Self {
+        let [separate, batch] = [separate, batch].map(Option::unwrap_or_default);
+        Self { keys: separate.keys.max(batch.keys), bytes: separate.bytes + batch.bytes }
+    }
+}
+
+/// The writes that resolve one key.
+struct Resolution<'a> {
+    key: &'a [u8],
+    commit: Option<KeyCommit>,
+    /// The intents that stay, with the former size of their row.
+    rest: Found<Vec<Intent>>,
 }
 
 impl Store<'_, &mut Writer> {
@@ -42,21 +70,23 @@ impl Store<'_, &mut Writer> {
 
     fn first_slice(&self, span: &Span, keys_max: usize) -> Result<Slice, StorageError> {
         // A batch is stored under its last key, and that key stands for it without decoding.
-        let sizes =
-            |table: Table| -> Keys<'_, usize> {
-                let rows = self.scan_rows(table, span, Direction::Forward);
-                Box::new(rows.map(move |row| {
-                    Ok(row.map(|(key, value)| (table.user_key(&key), value.len()))?)
-                }))
-            };
-        let sum = |left: Option<_>, right: Option<_>| left.unwrap_or(0) + right.unwrap_or(0);
-        let (mut slice, mut bytes) = (Slice::default(), 0);
-        for entry in join(sizes(Table::Intents), sizes(Table::Batches), Direction::Forward, sum) {
-            let (key, size) = entry?;
-            if slice.keys.len() >= keys_max || bytes >= SLICE_BYTES {
+        let counts_claims = self.state.level >= FormatLevel::TWO;
+        let [separate, batches] = [Table::Intents, Table::Batches].map(|table| -> Keys<'_, _> {
+            Box::new(self.scan_rows(table, span, Direction::Forward).map(move |row| {
+                let (key, value) = row?;
+                let is_counted = counts_claims && table == Table::Batches;
+                let keys = if is_counted { claim_count(&key, &value)? } else { 1 };
+                Ok((table.user_key(&key), Weight { keys, bytes: value.len() }))
+            }))
+        });
+        let (mut slice, mut total) = (Slice::default(), Weight::default());
+        for entry in join(separate, batches, Direction::Forward, Weight::of_key) {
+            let (key, weight) = entry?;
+            if total.keys >= keys_max || total.bytes >= SLICE_BYTES {
                 return Ok(Slice { resume: Some(key), ..slice });
             }
-            bytes += key.len() + size;
+            total.keys += weight.keys;
+            total.bytes += key.len() + weight.bytes;
             slice.keys.push(key);
         }
         let overhanging = self.search_batch(&span.end)?.filter(|it| *it.first_key() < *span.end);
@@ -71,72 +101,119 @@ impl Store<'_, &mut Writer> {
         verdict: &Verdict,
         keys: &[Bytes],
     ) -> Result<(), StorageError> {
-        let mut removed: Option<Arc<Batch>> = None;
-        for key in keys {
-            // A sweep names all keys of a batch.
-            if removed.as_ref().is_some_and(|batch| batch.claim(key).is_some()) {
-                continue;
-            }
-            if let Some(batch) = self.batch_from(key)?
+        let mut removed: Option<Arc<PackedBatch>> = None;
+        // Ascending keys that can have only separate intents.
+        let mut run: Vec<&[u8]> = Vec::new();
+        for key in keys.iter().map(|key| &key[..]) {
+            if !removed.as_ref().is_some_and(|batch| batch.surrounds(key))
+                && let Some(batch) = self.batch_from(key)?
                 && batch.owner.id == id
-                && batch.first_key() <= &key[..]
+                && batch.surrounds(key)
                 && changes_batch(verdict, &batch)
             {
+                self.resolve_run(id, verdict, &std::mem::take(&mut run))?;
                 self.resolve_batch(verdict, &batch)?;
                 removed = Some(batch);
             }
-            self.resolve_key(id, verdict, key, None)?;
+            // A commit or sweep names all keys of a batch.
+            if removed.as_ref().is_some_and(|batch| batch.claim(key).is_some()) {
+                continue;
+            }
+            if run.len() == RUN_KEYS_MAX || run.last() >= Some(&key) {
+                self.resolve_run(id, verdict, &std::mem::take(&mut run))?;
+            }
+            run.push(key);
         }
+        self.resolve_run(id, verdict, &run)?;
         if removed.is_some() { self.recheck_batches() } else { Ok(()) }
     }
 
-    fn resolve_batch(&mut self, verdict: &Verdict, batch: &Batch) -> Result<(), StorageError> {
-        self.delete_batch(batch)?;
-        for (index, claim @ Claim { key, steps }) in batch.claims.iter().enumerate() {
-            self.look_ahead(index, key, batch.claims.len())?;
-            match verdict {
-                Verdict::Decided(Decision::Committed { at, void }) if self.gap.contains(key) => {
-                    self.commit_steps(key, self.load_head(key)?, steps, *at, void)?;
-                }
-                _ => self.resolve_key(batch.owner.id, verdict, key, Some(batch.intent(claim)))?,
-            }
-        }
-        self.gap = Span::default();
-        Ok(())
-    }
-
-    fn resolve_key(
+    fn resolve_run(
         &mut self,
         id: TransactionId,
         verdict: &Verdict,
-        key: &[u8],
-        batched: Option<Intent>,
+        keys: &[&[u8]],
     ) -> Result<(), StorageError> {
-        let (slot, mut intents) = self.load_separate(key)?;
-        if let Some(batched) = batched {
-            add_batched(&mut intents, batched);
-        }
-        let Some(mut intent) = intents.extract_if(.., |intent| intent.owner.id == id).next() else {
-            return Ok(());
-        };
-        match verdict {
-            Verdict::Decided(Decision::Committed { at, void }) => {
-                self.commit_steps(key, self.load_head(key)?, &intent.steps, *at, void)?;
-            }
-            Verdict::Decided(Decision::Aborted) => {}
-            Verdict::Undone(void) => {
-                intent.steps.retain(|step| !void.contains(step.sequence));
-                if !intent.steps.is_empty() {
-                    intents.push(intent);
-                }
+        let mut finder = self.finder(keys.iter().copied());
+        let mut resolutions = Vec::with_capacity(keys.len());
+        for key in keys {
+            let mut rest = finder.separate.find(key)?;
+            if let Some(Intent { owner, steps }) = take_own(&mut rest.row, id) {
+                resolutions.push(finder.resolve_key(key, rest, &owner, &steps, verdict)?);
             }
         }
-        self.put_intents(slot, &intents);
+        let gap = finder.into_gap();
+        self.put_resolutions(resolutions, &gap);
         Ok(())
+    }
+
+    fn resolve_batch(
+        &mut self,
+        verdict: &Verdict,
+        batch: &PackedBatch,
+    ) -> Result<(), StorageError> {
+        self.delete_batch(batch);
+        let mut finder = self.finder(batch.claims().map(|claim| claim.key));
+        let (mut resolutions, mut steps) = (Vec::with_capacity(batch.claims().len()), Vec::new());
+        for claim in batch.claims() {
+            let mut rest = finder.separate.find(claim.key)?;
+            let resolution = if let Some(later) = take_own(&mut rest.row, batch.owner.id) {
+                finder.resolve_key(claim.key, rest, &later.owner, &later.steps, verdict)?
+            } else {
+                steps.clear();
+                steps.extend(batch.steps(claim));
+                finder.resolve_key(claim.key, rest, &batch.owner, &steps, verdict)?
+            };
+            resolutions.push(resolution);
+        }
+        let gap = finder.into_gap();
+        self.put_resolutions(resolutions, &gap);
+        Ok(())
+    }
+
+    fn put_resolutions(&mut self, resolutions: Vec<Resolution<'_>>, gap: &Span) {
+        for Resolution { key, commit, rest } in resolutions {
+            if let Some(commit) = commit {
+                self.put_commit(key, commit, gap);
+            }
+            self.put_intents(key, rest.bytes, &rest.row);
+        }
     }
 }
 
-fn changes_batch(verdict: &Verdict, batch: &Batch) -> bool {
+impl Finder<'_, &mut Writer> {
+    fn resolve_key<'k>(
+        &mut self,
+        key: &'k [u8],
+        mut rest: Found<Vec<Intent>>,
+        owner: &TransactionMeta,
+        steps: &[Step],
+        verdict: &Verdict,
+    ) -> Result<Resolution<'k>, StorageError> {
+        let mut commit = None;
+        match verdict {
+            Verdict::Decided(Decision::Committed { at, void }) => {
+                let head = self.head(key)?;
+                commit = Some(self.commit_steps(key, head, steps, *at, void)?);
+            }
+            Verdict::Decided(Decision::Aborted) => {}
+            Verdict::Undone(void) => {
+                let valid = steps.iter().filter(|step| !void.contains(step.sequence));
+                let steps = Vec::from_iter(valid.cloned());
+                if !steps.is_empty() {
+                    rest.row.push(Intent { owner: owner.clone(), steps });
+                }
+            }
+        }
+        Ok(Resolution { key, commit, rest })
+    }
+}
+
+fn take_own(intents: &mut Vec<Intent>, id: TransactionId) -> Option<Intent> {
+    intents.extract_if(.., |intent| intent.owner.id == id).next()
+}
+
+fn changes_batch(verdict: &Verdict, batch: &PackedBatch) -> bool {
     let Verdict::Undone(void) = verdict else { return true };
-    batch.claims.iter().flat_map(|claim| &claim.steps).any(|step| void.contains(step.sequence))
+    batch.claims().flat_map(|claim| batch.steps(claim)).any(|step| void.contains(step.sequence))
 }

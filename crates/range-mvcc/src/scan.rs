@@ -9,9 +9,9 @@ use quorate_range_placement::{Span, Timestamp};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::batch::{PackedBatch, add_batched};
 use crate::key_state::Head;
-use crate::layout::{Table, decode, locate_newest};
-use crate::store::{Batch, add_batched};
+use crate::layout::{Table, decode, locate_deletion, locate_newest};
 use crate::{Intent, KeyState, Row, RowRef, StorageError, Store};
 
 /// The order of a scan.
@@ -71,6 +71,13 @@ impl StoredKey {
         Some(Row { key: std::mem::take(&mut self.key), value, version: Some(at) })
     }
 
+    /// The timestamp of a deletion that the snapshot sees, and that no intent can replace.
+    #[inline]
+    pub(crate) fn settled_deletion(&self, snapshot: Timestamp) -> Option<Timestamp> {
+        let head = self.head.as_ref().filter(|_| self.intents.is_empty())?;
+        locate_deletion(head).filter(|at| *at <= snapshot)
+    }
+
     /// A tombstone of the engine has no state. All others get copies, which a caller may keep.
     pub(crate) fn decode(self) -> Result<(Bytes, Option<KeyState>), StorageError> {
         let Self { key, head, intents } = self;
@@ -81,6 +88,13 @@ impl StoredKey {
         };
         Ok((Bytes::copy_from_slice(&key), Some(KeyState { head, intents })))
     }
+}
+
+/// A key whose newest version the snapshot sees, and that has no intent.
+#[derive(Clone, Copy)]
+pub(crate) enum Settled<'a> {
+    Row(RowRef<'a>),
+    Deletion { key: &'a [u8], at: Timestamp },
 }
 
 type Keyed<T> = Result<(Bytes, T), StorageError>;
@@ -119,20 +133,27 @@ impl<'a> Walk<'a> {
         Ok(Some(StoredKey { key, head, intents }))
     }
 
-    /// Follows a step that returned a head. Shows some of the next settled rows in place, and
-    /// continues after the last row that the borrower accepts.
+    /// Follows a step that returned a head. Shows some of the next settled keys in place, and
+    /// continues after the last key that the borrower accepts.
     pub(crate) fn lend(
         &mut self,
         snapshot: Timestamp,
-        mut borrower: impl FnMut(RowRef<'_>) -> bool,
+        mut borrower: impl FnMut(Settled<'_>) -> bool,
     ) {
         assert!(self.next_head.is_none(), "the rows would overtake a head");
         let locked = self.next_locked.as_ref().map(|(key, _)| &key[..]);
         self.heads.lend(&mut |key, head| {
-            let (key, Some((at, place))) = (&key[1..], locate_newest(head)) else { return false };
+            let key = &key[1..];
+            let (at, settled) = if let Some((at, place)) = locate_newest(head) {
+                (at, Settled::Row(RowRef { key, value: &head[place], version: Some(at) }))
+            } else if let Some(at) = locate_deletion(head) {
+                (at, Settled::Deletion { key, at })
+            } else {
+                return false;
+            };
             at <= snapshot
                 && locked.is_none_or(|locked| self.direction.compare(key, locked).is_lt())
-                && borrower(RowRef { key, value: &head[place], version: Some(at) })
+                && borrower(settled)
         });
     }
 }
@@ -212,23 +233,20 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
         direction: Direction,
     ) -> Result<Keys<'a, Intent>, StorageError> {
         // A batch is stored under its last key, so one more may reach into the span.
-        let last = self.search_batch(&span.end)?.map(|batch| Ok((Bytes::new(), batch)));
-        let within = self.scan_table(Table::Batches, span, direction);
-        let batches: Keys<'a, Batch> = match direction {
+        let last = self.search_batch(&span.end)?.map(Ok);
+        let within = self.scan_rows(Table::Batches, span, direction).map(|row| {
+            let (key, value) = row?;
+            PackedBatch::parse(&key, value)
+        });
+        let batches: Box<dyn Iterator<Item = _>> = match direction {
             Direction::Forward => Box::new(within.chain(last)),
             Direction::Backward => Box::new(last.into_iter().chain(within)),
         };
-        Ok(Box::new(batches.flat_map(move |entry| {
-            let Batch { owner, mut claims } = match entry {
-                Ok((_, batch)) => batch,
-                Err(error) => return vec![Err(error)],
-            };
-            if direction == Direction::Backward {
-                claims.reverse();
+        Ok(Box::new(batches.flat_map(move |batch| -> Keys<'a, Intent> {
+            match batch {
+                Ok(batch) => Box::new(batch.into_intents(span, direction).map(Ok)),
+                Err(error) => Box::new(std::iter::once(Err(error))),
             }
-            claims.retain(|claim| span.contains(&claim.key));
-            let intent = |steps| Intent { owner: owner.clone(), steps };
-            claims.into_iter().map(|claim| Ok((claim.key, intent(claim.steps)))).collect()
         })))
     }
 
@@ -252,18 +270,6 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
             }
             Entry { key, value: None } => Ok((key.slice(1..), None)),
         })
-    }
-
-    fn scan_table<T: DeserializeOwned>(
-        &self,
-        table: Table,
-        span: &Span,
-        direction: Direction,
-    ) -> Keys<'_, T> {
-        Box::new(self.scan_rows(table, span, direction).map(move |row| {
-            let (key, value) = row?;
-            Ok((table.user_key(&key), decode(&key, &value)?))
-        }))
     }
 }
 

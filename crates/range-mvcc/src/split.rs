@@ -31,7 +31,7 @@ pub fn split(
     if let Some(batch) = store.batch_from(&key)?
         && batch.first_key() < &key[..]
     {
-        store.cut_batch(&batch, &key)?;
+        store.cut_batch(&batch, &key);
     }
     let whole = store.state;
     let mut side = |span: Span, bytes| {

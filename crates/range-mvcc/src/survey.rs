@@ -28,13 +28,14 @@ pub struct Survey {
     run: Run,
     /// Saves an allocation for the `last_live` of each span.
     spare_key: Vec<u8>,
+    /// The last key of `run`, if that has any.
+    last_dead: Vec<u8>,
 }
 
 /// The dead keys since the last live one.
 #[derive(Clone, Debug, Default)]
 struct Run {
     last_live: Option<Vec<u8>>,
-    last_dead: Option<Bytes>,
     since: Timestamp,
     keys: usize,
 }
@@ -59,10 +60,16 @@ impl Survey {
         if state.is_some_and(is_live) {
             return self.pass_live(span, direction, key);
         }
+        self.pass_dead(key, state.map_or(Timestamp::ZERO, |it| it.newest().at));
+    }
+
+    #[inline]
+    pub(crate) fn pass_dead(&mut self, key: &[u8], since: Timestamp) {
         self.visited_keys += 1;
-        self.run.since = self.run.since.max(state.map_or(Timestamp::ZERO, |it| it.newest().at));
+        self.run.since = self.run.since.max(since);
         self.run.keys += 1;
-        self.run.last_dead = Some(key.clone());
+        self.last_dead.clear();
+        self.last_dead.extend_from_slice(key);
     }
 
     #[inline]
@@ -77,8 +84,8 @@ impl Survey {
         last_live.extend_from_slice(key);
     }
 
-    pub(crate) fn last_live(&self) -> Option<&[u8]> {
-        self.run.last_live.as_deref()
+    pub(crate) fn last_key(&self) -> Option<&[u8]> {
+        if self.run.keys > 0 { Some(&self.last_dead) } else { self.run.last_live.as_deref() }
     }
 
     /// The read has reached the end of a span.
@@ -92,14 +99,13 @@ impl Survey {
 
     /// A run ends at its last dead key, and so leaves out the place where a queue grows.
     pub(crate) fn end_run(&mut self, span: &Span, direction: Direction) {
-        let Run { last_live, last_dead, since, keys } = std::mem::take(&mut self.run);
-        let Some(last_dead) = last_dead.filter(|_| keys >= self.keys_min) else {
+        let Run { last_live, since, keys } = std::mem::take(&mut self.run);
+        if keys < self.keys_min.max(1) {
             self.spare_key = last_live.unwrap_or_default();
             return;
-        };
-        // A slice would keep the engine's whole block in memory.
-        let border = |key: Bytes| Bytes::copy_from_slice(&direction.border_after(&key));
-        let (entry, exit) = (last_live.map(Bytes::from).map(border), border(last_dead));
+        }
+        let border = |key: &[u8]| direction.border_after(&Bytes::copy_from_slice(key));
+        let (entry, exit) = (last_live.as_deref().map(border), border(&self.last_dead));
         let span = match direction {
             Direction::Forward => Span::new(entry.unwrap_or_else(|| span.start.clone()), exit),
             Direction::Backward => Span::new(exit, entry.unwrap_or_else(|| span.end.clone())),

@@ -62,7 +62,7 @@ impl<'a> Sweep<'a> {
             if *key >= *span.end {
                 return Ok(false);
             } else if *key < *span.start {
-                self.intents.seek(stored(Table::Intents, &span.start, &mut self.start));
+                self.intents.seek(Table::Intents.key_in(&span.start, &mut self.start));
             } else if value.is_some() {
                 break;
             }
@@ -72,7 +72,7 @@ impl<'a> Sweep<'a> {
     }
 
     pub(crate) fn get(&mut self, key: &Bytes) -> Result<StoredKey, StorageError> {
-        let head = self.walk.heads.get(stored(Table::Heads, key, &mut self.start))?;
+        let head = self.walk.heads.get(Table::Heads.key_in(key, &mut self.start))?;
         // Without a copy, each of many scattered rows would keep a whole block in memory.
         let head = head.map(|head| {
             if self.copies.capacity() < head.len() {
@@ -85,16 +85,8 @@ impl<'a> Sweep<'a> {
     }
 
     pub(crate) fn walk(&mut self, span: &Span) -> &mut Walk<'a> {
-        let start = stored(Table::Heads, &span.start, &mut self.start);
-        self.walk.heads.restrict(start, stored(Table::Heads, &span.end, &mut self.end));
+        let start = Table::Heads.key_in(&span.start, &mut self.start);
+        self.walk.heads.restrict(start, Table::Heads.key_in(&span.end, &mut self.end));
         &mut self.walk
     }
-}
-
-/// Like [`Table::key`] for a table without a suffix, but it allocates nothing.
-fn stored<'a>(table: Table, key: &[u8], room: &'a mut Vec<u8>) -> &'a [u8] {
-    room.clear();
-    room.push(table as u8);
-    room.extend_from_slice(key);
-    room
 }

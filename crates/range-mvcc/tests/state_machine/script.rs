@@ -82,7 +82,7 @@ impl Runner {
     }
 
     fn apply(&mut self, command: &Command) -> String {
-        let before = self.stored();
+        let before = (self.engine_rows(), self.state.clone());
         let outcome =
             apply(&mut self.engine.writer, &self.span, &mut self.state, &Journal::new(0), command)
                 .unwrap();
@@ -95,7 +95,8 @@ impl Runner {
         }
         match outcome {
             Outcome::Refused(refusal) => {
-                assert_eq!(self.stored(), before, "a refused command has no effect");
+                let after = (self.engine_rows(), self.state.clone());
+                assert_eq!(after, before, "a refused command has no effect");
                 format!("refused: {refusal:?}")
             }
             Outcome::Record(Record::Decided(Decision::Committed { at, .. })) => {
@@ -204,8 +205,12 @@ impl Runner {
         }))
     }
 
+    fn engine_rows(&self) -> Vec<(Bytes, Bytes)> {
+        self.engine.writer.scan(&[], &[0xff]).map(Result::unwrap).collect()
+    }
+
     fn stored(&self) -> String {
-        let rows = self.engine.writer.scan(&[], &[0xff]).map(Result::unwrap);
+        let rows = self.engine_rows().into_iter();
         let rows =
             String::from_iter(rows.map(|(key, value)| format!("{} {}\n", hex(&key), hex(&value))));
         format!("{rows}state {}", hex(&postcard::to_allocvec(&self.state).unwrap()))

@@ -96,3 +96,33 @@ fn a_read_of_many_spans_agrees_with_a_read_of_each() {
         }
     }
 }
+
+#[test]
+fn a_scan_through_deleted_keys_agrees_with_an_examination_of_each() {
+    let (mut runner, all) = (mixed_rows(), Span::all());
+    for (at, remainders) in [(35, 0..4), (40, 4..6)] {
+        let keys = (10..27).chain(29..55).filter(|key| remainders.contains(&(key % 7)));
+        let steps = String::from_iter(keys.map(|key| format!(" '{key}-'")));
+        assert!(
+            runner.execute(&format!("commit_one id={at} at={at}{steps}")).contains("committed")
+        );
+    }
+    runner.execute("prepare id=8 '17=again'");
+    let mut store = Store::new(&runner.engine.writer, &all, &runner.state);
+    for at in [30, 35, 40] {
+        for (keys_max, direction) in
+            (1..55).zip([Direction::Forward, Direction::Backward].repeat(27))
+        {
+            // A filter makes the read examine each key.
+            let [fast, slow] = [Filter::All, Filter::ValuePrefix(Bytes::new())].map(|filter| {
+                let (selection, spans) = (Selection::Rows(filter), [Span::all()]);
+                let query = Query { keys_max, direction, selection, ..query(&spans, at) };
+                let mut survey = Survey::new(1, Vec::new());
+                let unknown = store.read(&query, &BTreeMap::new(), &mut survey).unwrap().err();
+                let fates = unknown.iter().flatten().map(|meta| (meta.id, Fate::Later)).collect();
+                (store.read(&query, &fates, &mut survey).unwrap(), unknown, survey.dead)
+            });
+            assert_eq!(fast, slow, "at {at}, {keys_max} keys");
+        }
+    }
+}

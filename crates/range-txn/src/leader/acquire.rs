@@ -109,10 +109,11 @@ impl Leader<'_> {
         // The lock may have been granted between two attempts.
         let was_contended = was_contended
             || matches!(wants, [only] if self.node.tables().locks.has_queue(&only.key));
-        let mut store = view.store();
+        let store = view.store();
+        let mut finder = store.finder(wants.iter().map(|want| &want.key[..]));
         let (mut grants, mut bytes) = (Vec::with_capacity(wants.len()), 0);
         for Want { key, ticket } in wants {
-            let mut state = self.stored(store.key_state(key))?;
+            let mut state = self.stored(finder.key_state(key))?;
             for (id, intents) in &decided {
                 state.assume(*id, &intents.decision);
             }
@@ -207,11 +208,11 @@ impl Leader<'_> {
         granted: &[Want],
         decided: &mut BTreeMap<TransactionId, DecidedIntents>,
     ) -> Result<Option<usize>, Failure> {
-        let mut store = view.store();
+        let store = view.store();
+        let mut finder = store.finder(granted.iter().map(|want| &want.key[..]));
         let mut first = None;
         for (index, Want { key, ticket }) in granted.iter().enumerate() {
-            self.stored(store.look_ahead(index, key, granted.len()))?;
-            for intent in self.stored(store.intents(key))? {
+            for intent in self.stored(finder.intents(key))? {
                 let id = intent.owner.id;
                 // `KeyShare` waits for no other writer, but its row may still be a committed intent.
                 let blocks = intent.blocks(ticket.mode);
