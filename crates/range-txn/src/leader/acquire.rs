@@ -196,6 +196,9 @@ impl Leader<'_> {
         if wants.first().is_some_and(|want| tables.decision(want.ticket.id).is_some()) {
             return Err(Failure::Ended);
         }
+        if tables.locks.is_group(wants) {
+            return Ok(None);
+        }
         Ok(wants.iter().enumerate().find_map(|(index, want)| {
             Some(Queued { index, granted: tables.locks.acquire(&want.key, want.ticket)? })
         }))

@@ -1,5 +1,7 @@
 //! Row locks with PostgreSQL's queues.
 
+mod groups;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -19,6 +21,7 @@ use serde::{Deserialize, Serialize};
 pub struct LockTable {
     locks: BTreeMap<Bytes, Lock>,
     owners: BTreeMap<TransactionId, Owner>,
+    groups: Vec<groups::Group>,
 }
 
 /// One lock or upgrade of a transaction.
@@ -113,6 +116,7 @@ impl LockTable {
 
     /// Ends all tickets of a transaction.
     pub fn release(&mut self, id: TransactionId) {
+        self.groups.retain(|group| group.0[0].ticket.id != id);
         for key in self.owners.remove(&id).unwrap_or_default().keys {
             self.remove(&key, id, |_| true);
         }
@@ -170,7 +174,8 @@ impl LockTable {
 
     /// The granted tickets of a key, then the waiting ones.
     pub fn tickets(&self, key: &[u8]) -> impl Iterator<Item = &Ticket> {
-        self.locks.get(key).into_iter().flat_map(Lock::tickets)
+        let grouped = self.groups.iter().find_map(|group| group.ticket(key));
+        grouped.into_iter().chain(self.locks.get(key).into_iter().flat_map(Lock::tickets))
     }
 
     /// Whether a ticket waits for this key.
@@ -196,10 +201,12 @@ impl LockTable {
     /// Whether a key of the span is locked.
     pub fn has_any(&self, span: &Span) -> bool {
         self.locks.range::<Bytes, _>(&span.start..&span.end).next().is_some()
+            || self.groups.iter().any(|group| group.has_any(span))
     }
 
     /// Removes the locks of a span, and cancels their waits.
     pub fn export(&mut self, span: &Span) -> Vec<MovedLock> {
+        self.dissolve_groups_in(span);
         let keys = span.start.clone()..span.end.clone();
         let mut moved = Vec::new();
         for (key, lock) in Vec::from_iter(self.locks.extract_if(keys, |_, _| true)) {
@@ -224,6 +231,7 @@ impl LockTable {
     }
 
     fn enter(&mut self, key: &Bytes, id: TransactionId) -> &mut Lock {
+        self.dissolve_group_at(key);
         self.owners.entry(id).or_default().keys.insert(key.clone());
         self.locks.entry(key.clone()).or_default()
     }
@@ -273,6 +281,8 @@ impl Lock {
 
     fn hold(&mut self, ticket: Ticket) {
         if !self.holders.contains(&ticket) {
+            // Most locks never get a second holder.
+            self.holders.reserve_exact(usize::from(self.holders.is_empty()));
             self.holders.push(ticket);
         }
     }

@@ -1,10 +1,11 @@
 //! Proposes the commands of transactions, and keeps the lock table in step with them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_range_mvcc::{
-    Claim, Command, CommitOne, Outcome, Prepare, Record, Refusal, Target, TransactionId, Verdict,
+    Command, CommitOne, Outcome, Prepare, Record, Refusal, Target, TransactionId, Verdict,
 };
 use quorate_range_placement::{Timestamp, Unavailable};
 
@@ -12,6 +13,7 @@ use super::acquire::DecidedIntents;
 use super::marks::{Mark, Turn};
 use super::{Leader, Tables};
 use crate::message::{Failure, Reply, Stage, Want};
+use crate::node::Node;
 use crate::{Task, Urgency};
 
 /// A commit in one round that readers wait for.
@@ -19,6 +21,18 @@ pub(super) struct Announced {
     pub(super) mark: Mark,
     turn: Turn,
     timestamp: Task<Result<Timestamp, Unavailable>>,
+}
+
+/// A group of locks ends with its request.
+struct OfferedGroup<'a> {
+    node: &'a Node,
+    wants: &'a Arc<[Want]>,
+}
+
+impl Drop for OfferedGroup<'_> {
+    fn drop(&mut self) {
+        self.node.tables().locks.end_group(self.wants);
+    }
 }
 
 impl Leader<'_> {
@@ -42,7 +56,7 @@ impl Leader<'_> {
     }
 
     async fn mark_and_commit(&self, commit: CommitOne) -> Result<Outcome, Failure> {
-        self.clear_way(commit.meta.id, &commit.claims).await?;
+        self.clear_way(&Want::of_claims(commit.meta.id, &commit.claims)).await?;
         let written = commit.claims.iter().filter(|claim| claim.is_write());
         let keys = written.map(|claim| claim.key.clone()).collect();
         let announced = self.announce(&mut self.node.tables(), keys);
@@ -83,7 +97,9 @@ impl Leader<'_> {
 
     pub(super) async fn prepare(&self, prepare: Prepare, stage: Stage) -> Result<Reply, Failure> {
         let id = prepare.meta.id;
-        let wants = self.clear_way(id, &prepare.claims).await?;
+        let wants: Arc<[Want]> = Want::of_claims(id, &prepare.claims).into();
+        let _group = (stage == Stage::Spill).then(|| self.offer_group(&wants));
+        self.clear_way(&wants).await?;
         let steps = prepare.claims.iter().flat_map(|claim| &claim.steps);
         let last = steps.map(|step| step.sequence).max().unwrap_or_default();
         let written = prepare.claims.iter().filter(|claim| claim.is_write());
@@ -114,11 +130,20 @@ impl Leader<'_> {
         }
     }
 
+    fn offer_group<'a>(&'a self, wants: &'a Arc<[Want]>) -> OfferedGroup<'a> {
+        let mut tables = self.node.tables();
+        if self.check_leadership().is_ok()
+            && !tables.is_gated(&self.leadership.descriptor.span, self.node.now_ms())
+        {
+            tables.locks.offer_group(wants);
+        }
+        OfferedGroup { node: self.node, wants }
+    }
+
     /// Takes the locks of claims, and resolves the decided intents on their keys.
-    async fn clear_way(&self, id: TransactionId, claims: &[Claim]) -> Result<Vec<Want>, Failure> {
-        let wants = Want::of_claims(id, claims);
-        self.resolve_ahead(self.acquire(&wants).await?.decided);
-        Ok(wants)
+    async fn clear_way(&self, wants: &[Want]) -> Result<(), Failure> {
+        self.resolve_ahead(self.acquire(wants).await?.decided);
+        Ok(())
     }
 
     /// The caller's entry follows in the log, so it need not wait for these entries.

@@ -155,3 +155,34 @@ fn a_bulk_load_notices_what_lies_between_its_gaps() {
         }
     });
 }
+
+#[test]
+fn a_spill_holds_its_locks_until_its_intents_are_applied() {
+    run(async |cluster| {
+        let entry = cluster.hold("r2 Prepare");
+        let mut first = cluster.writing(1, "a=1 c=1").await;
+        let spill = cluster.start(async move { first.flush().await.map(|()| first) }).await;
+        assert_eq!(cluster.node(2).stats().locked_keys, 0, "its locks are one group");
+        for (key, expected) in [("b", "ok"), ("c", "55P03"), ("a", "55P03")] {
+            assert_eq!(code(cluster.begin(4).lock(key, Share, Wait::NoWait).await), expected);
+        }
+        drop(entry);
+        spill.end().await.unwrap().commit().await.unwrap();
+        cluster.sleep(100).await;
+        cluster.assert_clean();
+    });
+}
+
+#[test]
+fn a_spill_waits_for_the_holder_of_one_of_its_keys() {
+    run(async |cluster| {
+        let mut holder = cluster.begin(4);
+        holder.put("c", "held").await.unwrap();
+        let mut loader = cluster.writing(1, "a=1 c=1").await;
+        let mut spill = cluster.start(async move { loader.flush().await.map(|()| loader) }).await;
+        spill.assert_waits();
+        holder.commit().await.unwrap();
+        spill.end().await.unwrap().commit().await.unwrap();
+        assert_eq!(cluster.rows().await, "a=1 c=1");
+    });
+}
