@@ -9,6 +9,8 @@ use quorate_engine::{Read, Writer};
 use quorate_range_placement::{FormatLevel, Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use crate::key_state::Head;
+use crate::lookup::{Found, Lookup, scan_limit};
 use crate::layout::{Table, decode, replaced_at};
 use crate::store::{Slot, StoredRecord};
 use crate::{LockMode, StorageError, Store};
@@ -45,6 +47,7 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
         rows_max: usize,
     ) -> Result<GarbagePage, StorageError> {
         let (mut page, mut rows, mut bytes) = (GarbagePage::default(), 0, 0);
+        let mut heads = self.lookup(Table::Heads, Some(&span.end));
         for table in [Table::History, Table::Records, Table::Vacant] {
             let Span { start, end } = table.span(span);
             for row in self.data.scan((&from.0).max(&start).min(&end), &end) {
@@ -55,7 +58,7 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
                 }
                 rows += 1;
                 bytes += key.len() + value.len();
-                if self.is_garbage(&key, &value, horizon)? {
+                if examine(&key, &value, horizon, &mut heads)?.is_some() {
                     // A slice would keep the engine's whole block in memory.
                     page.garbage.push(StoredKey(Bytes::copy_from_slice(&key)));
                 }
@@ -63,23 +66,35 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
         }
         Ok(page)
     }
+}
 
-    fn is_garbage(
-        &self,
-        key: &[u8],
-        value: &[u8],
-        horizon: Timestamp,
-    ) -> Result<bool, StorageError> {
-        Ok(match Table::of(key) {
-            Some(Table::History) => replaced_at(key)? <= horizon,
-            Some(Table::Records) => decode::<StoredRecord>(key, value)?.start < horizon,
-            Some(Table::Vacant) => {
-                let (_, head) = self.load_head(&key[1..])?;
-                head.newest.value.is_some() || head.stamp(LockMode::Update) <= horizon
-            }
-            _ => false,
-        })
-    }
+/// A row that collection may delete.
+struct Garbage<'a> {
+    key: &'a [u8],
+    bytes: usize,
+    /// The size of the head that goes with it, or zero.
+    head_bytes: usize,
+}
+
+fn examine<'a, D: Deref<Target: Read>>(
+    key: &'a [u8],
+    value: &[u8],
+    horizon: Timestamp,
+    heads: &mut Lookup<'_, D>,
+) -> Result<Option<Garbage<'a>>, StorageError> {
+    let mut head_bytes = 0;
+    let is_garbage = match Table::of(key) {
+        Some(Table::History) => replaced_at(key)? <= horizon,
+        Some(Table::Records) => decode::<StoredRecord>(key, value)?.start < horizon,
+        Some(Table::Vacant) => {
+            let Found { row: head, bytes } = heads.find::<Head>(&key[1..])?;
+            let has_row = head.newest.value.is_some();
+            head_bytes = if has_row { 0 } else { bytes };
+            has_row || head.stamp(LockMode::Update) <= horizon
+        }
+        _ => false,
+    };
+    Ok(is_garbage.then_some(Garbage { key, bytes: key.len() + value.len(), head_bytes }))
 }
 
 impl Store<'_, &mut Writer> {
@@ -135,19 +150,34 @@ impl Store<'_, &mut Writer> {
     ) -> Result<(), StorageError> {
         let horizon = horizon.min(self.state.horizon);
         self.state.collected = self.state.collected.max(horizon);
-        for StoredKey(key) in garbage {
-            let Some(value) = self.data.get(key)? else { continue };
-            if !self.is_garbage(key, &value, horizon)? {
-                continue;
-            }
-            self.delete(Slot::new(key.clone(), Some(&value)));
-            if Table::of(key) == Some(Table::Vacant) {
-                let (slot, head) = self.load_head(&key[1..])?;
-                if head.newest.value.is_none() {
-                    self.delete(slot);
+        let continues =
+            |one: &StoredKey, next: &StoredKey| one.0 < next.0 && one.0.first() == next.0.first();
+        for run in garbage.chunk_by(continues) {
+            for Garbage { key, bytes, head_bytes } in self.confirm(run, horizon)? {
+                self.remove(key, bytes);
+                if head_bytes > 0 {
+                    self.remove(&Table::Heads.key(&key[1..]), head_bytes);
                 }
             }
         }
         Ok(())
+    }
+
+    /// Which of these ascending keys of one table are still garbage.
+    fn confirm<'k>(
+        &self,
+        run: &'k [StoredKey],
+        horizon: Timestamp,
+    ) -> Result<Vec<Garbage<'k>>, StorageError> {
+        let Some(table) = Table::of(&run[0].0) else { return Ok(Vec::new()) };
+        let last = scan_limit(run.iter().map(|key| &key.0[1..]));
+        let (mut rows, mut heads) = (self.lookup(table, last), self.lookup(Table::Heads, last));
+        let mut confirmed = Vec::with_capacity(run.len());
+        for StoredKey(key) in run {
+            if let Some(value) = rows.get(&key[1..])? {
+                confirmed.extend(examine(key, &value, horizon, &mut heads)?);
+            }
+        }
+        Ok(confirmed)
     }
 }

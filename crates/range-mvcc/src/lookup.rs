@@ -55,14 +55,26 @@ pub(crate) struct Found<T> {
     pub(crate) bytes: usize,
 }
 
+/// The last of these keys, if they are worth a scan.
+pub(crate) fn scan_limit<'a>(
+    mut keys: impl ExactSizeIterator<Item = &'a [u8]> + DoubleEndedIterator,
+) -> Option<&'a [u8]> {
+    if keys.len() >= SCANNED_KEYS_MIN { keys.next_back() } else { None }
+}
+
 impl<D: Deref<Target: Read>> Store<'_, D> {
+    /// Its keys are stored keys without their first byte.
+    pub(crate) fn lookup<'a>(&'a self, table: Table, last: Option<&'a [u8]>) -> Lookup<'a, D> {
+        Lookup { data: &self.data, table, last, scan: None, key: Vec::new() }
+    }
+
     /// Prepares the lookups of these keys.
     pub fn finder<'a>(
         &'a self,
-        mut keys: impl ExactSizeIterator<Item = &'a [u8]> + DoubleEndedIterator,
+        keys: impl ExactSizeIterator<Item = &'a [u8]> + DoubleEndedIterator,
     ) -> Finder<'a, D> {
-        let last = if keys.len() >= SCANNED_KEYS_MIN { keys.next_back() } else { None };
-        let lookup = |table| Lookup { data: &self.data, table, last, scan: None, key: Vec::new() };
+        let last = scan_limit(keys);
+        let lookup = |table| self.lookup(table, last);
         Finder {
             store: self,
             heads: lookup(Table::Heads),
@@ -121,7 +133,7 @@ impl<D: Deref<Target: Read>> Lookup<'_, D> {
         Ok(Found { row: decode(&self.key, &value)?, bytes: self.key.len() + value.len() })
     }
 
-    fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
+    pub(crate) fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
         // A scan can neither go back nor pass its end.
         let previous = self.key.get(1..);
         self.last = self.last.filter(|last| previous < Some(key) && key <= *last);

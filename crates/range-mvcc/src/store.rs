@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::batch::{BatchSearch, add_batched};
 use crate::journal::Notes;
-use crate::key_state::Head;
 use crate::layout::{Table, decode, encode_into, history_key, record_key};
 use crate::{Intent, KeyState, RangeState, Record, StorageError, TransactionMeta, Version};
 
@@ -59,7 +58,8 @@ impl<'a, D: Deref<Target: Read>> Store<'a, D> {
 
     /// The current state of a key. For many keys, a [`finder`](Self::finder) is faster.
     pub fn key_state(&mut self, key: &Bytes) -> Result<KeyState, StorageError> {
-        Ok(KeyState { head: self.load_head(key)?.1, intents: self.intents(key)? })
+        let head = self.load(Table::Heads.key(key))?.1.unwrap_or_default();
+        Ok(KeyState { head, intents: self.intents(key)? })
     }
 
     /// The intents on a key.
@@ -85,10 +85,6 @@ impl<'a, D: Deref<Target: Read>> Store<'a, D> {
         let value = self.data.get(&key)?;
         let row = value.as_ref().map(|value| decode(&key, value)).transpose()?;
         Ok((Slot::new(key, value.as_deref()), row))
-    }
-
-    pub(crate) fn load_head(&self, key: &[u8]) -> Result<(Slot, Head), StorageError> {
-        self.load(Table::Heads.key(key)).map(|(slot, head)| (slot, head.unwrap_or_default()))
     }
 
     pub(crate) fn load_record(
