@@ -120,3 +120,11 @@ fn a_large_collection_keeps_the_keys_that_have_rows_again() {
     let left = Vec::from_iter(rows(&runner, 0x10..=0x15).into_keys());
     assert_eq!(left, ["\x10k007", "\x10k008"]);
 }
+
+#[test]
+fn a_write_without_a_condition_still_meets_its_snapshot() {
+    let mut runner = Runner::new();
+    runner.execute("commit_one id=1 at=5 'k020=new'");
+    let output = runner.execute(&format!("prepare id=2 snapshot=4{}", steps(0..30, "=blind")));
+    assert!(output.contains("WriteConflict"), "{output}");
+}
