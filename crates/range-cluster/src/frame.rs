@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_range_host::PeerMessage;
+pub(crate) use quorate_range_mvcc::append_postcard as append;
 use quorate_range_placement::{NodeNumber, Roster, RosterVersion, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -173,31 +174,6 @@ pub fn describe_frame(bytes: &[u8]) -> Result<Vec<String>, FrameError> {
 /// How far a frame with these items advances the position.
 pub(crate) fn length(items: &[u8]) -> u64 {
     items.len() as u64 + 1
-}
-
-pub(crate) fn append(bytes: &mut Vec<u8>, value: &impl Serialize) {
-    postcard::serialize_with_flavor(value, Appender(bytes)).expect("our types can be encoded");
-}
-
-/// Copies whole slices, where `postcard::to_extend` would pass each through an iterator.
-struct Appender<'a>(&'a mut Vec<u8>);
-
-impl postcard::ser_flavors::Flavor for Appender<'_> {
-    type Output = ();
-
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
-        self.0.push(byte);
-        Ok(())
-    }
-
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
-        self.0.extend_from_slice(bytes);
-        Ok(())
-    }
-
-    fn finalize(self) -> postcard::Result<()> {
-        Ok(())
-    }
 }
 
 fn take<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u8]), FrameError> {

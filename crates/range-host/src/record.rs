@@ -224,7 +224,8 @@ pub(crate) fn encode_at(level: FormatLevel, value: &impl Serialize) -> Vec<u8> {
     // Most entries fit, and then need no second allocation.
     let mut bytes = Vec::with_capacity(512);
     bytes.push(level.number());
-    postcard::to_extend(value, bytes).expect("our types can be encoded")
+    quorate_range_mvcc::append_postcard(&mut bytes, value);
+    bytes
 }
 
 pub(crate) fn decode_versioned<T: DeserializeOwned>(

@@ -14,7 +14,7 @@ use quorate_engine::{Read, Writer};
 use quorate_range_placement::Span;
 use serde::{Deserialize, Serialize};
 
-use crate::layout::{Table, append, decode_start, encode_into, take_bytes, take_varint};
+use crate::layout::{Table, append_postcard, decode_start, encode_into, take_bytes, take_varint};
 use crate::{
     Change, Claim, Direction, Expect, Intent, LockMode, Sequence, Step, StorageError, Store,
     TransactionMeta,
@@ -53,9 +53,9 @@ pub(crate) struct PackedClaim<'a> {
 
 /// Appends the encoding of a claim, without the conditions of its steps.
 pub(crate) fn pack_claim(out: &mut Vec<u8>, key: &Bytes, steps: &[Step]) {
-    append(out, &(key, steps.len()));
+    append_postcard(out, &(key, steps.len()));
     for Step { sequence, mode, change, expect: _ } in steps {
-        append(out, &(sequence, mode, change, Expect::Nothing));
+        append_postcard(out, &(sequence, mode, change, Expect::Nothing));
     }
 }
 

@@ -10,8 +10,8 @@ use quorate_range_placement::{FormatLevel, Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::key_state::Head;
-use crate::lookup::{Found, Lookup, scan_limit};
 use crate::layout::{Table, decode, replaced_at};
+use crate::lookup::{Found, Lookup, scan_limit};
 use crate::store::{Slot, StoredRecord};
 use crate::{LockMode, StorageError, Store};
 

@@ -167,11 +167,14 @@ pub(crate) fn record_key(meta: &TransactionMeta) -> Vec<u8> {
 
 pub(crate) fn encode_into(out: &mut Vec<u8>, value: &impl Serialize) {
     out.push(FORMAT);
-    append(out, value);
+    append_postcard(out, value);
 }
 
-/// Appends plain postcard.
-pub(crate) fn append(out: &mut Vec<u8>, value: &impl Serialize) {
+/// Like `postcard::to_extend`, which would pass each byte of a value through an iterator.
+///
+/// # Panics
+/// If postcard cannot encode the type.
+pub fn append_postcard(out: &mut Vec<u8>, value: &impl Serialize) {
     postcard::serialize_with_flavor(value, Appender(out)).expect("postcard encodes every row");
 }
 

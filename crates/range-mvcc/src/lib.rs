@@ -35,7 +35,7 @@ pub use garbage::{GarbagePage, StoredKey};
 pub use intent::{Change, Expect, Intent, LockMode, Seen, Step, prune};
 pub use journal::{Journal, JournalPosition};
 pub use key_state::{KeyState, Version};
-pub use layout::{StorageError, StoredRows, stored_spans};
+pub use layout::{StorageError, StoredRows, append_postcard, stored_spans};
 pub use load::{LOADED, Load, LoadRow};
 pub use lookup::Finder;
 pub use read::{Fate, Filter, OwnWrites, Page, Query, Row, RowRef, Selection};
