@@ -329,11 +329,6 @@ impl SqlTransaction {
             }
         }
         results.is_full = grants.len() < wanted.len() || results.bytes >= BATCH_BYTES_MAX;
-        // An entry's handle can be older than its row, and no commit checks a lock that is given back.
-        let is_replaced = |granted: &Granted| granted.is_new && granted.row.is_some();
-        if self.inner.has_unconfirmed_rows() && grants.iter().flatten().any(is_replaced) {
-            Box::pin(self.inner.verify_locks()).await?;
-        }
         let is_needless = |granted: &Option<Granted>| granted.as_ref().is_some_and(|it| it.is_new);
         let needless = wanted.iter().zip(&grants).filter(|(_, granted)| is_needless(granted));
         self.inner.unlock(needless.map(|(key, _)| key.clone()).collect());
