@@ -14,7 +14,7 @@ use crate::{Conflict, Error, Request, Response, Task, Unreachable};
 /// A series of attempts. A range can split between any two, so the caller asks for a route each time,
 /// and builds the operation for that descriptor.
 pub(crate) struct Call<'a> {
-    node: &'a Node,
+    pub(crate) node: &'a Node,
     timeout_ms: u64,
     deadline_ms: u64,
     /// How often the deadline has moved since the last progress.

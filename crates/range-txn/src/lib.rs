@@ -12,6 +12,7 @@ mod error;
 mod extension;
 mod follower;
 mod leader;
+mod lock_call;
 mod message;
 mod node;
 mod page;

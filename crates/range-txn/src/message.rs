@@ -7,7 +7,7 @@ use quorate_range_mvcc::{
     TransactionMeta, Verdict, Void,
 };
 use quorate_range_placement::{
-    NodeNumber, RangeId, Redirect, Span, Timestamp, Unavailable, Witness,
+    NodeNumber, RangeId, Redirect, ReplicaId, Span, Timestamp, Unavailable, Witness,
 };
 use serde::{Deserialize, Serialize};
 
@@ -21,8 +21,9 @@ pub struct Request(pub(crate) Question);
 impl Request {
     /// The range and the first key or span, if it is a client's read or write.
     pub fn target(&self) -> Option<(RangeId, Span)> {
-        let (Question::Range { header, operation } | Question::Read { header, operation, .. }) =
-            &self.0
+        let (Question::Range { header, operation }
+        | Question::Read { header, operation, .. }
+        | Question::Lock { header, operation, .. }) = &self.0
         else {
             return None;
         };
@@ -81,6 +82,8 @@ pub(crate) enum Question {
     Read { header: Header, operation: Operation, terms: Box<ReadTerms> },
     /// Asks a replica for its term. Needs format level 2.
     Witness(RangeId),
+    /// `Lock` or `LockAll`, whose caller asks these replicas for their terms. Needs format level 2.
+    Lock { header: Header, operation: Operation, witnesses: Vec<ReplicaId> },
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -309,6 +312,11 @@ pub(crate) enum Reply {
         skipped: Vec<Bytes>,
         /// Whether the leader's node also serves statements.
         is_busy: bool,
+    },
+    /// Grants that count only if the caller's witnesses were in this term.
+    Unconfirmed {
+        term: u64,
+        grants: Vec<Grant>,
     },
 }
 

@@ -121,6 +121,10 @@ impl Transactions {
                 Question::Read { header, operation, terms } => {
                     Leader::serve_read(&node, header, &operation, &terms).await
                 }
+                Question::Lock { header, operation, witnesses } => {
+                    Box::pin(Leader::serve_witnessed_lock(&node, header, &operation, &witnesses))
+                        .await
+                }
                 Question::Witness(range) => Ok(Reply::Witness(node.environment.witness(range))),
                 Question::Extension(message) => match node.extension() {
                     Some(extension) => extension

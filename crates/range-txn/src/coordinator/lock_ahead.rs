@@ -238,7 +238,7 @@ impl Transaction {
             let count = self.node.slice_len(rest, &route);
             let request =
                 LockAllRequest { wants: rest[..count].to_vec(), terms: slice.terms.clone() };
-            match call.attempt(&route, Operation::LockAll(request)).await {
+            match call.attempt_lock(&route, Operation::LockAll(request)).await {
                 Ok(Some(Reply::Grants { grants: more, .. })) if !more.is_empty() => {
                     let fills_page = more.len() < count;
                     grants.extend(more);

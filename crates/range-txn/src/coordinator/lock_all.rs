@@ -340,7 +340,7 @@ impl Transaction {
                 Some(known) => Operation::LockFree { request, around: known.span.clone(), quota },
                 None => Operation::LockAll(request),
             };
-            match call.attempt(&route, operation).await {
+            match call.attempt_lock(&route, operation).await {
                 Ok(Some(Reply::Grants { grants: more, busy }))
                     if !more.is_empty() || busy.contains(&first.key) =>
                 {

@@ -117,7 +117,7 @@ impl Transaction {
             let slice = &locks[..self.node.slice_len(locks, &route)];
             let wants = slice.iter().map(|held| held.want.clone()).collect();
             let request = LockAllRequest { wants, terms: terms.clone() };
-            let grants = match call.attempt(&route, Operation::LockAll(request)).await {
+            let grants = match call.attempt_lock(&route, Operation::LockAll(request)).await {
                 Ok(Some(Reply::Grants { grants, .. }))
                     if (1..=slice.len()).contains(&grants.len()) =>
                 {

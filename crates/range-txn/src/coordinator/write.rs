@@ -8,7 +8,7 @@ use super::cleanup::Leftovers;
 use super::transaction::{Footprint, SHRINKABLE_BYTES_MIN, check_key};
 use super::{Answers, Isolation, Transaction};
 use crate::call::Call;
-use crate::message::{Confirm, Grant, LockRequest, Operation, Reply, Terms, Want};
+use crate::message::{Confirm, Grant, LockRequest, Reply, Terms, Want};
 use crate::{Conflict, Error, Limit, Ticket};
 
 /// What to do if another transaction holds a conflicting lock.
@@ -441,10 +441,10 @@ impl Transaction {
         let mut request = LockRequest { want, terms, filter };
         let node = self.node.clone();
         let mut call = Call::locking(&node, self.id, wait_ms);
-        let mut reply = call.send(&request.want.key, &Operation::Lock(request.clone())).await;
+        let mut reply = call.send_lock(&request).await;
         if matches!(reply, Err(Error::TooOld)) && !self.depends_on_start() {
             request.terms.start = self.renew_start().await?;
-            reply = call.send(&request.want.key, &Operation::Lock(request.clone())).await;
+            reply = call.send_lock(&request).await;
         }
         let reply = reply?;
         self.confirm_intents(request.terms.own.as_ref()).await?;

@@ -17,7 +17,7 @@ mod write;
 
 pub use lock_table::{LockTable, MovedLock, Ticket};
 use quorate_range_mvcc::{Command, Outcome, Pass, Refusal, StorageError};
-use quorate_range_placement::Redirect;
+use quorate_range_placement::{Redirect, ReplicaId};
 pub(crate) use sweep::start_sweepers;
 pub(crate) use tables::Tables;
 
@@ -31,6 +31,8 @@ pub(crate) struct Leader<'a> {
     node: &'a Node,
     leadership: Leadership,
     header: Header,
+    /// Whether the caller will confirm the term of the grants.
+    has_witnesses: bool,
 }
 
 impl<'a> Leader<'a> {
@@ -43,7 +45,7 @@ impl<'a> Leader<'a> {
         if !matches!(operation, Operation::Load(_)) {
             node.activity.note();
         }
-        Ok(Self { node, leadership, header })
+        Ok(Self { node, leadership, header, has_witnesses: false })
     }
 
     pub(crate) async fn serve_read(
@@ -58,6 +60,33 @@ impl<'a> Leader<'a> {
             _ => return Err(Failure::Protocol),
         };
         Self::of(node, header, operation)?.read_with_receipt(query, program, terms).await
+    }
+
+    pub(crate) async fn serve_witnessed_lock(
+        node: &'a Node,
+        header: Header,
+        operation: &Operation,
+        witnesses: &[ReplicaId],
+    ) -> Result<Reply, Failure> {
+        let mut leader = Self::of(node, header, operation)?;
+        leader.has_witnesses = node.environment.would_confirm(&leader.leadership, witnesses);
+        let result = match operation {
+            Operation::Lock(request) => leader.lock(request).await,
+            Operation::LockAll(request) => {
+                let grants = leader.lock_all(&request.wants, &request.terms).await;
+                grants.map(|grants| Reply::Grants { grants, busy: Vec::new() })
+            }
+            _ => Err(Failure::Protocol),
+        };
+        let term = leader.leadership.term;
+        match result {
+            _ if !leader.has_witnesses => result,
+            Ok(Reply::Grant(grant)) => Ok(Reply::Unconfirmed { term, grants: vec![grant] }),
+            Ok(Reply::Grants { grants, .. }) => Ok(Reply::Unconfirmed { term, grants }),
+            // The client may learn of this refusal.
+            Err(failure) if header.wait_ms == 0 => leader.barrier(&[]).await.and(Err(failure)),
+            other => other,
+        }
     }
 
     pub(crate) async fn serve(

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_range_txn::LockMode::{KeyShare, Update};
-use quorate_range_txn::{Config, LikelyLocks, Purpose, Transaction, Wait};
+use quorate_range_txn::{Config, LikelyLocks, Locked, Purpose, Transaction, Wait};
 
 use crate::cluster::{Cluster, Succession, code, run, run_with, text};
 
@@ -199,6 +199,22 @@ fn a_late_message_of_the_first_attempt_loses_no_write() {
             cluster.sleep(100).await;
             cluster.assert_clean();
             assert_eq!(cluster.rows().await, "a=1 x=1");
+        });
+    }
+}
+
+#[test]
+fn witnesses_replace_the_barrier_of_a_grant_and_expose_a_deposed_leader() {
+    for key in ["a", "held"] {
+        run(async |cluster| {
+            cluster.name_voters();
+            let (mut first, _holder) = (cluster.begin(1), holding(cluster, "held").await);
+            lock(&mut first, "b", Purpose::Read).await;
+            assert!(!cluster.take_events().contains("barrier"));
+            cluster.elect(2, 3, Succession::Partition);
+            cluster.writing(3, "a=new held=new").await.commit().await.unwrap();
+            let locked = cluster.begin(1).lock(key, Update, Wait::NoWait).await;
+            assert_eq!(text(locked.map(Locked::into_row)), format!("{key}=new"));
         });
     }
 }

@@ -17,7 +17,7 @@ use quorate_disk::MemoryDisk;
 use quorate_engine::{Engine, Read};
 use quorate_fuzz::Random;
 use quorate_range_mvcc::{Journal, RangeState, split};
-use quorate_range_placement::{Descriptor, NodeNumber, RangeId, Span, Timestamp};
+use quorate_range_placement::{Descriptor, NodeNumber, RangeId, ReplicaId, Span, Timestamp};
 use quorate_range_txn::{
     Config, Error, Isolation, Row, ScanOptions, Task, Transaction, Transactions,
 };
@@ -230,6 +230,12 @@ impl Cluster {
     /// Lets nodes know that a range with a leader has a quorum. They then wait longer for it.
     pub(crate) fn report_quorums(&self) {
         self.0.state().reports_quorums = true;
+    }
+
+    /// Names the nodes 2 to 4 as the voters of range 2, so that node 1 asks for witnesses.
+    pub(crate) fn name_voters(&self) {
+        let voters = (2..=4).map(|node| ReplicaId { node: NodeNumber(node), added: 1 });
+        Arc::make_mut(&mut self.0.state().range(RangeId(2)).descriptor).replicas = voters.collect();
     }
 
     pub(crate) fn fill_disk(&self) {

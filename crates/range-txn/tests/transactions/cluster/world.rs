@@ -243,6 +243,10 @@ impl Environment for Host {
         Some(Witness { range, replica, term: self.world.state().range(range).term })
     }
 
+    fn would_confirm(&self, _: &Leadership, witnesses: &[ReplicaId]) -> bool {
+        !witnesses.is_empty()
+    }
+
     fn leadership(&self, range: RangeId) -> Option<Leadership> {
         match self.world.state().range(range) {
             range if range.leader == self.node => Some(range.leadership()),
