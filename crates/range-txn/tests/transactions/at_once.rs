@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_range_txn::LockMode::{KeyShare, Update};
-use quorate_range_txn::{Config, LikelyLocks, Locked, Purpose, Transaction, Wait};
+use quorate_range_txn::{Answers, Config, LikelyLocks, Locked, Purpose, Transaction, Wait};
 
 use crate::cluster::{Cluster, Succession, code, run, run_with, text};
 
@@ -215,6 +215,23 @@ fn witnesses_replace_the_barrier_of_a_grant_and_expose_a_deposed_leader() {
             cluster.writing(3, "a=new held=new").await.commit().await.unwrap();
             let locked = cluster.begin(1).lock(key, Update, Wait::NoWait).await;
             assert_eq!(text(locked.map(Locked::into_row)), format!("{key}=new"));
+        });
+    }
+}
+
+#[test]
+fn an_upsert_skips_the_barrier_only_if_its_commit_answers_first() {
+    for (answers, row, outcome) in
+        [(Answers::AfterCommit, "a=old", "40001"), (Answers::BeforeCommit, "a=new", "ok")]
+    {
+        run(async |cluster| {
+            cluster.writing(1, "a=old").await.commit().await.unwrap();
+            cluster.elect(2, 3, Succession::Partition);
+            cluster.write("a=new").await;
+            let mut transaction = cluster.begin(1);
+            transaction.set_answers(answers);
+            assert_eq!(lock(&mut transaction, "a", Purpose::Upsert).await, row);
+            assert_eq!(code(transaction.commit().await), outcome);
         });
     }
 }
