@@ -90,7 +90,6 @@ impl Driver {
                 continue;
             };
             self.follow(news, shared);
-            crate::trial::pause(4);
             if timer.is_elapsed() || due != timer.deadline() {
                 timer.as_mut().reset(due);
             }

@@ -143,9 +143,6 @@ fn work(
     loop {
         match receive(queue, idle_due) {
             Ok(mut jobs) => {
-                if jobs[0].lane() == Lane::Log {
-                    crate::trial::pause(3);
-                }
                 jobs.extend(queue.try_iter().flatten());
                 stepper.finished(timed(|| worker.work(jobs, pool))?);
                 idle_due.get_or_insert_with(Instant::now);

@@ -45,7 +45,6 @@ mod space;
 mod start;
 mod stepper;
 mod tasks;
-mod trial;
 mod watched_disk;
 
 use std::io::{self, IsTerminal as _, Write as _};

@@ -153,7 +153,6 @@ async fn serve(shared: &Arc<Shared>) -> Result<(), NodeError> {
 }
 
 pub(crate) fn setup(shared: &Shared, file: &NodeFile, disk: Arc<dyn Disk>) -> Setup {
-    crate::trial::read();
     let flags = &shared.flags;
     let Seat { number, roster } = file.seat().expect("the node has entered its cluster");
     Setup {
@@ -162,8 +161,6 @@ pub(crate) fn setup(shared: &Shared, file: &NodeFile, disk: Arc<dyn Disk>) -> Se
         process: Process { node: *number, boot: random_u64() },
         roster: Roster::clone(roster),
         config: quorate_range_host::Config {
-            race_ms: 20 - crate::trial::get(6),
-            gather_ms: 10 - crate::trial::get(7),
             apply_threads: apply_threads(),
             ..quorate_range_host::Config::new(flags.memory())
         },

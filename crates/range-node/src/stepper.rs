@@ -138,10 +138,6 @@ impl Stepper {
 
     /// Decides whether workers help. The driver must step next, to take the orders that relied on it.
     pub(crate) fn begin_tick(&self) {
-        crate::trial::read();
-        if crate::trial::get(1) == 1 {
-            self.orders_in_tick.store(0, Relaxed);
-        }
         self.is_busy.store(self.orders_in_tick.swap(0, Relaxed) >= BUSY_ORDERS_MIN, SeqCst);
     }
 
@@ -162,14 +158,6 @@ impl Stepper {
     pub(crate) async fn step_for_orders(self: Arc<Self>) {
         loop {
             poll_fn(|context| self.bell.poll(context)).await;
-            for _ in 0..crate::trial::get(2) {
-                let before = self.orders_in_tick.load(Relaxed);
-                crate::trial::pause(5);
-                tokio::task::yield_now().await;
-                if before == self.orders_in_tick.load(Relaxed) {
-                    break;
-                }
-            }
             if self.has_orders.load(SeqCst) {
                 self.help();
             }
@@ -181,7 +169,6 @@ impl Stepper {
         let lane = done.lane();
         lock(&self.results).push(done);
         match lane {
-            _ if crate::trial::get(0) >> lane as u64 & 1 == 1 => self.events.send(Event::Wake),
             Lane::Log | Lane::Apply => self.help(),
             // These compute for long, so the system is likely to interrupt them within a step.
             Lane::Flush | Lane::Files => self.events.send(Event::Wake),
