@@ -118,7 +118,10 @@ impl World {
 
 #[test]
 fn different_ranges_heal_on_all_nodes_at_once() -> Checked {
-    let (mut scene, ranges) = Scene::thirds(large_log(3), 0)?;
+    let mut settings = large_log(3);
+    // A flush amid a range's rows could put the middle one into a block with foreign keys.
+    settings.host.flush_bytes = 64 << 10;
+    let (mut scene, ranges) = Scene::thirds(settings, 0)?;
     let victims = [(N1, "a"), (N2, "m"), (N3, "x")];
     for (node, prefix) in victims {
         scene.damage(node, prefix);
