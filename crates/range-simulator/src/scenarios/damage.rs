@@ -158,6 +158,10 @@ fn a_read_a_write_an_export_and_a_compaction_each_lead_to_a_repair() -> Checked 
             Ok(())
         },
         |scene, _| {
+            // Only a new key within its span draws a table into a merge. The write itself
+            // reads only the filter.
+            scene.insist(N1, &Script::put([Bytes::from([&middle("m")[..], b"+"].concat())]))?;
+            assert_eq!(scene.count("stops: damaged table"), 0);
             while scene.count(SALVAGES) == 0 && scene.now() < 60_000 * MS {
                 scene.insist(N1, &Script::put(keys("a").chain(keys("x"))))?;
             }
