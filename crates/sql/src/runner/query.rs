@@ -275,6 +275,10 @@ impl Runner<'_> {
             count(&self.environment.service.counters.retries);
             self.environment.connection.count_retry();
             self.environment.interrupt.permit();
+            // The commit has held it back, and further attempts may fail without a wait that notices it.
+            if let Some(cause) = self.environment.interrupt.cause() {
+                return Err(cause.into());
+            }
             self.undo();
         }
     }
