@@ -28,6 +28,8 @@ use crate::store::Shared;
 const AHEAD_MIN: usize = 32;
 /// That number doubles with each block up to this, which bounds the gap after a failure.
 const AHEAD_MAX: usize = 1024;
+/// Within that bound, a further block lasts for this many draws of the same size.
+const AHEAD_DRAWS: usize = 8;
 /// How often a caller follows a counter to another node.
 const ATTEMPTS_MAX: usize = 16;
 
@@ -220,7 +222,10 @@ impl Shared {
         )?;
         let continued = last.filter(|last| last.version == version);
         let (position, ahead) = match continued {
-            Some(last) => (last.position, AHEAD_MAX.min(2 * last.ahead)),
+            Some(last) => {
+                let wanted = (2 * last.ahead).max(AHEAD_DRAWS * usize::from(draw.count));
+                (last.position, wanted.min(AHEAD_MAX))
+            }
             None if takeover == Takeover::Never => return Ok(None),
             _ if version > draw.seen && counter.owner.is_some_and(|it| it != own) => {
                 return Ok(None);
