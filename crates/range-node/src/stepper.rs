@@ -32,6 +32,8 @@ const ORDER_DELAY_MAX: Duration = Duration::from_millis(4);
 /// The orders in one tick of the driver from which workers help. With fewer, the timer for
 /// [`ORDER_DELAY_MAX`] would wake the driver about as often as the orders do.
 const BUSY_ORDERS_MIN: u64 = 50;
+/// How often a worker runs newly ready tasks before its step.
+const GATHERING_ROUNDS_MAX: usize = 3;
 /// Helpers stop when the driver is this late. Only the driver reads frames, and the core must take
 /// its stall for a pause of this node, not for the silence of all peers.
 const DRIVER_DELAY_MAX: Duration = Duration::from_millis(20);
@@ -158,9 +160,22 @@ impl Stepper {
     pub(crate) async fn step_for_orders(self: Arc<Self>) {
         loop {
             poll_fn(|context| self.bell.poll(context)).await;
+            self.gather_orders().await;
             if self.has_orders.load(SeqCst) {
                 self.help();
             }
+        }
+    }
+
+    /// The worker has just looked at its sockets. The orders of those clients can share the frames.
+    async fn gather_orders(&self) {
+        let mut seen = None;
+        for _ in 0..GATHERING_ROUNDS_MAX {
+            let orders = self.orders_in_tick.load(Relaxed);
+            if seen.replace(orders) == Some(orders) || !self.has_orders.load(SeqCst) {
+                return;
+            }
+            tokio::task::yield_now().await;
         }
     }
 
