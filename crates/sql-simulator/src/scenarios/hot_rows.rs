@@ -52,7 +52,7 @@ fn a_hot_row_passes_quickly_between_writers() {
         let mut bench = Bench { cluster, services, sessions: BTreeMap::new(), scale: 1, runs: 0 };
         bench.execute(FIRST, SCHEMA);
         bench.spread_tables();
-        let cases = [(HOT, 1.2), ("BEGIN; {hot}; COMMIT", 0.3), (TPC_B, 0.24), (THEN_INSERT, 0.1)];
+        let cases = [(HOT, 1.2), ("BEGIN; {hot}; COMMIT", 0.3), (TPC_B, 0.24), (THEN_INSERT, 0.15)];
         for (script, least) in cases {
             let rate = commits_per_round_trip(&mut bench, script);
             println!("{rate:.3} for {script}");
