@@ -43,7 +43,9 @@ impl Node {
         if age_ms < WINDOW_MS {
             return is_busy || window.follows_busy;
         }
-        *window = Window { began_ms: now_ms, events_before: events, follows_busy: is_busy };
+        // The events before a load include its own scan. They slow down only its first rows.
+        let follows_busy = is_busy && age_ms < 2 * WINDOW_MS;
+        *window = Window { began_ms: now_ms, events_before: events, follows_busy };
         is_busy
     }
 }
