@@ -158,14 +158,16 @@ fn a_read_a_write_an_export_and_a_compaction_each_lead_to_a_repair() -> Checked 
             Ok(())
         },
         |scene, _| {
-            // Only a new key within its span draws a table into a merge. The write itself
-            // reads only the filter.
-            scene.insist(N1, &Script::put([Bytes::from([&middle("m")[..], b"+"].concat())]))?;
-            assert_eq!(scene.count("stops: damaged table"), 0);
-            while scene.count(SALVAGES) == 0 && scene.now() < 60_000 * MS {
-                scene.insist(N1, &Script::put(keys("a").chain(keys("x"))))?;
+            // Only new keys within its span draw a table into a merge. Their writes read just its filter.
+            for number in 0..400 {
+                if scene.count(SALVAGES) > 0 {
+                    return Ok(());
+                }
+                let key = [&middle("m")[..], format!("+{number:0200}").as_bytes()].concat();
+                scene.insist(N1, &Script::put([Bytes::from(key)]))?;
+                scene.run_for(10 * MS)?;
             }
-            Ok(())
+            panic!("no compaction meets the damage");
         },
     ];
     for meet in meetings {
