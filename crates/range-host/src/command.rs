@@ -56,7 +56,7 @@ impl Command {
             Self::RaiseLevel(level) | Self::System(system::Command::RaiseLevel { level, .. }) => {
                 *level
             }
-            Self::Data(mvcc::Command::Load(_)) => FormatLevel::TWO,
+            Self::Data(command) => command.level(),
             _ => FormatLevel::ONE,
         }
     }

@@ -1,11 +1,12 @@
 //! The entries of a range's log, and their outcomes. Each command may be repeated, or come late.
 
 use bytes::Bytes;
-use quorate_range_placement::{Span, Timestamp};
+use quorate_range_placement::{FormatLevel, Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Decision, Load, Pass, Record, Sequence, Step, StoredKey, TransactionId, TransactionMeta, Void,
+    Decision, Expect, Load, Pass, Record, Sequence, Step, StoredKey, TransactionId,
+    TransactionMeta, Void,
 };
 
 /// The limit of an encoded command. Ordinary commands stay under about 1 MiB.
@@ -93,6 +94,14 @@ pub enum Command {
 }
 
 impl Command {
+    /// The first format level whose programs can decode it.
+    pub fn level(&self) -> FormatLevel {
+        let mut steps = self.claims().iter().flat_map(|claim| &claim.steps);
+        let is_new = matches!(self, Self::ResolveAll(_) | Self::Load(_))
+            || steps.any(|step| matches!(step.expect, Expect::Version(_)));
+        if is_new { FormatLevel::TWO } else { FormatLevel::ONE }
+    }
+
     /// Whether it adds data, so that a full disk must refuse it.
     pub fn grows(&self) -> bool {
         if matches!(self, Self::Load(_)) {

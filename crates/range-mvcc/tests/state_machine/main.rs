@@ -1,6 +1,7 @@
 //! Golden scripts of the state machine, and checks of its stored form.
 
 mod large;
+mod levels;
 mod script;
 mod streams;
 
