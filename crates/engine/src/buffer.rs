@@ -138,7 +138,7 @@ impl Buffer {
     }
 
     pub(crate) fn delete_span(&mut self, span: Span) {
-        // Slots cannot be removed. These tombstones hide nothing, so the flush drops them.
+        // These tombstones hide nothing, so the flush drops them.
         let mut keys = Vec::new();
         if let Some(root) = &self.root {
             root.find_values(&span, &mut keys);

@@ -90,6 +90,10 @@ impl Host {
             damage.through = damage.through.max(through);
         }
         group.raft.repair_event(event);
+        // The write buffer may now have the only intact copy of those writes.
+        if through.is_some_and(|through| group.flushed < through.min(group.node().handed_out())) {
+            self.flush_soon();
+        }
     }
 
     /// Answers a peer's repair with a description of the log, and the copies that it has.

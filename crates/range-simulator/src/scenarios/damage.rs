@@ -376,3 +376,28 @@ fn no_block_is_dropped_at_level_1_or_from_the_only_copy() -> Checked {
     }
     Ok(())
 }
+
+/// Regression test: under steady writes, the only intact copy stayed in memory for a minute.
+#[test]
+fn a_damaged_entry_is_flushed_at_once() -> Checked {
+    const KEY: &str = "only-in-memory";
+    let mut settings = large_log(1);
+    settings.host.flush_interval_ms = LONG / MS;
+    settings.host.scrub_interval_ms = 200;
+    let mut scene = Scene::with(settings, 0)?;
+    scene.put(N1, &[KEY])?;
+    scene.put(N1, &["later"])?;
+    scene.run_for(500 * MS)?;
+    assert_eq!(scene.status(N1).host.flushes, 0);
+
+    let (path, content) = scene.storage(N1).files("log", ".segment").swap_remove(0);
+    let offset = content.windows(KEY.len()).position(|bytes| bytes == KEY.as_bytes()).unwrap();
+    scene.storage(N1).disk.flip_bit(&path, offset as u64, 0).unwrap();
+    scene.run_for(500 * MS)?;
+    assert_eq!(scene.status(N1).host.flushes, 1);
+    scene.black_out();
+    scene.start(N1)?;
+    scene.insist(N1, &get(KEY))?;
+    scene.history.borrow().check(&scene.journal)?;
+    Ok(())
+}
