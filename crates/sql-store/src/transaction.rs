@@ -69,6 +69,8 @@ pub struct SqlTransaction {
     /// Present if the user has chosen its moment.
     pub(crate) past_rights: Option<Box<PastRights>>,
     user: Oid,
+    /// A statement that begins from then on passes its barriers again.
+    pub(crate) barriers_due_ms: u64,
     /// The last call of `begin_statement` has brought the catalog up to date.
     pub(crate) is_planning_again: bool,
 }
@@ -191,6 +193,7 @@ impl SqlTransaction {
             spare_oids: Vec::new(),
             side_trips: 0,
             rows_read: 0,
+            barriers_due_ms: 0,
             is_read_only: false,
             read_mode: ReadMode::Current,
             past_rights: None,
@@ -274,6 +277,7 @@ impl SqlTransaction {
         }
         if self.catalog().version() == planned && self.inner.isolation() != Isolation::ReadCommitted
         {
+            self.forget_old_barriers();
             let snapshot = self.inner.snapshot().await.map_err(|error| self.explain(error))?;
             relations.iter().for_each(|used| self.keep_partitions(used.oid));
             relations.iter().try_for_each(|used| self.restrict_to(snapshot, used.oid))?;

@@ -16,6 +16,9 @@ use crate::store::Shared;
 const PROBE_MS_MIN: u64 = 25;
 /// That interval doubles up to this.
 const PROBE_MS_MAX: u64 = 400;
+/// Milliseconds for which later statements rely on the barriers of an earlier one. That is less than
+/// the silence after which DDL bans a node.
+const BARRIER_REUSE_MS: u64 = 500;
 
 enum Outcome {
     Granted,
@@ -88,6 +91,16 @@ impl SqlTransaction {
             Box::pin(self.wait_for(request, wait)).await?;
         }
         Ok(true)
+    }
+
+    /// The rows of a snapshot stay right. But a node that is cut off learns of a REVOKE only from its
+    /// ban, and its own replicas would serve the snapshot for ever.
+    pub(crate) fn forget_old_barriers(&mut self) {
+        let now_ms = self.shared.now_ms();
+        if now_ms >= self.barriers_due_ms {
+            self.inner.forget_barriers();
+            self.barriers_due_ms = now_ms + BARRIER_REUSE_MS;
+        }
     }
 
     /// Whether it has this lock or a stronger one, or needs none.

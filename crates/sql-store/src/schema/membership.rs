@@ -1,8 +1,8 @@
 //! Decides which nodes may trust their cached catalog.
 //!
 //! DDL takes its locks on every member. If a member does not answer, DDL expels it, and bans its pass
-//! in all ranges. So each node either knows the lock, or can neither read nor commit. A wrong
-//! suspicion costs that node its open transactions, and it joins again.
+//! in all ranges. So each node either knows the lock, or can neither commit nor read a later
+//! snapshot. A wrong suspicion costs that node its open transactions, and it joins again.
 
 use std::sync::Arc;
 
@@ -183,7 +183,7 @@ impl Shared {
         Ok(!self.ban_departed().await?.into_iter().any(|member| self.is_excluded(member)))
     }
 
-    /// Returns the current members. Afterwards, no earlier member can read or commit.
+    /// Returns the current members. Afterwards, no earlier member can commit, or pass a barrier.
     pub(crate) async fn ban_departed(&self) -> Attempt<Vec<Member>> {
         let Head { members, departed, .. } = self.refresh().await?;
         if !departed.is_empty() {
