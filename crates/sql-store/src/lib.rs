@@ -13,6 +13,7 @@ mod locks;
 mod message;
 mod nesting;
 mod notifications;
+mod old_snapshots;
 mod past;
 mod past_rights;
 mod placement;

@@ -56,11 +56,11 @@ impl SqlTransaction {
     ///
     /// # Errors
     /// 40001 if another transaction has since rewritten a table.
-    pub fn restrict_to_view(&mut self, relations: &[RelationUse]) -> Result<Begun> {
+    pub async fn restrict_to_view(&mut self, relations: &[RelationUse]) -> Result<Begun> {
         let planned = self.catalog().version();
         for used in relations {
             if let Some(snapshot) = self.inner.current_snapshot() {
-                self.restrict_to(snapshot, used.oid)?;
+                self.admit_snapshot(snapshot, used.oid, used.mode).await?;
             }
             if self.statement.ddl_count < self.ddl_count {
                 self.hide_own_indexes(used.oid);

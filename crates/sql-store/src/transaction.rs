@@ -4,12 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use quorate_range_placement::Timestamp;
 use quorate_range_txn::{self as txn, Answers, Conflict, Epoch, Isolation};
 use quorate_sql_resources::{Need, Reservation, Share};
-use quorate_sql_schema::{
-    Catalog, CatalogVersion, Relation, RelationUse, StorageId, Table, ValidFrom, Wait,
-};
+use quorate_sql_schema::{Catalog, CatalogVersion, Relation, RelationUse, StorageId, Table, Wait};
 use quorate_sql_types::{Oid, Result, SqlError};
 
 use crate::advisory::Hold;
@@ -280,7 +277,9 @@ impl SqlTransaction {
             self.forget_old_barriers();
             let snapshot = self.inner.snapshot().await.map_err(|error| self.explain(error))?;
             relations.iter().for_each(|used| self.keep_partitions(used.oid));
-            relations.iter().try_for_each(|used| self.restrict_to(snapshot, used.oid))?;
+            for used in relations {
+                self.admit_snapshot(snapshot, used.oid, used.mode).await?;
+            }
         }
         if self.catalog().version() != planned {
             self.is_planning_again = true;
@@ -367,33 +366,6 @@ impl SqlTransaction {
             return self.confirm().await;
         }
         if is_first || has_new_lock { self.catch_up() } else { Ok(()) }
-    }
-
-    /// Keeps a snapshot away from data that was built after it.
-    pub(crate) fn restrict_to(&mut self, snapshot: Timestamp, table: Oid) -> Result<()> {
-        let Some(table) = self.catalog().table(table) else { return Ok(()) };
-        let is_later = |table: &Table, valid_from| match valid_from {
-            ValidFrom::Always => false,
-            // Under READ COMMITTED, a snapshot follows the own DDL before its statement.
-            ValidFrom::Commit => {
-                !self.draft.created.contains(&table.storage)
-                    && self.inner.isolation() != Isolation::ReadCommitted
-            }
-            ValidFrom::Timestamp(at) => at > snapshot.0,
-        };
-        if is_later(table, table.valid_from) {
-            let detail = format!("Table \"{}\" was truncated or rewritten.", table.name);
-            return Err(errors::not_serializable("concurrent DDL", detail));
-        }
-        let layout =
-            self.catalog().partition_layout(table).filter(|own| own.indexed_from > snapshot.0);
-        let leaves = layout.iter().flat_map(|layout| &layout.leaves).map(|leaf| &leaf.table);
-        let hidden = Vec::from_iter(leaves.chain([table]).flat_map(|table| {
-            let readable = table.secondary_indexes().iter().filter(|index| index.is_readable);
-            readable.filter(move |index| is_later(table, index.valid_from)).map(|index| index.oid)
-        }));
-        self.draft.hide(hidden, &self.shared);
-        Ok(())
     }
 
     /// Makes the statement ask for each row, also if a SELECT has locked it. That reveals a lost lock.

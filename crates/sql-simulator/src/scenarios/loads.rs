@@ -104,7 +104,37 @@ fn savepoints_cursors_and_old_snapshots_see_no_later_rows() {
         assert_eq!(outcome(scene, 'b', COUNT), "5");
         scene.query('c', "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT");
         scene.query('b', "UPDATE t SET n = 0; COMMIT");
-        assert_eq!(outcome(scene, 'c', COUNT), "error 40001");
+        assert_eq!(outcome(scene, 'c', COUNT), "0");
+    });
+}
+
+#[test]
+fn an_old_snapshot_finds_a_new_table_empty() {
+    play(small_loads, |scene| {
+        scene.query('b', "CREATE TABLE p (id int, n int) PARTITION BY RANGE (id)");
+        scene.query('b', "CREATE TABLE u (id int, n int)");
+        scene.query('a', "BEGIN ISOLATION LEVEL SERIALIZABLE; SELECT");
+        scene.query('c', "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT; SAVEPOINT s");
+        assert_eq!(loaded_by(scene, &format!("{TABLE}; {FILL}; CREATE INDEX ON t (n)")), 10);
+        scene.query('b', "ALTER TABLE p ATTACH PARTITION t DEFAULT");
+        scene.query('b', "TRUNCATE u; INSERT INTO u TABLE t");
+        scene.query('b', &format!("CREATE FUNCTION f() RETURNS int8 STABLE RETURN ({COUNT})"));
+        for (statement, expected) in [
+            ("SELECT n FROM t WHERE id = 1", ""),
+            ("SELECT count(*) FROM t WHERE n = -1", "0"),
+            ("SELECT count(*) FROM generate_series(1, 2) id JOIN t USING (id)", "0"),
+            ("SELECT count(*) FROM p", "0"),
+            ("SELECT f()", "0"),
+            ("ALTER TABLE t ADD CHECK (n > 0)", "error 23514"),
+            ("DELETE FROM t WHERE id = 1", "error 40001"),
+            ("SELECT FROM t WHERE id = 1 FOR SHARE", "error 40001"),
+            ("TABLE u", "error 40001"),
+        ] {
+            assert_eq!(outcome(scene, 'c', statement), expected, "{statement}");
+            scene.query('c', "ROLLBACK TO s");
+        }
+        assert_eq!(outcome(scene, 'a', COUNT), "0");
+        assert_eq!(outcome(scene, 'a', "CREATE TABLE v AS SELECT 1; COMMIT"), "error 40001");
     });
 }
 

@@ -56,7 +56,7 @@ impl SqlTransaction {
             && reads_snapshot
             && !self.statement.is_ddl
         {
-            self.restrict_to(snapshot, leaf)?;
+            self.admit_snapshot(snapshot, leaf, mode).await?;
         }
         self.catalog().table(leaf).cloned().ok_or_else(changed_partition)
     }

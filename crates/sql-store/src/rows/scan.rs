@@ -228,6 +228,9 @@ impl SqlTransaction {
         columns: &[usize],
     ) -> Attempt<Option<Row>> {
         let Some(key) = primary_key(table, key)? else { return Ok(None) };
+        if self.sees_no_rows_of(table) {
+            return Ok(None);
+        }
         // A cursor has taken its snapshot ahead of the read.
         let stored = match self.inner.current_snapshot() {
             Some(_) => self.inner.get(key).await?,
@@ -307,6 +310,7 @@ impl SqlTransaction {
         let saves_traffic =
             !is_point && limit.is_none() && (!returns_all || projection.is_narrow());
         let recipe = Recipe { projection, work, with_handles };
+        let rows_max = if self.sees_no_rows_of(table) { Some(0) } else { scan.limit };
         Ok(OpenScan {
             table: table.clone(),
             counted: self.count_scan(scan),
@@ -320,7 +324,7 @@ impl SqlTransaction {
             reader: Reader::new(recipe, self.shared.services.evaluator),
             page_rows: expected.map_or(usize::MAX, |rows| rows.max(FIRST_PAGE_ROWS_MIN)),
             offset_left: scan.offset,
-            rows_left: scan.limit.unwrap_or(usize::MAX),
+            rows_left: rows_max.unwrap_or(usize::MAX),
             memory: Reservation::default(),
         })
     }

@@ -187,7 +187,7 @@ impl Runner<'_> {
             transaction.take_snapshot().await?;
         }
         *view = transaction.statement_view();
-        transaction.restrict_to_view(&plan.relations)
+        transaction.restrict_to_view(&plan.relations).await
     }
 
     /// Replaces an error that rests on a row whose lock is lost.
