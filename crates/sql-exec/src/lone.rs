@@ -108,9 +108,10 @@ impl<'a> LonePlan<'a> {
 }
 
 fn can_travel(expr: &Expr, row: Vars) -> bool {
-    // A scan pushes no modifier, since padding each row is costly. This is only one row.
+    // A scan pushes no modifier, since padding each row is costly. This is only one row,
+    // but an array pads all its elements before the range counts that work.
     let inner = match (&expr.op, &expr.args[..]) {
-        (Op::Fit(..), [inner]) => inner,
+        (Op::Fit(..), [inner]) if !expr.ty.base().is_array() => inner,
         _ => expr,
     };
     can_push(inner, row) && !inner.reads(&|var| !row.contains(var))
