@@ -53,6 +53,10 @@ impl Runner<'_> {
         lone: LonePlan<'a>,
         arguments: &[Value],
     ) -> Option<LoneChange<'a>> {
+        // The range cannot tell whether the client's encoding has all returned characters.
+        if plan.returns_rows && self.environment.format.client_encoding.needs_conversion() {
+            return None;
+        }
         if !self.storage().may_change_alone(lone.table, lone.operation, &lone.assigned) {
             return None;
         }

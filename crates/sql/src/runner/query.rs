@@ -285,11 +285,14 @@ impl Runner<'_> {
 
     async fn attempt(&mut self, invocation: Invocation<'_>, extent: Extent) -> Result<Outcome> {
         if let Statement::Utility(utility) = &invocation.source.statement {
-            let outcome = match utility {
+            let mut outcome = match utility {
                 Utility::Do(body) => Box::pin(self.run_block(body, invocation)).await?,
                 _ => Box::pin(self.call_procedure(invocation)).await?,
             };
             if extent == Extent::WholeTransaction {
+                if let Outcome::Rows(rows) = &mut outcome {
+                    self.check_encoding(rows, invocation.rows_max)?;
+                }
                 self.commit_if_implicit().await?;
             }
             return Ok(outcome);
@@ -314,6 +317,7 @@ impl Runner<'_> {
             // The client must not get the rows of RETURNING before all constraints are checked.
             self.store_rest(&mut rows).await?;
             if extent == Extent::WholeTransaction {
+                self.check_encoding(&mut rows, invocation.rows_max)?;
                 self.commit_if_implicit().await?;
             }
         } else if !plan.has_feed {

@@ -259,6 +259,27 @@ impl Runner<'_> {
         Ok(())
     }
 
+    /// Fails if the client's encoding lacks a character of these stored and unread rows. After the
+    /// commit, that error would deny a change that has happened.
+    pub(super) fn check_encoding(&mut self, rows: &mut Rows, rows_max: u64) -> Result<()> {
+        if !self.environment.format.client_encoding.needs_conversion() {
+            return Ok(());
+        }
+        let mut rows_left = usize::try_from(rows_max).unwrap_or(usize::MAX);
+        let (mut batch, mut position) = (rows.batch.as_slice().to_vec(), BufferPosition::default());
+        let (formats, mut message) = (Formats::default(), Vec::new());
+        loop {
+            for row in batch.iter().take(rows_left) {
+                message.clear();
+                self.environment.write_row(row, rows.columns(), &formats, &mut message)?;
+            }
+            rows_left = rows_left.saturating_sub(batch.len());
+            let Supply::Stored { buffer, .. } = &mut rows.supply else { return Ok(()) };
+            let Some(next) = buffer.read(&mut position, self.environment)? else { return Ok(()) };
+            batch = next;
+        }
+    }
+
     /// Sends rows at the client's pace, and returns their number.
     pub(crate) async fn send_rows(
         &mut self,
