@@ -1,7 +1,8 @@
 //! Commits of transactions that have waited for a lock.
 
 use futures_util::future::{join, join_all};
-use quorate_range_txn::{Answers, LockMode, Transaction};
+use quorate_range_placement::{Span, Timestamp};
+use quorate_range_txn::{Answers, Isolation, LockMode, Transaction};
 
 use crate::cluster::{Cluster, Succession, run, text};
 
@@ -69,6 +70,96 @@ fn a_reader_sees_all_or_nothing_of_a_hot_commit() {
             });
         }
     }
+}
+
+/// Starts a probe while a hot commit stands at an event. Returns the commit's timestamp too.
+async fn probe_at<T: Send + 'static>(
+    cluster: &Cluster,
+    event: &str,
+    probe: impl Future<Output = T> + Send + 'static,
+) -> (Timestamp, T) {
+    let (transaction, held) = (after_wait(cluster, 30).await, cluster.hold(event));
+    let commit = cluster.start(transaction.commit()).await;
+    let probe = cluster.start(probe).await;
+    drop(held);
+    (commit.end().await.unwrap().unwrap(), probe.end().await)
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Reader {
+    WithReceipt,
+    OfOneCurrentRow,
+    OfCurrentRows,
+    OfChanges,
+}
+
+impl Reader {
+    /// A timestamp from before the read, and whether the read finds `a`.
+    async fn look(self, cluster: Cluster) -> (Timestamp, bool) {
+        let (node, mut reader) = (cluster.node(4), cluster.reader().await);
+        let began = reader.current_snapshot().unwrap();
+        let has_found = match self {
+            Self::WithReceipt => {
+                reader.get("b").await.unwrap();
+                reader.get("a").await.unwrap().is_some()
+            }
+            Self::OfOneCurrentRow => node.get("a").await.unwrap().is_some(),
+            Self::OfCurrentRows => {
+                node.get_many(&["a".into(), "b".into()]).await.unwrap()[0].is_some()
+            }
+            Self::OfChanges => {
+                let mut changes = node.changes(vec![Span::of_key(b"a")], Timestamp::ZERO, began);
+                changes.next_page().await.unwrap().is_some()
+            }
+        };
+        (began, has_found)
+    }
+}
+
+#[test]
+fn no_kind_of_reader_misses_a_hot_commit() {
+    for event in EVENTS {
+        for reader in
+            [Reader::WithReceipt, Reader::OfOneCurrentRow, Reader::OfCurrentRows, Reader::OfChanges]
+        {
+            run(async |cluster| {
+                let look = reader.look(cluster.clone());
+                let (committed, (began, has_found)) = probe_at(cluster, event, look).await;
+                assert_eq!(has_found, committed < began, "{reader:?} at {event}");
+            });
+        }
+    }
+}
+
+#[test]
+fn a_serializable_reader_commits_before_a_hot_commit_or_fails() {
+    for event in EVENTS {
+        // The first key permits one round, and the second needs a validation.
+        for key in ["b", "y"] {
+            run(async |cluster| {
+                let mut reader = cluster.node(4).begin(Isolation::Serializable);
+                reader.get("a").await.unwrap();
+                reader.put(key, "1").await.unwrap();
+                match probe_at(cluster, event, reader.commit()).await {
+                    (hot, Ok(own)) => assert!(own < Some(hot), "{key} at {event}"),
+                    (_, Err(error)) => assert_eq!(error.sqlstate(), "40001"),
+                }
+            });
+        }
+    }
+}
+
+#[test]
+fn a_hot_commit_is_later_than_the_commit_that_its_prepare_has_awaited() {
+    run(async |cluster| {
+        let (mut transaction, mut holder) = (after_wait(cluster, 30).await, cluster.begin(4));
+        holder.put("b", "0").await.unwrap();
+        transaction.write_covered("b".into(), Some("1".into())).await.unwrap();
+        let commit = cluster.start(transaction.commit()).await;
+        holder.commit().await.unwrap();
+        commit.end().await.unwrap();
+        assert_eq!(cluster.rows().await, "a=1 b=1 c=1 x=1");
+    });
 }
 
 #[test]
