@@ -161,7 +161,7 @@ impl Transaction {
         self.progress.footprint = Footprint::Intents(keys.clone());
         let (mut fetched, mut may_commit_earlier) = (None, false);
         let has_home = |claims: &&[Claim]| claims.iter().any(|claim| claim.key == meta.home);
-        if reads.is_empty() && self.should_time_prepares() {
+        if reads.is_empty() && self.should_time_prepares() && self.home_has_quorum(meta).await? {
             fetched = self.prepare_timed(meta, &slices).await?;
         } else if reads.is_empty()
             && let Some(place) = slices.iter().position(has_home)
@@ -211,7 +211,11 @@ impl Transaction {
         if may_wait || self.progress.is_in_doubt || !self.spilled.is_empty() {
             return Ok(false);
         }
-        // A commit without an answer would block the other ranges' keys until the home is back.
+        self.home_has_quorum(meta).await
+    }
+
+    /// Without one, a shortcut would block the other ranges' keys until the home is back.
+    async fn home_has_quorum(&self, meta: &TransactionMeta) -> Result<bool, Error> {
         let home = self.node.environment.locate(&meta.home).await?.descriptor;
         Ok(self.node.environment.unavailable(&home).has_quorum())
     }
