@@ -258,7 +258,7 @@ impl Core {
                     }
                 }
                 Item::RelayedFrom(origin, frame) => {
-                    self.receive(origin, Some(node), Arrival::decode(&frame))
+                    self.receive(origin, Some(node), Arrival::decode(&frame));
                 }
                 Item::AskRoster => {
                     let roster = Item::Roster(Arc::clone(&self.roster));

@@ -73,9 +73,9 @@ struct Options {
     #[arg(long)]
     program: Option<PathBuf>,
     /// Another build, which takes turns in the workloads too. The program must not be slower.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "queue_jobs")]
     baseline: Option<PathBuf>,
-    /// Milliseconds that are added to each round trip between the servers of a workload.
+    /// Milliseconds that are added to each round trip between nodes, and to PostgreSQL's standbys in the workloads.
     #[arg(long, default_value_t = 0)]
     delay_ms: u64,
     /// Include the cleanup in each block: nodes collect old versions, and PostgreSQL vacuums and checkpoints.

@@ -121,10 +121,11 @@ impl Pool for InTurn {
 /// Runs the jobs of one lane.
 pub struct Worker(Box<Kind>);
 
+#[allow(clippy::large_enum_variant, reason = "a node has four, each in a box")]
 enum Kind {
     Log(SharedWal),
     Apply(Applier),
-    Flush(Box<Flusher>, CountFile),
+    Flush(Flusher, CountFile),
     Files(FileWorker),
 }
 
@@ -149,7 +150,7 @@ impl Worker {
         [
             Kind::Log(log),
             Kind::Apply(apply),
-            Kind::Flush(Box::new(flush), count_file),
+            Kind::Flush(flush, count_file),
             Kind::Files(files),
         ]
         .map(|kind| Self(Box::new(kind)))

@@ -117,6 +117,7 @@ fn wide_rows_wait_at_their_ranges_until_the_scan_has_room() {
                     key(number)
                 );
                 if cluster.now_ms() == began_ms {
+                    assert_ne!(number, 1, "no row fits a share of the first, widest fan-out");
                     assert!(room >= ROW_BYTES, "row {number} has arrived beyond the allowance");
                     (room, rows_without_wait) = (room - ROW_BYTES, rows_without_wait + 1);
                 } else {
