@@ -147,13 +147,8 @@ impl Worker {
         count_file: CountFile,
         files: FileWorker,
     ) -> [Self; 4] {
-        [
-            Kind::Log(log),
-            Kind::Apply(apply),
-            Kind::Flush(flush, count_file),
-            Kind::Files(files),
-        ]
-        .map(|kind| Self(Box::new(kind)))
+        [Kind::Log(log), Kind::Apply(apply), Kind::Flush(flush, count_file), Kind::Files(files)]
+            .map(|kind| Self(Box::new(kind)))
     }
 
     /// Runs one or more jobs. Pass all that wait, so that they share a sync.

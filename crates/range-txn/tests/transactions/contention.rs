@@ -4,7 +4,7 @@ use futures_util::future::{join, join_all};
 use quorate_range_placement::{Span, Timestamp};
 use quorate_range_txn::{Answers, Isolation, LockMode, Transaction};
 
-use crate::cluster::{Cluster, Succession, run, text};
+use crate::cluster::{Cluster, NO_NODE, Succession, run, text};
 
 /// Writes `a`, `c` and `x`, after a wait for `x`.
 async fn after_wait(cluster: &Cluster, wait_ms: u64) -> Transaction {
@@ -46,6 +46,18 @@ fn the_timestamps_of_a_hot_commit_overlap_its_prepares() {
             "1>2 Prepare, 1>3 Prepare, r2 Prepare, 2 timestamp, r3 Prepare, 3 timestamp, \
              1>3 Commit, r3 Commit"
         );
+    });
+}
+
+#[test]
+fn a_home_without_a_quorum_delays_no_reader_of_another_range() {
+    run(async |cluster| {
+        let transaction = after_wait(cluster, 30).await;
+        cluster.elect(3, NO_NODE, Succession::Crash);
+        let _commit = cluster.start(transaction.commit()).await;
+        let began_ms = cluster.now_ms();
+        assert_eq!(text(cluster.reader().await.get("a").await), "");
+        assert!(cluster.now_ms() - began_ms < 20);
     });
 }
 
