@@ -97,6 +97,12 @@ impl Buffer {
         self.places.is_sorted_by_key(|place| place.key(&self.bytes))
     }
 
+    fn shrink(&mut self, share: &Share) {
+        self.bytes.shrink_to_fit();
+        self.places.shrink_to_fit();
+        self.memory.record(self.bytes.len() + size_of_val(&self.places[..]), share);
+    }
+
     fn sort(&mut self) {
         work::spend(self.places.len() * SORT_STEPS);
         let bytes = &self.bytes;
@@ -142,6 +148,8 @@ impl Sorter {
         if self.runs.len() == RUNS_MAX || (self.runs.is_empty() && self.buffer.is_sorted()) {
             return false;
         }
+        // The file needs memory too, and the buffer may have taken all of it.
+        self.buffer.shrink(share);
         let readers_bytes = (self.runs.len() + 1) * SpillReader::BYTES;
         if !self.readers_memory.try_resize(readers_bytes, Need::Keep, share) {
             return false;
