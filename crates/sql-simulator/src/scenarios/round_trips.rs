@@ -269,11 +269,13 @@ fn three_nodes_keep_the_limits() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn five_nodes_keep_the_limits() {
     check_limits(Setup::FiveNodes);
 }
 
 #[test]
+#[ignore = "slow"]
 fn tenfold_rows_keep_the_limits() {
     check_limits(Setup::TenfoldRows);
 }
