@@ -86,7 +86,9 @@ fn is_grouped(name: &str) -> bool {
 
 /// Scrapes a member until it has shown every metric of the source.
 fn collect(program: &Path) -> Result<Families> {
-    let registered = names_in_source()?;
+    let mut registered = names_in_source()?;
+    // Only a database node has these.
+    registered.retain(|name| !name.starts_with("quorate_sql_"));
     let mut cluster = Cluster::start(program)?;
     let scraped = cluster::retry(|| {
         cluster.cause_events()?;
