@@ -118,13 +118,15 @@ impl DeadSpans {
     }
 
     /// Call it once views show the write, and before its mark ends or its coordinator gets an answer.
-    pub(super) fn note_write(&mut self, key: &Bytes) {
-        self.layers.iter_mut().for_each(|layer| layer.cut(key));
-        if self.recent.len() == RECENT_WRITES_MAX {
-            self.recent.pop_front();
+    pub(super) fn note_writes(&mut self, keys: &[Bytes]) {
+        self.layers.iter_mut().for_each(|layer| layer.cut_all(keys));
+        for key in keys {
+            if self.recent.len() == RECENT_WRITES_MAX {
+                self.recent.pop_front();
+            }
+            self.recent.push_back(key.clone());
         }
-        self.recent.push_back(key.clone());
-        self.write_count += 1;
+        self.write_count += keys.len() as u64;
     }
 
     /// The same for any keys of a span. The scans under way then report nothing.
@@ -199,6 +201,21 @@ impl Layer {
         self.insert(new);
     }
 
+    /// The keys of a large write mostly ascend, and pass far from any span. One search serves such a run.
+    fn cut_all(&mut self, mut keys: &[Bytes]) {
+        while let [key, rest @ ..] = keys {
+            self.cut(key);
+            if rest.is_empty() {
+                return;
+            }
+            // No span has this key now, so none has a key between it and the next start.
+            let next_start = self.0.range::<Bytes, _>(key..).next().map(|(start, _)| start);
+            let is_clear =
+                |other: &&Bytes| *other > key && next_start.is_none_or(|start| *other < start);
+            keys = &rest[rest.iter().take_while(is_clear).count()..];
+        }
+    }
+
     fn cut(&mut self, key: &Bytes) {
         let last = self.0.range::<Bytes, _>(..=key).next_back();
         let Some((_, known)) = last.filter(|(_, it)| it.dead.span.contains(key)) else { return };
@@ -221,6 +238,34 @@ impl Layer {
             let mut all = Vec::from_iter(std::mem::take(&mut self.0));
             all.sort_by_key(|(_, known)| Reverse(known.dead.keys));
             self.0.extend(all.into_iter().take(SPANS_MAX / 2));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_cuts_all_its_keys_in_any_order() {
+        let key = |byte: u8| Bytes::from(vec![byte]);
+        let tenure = Tenure { range: RangeId(1), term: 1, generation: 1 };
+        let mut whole = Layer::default();
+        for span in [Span::new(key(1), key(3)), Span::new(key(5), key(7))] {
+            let dead = DeadSpan { span, since: Timestamp::MAX, keys: 2 };
+            whole.add(Known { dead, tenure, follows_write: false });
+        }
+        let has = |layer: &Layer, key: &Bytes| {
+            layer.0.values().any(|known| known.dead.span.contains(key))
+        };
+        for digits in 0..0o1000_u16 {
+            let written = [0, 3, 6].map(|shift| key((digits >> shift) as u8 % 8));
+            let mut layer = whole.clone();
+            layer.cut_all(&written);
+            for key in (0..8).map(key) {
+                let stays = has(&whole, &key) && !written.contains(&key);
+                assert_eq!(has(&layer, &key), stays, "{key:?} after {written:?}");
+            }
         }
     }
 }

@@ -91,7 +91,7 @@ impl Leader<'_> {
 
     fn unmark(&self, mark: Mark) {
         let mut tables = self.node.tables();
-        mark.keys.iter().for_each(|key| tables.dead_spans.note_write(key));
+        tables.dead_spans.note_writes(&mark.keys);
         tables.marks.remove(mark);
     }
 
@@ -109,7 +109,7 @@ impl Leader<'_> {
         }
         let outcome = self.propose(Command::Prepare(prepare), Urgency::Now).await?;
         let mut tables = self.node.tables();
-        written.iter().for_each(|key| tables.dead_spans.note_write(key));
+        tables.dead_spans.note_writes(&written);
         if stage == Stage::Spill && outcome == Outcome::Done {
             wants.iter().for_each(|want| tables.locks.forget(&want.key, id, last));
         }
