@@ -165,7 +165,8 @@ impl Claim {
     }
 }
 
-pub(crate) fn claim_bytes(key: &[u8], steps: &[Step]) -> usize {
+/// The result of `Claim::bytes` for these parts.
+pub fn claim_bytes(key: &[u8], steps: &[Step]) -> usize {
     8 + key.len() + steps.iter().map(Step::bytes).sum::<usize>()
 }
 

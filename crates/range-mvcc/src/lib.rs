@@ -29,7 +29,7 @@ pub use apply::apply;
 pub use changes::{ChangePage, ChangeQuery, ChangeStop, KeyChange};
 pub use command::{
     COMMAND_BYTES_MAX, Claim, Command, CommitOne, FIRST_DATA_BYTE, KEY_BYTES_MAX, NOTE_MARK,
-    Outcome, Prepare, Refusal, Resolution, Target, VALUE_BYTES_MAX, Verdict,
+    Outcome, Prepare, Refusal, Resolution, Target, VALUE_BYTES_MAX, Verdict, claim_bytes,
 };
 pub use garbage::{GarbagePage, StoredKey};
 pub use intent::{Change, Expect, Intent, LockMode, Seen, Step, prune};

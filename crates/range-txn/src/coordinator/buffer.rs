@@ -3,8 +3,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_range_mvcc::{Change, Claim, Expect, LockMode, Seen, Sequence, Step, prune};
+use quorate_range_mvcc::{
+    Change, Claim, Expect, LockMode, Seen, Sequence, Step, claim_bytes, prune,
+};
 use quorate_range_placement::Span;
+
+use crate::call::Keyed;
 
 /// About the memory of an entry, without its key and steps.
 const KEY_OVERHEAD_BYTES: usize = 96;
@@ -26,6 +30,29 @@ pub(super) struct GrantedStep {
     pub(super) sequence: Sequence,
     pub(super) mode: LockMode,
     pub(super) seen: Seen,
+}
+
+/// A claim in the buffer. Each request needs a copy, but dividing the buffer into requests does not.
+#[derive(Clone, Copy)]
+pub(super) struct ClaimRef<'a> {
+    pub(super) key: &'a Bytes,
+    steps: &'a [Step],
+}
+
+impl Keyed for ClaimRef<'_> {
+    fn key(&self) -> &Bytes {
+        self.key
+    }
+
+    fn bytes(&self) -> usize {
+        claim_bytes(self.key, self.steps)
+    }
+}
+
+impl From<ClaimRef<'_>> for Claim {
+    fn from(claim: ClaimRef<'_>) -> Self {
+        Self { key: claim.key.clone(), steps: claim.steps.to_vec() }
+    }
 }
 
 impl Buffer {
@@ -51,9 +78,11 @@ impl Buffer {
     }
 
     pub(super) fn claims(&self) -> Vec<Claim> {
-        let claim =
-            |(key, steps): (&Bytes, &Vec<Step>)| Claim { key: key.clone(), steps: steps.clone() };
-        self.steps.iter().map(claim).collect()
+        self.claim_refs().map(Claim::from).collect()
+    }
+
+    pub(super) fn claim_refs(&self) -> impl Iterator<Item = ClaimRef<'_>> {
+        self.steps.iter().map(|(key, steps)| ClaimRef { key, steps })
     }
 
     pub(super) fn push(

@@ -11,7 +11,7 @@ use super::Transaction;
 use super::buffer::Buffer;
 use super::registry::Phase;
 use super::transaction::{Footprint, SHRINKABLE_BYTES_MIN};
-use crate::call::Call;
+use crate::call::{Call, Keyed};
 use crate::message::{Operation, Reply, Stage};
 use crate::{Conflict, Error, Limit};
 
@@ -115,7 +115,7 @@ impl Transaction {
         meta: &TransactionMeta,
         reads: &[Span],
     ) -> Result<Option<Decision>, Error> {
-        if self.commits_by_spans() {
+        if self.commits_by_spans() || self.buffer.key_count() > self.node.config.slice_keys_max {
             return Ok(None);
         }
         let mut call = Call::locking(&self.node, self.id, self.lock_timeout_ms);
@@ -251,12 +251,12 @@ impl Transaction {
             return Err(Limit::Rollbacks.into());
         }
         let meta = self.fix_meta().await?;
-        let claims = self.buffer.claims();
+        let claims = Vec::from_iter(self.buffer.claim_refs());
         let slices = self.node.slices(&claims).await?;
         for claims in &slices {
-            let end = Span::of_key(&claims[claims.len() - 1].key).end;
+            let end = Span::of_key(claims[claims.len() - 1].key).end;
             // A copy, since the client's key may be a slice of a large buffer.
-            self.spilled.insert(Span::new(Bytes::copy_from_slice(&claims[0].key), end));
+            self.spilled.insert(Span::new(Bytes::copy_from_slice(claims[0].key), end));
         }
         self.round_trips += 1;
         self.spilled_before = self.next_sequence;
@@ -269,13 +269,13 @@ impl Transaction {
         Ok(())
     }
 
-    pub(super) async fn prepare(
+    pub(super) async fn prepare<C: Keyed + Clone + Into<Claim>>(
         &self,
         meta: &TransactionMeta,
-        slices: &[&[Claim]],
+        slices: &[&[C]],
         stage: Stage,
     ) -> Result<(), Error> {
-        let operation = |claims: &[Claim]| self.preparation(meta, claims, stage);
+        let operation = |claims: &[C]| self.preparation(meta, claims, stage);
         let jobs = Vec::from_iter(slices.iter().map(|claims| async move {
             let call = Call::locking(&self.node, self.id, self.lock_timeout_ms);
             call.send_each(claims, operation).await
@@ -286,12 +286,12 @@ impl Transaction {
     pub(super) fn preparation(
         &self,
         meta: &TransactionMeta,
-        claims: &[Claim],
+        claims: &[impl Clone + Into<Claim>],
         stage: Stage,
     ) -> Operation {
         let prepare = Prepare {
             meta: meta.clone(),
-            claims: claims.to_vec(),
+            claims: claims.iter().cloned().map(Into::into).collect(),
             snapshot: self.conflict_snapshot(),
             void: self.void.clone(),
             boundaries: self.boundaries.sequences(),
