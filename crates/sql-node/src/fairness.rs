@@ -195,6 +195,8 @@ impl<F: Future + Unpin> Driver<F> {
             if !has_time || !self.alarm.has_rung.swap(false, SeqCst) {
                 break polled;
             }
+            // The system would let a thread that has just woken wait for several milliseconds.
+            thread::yield_now();
         };
         let has_yielded = self.alarm.has_rung.load(SeqCst);
         let long_turn = if has_yielded { LONG_TURN } else { LONG_TURN_BEFORE_WAIT };

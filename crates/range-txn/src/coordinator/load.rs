@@ -14,13 +14,12 @@ use crate::{Error, Limit};
 const GENTLE_ROWS: usize = 256;
 /// It also ends at this size.
 const GENTLE_BYTES: usize = 64 << 10;
-/// Milliseconds from one such entry to the next. They overlap, so a slow network adds little.
-const GENTLE_INTERVAL_MS: u64 = 2;
 
 #[derive(Default)]
 struct Loaded {
     skipped: Vec<Bytes>,
     is_busy: bool,
+    took_ms: u64,
 }
 
 impl Keyed for LoadRow {
@@ -50,23 +49,23 @@ impl Transaction {
         }
         let start = self.start().await?;
         self.round_trips += 1;
-        let (slices, interval_ms) = if self.node.is_busy() || self.has_met_busy_leader {
-            (gentle_slices(rows), GENTLE_INTERVAL_MS)
-        } else {
-            (self.node.slices(rows).await?, 0)
-        };
+        let is_gentle = self.node.is_busy() || self.pace.has_met_busy_leader;
+        let slices = if is_gentle { gentle_slices(rows) } else { self.node.slices(rows).await? };
         let (mut skipped, mut is_busy) = (Vec::new(), false);
         for slices in slices.chunks(self.node.config.parallel_requests_max) {
-            let mut jobs = Vec::new();
+            let interval_ms = if is_gentle { self.pace.interval_ms } else { 0 };
+            let (mut jobs, mut answers_ms) = (Vec::new(), Vec::new());
             for (rows, place) in slices.iter().zip(1..) {
                 jobs.push(self.load_slice(rows, start, place * interval_ms));
             }
             for loaded in self.node.in_parallel(jobs).await? {
                 skipped.extend(loaded.skipped);
                 is_busy |= loaded.is_busy;
+                answers_ms.extend(is_gentle.then_some(loaded.took_ms));
             }
+            self.pace.adjust(answers_ms);
         }
-        self.has_met_busy_leader = is_busy;
+        self.pace.has_met_busy_leader = is_busy;
         skipped.sort();
         Ok(skipped)
     }
@@ -92,6 +91,7 @@ impl Transaction {
         if delay_ms > 0 {
             self.node.environment.sleep(delay_ms).await;
         }
+        let began_ms = self.node.now_ms();
         let (mut call, mut loaded) = (Call::new(&self.node), Loaded::default());
         while let Some(first) = rows.first() {
             let route = call.route(&first.key).await?;
@@ -104,7 +104,7 @@ impl Transaction {
             loaded.is_busy |= is_busy;
             rows = rest;
         }
-        Ok(loaded)
+        Ok(Loaded { took_ms: self.node.now_ms().saturating_sub(began_ms), ..loaded })
     }
 }
 

@@ -10,6 +10,7 @@ mod load;
 mod lock_ahead;
 mod lock_all;
 mod lone;
+mod pace;
 mod read;
 mod read_ahead;
 mod registry;

@@ -13,6 +13,7 @@ use super::Savepoint;
 use super::buffer::Buffer;
 use super::contention::Contention;
 use super::lock_ahead::SpareLocks;
+use super::pace::Pace;
 use super::row_sizes::RowSizes;
 use super::savepoint::Boundaries;
 use super::span_set::SpanSet;
@@ -88,8 +89,7 @@ pub struct Transaction {
     pub(super) interrupt: Option<Arc<AtomicBool>>,
     pub(super) allowance: Option<Box<dyn Allowance>>,
     pub(super) round_trips: u64,
-    /// In its last load.
-    pub(super) has_met_busy_leader: bool,
+    pub(super) pace: Pace,
     /// Dropped once the transaction has committed, or never will.
     pub(super) kept: Option<Box<dyn Send + Sync>>,
 }
@@ -144,7 +144,7 @@ impl Transaction {
             interrupt: None,
             allowance: None,
             round_trips: 0,
-            has_met_busy_leader: false,
+            pace: Pace::default(),
             kept: None,
             node,
         }
