@@ -29,6 +29,10 @@ unsafe impl GlobalAlloc for Counting {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size().cast_signed());
+        // Every block is aligned for a pointer, so most requests can skip mimalloc's test for that.
+        if layout.align() <= align_of::<usize>() {
+            return mi_malloc(layout.size());
+        }
         unsafe { MiMalloc.alloc(layout) }
     }
 
@@ -54,8 +58,9 @@ unsafe impl GlobalAlloc for Counting {
 /// mimalloc's default `purge_delay`: it keeps freed memory for reuse at least this long.
 const PURGE_INTERVAL: Duration = Duration::from_secs(1);
 
-// SAFETY: `mimalloc.h` declares both like this, and any thread may call them at any time.
+// SAFETY: `mimalloc.h` declares them like this, and any thread may call them at any time.
 unsafe extern "C" {
+    safe fn mi_malloc(size: usize) -> *mut u8;
     safe fn mi_thread_init();
     safe fn mi_collect(force: bool);
 }
