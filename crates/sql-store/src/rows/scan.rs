@@ -349,7 +349,9 @@ impl SqlTransaction {
                 }
                 scan.memory.resize(rows.memory_size(), &self.share)?;
                 self.verify_read().await?;
-                self.contest.note_page(&scan.table, &rows);
+                if !self.statement.is_ddl {
+                    self.contest.note_page(&scan.table, &rows);
+                }
                 return Ok(Some(rows));
             }
         }

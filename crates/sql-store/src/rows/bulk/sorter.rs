@@ -23,6 +23,8 @@ const RUNS_MAX: usize = 64;
 const CHUNK_ROWS_MAX: usize = 8192;
 /// Small rows of a chunk share an allocation of this size.
 const COPIES_BYTES: usize = 16 << 10;
+/// The items of a sorted buffer that are loaded into the processor's cache together.
+const PREFETCHED_ITEMS: usize = 32;
 /// About the steps of work that sorting takes for each item.
 const SORT_STEPS: usize = 3;
 
@@ -205,6 +207,11 @@ impl Sorted {
             };
             if let Some(place) = places.pop_if(is_least) {
                 chunk.add(place.key(bytes), place.body(bytes), share)?;
+                if places.len().is_multiple_of(PREFETCHED_ITEMS) {
+                    // They lie far apart. These loads overlap, whereas each copy would wait for its own.
+                    let next = places.iter().rev().take(PREFETCHED_ITEMS);
+                    std::hint::black_box(next.fold(0, |sum, place| sum ^ bytes[place.start]));
+                }
                 continue;
             }
             let Some(mut head) = head else { break };
