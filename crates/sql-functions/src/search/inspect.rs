@@ -10,7 +10,7 @@ use crate::Rows;
 use crate::call::Call;
 
 /// `ts_debug` holds all its rows, and no cancel can interrupt freeing them.
-const DEBUG_TOKENS_MAX: usize = 100_000;
+const DEBUG_TOKENS_MAX: usize = 50_000;
 const DEBUG_COLUMNS: [Type; 6] = [
     Type::TEXT,
     Type::TEXT,
