@@ -27,7 +27,7 @@ pub use config::Config;
 pub use coordinator::{
     Allowance, Answers, Batch, BusyKeys, Cursor, Existing, ExternalWait, Granted, Isolation,
     LikelyLocks, Locked, LoneChange, LoneOutcome, PageLimit, Purpose, Savepoint, ScanOptions,
-    Snapshot, Statement, Transaction, Wait,
+    Snapshot, Statement, Transaction, Vantage, Wait,
 };
 pub use environment::{
     Deposed, Environment, Leadership, ProposeError, RangeView, Task, Unreachable, Urgency,

@@ -20,6 +20,7 @@ mod savepoint;
 mod scan;
 mod span_set;
 mod transaction;
+mod vantage;
 mod verify;
 mod write;
 
@@ -31,5 +32,6 @@ pub(crate) use registry::Registry;
 pub use savepoint::{Savepoint, Statement};
 pub use scan::{Batch, Cursor, PageLimit, ScanOptions, Snapshot};
 pub use transaction::{Allowance, Isolation, Transaction};
+pub use vantage::Vantage;
 pub use verify::Answers;
 pub use write::{Existing, Locked, Purpose, Wait};

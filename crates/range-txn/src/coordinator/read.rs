@@ -60,28 +60,47 @@ impl Transaction {
             (Moment::Statement, Some(statement)) => (statement.sequence(self.id), true),
             _ => (self.next_sequence, self.isolation != Isolation::ReadCommitted),
         };
-        let unwritten = keys.iter().filter(|key| self.buffer.write(key, before).is_none());
-        let mut spans = Vec::from_iter(unwritten.map(|key| Span::of_key(key)));
-        spans.sort();
-        spans.dedup();
-
+        let spans = self.unwritten(keys, before);
         let mut rows = Vec::new();
         if !spans.is_empty() {
             let at = if needs_snapshot { Some(self.snapshot().await?) } else { None };
             let query =
                 Query { own: self.own_intents(&spans, before), ..self.node.query(at, self.pass()) };
             rows = self.fetch(&spans, query).await?;
-            rows.sort_by(|left, right| left.key.cmp(&right.key));
             spans.into_iter().for_each(|span| self.note_read(span));
         }
+        Ok(self.arrange(keys, rows, before))
+    }
+
+    /// The keys for which the buffer has no answer, ascending.
+    pub(super) fn unwritten(&self, keys: &[Bytes], before: Sequence) -> Vec<Span> {
+        let unwritten = keys.iter().filter(|key| self.buffer.write(key, before).is_none());
+        let mut spans = Vec::from_iter(unwritten.map(|key| Span::of_key(key)));
+        spans.sort();
+        spans.dedup();
+        spans
+    }
+
+    /// The row of each key, from the buffer or else from the fetched ones.
+    pub(super) fn arrange(
+        &self,
+        keys: &[Bytes],
+        mut rows: Vec<Row>,
+        before: Sequence,
+    ) -> Vec<Option<Row>> {
+        rows.sort_by(|left, right| left.key.cmp(&right.key));
         let row = |key: &Bytes| match self.buffer.write(key, before) {
             Some(change) => Row::written(key, change),
             None => Some(rows[rows.binary_search_by(|row| row.key.cmp(key)).ok()?].clone()),
         };
-        Ok(keys.iter().map(row).collect())
+        keys.iter().map(row).collect()
     }
 
-    async fn fetch(&mut self, spans: &[Span], mut query: Query) -> Result<Vec<Row>, Error> {
+    pub(super) async fn fetch(
+        &mut self,
+        spans: &[Span],
+        mut query: Query,
+    ) -> Result<Vec<Row>, Error> {
         if query.at.is_none() {
             self.round_trips += 1;
             if let Some(rows) = self.node.read_at_once(spans, &query).await? {

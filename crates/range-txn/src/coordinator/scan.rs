@@ -95,11 +95,13 @@ pub struct Cursor {
     /// Its limit counts the rows that are still to come.
     pub(super) options: ScanOptions,
     snapshot: Snapshot,
-    at: Option<Timestamp>,
+    pub(super) at: Option<Timestamp>,
     pub(super) opened: Savepoint,
     output: Output,
     /// It applies from the next request on.
     pub page_limit: PageLimit,
+    /// Tells the rows that refer to other keys. The cursor returns none of them without a timestamp.
+    pub needs_timestamp: fn(&Row) -> bool,
     pub(super) ahead: ReadAhead,
     pub(super) fan: FanOut,
 }
@@ -299,6 +301,7 @@ impl Transaction {
             opened,
             output: Output::Unknown,
             page_limit: PageLimit::NONE,
+            needs_timestamp: |_| false,
             ahead: ReadAhead::default(),
             fan: FanOut::default(),
         })
@@ -417,6 +420,11 @@ impl Transaction {
             Batch::Reduced(_) => 0,
         };
         if cursor.at.is_none() && !cursor.ends_by(&border) && count < cursor.rows_left() {
+            return None;
+        }
+        if let (None, Batch::Rows(rows)) = (cursor.at, &batch)
+            && rows.iter().any(cursor.needs_timestamp)
+        {
             return None;
         }
         cursor.options.limit = cursor.options.limit.map(|limit| limit - count);
