@@ -56,7 +56,8 @@ impl Enforcer<'_> {
             let [values @ .., Value::Bytea(address)] = &row[..] else {
                 return Err(SqlError::corrupt("event"));
             };
-            let child = Box::pin(self.transaction.row_at(&link.child, address)).await?;
+            let columns = link.child_columns();
+            let child = Box::pin(self.transaction.row_at(&link.child, address, &columns)).await?;
             if child.is_some_and(|child| link.child_key(&child) == values) {
                 return Err(self.orphan_error(link, values));
             }

@@ -176,11 +176,17 @@ impl Enforcer<'_> {
         let locked =
             self.transaction.lock(&children.link.child, &handles, children.locking).await?;
         *found = &found[locked.len()..];
-        let remaining = locked.into_iter().filter_map(|locked| match locked {
-            Locked::Row { row, .. } => self.as_child(children, row),
-            Locked::Gone | Locked::Skipped | Locked::ChangedByStatement => None,
-        });
-        Ok(remaining.collect())
+        let mut remaining = Vec::with_capacity(locked.len());
+        for locked in locked {
+            let Locked::Row { mut row, .. } = locked else { continue };
+            for pair in &children.link.pairs {
+                if let (Some(reference), Some(handle)) = (row[pair.child].as_unread(), row.last()) {
+                    row[pair.child] = self.transaction.read_large(handle, reference).await?;
+                }
+            }
+            remaining.extend(self.as_child(children, row));
+        }
+        Ok(remaining)
     }
 
     fn as_child<'a>(&self, children: &Children<'a>, row: Row) -> Option<Child<'a>> {

@@ -70,7 +70,7 @@ impl Context<'_> {
             copies.push(without_own_attributes(object, &new));
             work::yield_now().await;
         }
-        self.transaction.put_copies(copies, &search_numbers).await
+        self.transaction.put_copies(copies, &search_numbers, &new_oid).await
     }
 
     async fn capture(&mut self, template: Oid) -> Result<Original> {

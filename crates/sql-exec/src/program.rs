@@ -211,6 +211,12 @@ impl Program for Loaded {
         positions
     }
 
+    fn reads(&self, position: usize) -> bool {
+        let Code { filter, keys, calls } = &self.code;
+        let in_calls = calls.iter().flat_map(|call| call.args.iter().chain(&call.filter));
+        filter.iter().chain(keys).chain(in_calls).any(|expr| expr.reads(&|var| var.0 == position))
+    }
+
     fn matches(&mut self, row: &[Value]) -> Result<bool> {
         let filter = &self.code.filter;
         Ok(filter.is_empty() || Evaluator::new(row, &[], &mut self.context).holds(filter)?)

@@ -74,8 +74,8 @@ pub(crate) struct State {
     pub(crate) drawn: BTreeMap<Oid, vec::IntoIter<i64>>,
     /// The rest of a batch of COPY.
     pub(crate) fed: vec::IntoIter<Row>,
-    /// For each variable, the last large value that was computed for it.
-    large_values: BTreeMap<Var, Reservation>,
+    /// For each variable, the last large value that was computed or read for it.
+    pub(crate) large_values: BTreeMap<Var, Reservation>,
 }
 
 impl State {

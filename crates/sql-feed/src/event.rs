@@ -31,6 +31,9 @@ pub enum Detail {
     NetEffect,
     /// Each change and message in its order, as far as the transaction has logged them. It does that
     /// for published tables.
+    ///
+    /// A large value stays [unread](quorate_sql_types::Value::Unread) where a slot does not send it:
+    /// in an old row outside the replica identity, and in a new row that has kept it.
     EachChange,
 }
 

@@ -129,12 +129,12 @@ impl Reader {
                 yield_now().await;
             }
             if let Some(initial) = &mut self.initial {
-                match initial.next(&self.shared).await? {
+                match initial.next(&self.shared, self.interest.detail).await? {
                     Some(row) => self.queue.push_back(row),
                     None => Box::pin(self.end_initial_rows()).await?,
                 }
             } else if let Some(earlier) = &mut self.earlier {
-                match earlier.rows.next(&self.shared).await? {
+                match earlier.rows.next(&self.shared, self.interest.detail).await? {
                     Some(row) => self.queue.push_back(row),
                     None => {
                         self.queue.extend(self.earlier.take().into_iter().flat_map(|it| it.then));
@@ -143,7 +143,7 @@ impl Reader {
             } else if let Some(joined) = &mut self.joined
                 && self.transaction.as_ref().is_some_and(Transaction::is_empty)
             {
-                match joined.next(&self.shared).await? {
+                match joined.next(&self.shared, self.interest.detail).await? {
                     Some(row) => self.queue.push_back(row),
                     None => self.joined = None,
                 }
@@ -151,7 +151,9 @@ impl Reader {
                 self.queue.push_back(Event::Commit(done.at));
                 self.advance(done.at);
             } else if let Some(transaction) = &mut self.transaction {
-                transaction.step(&self.schema, &mut self.queue)?;
+                transaction
+                    .step(&self.shared, &self.schema, self.interest.detail, &mut self.queue)
+                    .await?;
             } else if let Some(window) = self.window.take() {
                 Box::pin(self.continue_window(window)).await?;
             } else if self.position == self.end {
@@ -178,7 +180,10 @@ impl Reader {
                 Err(error) => self.shared.outlast(error.into()).await?,
             }
         }
-        self.initial = None;
+        let initial = self.initial.take();
+        if let Some(window) = self.window.as_mut().filter(|window| window.has_large_values) {
+            window.keeper = initial.map(Box::new);
+        }
         self.queue.push_back(Event::Commit(self.position));
         Ok(())
     }
@@ -217,9 +222,9 @@ impl Reader {
             self.change_schema(schema, &truncations, &mut regroupings, at).await?;
         }
         let schema = unjoined.as_ref().unwrap_or(&self.schema);
-        let share = &self.shared.share;
         let rows =
-            Transaction::read(&mut window, at, truncations, regroupings, schema, share).await?;
+            Transaction::read(&mut window, at, truncations, regroupings, schema, &self.shared)
+                .await?;
         if !self.queue.is_empty() || !rows.is_empty() || self.joined.is_some() {
             self.queue.push_front(Event::Begin { at, catalog: Arc::clone(&self.schema.catalog) });
             self.transaction = Some(rows);

@@ -3,6 +3,7 @@
 
 mod event;
 mod feed;
+mod large;
 mod notify;
 mod poll;
 mod recent;

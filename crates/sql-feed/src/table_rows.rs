@@ -4,12 +4,13 @@ use std::vec;
 
 use quorate_range_placement::Timestamp;
 use quorate_range_txn::{Cursor, Error, Row, ScanOptions, Snapshot, Transaction};
-use quorate_sql_store::history::rows_span;
+use quorate_sql_store::history::{Origin, rows_span};
 use quorate_sql_types::Result;
 
-use crate::Event;
+use crate::large::LargeReader;
 use crate::schema::Schema;
 use crate::service::Shared;
+use crate::{Detail, Event};
 
 /// Whether a copy gains the rows, or loses them.
 #[derive(Clone, Copy)]
@@ -54,7 +55,7 @@ impl TableRows {
         Self::new(snapshot, schema, direction).map_err(|error| shared.store.explain_past(error))
     }
 
-    pub(crate) async fn next(&mut self, shared: &Shared) -> Result<Option<Event>> {
+    pub(crate) async fn next(&mut self, shared: &Shared, detail: Detail) -> Result<Option<Event>> {
         loop {
             if let Some(row) = self.page.next() {
                 let followed =
@@ -64,7 +65,10 @@ impl TableRows {
                     Direction::Insert => (None, row),
                     Direction::Delete => (row, None),
                 };
-                return Ok(Some(followed.event(old, new)));
+                let at = self.snapshot.current_snapshot().expect("it began at a timestamp");
+                let large =
+                    LargeReader::new(shared, Origin { storage: followed.table.storage, at });
+                return large.complete(followed.event(old, new), detail).await.map(Some);
             }
             match Box::pin(self.snapshot.next_page(&mut self.cursor)).await {
                 Ok(Some(page)) => self.page = page.into_iter(),

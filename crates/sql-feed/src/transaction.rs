@@ -13,19 +13,20 @@ use std::sync::Arc;
 
 use quorate_range_placement::Timestamp;
 use quorate_range_txn::KeyChange;
-use quorate_sql_resources::Share;
 use quorate_sql_schema::{Index, IndexKind, StorageId, Table};
 use quorate_sql_store::LogEntry;
-use quorate_sql_store::history::rows_span;
+use quorate_sql_store::history::{Origin, rows_span};
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, Value};
 
-use crate::Event;
 use crate::feed::STEPS_PER_YIELD;
+use crate::large::LargeReader;
 use crate::regroupings::{Place, Regroupings};
 use crate::schema::{Followed, Schema};
+use crate::service::Shared;
 use crate::sorter::{Ranked, Sorted, Sorter};
 use crate::window::{Logged, RowVersions, Section, Window};
+use crate::{Detail, Event};
 
 /// If updates take this many keys, every key counts as taken.
 const TAKEN_KEYS_MAX: usize = 32_768;
@@ -72,6 +73,7 @@ enum KeyFate {
 
 /// Ranks the changes of one transaction.
 struct Ranking<'a> {
+    shared: &'a Shared,
     regroupings: &'a Regroupings,
     sorter: Sorter,
     taken: BTreeMap<KeyHash, usize>,
@@ -94,11 +96,12 @@ impl Transaction {
         truncations: Vec<Logged>,
         regroupings: Regroupings,
         schema: &Schema,
-        share: &Share,
+        shared: &Shared,
     ) -> Result<Self> {
         let mut ranking = Ranking {
+            shared,
             regroupings: &regroupings,
-            sorter: Sorter::new(share),
+            sorter: Sorter::new(&shared.share),
             taken: BTreeMap::new(),
             count: 0,
         };
@@ -132,7 +135,13 @@ impl Transaction {
     }
 
     /// Takes one entry, which yields no event if it is an unused form of an update.
-    pub(crate) fn step(&mut self, schema: &Schema, events: &mut VecDeque<Event>) -> Result<()> {
+    pub(crate) async fn step(
+        &mut self,
+        shared: &Shared,
+        schema: &Schema,
+        detail: Detail,
+        events: &mut VecDeque<Event>,
+    ) -> Result<()> {
         let Some(ranked) = self.rows.next()? else { return Ok(()) };
         let Ranked { rank: [phase, _, _, form, place], ref change } = ranked;
         if form == ENTRY {
@@ -146,15 +155,18 @@ impl Transaction {
         let source @ Followed { table, decoder, .. } = self.followed(Place(place), change, schema);
         let [old, new] = [&change.old, &change.new]
             .map(|row| row.as_ref().map(|it| decoder.decode(it)).transpose());
-        let (old, new) = (old?, new?);
-        if let (MOVE, Some(old), Some(new)) = (form, &old, &new) {
+        let (mut old, mut new) = (old?, new?);
+        let mut large = LargeReader::new(shared, origin_of(change));
+        if let (MOVE, Some(old), Some(new)) = (form, &mut old, &mut new) {
+            large.read_keys(table, old).await?;
+            large.read_keys(table, new).await?;
             let stays_whole = !moves(table, old, new).any(|key| self.is_wanted_by_another(&key));
             if stays_whole != (phase == UPDATES) {
                 return Ok(());
             }
         }
         let (old, new) = (old.filter(|_| phase != INSERTS), new.filter(|_| phase != DELETES));
-        events.push_back(source.event(old, new));
+        events.push_back(large.complete(source.event(old, new), detail).await?);
         Ok(())
     }
 
@@ -236,20 +248,22 @@ impl Ranking<'_> {
         window: &mut Window,
     ) -> Result<()> {
         let storage = source.at_commit.map_or(source.storage, |followed| followed.table.storage);
-        let (key, at) = (rows_span(storage).start, row.change.at);
+        let (key, at) = (ranked_key(storage, source.storage), row.change.at);
         let (mut old, last) = (row.change.old.take(), row.change.new.take());
         // That of the change which replaces `old`. Only the first one can lack it.
         let mut ordinal = old.is_none().then(|| row.insert_ordinal());
         while let Some(next) = window.next_change_of(&row)? {
             if let Some(version) = next.change.old {
-                let change = KeyChange { key: key.clone(), at, old, new: Some(version.clone()) };
+                let change =
+                    KeyChange { key: key.clone().into(), at, old, new: Some(version.clone()) };
                 self.add_change(change, ordinal, KeyFate::MayChange, source).await?;
                 old = Some(version);
             }
             ordinal = Some(next.ordinal);
         }
         let fate = if row.has_new_key { KeyFate::MayChange } else { KeyFate::Stays };
-        self.add_change(KeyChange { key, at, old, new: last }, ordinal, fate, source).await
+        self.add_change(KeyChange { key: key.into(), at, old, new: last }, ordinal, fate, source)
+            .await
     }
 
     async fn add_change(
@@ -277,7 +291,11 @@ impl Ranking<'_> {
         match (&change.old, &change.new) {
             (_, None) => phases = DELETES..=DELETES,
             (Some(old), Some(new)) if may_move => {
-                for key in moves(table, &decoder.decode(old)?, &decoder.decode(new)?) {
+                let (mut old, mut new) = (decoder.decode(old)?, decoder.decode(new)?);
+                let mut large = LargeReader::new(self.shared, origin_of(&change));
+                large.read_keys(table, &mut old).await?;
+                large.read_keys(table, &mut new).await?;
+                for key in moves(table, &old, &new) {
                     phases = DELETES..=INSERTS;
                     if let Some(to) = key.to.filter(|_| self.taken.len() < TAKEN_KEYS_MAX) {
                         *self.taken.entry(to).or_default() += 1;
@@ -313,12 +331,23 @@ impl Ranking<'_> {
     }
 }
 
+/// The key of a ranked row lies in the storage that its table has at the commit. It ends with the storage
+/// that has its large values, which differs after a truncation.
+fn ranked_key(at_commit: StorageId, source: StorageId) -> Vec<u8> {
+    [&rows_span(at_commit).start[..], &source.0.to_be_bytes()].concat()
+}
+
+fn origin_of(ranked: &KeyChange) -> Origin {
+    let storage = ranked.key.last_chunk().expect("a ranked key ends with a storage");
+    Origin { storage: StorageId(u32::from_be_bytes(*storage)), at: ranked.at }
+}
+
 pub(crate) fn entry_in(change: &KeyChange) -> Result<LogEntry> {
     LogEntry::decode(&change.key, change.new.clone().unwrap_or_default())
 }
 
 /// Also if it is deferrable, since a copy may check it at once.
-fn is_unique(index: &Index) -> bool {
+pub(crate) fn is_unique(index: &Index) -> bool {
     index.kind != IndexKind::Plain
 }
 

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use quorate_range_placement::Timestamp;
 use quorate_range_txn::{KeyChange, Row};
 use quorate_sql_schema::StorageId;
-use quorate_sql_store::history::{is_definition, row_id, rows_span, storage_of};
+use quorate_sql_store::history::{has_large_values, is_definition, row_id, rows_span, storage_of};
 use quorate_sql_store::{LogEntry, LoggedChange, PublishedRows, published_storages};
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, SqlError, SqlState};
@@ -20,6 +20,7 @@ use crate::recent::{Period, Topic};
 use crate::schema::Schema;
 use crate::service::Shared;
 use crate::sorter::{Rank, Ranked, Sorted, Sorter, memory_size};
+use crate::table_rows::TableRows;
 use crate::{Detail, Selector};
 
 /// Only a single transaction may exceed this. Each window of the distant past scans its tables, so
@@ -32,6 +33,10 @@ const LACKS_OF_ROOM: [SqlState; 3] =
 pub(crate) struct Window {
     changes: Sorted,
     pub(crate) until: Timestamp,
+    /// Those are read only when their events go out.
+    pub(crate) has_large_values: bool,
+    /// Its snapshot keeps them until then.
+    pub(crate) keeper: Option<Box<TableRows>>,
 }
 
 /// The net change of a row in one transaction.
@@ -92,15 +97,23 @@ impl Window {
         loop {
             let (earliest, latest) = (period.until, period.after);
             let (former, published) = Default::default();
-            let mut gatherer =
-                Gatherer { shared, period, bytes: 0, earliest, latest, former, published };
+            let mut gatherer = Gatherer {
+                shared,
+                period,
+                bytes: 0,
+                earliest,
+                latest,
+                former,
+                published,
+                has_large_values: false,
+            };
             let result = gatherer.gather(schema, interest).await;
             let middle = Timestamp(gatherer.earliest.0.midpoint(gatherer.latest.0));
             match result {
                 Err(error) if LACKS_OF_ROOM.contains(&error.code) && middle < period.until => {
                     period.until = middle;
                 }
-                result => return Ok(Self { changes: result?, until: period.until }),
+                result => return Ok(gatherer.window(result?)),
             }
         }
     }
@@ -160,9 +173,15 @@ struct Gatherer<'a> {
     former: BTreeSet<StorageId>,
     /// The storages that may have had rows before these commits gave them to a followed table.
     published: BTreeMap<StorageId, Timestamp>,
+    has_large_values: bool,
 }
 
 impl Gatherer<'_> {
+    fn window(&self, changes: Sorted) -> Window {
+        let (until, has_large_values) = (self.period.until, self.has_large_values);
+        Window { changes, until, has_large_values, keeper: None }
+    }
+
     async fn gather(&mut self, schema: &Schema, interest: &Interest) -> Result<Sorted> {
         let [mut ddl, mut all] = [(); 2].map(|()| Sorter::new(&self.shared.share));
         if self.period.after == self.period.until {
@@ -170,7 +189,7 @@ impl Gatherer<'_> {
         }
         // Replay the catalog, to learn every storage that the tables have within the period.
         self.read([Topic::Catalog].into(), &mut ddl).await?;
-        let mut ddl = Window { changes: ddl.finish()?, until: self.period.until };
+        let mut ddl = self.window(ddl.finish()?);
         let mut topics = schema.topics(interest.detail);
         topics.remove(&Topic::Catalog);
         let mut catalog = Arc::clone(&schema.catalog);
@@ -272,6 +291,8 @@ impl Gatherer<'_> {
                 sorter.push(Section::Catalog.rank(at, 0), change).await?;
                 continue;
             };
+            self.has_large_values |=
+                change.old.iter().chain(&change.new).any(|row| has_large_values(row));
             if LogEntry::has_key(&change.key) {
                 self.add_entry(storage, change, sorter).await?;
                 continue;

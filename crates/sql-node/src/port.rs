@@ -113,7 +113,8 @@ impl SqlPort {
             },
             connections_max,
             // The least value holds the largest row in hexadecimal.
-            message_bytes_max: (memory / 64).clamp(5 << 20, 64 << 20),
+            // A message needs four times its size, and one session can keep a fifth of the memory.
+            message_bytes_max: (memory / 24).clamp(5 << 20, quorate_sql_types::SENT_BYTES_MAX),
         };
         let exposure = match premises.is_insecure() {
             false => Exposure::Guarded,

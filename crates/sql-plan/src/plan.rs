@@ -88,6 +88,20 @@ impl Plan {
         self.main.is_volatile()
     }
 
+    /// Whether any expression reads this variable, or any operator passes it on.
+    pub fn reads(&self, var: Var) -> bool {
+        let subqueries = self.subqueries.iter().map(|subquery| &subquery.tree);
+        let common_tables = self.common_tables.iter().map(|table| &table.tree);
+        let is_wanted = |read: Var| read == var;
+        subqueries.chain(common_tables).flatten().chain([&self.main]).any(|tree| {
+            let mut is_passed = false;
+            tree.root.walk(&mut |node| is_passed |= node.output.contains(&var));
+            is_passed
+                || tree.root.reads(&is_wanted)
+                || tree.outputs.iter().any(|output| output.reads(&is_wanted))
+        })
+    }
+
     /// Replaces the parameters with constants.
     pub(crate) fn bind_parameters(&mut self, values: &[Value]) {
         let subqueries = self.subqueries.iter_mut().map(|subquery| &mut subquery.tree);

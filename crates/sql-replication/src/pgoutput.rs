@@ -9,7 +9,7 @@ use quorate_range_placement::Timestamp;
 use quorate_sql_schema::{Catalog, Message, Operation, Table, oids};
 use quorate_sql_store::{Lsn, PlainFormat};
 use quorate_sql_types::{
-    self as types, FormatSettings, Oid, Result, Typmod, Value, binary, check_size, text,
+    self as types, FormatSettings, Oid, Result, Typmod, Value, binary, check_sent_size, text,
 };
 
 use crate::position::transaction_id;
@@ -26,6 +26,8 @@ const MESSAGE_POSITION: Range<usize> = 2..10;
 const NEW_ROW: u8 = b'N';
 const OLD_ROW: u8 = b'O';
 const OLD_KEY: u8 = b'K';
+/// Replaces a large value that an update has kept.
+const UNCHANGED_VALUE: u8 = b'u';
 
 pub(crate) struct Encoder {
     selection: Selection,
@@ -242,6 +244,10 @@ impl Encoder {
                 out.put_u8(b'n');
                 continue;
             }
+            if row[position].as_unread().is_some() {
+                out.put_u8(UNCHANGED_VALUE);
+                continue;
+            }
             out.put_u8(if self.is_binary { b'b' } else { b't' });
             out.put_u32(0);
             let start = out.len();
@@ -250,7 +256,7 @@ impl Encoder {
             if !self.is_binary {
                 self.format.client_encoding.encode_appended(out, start)?;
             }
-            check_size(out.len())?;
+            check_sent_size(out.len())?;
             let length = (out.len() - start) as u32;
             out[start - 4..start].copy_from_slice(&length.to_be_bytes());
         }

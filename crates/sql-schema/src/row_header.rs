@@ -3,6 +3,7 @@
 //! ```text
 //! 1   varint(2 * epoch + has moved)   varint(number)
 //! 2   varint(2 * epoch + has moved)   varint(number)   varint(revision)
+//! 3   varint(length)   references to large values   a header of format 1 or 2
 //! ```
 //!
 //! A handle continues with the varint of a timestamp, and the row's key.
@@ -15,6 +16,8 @@ use crate::StorageId;
 const PLAIN_FORMAT: u8 = 1;
 /// Since level 2.
 const UPDATED_FORMAT: u8 = 2;
+/// Since level 2.
+const LARGE_FORMAT: u8 = 3;
 /// Lower transaction IDs have special meanings in PostgreSQL.
 const FIRST_XID: u64 = 3;
 /// Many applications keep an `xmin` in a signed integer.
@@ -44,6 +47,9 @@ pub struct RowHeader {
 }
 
 impl RowHeader {
+    /// The first byte of a row that has large values, and of its handle once it is locked.
+    pub const WITH_REFERENCES: u8 = LARGE_FORMAT;
+
     /// For a new row, or an entry.
     pub fn new(id: RowId) -> Self {
         Self { id, has_moved: false, revision: 0 }
@@ -59,6 +65,7 @@ impl RowHeader {
     pub fn take(input: &mut &[u8]) -> Result<Self> {
         let format = match input.split_off_first().copied() {
             Some(format @ (PLAIN_FORMAT | UPDATED_FORMAT)) => format,
+            Some(LARGE_FORMAT) => pass_references(input)?,
             other => return Err(unknown_format(other.unwrap_or(0))),
         };
         let first = codec::take_varint(input)?;
@@ -108,13 +115,23 @@ impl RowHeader {
     }
 }
 
+/// Returns the format of the header that follows them.
+#[cold]
+fn pass_references(input: &mut &[u8]) -> Result<u8> {
+    let length = codec::take_varint(input)? as usize;
+    match input.split_off(..length).and_then(|_| input.split_off_first()).copied() {
+        Some(format @ (PLAIN_FORMAT | UPDATED_FORMAT)) => Ok(format),
+        _ => Err(SqlError::corrupt("record")),
+    }
+}
+
 #[cold]
 fn unknown_format(format: u8) -> SqlError {
     if format < PLAIN_FORMAT {
         return SqlError::corrupt("record");
     }
     SqlError::unsupported(format_args!("data of format {format}"))
-        .with_detail(format!("This release reads formats up to {UPDATED_FORMAT}."))
+        .with_detail(format!("This release reads formats up to {LARGE_FORMAT}."))
 }
 
 /// The key in a `ctid`. A client can send any bytes, so it may lie outside the table.

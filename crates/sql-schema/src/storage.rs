@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use quorate_sql_types::inverted::Search;
-use quorate_sql_types::{Oid, Result, SqlError, Value};
+use quorate_sql_types::{LargeRef, Oid, Result, SqlError, Value};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -17,6 +17,8 @@ use crate::{
 /// One value for each column of a table. A column that was not requested may be NULL.
 ///
 /// A row *with a handle* has one more value at its end: an opaque `Bytea` that names the row.
+///
+/// A locked row has [`Value::Unread`] for each large value: see [`Storage::read_large`].
 pub type Row = Vec<Value>;
 
 /// The future of a call. After an error, or if it is dropped, the statement must be rolled back.
@@ -68,6 +70,12 @@ pub trait Storage: Any + Send {
         handles: &'a [Value],
         locking: Locking,
     ) -> Pending<'a, Vec<Locked>>;
+
+    /// Reads a large value of the locked row with this handle. A change needs that only for its own
+    /// expressions and triggers: an update keeps each value that is still unread.
+    fn read_large<'a>(&'a mut self, _handle: &'a Value, _value: LargeRef) -> Pending<'a, Value> {
+        Box::pin(async { Err(SqlError::internal("this storage has no large values")) })
+    }
 
     /// ON CONFLICT: looks for a row that shares a key with `row` in one of these unique indexes,
     /// given as places in [`Table::indexes`]. Locks that row if there is a mode.
@@ -303,6 +311,9 @@ pub type Evaluator = fn(&[u8]) -> Result<Box<dyn Program>>;
 pub trait Program: Send + Sync {
     /// The positions of the columns that `matches` reads, in any order.
     fn tested_columns(&self) -> Vec<usize>;
+
+    /// Whether any part of it reads the column at this position.
+    fn reads(&self, position: usize) -> bool;
 
     /// Whether the row passes the filter.
     fn matches(&mut self, row: &[Value]) -> Result<bool>;

@@ -1,16 +1,20 @@
-//! Compares indexes with their tables. It reads the storage directly, so no plan can avoid an index.
+//! Compares indexes and pieces with their tables. It reads the storage directly, so no plan can avoid
+//! an index.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use quorate_range_placement::Span;
+use quorate_range_txn::ScanOptions;
 use quorate_sql_constraints::compile_index;
 use quorate_sql_schema::{
     Index, IndexKind, IndexMethod, KeySpan, Privileges, Relation, RelationUse, Row, Scan, Storage,
     Table, TableLock, TermSpan, oids,
 };
+use quorate_sql_store::history::{piece_keys, pieces_span, rows_span};
 use quorate_sql_store::{Begun, Extent, Isolation, SqlTransaction, Store};
 use quorate_sql_types::inverted::Search;
-use quorate_sql_types::{Oid, Result, Value};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
 
 use crate::league::NUMBERS;
 
@@ -21,8 +25,27 @@ pub(crate) async fn check_indexes(store: &Store) -> Result<()> {
         let mut transaction = begin_reading(store, table.oid).await?;
         if let Some(table) = transaction.catalog().table(table.oid).cloned() {
             check_table(&mut transaction, &table).await?;
+            check_pieces(store, &table).await?;
         }
     }
+    Ok(())
+}
+
+/// Each piece must belong to exactly one row, and no row may lack one.
+async fn check_pieces(store: &Store, table: &Table) -> Result<()> {
+    let (rows, pieces) = (rows_span(table.storage), pieces_span(table.storage));
+    let both = Span { start: rows.start.clone(), end: pieces.end.clone() };
+    let all = store.node().transactions().scan(both, ScanOptions::default()).await;
+    let (mut expected, mut found) = (Vec::new(), Vec::new());
+    for row in all.map_err(|error| SqlError::new(SqlState::SYSTEM_ERROR, error.to_string()))? {
+        if rows.contains(&row.key) {
+            expected.extend(piece_keys(table.storage, &row.value)?);
+        } else if pieces.contains(&row.key) {
+            found.push(row.key);
+        }
+    }
+    expected.sort();
+    assert_eq!(found, expected, "the pieces of {} differ from its rows", table.name);
     Ok(())
 }
 

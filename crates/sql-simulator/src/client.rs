@@ -69,6 +69,7 @@ pub(crate) enum Job {
     CheckShop,
     MoveParcels,
     CheckParcels,
+    LendBooks,
     ReadEdition,
     RaiseEdition,
     FollowFeed,
@@ -89,6 +90,7 @@ impl Job {
         (Self::Trade, 14),
         (Self::Deliver, 3),
         (Self::MoveParcels, 8),
+        (Self::LendBooks, 4),
         (Self::CheckShop, 4),
         (Self::ReadEdition, 5),
         (Self::RaiseEdition, 1),
@@ -190,6 +192,7 @@ impl Client {
             Job::Trade => self.trade().await,
             Job::MoveParcels => self.move_parcels().await,
             Job::CheckParcels => self.check_parcels().await,
+            Job::LendBooks => self.lend_books().await,
             Job::Deliver => self.deliver().await,
             Job::CheckShop => self.check_shop().await,
             Job::ReadEdition => self.read_edition().await.map(drop),
@@ -419,7 +422,7 @@ impl Client {
 
 fn is_expected(job: Job, error: &SqlError) -> bool {
     match (job, error.code.as_str()) {
-        (Job::ChangeKey | Job::Play | Job::BuildConcurrently, "23505")
+        (Job::LendBooks | Job::ChangeKey | Job::Play | Job::BuildConcurrently, "23505")
         | (Job::Play | Job::Trade, "23503")
         | (Job::FollowFeed | Job::CheckMirror, "72000")
         | (Job::Count, "57P01")

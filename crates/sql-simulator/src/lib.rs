@@ -6,6 +6,7 @@ mod client;
 mod depot;
 mod league;
 mod ledger;
+mod library;
 mod mirror;
 #[cfg(test)]
 mod scenarios;

@@ -34,6 +34,7 @@ const CHANGES: [&str; 11] = [
 impl Client {
     pub(crate) async fn open_shop(&mut self) -> Result<()> {
         self.query(crate::depot::TABLES).await?;
+        self.query(crate::library::TABLES).await?;
         self.query(SCHEMA).await.map(drop)
     }
 

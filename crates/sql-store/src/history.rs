@@ -10,7 +10,8 @@ use quorate_sql_types::{Result, SqlError, SqlState};
 use crate::Store;
 use crate::errors::{Attempt, Fault};
 use crate::format::row::{Header, Projection};
-use crate::format::{keys, record};
+use crate::format::{keys, large, record};
+pub use crate::large::{Origin, PastError};
 use crate::past::past_head;
 use crate::schema::{Head, decode_object};
 
@@ -22,6 +23,22 @@ pub fn catalog_span() -> Span {
 /// The keys of a table's rows.
 pub fn rows_span(storage: StorageId) -> Span {
     keys::rows_in(storage)
+}
+
+/// The keys of the pieces of a table's large values.
+pub fn pieces_span(storage: StorageId) -> Span {
+    keys::pieces_in(storage)
+}
+
+/// The keys of the pieces to which a stored row refers.
+pub fn piece_keys(storage: StorageId, stored: &[u8]) -> Result<Vec<bytes::Bytes>> {
+    let references = large::references(stored)?.into_iter();
+    Ok(references.flat_map(|value| keys::Shelf::Rows(storage).keys(value)).collect())
+}
+
+/// Whether there are any.
+pub fn has_large_values(stored: &[u8]) -> bool {
+    large::has_references(stored)
 }
 
 /// The storage to which a key belongs.
@@ -53,10 +70,10 @@ impl RowDecoder {
         Self(Projection::whole(table))
     }
 
-    /// One value for each column.
+    /// One value for each column. Large values are left to [`Store::read_past_value`].
     pub fn decode(&self, stored: &[u8]) -> Result<Row> {
         let mut row = Row::new();
-        self.0.read(stored, &mut row).map(|_| row)
+        self.0.read_lazily(stored, &mut row).map(|_| row)
     }
 }
 

@@ -7,6 +7,7 @@ mod errors;
 mod events;
 mod format;
 pub mod history;
+mod large;
 mod level;
 mod loaded;
 mod locks;

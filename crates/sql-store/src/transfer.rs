@@ -71,6 +71,15 @@ pub fn moved_value(
     if is_counter(key) {
         return Ok(record::encode(&Counter { owner: None, ..record::decode(&value)? }));
     }
+    if let Some(number) = keys::number_in_piece(key) {
+        if level < crate::FormatLevel::TWO {
+            let message = "the backup has large values, which need format level 2";
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+        // Large values are named like rows. `put_copies` converts them.
+        *row_number = number.max(*row_number);
+        return Ok(value);
+    }
     let header = Header::of(&value)?;
     *row_number = header.id.number.max(*row_number);
     if header.revision > 0 && level < crate::FormatLevel::TWO {
@@ -163,7 +172,7 @@ impl SqlTransaction {
                 .grow(page.iter().map(|row| row.key.len() + row.value.len()).sum(), &self.share)?;
             for row in page {
                 let Some(key) = keys::moved(&row.key, to) else { continue };
-                let value = match conversion {
+                let value = match conversion.filter(|_| keys::number_in_piece(&key).is_none()) {
                     Some(convert) => convert_values(&row.value, convert)?,
                     None => row.value,
                 };

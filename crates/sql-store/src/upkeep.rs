@@ -74,8 +74,10 @@ impl Shared {
             Relation::Table(table) => Some(table.storage),
             _ => None,
         });
-        let notes =
-            |storage| Span { start: keys::departures(storage).start, ..keys::change_log(storage) };
+        let notes = |storage| Span {
+            start: keys::Shelf::ChangeLog(storage).start().into(),
+            ..keys::change_log(storage)
+        };
         let mut spans = Vec::from_iter(tables.chain([MESSAGES]).map(notes));
         spans.extend([keys::all_notifications(), keys::all_last_rights()]);
         spans.sort();

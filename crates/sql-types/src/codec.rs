@@ -45,6 +45,8 @@ pub(crate) const TRUE: u8 = 0x02;
 pub(crate) const NAN: u8 = 0x03;
 pub(crate) const INFINITY: u8 = 0x04;
 pub(crate) const NEG_INFINITY: u8 = 0x05;
+/// No reader accepts it.
+pub(crate) const UNREAD: u8 = 0x06;
 pub(crate) const INT: u8 = 0x10;
 pub(crate) const OID: u8 = 0x11;
 pub(crate) const CHAR: u8 = 0x12;

@@ -35,6 +35,7 @@ pub use base::bits::Bits;
 pub use base::collated::Collated;
 pub use base::enums::{EnumLabel, EnumValue, labels_of};
 pub use base::record::Record;
+pub use base::unread::LargeRef;
 pub use collation::{Collating, Collation, CollationId};
 pub use datetime::{Date, Interval, Time, TimeTz, TimeZone, Timestamp};
 pub use encoding::Encoding;
@@ -51,5 +52,7 @@ pub use type_names::name_types;
 pub use types::{Category, DRAWN_OIDS_END, Oid, Type, TypeKind};
 pub use typmod::{CastContext, Typmod};
 pub use user_types::{Attribute, UserTypes, attributes_of, changed_type};
-pub use value::{VALUE_BYTES_MAX, Value, announce_size, check_size};
+pub use value::{
+    SENT_BYTES_MAX, VALUE_BYTES_MAX, Value, announce_size, check_sent_size, check_size,
+};
 pub use volatility::Volatility;

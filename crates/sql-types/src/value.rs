@@ -11,7 +11,9 @@ use crate::{Array, Date, EnumValue, Interval, Numeric, Oid, Record, Result, SqlE
 use crate::{Inet, Jsonb, Time, TimeTz, Timestamp, Type, codec, work};
 
 /// No function builds a larger value, and no array or record has a larger text form.
-pub const VALUE_BYTES_MAX: usize = 64 << 20;
+pub const VALUE_BYTES_MAX: usize = 256 << 20;
+/// A row or a statement on its way to or from a client. The text of a `bytea` has twice its size.
+pub const SENT_BYTES_MAX: usize = 1 << 30;
 
 /// Checks the size of a value before or while it is built. Each call counts as a step of [`work`].
 ///
@@ -30,6 +32,19 @@ pub fn check_size(bytes: usize) -> Result<()> {
 pub fn announce_size(bytes: usize) -> Result<()> {
     // It is built in a buffer, and then copied into a shared allocation.
     check_size(bytes).map(|()| work::allocate(2 * bytes))
+}
+
+/// Like [`check_size`], for a row in the form that a client gets.
+///
+/// # Errors
+/// 54000 above [`SENT_BYTES_MAX`].
+pub fn check_sent_size(bytes: usize) -> Result<()> {
+    work::spend(1);
+    if bytes <= SENT_BYTES_MAX {
+        return Ok(());
+    }
+    Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "row is too large to send")
+        .with_detail(format!("It can have at most {SENT_BYTES_MAX} bytes.")))
 }
 
 /// Defines [`Value`], and passes each operation to the module of the variant.
@@ -238,6 +253,8 @@ variants! {
     Enum(EnumValue) = base::enums::EnumOps, [ENUM];
     /// A string that compares by a [collation](crate::collation).
     Collated(Arc<base::collated::Collated>) = base::collated::CollatedOps, [COLLATED];
+    /// Stands in for a large value. Only a locked row or a change for a slot can have it.
+    Unread(crate::LargeRef) = base::unread::UnreadOps, [UNREAD];
 }
 
 const _: () = assert!(size_of::<Value>() <= 32);
@@ -300,6 +317,12 @@ impl Value {
     #[inline]
     pub fn is_null(&self) -> bool {
         matches!(self, Self::Null)
+    }
+
+    /// The reference, if this stands in for a large value.
+    #[inline]
+    pub fn as_unread(&self) -> Option<crate::LargeRef> {
+        if let Self::Unread(reference) = self { Some(*reference) } else { None }
     }
 
     /// The truth value, if this is one.

@@ -80,7 +80,8 @@ impl Input {
                 self.message_bytes_max
             );
             let error = SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message);
-            return Ok(Some(self.refuse(error.with_hint("Send smaller batches, or use COPY."))));
+            let hint = "Send smaller batches, use COPY, or raise the node's --memory.";
+            return Ok(Some(self.refuse(error.with_hint(hint))));
         }
         if self.buffer.len() < HEADER_BYTES + length {
             return Ok(None);

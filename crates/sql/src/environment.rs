@@ -23,7 +23,7 @@ use quorate_sql_store::{
 };
 use quorate_sql_types::{
     FormatContext, FormatSettings, Oid, Result, Timestamp, Type, UserTypes, Value, binary,
-    check_size, text,
+    check_sent_size, text,
 };
 
 use crate::channels::Channels;
@@ -271,7 +271,7 @@ impl Environment {
                 }
                 Format::Binary => binary::output(value, column.ty, self, out)?,
             }
-            check_size(out.len())?;
+            check_sent_size(out.len())?;
             let length = (out.len() - start) as u32;
             out[start - 4..start].copy_from_slice(&length.to_be_bytes());
         }

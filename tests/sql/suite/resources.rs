@@ -277,10 +277,36 @@ async fn run_extended(session: &mut Connection, portal: &str, sql: &str) -> Stri
     code(session.answer().await)
 }
 
-/// A lock returns the whole row, however few columns the statement reads.
+#[tokio::test]
+async fn large_values_are_read_a_few_at_a_time() {
+    let cluster = start(1, &["--memory=128MiB"]).await;
+    let session = &mut cluster.connect(0).await;
+    let table =
+        "CREATE TABLE t AS SELECT 0 n, repeat('x', 3000000) body FROM generate_series(1, 14)";
+    rows(session, table).await;
+    rows(session, "UPDATE t SET n = octet_length(body)").await;
+    assert_eq!(
+        rows(session, "SELECT sum(n) FROM t WHERE n = octet_length(body)").await,
+        ["42000000"]
+    );
+    let too_large = "INSERT INTO t VALUES (0, repeat('x', 256 << 20))";
+    assert_eq!(code(session.query(too_large).await), "53200");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn the_largest_value_makes_the_round_trip() {
+    let cluster = start(1, &["--memory=8GiB"]).await;
+    let (session, value) = (&mut cluster.connect(0).await, "0123456789abcdef".repeat(16 << 20));
+    rows(session, &format!("CREATE TABLE t (body text); INSERT INTO t VALUES ('{value}')")).await;
+    assert!(rows(session, "TABLE t").await == [value], "the value has changed");
+    assert_eq!(code(session.query("UPDATE t SET body = body || 'x'").await), "54000");
+}
+
+/// At level 1, a lock returns the whole row, however few columns the statement reads.
 #[tokio::test]
 async fn wide_rows_are_locked_a_few_at_a_time() {
-    let cluster = start(1, &["--memory=128MiB"]).await;
+    let cluster = start(1, &["--memory=128MiB", "--hold-format-level=1"]).await;
     let session = &mut cluster.connect(0).await;
     let tables = "CREATE TABLE parent (id int PRIMARY KEY); INSERT INTO parent VALUES (1); \
         CREATE TABLE wide (id int PRIMARY KEY, n int, body text, \
@@ -318,7 +344,7 @@ async fn wide_rows_are_locked_a_few_at_a_time() {
 
 #[tokio::test]
 async fn updates_of_wide_rows_through_one_index_do_not_deadlock() {
-    let cluster = start(1, &[]).await;
+    let cluster = start(1, &["--hold-format-level=1"]).await;
     let (first, second) = (&mut cluster.connect(0).await, &mut cluster.connect(0).await);
     let table = "CREATE TABLE t (id int PRIMARY KEY, k int, n int, body text); CREATE INDEX ON t (k); \
         INSERT INTO t SELECT g, 4 - g, 0, repeat('x', 1100000) FROM generate_series(1, 3) g; \

@@ -161,7 +161,7 @@ async fn publish(
     *warnings = plan.warnings;
     plan.removed.into_iter().for_each(|oid| transaction.remove(oid));
     let search_numbers = SearchNumbers::new(&contents.objects, &|oid| numbering.oid(oid));
-    transaction.put_copies(plan.objects, &search_numbers).await?;
+    transaction.put_copies(plan.objects, &search_numbers, &|oid| numbering.oid(oid)).await?;
     // That can take long, and meanwhile jobs must report to the ledger.
     let mut ledger = Ledger::lock(transaction.for_ledger()).await?;
     if ledger.job(job.started)?.staged.take().is_none() {

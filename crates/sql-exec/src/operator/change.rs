@@ -19,7 +19,7 @@ use super::draw::{draws_of_list, draws_per_row};
 use super::forecast::EarlyIds;
 use super::lock::Locker;
 use super::trigger::{self, Triggers};
-use super::{Cursor, Demand, Pull, constraint, policy, routing};
+use super::{Cursor, Demand, Pull, constraint, large, policy, routing};
 use crate::run::Run;
 use crate::{BufferPosition, RowBuffer};
 
@@ -156,6 +156,9 @@ impl Writer<'_> {
             Action::Update(assignments) => self.update(assignments, run).await?,
             Action::Merge(_) => unreachable!("each row takes the action of an arm"),
             Action::Delete => {
+                if large::has_unread(change.old, run) {
+                    Box::pin(large::read_for_delete(change, self.stored(), run)).await?;
+                }
                 policy::enforce(change, PolicyMoment::Deleting, run).await?;
                 let passes = self.passes_triggers(Operation::Delete, run).await?;
                 passes.then(|| RowWrite::Delete(run.state.row.stored(self.stored(), change.old)))
@@ -225,6 +228,9 @@ impl Writer<'_> {
         run: &mut Run<'_>,
     ) -> Result<Option<RowWrite>> {
         let (change, stored) = (self.change, self.stored());
+        if large::has_unread(change.old, run) {
+            Box::pin(large::read_for_update(change, stored, assignments, run)).await?;
+        }
         policy::enforce(change, PolicyMoment::Updating, run).await?;
         let old = run.state.row.slice(change.old).to_vec();
         run.state.row.slice(change.new).clone_from_slice(&old);
@@ -234,7 +240,7 @@ impl Writer<'_> {
         }
         run.define(&stored.generated).await?;
         if change.has_partitions() && !Box::pin(routing::fits(change, stored, run)).await? {
-            return Box::pin(self.move_row(old, run)).await;
+            return Box::pin(self.move_row(run)).await;
         }
         policy::enforce(change, PolicyMoment::Updated, run).await?;
         let (old, new) =
@@ -245,7 +251,7 @@ impl Writer<'_> {
 
     /// Deletes the row from its leaf, and returns its insert into another. The leaves fire their triggers
     /// for DELETE and INSERT, and each of those can skip the rest.
-    async fn move_row(&mut self, old: Row, run: &mut Run<'_>) -> Result<Option<RowWrite>> {
+    async fn move_row(&mut self, run: &mut Run<'_>) -> Result<Option<RowWrite>> {
         let change = self.change;
         if matches!(self.action, Action::Insert(..)) {
             return Err(routing::moved_by_upsert());
@@ -254,6 +260,8 @@ impl Writer<'_> {
         let Some((root, source)) = change.table().zip(source) else {
             return Err(routing::outside_bounds(change, run));
         };
+        large::read_for_move(change, run).await?;
+        let old = run.state.row.slice(change.old).to_vec();
         if !self.passes_triggers(Operation::Delete, run).await? {
             return Ok(None);
         }
@@ -317,6 +325,9 @@ impl Writer<'_> {
             (Conflict::Found, _) | (_, None) => None,
             (Conflict::Locked(existing), Some(update)) => {
                 run.state.row.load_stored(stored, old, existing);
+                if large::has_unread(old, run) {
+                    Box::pin(large::read_for_plan(old, run)).await?;
+                }
                 run.state.row.load_stored(stored, update.excluded, row);
                 policy::enforce(self.change, PolicyMoment::Conflicting, run).await?;
                 if !run.holds(&update.filter).await? {

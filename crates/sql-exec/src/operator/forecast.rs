@@ -203,6 +203,9 @@ impl<'a> Guesser<'a> {
     /// The call that applies an action to the old row, unless it needs no further lock.
     fn rewrite(&mut self, action: &Action, stored: &Change, run: &mut Run<'_>) -> Option<Forecast> {
         let (change, is_update) = (self.change, !matches!(action, Action::Delete));
+        if super::large::has_unread(change.old, run) {
+            return None;
+        }
         // The user's expressions must not run on a row before its policies have admitted it.
         let is_guarded = !change.policy_checks.is_empty();
         if is_update && (is_guarded || !self.may_change_key(action.assignments())) {

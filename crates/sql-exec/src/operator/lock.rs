@@ -10,7 +10,7 @@ use quorate_sql_schema::{Locked, Locking, Row};
 use quorate_sql_types::{Result, Value};
 
 use super::batch::Batch;
-use super::{Demand, Pull};
+use super::{Demand, Pull, large};
 use crate::run::Run;
 
 #[derive(Default)]
@@ -114,6 +114,9 @@ impl Locker {
             run.state.row.restore(&input.output, candidate.input);
             for (target, version) in lock.targets.iter().zip(candidate.versions) {
                 run.state.row.load(target.vars, version);
+                if large::has_unread(target.vars, run) {
+                    Box::pin(large::read_for_plan(target.vars, run)).await?;
+                }
             }
             if candidate.has_changed && !recheck(&lock.recheck, run).await? {
                 continue;

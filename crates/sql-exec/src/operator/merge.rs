@@ -11,7 +11,7 @@ use quorate_sql_types::{Result, SqlError, SqlState, Value};
 use super::batch::Batch;
 use super::change::{ONE_ROW, Writer};
 use super::draw::draws_of_actions;
-use super::{Cursor, Demand};
+use super::{Cursor, Demand, large};
 use crate::run::Run;
 
 async fn choose<'a>(arms: &'a [MergeArm], run: &mut Run<'_>) -> Result<Option<&'a Action>> {
@@ -130,6 +130,9 @@ impl<'a> Writer<'a> {
             Locked::ChangedByStatement => return Err(second_time()),
             Locked::Row { row, has_changed } => {
                 run.state.row.load(self.change.old, row);
+                if large::has_unread(self.change.old, run) {
+                    Box::pin(large::read_for_plan(self.change.old, run)).await?;
+                }
                 if has_changed && !run.holds(&merge.visible).await? {
                     (is_matched, action) = (false, None);
                 } else if has_changed {

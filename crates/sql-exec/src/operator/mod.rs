@@ -11,6 +11,7 @@ mod draw;
 mod expand;
 mod forecast;
 mod join;
+mod large;
 mod lock;
 mod lookahead;
 mod lookup;

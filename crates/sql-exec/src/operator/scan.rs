@@ -12,6 +12,7 @@ use quorate_sql_schema::{
 };
 use quorate_sql_types::{Result, Value};
 
+use super::large;
 use super::partition_scan::{self, LeafScans, WantedKeys};
 use super::{Cursor, Pull, ready, term_search};
 use crate::program;
@@ -254,7 +255,12 @@ pub(super) async fn point(scan: &Scan, source: Source<'_>, run: &mut Run<'_>) ->
                 .await?
         }
     };
-    Ok(row.map(|row| run.state.row.load(scan.vars, source.columns.root_row(row))).is_some())
+    let Some(row) = row else { return Ok(false) };
+    run.state.row.load(scan.vars, source.columns.root_row(row));
+    if large::has_unread(scan.vars, run) {
+        Box::pin(large::read_for_plan(scan.vars, run)).await?;
+    }
+    Ok(true)
 }
 
 pub(super) async fn sequence(vars: Vars, sequence: &Sequence, run: &mut Run<'_>) -> Result<bool> {

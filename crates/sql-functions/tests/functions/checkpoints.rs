@@ -13,10 +13,10 @@ use quorate_sql_types::{
 };
 
 /// Arguments have this part of the largest size, which keeps the test short.
-const DIVISOR: usize = 8;
+const DIVISOR: usize = 32;
 const BYTES: usize = VALUE_BYTES_MAX / DIVISOR;
-/// A linear pass of this length takes 0.8 s for the largest value.
-const GAP_MAX: Duration = Duration::from_millis(800 / DIVISOR as u64);
+/// A linear pass of this length takes 3.2 s for the largest value.
+const GAP_MAX: Duration = Duration::from_millis(3200 / DIVISOR as u64);
 /// Calls that have passed checkpoints for this long are cancelled.
 const CALL_MAX: Duration = Duration::from_millis(150);
 

@@ -149,6 +149,15 @@ impl Aggregate {
     }
 }
 
+impl Change {
+    /// Whether one of its own expressions reads this variable.
+    pub fn reads(&self, var: Var) -> bool {
+        let mut found = false;
+        self.each(&mut |expr| found |= expr.reads(&|read| read == var));
+        found
+    }
+}
+
 impl PartitionScan {
     pub(crate) fn has_constant_filters(&self) -> bool {
         let mut is_constant = true;

@@ -47,7 +47,8 @@ fn collection_passes_a_stalled_feed_but_not_an_idle_one() {
 #[test]
 fn a_large_transaction_leaves_the_shared_poll_to_the_other_feeds() {
     play(
-        |_| {},
+        // At level 1, large values stay in their rows.
+        super::levels::old_program,
         |scene| {
             scene.query('a', "CREATE TABLE large (n int, body text); CREATE TABLE small (n int)");
             declare(scene, 'a', "small");
@@ -100,7 +101,8 @@ fn an_unavailable_table_stalls_only_its_own_feed() {
 #[test]
 fn a_backlog_that_exceeds_the_temporary_files_arrives_in_parts() {
     play(
-        |_| {},
+        // At level 1, large values stay in their rows.
+        super::levels::old_program,
         |scene| {
             scene.query('a', "CREATE TABLE t (body text)");
             for _ in 0..5 {

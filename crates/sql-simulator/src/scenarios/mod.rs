@@ -5,6 +5,7 @@ mod costs;
 mod ddl_shortcuts;
 mod feeds;
 mod hot_rows;
+mod large_values;
 mod levels;
 mod loads;
 mod migrations;

@@ -10,7 +10,8 @@ use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use super::{LogEntry, LoggedChange, MESSAGES};
 use crate::errors::{Attempt, Fault};
-use crate::format::row::{Handle, encode_row};
+use crate::format::large::{encode_referring, references_of};
+use crate::format::row::Handle;
 use crate::{Lsn, SqlTransaction};
 
 /// The changes in one entry.
@@ -92,7 +93,7 @@ impl SqlTransaction {
             let follows_others = std::mem::replace(&mut self.change_log.has_changes, true);
             let ordinal = self.shared.new_number();
             if read_at <= self.bulk.last_own_version(table) {
-                let version = encode_row(table, header, row);
+                let version = encode_referring(table, header, row, &references_of(table, row)?)?;
                 self.write_entry(table, LogEntry::Overwrite { ordinal, version }).await?;
             } else if follows_others {
                 changes.push(LoggedChange { ordinal, row: [header.id.epoch, header.id.number] });

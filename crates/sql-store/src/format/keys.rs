@@ -18,6 +18,8 @@
 //! 0x10 storage hash row        an entry of a hash index; the hash is an integer column
 //! 0x10 storage part term row   an entry of an inverted index; the part is one byte
 //! 0x10 storage 0xff row ID     the present key of a row whose primary key has changed
+//! 0x10 storage 0xff 0xfa piece a piece of a large value: its epoch, its number, and the index
+//! 0x10 storage 0xff 0xfb piece the same for a value that only a change log has
 //! 0x10 storage 0xff 0xfc ID    marks a row that has lately moved to another partition
 //! 0x10 storage 0xff 0xfd place an entry in the change log of a published table, with data
 //! 0x10 storage 0xff 0xfe place the same without data, which a full disk still takes
@@ -35,9 +37,10 @@ use quorate_sql_schema::{
 };
 use quorate_sql_types::inverted::after_ordered_term;
 use quorate_sql_types::key::{self, Order};
-use quorate_sql_types::{Result, SqlError, UserTypes, Value};
+use quorate_sql_types::{LargeRef, Result, SqlError, UserTypes, Value};
 use serde::Serialize;
 
+use super::large::PIECE_BYTES;
 use super::row::RowId;
 use crate::Claim;
 
@@ -55,6 +58,8 @@ const SAMPLE: u8 = 0x0b;
 const DATA: u8 = quorate_range_txn::FIRST_DATA_BYTE;
 pub(crate) const AFTER_COLUMNS: u8 = 0xff;
 /// These follow `AFTER_COLUMNS`. No row ID begins with them.
+const PIECE: u8 = 0xfa;
+const LOGGED_PIECE: u8 = 0xfb;
 const DEPARTURE: u8 = 0xfc;
 const LOGGED_DATA: u8 = 0xfd;
 const LOGGED_ORDER: u8 = NOTE_MARK[1];
@@ -182,7 +187,10 @@ pub(crate) fn split(key: &[u8]) -> Option<(StorageId, &[u8])> {
 /// The same key in another storage, unless it is a forward or in the change log. No term has so high
 /// a part.
 pub(crate) fn moved(key: &[u8], to: StorageId) -> Option<Bytes> {
-    let (_, rest) = split(key).filter(|(_, rest)| rest.first() != Some(&AFTER_COLUMNS))?;
+    let (_, rest) = split(key)?;
+    if rest.first() == Some(&AFTER_COLUMNS) && number_in_piece(key).is_none() {
+        return None;
+    }
     Some([&[DATA], &to.0.to_be_bytes()[..], rest].concat().into())
 }
 
@@ -272,6 +280,45 @@ pub(crate) fn forward(table: &Table, id: RowId) -> Bytes {
     let mut bytes = followed_by(&prefix(table.storage), AFTER_COLUMNS);
     put_id(id, &mut bytes);
     bytes.into()
+}
+
+/// Where the pieces of a large value are.
+#[derive(Clone, Copy)]
+pub(crate) enum Shelf {
+    /// A row of this storage has the value.
+    Rows(StorageId),
+    /// One transaction has written and removed the value, and slots must still send it.
+    ChangeLog(StorageId),
+}
+
+impl Shelf {
+    pub(crate) fn start(self) -> Vec<u8> {
+        let (storage, tag) = match self {
+            Self::Rows(storage) => (storage, PIECE),
+            Self::ChangeLog(storage) => (storage, LOGGED_PIECE),
+        };
+        let mut key = prefix(storage);
+        key.extend([AFTER_COLUMNS, tag]);
+        key
+    }
+
+    /// The keys of all pieces of a value, ascending.
+    pub(crate) fn keys(self, value: LargeRef) -> Vec<Bytes> {
+        let start =
+            [&self.start()[..], &value.epoch.to_be_bytes(), &value.number.to_be_bytes()].concat();
+        let indexes = 0..value.bytes.div_ceil(PIECE_BYTES as u32);
+        indexes.map(|index| [&start[..], &index.to_be_bytes()].concat().into()).collect()
+    }
+}
+
+pub(crate) fn pieces_in(storage: StorageId) -> Span {
+    Span::new(Shelf::Rows(storage).start(), Shelf::ChangeLog(storage).start())
+}
+
+/// The number of the value, if this is the key of a piece that belongs to a row.
+pub(crate) fn number_in_piece(key: &[u8]) -> Option<u64> {
+    let name = split(key)?.1.strip_prefix(&[AFTER_COLUMNS, PIECE])?;
+    Some(u64::from_be_bytes(*name.get(size_of::<u64>()..)?.first_chunk()?))
 }
 
 pub(crate) fn departure(table: &Table, id: RowId) -> Bytes {

@@ -2,6 +2,7 @@
 
 pub(crate) mod descriptor;
 pub(crate) mod keys;
+pub(crate) mod large;
 pub(crate) mod record;
 pub(crate) mod row;
 #[cfg(test)]

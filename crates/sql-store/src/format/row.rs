@@ -6,12 +6,19 @@
 //! columns. An entry has the columns that its index covers. Both repeat the columns of their key,
 //! because keys lose details such as the scale of a number.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use quorate_range_placement::{FormatLevel, Timestamp};
 use quorate_sql_schema::{Index, IndexMethod, Row, Table};
 pub(crate) use quorate_sql_schema::{RowHeader as Header, RowId};
-use quorate_sql_types::{Result, SqlError, Value, codec};
+use quorate_sql_types::{LargeRef, Result, SqlError, Value, codec};
 use serde::{Deserialize, Serialize};
+
+use super::large;
+
+/// Large values that have been read.
+pub(crate) type LargeValues = BTreeMap<LargeRef, Value>;
 
 /// Gives the rows that one transaction updates their next headers.
 #[derive(Clone, Copy)]
@@ -50,14 +57,15 @@ pub(crate) fn encode_entry(table: &Table, index: &Index, id: RowId, row: &[Value
     bytes.into_boxed_slice().into()
 }
 
-/// Replaces each value of a row or an entry.
+/// Replaces each value of a row or an entry, except the large ones.
 pub(crate) fn convert_values(stored: &[u8], convert: &dyn Fn(&Value) -> Value) -> Result<Bytes> {
     let mut input = stored;
+    let references = large::take_references(&mut input)?;
     let mut bytes = Header::take(&mut input)?.begin();
     while !input.is_empty() {
         codec::encode(&convert(&codec::decode(&mut input)?), &mut bytes);
     }
-    Ok(bytes.into())
+    Ok(large::with_references(&references, bytes.into()))
 }
 
 /// The same row in the format of level 1.
@@ -130,19 +138,82 @@ impl Projection {
         2 * self.fields.len() <= usize::from(self.width)
     }
 
-    /// Encodes a row as [`encode_row`] does. The projection must be whole.
+    /// Encodes a row as [`encode_row`] does, with NULL for unread values. The projection must be whole.
     pub(crate) fn write(&self, header: Header, row: &[Value]) -> Bytes {
         let (mut bytes, mut next) = (header.begin(), 0);
         for (field, value) in self.fields.iter().zip(row) {
             (next..field.stored).for_each(|_| codec::encode(&Value::Null, &mut bytes));
-            codec::encode(value, &mut bytes);
+            codec::encode(
+                if value.as_unread().is_some() { &Value::Null } else { value },
+                &mut bytes,
+            );
             next = field.stored.saturating_add(1);
         }
         bytes.into_boxed_slice().into()
     }
 
+    fn position_of(&self, value: LargeRef) -> Option<usize> {
+        let found = self.fields.binary_search_by_key(&value.place, |field| field.stored);
+        found.ok().map(|place| self.fields[place].position.into())
+    }
+
+    /// The large values that this projection needs of a row.
+    pub(crate) fn references(&self, stored: &[u8]) -> Result<Vec<LargeRef>> {
+        let mut references = large::references(stored)?;
+        references.retain(|value| self.position_of(*value).is_some());
+        Ok(references)
+    }
+
+    /// Whether there are any. Damage shows when the row is read.
+    #[inline]
+    pub(crate) fn needs_pieces(&self, stored: &[u8]) -> bool {
+        large::has_references(stored) && self.references(stored).is_ok_and(|all| !all.is_empty())
+    }
+
     /// Fills an empty row, or reuses the last row of this projection. Leaves room for a handle.
+    /// Fails if it [needs pieces](Self::needs_pieces).
+    #[inline]
     pub(crate) fn read(&self, stored: &[u8], row: &mut Row) -> Result<Header> {
+        self.read_with(stored, row, &|_| None)
+    }
+
+    /// The same, but leaves large values [unread](Value::Unread).
+    #[inline]
+    pub(crate) fn read_lazily(&self, stored: &[u8], row: &mut Row) -> Result<Header> {
+        self.read_with(stored, row, &|value| Some(Value::Unread(value)))
+    }
+
+    /// The same, and fails unless `find` has each large value.
+    #[inline]
+    pub(crate) fn read_with(
+        &self,
+        stored: &[u8],
+        row: &mut Row,
+        find: &dyn Fn(LargeRef) -> Option<Value>,
+    ) -> Result<Header> {
+        let header = self.read_inline(stored, row)?;
+        if large::has_references(stored) {
+            self.fill_in(stored, row, find)?;
+        }
+        Ok(header)
+    }
+
+    #[cold]
+    fn fill_in(
+        &self,
+        stored: &[u8],
+        row: &mut Row,
+        find: &dyn Fn(LargeRef) -> Option<Value>,
+    ) -> Result<()> {
+        for value in large::references(stored)? {
+            if let Some(position) = self.position_of(value) {
+                row[position] = find(value).ok_or_else(LargeRef::misused)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn read_inline(&self, stored: &[u8], row: &mut Row) -> Result<Header> {
         let mut input = stored;
         let header = Header::take(&mut input)?;
         if row.is_empty() {
@@ -178,10 +249,24 @@ pub(crate) struct Handle {
 
 impl Handle {
     pub(crate) fn to_value(&self) -> Value {
+        self.encode().into()
+    }
+
+    /// For a locked row. Its change must know all its large values, also those of dropped columns.
+    pub(crate) fn to_locked_value(&self, stored: &[u8]) -> Result<Value> {
+        if !large::has_references(stored) {
+            return Ok(self.to_value());
+        }
+        Ok(Value::from(
+            &large::with_references(&large::references(stored)?, self.encode().into())[..],
+        ))
+    }
+
+    fn encode(&self) -> Vec<u8> {
         let mut bytes = self.header.begin();
         codec::put_varint(self.read_at.0, &mut bytes);
         bytes.extend_from_slice(&self.key);
-        bytes.into()
+        bytes
     }
 
     pub(crate) fn of_value(value: &Value) -> Result<Self> {

@@ -6,8 +6,9 @@ use quorate_range_placement::{NodeNumber, Process, Timestamp};
 use quorate_range_txn::{Reducer as _, RowRef};
 use quorate_sql_schema::*;
 use quorate_sql_types::key::Order;
-use quorate_sql_types::{EnumLabel, Type, Typmod, Value};
+use quorate_sql_types::{EnumLabel, LargeRef, Type, Typmod, Value};
 
+use super::large::encode_referring;
 use super::row::{Header, Projection, Reviser, RowId, encode_entry, encode_row};
 use super::{descriptor, keys, record};
 use crate::advisory::Place;
@@ -392,8 +393,8 @@ fn fuzz_descriptors() {
 
 #[test]
 fn a_newer_format_is_refused_by_its_number() {
-    for error in [record::decode::<Head>(&[3]).unwrap_err(), Header::of(&[3, 0, 0]).unwrap_err()] {
-        assert_eq!(error.message, "data of format 3 is not supported");
+    for error in [record::decode::<Head>(&[4]).unwrap_err(), Header::of(&[4, 0, 0]).unwrap_err()] {
+        assert_eq!(error.message, "data of format 4 is not supported");
     }
 }
 
@@ -444,5 +445,48 @@ fn a_span_has_exactly_the_entries_between_its_bounds() {
 fn fuzz_rows() {
     let (projection, sample) =
         (Projection::whole(&table()), encode_row(&table(), HEADER, &[5.into(), "x".into()]));
-    quorate_fuzz::fuzz(1, &[sample], |bytes| projection.read(bytes, &mut Row::new()).is_ok());
+    let samples = [sample, row_with_reference()];
+    quorate_fuzz::fuzz(1, &samples, |bytes| projection.read_lazily(bytes, &mut Row::new()).is_ok());
+}
+
+fn reference() -> LargeRef {
+    LargeRef { epoch: 2, number: 7, bytes: (64 << 10) + 1, place: table().columns[1].id as u16 - 1 }
+}
+
+fn row_with_reference() -> bytes::Bytes {
+    encode_referring(&table(), HEADER, &[5.into(), "x".into()], &[reference()]).unwrap()
+}
+
+#[test]
+fn large_values_match_their_samples_of_level_2() {
+    let start = [3, 6, reference().place as u8, 2, 7, 0x81, 0x80, 4];
+    let plain = encode_row(&table(), HEADER, &[5.into(), Value::Null]);
+    assert_eq!(row_with_reference(), [&start[..], &plain[..]].concat());
+    assert_eq!(Header::of(&row_with_reference()).unwrap(), HEADER);
+
+    let key = |storage: u8, shelf: u8, index: u8| {
+        let name = [2_u64.to_be_bytes(), 7_u64.to_be_bytes()].concat();
+        [&[0x10, 0, 0, 0, storage, 0xff, shelf][..], &name[..], &[0, 0, 0, index]].concat()
+    };
+    let (old, new) = (StorageId(16), StorageId(17));
+    assert_eq!(keys::Shelf::Rows(old).keys(reference()), [key(16, 0xfa, 0), key(16, 0xfa, 1)]);
+    assert_eq!(keys::Shelf::ChangeLog(old).keys(reference())[1], key(16, 0xfb, 1));
+    assert_eq!(keys::moved(&key(16, 0xfa, 1), new).unwrap(), key(17, 0xfa, 1));
+    assert_eq!(keys::moved(&key(16, 0xfb, 1), new), None);
+
+    let mut number = 0;
+    let mut restore = |level| moved_value(&key(17, 0xfa, 1), "x".into(), level, None, &mut number);
+    assert_eq!(restore(FormatLevel::ONE).unwrap_err().code.as_str(), "55000");
+    assert_eq!(restore(FormatLevel::TWO).unwrap(), "x");
+    assert_eq!(number, 7);
+}
+
+#[test]
+fn a_reference_does_not_pass_for_its_value() {
+    let read = |position: usize| {
+        Projection::of_rows(&table(), [position]).read(&row_with_reference(), &mut Row::new())
+    };
+    assert!(read(0).is_ok() && read(1).is_err());
+    let foreign = [5.into(), Value::Unread(reference())];
+    assert!(encode_referring(&table(), HEADER, &foreign, &[]).is_err());
 }

@@ -126,9 +126,10 @@ impl SqlTransaction {
         let projection = Projection::of_rows(indexer.table, indexer.inputs());
         let (mut edits, mut row) =
             (Edits::new(indexer.table, slice::from_ref(indexer), &self.share), Row::new());
-        for stored in grants.into_iter().filter_map(|granted| granted.row) {
-            let header = projection.read(&stored.value, &mut row)?;
-            edits.index(header.id, &row, &stored.key)?;
+        for granted in grants {
+            let Some(stored) = granted.row else { continue };
+            let id = self.read_locked(&projection, &stored, &mut row).await?;
+            edits.index(id, &row, &stored.key)?;
         }
         self.write_checked(edits).await?;
         self.inner.commit().await.map(|_| count).map_err(Fault::of_side_commit)

@@ -2,12 +2,14 @@
 
 use bytes::Bytes;
 use quorate_range_txn::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use quorate_sql_resources::{Reservation, Share};
+use quorate_sql_resources::{Reservation, Share, row_size};
 use quorate_sql_schema::{Index, IndexState, Row, RowChange, Table};
-use quorate_sql_types::{Result, SqlError, SqlState, Value, work};
+use quorate_sql_types::{LargeRef, Result, SqlError, SqlState, Value, work};
 
 use super::Removal;
 use super::indexer::{Entries, Indexer};
+use crate::format::keys::Shelf;
+use crate::format::large::{self, INLINE_BYTES_MAX, Naming};
 use crate::format::row::{Handle, Header, Reviser, RowId, encode_entry, encode_row};
 use crate::format::{keys, record};
 
@@ -61,9 +63,10 @@ impl<'a> Edits<'a> {
     }
 
     /// Returns the key of the row.
-    pub(super) fn insert(&mut self, id: RowId, row: &[Value]) -> Result<Bytes> {
+    pub(super) fn insert(&mut self, id: RowId, row: &[Value], naming: Naming<'_>) -> Result<Bytes> {
         let key = keys::row(self.table, id, row);
-        self.put_row(key.clone(), Header::new(id), row, self.row_vacancy(row))?;
+        let stored = self.encode(Header::new(id), row, Vec::new(), naming)?;
+        self.put_row(key.clone(), stored, self.row_vacancy(row))?;
         self.index(id, row, &key).map(|()| key)
     }
 
@@ -78,6 +81,9 @@ impl<'a> Edits<'a> {
         let Handle { header, key, .. } = Handle::of_row(self.table, row)?;
         for indexer in self.indexers {
             self.remove_entries(indexer.index, header.id, old_entries(indexer, row, &key)?);
+        }
+        for value in large::references_of(self.table, row)? {
+            self.remove_pieces(value);
         }
         if header.has_moved {
             self.push(keys::forward(self.table, header.id), None, Need::Nothing);
@@ -96,8 +102,9 @@ impl<'a> Edits<'a> {
     /// Returns the new key of the row.
     pub(super) fn update(
         &mut self,
-        RowChange { old, new }: &RowChange,
+        change @ RowChange { old, new }: &RowChange,
         reviser: Reviser,
+        naming: Naming<'_>,
     ) -> Result<Bytes> {
         let table = self.table;
         let handle = Handle::of_row(table, old)?;
@@ -113,7 +120,12 @@ impl<'a> Edits<'a> {
         } else if table.secondary_indexes().iter().any(|index| index.is_key() && differs(index)) {
             need = Need::Lock;
         }
-        self.put_row(key.clone(), header, new, need)?;
+        let mut kept = large::references_of(table, old)?;
+        for value in kept.extract_if(.., |value| !large::is_kept(table, change, *value)) {
+            self.remove_pieces(value);
+        }
+        let stored = self.encode(header, new, kept, naming)?;
+        self.put_row(key.clone(), stored, need)?;
 
         let is_same = |position: usize| old[position].is_identical(&new[position]);
         for indexer in self.indexers.iter().filter(|it| !it.inputs().all(is_same)) {
@@ -175,15 +187,44 @@ impl<'a> Edits<'a> {
         self.table.primary_key().map_or(Need::Nothing, vacancy)
     }
 
-    fn put_row(&mut self, key: Bytes, header: Header, row: &[Value], need: Need<'a>) -> Result<()> {
+    /// Returns the stored row, and adds the pieces of its new large values. The row's lock covers them.
+    fn encode(
+        &mut self,
+        header: Header,
+        row: &[Value],
+        mut references: Vec<LargeRef>,
+        naming: Naming<'_>,
+    ) -> Result<Bytes> {
+        let is_read = |value: &Value| value.as_unread().is_none();
+        if references.is_empty() && row_size(row) <= INLINE_BYTES_MAX && row.iter().all(is_read) {
+            return Ok(encode_row(self.table, header, row));
+        }
+        for value in large::take_out(self.table, row, &references, naming)? {
+            let keys = Shelf::Rows(self.table.storage).keys(value.reference);
+            for (key, piece) in keys.into_iter().zip(value.pieces()) {
+                self.push(key, Some(piece), Need::Nothing);
+            }
+            references.push(value.reference);
+        }
+        large::encode_referring(self.table, header, row, &references)
+    }
+
+    fn remove_pieces(&mut self, value: LargeRef) {
+        for key in Shelf::Rows(self.table.storage).keys(value) {
+            self.push(key, None, Need::Nothing);
+        }
+    }
+
+    fn put_row(&mut self, key: Bytes, value: Bytes, need: Need<'a>) -> Result<()> {
         self.table.primary_key().map_or(Ok(()), |index| check_key(index, &key))?;
-        let value = encode_row(self.table, header, row);
         if value.len() > VALUE_BYTES_MAX {
             let (size, name) = (value.len(), &self.table.name);
             let message = format!(
                 "row is too big for table \"{name}\": size {size}, maximum size {VALUE_BYTES_MAX}"
             );
-            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message).with_table(name));
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
+                .with_table(name)
+                .with_hint("Larger rows need format level 2. The primary key must always fit."));
         }
         self.push(key, Some(value), need);
         Ok(())

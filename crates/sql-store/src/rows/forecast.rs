@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_range_txn::{KEY_BYTES_MAX, LikelyLocks, LockMode, Purpose};
+use quorate_sql_resources::{BATCH_BYTES_MAX, row_size};
 use quorate_sql_schema::{
-    Deferral, Forecast, Index, Relation, Row, RowLock, RowWrite, Storage, Table,
+    Deferral, Forecast, Index, Relation, Row, RowChange, RowLock, RowWrite, Storage, Table,
 };
 use quorate_sql_types::{Result, Value};
 
@@ -147,8 +148,13 @@ impl SqlTransaction {
         let mut edits = Edits::new(table, &indexers, &self.share);
         match write {
             RowWrite::Insert(row) if lacks_key(table, row) => {}
-            RowWrite::Insert(row) => drop(edits.insert(RowId { epoch: 0, number: 0 }, row)?),
-            RowWrite::Update(change) => drop(edits.update(change, self.reviser())?),
+            // Encoding such a row twice costs more than a request.
+            RowWrite::Insert(row) | RowWrite::Update(RowChange { new: row, .. })
+                if row_size(row) > BATCH_BYTES_MAX => {}
+            RowWrite::Insert(row) => {
+                drop(edits.insert(RowId { epoch: 0, number: 0 }, row, &|| None)?)
+            }
+            RowWrite::Update(change) => drop(edits.update(change, self.reviser(), &|| None)?),
             RowWrite::Delete(row) | RowWrite::MoveOut(row) => {
                 edits.delete(row, Removal::Deletion)?;
             }

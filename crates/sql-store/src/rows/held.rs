@@ -14,6 +14,7 @@ use crate::SqlTransaction;
 use crate::errors::Attempt;
 use crate::events::{Event, RowTrigger};
 use crate::format::keys;
+use crate::format::large::references_of;
 use crate::format::row::{Handle, Header, RowId};
 
 /// The most rows in a batch.
@@ -67,7 +68,10 @@ impl SqlTransaction {
                 held.rows.push(row);
             }
             RowWrite::Update(change) => {
-                held.memory.grow(row_size(&change.new), &self.share)?;
+                // The lock has charged the old row, but not the large values that were read later.
+                let has_large = !references_of(table, &change.old)?.is_empty();
+                let old_bytes = if has_large { row_size(&change.old) } else { 0 };
+                held.memory.grow(row_size(&change.new).max(old_bytes), &self.share)?;
                 held.updates.push(change);
             }
         }

@@ -42,7 +42,11 @@ impl SqlTransaction {
             guesses.add(key.clone(), mode, purpose);
         }
         self.lock_guesses(guesses).await?;
-        let size = |key| Some(self.inner.likely_row(key, mode, purpose)?.value.len());
+        let projection = Projection::of_rows(scan.table, scan.columns.iter().copied());
+        let size = |key| {
+            let stored = self.inner.likely_row(key, mode, purpose)?.value;
+            (!projection.needs_pieces(&stored)).then_some(stored.len())
+        };
         let bytes = wanted.iter().map(size).sum::<Option<usize>>();
         if bytes.is_none_or(|bytes| bytes > BATCH_BYTES_MAX) {
             self.inner.free_spare_locks();
@@ -53,7 +57,6 @@ impl SqlTransaction {
         let grants = self.inner.lock_all(&wanted, mode, purpose).await?;
         self.count_lookups(index.oid, wanted.len(), wanted.len());
         self.rows_read += wanted.len() as u64;
-        let projection = Projection::of_rows(scan.table, scan.columns.iter().copied());
         let stored = grants.iter().filter_map(|granted| granted.row.as_ref());
         let rows = stored.map(|row| with_handle(&projection, row)).collect::<Result<_>>()?;
         Ok(Some(RowPage::of_rows(rows)))

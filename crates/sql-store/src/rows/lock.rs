@@ -103,9 +103,9 @@ pub(super) fn write_mode(mode: RowLock) -> LockMode {
 
 pub(super) fn with_handle(whole: &Projection, stored: &txn::Row) -> Result<Row> {
     let mut row = Row::new();
-    let header = whole.read(&stored.value, &mut row)?;
+    let header = whole.read_lazily(&stored.value, &mut row)?;
     let read_at = stored.version.unwrap_or_default();
-    row.push(Handle { header, read_at, key: stored.key.clone() }.to_value());
+    row.push(Handle { header, read_at, key: stored.key.clone() }.to_locked_value(&stored.value)?);
     Ok(row)
 }
 

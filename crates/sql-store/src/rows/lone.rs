@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 use super::lock::LOOK_AFTER_MS;
 use super::reader::BRIEF_STEPS_MAX;
 use super::scan::primary_key;
-use crate::format::record;
 use crate::format::row::{Header, Projection};
+use crate::format::{large, record};
 use crate::locks::HeldLocks;
 use crate::{Extent, SqlTransaction};
 
@@ -96,10 +96,14 @@ impl ChangeRecipe {
     /// `None` after any error or violation. The ordinary path then reports it.
     fn run(&self, evaluator: Evaluator, stored: &[u8]) -> Option<Computed> {
         let mut old = Row::new();
-        let header = self.projection.read(stored, &mut old).ok()?;
+        let header = self.projection.read_lazily(stored, &mut old).ok()?;
         let awaited = self.awaited.as_deref().map_or(Ok(header), Header::of).ok()?;
         // Expressions only ask whether a row has a handle.
         old.push(true.into());
+        let references = large::references(stored).ok()?;
+        if !references.is_empty() && !self.ignores_large_values(evaluator, &old)? {
+            return None;
+        }
         let mut assign = evaluator(&self.assign).ok()?;
         if awaited.id != header.id || !assign.matches(&old).ok()? {
             return Some(Computed { rewritten: Rewritten::Unmatched, returned: Row::new() });
@@ -125,7 +129,26 @@ impl ChangeRecipe {
             return None;
         }
         let value = self.projection.write(header.revised(update.revision_seed), &new);
+        // The ordinary path takes values out of a larger row.
+        if value.len() > large::INLINE_BYTES_MAX {
+            return None;
+        }
+        let value = large::with_references(&references, value);
         Some(Computed { rewritten: Rewritten::Put(value), returned: returned.to_vec() })
+    }
+
+    /// Whether it neither reads nor removes one. The pieces can lie in other ranges.
+    fn ignores_large_values(&self, evaluator: Evaluator, old: &[Value]) -> Option<bool> {
+        let Some(update) = &self.update else { return Some(false) };
+        let codes = self.review.iter().chain([&self.assign]);
+        let programs = codes.map(|code| evaluator(code).ok()).collect::<Option<Vec<_>>>()?;
+        let is_read = |position| programs.iter().any(|program| program.reads(position));
+        let mut unread = (0..old.len()).filter(|position| old[*position].as_unread().is_some());
+        Some(!unread.any(|position| {
+            update.assigned.contains(&position)
+                || is_read(position)
+                || is_read(old.len() + position)
+        }))
     }
 }
 

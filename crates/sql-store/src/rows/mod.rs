@@ -9,6 +9,7 @@ mod forecast;
 mod held;
 mod indexer;
 mod inverted;
+mod large_page;
 mod listed;
 mod lock;
 mod lone;
@@ -37,7 +38,7 @@ use quorate_sql_schema::{
     Operation, Pending, Privileges, Row, RowLock, RowPage, RowWrite, Scan, Storage, Table,
     TableLock, Trigger, TriggerEvent,
 };
-use quorate_sql_types::{Oid, Result, SqlError, Value};
+use quorate_sql_types::{LargeRef, Oid, Result, SqlError, Value};
 pub(crate) use reader::PushedReader;
 #[cfg(test)]
 pub(crate) use reader::Recipe;
@@ -98,6 +99,10 @@ impl Storage for SqlTransaction {
             return pending!(self.lock_in_leaves(table, handles, locking));
         }
         pending!(self.lock_rows(table, handles, locking))
+    }
+
+    fn read_large<'a>(&'a mut self, handle: &'a Value, value: LargeRef) -> Pending<'a, Value> {
+        pending!(self.read_by_handle(handle, value))
     }
 
     fn find_conflict<'a>(

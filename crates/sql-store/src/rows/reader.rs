@@ -5,11 +5,11 @@ use std::mem;
 use bytes::Bytes;
 use quorate_range_txn as txn;
 use quorate_sql_schema::{Evaluator, Program, Pushed, Row, RowPage};
-use quorate_sql_types::{Result, SqlError, Value, codec, work};
+use quorate_sql_types::{LargeRef, Result, SqlError, Value, codec, work};
 use serde::{Deserialize, Serialize};
 
 use crate::format::record;
-use crate::format::row::{Handle, Projection};
+use crate::format::row::{Handle, LargeValues, Projection};
 
 /// The steps of a program for a brief request: about 3 ms, which suffices for a simple filter.
 pub(super) const BRIEF_STEPS_MAX: usize = 60_000;
@@ -52,6 +52,8 @@ pub(super) struct Reader {
     row: Row,
     /// The stored rows of the current page.
     count: usize,
+    /// Those of the current page. A range has none, so it returns the rows that need them.
+    large_values: LargeValues,
 }
 
 struct Loaded {
@@ -74,7 +76,14 @@ impl Loaded {
 
 impl Reader {
     pub(super) fn new(recipe: Recipe, evaluator: Evaluator) -> Self {
-        Self { recipe, evaluator, loaded: None, row: Row::new(), count: 0 }
+        Self {
+            recipe,
+            evaluator,
+            loaded: None,
+            row: Row::new(),
+            count: 0,
+            large_values: LargeValues::new(),
+        }
     }
 
     /// Whether each stored row can become a result.
@@ -95,6 +104,41 @@ impl Reader {
             }
         }
         Ok(self.end_page()?.map_or(results, RowPage::of_rows))
+    }
+
+    /// Whether the page needs `read_with`.
+    pub(super) fn needs_pieces(&self, page: &[txn::Row]) -> bool {
+        page.iter().any(|stored| self.recipe.projection.needs_pieces(&stored.value))
+    }
+
+    /// The large values that it needs of a row. `None` if the filter rejects the row without them.
+    pub(super) fn references(&mut self, stored: &[u8]) -> Result<Option<Vec<LargeRef>>> {
+        let Recipe { projection, work, .. } = &self.recipe;
+        if let Work::Filter(code) | Work::Aggregate(code) = work {
+            let Loaded { program, tested, .. } = match &mut self.loaded {
+                Some(loaded) => loaded,
+                none => none.insert(Loaded::new((self.evaluator)(code)?, projection)),
+            };
+            if !tested.needs_pieces(stored) {
+                tested.read(stored, &mut self.row)?;
+                if !program.matches(&self.row)? {
+                    return Ok(None);
+                }
+            }
+        }
+        projection.references(stored).map(Some)
+    }
+
+    /// Like `read`, for rows with these large values.
+    pub(super) fn read_with(
+        &mut self,
+        page: &[txn::Row],
+        large_values: LargeValues,
+    ) -> Result<RowPage> {
+        self.large_values = large_values;
+        let results = self.read(page, usize::MAX);
+        (self.large_values, self.row) = Default::default();
+        results
     }
 
     /// Reads the output of a [`PushedReader`] with the same recipe.
@@ -133,20 +177,21 @@ impl Reader {
     fn add(&mut self, stored: txn::RowRef<'_>) -> Result<bool> {
         let Recipe { projection, work, with_handles } = &self.recipe;
         self.count += 1;
+        let large = &|value: LargeRef| self.large_values.get(&value).cloned();
         let header = match work {
             Work::Count => return Ok(false),
-            Work::Project => projection.read(stored.value, &mut self.row)?,
+            Work::Project => projection.read_with(stored.value, &mut self.row, large)?,
             Work::Filter(code) | Work::Aggregate(code) => {
                 let Loaded { program, tested, deferred } = match &mut self.loaded {
                     Some(loaded) => loaded,
                     none => none.insert(Loaded::new((self.evaluator)(code)?, projection)),
                 };
-                let header = tested.read(stored.value, &mut self.row)?;
+                let header = tested.read_with(stored.value, &mut self.row, large)?;
                 if !program.matches(&self.row)? {
                     return Ok(false);
                 }
                 if let Some(deferred) = deferred {
-                    deferred.read(stored.value, &mut self.row)?;
+                    deferred.read_with(stored.value, &mut self.row, large)?;
                 }
                 if let Work::Aggregate(_) = work {
                     return program.accumulate(&self.row).map(|()| false);

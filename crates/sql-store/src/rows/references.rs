@@ -117,7 +117,7 @@ impl SqlTransaction {
             for parent in sought {
                 let Ok(place) = locked.binary_search(&parent.row) else { continue };
                 let Some(stored) = &grants[place].row else { continue };
-                projection.read(&stored.value, &mut row)?;
+                self.read_locked(&projection, stored, &mut row).await?;
                 if keys::of_values(index, keys::values(index, &row)) == parent.entry {
                     (found[parent.place], grants[place].is_new) = (true, false);
                 }
@@ -128,12 +128,20 @@ impl SqlTransaction {
         Ok(())
     }
 
-    /// The present row at an address from [`EventKind::Referenced`](crate::EventKind::Referenced).
-    pub async fn row_at(&mut self, table: &Table, address: &[u8]) -> Result<Option<Row>> {
+    /// Some columns of the present row at an address from [`EventKind::Referenced`](crate::EventKind::Referenced).
+    pub async fn row_at(
+        &mut self,
+        table: &Table,
+        address: &[u8],
+        columns: &[usize],
+    ) -> Result<Option<Row>> {
         let stored = self.inner.get_latest(Bytes::copy_from_slice(address)).await;
         let Some(stored) = stored.map_err(|error| self.explain(error))? else { return Ok(None) };
         let mut row = Row::new();
-        Projection::whole(table).read(&stored.value, &mut row)?;
+        let projection = Projection::of_rows(table, columns.iter().copied());
+        self.read_locked(&projection, &stored, &mut row)
+            .await
+            .map_err(|fault| self.explain(fault))?;
         Ok(Some(row))
     }
 

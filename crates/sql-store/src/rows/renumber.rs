@@ -16,11 +16,14 @@ impl SqlTransaction {
         &mut self,
         objects: Vec<Object>,
         numbers: &SearchNumbers,
+        new_oid: &(dyn Fn(Oid) -> Oid + Sync),
     ) -> Result<()> {
         let mut tables = Vec::new();
         for object in objects {
             if let Object::Table(table) = &object {
                 tables.push(table.oid);
+                let converted = Box::pin(self.convert_large_values(table, new_oid)).await;
+                converted.map_err(|fault| self.explain(fault))?;
             }
             // Unlike `put`, this applies no default privileges.
             self.draft.change(object.id(), Some(object), &self.shared);

@@ -13,11 +13,12 @@ use quorate_sql_schema::{
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
 
 use super::inverted::{Candidates, Round, TermSearch};
+use super::large_page::LargePage;
 use super::reader::{Reader, Recipe, Work, page_length};
 use super::skip_scan::SkipScan;
 use crate::errors::Attempt;
 use crate::format::row::{Handle, Projection};
-use crate::format::{keys, record};
+use crate::format::{keys, large, record};
 use crate::{OwnRows, SqlTransaction};
 
 /// The first page of a scan that may stop early has at least this many rows.
@@ -38,26 +39,37 @@ const SMALL_PAGE_BYTES: usize = 64 << 10;
 const PAGE_VALUES_MAX: usize = 1 << 17;
 
 pub(super) struct OpenScan {
-    table: Arc<Table>,
+    pub(super) table: Arc<Table>,
     /// The table or index for which its rows count.
     counted: Oid,
-    cursor: txn::Cursor,
+    pub(super) cursor: txn::Cursor,
+    /// It comes before the cursor's next page.
+    pub(super) large_page: Option<Box<LargePage>>,
     /// If present, it replaces the cursor whenever that ends.
     skip: Option<Box<SkipScan>>,
     access: Access,
     /// Whether its reader returns the handles of entries.
     derives_handles: bool,
-    reader: Reader,
+    pub(super) reader: Reader,
     /// The reader's recipe, if ranges should follow it.
     program: Option<Bytes>,
     page_rows: usize,
     offset_left: usize,
-    rows_left: usize,
+    pub(super) rows_left: usize,
     /// That of the last page, which the caller keeps until it asks for the next.
     memory: Reservation,
 }
 
 impl OpenScan {
+    /// A page that needs large values brings its results later.
+    fn results_of(&mut self, page: Vec<txn::Row>, share: &Share) -> Result<RowPage> {
+        if self.reader.needs_pieces(&page) {
+            self.large_page = Some(LargePage::new(page, share));
+            return Ok(RowPage::default());
+        }
+        self.reader.read(&page, self.rows_left)
+    }
+
     /// Reserves the memory before the request, so that scans which ask at once cannot all count on it.
     fn size_next_page(&mut self, share: &Share) {
         let width = self.table.columns.len().max(1);
@@ -245,8 +257,12 @@ impl SqlTransaction {
         self.count_key_lookup(table, stored.as_ref());
         let Some(stored) = stored else { return Ok(None) };
         self.rows_read += 1;
+        let projection = Projection::of_rows(table, columns.iter().copied());
+        if projection.needs_pieces(&stored.value) {
+            return Box::pin(self.get_large_row(table, &projection, stored)).await;
+        }
         let mut row = Row::new();
-        Projection::of_rows(table, columns.iter().copied()).read(&stored.value, &mut row)?;
+        projection.read(&stored.value, &mut row)?;
         Ok(Some(row))
     }
 
@@ -305,7 +321,8 @@ impl SqlTransaction {
             Direction::Backward => txn::Direction::Backward,
         };
         let options = ScanOptions { direction, limit, ..ScanOptions::default() };
-        let cursor = self.inner.open(spans, options, snapshot)?.fanning_out();
+        let mut cursor = self.inner.open(spans, options, snapshot)?.fanning_out();
+        cursor.needs_timestamp = |row| large::has_references(&row.value);
 
         let saves_traffic =
             !is_point && limit.is_none() && (!returns_all || projection.is_narrow());
@@ -315,6 +332,7 @@ impl SqlTransaction {
             table: table.clone(),
             counted: self.count_scan(scan),
             cursor,
+            large_page: None,
             skip: skips.then(|| SkipScan::new(scan, direction)).transpose()?,
             access,
             derives_handles,
@@ -366,6 +384,9 @@ impl SqlTransaction {
     /// Reads one page or batch, which may bring no result.
     async fn read_page(&mut self, scan: &mut OpenScan) -> Attempt<Option<RowPage>> {
         scan.size_next_page(&self.share);
+        if let Some(page) = scan.large_page.take() {
+            return Box::pin(self.continue_large_page(scan, page)).await.map(Some);
+        }
         if let Access::Fetch(fetch) = &mut scan.access
             && fetch.is_due(&scan.cursor, scan.page_rows)
         {
@@ -379,8 +400,12 @@ impl SqlTransaction {
             }
             let page = fetch.take_page();
             self.count_use(scan.counted, |usage| usage.fetched += page.len() as u64);
-            let mut rows = scan.reader.read(&page, scan.rows_left)?;
-            rows.is_exact = matches!(&fetch.source, Source::Terms(search) if search.is_round_exact);
+            let is_exact = matches!(&fetch.source, Source::Terms(search) if search.is_round_exact);
+            let mut rows = scan.results_of(page, &self.share)?;
+            rows.is_exact = is_exact;
+            if let Some(page) = &mut scan.large_page {
+                page.is_exact = is_exact;
+            }
             return Ok(Some(rows));
         }
         if let Access::Fetch(Fetch { source: Source::Terms(search), keys, .. }) = &mut scan.access {
@@ -419,7 +444,7 @@ impl SqlTransaction {
         };
         let Access::Fetch(Fetch { source: Source::Entries(entries), keys, .. }) = &mut scan.access
         else {
-            return Ok(Some(scan.reader.read(&page, scan.rows_left)?));
+            return Ok(Some(scan.results_of(page, &self.share)?));
         };
         keys.extend(rows_of_entries(&scan.table, entries, &page)?);
         Ok(Some(RowPage::default()))

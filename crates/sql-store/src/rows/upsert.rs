@@ -12,6 +12,7 @@ use super::indexer::Indexer;
 use super::lock::{ATTEMPTS_MAX, ascending, place_of, row_key, with_handle, write_mode};
 use crate::SqlTransaction;
 use crate::errors::Attempt;
+use crate::format::large::has_references;
 use crate::format::row::Projection;
 
 /// The lock on the key that a row wants.
@@ -138,7 +139,11 @@ impl SqlTransaction {
         let granted =
             self.inner.lock_all(&wanted, mode, certainty.for_owner()).await?.swap_remove(0);
         if let Some(stored) = &granted.row {
-            let row = with_handle(&Projection::whole(table), stored)?;
+            let mut row = with_handle(&Projection::whole(table), stored)?;
+            if has_references(&stored.value) {
+                let inputs = indexer.inputs().collect();
+                self.read_positions(&mut row, inputs).await?;
+            }
             if indexer.unique_key(&row)?.as_ref() == Some(&entry.key) {
                 let is_own = granted.is_from_statement;
                 return Ok(Some(if is_own {

@@ -11,6 +11,7 @@ use super::edits::{Edit, Edits, Need};
 use super::lock::ascending;
 use crate::errors::{Attempt, Fault};
 use crate::events::{Recorder, RowTrigger};
+use crate::format::large::references_of;
 use crate::format::row::{Header, Reviser, RowId};
 use crate::{Extent, SqlTransaction};
 
@@ -27,7 +28,7 @@ pub(crate) enum Removal {
 }
 
 impl SqlTransaction {
-    pub(super) fn new_row_id(&self) -> RowId {
+    pub(crate) fn new_row_id(&self) -> RowId {
         RowId { epoch: self.epoch().0, number: self.shared.new_number() }
     }
 
@@ -63,7 +64,7 @@ impl SqlTransaction {
             let admitted = rows;
             while let Some(row) = edits.admit(&mut rows) {
                 let id = drawn_ids.split_off_first().copied().unwrap_or_else(|| self.new_row_id());
-                recorder.insert(row, &edits.insert(id, row)?);
+                recorder.insert(row, &edits.insert(id, row, &|| self.name_large_value())?);
             }
             self.write_new(table, &admitted[..admitted.len() - rows.len()], edits).await?;
         }
@@ -115,8 +116,14 @@ impl SqlTransaction {
         let reviser = self.reviser();
         while !changes.is_empty() {
             let mut edits = Edits::new(table, &indexers, &self.share);
-            while let Some(change) = edits.admit(&mut changes) {
-                let address = edits.update(change, reviser)?;
+            while let Some(mut change) = edits.admit(&mut changes) {
+                let prepared;
+                if !references_of(table, &change.old)?.is_empty() {
+                    prepared =
+                        Box::pin(self.prepare_large_update(table, &indexers, change)).await?;
+                    change = &prepared;
+                }
+                let address = edits.update(change, reviser, &|| self.name_large_value())?;
                 recorder.update(table, change, &address, self.bulk.last_own_version(table))?;
             }
             self.write_checked(edits).await?;
@@ -140,7 +147,12 @@ impl SqlTransaction {
         let mut recorder = Recorder::of_deletes(self, table, removal);
         while !rows.is_empty() {
             let mut edits = Edits::new(table, &indexers, &self.share);
-            while let Some(row) = edits.admit(&mut rows) {
+            while let Some(mut row) = edits.admit(&mut rows) {
+                let prepared;
+                if !references_of(table, row)?.is_empty() {
+                    prepared = Box::pin(self.prepare_large_delete(table, &indexers, row)).await?;
+                    row = &prepared;
+                }
                 edits.delete(row, removal)?;
                 recorder.delete(row);
             }

@@ -37,6 +37,15 @@ pub(super) struct Cells {
 
 impl Cells {
     pub(super) fn push(&mut self, value: Option<&Value>) {
+        // As in PostgreSQL, a large value counts as distinct, and is not read.
+        if let Some(large) = value.and_then(Value::as_unread) {
+            codec::put_varint(
+                u64::from(large.bytes).max(VALUE_BYTES_MAX as u64 + 1),
+                &mut self.encoded,
+            );
+            codec::put_varint(large.number ^ (large.epoch << 20), &mut self.encoded);
+            return;
+        }
         self.value.clear();
         if let Some(value) = value {
             codec::encode(value, &mut self.value);

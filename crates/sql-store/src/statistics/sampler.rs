@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_range_placement::Span;
-use quorate_range_txn::{Direction, ScanOptions, Snapshot, Transaction};
+use quorate_range_txn::{Direction, ScanOptions, Snapshot, Transaction, Vantage};
 use quorate_sql_resources::Share;
 use quorate_sql_schema::{
     Catalog, Column, Distribution, Index, IndexMethod, IndexSample, Row, Sample, Table,
@@ -20,6 +20,7 @@ use super::terms::TermReservoir;
 use crate::errors::Attempt;
 use crate::format::keys;
 use crate::format::row::Projection;
+use crate::large::PieceReader;
 use crate::rows::Indexer;
 use crate::store::Shared;
 
@@ -34,6 +35,9 @@ const BLOCK_ROWS_PER_SAMPLED: usize = 64;
 const BLOCK_BYTES_MAX: u64 = 512 << 20;
 /// The steps of an index's expressions on one row, since no client can cancel a renewal.
 const INDEX_STEPS_MAX: usize = 200_000;
+/// The large values that one pass reads for its indexes, and the size of each. Others count as NULL.
+const LARGE_BYTES_MAX: u32 = 32 << 20;
+const LARGE_VALUE_BYTES_MAX: u32 = 1 << 20;
 /// Other tasks get their turn after this many steps: about a millisecond.
 const STEPS_PER_TURN: usize = 20_000;
 
@@ -71,6 +75,7 @@ struct Pass<'a> {
     indexes: Vec<SampledIndex<'a>>,
     rows: u64,
     bytes: u64,
+    large_bytes: u32,
     is_complete: bool,
 }
 
@@ -168,7 +173,8 @@ impl<'a> Sampler<'a> {
             indexes.push(SampledIndex { indexer, has_failed: false, terms });
         }
         let reservoir = Reservoir::new(limit, self.rows_max());
-        let mut pass = Pass { reservoir, indexes, rows: 0, bytes: 0, is_complete: true };
+        let mut pass =
+            Pass { reservoir, indexes, rows: 0, bytes: 0, large_bytes: 0, is_complete: true };
         for Block { span, direction, mut rows_left, mut bytes_left } in self.blocks(reach) {
             let options = ScanOptions { direction, ..ScanOptions::default() };
             let mut cursor = transaction.open(vec![span], options, Snapshot::Newest)?;
@@ -180,7 +186,8 @@ impl<'a> Sampler<'a> {
                 let drawn = Drawn::of(batch, limit)?;
                 rows_left = rows_left.saturating_sub(drawn.rows as usize);
                 bytes_left = bytes_left.saturating_sub(drawn.bytes);
-                self.add_page(&mut pass, drawn).await?;
+                let vantage = transaction.vantage_of(&cursor).await?;
+                self.add_page(&mut pass, drawn, transaction, &vantage).await?;
                 if rows_left == 0 || bytes_left == 0 {
                     pass.is_complete = false;
                     break;
@@ -190,7 +197,13 @@ impl<'a> Sampler<'a> {
         Ok(pass)
     }
 
-    async fn add_page(&self, pass: &mut Pass<'_>, drawn: Drawn) -> Result<()> {
+    async fn add_page(
+        &self,
+        pass: &mut Pass<'_>,
+        drawn: Drawn,
+        transaction: &mut Transaction,
+        vantage: &Vantage,
+    ) -> Attempt {
         pass.rows += drawn.rows;
         pass.bytes += drawn.bytes;
         let projection = Projection::whole(self.table);
@@ -199,9 +212,25 @@ impl<'a> Sampler<'a> {
             if picked.lot >= pass.reservoir.limit() {
                 continue;
             }
-            projection.read(&picked.stored, &mut row)?;
+            projection.read_lazily(&picked.stored, &mut row)?;
             self.columns.iter().for_each(|&position| cells.push(Some(&row[position])));
             steps += row.len() + picked.stored.len() / work::BYTES_PER_STEP;
+            for (position, value) in row.iter_mut().enumerate() {
+                let Some(large) = value.as_unread() else { continue };
+                *value = Value::Null;
+                if self
+                    .table
+                    .secondary_indexes()
+                    .iter()
+                    .any(|index| index.uses(self.table, position))
+                    && large.bytes <= LARGE_VALUE_BYTES_MAX.min(LARGE_BYTES_MAX - pass.large_bytes)
+                {
+                    pass.large_bytes += large.bytes;
+                    let (shelf, vantage) = (keys::Shelf::Rows(self.table.storage), vantage.clone());
+                    let pieces = PieceReader { transaction, vantage, shelf, share: self.share };
+                    *value = pieces.read(&[large]).await?.remove(&large).into();
+                }
+            }
             for index in &mut pass.indexes {
                 steps += index.add(&row, picked.lot, &mut cells, self.share);
             }

@@ -24,6 +24,7 @@ pub(crate) mod search;
 pub(crate) mod string;
 pub(crate) mod temporal;
 mod tid;
+pub(crate) mod unread;
 pub(crate) mod uuid;
 
 use std::cmp::Ordering;

@@ -89,7 +89,11 @@ fn small_inputs_cannot_request_huge_values() {
         SqlState::PROGRAM_LIMIT_EXCEEDED
     );
     let widest = Typmod::new(Type::BPCHAR, &[10 << 20]).unwrap();
-    let padded =
-        text::input("{a,a,a,a,a,a,a}", Type::BPCHAR_ARRAY, widest, &FormatSettings::default());
+    let padded = text::input(
+        &format!("{{a{}}}", ",a".repeat(25)),
+        Type::BPCHAR_ARRAY,
+        widest,
+        &FormatSettings::default(),
+    );
     assert_eq!(padded.err().map(|error| error.code), Some(SqlState::PROGRAM_LIMIT_EXCEEDED));
 }

@@ -18,7 +18,7 @@ use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::Row;
 use quorate_sql_store::{Extent, Task};
 use quorate_sql_types::work::yield_now;
-use quorate_sql_types::{Result, SqlError, Value, check_size, text};
+use quorate_sql_types::{Result, SqlError, Value, check_sent_size, text};
 
 use self::decoder::Decoder;
 use self::dialect::{Dialect, Direction, Forced, Header, SIGNATURE, Syntax};
@@ -205,7 +205,7 @@ impl Environment {
                 dialect.write_field(&field, forced, line);
             }
             line.push(dialect.delimiter);
-            check_size(line.len())?;
+            check_sent_size(line.len())?;
         }
         line.pop();
         line.push(b'\n');

@@ -3,12 +3,9 @@
 use std::ops::Range;
 
 use bytes::{Buf as _, BytesMut};
-use quorate_sql_types::{Result, SqlError, SqlState};
+use quorate_sql_types::{Result, SENT_BYTES_MAX, SqlError, SqlState};
 
 use super::dialect::{Dialect, ESCAPES, SIGNATURE, Syntax};
-
-/// Enough for the largest row, even if each byte is written as `\\001`.
-const ROW_BYTES_MAX: usize = 12 << 20;
 
 pub(super) struct Reader<'a> {
     dialect: &'a Dialect,
@@ -69,8 +66,8 @@ impl<'a> Reader<'a> {
             Syntax::Binary => self.binary_row()?,
             Syntax::Text | Syntax::Csv => self.line()?,
         };
-        if !has_row && self.input.len() > ROW_BYTES_MAX {
-            let message = format!("a row of COPY exceeds {ROW_BYTES_MAX} bytes");
+        if !has_row && self.input.len() > SENT_BYTES_MAX {
+            let message = format!("a row of COPY exceeds {SENT_BYTES_MAX} bytes");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
                 .with_hint("Check the format, and look for a quote that is not closed."));
         }

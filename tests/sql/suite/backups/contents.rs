@@ -21,8 +21,11 @@ const MORE: &str = "ALTER ROLE shop_app IN DATABASE shop SET work_mem = '5MB';
     CREATE TABLE own_notes PARTITION OF notes FOR VALUES IN ('stock.labels');
     CREATE INDEX ON notes USING gin (to_tsvector(language, body));
     INSERT INTO notes VALUES ('stock.labels', 'brûlées');
+    CREATE TABLE scrolls AS SELECT g AS id, repeat(g::text, 70000) AS body,
+        array_fill('kg'::stock.unit, '{6000}') AS units FROM generate_series(1, 2) g;
     CREATE TEMP TABLE scratch AS SELECT 1";
 const CHANGES: &str = "UPDATE jobs SET id = DEFAULT; DELETE FROM order_lines WHERE line = 2;
+    UPDATE scrolls SET body = body || 'x' WHERE id = 1;
     TRUNCATE coupons; UPDATE \"order\" SET state = 'paid' WHERE id < 9; DROP TABLE settings";
 /// Queries whose results name objects, and have no OID.
 const DEFINITIONS: [&str; 18] = [

@@ -105,7 +105,11 @@ fn column(data: &mut Bytes) -> String {
 }
 
 fn field(data: &mut Bytes) -> String {
-    let length = if data.get_u8() == b'n' { return "null".into() } else { data.get_u32() };
+    let length = match data.get_u8() {
+        b'n' => return "null".into(),
+        b'u' => return "unchanged".into(),
+        _ => data.get_u32(),
+    };
     String::from_utf8(data.split_to(length as usize).into()).unwrap()
 }
 

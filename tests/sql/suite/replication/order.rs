@@ -133,7 +133,7 @@ const STEPS: &[(&str, &str)] = &[
     ),
 ];
 
-async fn changes(consumer: &mut Consumer) -> Vec<String> {
+pub(super) async fn changes(consumer: &mut Consumer) -> Vec<String> {
     let mut messages = consumer.transaction().await;
     messages.retain(|message| !message.starts_with('R'));
     messages

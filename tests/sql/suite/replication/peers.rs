@@ -73,6 +73,8 @@ async fn postgresql_sends_the_same_messages() {
     super::messages::check_steps(postgres.port).await;
     let postgres = Postgres::start(0, "--fsync=off --wal-level=logical").await;
     super::order::check_order(postgres.port).await;
+    let postgres = Postgres::start(0, "--fsync=off --wal-level=logical").await;
+    super::large::check_large_values(postgres.port).await;
 }
 
 #[tokio::test]

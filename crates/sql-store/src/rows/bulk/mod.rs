@@ -81,18 +81,25 @@ impl SqlTransaction {
 
     pub(super) async fn gather_rows(&mut self, table: &Table, edits: Edits<'_>) -> Attempt {
         let needs_intents = self.logs_changes_of(table) || self.must_hide_rows_of(table);
-        let indexes = table.secondary_indexes().iter().map(|index| index.storage);
-        let gathered = self.bulk.gathered.get_or_insert_default();
-        gathered.needs_intents |= needs_intents;
-        gathered.storages.extend(indexes.chain([table.storage]));
-        for edit in edits.list {
-            let Some(value) = &edit.value else { continue };
-            let is_unique = matches!(edit.need, Need::Vacancy(..));
-            gathered
-                .sorter
-                .push(Item { key: &edit.key, value, is_unique, row_key: &[] }, &self.share);
+        let mut rest = &edits.list[..];
+        while !rest.is_empty() {
+            let gathered = self.bulk.gathered.get_or_insert_default();
+            gathered.needs_intents |= needs_intents;
+            gathered.storages.extend(table.secondary_indexes().iter().map(|index| index.storage));
+            gathered.storages.insert(table.storage);
+            // The pieces of one value can fill the sorter many times.
+            while !gathered.sorter.is_full()
+                && let Some(edit) = rest.split_off_first()
+            {
+                let Some(value) = &edit.value else { continue };
+                let is_unique = matches!(edit.need, Need::Vacancy(..));
+                gathered
+                    .sorter
+                    .push(Item { key: &edit.key, value, is_unique, row_key: &[] }, &self.share);
+            }
+            self.make_room_to_gather().await?;
         }
-        self.make_room_to_gather().await
+        Ok(())
     }
 
     /// Loaded rows would appear to the statement itself, to its callers, and to open cursors.
