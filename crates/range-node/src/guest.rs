@@ -81,6 +81,12 @@ pub trait Guest: Send + Sync {
     fn warnings(&self) -> Vec<Warning> {
         Vec::new()
     }
+
+    /// The same for what only this node knows. Each problem continues a sentence that begins with the
+    /// node's name.
+    fn own_warnings(&self) -> Vec<Warning> {
+        Vec::new()
+    }
 }
 
 /// Something that may fail later.

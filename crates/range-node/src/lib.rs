@@ -10,6 +10,8 @@
 //!
 //! All three take steps of the core, one at a time (`stepper.rs`).
 //!
+//! One more thread writes the lines of `tracing` to standard error (`log.rs`).
+//!
 //! A small pool opens files, looks up host names and renders HTTP pages. Lanes and tasks end when
 //! the node closes its data. The ports stay open, so a node with a full disk can report that.
 #![forbid(unsafe_code)]
@@ -32,11 +34,13 @@ mod init;
 mod joining;
 mod lanes;
 mod link;
+mod log;
 mod membership;
 mod metrics;
 mod node_file;
 mod peers;
 mod port;
+mod printable;
 #[cfg(test)]
 mod samples;
 mod service;
@@ -47,7 +51,8 @@ mod stepper;
 mod tasks;
 mod watched_disk;
 
-use std::io::{self, IsTerminal as _, Write as _};
+use std::backtrace::{Backtrace, BacktraceStatus};
+use std::io::{self, Write as _};
 use std::panic;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -62,6 +67,7 @@ pub use crate::flags::{InitFlags, PEER_ADDRESS, StartFlags, local_address};
 pub use crate::guest::{Guest, GuestError, Premises, SpanName, Warning, contain_panic};
 pub use crate::http::{HttpBody, HttpRequest, HttpResponse};
 pub use crate::metrics::MetricsPage;
+pub use crate::printable::{printable, printable_lines};
 
 /// Threads that do blocking work for the main thread.
 const POOL_THREADS_MAX: usize = 8;
@@ -69,8 +75,16 @@ const POOL_THREADS_MAX: usize = 8;
 /// Runs a node until a signal arrives, and prints its error. Takes over the log and the signals of
 /// the process, and ends the process after a panic in any thread.
 pub fn start(flags: StartFlags, guest: Arc<dyn Guest>) -> ExitCode {
-    prepare_process(flags.log_level);
-    finish("start", block_on(start::run(flags, guest)))
+    if let Err(error) = log::start(flags.log_level) {
+        return finish("start", Err(NodeError::Threads(error)));
+    }
+    prepare_process();
+    let status = block_on(start::run(flags, guest)).err().map_or(ExitCode::SUCCESS, |error| {
+        log::print(complaint("start", &error));
+        error.exit_status().into()
+    });
+    log::flush();
+    status
 }
 
 /// Founds a cluster, and prints the result.
@@ -90,24 +104,28 @@ pub fn administer(command: &AdminCommand) -> ExitCode {
 
 fn finish(name: &str, result: Result<(), NodeError>) -> ExitCode {
     let Err(error) = result else { return ExitCode::SUCCESS };
-    let _ = writeln!(io::stderr(), "quorate sql {name}: {error}");
+    let _ = writeln!(io::stderr(), "{}", complaint(name, &error));
     ExitCode::from(error.exit_status())
 }
 
-fn prepare_process(level: tracing::Level) {
-    // A node must keep running when its log cannot be written.
-    let log = tracing_subscriber::fmt().log_internal_errors(false).with_writer(io::stderr);
-    let log = log.with_max_level(level).with_target(false).with_ansi(io::stderr().is_terminal());
-    // An error means that the caller has set up a log.
-    let _ = log.try_init();
+fn complaint(name: &str, error: &NodeError) -> String {
+    printable_lines(&format!("quorate sql {name}: {error}"))
+}
+
+fn prepare_process() {
     // The engine keeps every table open.
     quorate_process::limits::raise_file_limit();
     quorate_process::signals::survive_file_size_limit();
     // Otherwise the node would keep the locks of a dead task, or lead ranges without a log.
-    let print = panic::take_hook();
-    panic::set_hook(Box::new(move |panic| {
-        print(panic);
+    panic::set_hook(Box::new(|panic| {
+        // The standard hook would wait for standard error.
+        tracing::error!("thread '{}' {panic}", std::thread::current().name().unwrap_or_default());
+        let backtrace = Backtrace::capture();
+        if backtrace.status() == BacktraceStatus::Captured {
+            log::print(backtrace);
+        }
         if !guest::is_contained() {
+            log::flush();
             std::process::exit(EXIT_FAULT.into());
         }
     }));

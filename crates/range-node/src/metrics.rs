@@ -2,13 +2,17 @@
 //! scrape builds its own registry.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use prometheus_client::encoding::text::{encode, encode_registry};
+use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet};
+use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use quorate_net::tls::certificate_expires;
 use quorate_process::metrics::ProcessMetrics;
@@ -18,10 +22,28 @@ use quorate_range_placement::{Action, FormatLevel, NodeNumber, NodeState};
 
 use crate::shared::{Shared, State};
 use crate::tasks::unix_ms;
-use crate::{health, space};
+use crate::{health, log, space};
 
 /// The figures of one scrape. Their names get the prefix `quorate_sql_`.
 pub struct MetricsPage(Registry);
+
+/// A histogram that the guest has counted.
+#[derive(Debug)]
+struct ConstHistogram {
+    total: Duration,
+    buckets: Vec<(f64, u64)>,
+}
+
+impl EncodeMetric for ConstHistogram {
+    fn encode(&self, mut encoder: MetricEncoder<'_>) -> fmt::Result {
+        let count = self.buckets.iter().map(|(_, count)| count).sum();
+        encoder.encode_histogram::<NoLabelSet>(self.total.as_secs_f64(), count, &self.buckets, None)
+    }
+
+    fn metric_type(&self) -> MetricType {
+        MetricType::Histogram
+    }
+}
 
 /// The metrics that last as long as the process.
 pub(crate) struct Metrics {
@@ -29,6 +51,7 @@ pub(crate) struct Metrics {
     process: ProcessMetrics,
     core_seconds: Counter<f64, AtomicU64>,
     pub(crate) written_bytes: Arc<AtomicU64>,
+    pub(crate) sync_seconds: Histogram,
 }
 
 impl Metrics {
@@ -37,10 +60,14 @@ impl Metrics {
         let core_seconds = Counter::<f64, AtomicU64>::default();
         let help = "Time in the steps of Raft and calls, which run one at a time";
         registry.register("quorate_sql_core_busy_seconds", help, core_seconds.clone());
+        let sync_seconds = Histogram::new(exponential_buckets(0.000_125, 2.0, 17));
+        let help = "Times in which the disk made a write to the log or another file durable";
+        registry.register("quorate_sql_sync_duration_seconds", help, sync_seconds.clone());
         Self {
             process: ProcessMetrics::register(&mut registry),
             registry,
             core_seconds,
+            sync_seconds,
             written_bytes: Arc::default(),
         }
     }
@@ -54,6 +81,11 @@ impl Metrics {
         page.process(shared, state);
         let help = "Bytes written to the log, the engine's files and snapshots";
         page.counter("written_bytes", help, self.written_bytes.load(Relaxed));
+        page.counter(
+            "log_lines_lost",
+            "Log lines that standard error did not take",
+            log::lost_lines(),
+        );
         shared.guest.metrics(&mut page);
         if let Some(node) = state.serving_node() {
             let status = node.status();
@@ -84,6 +116,11 @@ impl MetricsPage {
     /// Adds a count since the start.
     pub fn counter(&mut self, name: &str, help: &str, value: u64) {
         self.0.register(format!("quorate_sql_{name}"), help, ConstCounter::new(value));
+    }
+
+    /// Adds times. Each bucket has its upper bound in seconds, and the count since the previous bound.
+    pub fn histogram(&mut self, name: &str, help: &str, total: Duration, buckets: Vec<(f64, u64)>) {
+        self.0.register(format!("quorate_sql_{name}"), help, ConstHistogram { total, buckets });
     }
 
     fn process(&mut self, shared: &Shared, state: &State) {

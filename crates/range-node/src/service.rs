@@ -171,7 +171,8 @@ fn open(shared: &Shared, file: &NodeFile) -> Result<Opened, NodeError> {
     let Shared { flags, directory, .. } = shared;
     let watch = DiskWatch::default();
     let written_bytes = Arc::clone(&shared.metrics.written_bytes);
-    let disk = Watched { inner: RealDisk, watch: watch.clone(), written_bytes };
+    let sync_seconds = shared.metrics.sync_seconds.clone();
+    let disk = Watched { inner: RealDisk, watch: watch.clone(), written_bytes, sync_seconds };
     let setup = setup(shared, file, Arc::new(disk));
     directory.furnish(file, &setup)?;
 

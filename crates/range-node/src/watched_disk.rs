@@ -1,10 +1,12 @@
 //! A disk that shows whether its operations end, whichever thread runs them, and counts the
-//! written bytes.
+//! written bytes and the times of syncs.
 
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::time::Instant;
 
+use prometheus_client::metrics::histogram::Histogram;
 use quorate_disk::{Disk, DiskError, File, Lock, OpenOptions};
 use quorate_range_cluster::{Access, Pulse};
 
@@ -59,6 +61,14 @@ pub(crate) struct Watched<T> {
     pub(crate) inner: T,
     pub(crate) watch: DiskWatch,
     pub(crate) written_bytes: Arc<AtomicU64>,
+    pub(crate) sync_seconds: Histogram,
+}
+
+impl<T> Watched<T> {
+    fn timed(&self, sync: impl FnOnce() -> Result<(), DiskError>) -> Result<(), DiskError> {
+        let began = Instant::now();
+        sync().inspect(|()| self.sync_seconds.observe(began.elapsed().as_secs_f64()))
+    }
 }
 
 impl<T: Disk> Disk for Watched<T> {
@@ -68,6 +78,7 @@ impl<T: Disk> Disk for Watched<T> {
             inner,
             watch: self.watch.clone(),
             written_bytes: Arc::clone(&self.written_bytes),
+            sync_seconds: self.sync_seconds.clone(),
         }))
     }
 
@@ -112,12 +123,12 @@ impl File for Watched<Box<dyn File>> {
 
     fn write_durable_at(&self, offset: u64, bytes: &[u8]) -> Result<(), DiskError> {
         self.written_bytes.fetch_add(bytes.len() as u64, Relaxed);
-        let write = || self.inner.write_durable_at(offset, bytes);
+        let write = || self.timed(|| self.inner.write_durable_at(offset, bytes));
         self.watch.run_if_small(Access::Write, bytes.len(), write)
     }
 
     fn sync(&self) -> Result<(), DiskError> {
-        self.watch.run(Access::Write, || self.inner.sync())
+        self.watch.run(Access::Write, || self.timed(|| self.inner.sync()))
     }
 
     fn occupied(&self) -> Result<u64, DiskError> {

@@ -16,6 +16,7 @@ use super::{Order, Refusal, check_numbers, doctor};
 use crate::error::{NodeError, join};
 use crate::guest::SpanName;
 use crate::hello;
+use crate::printable;
 use crate::shared::Shared;
 
 /// How often, and after which pause, a recovery continues when a node has joined in its middle.
@@ -181,14 +182,18 @@ impl fmt::Display for Cost {
         }
         let tables = BTreeSet::from_iter(losses.iter().flat_map(|loss| &loss.keys.tables));
         if !tables.is_empty() {
-            writeln!(f, "May lose writes: {}", join(&Vec::from_iter(tables), ", "))?;
+            writeln!(f, "May lose writes: {}", printable(&join(&Vec::from_iter(tables), ", ")))?;
         }
         let emptied =
             losses.iter().filter(|it| it.survivor.is_none() && it.range != Some(RangeId::SYSTEM));
         let incomplete = emptied.clone().chain(losses.iter().filter(is_damaged));
         let tables = BTreeSet::from_iter(incomplete.flat_map(|loss| &loss.keys.tables));
         if !tables.is_empty() {
-            writeln!(f, "Will lose rows of any age: {}", join(&Vec::from_iter(tables), ", "))?;
+            writeln!(
+                f,
+                "Will lose rows of any age: {}",
+                printable(&join(&Vec::from_iter(tables), ", "))
+            )?;
         }
         if emptied.into_iter().any(|loss| loss.has_first_key) {
             writeln!(f, "Without the catalog, ALL DATABASES, TABLES AND ROLES ARE LOST.")?;
@@ -203,13 +208,14 @@ impl fmt::Display for Cost {
 impl fmt::Display for NamedLoss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let SpanName { tables, start, end } = &self.keys;
+        let (start, end) = (printable(start), printable(end));
         match self.range {
             Some(RangeId::SYSTEM) => write!(f, "range 1 (the system range, without rows)")?,
             Some(range) => write!(f, "range {range}, keys {start} to {end}")?,
             None => write!(f, "keys {start} to {end}")?,
         }
         if !tables.is_empty() && self.range != Some(RangeId::SYSTEM) {
-            write!(f, " ({})", abridged(tables))?;
+            write!(f, " ({})", printable(&abridged(tables)))?;
         }
         match self.survivor {
             Some(node) => write!(f, ": continues from node {node}, and may lose its latest writes"),
@@ -224,6 +230,15 @@ mod tests {
     use quorate_range_placement::Span;
 
     use super::*;
+
+    #[test]
+    fn a_name_cannot_forge_a_line() {
+        let name = || "a\nb".to_owned();
+        let keys = SpanName { tables: vec![name()], start: name(), end: name() };
+        let losses = vec![NamedLoss { range: None, keys, has_first_key: false, survivor: None }];
+        let report = Report { lost: vec![NodeNumber(2)], losses, is_interrupted: false };
+        assert_eq!(Cost { report, damaged: vec![] }.to_string().matches("a\\nb").count(), 5);
+    }
 
     #[test]
     fn the_summary_names_what_has_no_copy_left() {

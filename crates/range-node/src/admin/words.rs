@@ -8,6 +8,7 @@ use quorate_range_placement::{Descriptor, RangeId, Span, Survey};
 
 use crate::error::join;
 use crate::guest::Guest;
+use crate::printable;
 
 /// The items of a list that a phrase spells out.
 const LISTED_MAX: usize = 8;
@@ -57,7 +58,7 @@ pub(super) fn ranges(guest: &dyn Guest, ranges: &[&Descriptor]) -> String {
 /// The tables of these keys, if they have any.
 pub(super) fn tables(guest: &dyn Guest, spans: &[Span]) -> Option<String> {
     let tables = BTreeSet::from_iter(guest.name_spans(spans).into_iter().flat_map(|it| it.tables));
-    (!tables.is_empty()).then(|| abridged(&Vec::from_iter(tables)))
+    (!tables.is_empty()).then(|| printable(&abridged(&Vec::from_iter(tables))))
 }
 
 /// For each cause, the phrase for its ranges.

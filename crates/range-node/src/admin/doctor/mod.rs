@@ -24,7 +24,7 @@ use crate::guest::Guest;
 use crate::node_file::HEALING_DAYS;
 use crate::shared::Shared;
 use crate::tasks::unix_ms;
-use crate::{Address, health, hello};
+use crate::{Address, health, hello, printable};
 
 /// Also marks a node's own finding about clocks.
 const CLOCKS_REMEDY: &str = "synchronise the clocks (NTP): now() and certificates depend on them";
@@ -140,6 +140,8 @@ impl Description {
         findings.extend(node.iter().filter_map(own_sickness));
         findings.extend(node.iter().flat_map(own_time));
         findings.extend(salvages(shared));
+        let warnings = shared.guest.own_warnings().into_iter();
+        findings.extend(warnings.map(|warning| Finding::warning(warning.problem, warning.remedy)));
         let replicas = node.iter().flat_map(|node| node.status().replicas);
         let fenced = replicas.filter(|it| it.is_fenced).map(|it| it.descriptor.id).collect();
         let shown = |address: &Address| address.seen_like(shared.flags.advertised());
@@ -298,7 +300,7 @@ impl std::fmt::Display for Diagnosis {
         }
         for Finding { is_failure, problem, remedy } in &self.findings {
             let kind = if *is_failure { "FAILURE" } else { "WARNING" };
-            writeln!(f, "{kind}: {problem}\n    {remedy}")?;
+            writeln!(f, "{kind}: {}\n    {}", printable(problem), printable(remedy))?;
         }
         write!(f, "safe to stop, one at a time: {}", listed("node", &self.safe_to_stop))
     }
