@@ -8,11 +8,10 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use hyper::HeaderMap;
 use hyper::header::AUTHORIZATION;
-use quorate_net::rate_limit::RateLimit;
 use quorate_sql::{Password, Service};
 use quorate_sql_schema::{Catalog, Privileges};
-use quorate_sql_types::{Oid, truncate_name};
-use quorate_sql_wire::Authenticator;
+use quorate_sql_types::{Oid, SqlError, SqlState, truncate_name};
+use quorate_sql_wire::{Attempt, Authenticator};
 use ring::digest::{Digest, SHA256, digest};
 use serde::Deserialize;
 use tokio::sync::{Semaphore, watch};
@@ -49,7 +48,6 @@ pub(crate) struct Logins {
     throttle: Mutex<Throttle>,
     /// Unlike with SCRAM, the node hashes the password. It does that for one at a time.
     hashing: Arc<Semaphore>,
-    warnings: RateLimit,
 }
 
 /// One login.
@@ -69,12 +67,32 @@ pub(crate) struct Ticket {
 
 impl Logins {
     pub(crate) fn new(authenticator: Arc<Authenticator>) -> Self {
-        let (tickets, throttle, warnings) = Default::default();
-        Self { authenticator, tickets, throttle, hashing: Arc::new(Semaphore::new(1)), warnings }
+        let (tickets, throttle) = Default::default();
+        Self { authenticator, tickets, throttle, hashing: Arc::new(Semaphore::new(1)) }
     }
 
     /// Returns the token.
     pub(crate) async fn begin(
+        &self,
+        service: &Service,
+        catalogs: &Catalogs,
+        credentials: Credentials,
+        peer: Peer,
+        trust: Trust,
+    ) -> Result<String, Refusal> {
+        let user = Some(truncate_name(&credentials.user).into());
+        self.admit(service, catalogs, credentials, peer, trust).await.inspect_err(|refusal| {
+            let code = match refusal {
+                Refusal::Password => SqlState::INVALID_PASSWORD,
+                _ => SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
+            };
+            let attempt = Attempt { user, ..Attempt::new("console", peer.address) };
+            let error = SqlError::new(code, refusal.to_string());
+            self.authenticator.failures.record(&attempt, &error, Some(service));
+        })
+    }
+
+    async fn admit(
         &self,
         service: &Service,
         catalogs: &Catalogs,
@@ -93,9 +111,6 @@ impl Logins {
         let is_proven = (trust == Trust::AsSqlPort && self.authenticator.trusts(user, &password))
             || self.verify(user.into(), password.clone(), credentials.password).await?;
         let Some(role) = role.filter(|_| is_proven) else {
-            if self.warnings.report().is_some() {
-                tracing::warn!(%client, ?user, "refused a login to the console");
-            }
             return Err(Refusal::Password);
         };
         lock(&self.throttle).forgive(client.ip(), user);

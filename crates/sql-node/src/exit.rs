@@ -13,6 +13,16 @@ pub(crate) fn complain(message: impl Display) {
     }
 }
 
+/// Prints the error that ends a command. It may quote a name with a line break, so further lines
+/// are indented, except for the fields of the server's report.
+pub(crate) fn complain_of(command: &str, error: impl Display) {
+    let starts = [" ", "DETAIL: ", "HINT: ", "QUERY: ", "CONTEXT: "];
+    for (index, line) in format!("quorate sql {command}: {error}").lines().enumerate() {
+        let is_marked = index == 0 || starts.iter().any(|start| line.starts_with(start));
+        complain(format_args!("{}{line}", if is_marked { "" } else { "  " }));
+    }
+}
+
 /// The error of a command.
 pub(crate) trait Failure: Display + From<io::Error> {
     /// Whether the reader of the output has gone, as `head` does. That deserves no message.
@@ -33,7 +43,7 @@ pub(crate) fn finish<E: Failure>(
     match result {
         Ok(()) => return ExitCode::SUCCESS,
         Err(error) if error.is_closed_pipe() => {}
-        Err(error) => complain(format_args!("quorate sql {name}: {error}")),
+        Err(error) => complain_of(name, error),
     }
     ExitCode::FAILURE
 }

@@ -11,7 +11,7 @@ use quorate_sql_types::quote_literal;
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::{Choice, ClusterError, log_in};
-use crate::exit::complain;
+use crate::exit::{complain, complain_of};
 use crate::flags::UrlFlag;
 
 const PROGRESS_SECONDS: u64 = 2;
@@ -91,7 +91,7 @@ pub(crate) fn run(flags: &FeedFlags) -> ExitCode {
     match runtime.map_err(FeedError::from).and_then(|runtime| runtime.block_on(follow(flags))) {
         Ok(()) => return ExitCode::SUCCESS,
         Err(FeedError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {}
-        Err(error) => complain(format_args!("quorate sql feed: {error}")),
+        Err(error) => complain_of("feed", error),
     }
     ExitCode::FAILURE
 }

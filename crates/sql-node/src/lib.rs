@@ -8,6 +8,7 @@ mod descriptors;
 mod exit;
 mod fairness;
 mod feed;
+mod findings;
 mod flags;
 mod lists;
 mod platform;

@@ -26,6 +26,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::backups::health;
 use crate::descriptors::Descriptors;
+use crate::findings;
 use crate::flags::PortFlags;
 use crate::platform::{CloseOnDrop, System};
 use crate::serving::Serving;
@@ -37,6 +38,7 @@ const START_PATIENCE: Duration = Duration::from_secs(2);
 /// A node without a quorum must still stop.
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(2);
 const PASSWORD_CHECK_PAUSE: Duration = Duration::from_secs(1);
+const OMITTED_LINES_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct SqlPort {
     flags: PortFlags,
@@ -154,6 +156,20 @@ impl SqlPort {
         }
     }
 
+    fn report_omitted_lines(&self) {
+        self.opened().server.authenticator().failures.report_omitted();
+        if let Some(service) = self.service() {
+            service.report_omitted_lines();
+        }
+    }
+
+    async fn keep_reporting_omitted_lines(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(OMITTED_LINES_INTERVAL).await;
+            self.report_omitted_lines();
+        }
+    }
+
     async fn pass_on(self: Arc<Self>, socket: TcpStream, place: OwnedSemaphorePermit) {
         let began = Instant::now();
         let serving = loop {
@@ -214,6 +230,19 @@ fn add_feed_metrics(service: &Service, page: &mut MetricsPage) {
     }
 }
 
+fn add_time_metrics(service: &Service, page: &mut MetricsPage) {
+    let (statements, commits) = (&service.counters.statement_times, &service.counters.commit_times);
+    for (name, help, times) in [
+        ("statement_duration_seconds", "Times of the statements that succeeded", statements),
+        ("commit_duration_seconds", "Times of the successful commits of writes", commits),
+    ] {
+        page.histogram(name, help, times.total(), times.buckets());
+    }
+    let oldest = service.store().open_transactions().first().map_or(0, |open| open.age.as_secs());
+    let help = "Age of the oldest transaction of a session, except feeds, backups and restores";
+    page.gauge("oldest_transaction_seconds", help, oldest);
+}
+
 /// A failed login must not reveal this cause, so the log names it.
 async fn warn_if_locked_out(service: Arc<Service>) {
     loop {
@@ -235,6 +264,7 @@ impl Guest for SqlPort {
                 .map_err(|error| GuestError::listen("--sql-address", address.clone(), error))?;
             tracing::info!(sql = %address, "listening");
             self.open.get_or_init(|| open);
+            tokio::spawn(Arc::clone(&self).keep_reporting_omitted_lines());
             tokio::spawn(self.accept(listener));
             Ok(())
         })
@@ -287,6 +317,7 @@ impl Guest for SqlPort {
         Box::pin(async move {
             let Open { server, console, .. } = self.opened();
             tokio::join!(server.drain(timeout), console.drain(timeout));
+            self.report_omitted_lines();
             if let Some(service) = self.service() {
                 let _ =
                     tokio::time::timeout(WITHDRAWAL_TIMEOUT, service.store().withdraw_tickets())
@@ -319,6 +350,12 @@ impl Guest for SqlPort {
         health::warning(&self.backup_health()).into_iter().chain(of_case).collect()
     }
 
+    fn own_warnings(&self) -> Vec<Warning> {
+        let Some(service) = self.service() else { return Vec::new() };
+        let old = findings::old_transactions(service.store(), self.opened().premises.history());
+        findings::lost_slots(service.store()).chain(old).collect()
+    }
+
     fn metrics(&self, page: &mut MetricsPage) {
         health::metrics(&self.backup_health(), page);
         page.gauge("sessions", "Open SQL sessions", self.opened().server.session_count());
@@ -327,9 +364,18 @@ impl Guest for SqlPort {
             "Sessions that --max-connections and the limit of open files permit",
             self.opened().limits.budget.sessions_max,
         );
+        let failures = &self.opened().server.authenticator().failures;
+        page.counter(
+            "logins_failed",
+            "Logins that the SQL port or the console refused",
+            failures.count(),
+        );
         let Some(service) = self.service() else {
             return;
         };
+        let help = "Log lines that were left out because their user or address flooded the log";
+        page.counter("log_lines_omitted", help, failures.omitted() + service.omitted_lines());
+        add_time_metrics(&service, page);
         let account = service.account();
         page.gauge(
             "work_bytes",
@@ -342,7 +388,7 @@ impl Guest for SqlPort {
         let slots = service.store().slot_figures();
         for (name, help, value) in [
             ("slots", "Replication slots", slots.count as u64),
-            ("slots_lost", "Invalid replication slots", slots.lost as u64),
+            ("slots_lost", "Invalid replication slots", slots.lost.len() as u64),
             ("slot_lag_seconds", "History that the slowest valid slot holds", slots.lag_s),
             ("slot_lag_max_seconds", "The value of quorate.slot_max_lag", slots.lag_max_s),
         ] {

@@ -50,6 +50,11 @@ struct Holdings {
     /// Since the last call of [`Share::take_spilled`].
     new_files: AtomicU64,
     new_file_bytes: AtomicU64,
+    /// Since the last call of [`Share::take_closed`].
+    closed_files: AtomicU64,
+    closed_bytes: AtomicU64,
+    /// A smaller file does not count as closed.
+    closed_bytes_min: AtomicU64,
     may_rest: AtomicBool,
 }
 
@@ -76,6 +81,9 @@ impl Account {
             file_bytes_max: AtomicU64::new(u64::MAX),
             new_files: AtomicU64::new(0),
             new_file_bytes: AtomicU64::new(0),
+            closed_files: AtomicU64::new(0),
+            closed_bytes: AtomicU64::new(0),
+            closed_bytes_min: AtomicU64::new(u64::MAX),
             may_rest: AtomicBool::new(false),
         }))
     }
@@ -116,6 +124,20 @@ impl Share {
     /// Follows `temp_file_limit`.
     pub fn limit_files(&self, bytes_max: Option<u64>) {
         self.0.file_bytes_max.store(bytes_max.unwrap_or(u64::MAX), Relaxed);
+    }
+
+    /// Follows `log_temp_files`.
+    pub fn count_closed_from(&self, bytes_min: Option<u64>) {
+        self.0.closed_bytes_min.store(bytes_min.unwrap_or(u64::MAX), Relaxed);
+    }
+
+    /// The files of at least that size that have closed since the last call.
+    pub fn take_closed(&self) -> Option<Spilled> {
+        let Holdings { closed_files, closed_bytes, .. } = &*self.0;
+        (closed_files.load(Relaxed) > 0).then(|| Spilled {
+            files: closed_files.swap(0, Relaxed),
+            bytes: closed_bytes.swap(0, Relaxed),
+        })
     }
 
     /// What it has written since the last call.
@@ -238,5 +260,10 @@ impl Drop for CountedFile {
         let Holdings { totals, files, file_bytes, .. } = &*self.share.0;
         totals.files.give_back(files, 1);
         file_bytes.fetch_sub(self.bytes, Relaxed);
+        let Holdings { closed_files, closed_bytes, closed_bytes_min, .. } = &*self.share.0;
+        if self.bytes >= closed_bytes_min.load(Relaxed) {
+            closed_files.fetch_add(1, Relaxed);
+            closed_bytes.fetch_add(self.bytes, Relaxed);
+        }
     }
 }

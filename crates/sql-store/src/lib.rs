@@ -53,9 +53,9 @@ pub use sequences::Position;
 pub use services::{IndexProgram, PlainFormat, Services};
 pub use sessions::{
     Activity, ClusterEvent, Connection, Contention, DatabaseUsage, Effect, Encryption, Ending,
-    LockReport, LockTarget, Permit, Progress, Recorded, RelationUsage, ReportedTask, ResourceUse,
-    SessionDetails, SessionReport, SessionState, Signal, StateTimes, StatementKey, StatementTotals,
-    Task, Traffic, Usage, UsageReset, Visitor,
+    LockReport, LockTarget, OpenTransaction, Permit, Progress, Recorded, RelationUsage,
+    ReportedTask, ResourceUse, SessionDetails, SessionReport, SessionState, Signal, StateTimes,
+    StatementKey, StatementTotals, Task, Traffic, Usage, UsageReset, Visitor,
 };
 pub use slots::{
     Lsn, SLOTS_MAX, Slot, SlotFigures, SlotLoss, SlotOptions, SlotProgress, SlotUse, Slots,

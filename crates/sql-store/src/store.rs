@@ -53,6 +53,7 @@ impl Store {
             last_number,
             state,
             sessions,
+            session_search: futures_util::lock::Mutex::default(),
             statements,
             tickets,
         });
@@ -117,6 +118,8 @@ pub(crate) struct Shared {
     last_number: AtomicU64,
     state: Mutex<State>,
     pub(crate) sessions: Mutex<Sessions>,
+    /// Hundreds of waiters must not list all sessions at once.
+    pub(crate) session_search: futures_util::lock::Mutex<()>,
     pub(crate) statements: Mutex<Statements>,
     pub(crate) traffic: Mutex<History>,
     pub(crate) usage: Mutex<NodeUsage>,

@@ -10,6 +10,7 @@ use quorate_sql_types::{Result, SqlError, SqlState};
 use ring::hmac;
 
 use crate::connection::Connection;
+use crate::failed_logins::FailedLogins;
 use crate::incoming::{Incoming, read};
 use crate::violation;
 
@@ -34,6 +35,8 @@ pub struct Authenticator {
     first_verifiers: Vec<Verifier>,
     /// Derives a lasting salt from a name, so that an unknown user looks like a known one.
     salt_key: hmac::Key,
+    /// The logins that any port has refused.
+    pub failures: FailedLogins,
 }
 
 impl Authenticator {
@@ -41,6 +44,7 @@ impl Authenticator {
         let mut authenticator = Self {
             trusts_first_user: matches!(first_user, FirstUser::Trusted),
             first_verifiers: Vec::new(),
+            failures: FailedLogins::default(),
             salt_key: hmac::Key::new(hmac::HMAC_SHA256, &rand::random::<[u8; 32]>()),
         };
         if let FirstUser::Password(password) = first_user {

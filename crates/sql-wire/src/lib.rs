@@ -4,6 +4,7 @@
 mod admission;
 mod authentication;
 mod connection;
+mod failed_logins;
 mod incoming;
 mod outgoing;
 mod registry;
@@ -11,6 +12,7 @@ mod server;
 mod startup;
 
 pub use authentication::{Authenticator, FirstUser};
+pub use failed_logins::{Attempt, FailedLogins};
 use quorate_sql_types::{SqlError, SqlState};
 pub use server::{Server, Settings};
 

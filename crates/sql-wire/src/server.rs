@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use pgwire::messages::startup::{Authentication, BackendKeyData, ParameterStatus, SecretKey};
-use quorate_net::rate_limit::RateLimit;
 use quorate_net::socket::Socket;
 use quorate_net::tls::ProtocolServer;
 use quorate_sql::{Cause, Client as _, Login, Service, Session};
@@ -20,6 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::admission::Admission;
 use crate::authentication::Authenticator;
 use crate::connection::Connection;
+use crate::failed_logins::Attempt;
 use crate::incoming::Incoming;
 use crate::registry::{Entry, Registration, Registry};
 use crate::startup::{self, LATEST_MINOR_VERSION, Opened, Wish};
@@ -56,7 +56,6 @@ pub struct Server {
     authenticator: Arc<Authenticator>,
     sessions: Registry,
     is_draining: AtomicBool,
-    warnings: RateLimit,
     identity: Mutex<String>,
 }
 
@@ -64,6 +63,7 @@ pub struct Server {
 struct Visitor {
     connection: Connection,
     certificate: Option<Arc<[u8]>>,
+    attempt: Attempt,
 }
 
 impl Server {
@@ -73,7 +73,6 @@ impl Server {
             authenticator: Arc::new(Authenticator::new(&settings.first_user)),
             sessions: Registry::default(),
             is_draining: AtomicBool::new(false),
-            warnings: RateLimit::default(),
             identity: Mutex::default(),
             settings,
         }
@@ -100,11 +99,15 @@ impl Server {
     /// Serves a connection to its end. Without a service, the login fails with 57P03.
     pub async fn serve(&self, socket: TcpStream, service: Option<&Arc<Service>>) {
         let Ok(client) = socket.peer_addr() else { return };
-        if let Err(error) = self.converse(socket, service).await
-            && ![SqlState::CONNECTION_FAILURE, SqlState::ADMIN_SHUTDOWN].contains(&error.code)
-            && self.warnings.report().is_some()
-        {
-            tracing::warn!(%client, reason = ?error.message, "closed a SQL connection");
+        let attempt = Attempt::new("sql", client);
+        match Box::pin(self.open(&socket)).await {
+            Ok(Opened { stream, certificate, packet }) => {
+                let visitor = Visitor { connection: Connection::new(stream), certificate, attempt };
+                self.converse(visitor, packet, socket, service).await;
+            }
+            // Load balancers connect, and say nothing.
+            Err(error) if error.code == SqlState::CONNECTION_FAILURE => {}
+            Err(error) => self.authenticator.failures.record(&attempt, &error, None),
         }
     }
 
@@ -128,19 +131,34 @@ impl Server {
         }
     }
 
-    async fn converse(&self, socket: TcpStream, service: Option<&Arc<Service>>) -> Result<()> {
-        let opening = startup::open(configure(&socket).map_err(lost)?, self.settings.tls.as_ref());
-        let Opened { stream, certificate, packet } =
-            timeout(LOGIN_TIMEOUT, Box::pin(opening)).await.map_err(lost)??;
-        let connection = Connection::new(stream);
-        let mut visitor = Visitor { connection, certificate };
+    async fn open(&self, socket: &TcpStream) -> Result<Opened> {
+        let opening = startup::open(configure(socket).map_err(lost)?, self.settings.tls.as_ref());
+        timeout(LOGIN_TIMEOUT, opening).await.map_err(lost)?
+    }
+
+    async fn converse(
+        &self,
+        mut visitor: Visitor,
+        packet: BytesMut,
+        socket: TcpStream,
+        service: Option<&Arc<Service>>,
+    ) {
+        let began = Instant::now();
         let admitted = Box::pin(self.admit(&mut visitor, packet, socket, service)).await;
-        let connection = &mut visitor.connection;
+        let Visitor { connection, attempt, .. } = &mut visitor;
         let (result, _registration) = match admitted {
-            Ok(Some((session, registration))) => {
-                (self.answer(session, connection, &registration.entry).await, Some(registration))
+            Ok(Some((mut session, registration))) => {
+                let result = self.answer(&mut session, connection, &registration.entry).await;
+                (result.inspect_err(|error| self.log_end(&session, error)), Some(registration))
             }
-            other => (other.map(drop), None),
+            Ok(None) => (Ok(()), None),
+            Err(error) => {
+                // psql hangs up to ask for the password. PostgreSQL does not log that either.
+                if error.code != SqlState::CONNECTION_FAILURE || began.elapsed() >= LOGIN_TIMEOUT {
+                    self.authenticator.failures.record(attempt, &error, service.map(Arc::as_ref));
+                }
+                (Err(error), None)
+            }
         };
         if let Err(error) = &result {
             connection.output.fatal(error);
@@ -150,7 +168,15 @@ impl Server {
             connection.stream.shutdown().await.map_err(lost)
         };
         let _ = timeout(FAREWELL_TIMEOUT, farewell).await;
-        result
+    }
+
+    /// An idle session loses nothing when its client leaves, or when the node stops.
+    fn log_end(&self, session: &Session, error: &SqlError) {
+        let is_routine =
+            error.code == SqlState::CONNECTION_FAILURE || self.is_draining.load(Relaxed);
+        if !(is_routine && session.is_idle()) {
+            session.log_end(error);
+        }
     }
 
     /// `None` if the client wants no session.
@@ -182,6 +208,8 @@ impl Server {
                 return Ok(None);
             }
         };
+        visitor.attempt.user = Some(login.user.clone());
+        visitor.attempt.database = Some(login.database.clone());
         let Some(service) = service.filter(|_| !self.is_draining.load(Relaxed)) else {
             return Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the node is starting or stopping")
                 .with_hint("A new cluster waits for `quorate sql init`. The node's /health names other causes."));
@@ -212,7 +240,7 @@ impl Server {
         login: &Login,
         service: &Service,
     ) -> Result<Option<&'static str>> {
-        let Visitor { connection, certificate } = visitor;
+        let Visitor { connection, certificate, .. } = visitor;
         if self.settings.requires_tls && certificate.is_none() {
             return Err(SqlError::new(
                 SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
@@ -242,7 +270,7 @@ impl Server {
 
     async fn answer(
         &self,
-        mut session: Session,
+        session: &mut Session,
         connection: &mut Connection,
         entry: &Entry,
     ) -> Result<()> {
@@ -253,12 +281,12 @@ impl Server {
                 return Err(Cause::Shutdown.into());
             }
             let deadline = session.idle_deadline();
-            connection.admission.iter_mut().for_each(|admission| admission.follow(&session));
+            connection.admission.iter_mut().for_each(|admission| admission.follow(session));
             let expired = async {
                 sleep(deadline?.after).await;
                 Some(deadline?.cause)
             };
-            let (interrupt, idle) = (Arc::clone(session.interrupt()), &mut session);
+            let (interrupt, idle) = (Arc::clone(session.interrupt()), &mut *session);
             let received = async {
                 // A long pipeline must not fill the memory.
                 if must_flush || connection.is_full() {

@@ -207,6 +207,7 @@ impl Environment {
     }
 
     pub(crate) async fn back_up(&mut self, arguments: &[Value]) -> Result<Value> {
+        self.connection.excuse_transaction();
         let kind = match arguments.get(1) {
             Some(Value::Bool(false)) => BackupKind::Full,
             _ => BackupKind::Incremental,
@@ -216,6 +217,7 @@ impl Environment {
     }
 
     pub(crate) async fn restore(&mut self, arguments: &[Value]) -> Result<Value> {
+        self.connection.excuse_transaction();
         let backups = self.admit_backups()?;
         let request = RestoreRequest {
             location: text_at(arguments, 0),

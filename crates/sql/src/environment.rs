@@ -27,6 +27,7 @@ use quorate_sql_types::{
 };
 
 use crate::channels::Channels;
+use crate::logging::SessionLog;
 use crate::notices::Outbox;
 use crate::routines::{CallStack, Roles, Scopes};
 use crate::runner::{Block, Portal, PreparedStatements};
@@ -50,6 +51,7 @@ pub(crate) struct Environment {
     pub(crate) step: StepState,
     pub(crate) supervision: Arc<Supervision>,
     pub(crate) outbox: Arc<Outbox>,
+    pub(crate) log: SessionLog,
     pub(crate) calls: CallStack,
     pub(crate) roles: Roles,
     pub(crate) scopes: Scopes,
@@ -132,6 +134,7 @@ impl Environment {
             seeded_random: None,
             query: None,
             outbox: Arc::default(),
+            log: SessionLog::new(connection.process_id(), &login),
             calls: CallStack::default(),
             roles: Roles::default(),
             scopes: Scopes::default(),
@@ -187,6 +190,7 @@ impl Environment {
         self.path.refuses_policies = values.refuses_policies;
         self.format = FormatSettings { now: self.format.now, ..values.format.clone() };
         self.share.limit_files(values.file_bytes_max);
+        self.share.count_closed_from(values.logging.file_bytes_min);
         self.followed_user = self.user();
         self.scopes.enter(catalog.definitions_version(), &self.path, self.followed_user);
         (self.catalog, self.followed) = (catalog, Arc::clone(values));

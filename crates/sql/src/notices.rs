@@ -68,8 +68,9 @@ impl Outbox {
 }
 
 impl Environment {
-    /// Queues a notice, if `client_min_messages` admits it.
+    /// Logs a notice, and queues it if `client_min_messages` admits it.
     pub(crate) fn notify(&self, notice: Notice) {
+        self.log_notice(&notice);
         if self.admits(notice.severity) {
             let report = &notice.report;
             let texts = [&report.detail, &report.hint, &report.context].into_iter().flatten();

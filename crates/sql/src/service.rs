@@ -20,7 +20,7 @@ use quorate_sql_types::{Result, SqlError, SqlState, Timestamp};
 
 use crate::cache::StatementCache;
 use crate::session::remove_abandoned_schemas;
-use crate::{Login, views};
+use crate::{Latencies, LogThrottle, Login, views};
 
 /// About twice the memory of a statement's tree and plan, for each token.
 const TOKEN_BYTES: usize = 375;
@@ -88,6 +88,10 @@ pub struct Counters {
     pub plans: AtomicU64,
     /// Statements that the node repeated by itself.
     pub retries: AtomicU64,
+    /// The times of the statements that succeeded.
+    pub statement_times: Latencies,
+    /// The times of the commits that wrote.
+    pub commit_times: Latencies,
 }
 
 pub(crate) fn count(counter: &AtomicU64) {
@@ -104,6 +108,7 @@ pub struct Service {
     pub(crate) account: Account,
     pub(crate) cache: StatementCache,
     pub(crate) started: Timestamp,
+    pub(crate) log_throttle: LogThrottle,
     feeds: Feeds,
     notifier: Notifier,
     /// For metrics.
@@ -132,6 +137,7 @@ impl Service {
             account,
             cache: StatementCache::new(limits.cache_bytes),
             counters: Counters::default(),
+            log_throttle: LogThrottle::by("user"),
         });
         service
             .store
@@ -159,6 +165,21 @@ impl Service {
     /// The memory and files that its sessions hold.
     pub fn account(&self) -> &Account {
         &self.account
+    }
+
+    /// The errors and notices that got no line in the log, because their user flooded it.
+    pub fn omitted_lines(&self) -> u64 {
+        self.log_throttle.omitted()
+    }
+
+    /// Logs their number for each user. Call it regularly.
+    pub fn report_omitted_lines(&self) {
+        self.log_throttle.report_omitted(self.platform.clock());
+    }
+
+    /// Counts a commit that began at this time of the monotonic clock.
+    pub(crate) fn count_commit(&self, began: Duration) {
+        self.counters.commit_times.record(self.platform.clock().saturating_sub(began));
     }
 
     /// Ends the statement of a session on any node, if the hash is that of its login.

@@ -10,6 +10,7 @@ mod dumps;
 mod feeds;
 mod interruptions;
 mod locales;
+mod logging;
 mod logic;
 mod migrations;
 mod operations;

@@ -111,7 +111,7 @@ async fn call(cluster: &UrlFlag, function: &str, arguments: &[String]) -> Result
     for notice in answer.notices {
         let message = notice.field(b'M').unwrap_or_default();
         match notice.field(b'S') {
-            Some("WARNING") => complain(format_args!("WARNING: {message}")),
+            Some("WARNING") => complain(format_args!("WARNING: {}", printable(message))),
             _ => writeln!(io::stdout(), "{}", printable(message))?,
         }
     }
@@ -134,7 +134,7 @@ async fn show_progress(target: &client::Target, command: &str) -> std::convert::
             .rows
             .iter()
             .filter_map(progress_line)
-            .for_each(complain);
+            .for_each(|line| complain(printable(&line)));
     }
 }
 

@@ -5,6 +5,8 @@ mod grid;
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal as _, Write};
 
+pub(crate) use quorate_range_node::{printable, printable_lines};
+
 use quorate_sql_client::Row;
 use quorate_sql_client::messages::data::FieldDescription;
 
@@ -207,26 +209,4 @@ fn object(columns: &[Column], row: Row) -> String {
         format!("{}: {value}", string(&column.name))
     });
     format!("{{{}}}", Vec::from_iter(members).join(", "))
-}
-
-/// Stored text must not control the terminal.
-pub(crate) fn printable(text: &str) -> String {
-    escaped(text, &[])
-}
-
-/// Like [`printable`], but it keeps lines and tabs.
-pub(crate) fn printable_lines(text: &str) -> String {
-    escaped(text, &['\n', '\t'])
-}
-
-fn escaped(text: &str, kept: &[char]) -> String {
-    let mut shown = String::with_capacity(text.len());
-    for c in text.chars() {
-        if c.is_control() && !kept.contains(&c) {
-            shown.extend(c.escape_default());
-        } else {
-            shown.push(c);
-        }
-    }
-    shown
 }

@@ -1,5 +1,6 @@
 //! The sessions of a node, as the whole cluster can see and interrupt them.
 
+mod ages;
 mod contention;
 mod details;
 mod progress;
@@ -8,6 +9,7 @@ mod report;
 mod statistics;
 mod traffic;
 mod usage;
+mod waits;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -23,6 +25,7 @@ pub(crate) use quorate_sql_types::work::lock;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 use serde::{Deserialize, Serialize};
 
+pub use self::ages::OpenTransaction;
 pub use self::contention::Contention;
 pub use self::details::{Encryption, SessionDetails};
 pub use self::progress::{Progress, ReportedTask, Task};
@@ -102,6 +105,9 @@ pub struct Activity {
     /// It travels beside the report, so it is unknown for another node's session at level 1.
     #[serde(skip)]
     pub details: Option<SessionDetails>,
+    /// The start of a transaction that is meant to last. Only its own node knows it.
+    #[serde(skip)]
+    pub excused_transaction: Option<i64>,
 }
 
 impl Activity {

@@ -39,11 +39,11 @@ pub struct SessionReport {
     pub activity: Activity,
     /// The locks that it holds or awaits. Of rows, only the awaited ones.
     pub locks: Vec<LockReport>,
-    transaction: Option<TransactionId>,
+    pub(super) transaction: Option<TransactionId>,
 }
 
 /// A row of `pg_locks`.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LockReport {
     /// What is locked.
     pub target: LockTarget,
@@ -54,7 +54,7 @@ pub struct LockReport {
 }
 
 /// The subject of a lock.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LockTarget {
     /// A relation or a database.
     Object(Oid),
@@ -114,7 +114,7 @@ impl Store {
         lists.into_iter().flatten().collect()
     }
 
-    async fn sessions_of(&self, node: NodeNumber) -> Vec<SessionReport> {
+    pub(super) async fn sessions_of(&self, node: NodeNumber) -> Vec<SessionReport> {
         let (mut all, mut rest) = (Vec::new(), Some(0));
         let has_details =
             self.node().format_level() >= FormatLevel::TWO || node == self.node().process().node;
@@ -198,7 +198,7 @@ impl Store {
             .await;
     }
 
-    fn nodes(&self) -> impl Iterator<Item = NodeNumber> + use<> {
+    pub(super) fn nodes(&self) -> impl Iterator<Item = NodeNumber> + use<> {
         Vec::from_iter(self.node().roster().members().map(|node| node.number)).into_iter()
     }
 
@@ -300,7 +300,7 @@ impl Shared {
         let open =
             Vec::from_iter(lock(&self.sessions).open.range(from..).map(|(_, it)| it.clone()));
         let (mut of_tables, mut advisory) = (self.table_locks(), lock(&self.tickets).reports());
-        let (catalog, mut sessions, mut items) = (self.catalog(), Vec::new(), 0);
+        let (mut sessions, mut items) = (Vec::new(), 0);
         for session in open {
             let (process_id, transaction) = (session.process_id, *lock(&session.transaction));
             if items >= PAGE_ITEMS {
@@ -309,15 +309,7 @@ impl Shared {
             let mut locks = advisory.remove(&process_id).unwrap_or_default();
             if let Some(id) = transaction {
                 locks.extend(of_tables.remove(&id).into_iter().flatten());
-                locks.extend(self.node.transactions().awaited_keys(id).iter().map(|key| {
-                    LockReport {
-                        target: LockTarget::Row(
-                            errors::owner(&catalog, key).map(|(table, _)| table.oid),
-                        ),
-                        mode: TableLock::Exclusive,
-                        is_granted: false,
-                    }
-                }));
+                locks.extend(self.awaited_rows(id));
             }
             items += 1 + locks.len();
             let (database, user, activity) =
@@ -334,8 +326,26 @@ impl Shared {
         (sessions, None)
     }
 
+    pub(super) fn awaited_rows(&self, id: TransactionId) -> Vec<LockReport> {
+        let keys = self.node.transactions().awaited_keys(id);
+        Vec::from_iter(keys.iter().map(|key| LockReport {
+            target: LockTarget::Row(
+                errors::owner(&self.catalog(), key).map(|(table, _)| table.oid),
+            ),
+            mode: TableLock::Exclusive,
+            is_granted: false,
+        }))
+    }
+
     /// The requests of this node's transactions.
     pub(super) fn table_locks(&self) -> BTreeMap<TransactionId, Vec<LockReport>> {
+        self.table_locks_of(|_| true)
+    }
+
+    pub(super) fn table_locks_of(
+        &self,
+        is_wanted: impl Fn(TransactionId) -> bool,
+    ) -> BTreeMap<TransactionId, Vec<LockReport>> {
         let state = self.state();
         let strong =
             state.own_requests.iter().filter(|(id, _)| id.object != CATALOG).map(|(id, it)| {
@@ -353,6 +363,7 @@ impl Shared {
             .locks
             .weak_requests()
             .chain(strong)
+            .filter(|(id, _)| is_wanted(*id))
             .for_each(|(id, it)| all.entry(id).or_default().push(it));
         all
     }

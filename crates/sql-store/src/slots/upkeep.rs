@@ -14,12 +14,12 @@ const INTERVAL_MS: u64 = 3000;
 const DEFAULT_LAG_MAX_S: u64 = 86_400;
 
 /// The cluster's slots at the last round. All zero, except on the leader of the system range.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct SlotFigures {
     /// All slots.
     pub count: usize,
-    /// The invalid ones.
-    pub lost: usize,
+    /// The names of the invalid ones.
+    pub lost: Vec<String>,
     /// The seconds of history that the slowest valid one holds.
     pub lag_s: u64,
     /// The limit of that.
@@ -31,9 +31,9 @@ pub(crate) fn lag_max_s(catalog: &Catalog) -> u64 {
 }
 
 impl Store {
-    /// For metrics.
+    /// For metrics and the doctor.
     pub fn slot_figures(&self) -> SlotFigures {
-        self.shared.state().slots.figures
+        self.shared.state().slots.figures.clone()
     }
 }
 
@@ -70,7 +70,7 @@ impl Shared {
             let lag_ms = now_ms.saturating_sub(slot.progress.needed.timestamp().unix_ms());
             figures.count += 1;
             match slot.loss {
-                Some(_) => figures.lost += 1,
+                Some(_) => figures.lost.push(slot.name),
                 None => figures.lag_s = figures.lag_s.max(lag_ms / 1000),
             }
         }

@@ -91,7 +91,10 @@ impl Environment {
             farewell: None,
             ahead: None,
             is_drained: false,
-            _endless: until.is_none().then(|| self.interrupt.begin_stream()),
+            _endless: until.is_none().then(|| {
+                self.connection.excuse_transaction();
+                self.interrupt.begin_stream()
+            }),
             guard: Guard::new(self, at, Arc::clone(&catalog)),
             unchecked: None,
             tables,

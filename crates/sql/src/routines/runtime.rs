@@ -85,6 +85,7 @@ impl Environment {
 impl Activation<'_> {
     async fn start(&mut self, invocation: Invocation<'_>) -> Result<Outcome> {
         work::spend(STATEMENT_STEPS);
+        self.runner.environment.log.note_nested(invocation.source);
         self.runner.environment.admit_in_routine(invocation.source)?;
         self.suspend_caller().await?;
         self.runner.run_without_client(invocation).await
@@ -281,6 +282,7 @@ impl Runtime for Activation<'_> {
                 return Err(error);
             }
             let error = self.runner.environment.presentable(error);
+            self.runner.environment.log.note_error(&error);
             self.runner.keep_savepoints(place + 1);
             self.runner.undo();
             self.runner.keep_savepoints(place);
@@ -302,6 +304,7 @@ impl Runtime for Activation<'_> {
     fn notice(&mut self, notice: Notice) -> Pending<'_, ()> {
         Box::pin(async move {
             if !self.runner.environment.admits(notice.severity) {
+                self.runner.environment.log_notice(&notice);
                 return Ok(());
             }
             if let Some(transaction) = self.runner.transaction.as_mut() {

@@ -70,6 +70,7 @@ impl Runner<'_> {
             _ => Effect::Other(rows),
         };
         let time = service.platform.clock().saturating_sub(measurement.began);
+        service.counters.statement_times.record(time);
         service
             .store
             .count_statement(measurement.key, time, effect, &|| without_constants(&source.text));

@@ -25,8 +25,12 @@ impl Runner<'_> {
         let Some(mut change) = self.prepare_change(plan, lone, arguments) else { return Ok(None) };
         for _ in 0..WAITS_MAX {
             self.environment.interrupt.begin_commit();
+            let began = self.environment.service.platform.clock();
             let rows = match self.storage().change_alone(&change).await? {
-                LoneResult::Committed(row) => vec![row],
+                LoneResult::Committed(row) => {
+                    self.environment.service.count_commit(began);
+                    vec![row]
+                }
                 LoneResult::Unmatched => Vec::new(),
                 LoneResult::Declined => return self.resume_interrupts().map(|()| None),
                 LoneResult::Queued => {

@@ -32,7 +32,7 @@ use std::sync::Arc;
 use quorate_sql_store::SqlTransaction;
 
 pub(crate) use self::cursor::{CursorOptions, Kept};
-pub(crate) use self::portal::Portal;
+pub(crate) use self::portal::{Portal, State as PortalState};
 pub use self::query::CHANGED_RESULT_TYPE;
 pub(crate) use self::query::{changes_rows, check_columns};
 pub(crate) use self::rows::{Rows, tag_count, text_columns};

@@ -34,7 +34,7 @@ pub(crate) struct Portal {
     pub(crate) is_pinned: bool,
     pub(super) position: Position,
     /// Its statement, for `pg_cursors`.
-    pub(super) text: Option<Arc<String>>,
+    pub(crate) text: Option<Arc<String>>,
     created: Timestamp,
     pub(crate) state: State,
     /// Its plan and parameters.

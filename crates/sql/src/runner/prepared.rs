@@ -52,7 +52,12 @@ fn declared_type(oid: Oid, environment: &Environment) -> Result<Option<Type>> {
 }
 
 impl Runner<'_> {
-    pub(crate) async fn parse(&mut self, name: String, text: String, types: &[Oid]) -> Result<()> {
+    pub(crate) async fn parse(
+        &mut self,
+        name: String,
+        text: Arc<String>,
+        types: &[Oid],
+    ) -> Result<()> {
         if name.is_empty() {
             self.environment.statements.remove("");
         }

@@ -273,12 +273,17 @@ impl Runner<'_> {
         }
         if let Some(mut transaction) = self.transaction.take() {
             transaction.set_interrupt(self.environment.interrupt.begin_commit());
+            let service = &self.environment.service;
+            let began = transaction.has_written().then(|| service.platform.clock());
             transaction.commit().await.map_err(|error| {
                 match self.environment.interrupt.cause() {
                     Some(cause) if error.code == SqlState::LOCK_NOT_AVAILABLE => cause.into(),
                     _ => error,
                 }
             })?;
+            if let Some(began) = began {
+                service.count_commit(began);
+            }
         }
         self.environment.lock_holder = None;
         self.environment.close_block(Ending::Commit);

@@ -15,6 +15,7 @@ const CLEANUP_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Drop for Session {
     fn drop(&mut self) {
+        self.environment.log_disconnection();
         self.environment.close_block(Ending::Rollback);
         let service = &self.environment.service;
         self.environment.connection.activity().enter(SessionState::Idle, service.now().0);

@@ -70,6 +70,7 @@ impl Session {
         if environment.login.is_for_replication {
             environment.require_replication(&catalog)?;
         }
+        session.environment.log_connection();
         Ok(session)
     }
 

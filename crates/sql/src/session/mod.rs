@@ -112,6 +112,7 @@ impl Session {
             }
         }
         self.phase = Phase::Ready;
+        self.environment.log.set_subject(None);
         self.environment.statements.review_latest(&self.environment.share);
         self.runner().report_ready();
         self.send_notifications(client);

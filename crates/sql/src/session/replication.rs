@@ -32,6 +32,7 @@ impl Session {
         self.runner().admit(None)?;
         self.runner().enter_transaction();
         self.report_command(text);
+        self.environment.log_replication_command();
         let (tag, supervision) = (command.tag(), Arc::clone(&self.environment.supervision));
         let result = supervision.run(None, pin!(self.run_command(command, client))).await;
         self.environment.connection.activity().stream = None;

@@ -1,5 +1,6 @@
 //! The course of a request: its timeout, its error, and the end of an implicit transaction.
 
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,11 +10,12 @@ use quorate_sql_replication::Command;
 use quorate_sql_resources::Reservation;
 use quorate_sql_routines::locate_in_statement;
 use quorate_sql_types::work::yield_now;
-use quorate_sql_types::{Result, SqlError};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use super::{Deadline, Phase, Session};
 use crate::cache::{Key, Source};
 use crate::environment::{Environment, StepState};
+use crate::logging::Stage;
 use crate::routines::Running;
 use crate::runner::Place;
 use crate::service::count;
@@ -23,6 +25,12 @@ use crate::{Cause, Client, Named, Request, Response};
 enum Step<'a> {
     /// A statement of a simple query.
     Statement(&'a Arc<Source>, Place),
+    /// The log shares its text.
+    Parse {
+        name: String,
+        text: Arc<String>,
+        types: Vec<Oid>,
+    },
     Request(Request),
 }
 
@@ -46,12 +54,18 @@ impl Session {
         let ends_series =
             matches!(request, Request::Query(_) | Request::BadQuery(_) | Request::Sync);
         let result = match request {
-            Request::Query(text) => self.simple_query(text, client).await,
+            Request::Query(text) => self.simple_query(text.into(), client).await,
+            Request::Parse { name, text, types } => {
+                self.guarded(Step::Parse { name, text: text.into(), types }, client).await
+            }
             // An interrupt must not turn a commit that has succeeded into an error.
             Request::Sync if !self.runner().is_in_implicit_transaction() => Ok(()),
             request => self.guarded(Step::Request(request), client).await,
         };
         if let Err(error) = result {
+            if error.code == SqlState::DEADLOCK_DETECTED && !error.is_raised {
+                Box::pin(self.environment.log_deadlock()).await;
+            }
             self.fail(&self.environment.presentable(error), client)?;
         }
         if ends_series {
@@ -66,22 +80,26 @@ impl Session {
         count(&self.environment.service.counters.errors);
         self.environment.service.store.count_error();
         self.environment.connection.count_failure(error);
-        self.runner().abort();
-        self.phase = Phase::Skipping;
         // Any other error, such as the unknown outcome of a commit, must reach the client first.
-        if self
-            .environment
-            .interrupt
-            .fatal_cause()
-            .is_some_and(|cause| SqlError::from(cause).code == error.code)
-        {
+        let cause = self.environment.interrupt.fatal_cause();
+        let is_fatal = cause.is_some_and(|cause| SqlError::from(cause).code == error.code);
+        if !is_fatal {
+            // The rollback may change the role and the settings.
+            self.environment.log_error(error);
+        }
+        self.environment.log.note_error(error);
+        self.runner().abort();
+        self.environment.log_temporary_files();
+        self.phase = Phase::Skipping;
+        if is_fatal {
             return Err(error.clone());
         }
         client.send(Response::Error(error));
         Ok(())
     }
 
-    async fn simple_query(&mut self, text: String, client: &mut dyn Client) -> Result<()> {
+    async fn simple_query(&mut self, text: Arc<String>, client: &mut dyn Client) -> Result<()> {
+        self.environment.log.set_subject(Some(&text));
         self.environment.statements.remove("");
         self.environment.portals.remove("");
         if self.is_for_replication()
@@ -120,6 +138,8 @@ impl Session {
     }
 
     async fn guarded(&mut self, step: Step<'_>, client: &mut dyn Client) -> Result<()> {
+        let timing = self.log_step(&step).and_then(|stage| self.environment.start_timing(stage));
+        let mut watcher = self.environment.watch_lock_waits();
         self.runner().enter_transaction();
         let (supervision, deadline) =
             (Arc::clone(&self.environment.supervision), self.step_deadline());
@@ -132,11 +152,44 @@ impl Session {
                 Err(error) => Err(self.runner().verify_error(error).await),
             }
         };
-        let result = supervision.run(deadline, pin!(verified)).await;
+        let result = {
+            let verified = pin!(verified);
+            let mut supervised = pin!(supervision.run(deadline, verified));
+            poll_fn(move |context| {
+                let polled = supervised.as_mut().poll(context);
+                if let Some(watcher) = watcher.as_mut().filter(|_| polled.is_pending()) {
+                    // It never ends.
+                    let _ = watcher.as_mut().poll(context);
+                }
+                polled
+            })
+            .await
+        };
+        if result.is_ok() {
+            self.environment.log_temporary_files();
+            if let Some(timing) = timing {
+                self.environment.log_duration(timing);
+            }
+        }
         self.environment.outbox.send(client);
         self.environment.calls.running = Running::Nothing;
         self.environment.step = StepState::default();
         result
+    }
+
+    /// Tells the log which statement the step concerns. `None` if its duration is of no interest.
+    fn log_step(&mut self, step: &Step<'_>) -> Option<Stage> {
+        match step {
+            Step::Statement(source, _) => {
+                self.environment.log_query(source);
+                Some(Stage::Query)
+            }
+            Step::Parse { text, .. } => {
+                self.environment.log.set_subject(Some(text));
+                Some(Stage::Parse)
+            }
+            Step::Request(request) => self.environment.log_request(request),
+        }
     }
 
     /// As in PostgreSQL, parsing a text counts towards the timeout of its first statement.
@@ -169,13 +222,14 @@ impl Session {
             Step::Statement(source, place) => {
                 return self.runner().answer(source, place, client).await;
             }
+            Step::Parse { name, text, types } => {
+                self.runner().parse(name, text, &types).await?;
+                client.send(Response::Parsed);
+                return Ok(());
+            }
             Step::Request(request) => request,
         };
         match request {
-            Request::Parse { name, text, types } => {
-                self.runner().parse(name, text, &types).await?;
-                client.send(Response::Parsed);
-            }
             Request::Bind(bind) => {
                 self.runner().bind(bind).await?;
                 client.send(Response::Bound);
@@ -199,7 +253,7 @@ impl Session {
             }
             Request::Sync => self.runner().commit_if_implicit().await?,
             Request::BadQuery(error) | Request::Bad(error) => return Err(error),
-            Request::Query(_) => unreachable!("each of its statements is a step"),
+            Request::Query(_) | Request::Parse { .. } => unreachable!("they have their own steps"),
         }
         Ok(())
     }

@@ -374,7 +374,7 @@ impl Definition {
         units.iter().find(|unit| unit.1 == 1.0).map(|unit| unit.0)
     }
 
-    pub(super) fn invalid(&self, text: &str) -> SqlError {
+    pub(crate) fn invalid(&self, text: &str) -> SqlError {
         let name = self.name;
         SqlError::invalid_parameter(format!("invalid value for parameter \"{name}\": \"{text}\""))
     }

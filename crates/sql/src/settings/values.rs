@@ -6,13 +6,14 @@ use quorate_range_placement::Timestamp;
 use quorate_sql_store::{Isolation, ReadMode};
 use quorate_sql_types::{
     ByteaOutput, DateStyle, Encoding, FormatSettings, IntervalStyle, Result, Severity, SqlError,
-    SqlState, TimeZone, split_identifiers, truncate_name,
+    SqlState, TimeZone, split_identifiers,
 };
 
 use super::Identity;
 use super::definitions::{Definition, MAX_STALENESS, READ_AT, REPLICATION_ROLE, on_off};
 use super::planning::{PlanCacheMode, Planning, decides_rules, rules_with};
 use super::postgres::RESTRICTED_KINDS;
+use crate::logging::{LogSettings, ascii_name};
 
 /// The names and values of all settings of a session, which include those of its application.
 const TEXT_BYTES_MAX: usize = 64 << 10;
@@ -29,6 +30,7 @@ pub(crate) struct Values {
     pub(crate) file_bytes_max: Option<u64>,
     pub(crate) restricts_views: bool,
     pub(crate) planning: Planning,
+    pub(crate) logging: LogSettings,
     pub(crate) default_modes: Modes,
     /// `None` if the client wants only errors.
     pub(crate) least_notice: Option<Severity>,
@@ -114,6 +116,7 @@ impl Values {
             file_bytes_max: None,
             restricts_views: false,
             planning: Planning::default(),
+            logging: LogSettings::default(),
             default_modes: Modes::default(),
             least_notice: Some(Severity::Notice),
             is_replica: false,
@@ -218,6 +221,7 @@ impl Values {
             }
             name if decides_rules(name) => self.planning.rules = rules_with(self, name, &text)?,
             name => {
+                self.logging.set(definition, &text)?;
                 self.default_modes.set(name.strip_prefix("default_").unwrap_or_default(), &text);
             }
         }
@@ -261,7 +265,7 @@ impl Values {
                     .any(|kind| kind == "view");
                 text.into()
             }
-            "application_name" => truncate_name(text).into(),
+            "application_name" => ascii_name(text),
             _ => return Ok(None),
         }))
     }

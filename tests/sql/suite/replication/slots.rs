@@ -67,6 +67,8 @@ async fn history_outlasts_a_restart_up_to_its_limit() {
     assert_eq!(code(consumer.start("p").await), "55000");
     assert_eq!(rows(session, "SELECT wal_status FROM pg_replication_slots").await, ["lost"]);
     eventually("the metric", async || node.metric("slots_lost").await == 1).await;
+    let findings = testkit::process::run(node.admin("doctor")).await.stdout;
+    assert!(findings.contains("pg_drop_replication_slot"), "{findings}");
     rows(session, DROP).await;
 }
 

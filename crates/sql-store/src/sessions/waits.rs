@@ -1,0 +1,85 @@
+//! What one session of this node waits for, and which sessions stand on the other side of its locks.
+
+use std::collections::BTreeSet;
+use std::pin::pin;
+
+use futures_util::future::select;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use quorate_range_txn::TransactionId;
+
+use super::{LockReport, SessionAnswer, SessionQuestion, SessionReport, lock};
+use crate::Store;
+
+const HOLDERS_PATIENCE_MS: u64 = 1000;
+/// The victim of a deadlock keeps its locks during this search.
+const WAITERS_PATIENCE_MS: u64 = 100;
+/// For each node.
+const ASKED_WAITERS_MAX: usize = 32;
+
+impl SessionReport {
+    fn waits(&self) -> bool {
+        self.locks.iter().any(|request| !request.is_granted)
+    }
+}
+
+impl Store {
+    fn transaction_of(&self, process_id: i32) -> Option<TransactionId> {
+        let session = lock(&self.shared.sessions).open.get(&process_id).cloned()?;
+        *lock(&session.transaction)
+    }
+
+    /// The lock for which a session of this node waits now. Sends no message.
+    pub fn awaited_lock(&self, process_id: i32) -> Option<LockReport> {
+        let (shared, id) = (&self.shared, self.transaction_of(process_id)?);
+        let awaited =
+            |locks: Vec<LockReport>| locks.into_iter().find(|request| !request.is_granted);
+        awaited(shared.awaited_rows(id))
+            .or_else(|| awaited(shared.table_locks_of(|owner| owner == id).remove(&id)?))
+            .or_else(|| awaited(lock(&shared.tickets).reports().remove(&process_id)?))
+    }
+
+    /// The sessions for which a session of this node waits, as far as their nodes answer in time.
+    /// Sessions that wait themselves come last.
+    pub async fn sessions_blocking(&self, process_id: i32) -> Vec<SessionReport> {
+        let mut found = Vec::new();
+        let Some(id) = self.transaction_of(process_id) else { return found };
+        let search = async {
+            let blockers = self.node().transactions().blockers(id).await;
+            let _turn = self.shared.session_search.lock().await;
+            for node in BTreeSet::from_iter(blockers.iter().map(|blocker| blocker.coordinator.node))
+            {
+                let mut sessions = self.sessions_of(node).await;
+                sessions.retain(|other| other.transaction.is_some_and(|id| blockers.contains(&id)));
+                found.extend(sessions);
+            }
+        };
+        select(pin!(search), self.shared.sleep(HOLDERS_PATIENCE_MS)).await;
+        found.sort_by_key(SessionReport::waits);
+        found
+    }
+
+    /// The sessions that wait for a session of this node, as far as their nodes answer in time.
+    pub async fn sessions_blocked_by(&self, process_id: i32) -> Vec<SessionReport> {
+        let mut found = Vec::new();
+        let Some(id) = self.transaction_of(process_id) else { return found };
+        let search = async {
+            let _turn = self.shared.session_search.lock().await;
+            let mut lists =
+                FuturesUnordered::from_iter(self.nodes().map(|node| self.sessions_of(node)));
+            while let Some(mut sessions) = lists.next().await {
+                sessions.retain(SessionReport::waits);
+                for waiter in sessions.into_iter().take(ASKED_WAITERS_MAX) {
+                    if let Some(other) = waiter.transaction
+                        && let Some(SessionAnswer::Blockers(blockers)) =
+                            self.ask(other.coordinator.node, SessionQuestion::Blockers(other)).await
+                        && blockers.contains(&id)
+                    {
+                        found.push(waiter);
+                    }
+                }
+            }
+        };
+        select(pin!(search), self.shared.sleep(WAITERS_PATIENCE_MS)).await;
+        found
+    }
+}

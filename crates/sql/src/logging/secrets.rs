@@ -1,0 +1,201 @@
+//! Keeps passwords and keys out of the log.
+//!
+//! A syntax tree cannot locate them: the statement may not parse, or may build another statement from
+//! strings. So a plain search decides whether a text may have a secret *anywhere*. Such a text then
+//! loses *all* its values.
+
+use std::borrow::Cow;
+
+use quorate_sql_parser::{parse, without_constants};
+use quorate_sql_types::SqlError;
+
+pub(super) const HIDDEN: &str = "(hidden)";
+
+/// Parts of words, in lower case.
+const SIGNS: [&str; 17] = [
+    "passw",
+    "pasw",
+    "pwd",
+    "passphrase",
+    "secret",
+    "credential",
+    "token",
+    "identified",
+    "scram-sha-256$",
+    "crypt",
+    "hmac",
+    "signature=",
+    "apikey",
+    "api_key",
+    "access_key",
+    "private_key",
+    "private key",
+];
+/// No checkpoint interrupts the work on a line. So a longer text counts as secret without a search.
+const SEARCHED_BYTES_MAX: usize = 1 << 20;
+const PARSED_BYTES_MAX: usize = 32 << 10;
+/// Enough for `ALTER ROLE name` and `INSERT INTO name`.
+const OPENING_WORDS: usize = 3;
+/// The messages of these SQLSTATEs quote no value.
+const CODES_WITHOUT_VALUES: [&str; 13] = [
+    "08", "22012", "23", "25", "2B", "40", "42501", "42710", "42P01", "42P07", "53", "55P03", "57",
+];
+
+pub(super) fn may_have_secret(text: &str) -> bool {
+    if text.len() > SEARCHED_BYTES_MAX {
+        return true;
+    }
+    let folded = text.to_ascii_lowercase();
+    has_sign(&folded) || has_login_in_url(&folded) || defines_role(&folded)
+}
+
+pub(super) fn may_quote_secret(error: &SqlError) -> bool {
+    let texts = [&error.detail, &error.hint, &error.context, &error.internal_query];
+    texts.into_iter().flatten().chain([&error.message]).any(|text| may_have_secret(text))
+}
+
+/// A name ends after 63 bytes, so a URL in it can have lost its `@`.
+pub(super) fn has_connection_string(name: &str) -> bool {
+    name.contains("://") || (name.contains('=') && has_sign(&name.to_ascii_lowercase()))
+}
+
+fn has_sign(folded: &str) -> bool {
+    SIGNS.iter().any(|sign| folded.contains(sign))
+}
+
+/// A password that lacks its escapes can have a `/` before the `@`.
+fn has_login_in_url(text: &str) -> bool {
+    text.split("://").skip(1).filter_map(|rest| rest.split_once('@')).any(|(login, _)| {
+        login.find([':', '/', '\'', ' ']).is_none_or(|end| login[end..].starts_with(':'))
+    })
+}
+
+fn is_in_word(character: char) -> bool {
+    character.is_alphanumeric() || character == '_'
+}
+
+/// Finds the statements whose keyword PASSWORD is missing, misspelled or put together.
+fn defines_role(folded: &str) -> bool {
+    let nouns = ["role", "user", "group"];
+    ["create", "alter"].iter().flat_map(|verb| folded.split(verb).skip(1)).any(|rest| {
+        let rest = rest.trim_start_matches([' ', '\t', '\n', '\r', '\x0c', '_', '\'', '|']);
+        ["--", "/*"].iter().any(|comment| rest.starts_with(comment))
+            || rest.split(|next| !is_in_word(next)).next().is_some_and(|word| nouns.contains(&word))
+    })
+}
+
+/// As much of a statement with a secret as is safe to show.
+pub(super) fn concealed(text: &str) -> String {
+    // After a stray quote, a part of the secret looks like a name.
+    if text.len() > PARSED_BYTES_MAX || parse(text).is_err() {
+        return opening(text);
+    }
+    masked(text)
+}
+
+/// The same for the start of a statement that has parsed.
+pub(super) fn masked(text: &str) -> String {
+    let shape = without_constants(text);
+    match bare_value(&shape.to_ascii_lowercase()) {
+        _ if shape.is_empty() || shape.contains("://") => opening(text),
+        Some(start) => format!("{}{HIDDEN}", &shape[..start]),
+        None => shape,
+    }
+}
+
+/// Where a secret follows as a name, as in `SET app.secret = word` and `password = "word"`.
+fn bare_value(folded: &str) -> Option<usize> {
+    let signs = SIGNS.iter().flat_map(|sign| folded.match_indices(sign));
+    let values = signs.filter_map(|(start, _)| {
+        let rest = folded[start..].trim_start_matches(|next| is_in_word(next) || next == '.');
+        let rest = rest.trim_start_matches(['"', ' ']);
+        let value = rest.strip_prefix('=').or(rest.strip_prefix("to"))?.trim_start();
+        (!value.starts_with('$')).then_some(folded.len() - value.len())
+    });
+    values.min()
+}
+
+/// The first plain words, up to any sign of a secret.
+pub(super) fn opening(text: &str) -> String {
+    let mut shown = String::new();
+    let start = &text[..text.floor_char_boundary(PARSED_BYTES_MAX)];
+    let is_plain = |word: &&str| word.chars().all(|next| is_in_word(next) || next == '.');
+    for word in start.split_whitespace().take(OPENING_WORDS).take_while(is_plain) {
+        if has_sign(&word.to_ascii_lowercase()) {
+            break;
+        }
+        shown.extend([word, " "]);
+    }
+    shown + HIDDEN
+}
+
+/// As much of the message about a statement with a secret as is safe to show.
+pub(super) fn concealed_message(error: &SqlError) -> Cow<'_, str> {
+    if error.is_raised {
+        return HIDDEN.into();
+    }
+    let has_no_value =
+        CODES_WITHOUT_VALUES.iter().any(|code| error.code.as_str().starts_with(code));
+    if has_no_value && !has_connection_string(&error.message) {
+        return error.message.as_str().into();
+    }
+    before_values(&error.message).into()
+}
+
+/// The classes 22, 42 and 0A concern the settings that the client has sent.
+pub(super) fn refusal_message(error: &SqlError) -> Cow<'_, str> {
+    let quotes_option =
+        ["22", "42601", "0A"].iter().any(|code| error.code.as_str().starts_with(code));
+    if quotes_option || has_connection_string(&error.message) {
+        return before_values(&error.message).into();
+    }
+    error.message.as_str().into()
+}
+
+/// In a message without quotes, a value could be anywhere.
+fn before_values(message: &str) -> String {
+    let start = message.split_once('"').map_or("", |(start, _)| start);
+    format!("{}{HIDDEN}", if start.contains("://") { "" } else { start })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SHOWN: [[&str; 2]; 12] = [
+        ["create USER a PassWord 'xyz' -- xyz", "create USER a PassWord $1"],
+        ["ALTER ROLE a PASSWORD E'x\\'yz'\n'xyz' LOGIN", "ALTER ROLE a PASSWORD $1 LOGIN"],
+        ["ALTER ROLE a PASSWORD 'it's xyz'", "ALTER ROLE a (hidden)"],
+        ["ALTER ROLE a PASSWORD xyz", "ALTER ROLE a (hidden)"],
+        ["ALTER /**/ USER a PSSWORD \"xyz\"", "ALTER (hidden)"],
+        ["PASSWORD xyz", "(hidden)"],
+        ["DO $$BEGIN EXECUTE 'ALTER ROLE a PASS' || 'WORD ''xyz'''; END$$", "DO $1"],
+        ["SET app.secret_key TO xyz", "SET app.secret_key TO (hidden)"],
+        ["UPDATE t SET \"password\"=\"xyz\"", "UPDATE t SET \"password\"=(hidden)"],
+        ["SELECT f('s3://key:x/yz@host')", "SELECT f($1)"],
+        ["SET a.b = \"https://xyz@host\"", "SET a.b (hidden)"],
+        ["SELECT create_user('a', 'xyz')", "SELECT create_user($1, $2)"],
+    ];
+
+    #[test]
+    fn a_secret_is_hidden_in_any_spelling() {
+        for [text, shown] in SHOWN {
+            assert!(may_have_secret(text), "{text}");
+            assert_eq!(concealed(text), shown);
+        }
+    }
+
+    #[test]
+    fn ordinary_statements_keep_their_values() {
+        assert!(!may_have_secret("CREATE TABLE users (role text DEFAULT 'user')"));
+        assert!(!may_have_secret("INSERT INTO t VALUES ('https://example.com', 'a@example.com')"));
+    }
+
+    #[test]
+    fn fuzz_statements() {
+        quorate_fuzz::fuzz(1, &SHOWN.map(|[text, _]| text), |bytes| {
+            let text = String::from_utf8_lossy(bytes);
+            may_have_secret(&text) && concealed(&text) == masked(&text)
+        });
+    }
+}

@@ -1,0 +1,198 @@
+//! The lines before and after a statement: its text, its duration and its temporary files.
+
+use std::time::Duration;
+
+use quorate_sql_parser::ast::Body;
+use quorate_sql_parser::ddl::{Ddl, TableQuery};
+use quorate_sql_parser::utility::{CopyFlow, Utility};
+use quorate_sql_parser::{Query, Statement};
+
+use super::settings::Class;
+use super::subject::Subject;
+use crate::cache::Source;
+use crate::environment::Environment;
+use crate::options::is_on;
+use crate::runner::PortalState;
+use crate::{Named, Request};
+
+/// The work that a duration covers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stage {
+    Query,
+    Parse,
+    Bind,
+    Execute,
+    /// `Sync` ends an implicit transaction.
+    Commit,
+}
+
+impl Stage {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Query => "query",
+            Self::Parse => "parse",
+            Self::Bind => "bind",
+            Self::Execute => "execute",
+            Self::Commit => "commit",
+        }
+    }
+}
+
+/// A step whose duration may get a line.
+#[derive(Clone, Copy)]
+pub(crate) struct Timing {
+    stage: Stage,
+    began: Duration,
+}
+
+impl Environment {
+    /// Precedes a statement of a simple query.
+    pub(crate) fn log_query(&mut self, source: &Source) {
+        self.log.subject = Some(self.subject_of(source));
+        self.log_statement(&source.statement);
+    }
+
+    /// Precedes a request of the extended protocol that has no text of its own.
+    pub(crate) fn log_request(&mut self, request: &Request) -> Option<Stage> {
+        let text_of = |name: &str| self.statements.get(name).ok()?.text.as_ref();
+        let (text, stage) = match request {
+            Request::Execute { portal, .. } => {
+                self.log_execution(portal);
+                return Some(Stage::Execute);
+            }
+            // The last statement stands for its transaction.
+            Request::Sync => return Some(Stage::Commit),
+            Request::Bind(bind) => (text_of(&bind.statement), Some(Stage::Bind)),
+            Request::Describe(Named::Statement(name)) => (text_of(name), None),
+            _ => (None, None),
+        };
+        self.log.set_subject(text);
+        stage
+    }
+
+    fn log_execution(&mut self, name: &str) {
+        let Some(portal) = self.portals.get(name) else { return self.log.set_subject(None) };
+        if let PortalState::Bound { statement, parameters } = &portal.state
+            && let Some(source) = &statement.source
+        {
+            let mut subject = self.subject_of(source);
+            if self.log_settings().needs_parameters() {
+                subject.keep_parameters(parameters, &statement.prepared.parameters);
+            }
+            self.log.subject = Some(subject);
+            self.log_statement(&source.statement);
+        } else {
+            // The unnamed portal keeps no text, and is usually the latest statement.
+            self.log.set_subject(portal.text.as_ref().or(self.query.as_ref()));
+        }
+    }
+
+    fn subject_of(&self, source: &Source) -> Subject {
+        let mut subject = Subject::new(&source.text);
+        subject.prepared = executed_name(&source.statement)
+            .and_then(|name| self.statements.get(name).ok()?.text.clone());
+        subject
+    }
+
+    fn log_statement(&self, statement: &Statement) {
+        let settings = self.log_settings();
+        if settings.statements == Class::None || settings.statements < self.class_of(statement) {
+            return;
+        }
+        // A long comment could push the command out of the line.
+        let line = match statement {
+            Statement::Ddl(ddl) => self.log_line().text("command", ddl.command()),
+            _ => self.log_line(),
+        };
+        self.log_event("statement", &self.with_subject(line, settings.parameter_bytes));
+    }
+
+    fn class_of(&self, statement: &Statement) -> Class {
+        match statement {
+            Statement::Query(query) => class_of_query(query),
+            Statement::Ddl(Ddl::Truncate(_)) => Class::Change,
+            Statement::Ddl(
+                Ddl::Lock(_) | Ddl::Checkpoint | Ddl::Maintain(..) | Ddl::Reindex(_),
+            ) => Class::All,
+            Statement::Ddl(_) => Class::Definition,
+            Statement::Utility(Utility::Copy(copy)) => match &copy.flow {
+                CopyFlow::In { .. } => Class::Change,
+                CopyFlow::Out(query) => class_of_query(query),
+                CopyFlow::OutOfTable { .. } => Class::All,
+            },
+            Statement::Utility(Utility::Prepare { query, .. }) => class_of_query(&query.tree),
+            Statement::Utility(Utility::Execute { name, .. }) => {
+                let source = self.statements.source(name, self).ok().flatten();
+                source.as_deref().and_then(Source::query).map_or(Class::All, class_of_query)
+            }
+            Statement::Utility(Utility::Explain { options, statement })
+                if is_on(options, "analyze") =>
+            {
+                self.class_of(statement)
+            }
+            Statement::Utility(_) => Class::All,
+        }
+    }
+
+    pub(crate) fn log_replication_command(&self) {
+        if self.log_settings().replication_commands {
+            self.log_event("replication command", &self.with_subject(self.log_line(), 0));
+        }
+    }
+
+    /// Call it before the step enters its transaction.
+    pub(crate) fn start_timing(&mut self, stage: Stage) -> Option<Timing> {
+        if self.block.is_none() {
+            self.log.is_sampled = self.draws(self.log_settings().transaction_rate);
+        }
+        let needs_times = self.log_settings().needs_times();
+        needs_times.then(|| Timing { stage, began: self.service.platform.clock() })
+    }
+
+    /// Follows a step that has succeeded.
+    pub(crate) fn log_duration(&self, Timing { stage, began }: Timing) {
+        let (settings, time) =
+            (self.log_settings(), self.service.platform.clock().saturating_sub(began));
+        let reaches = |least: Option<Duration>| least.is_some_and(|least| time >= least);
+        let shows_statement = self.log.is_sampled
+            || reaches(settings.slow_from)
+            || (reaches(settings.sampled_from) && self.draws(settings.statement_rate));
+        if shows_statement || settings.durations {
+            let mut line = self.log_line().duration(time).plain("stage", stage.name());
+            if shows_statement {
+                line = self.with_subject(line, settings.parameter_bytes);
+            }
+            self.log_event("duration", &line);
+        }
+    }
+
+    /// Reports the files that have closed since the last call.
+    pub(crate) fn log_temporary_files(&self) {
+        if let Some(closed) = self.share.take_closed() {
+            let line = self.log_line().plain("files", closed.files).plain("bytes", closed.bytes);
+            self.log_event("temporary files", &self.with_subject(line, 0));
+        }
+    }
+
+    fn draws(&self, rate: f64) -> bool {
+        rate > 0.0 && self.service.platform.random() as f64 <= rate * u64::MAX as f64
+    }
+}
+
+fn class_of_query(query: &Query) -> Class {
+    let common = query.with.iter().flat_map(|with| &with.tables).map(|table| &table.query);
+    let changes = common.chain([query]).any(|part| matches!(part.body, Body::Change(_)));
+    if changes { Class::Change } else { Class::All }
+}
+
+fn executed_name(statement: &Statement) -> Option<&str> {
+    match statement {
+        Statement::Utility(Utility::Execute { name, .. }) => Some(name),
+        Statement::Utility(Utility::Explain { statement, .. }) => executed_name(statement),
+        Statement::Ddl(Ddl::CreateTableAs(create)) => match &create.query {
+            TableQuery::Prepared(name, _) => Some(name),
+            _ => None,
+        },
+        _ => None,
+    }
+}
