@@ -317,3 +317,72 @@ tests:
             exp_annotations:
               summary: "The disk or the threads of Quorate node n1 stall"
               description: "Its page /readyz names the cause. Stop no other node."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_sql_commit_duration_seconds_bucket{job="quorate-sql", cluster="main", instance="n1", le="1.0"}', values: "0+60x19 1140x30" }
+      - { series: 'quorate_sql_commit_duration_seconds_bucket{job="quorate-sql", cluster="main", instance="n1", le="2.5"}', values: "0+60x50" }
+      - { series: 'quorate_sql_commit_duration_seconds_bucket{job="quorate-sql", cluster="main", instance="n1", le="+Inf"}', values: "0+60x50" }
+    alert_rule_test:
+      - { alertname: QuorateSqlCommitsSlow, eval_time: 29m, exp_alerts: [] }
+      - alertname: QuorateSqlCommitsSlow
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { cluster: main, job: quorate-sql, instance: n1, severity: warning }
+            exp_annotations:
+              summary: "Commits are slow on Quorate node n1"
+              description: "Compare the times of syncs on all nodes, and check the network between them."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_sql_sync_duration_seconds_bucket{job="quorate-sql", cluster="main", instance="n1", le="0.256"}', values: "0+60x19 1140x30" }
+      - { series: 'quorate_sql_sync_duration_seconds_bucket{job="quorate-sql", cluster="main", instance="n1", le="1.024"}', values: "0+60x50" }
+      - { series: 'quorate_sql_sync_duration_seconds_bucket{job="quorate-sql", cluster="main", instance="n1", le="+Inf"}', values: "0+60x50" }
+    alert_rule_test:
+      - { alertname: QuorateSqlSyncsSlow, eval_time: 29m, exp_alerts: [] }
+      - alertname: QuorateSqlSyncsSlow
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { cluster: main, job: quorate-sql, instance: n1, severity: warning }
+            exp_annotations:
+              summary: "The disk of Quorate node n1 syncs slowly"
+              description: "Check the disk, and what else uses it."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_sql_oldest_transaction_seconds{job="quorate-sql", cluster="main", instance="n1"}', values: "3000x19 3660+60x20" }
+    alert_rule_test:
+      - { alertname: QuorateSqlOldTransaction, eval_time: 24m, exp_alerts: [] }
+      - alertname: QuorateSqlOldTransaction
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { cluster: main, job: quorate-sql, instance: n1, severity: warning }
+            exp_annotations:
+              summary: "A transaction on Quorate node n1 has been open for an hour"
+              description: "It can hold locks and old versions. `quorate sql doctor` names its session."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_sql_logins_failed_total{job="quorate-sql", cluster="main", instance="n1"}', values: "0x19 60+60x20" }
+    alert_rule_test:
+      - { alertname: QuorateSqlLoginsFail, eval_time: 29m, exp_alerts: [] }
+      - alertname: QuorateSqlLoginsFail
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { cluster: main, job: quorate-sql, instance: n1, severity: warning }
+            exp_annotations:
+              summary: "Logins keep failing on Quorate node n1"
+              description: "Search its log for `login failed`, which names the address and the cause."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_sql_log_lines_lost_total{job="quorate-sql", cluster="main", instance="n1"}', values: "0x19 5x20" }
+    alert_rule_test:
+      - { alertname: QuorateSqlLogLinesLost, eval_time: 19m, exp_alerts: [] }
+      - alertname: QuorateSqlLogLinesLost
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { cluster: main, job: quorate-sql, instance: n1, severity: warning }
+            exp_annotations:
+              summary: "Quorate node n1 has lost log lines"
+              description: "Check the reader of its standard error, or log fewer statements."

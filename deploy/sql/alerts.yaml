@@ -167,6 +167,45 @@ groups:
           summary: "The scheduled backup of the Quorate database fails"
           description: "`quorate sql doctor` names the cause."
 
+      - alert: QuorateSqlCommitsSlow
+        expr: histogram_quantile(0.99, rate(quorate_sql_commit_duration_seconds_bucket[5m])) > 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Commits are slow on Quorate node {{ $labels.instance }}"
+          description: "Compare the times of syncs on all nodes, and check the network between them."
+
+      - alert: QuorateSqlSyncsSlow
+        expr: histogram_quantile(0.99, rate(quorate_sql_sync_duration_seconds_bucket[5m])) > 0.5
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of Quorate node {{ $labels.instance }} syncs slowly"
+          description: "Check the disk, and what else uses it."
+
+      - alert: QuorateSqlOldTransaction
+        expr: quorate_sql_oldest_transaction_seconds > 3600
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A transaction on Quorate node {{ $labels.instance }} has been open for an hour"
+          description: "It can hold locks and old versions. `quorate sql doctor` names its session."
+
+      - alert: QuorateSqlLoginsFail
+        expr: rate(quorate_sql_logins_failed_total[5m]) > 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Logins keep failing on Quorate node {{ $labels.instance }}"
+          description: "Search its log for `login failed`, which names the address and the cause."
+
+      - alert: QuorateSqlLogLinesLost
+        expr: increase(quorate_sql_log_lines_lost_total[10m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Quorate node {{ $labels.instance }} has lost log lines"
+          description: "Check the reader of its standard error, or log fewer statements."
+
       - alert: QuorateSqlSessionsRunOut
         expr: quorate_sql_sessions > 0.9 * quorate_sql_sessions_max
         for: 5m
