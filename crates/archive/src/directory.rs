@@ -18,6 +18,7 @@ const RESERVE_BYTES: u64 = 256 << 20;
 const SMALL_BYTES_MAX: u64 = 1024;
 /// Written bytes after which the file is synced, so that the last sync is short.
 const SYNC_BYTES: usize = 32 << 20;
+const PAGE_ENTRIES: usize = 1000;
 const READ_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Debug)]
@@ -36,30 +37,37 @@ fn at(path: &Path) -> impl FnOnce(io::Error) -> ArchiveError {
 }
 
 impl Directory {
-    pub(crate) async fn list(&self) -> Result<Vec<Entry>> {
-        let list = async {
-            self.make().await?;
-            let (mut content, mut entries) = (fs::read_dir(&self.0).await?, Vec::new());
-            while let Some(entry) = content.next_entry().await? {
-                // Another member may delete a file meanwhile.
-                if let (Ok(name), Ok(metadata)) =
-                    (entry.file_name().into_string(), entry.metadata().await)
-                {
-                    entries.push(Entry { name, bytes: metadata.len() });
-                }
-            }
-            Ok(entries)
+    pub(crate) async fn visit(
+        &self,
+        folder: &str,
+        take: &mut (dyn FnMut(Entry) + Send),
+    ) -> Result<()> {
+        let path = self.0.join(folder);
+        let opened = path.clone();
+        let mut rest = match on_thread(&path, || std::fs::read_dir(opened)).await {
+            Err(error) if error.is_missing() => return Ok(()),
+            opened => opened?,
         };
-        list.await.map_err(at(&self.0))
+        loop {
+            let page;
+            (page, rest) = on_thread(&path, move || Ok((next_page(&mut rest)?, rest))).await?;
+            let is_last = page.len() < PAGE_ENTRIES;
+            page.into_iter().for_each(&mut *take);
+            if is_last {
+                return Ok(());
+            }
+        }
     }
 
     /// Backups have the hashes of passwords and all keys, so only their owner can read them.
-    async fn make(&self) -> io::Result<()> {
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.0).await
+    pub(crate) async fn make(&self, folder: &str) -> Result<()> {
+        let path = if folder.is_empty() { self.0.clone() } else { self.0.join(folder) };
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&path).await.map_err(at(&path))?;
+        if folder.is_empty() { Ok(()) } else { sync_directory(&self.0).await }
     }
 
     pub(crate) async fn create(&self, name: &str, bytes: u64) -> Result<DirectoryUpload> {
-        self.make().await.map_err(at(&self.0))?;
+        self.make(name.rsplit_once('/').map_or("", |(folder, _)| folder)).await?;
         let path = self.0.clone();
         if let Ok(Ok(Space { total, free })) = spawn_blocking(move || Space::of(&path)).await {
             let needed = bytes.saturating_add(RESERVE_BYTES.min(total / 2));
@@ -79,11 +87,11 @@ impl Directory {
     pub(crate) async fn read(&self, name: &str, mut take: impl FnMut(&[u8])) -> Result<()> {
         let path = self.0.join(name);
         let open = async {
-            let cached = path.clone();
+            let (file, cached) = (fs::File::open(&path).await?, path.clone());
             spawn_blocking(move || RealDisk.open(&cached, OpenOptions::ReadOnly)?.drop_cache())
                 .await?
                 .map_err(io::Error::other)?;
-            fs::File::open(&path).await
+            Ok(file)
         };
         let mut file = in_time(async { open.await.map_err(at(&path)) }).await?;
         let mut buffer = vec![0; READ_BYTES];
@@ -96,7 +104,15 @@ impl Directory {
     }
 
     pub(crate) async fn delete(&self, name: &str) -> Result<()> {
-        remove(&self.0.join(name)).await
+        let path = self.0.join(name);
+        if !name.ends_with('/') {
+            return remove(&path).await;
+        }
+        let harmless = [io::ErrorKind::NotFound, io::ErrorKind::DirectoryNotEmpty];
+        match fs::remove_dir(&path).await {
+            Err(error) if !harmless.contains(&error.kind()) => Err(at(&path)(error)),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -121,13 +137,41 @@ impl DirectoryUpload {
         self.sync().await?;
         fs::rename(&self.unfinished, &self.finished).await.map_err(at(&self.finished))?;
         let directory = self.finished.parent().expect("the name was joined to a directory");
-        let sync = async { fs::File::open(directory).await?.sync_all().await };
-        sync.await.map_err(at(directory))
+        sync_directory(directory).await
     }
 
     pub(crate) async fn abort(self) -> Result<()> {
         remove(&self.unfinished).await
     }
+}
+
+async fn on_thread<T: Send + 'static>(
+    path: &Path,
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T> {
+    let outcome = async { spawn_blocking(work).await? };
+    in_time(async { outcome.await.map_err(at(path)) }).await
+}
+
+fn next_page(rest: &mut std::fs::ReadDir) -> io::Result<Vec<Entry>> {
+    let mut page = Vec::new();
+    while page.len() < PAGE_ENTRIES
+        && let Some(entry) = rest.next().transpose()?
+    {
+        // Another member may delete a file meanwhile.
+        if let (Ok(name), Ok(metadata)) = (entry.file_name().into_string(), entry.metadata()) {
+            page.push(match metadata.is_dir() {
+                true => Entry { name: name + "/", bytes: 0 },
+                false => Entry { name, bytes: metadata.len() },
+            });
+        }
+    }
+    Ok(page)
+}
+
+async fn sync_directory(path: &Path) -> Result<()> {
+    let sync = async { fs::File::open(path).await?.sync_all().await };
+    sync.await.map_err(at(path))
 }
 
 async fn remove(path: &Path) -> Result<()> {

@@ -55,6 +55,14 @@ pub enum LocationError {
     Setting(String),
 }
 
+impl Location {
+    /// The option `endpoint`, which tells two services with equal buckets apart.
+    pub fn endpoint(&self) -> Option<&str> {
+        let Self::S3 { options, .. } = self else { return None };
+        Some(options.endpoint.as_ref()?.trim_end_matches('/'))
+    }
+}
+
 impl FromStr for Location {
     type Err = LocationError;
 

@@ -59,8 +59,7 @@ pub(crate) async fn back_up(job: &Job, target: &Target, kind: BackupKind) -> Res
     let timeline = retry!(node.confirmed_timeline())?;
     let timeline = (node.format_level() >= FormatLevel::TWO).then_some(timeline);
     let mut backup = Backup { job, target, full, unix_ms, timeline, notices: Vec::new() };
-    let has_chain = match ledger.base(&target.to_string()).filter(|base| base.name.series == series)
-    {
+    let has_chain = match ledger.base(target.address()).filter(|base| base.name.series == series) {
         Some(base) => backup.continue_chain(&listing, base.name).await?,
         None => false,
     };
@@ -138,8 +137,8 @@ impl Backup<'_> {
                 return Err(error);
             }
         };
-        self.record(Base { location: self.target.to_string(), name, bytes, unix_ms: self.unix_ms })
-            .await?;
+        let location = self.target.address().ledger_name(self.job.store.node().format_level());
+        self.record(Base { location, name, bytes, unix_ms: self.unix_ms }).await?;
         tracing::info!(%name, bytes, took = ?began.elapsed(), "wrote and verified a backup");
         let (kind, target) = (name.kind().name(), self.target);
         self.notices.push(notice(format!(

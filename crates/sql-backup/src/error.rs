@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_archive::LocationError;
+use quorate_archive::{KeyError, LocationError};
 use quorate_range_cluster::AdminError;
 use quorate_range_placement::Unavailable;
 use quorate_range_txn::Error as RangeError;
@@ -30,6 +30,22 @@ pub enum BackupError {
         location: String,
         /// The archive's message, without the secrets that a server may repeat.
         cause: String,
+    },
+    /// The bucket refuses a deletion, as for a locked file.
+    #[error("cannot delete {name}: {cause}")]
+    Refused {
+        /// The file.
+        name: String,
+        /// The bucket's answer.
+        cause: String,
+    },
+    /// The secret key of a file is not available.
+    #[error("cannot decrypt {name}: {cause}")]
+    Key {
+        /// The file.
+        name: String,
+        /// What is wrong with the keys.
+        cause: KeyError,
     },
     /// A file of a backup is unusable.
     #[error("{name} {flaw}")]
@@ -73,7 +89,7 @@ impl BackupError {
         match self {
             Self::Sql(error) => error.code,
             Self::Location(_) => SqlState::INVALID_PARAMETER_VALUE,
-            Self::Target { .. } => SqlState::IO_ERROR,
+            Self::Target { .. } | Self::Refused { .. } => SqlState::IO_ERROR,
             Self::File { flaw: Flaw::Newer(_), .. } => SqlState::FEATURE_NOT_SUPPORTED,
             Self::File { .. } => SqlState::DATA_CORRUPTED,
             Self::Range(RangeError::DiskFull(_)) => SqlState::DISK_FULL,
@@ -84,7 +100,7 @@ impl BackupError {
             Self::Range(RangeError::Unavailable(_)) | Self::System(AdminError::Unavailable(_)) => {
                 SqlState::SYSTEM_ERROR
             }
-            Self::Abandoned | Self::Range(_) | Self::System(_) => {
+            Self::Abandoned | Self::Key { .. } | Self::Range(_) | Self::System(_) => {
                 SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE
             }
         }

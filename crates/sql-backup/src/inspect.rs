@@ -58,9 +58,9 @@ impl Target {
                         usable.insert(name);
                         ("complete", None)
                     }
-                    Err(error @ BackupError::File { .. }) => ("unusable", Some(error.to_string())),
                     // It has expired meanwhile.
                     Err(_) if !self.list().await?.is_finished(name) => continue,
+                    Err(error @ BackupError::File { .. }) => ("unusable", Some(error.to_string())),
                     Err(error) => return Err(error),
                 };
             let (series, bytes) = (name.series.to_string(), files.values().sum());

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_range_placement::Timestamp;
+use quorate_range_placement::{FormatLevel, Timestamp};
 use quorate_sql_store::{BackupSettings, Store};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -26,11 +26,11 @@ impl Job {
     /// Waits until no other job in the cluster runs this command. Two names can mean one location, so
     /// the location does not matter.
     pub(crate) async fn begin(store: &Store, command: Command, target: &Target) -> Result<Self> {
-        let (store, location) = (store.clone(), target.to_string());
+        let store = store.clone();
         loop {
             if !retry!(Ledger::read(&store))?.runs(command) {
                 // The task ends its commit even if the caller is dropped, and then drops the job.
-                let entered = tokio::spawn(Self::enter(store.clone(), command, location.clone()));
+                let entered = tokio::spawn(Self::enter(store.clone(), command, target.clone()));
                 match entered.await {
                     Ok(Err(BackupError::Abandoned)) | Err(_) => {}
                     Ok(result) => return result,
@@ -40,14 +40,14 @@ impl Job {
         }
     }
 
-    async fn enter(store: Store, command: Command, location: String) -> Result<Self> {
+    async fn enter(store: Store, command: Command, target: Target) -> Result<Self> {
         let (started, process) = (retry!(store.node().timestamp())?, store.node().process());
         let progress = Progress::default();
         let record = JobRecord {
             started,
             command,
             process,
-            location,
+            location: target.to_string(),
             reported: started,
             progress,
             staged: None,
@@ -60,7 +60,7 @@ impl Job {
         })
         .await?;
         let (progress, reports) = watch::channel(progress);
-        tokio::spawn(report(store.clone(), started, reports));
+        tokio::spawn(report(store.clone(), started, target, reports));
         Ok(Self { store, started, progress })
     }
 
@@ -94,13 +94,21 @@ impl Job {
 }
 
 /// Publishes the progress until the job is dropped, and then removes it.
-async fn report(store: Store, started: Timestamp, mut reports: watch::Receiver<Progress>) {
+async fn report(
+    store: Store,
+    started: Timestamp,
+    target: Target,
+    mut reports: watch::Receiver<Progress>,
+) {
     while timeout(REPORT_INTERVAL, async { while reports.changed().await.is_ok() {} })
         .await
         .is_err()
     {
         let Ok(now) = store.node().timestamp().await else { continue };
-        let progress = *reports.borrow();
+        let mut progress = *reports.borrow();
+        if target.is_retrying() && store.node().format_level() >= FormatLevel::TWO {
+            progress.phase = Phase::Retrying;
+        }
         let note = |ledger: &mut Ledger| {
             ledger.job(started).map(|job| (job.reported, job.progress) = (now, progress))
         };

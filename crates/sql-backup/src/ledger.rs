@@ -70,6 +70,8 @@ pub(crate) enum Phase {
     Verifying,
     Loading,
     Finishing,
+    /// Since level 2.
+    Retrying,
 }
 
 /// The backup on which the next one at its location builds.
@@ -154,12 +156,8 @@ impl Ledger {
         self.jobs.iter().any(|job| job.command == command)
     }
 
-    pub(crate) fn base(&self, location: &str) -> Option<&Base> {
-        self.bases.iter().find(|base| base.location == location)
-    }
-
     pub(crate) fn set_base(&mut self, base: Base) {
-        self.bases.retain(|other| other.location != base.location);
+        self.bases.retain(|other| !base.replaces(other));
         self.bases.push(base);
         self.bases.drain(..self.bases.len().saturating_sub(BASES_MAX));
     }
@@ -179,7 +177,7 @@ impl JobRecord {
 impl Base {
     /// Keeps the versions that the next backup needs, for at most this many seconds.
     pub(crate) fn hold(&self, seconds: u64) -> Hold {
-        let hash = checksum(self.location.as_bytes());
+        let hash = checksum(self.place().as_bytes());
         let id = hash[..7].iter().fold(HOLD_OWNER, |id, byte| id << 8 | u64::from(*byte));
         Hold {
             id,
@@ -207,6 +205,7 @@ impl Phase {
             Self::Verifying => "verifying",
             Self::Loading => "loading",
             Self::Finishing => "finishing",
+            Self::Retrying => "retrying a request to S3",
         }
     }
 }

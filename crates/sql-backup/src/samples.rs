@@ -9,5 +9,6 @@ fn stored_and_sent_types_match_their_samples() {
     samples.add::<Manifest>();
     samples.add::<Entry>();
     samples.add::<Ledger>();
+    samples.add::<crate::address::TargetAddress>();
     samples.check();
 }

@@ -9,11 +9,12 @@ use quorate_sql::BackupKind;
 use quorate_sql_store::BackupSettings;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::Agent;
+use crate::address::TargetAddress;
 use crate::backup::back_up;
 use crate::error::Result;
 use crate::job::{Job, remove_jobs};
 use crate::ledger::{Base, Command, JobRecord, Ledger};
-use crate::{Agent, parse_location};
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest time before a failed backup is repeated.
@@ -36,7 +37,7 @@ pub struct Health {
 
 /// What a node remembers for [`Health`].
 pub(crate) struct Seen {
-    ledger: Ledger,
+    pub(crate) ledger: Ledger,
     unscheduled: Instant,
 }
 
@@ -64,7 +65,7 @@ fn due(
 }
 
 fn scheduled_base<'a>(ledger: &'a Ledger, settings: &BackupSettings) -> Option<&'a Base> {
-    ledger.base(&parse_location(settings.location.as_ref()?).ok()?.to_string())
+    ledger.base(&TargetAddress::of_schedule(settings)?)
 }
 
 impl Agent {
@@ -115,7 +116,11 @@ impl Agent {
             }
             let wanted = Some((ledger.bases.clone(), settings.hold_s));
             if held != wanted && self.hold(&ledger.bases, settings.hold_s).await.is_ok() {
-                held = wanted;
+                if let Some((mut former, _)) = std::mem::replace(&mut held, wanted) {
+                    // The hold of an entry that was renamed or pushed out ends now.
+                    former.retain(|old| ledger.bases.iter().all(|new| new.place() != old.place()));
+                    let _ = self.hold(&former, 0).await;
+                }
             }
         }
     }
@@ -180,7 +185,7 @@ impl Agent {
     }
 
     async fn until_moved(&self, from: &BackupSettings) {
-        while self.settings().location == from.location {
+        while TargetAddress::of_schedule(&self.settings()) == TargetAddress::of_schedule(from) {
             sleep(LOOK_INTERVAL).await;
         }
     }
@@ -193,7 +198,7 @@ impl Agent {
         back_up(&job, &target, kind).await?;
         let (listing, ledger) = (target.list().await?, job.confirm().await?);
         let clocks = self.store.node().clock_agreement();
-        match ledger.base(&target.to_string()) {
+        match ledger.base(target.address()) {
             // A restore may be reading the oldest chain.
             Some(newest) if !ledger.runs(Command::Restore) && clocks.permits_deletion() => {
                 let BackupSettings { retention, interval_s, .. } = self.settings();

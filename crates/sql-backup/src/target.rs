@@ -1,12 +1,20 @@
 //! The files at one location. Every read checks what it returns.
 
 use std::fmt;
+use std::io::Read as _;
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_archive::{Archive, ArchiveError, Location, LocationError};
+use quorate_archive::{
+    Archive, ArchiveError, ENCRYPTION_MARK, KeyError, KeyFile, Location, LocationError,
+    OVERHEAD_BYTES_MAX, PATIENCE, Recipients,
+};
 use quorate_sql_types::SqlState;
+use tokio::sync::OnceCell;
 
+use crate::address::TargetAddress;
 use crate::error::{BackupError, Result, refusal};
 use crate::format::{
     self, CATALOG, DataFile, Entry, FILE_BYTES_MAX, Flaw, MANIFEST_BYTES_MAX, Manifest, Name,
@@ -14,16 +22,17 @@ use crate::format::{
 use crate::listing::Listing;
 
 const LOCATION_BYTES_MAX: usize = 2048;
-const CAUSE_CHARACTERS_MAX: usize = 1000;
-/// After this, the archive reports a file system that hangs.
-const LOOKUP_TIME_MAX: Duration = Duration::from_secs(5);
-const SECRETS: [&str; 3] = ["AWS_SESSION_TOKEN", "AWS_SECRET_ACCESS_KEY", "AWS_ACCESS_KEY_ID"];
 
 /// A directory or bucket with backups. It prints without its options.
+#[derive(Clone)]
 pub struct Target {
+    address: TargetAddress,
     location: Location,
     archive: Archive,
-    secrets: Vec<String>,
+    recipients: Option<Recipients>,
+    key_file: Option<PathBuf>,
+    /// Read at the first encrypted file, so that only a restore needs them.
+    keys: Arc<OnceCell<Arc<KeyFile>>>,
 }
 
 /// The rest of a verified data file.
@@ -45,6 +54,16 @@ pub fn parse_location(text: &str) -> Result<Location> {
     }
 }
 
+/// Reads the value of `quorate.backup_recipients`.
+pub(crate) fn parse_recipients(text: &str) -> Result<Option<Recipients>> {
+    let recipients = Some(text).filter(|text| !text.trim().is_empty()).map(str::parse);
+    recipients.transpose().map_err(|error: KeyError| {
+        let message = format!("invalid value for parameter \"quorate.backup_recipients\": {error}");
+        let hint = "`quorate sql backup-key FILE` makes a key, and prints its public key.";
+        refusal(SqlState::INVALID_PARAMETER_VALUE, message, hint)
+    })
+}
+
 /// Keeps compression and checksums off the threads that run statements.
 pub(crate) async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     match tokio::task::spawn_blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
@@ -56,37 +75,81 @@ pub(crate) async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send +
 }
 
 impl Target {
-    /// Takes the settings of S3 from the environment, and fails without them. Sends no request.
-    pub fn new(location: Location) -> Result<Self> {
-        let texts = std::env::vars_os()
-            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-        let archive = Archive::new(&location, &Vec::from_iter(texts))?;
-        let secrets = SECRETS.iter().flat_map(std::env::var).filter(|it| !it.is_empty()).collect();
-        Ok(Self { location, archive, secrets })
+    /// A location to read. Takes the settings of S3 from the environment, and fails without them.
+    /// Sends no request.
+    pub fn new(location: &str, key_file: Option<PathBuf>) -> Result<Self> {
+        Self::at(TargetAddress { location: location.into(), recipients: String::new() }, key_file)
     }
 
-    /// After its message, an error of S3 repeats the request, with the key's ID and the token.
+    pub(crate) fn at(address: TargetAddress, key_file: Option<PathBuf>) -> Result<Self> {
+        let location = parse_location(&address.location)?;
+        let archive =
+            Archive::new(&location, &quorate_archive::environment())?.with_patience(PATIENCE);
+        let recipients = parse_recipients(&address.recipients)?;
+        Ok(Self { address, location, archive, recipients, key_file, keys: Arc::default() })
+    }
+
+    pub(crate) fn with_patience(self, patience: Duration) -> Self {
+        Self { archive: self.archive.with_patience(patience), ..self }
+    }
+
+    pub(crate) fn address(&self) -> &TargetAddress {
+        &self.address
+    }
+
+    /// From now on, no answer means an outage, and not a wrong address.
+    pub(crate) fn trust_address(&self) {
+        self.archive.trust_address();
+    }
+
+    /// Whether a failed request is being repeated.
+    pub fn is_retrying(&self) -> bool {
+        self.archive.is_retrying()
+    }
+
     fn failure(&self, error: &ArchiveError) -> BackupError {
-        let mut cause = error.to_string();
-        if matches!(error, ArchiveError::Storage(_)) {
-            cause.truncate(cause.find("</Message>").unwrap_or(cause.len()));
-            cause = self.secrets.iter().fold(cause, |text, secret| text.replace(secret, "***"));
+        BackupError::Target { location: self.to_string(), cause: error.to_string() }
+    }
+
+    /// The bytes to store for a data file. Its checksum must cover these: that of the plain bytes
+    /// would confirm a guess of them.
+    pub(crate) async fn encrypt(&self, content: Bytes) -> Result<Bytes> {
+        let Some(recipients) = self.recipients.clone() else { return Ok(content) };
+        Ok(compute(move || recipients.encrypt(&content)).await)
+    }
+
+    /// A plain file begins with the length of a block, which is never as large as the mark.
+    pub(crate) async fn decrypt(&self, name: &str, stored: Bytes) -> Result<Bytes> {
+        if !stored.starts_with(ENCRYPTION_MARK) {
+            return Ok(stored);
         }
-        BackupError::Target {
-            location: self.to_string(),
-            cause: cause.chars().take(CAUSE_CHARACTERS_MAX).collect(),
-        }
+        let (name, path) = (name.to_owned(), self.key_file.clone());
+        let read = || compute(|| KeyFile::read(&path.ok_or(KeyError::Missing)?).map(Arc::new));
+        let keys = self.keys.get_or_try_init(read).await.cloned();
+        compute(move || {
+            let mut plain = Vec::with_capacity(stored.len());
+            let reader = keys.and_then(|keys| keys.decrypt(&stored[..]));
+            match reader.map(|mut reader| reader.read_to_end(&mut plain)) {
+                Ok(Ok(_)) => Ok(plain.into()),
+                Ok(Err(_)) => Err(BackupError::File { name, flaw: Flaw::Content }),
+                Err(cause) => Err(BackupError::Key { name, cause }),
+            }
+        })
+        .await
+    }
+
+    /// See [`Archive::visit`].
+    pub(crate) async fn visit(
+        &self,
+        folder: &str,
+        take: &mut (dyn FnMut(quorate_archive::Entry) + Send),
+    ) -> Result {
+        self.archive.visit(folder, take).await.map_err(|error| self.failure(&error))
     }
 
     pub(crate) async fn list(&self) -> Result<Listing> {
-        // The archive would create a misspelt directory.
-        if let Location::Directory(path) = &self.location
-            && let Ok(Ok(false)) =
-                tokio::time::timeout(LOOKUP_TIME_MAX, tokio::fs::try_exists(path)).await
-        {
-            return Ok(Listing::default());
-        }
-        let entries = self.archive.list().await.map_err(|error| self.failure(&error))?;
+        let mut entries = Vec::new();
+        self.visit("", &mut |entry| entries.push(entry)).await?;
         Ok(compute(|| Listing::of(entries)).await)
     }
 
@@ -111,20 +174,26 @@ impl Target {
 
     pub(crate) async fn delete(&self, files: &[String]) -> Result {
         for file in files {
-            self.archive.delete(file).await.map_err(|error| self.failure(&error))?;
+            self.archive.delete(file).await.map_err(|error| match error {
+                ArchiveError::Refused(cause) => BackupError::Refused { name: file.clone(), cause },
+                error => self.failure(&error),
+            })?;
         }
         Ok(())
     }
 
     /// Cuts a longer file off, somewhere beyond the limit.
-    async fn read(&self, name: &str, bytes_max: usize) -> Result<Bytes> {
+    pub(crate) async fn read(&self, name: &str, bytes_max: usize) -> Result<Bytes> {
         let mut content = Vec::new();
         let take = |bytes: &[u8]| {
             if content.len() <= bytes_max {
                 content.extend_from_slice(bytes);
             }
         };
-        self.archive.read(name, take).await.map_err(|error| self.failure(&error))?;
+        self.archive.read(name, take).await.map_err(|error| match error.is_missing() {
+            true => BackupError::File { name: name.into(), flaw: Flaw::Missing },
+            false => self.failure(&error),
+        })?;
         Ok(content.into())
     }
 
@@ -160,11 +229,12 @@ impl Target {
 
     pub(crate) async fn open(&self, backup: Name, file: &DataFile) -> Result<Blocks> {
         let name = backup.data_file(file.number);
-        let rest = self.read(&name, FILE_BYTES_MAX).await?;
+        let rest = self.read(&name, FILE_BYTES_MAX + OVERHEAD_BYTES_MAX).await?;
         let content = rest.clone();
         if compute(move || format::checksum(&content)).await != file.checksum {
             return Err(BackupError::File { name, flaw: Flaw::Checksum });
         }
+        let rest = self.decrypt(&name, rest).await?;
         Ok(Blocks { name, rest })
     }
 

@@ -3,7 +3,6 @@
 use std::mem::take;
 use std::ops::RangeInclusive;
 
-use bytes::Bytes;
 use quorate_sql_schema::StorageId;
 
 use crate::error::Result;
@@ -78,8 +77,8 @@ impl<'a> Writer<'a> {
 
     async fn end_file(&mut self) -> Result {
         let Some(OpenFile { content, storages, .. }) = self.file.take() else { return Ok(()) };
-        let (checksum, content) =
-            compute(|| (format::checksum(&content), Bytes::from(content))).await;
+        let content = self.target.encrypt(content.into()).await?;
+        let (checksum, content) = compute(|| (format::checksum(&content), content)).await;
         let number = self.files.len() as u32 + 1;
         self.files.push(DataFile { number, bytes: content.len() as u32, checksum, storages });
         self.target.put(self.name.data_file(number), content).await

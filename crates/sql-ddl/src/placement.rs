@@ -34,6 +34,12 @@ impl Context<'_> {
         if setting == Some(ClusterSetting::DefaultLocale) && value.is_some() {
             self.transaction.require_level(FormatLevel::TWO, "quorate.default_locale").await?;
         }
+        if let Some(new @ (ClusterSetting::BackupRecipients | ClusterSetting::BackupRetryTime)) =
+            setting
+            && value.is_some()
+        {
+            self.transaction.require_level(FormatLevel::TWO, new.name()).await?;
+        }
         self.transaction.claim(&[Claim::Settings]).await?;
         let mut values = self.catalog().settings().0.clone();
         match (setting, value) {

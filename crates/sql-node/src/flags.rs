@@ -9,7 +9,7 @@ use quorate_range_node::{
 };
 
 use crate::table::{Format, Style};
-use crate::{BackupFlags, BackupsFlags, RestoreFlags, ShellFlags};
+use crate::{BackupFlags, BackupKeyFlags, BackupsFlags, RestoreFlags, ShellFlags};
 
 /// The commands below `quorate sql`.
 #[derive(Debug, Subcommand)]
@@ -53,6 +53,8 @@ pub enum SqlCommand {
     Backup(BackupFlags),
     /// List or verify backups. With a location, this needs no cluster.
     Backups(BackupsFlags),
+    /// Make a secret key for encrypted backups, and print its public key.
+    BackupKey(BackupKeyFlags),
     /// Restore a cluster or one database, as of any moment that the backups cover
     ///
     /// It verifies the backups first, and replaces no data. Without --database, the cluster must
@@ -81,6 +83,9 @@ pub(crate) struct PortFlags {
     /// File with the password of the user postgres. It counts until ALTER USER sets one.
     #[arg(long, value_name = "FILE")]
     pub(crate) password_file: Option<PathBuf>,
+    /// File with the secret keys of encrypted backups. Each restore reads it, and backups do not need it.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) backup_key_file: Option<PathBuf>,
     /// Maximum number of SQL sessions on this node [default: one for each 2MiB of --memory].
     #[arg(long, value_name = "N")]
     pub(crate) max_connections: Option<NonZeroU16>,

@@ -20,7 +20,7 @@ mod table;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-pub use crate::backups::flags::{BackupFlags, BackupsFlags, RestoreFlags};
+pub use crate::backups::flags::{BackupFlags, BackupKeyFlags, BackupsFlags, RestoreFlags};
 use crate::cluster::peers;
 pub use crate::feed::FeedFlags;
 pub use crate::flags::{ListFlags, NodeFlags, NodesFlags, SqlCommand, parse_locale};
@@ -42,6 +42,7 @@ pub fn run(command: SqlCommand) -> ExitCode {
         SqlCommand::Nodes(flags) => lists::nodes(*flags),
         SqlCommand::Ranges(flags) => lists::query("ranges", &flags, RANGES),
         SqlCommand::Backup(flags) => backups::back_up(&flags),
+        SqlCommand::BackupKey(flags) => backups::make_key(&flags),
         SqlCommand::Backups(flags) => backups::list(flags),
         SqlCommand::Restore(flags) => backups::restore(&flags),
         SqlCommand::Admin(command) => peers::administer(command),

@@ -281,7 +281,7 @@ impl Guest for SqlPort {
             let system = CloseOnDrop(Arc::new(system));
             let service = Service::start(node, Arc::<System>::clone(&system.0), open.limits);
             self.flags.locale.iter().for_each(|name| service.choose_founding_locale(name));
-            let agent = Agent::start(service.store().clone());
+            let agent = Agent::start(service.store().clone(), self.flags.backup_key_file.clone());
             *self.backups() = Arc::downgrade(&agent);
             service.enable_backups(agent);
             *self.serving() = Some(Serving::on_this_runtime(&service));

@@ -18,6 +18,11 @@ impl Shared {
     }
 
     pub(crate) async fn require_level_for(&self, object: &Object) -> Result<()> {
+        // An older node would ignore the keys, and write plain backups.
+        let recipients = crate::ClusterSetting::BackupRecipients.name();
+        if matches!(object, Object::Settings(settings) if settings.0.contains_key(recipients)) {
+            self.require_level(FormatLevel::TWO, recipients).await?;
+        }
         let level = self.node.format_level();
         if level == FormatLevel::LATEST || descriptor::encode(object, level).is_some() {
             return Ok(());

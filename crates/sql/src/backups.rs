@@ -23,6 +23,9 @@ pub trait Backups: Send + Sync {
     /// Fails unless this node has what it needs for a location. Sends no request.
     fn check_location(&self, location: &str) -> Result<()>;
 
+    /// Fails unless the text lists public keys. The error does not repeat it.
+    fn check_recipients(&self, recipients: &str) -> Result<()>;
+
     /// Writes one backup, by default to the schedule's location.
     fn back_up(&self, location: Option<String>, kind: BackupKind) -> Pending<'_, Completion>;
 
@@ -193,15 +196,18 @@ impl Environment {
         Ok(out.finish())
     }
 
-    /// A wrong location must fail now, and not at night. Also, every user can read a setting, so it
-    /// must have no credentials.
-    pub(crate) fn check_backup_location(&self, ddl: &Ddl) -> Result<()> {
-        if let Ddl::AlterSystem { setting: Some(name), value: Some(location) } = ddl
-            && name == ClusterSetting::BackupTo.name()
-            && !location.trim().is_empty()
+    /// A wrong location or key must fail now, and not at night. Also, every user can read a setting,
+    /// so it must have no secret.
+    pub(crate) fn check_backup_setting(&self, ddl: &Ddl) -> Result<()> {
+        if let Ddl::AlterSystem { setting: Some(name), value: Some(value) } = ddl
+            && !value.trim().is_empty()
             && self.rights().is_superuser()
         {
-            self.service.backups()?.check_location(location)?;
+            if name == ClusterSetting::BackupTo.name() {
+                self.service.backups()?.check_location(value)?;
+            } else if name.eq_ignore_ascii_case(ClusterSetting::BackupRecipients.name()) {
+                self.service.backups()?.check_recipients(value)?;
+            }
         }
         Ok(())
     }

@@ -1,5 +1,7 @@
 //! The command line of backups and restores.
 
+use std::path::PathBuf;
+
 use clap::Args;
 
 use crate::flags::{ListFlags, UrlFlag};
@@ -16,6 +18,16 @@ pub struct BackupFlags {
     pub(super) cluster: UrlFlag,
 }
 
+/// The flags of `quorate sql backup-key`.
+#[derive(Debug, Args)]
+pub struct BackupKeyFlags {
+    /// New file for the secret key, in the format of age.
+    pub(super) file: PathBuf,
+    /// Make a post-quantum key. Its public key has about 2,000 characters.
+    #[arg(long)]
+    pub(super) post_quantum: bool,
+}
+
 /// The flags of `quorate sql backups`.
 #[derive(Debug, Args)]
 pub struct BackupsFlags {
@@ -27,6 +39,9 @@ pub struct BackupsFlags {
     /// List when tables were dropped or truncated, with the last position before that.
     #[arg(long, requires = "location", conflicts_with = "verify")]
     pub(super) drops: bool,
+    /// File with the secret keys of encrypted backups, for --verify and --drops.
+    #[arg(long, value_name = "FILE", requires = "location")]
+    pub(super) backup_key_file: Option<PathBuf>,
     #[command(flatten)]
     pub(super) list: ListFlags,
 }

@@ -7,11 +7,12 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use quorate_archive::{KeyError, KeyFile, KeyKind};
 use quorate_sql_backup::{BackupError, Depth, Target, parse_location, size, time};
 use quorate_sql_client::{self as client, ClientError, Connection, Row};
 use quorate_sql_types::quote_literal;
 
-use self::flags::{BackupFlags, BackupsFlags, RestoreFlags};
+use self::flags::{BackupFlags, BackupKeyFlags, BackupsFlags, RestoreFlags};
 use crate::cluster::{Choice, ClusterError, announce, log_in};
 use crate::exit::{Failure, complain, finish};
 use crate::flags::UrlFlag;
@@ -36,6 +37,8 @@ enum CommandError {
     Cluster(#[from] ClusterError),
     #[error(transparent)]
     Backup(#[from] BackupError),
+    #[error(transparent)]
+    Key(#[from] KeyError),
     #[error(transparent)]
     Terminal(#[from] io::Error),
     #[error("the location has no complete backup")]
@@ -73,14 +76,36 @@ pub(crate) fn list(flags: BackupsFlags) -> ExitCode {
         return lists::query("backups", &flags.list, "TABLE quorate.backups");
     };
     finish::<CommandError>("backups", async {
-        let target = Target::new(parse_location(&location)?)?;
+        let target = Target::new(&location, flags.backup_key_file)?;
         let style = flags.list.format.style();
-        match (flags.drops, flags.verify) {
-            (true, _) => list_drops(&target, &style).await,
-            (_, true) => list_backups(&target, Depth::Data, &style).await,
-            (_, false) => list_backups(&target, Depth::Manifests, &style).await,
+        let list = async {
+            match (flags.drops, flags.verify) {
+                (true, _) => list_drops(&target, &style).await,
+                (_, true) => list_backups(&target, Depth::Data, &style).await,
+                (_, false) => list_backups(&target, Depth::Manifests, &style).await,
+            }
+        };
+        tokio::select! {
+            outcome = list => outcome,
+            never = show_retries(&target) => match never {},
         }
     })
+}
+
+pub(crate) fn make_key(flags: &BackupKeyFlags) -> ExitCode {
+    finish::<CommandError>("backup-key", async {
+        let kind = if flags.post_quantum { KeyKind::PostQuantum } else { KeyKind::X25519 };
+        Ok(writeln!(io::stdout(), "{}", KeyFile::create(&flags.file, kind)?.recipients())?)
+    })
+}
+
+async fn show_retries(target: &Target) -> std::convert::Infallible {
+    loop {
+        tokio::time::sleep(PROGRESS_INTERVALS[usize::from(!io::stderr().is_terminal())]).await;
+        if target.is_retrying() {
+            complain(format_args!("{target}: retrying a request to S3"));
+        }
+    }
 }
 
 fn literal(text: &Option<String>) -> String {

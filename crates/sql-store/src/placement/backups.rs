@@ -22,6 +22,10 @@ pub struct BackupSettings {
     pub hold_s: u64,
     /// The pace of backups, and of restores beside other data. Above zero.
     pub bytes_per_second: u64,
+    /// The public keys for all backups, sorted and separated by commas. Empty for no encryption.
+    pub recipients: String,
+    /// Seconds for which a failed request to S3 is repeated.
+    pub retry_s: u64,
 }
 
 /// Which full backups stay, each with its incremental ones. The newest always does.
@@ -52,6 +56,8 @@ impl BackupSettings {
             // A daily backup may be an hour late.
             hold_s: number(ClusterSetting::BackupHold, 25 * HOUR_S),
             bytes_per_second: number(ClusterSetting::BackupRate, 32 << 20),
+            recipients: ClusterSetting::BackupRecipients.stored(catalog).unwrap_or_default().into(),
+            retry_s: number(ClusterSetting::BackupRetryTime, 600),
         }
     }
 }

@@ -38,6 +38,10 @@ pub enum ClusterSetting {
     BackupKeep,
     /// The bytes per second at which a backup reads.
     BackupRate,
+    /// The public keys for which backups are encrypted.
+    BackupRecipients,
+    /// The time for which a failed request to S3 is repeated.
+    BackupRetryTime,
     /// The directory or bucket of scheduled backups; none, if it is empty.
     BackupTo,
     /// The locale of new databases.
@@ -81,12 +85,14 @@ pub struct Quantity {
 
 impl ClusterSetting {
     const OF_RULE: [Self; 3] = [Self::Replicas, Self::Zones, Self::LeaderZone];
-    const OF_BACKUPS: [Self; 6] = [
+    const OF_BACKUPS: [Self; 8] = [
         Self::BackupFullInterval,
         Self::BackupHold,
         Self::BackupInterval,
         Self::BackupKeep,
         Self::BackupRate,
+        Self::BackupRecipients,
+        Self::BackupRetryTime,
         Self::BackupTo,
     ];
     const OTHERS: [Self; 8] = [
@@ -111,6 +117,8 @@ impl ClusterSetting {
             Self::BackupInterval => "quorate.backup_interval",
             Self::BackupKeep => "quorate.backup_keep",
             Self::BackupRate => "quorate.backup_rate",
+            Self::BackupRecipients => "quorate.backup_recipients",
+            Self::BackupRetryTime => "quorate.backup_retry_time",
             Self::BackupTo => "quorate.backup_to",
             Self::DefaultLocale => Locale::SETTING,
             Self::DeadNodeTimeout => "quorate.dead_node_timeout",
@@ -142,7 +150,7 @@ impl ClusterSetting {
     pub fn quantity(self) -> Option<Quantity> {
         let (unit, range, wording) = match self {
             Self::Zones | Self::LeaderZone | Self::BackupTo | Self::BackupKeep => return None,
-            Self::DefaultLocale => return None,
+            Self::DefaultLocale | Self::BackupRecipients => return None,
             Self::BackupHold => {
                 (Unit::Seconds, 0..=3650 * DAY_S, "a time up to 3650d, in the unit s, min, h or d")
             }
@@ -152,6 +160,7 @@ impl ClusterSetting {
             }
             Self::BackupInterval
             | Self::BackupFullInterval
+            | Self::BackupRetryTime
             | Self::DeadNodeTimeout
             | Self::MergeDelay
             | Self::CheckInterval
@@ -198,6 +207,10 @@ impl ClusterSetting {
             Self::DefaultLocale => return Locale::named(text.trim()).map(|_| text.trim().into()),
             // The session has checked it.
             Self::BackupTo => return Ok(text.trim().into()),
+            Self::BackupRecipients => {
+                let keys = BTreeSet::from_iter(text.split(',').flat_map(str::split_whitespace));
+                return Ok(Vec::from_iter(keys).join(","));
+            }
             Self::BackupKeep => {
                 let valid = Some(text.trim().to_ascii_lowercase())
                     .filter(|it| Retention::parse(it).is_some());
@@ -305,6 +318,8 @@ impl Store {
             ClusterSetting::BackupFullInterval => backups.full_interval_s,
             ClusterSetting::BackupHold => backups.hold_s,
             ClusterSetting::BackupRate => backups.bytes_per_second,
+            ClusterSetting::BackupRecipients => return backups.recipients,
+            ClusterSetting::BackupRetryTime => backups.retry_s,
             ClusterSetting::Zones => return rule.zones.join(","),
             ClusterSetting::LeaderZone => return rule.leader_zone.unwrap_or_default(),
             ClusterSetting::Replicas => rule.replicas as u64,

@@ -172,7 +172,7 @@ impl Runner<'_> {
         if ddl.writes() {
             self.admit_write(ddl.command())?;
         }
-        self.environment.check_backup_location(ddl)?;
+        self.environment.check_backup_setting(ddl)?;
         let (checked, mut notices) = (self.environment.with_checked_default(ddl)?, Vec::new());
         self.enter_read_mode().await?;
         self.storage();

@@ -189,6 +189,8 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         cluster(ClusterSetting::BackupInterval, "The time between two scheduled backups."),
         cluster(ClusterSetting::BackupKeep, "The scheduled backups that stay: a time, a number of full ones, or all."),
         cluster(ClusterSetting::BackupRate, "The bytes per second at which a backup reads."),
+        cluster(ClusterSetting::BackupRecipients, "The public keys for which backups are encrypted."),
+        cluster(ClusterSetting::BackupRetryTime, "The time for which a failed request to S3 is repeated."),
         cluster(ClusterSetting::BackupTo, "The directory or bucket of scheduled backups; none, if it is empty."),
         cluster(ClusterSetting::CheckInterval, "The time within which the replicas of each range are compared."),
         cluster(ClusterSetting::DeadNodeTimeout, "The silence after which the replicas of a node are replaced."),

@@ -1,0 +1,94 @@
+//! What a backup's nodes must agree on: its location and its keys. Also their name in the ledger.
+//!
+//! ```text
+//! level 1   s3://BUCKET/PREFIX
+//! level 2   s3://BUCKET/PREFIX?endpoint=URL, a zero byte, a hash of the recipients
+//! ```
+//!
+//! So other recipients begin a new chain, and one key restores a whole chain.
+
+use bytes::Bytes;
+use quorate_range_placement::FormatLevel;
+use quorate_sql_store::BackupSettings;
+use serde::{Deserialize, Serialize};
+
+use crate::format::checksum;
+use crate::ledger::{Base, Ledger};
+use crate::parse_location;
+
+const BEFORE_KEYS: char = '\0';
+
+/// It has no secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TargetAddress {
+    /// With its options.
+    pub(crate) location: String,
+    /// Public keys. Empty for plain backups.
+    pub(crate) recipients: String,
+}
+
+impl TargetAddress {
+    pub(crate) fn of_schedule(settings: &BackupSettings) -> Option<Self> {
+        Some(Self { location: settings.location.clone()?, recipients: settings.recipients.clone() })
+    }
+
+    pub(crate) fn ledger_name(&self, level: FormatLevel) -> String {
+        let Ok(location) = parse_location(&self.location) else { return String::new() };
+        if level < FormatLevel::TWO && self.recipients.is_empty() {
+            return location.to_string();
+        }
+        let endpoint =
+            location.endpoint().map(|url| format!("?endpoint={url}")).unwrap_or_default();
+        let keys = Bytes::copy_from_slice(&checksum(self.recipients.as_bytes())[..8]);
+        format!("{location}{endpoint}{BEFORE_KEYS}{keys:x}")
+    }
+}
+
+impl Ledger {
+    /// An entry of level 1 may belong to another endpoint, which then lacks its files.
+    pub(crate) fn base(&self, address: &TargetAddress) -> Option<&Base> {
+        let names = [FormatLevel::TWO, FormatLevel::ONE].map(|level| address.ledger_name(level));
+        names.iter().find_map(|name| self.bases.iter().find(|base| base.location == *name))
+    }
+}
+
+impl Base {
+    /// Its name in the ledger, without the keys.
+    pub(crate) fn place(&self) -> &str {
+        self.location.split_once(BEFORE_KEYS).map_or(&self.location, |(place, _)| place)
+    }
+
+    /// A chain from level 1 continues under its new name.
+    pub(crate) fn replaces(&self, other: &Self) -> bool {
+        self.place() == other.place() || self.name.chain == other.name.chain
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_range_placement::Timestamp;
+
+    use super::*;
+    use crate::format::{Name, Series};
+
+    #[test]
+    fn a_released_entry_continues_and_each_endpoint_and_key_gets_its_own_chain() {
+        let addresses = [("a", ""), ("b", ""), ("a", "age1")].map(|(host, keys)| TargetAddress {
+            location: format!("s3://b/p?endpoint=http://{host}"),
+            recipients: keys.into(),
+        });
+        let mut ledger = Ledger::default();
+        let mut record = |location, chain| {
+            let (series, chain) = (Series { cluster: 1, number: 1 }, Timestamp(chain));
+            let name = Name { series, at: chain, chain };
+            ledger.set_base(Base { location, name, bytes: 0, unix_ms: 0 });
+            addresses.each_ref().map(|address| Some(ledger.base(address)?.name.chain.0))
+        };
+        let name = |index: usize| addresses[index].ledger_name(FormatLevel::TWO);
+        assert_eq!(addresses[0].ledger_name(FormatLevel::ONE), "s3://b/p");
+        assert_eq!(record("s3://b/p".into(), 1), [Some(1), Some(1), None]);
+        assert_eq!(record(name(0), 1), [Some(1), None, None]);
+        assert_eq!(record(name(1), 2), [Some(1), Some(2), None]);
+        assert_eq!(record(name(2), 3), [None, Some(2), Some(3)]);
+    }
+}
