@@ -5,6 +5,7 @@
 //!   quorate-CLUSTER-SERIES-20270102T030000Z.db.sha256   written after the backup was verified
 //! ```
 //!
+//! An encrypted backup has `.db.age` in place of `.db`.
 //! A backup counts only with its checksum. Files of other series, and all others, are left alone.
 
 use std::time::Duration;
@@ -16,6 +17,7 @@ use time::format_description::well_known::Iso8601;
 use crate::config::Retention;
 
 const BACKUP: &str = ".db";
+pub(super) const ENCRYPTED: &str = ".age";
 pub(super) const CHECKSUM: &str = ".sha256";
 /// The length of a time in a name.
 const TIME_BYTES: usize = "20270102T030000Z".len();
@@ -51,6 +53,7 @@ fn time_of(series: &str, name: &str) -> Option<u64> {
     let (time, ending) =
         name.strip_prefix(series)?.strip_prefix('-')?.split_at_checked(TIME_BYTES)?;
     let ending = ending.strip_suffix(".part").unwrap_or(ending).strip_prefix(BACKUP)?;
+    let ending = ending.strip_prefix(ENCRYPTED).unwrap_or(ending);
     let time = OffsetDateTime::parse(time, &Iso8601::DEFAULT).ok()?;
     u64::try_from(time.unix_timestamp()).ok().filter(|_| ["", CHECKSUM].contains(&ending))
 }
@@ -67,7 +70,8 @@ impl Catalog {
                 continue;
             };
             files.push((made, name.clone()));
-            if name.ends_with(BACKUP) && names.contains(&*[name, CHECKSUM].concat()) {
+            let is_backup = name.ends_with(BACKUP) || name.ends_with(ENCRYPTED);
+            if is_backup && names.contains(&*[name, CHECKSUM].concat()) {
                 backups.push(Backup { made, bytes: *bytes });
             }
         }
@@ -77,6 +81,11 @@ impl Catalog {
 
     pub(super) fn newest(&self) -> Option<Backup> {
         self.backups.first().copied()
+    }
+
+    pub(super) fn is_newest_encrypted(&self) -> bool {
+        let newest = self.newest().map(|backup| backup.made);
+        self.files.iter().any(|(made, name)| Some(*made) == newest && name.ends_with(ENCRYPTED))
     }
 
     /// Intervals begin at multiples of their length, so all members agree on them.

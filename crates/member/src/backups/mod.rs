@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_api::etcd::own_backup;
 use quorate_api::metrics::BackupMetrics;
-use quorate_archive::{ArchiveError, Upload};
+use quorate_archive::{Archive, ArchiveError, Encryption, Upload};
 use quorate_etcd_file::SnapshotCheck;
 use quorate_node::identity::Incarnation;
 use quorate_raft::{Node, Role};
@@ -22,9 +22,9 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
-use self::catalog::{CHECKSUM, Catalog};
+use self::catalog::{CHECKSUM, Catalog, ENCRYPTED};
 use self::series::Series;
-use crate::config::BackupOptions;
+use crate::config::{BackupOptions, Secrecy};
 
 /// The longest time between two looks at the target, and so before a failed backup is repeated.
 const LOOK_INTERVAL_MAX: Duration = Duration::from_secs(60);
@@ -47,6 +47,11 @@ enum BackupError {
     Incomplete,
     #[error("{0} differs from what was written: check the target")]
     Differs(String),
+    #[error(
+        "the newest backup is encrypted, but this member has no --backup-recipients: give it the \
+         public keys, or `none` for plain backups"
+    )]
+    NoRecipients,
 }
 
 struct Schedule {
@@ -112,7 +117,7 @@ impl Schedule {
         loop {
             let leads = roles.borrow_and_update().role == Role::Leader;
             let outcome =
-                if leads { self.back_up_if_due().await } else { self.look().await.map(drop) };
+                if leads { self.back_up_if_due().await } else { self.first_look().await.map(drop) };
             self.metrics.attempted(&outcome);
             if let Err(error) = outcome {
                 tracing::error!(%error, target, "the scheduled backup failed; the cluster keeps serving");
@@ -138,8 +143,20 @@ impl Schedule {
         Ok(recorded.into_iter().filter(|&disk| disk != 0).chain([self.own_disk.0]).collect())
     }
 
-    async fn look(&self) -> Result<Listing, BackupError> {
-        let entries = self.options.archive.list().await?;
+    /// No work is at stake yet, so an outage is reported at once.
+    async fn first_look(&self) -> Result<Listing, BackupError> {
+        let listing =
+            self.look(&self.options.archive.clone().with_patience(Duration::ZERO)).await?;
+        match self.options.secrecy {
+            Secrecy::Unspecified if listing.catalog.is_newest_encrypted() => {
+                Err(BackupError::NoRecipients)
+            }
+            _ => Ok(listing),
+        }
+    }
+
+    async fn look(&self, archive: &Archive) -> Result<Listing, BackupError> {
+        let entries = archive.list().await?;
         let series = Series::of(self.gate.info().cluster_id, &self.disks().await?, &entries);
         let catalog = Catalog::of(&series.name, &entries, since_1970().as_secs(), CLOCK_SKEW_MAX);
         if let Some(newest) = catalog.newest() {
@@ -149,16 +166,34 @@ impl Schedule {
     }
 
     async fn back_up_if_due(&self) -> Result<(), BackupError> {
-        let Listing { series, mut catalog } = self.look().await?;
+        let Listing { series, mut catalog } = self.first_look().await?;
         self.update_marks(&series).await?;
         // A copy of etcd may be incomplete before the switch.
         let is_following = self.gate.wait_for_switch(Duration::ZERO).await.is_err();
         if catalog.is_due(self.options.interval) && !is_following {
             self.back_up(&series).await?;
-            catalog = self.look().await?.catalog;
+            catalog = self.look(&self.options.archive).await?.catalog;
         }
-        for name in catalog.expired(self.options.retention, self.options.interval) {
-            self.options.archive.delete(name).await?;
+        self.delete(catalog.expired(self.options.retention, self.options.interval)).await
+    }
+
+    /// A locked file stays until a later round, and does not hold up older ones.
+    async fn delete(&self, names: Vec<&str>) -> Result<(), BackupError> {
+        let (mut refusal, mut kept_backup) = (None, None);
+        for name in names {
+            // A backup counts as long as its checksum exists.
+            if kept_backup == Some(name) {
+                continue;
+            }
+            match self.options.archive.delete(name).await {
+                Err(ArchiveError::Refused(cause)) => {
+                    (refusal, kept_backup) = (Some(cause), name.strip_suffix(CHECKSUM));
+                }
+                outcome => outcome?,
+            }
+        }
+        if let Some(error) = refusal {
+            tracing::warn!(%error, "the bucket refuses to delete expired files of backups");
         }
         Ok(())
     }
@@ -174,23 +209,25 @@ impl Schedule {
                  disks. If this cluster has lost its data, restore one of them"
             );
         }
-        for mark in &series.outdated_marks {
-            self.options.archive.delete(mark).await?;
-        }
-        Ok(())
+        let outdated = series.outdated_marks.iter().map(String::as_str).collect();
+        self.delete(outdated).await
     }
 
     async fn back_up(&self, series: &Series) -> Result<(), BackupError> {
         let (archive, began) = (&self.options.archive, Instant::now());
         let made = since_1970().as_secs();
-        let name = catalog::name(&series.name, made);
+        let (encryption, ending) = match &self.options.secrecy {
+            Secrecy::Encrypted(recipients) => (Some(recipients.begin()), ENCRYPTED),
+            Secrecy::Unspecified | Secrecy::Plain => (None, ""),
+        };
+        let name = catalog::name(&series.name, made) + ending;
         let gate = Arc::clone(&self.gate);
         let pieces = self.member.spawn(async move { own_backup(&gate).await }).await;
         let mut pieces = pieces.map_err(|_stopped| BackupError::Incomplete)??;
         let first = pieces.recv().await.ok_or(BackupError::Incomplete)??;
         let bytes = first.remaining_bytes + first.blob.len() as u64;
         let mut upload = archive.create(&name, bytes).await?;
-        let written = match write(first.blob, pieces, &mut upload).await {
+        let written = match write(first.blob, pieces, encryption, &mut upload).await {
             Ok(written) => upload.finish().await.map(|()| written)?,
             Err(error) => {
                 upload.abort().await;
@@ -216,7 +253,7 @@ impl Schedule {
         if read.finalize() != written {
             return Err(BackupError::Differs(name.to_owned()));
         }
-        if self.look().await?.catalog.has_another_beside(made, self.options.interval) {
+        if self.look(archive).await?.catalog.has_another_beside(made, self.options.interval) {
             return Ok(false);
         }
         // The format of `sha256sum --check`.
@@ -230,14 +267,20 @@ impl Schedule {
 async fn write(
     first: bytes::Bytes,
     mut rest: Pieces,
+    mut encryption: Option<Encryption>,
     upload: &mut Upload,
 ) -> Result<Checksum, BackupError> {
     let (mut file, mut check, mut next) = (Sha256::new(), SnapshotCheck::default(), Some(first));
     while let Some(piece) = next {
-        file.update(&piece);
         check.add(&piece);
-        upload.write(piece).await?;
+        let stored = encryption.as_mut().map(|encryption| encryption.push(&piece)).unwrap_or(piece);
+        file.update(&stored);
+        upload.write(stored).await?;
         next = rest.recv().await.transpose()?.map(|message| message.blob);
+    }
+    if let Some(end) = encryption.map(Encryption::finish) {
+        file.update(&end);
+        upload.write(end).await?;
     }
     if check.is_valid() { Ok(file.finalize()) } else { Err(BackupError::Incomplete) }
 }

@@ -1,14 +1,16 @@
-//! The schedule of backups: `--backup-to`, `--backup-interval`, `--backup-keep`.
+//! The schedule of backups: the flags `--backup-…`.
 
+use std::str::FromStr as _;
 use std::time::Duration;
 
-use quorate_archive::{Archive, Location};
+use quorate_archive::{Archive, Location, PATIENCE, Recipients};
 
 use super::{ConfigError, Flags, parse_duration};
 
 const TARGET: &str = "backup-to";
 const INTERVAL: &str = "backup-interval";
 const KEEP: &str = "backup-keep";
+const RECIPIENTS: &str = "backup-recipients";
 
 /// Where and when the cluster backs itself up.
 #[derive(Clone, Debug)]
@@ -18,6 +20,16 @@ pub(crate) struct BackupOptions {
     /// Whole seconds, at least one.
     pub(crate) interval: Duration,
     pub(crate) retention: Retention,
+    pub(crate) secrecy: Secrecy,
+}
+
+/// Whether backups are encrypted.
+#[derive(Clone, Debug)]
+pub(crate) enum Secrecy {
+    /// Plain, but never after an encrypted backup: the flag may be missing only on this member.
+    Unspecified,
+    Plain,
+    Encrypted(Recipients),
 }
 
 /// Which backups stay. The newest always does.
@@ -39,7 +51,7 @@ impl BackupOptions {
             problem: problem.to_string(),
         };
         if flags.value(TARGET).is_empty() {
-            return match [INTERVAL, KEEP]
+            return match [INTERVAL, KEEP, RECIPIENTS]
                 .into_iter()
                 .find(|flag| flags.text(flag).is_some_and(|it| !it.is_empty()))
             {
@@ -62,7 +74,16 @@ impl BackupOptions {
                 &"expected a number of backups such as 48, a duration such as 14d, or all",
             )
         })?;
-        Ok(Some(Self { location, archive, interval, retention }))
+        let secrecy = match flags.value(RECIPIENTS).trim() {
+            "" => Secrecy::Unspecified,
+            "none" => Secrecy::Plain,
+            keys => Secrecy::Encrypted(
+                Recipients::from_str(keys).map_err(|error| invalid(RECIPIENTS, &error))?,
+            ),
+        };
+        // After an interval, a newer backup is worth more.
+        let archive = archive.with_patience(PATIENCE.min(interval));
+        Ok(Some(Self { location, archive, interval, retention, secrecy }))
     }
 }
 

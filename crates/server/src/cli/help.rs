@@ -11,7 +11,10 @@ const GROUPS: [(&str, &str); 6] = [
         "server consul status doctor endpoint check member move-leader alarm compaction defrag \
          auth user role",
     ),
-    ("to back up, move and recover the store", "snapshot import make-mirror recover split"),
+    (
+        "to back up, move and recover the store",
+        "snapshot backup-key import make-mirror recover split",
+    ),
     ("for other tasks", "cert raft-node completion version"),
 ];
 

@@ -1,5 +1,6 @@
 //! The command line: parses a command, runs it and returns its exit status.
 
+mod backup_key;
 mod cert;
 mod client;
 mod consul;
@@ -74,6 +75,8 @@ struct Arguments {
 enum Command {
     #[command(flatten)]
     Client(Box<client::ClientCommand>),
+    /// Make a secret key for encrypted backups, and print its public key
+    BackupKey(backup_key::KeyArguments),
     /// Make certificates for members, clients and browsers
     ///
     /// For example, for one member and its administrator:
@@ -220,6 +223,7 @@ pub fn run() -> ExitCode {
             say(Arguments::command().render_version());
             EXIT_DONE
         }
+        Command::BackupKey(arguments) => finish("backup-key", backup_key::run(&arguments)),
         Command::Cert(arguments) => finish("cert", cert::run(arguments)),
         Command::Demo(options) => finish("demo", crate::dev::run(&options.into())),
         Command::Dev(options) => dev::run(options),

@@ -42,14 +42,19 @@ pub(super) enum FileCommand {
     /// cluster of one:
     ///
     ///   quorate snapshot restore backup.db --data-dir /var/lib/quorate
+    ///
+    /// SOURCE can also be a scheduled backup in a bucket: s3://BUCKET/PREFIX/FILE.
     #[command(verbatim_doc_comment)]
     Restore(Box<RestoreArguments>),
 }
 
 #[derive(Debug, Args)]
 pub(super) struct StatusArguments {
-    /// Snapshot file, or - for standard input.
+    /// Snapshot file, s3://BUCKET/PREFIX/FILE, or - for standard input.
     file: PathBuf,
+    /// File with the secret key of an encrypted backup.
+    #[arg(long, value_name = "FILE")]
+    backup_key_file: Option<PathBuf>,
     /// Output format.
     #[arg(short, long, value_enum, default_value = "table", visible_alias = "output")]
     write_out: OutputFormat,
@@ -60,6 +65,9 @@ pub(super) struct RestoreArguments {
     /// Snapshot file, - for standard input, or the data directory of a stopped etcd, which is not changed.
     #[arg(value_name = "SOURCE")]
     pub(super) source: PathBuf,
+    /// File with the secret key of an encrypted backup.
+    #[arg(long, value_name = "FILE")]
+    backup_key_file: Option<PathBuf>,
     /// Directory of etcd's log, if etcd had --wal-dir.
     #[arg(long, value_name = "DIRECTORY")]
     source_wal_dir: Option<PathBuf>,
@@ -131,11 +139,15 @@ impl FileCommand {
         format: Option<OutputFormat>,
     ) -> Result<u8, ClientError> {
         let done = match self {
-            Self::Status(StatusArguments { file, write_out }) => match status(&file) {
-                Ok(status) if dialect == Dialect::Quorate => Ok(print_status(&status, write_out)?),
-                Ok(status) => Ok(print_status(&status, format.unwrap_or(OutputFormat::Text))?),
-                Err(error) => Err(error),
-            },
+            Self::Status(StatusArguments { file, backup_key_file, write_out }) => {
+                match status(&file, backup_key_file.as_deref()) {
+                    Ok(status) if dialect == Dialect::Quorate => {
+                        Ok(print_status(&status, write_out)?)
+                    }
+                    Ok(status) => Ok(print_status(&status, format.unwrap_or(OutputFormat::Text))?),
+                    Err(error) => Err(error),
+                }
+            }
             Self::Restore(arguments) if dialect == Dialect::Quorate => restore(&arguments),
             Self::Restore(arguments) => restore(&arguments.for_etcdutl()?),
         };
@@ -148,8 +160,8 @@ impl FileCommand {
     }
 }
 
-fn status(path: &Path) -> Result<Status, SnapshotError> {
-    let file = open(path, None)?;
+fn status(path: &Path, key_file: Option<&Path>) -> Result<Status, SnapshotError> {
+    let file = open(path, None, key_file)?;
     let ((status, consul), has_checksum) = while_verifying(path, &file, || {
         let mut database = database_in(&file)?;
         let (mut progress, mut bytes, total) = (Progress::new("Checking"), 0, database.bytes());
@@ -211,7 +223,11 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<(), SnapshotError>
         later = directory.entries_up_to(index).and_then(Iterator::collect).map_err(failed)?;
         directory.database()
     } else {
-        let opened = file.insert(open(source, arguments.data_dir.as_deref())?);
+        let opened = file.insert(open(
+            source,
+            arguments.data_dir.as_deref(),
+            arguments.backup_key_file.as_deref(),
+        )?);
         database = database_in(opened).map_err(failed)?;
         &mut database
     };
@@ -307,8 +323,12 @@ fn in_file(file: &Path, error: impl Into<ImportError>) -> SnapshotError {
     SnapshotError::File { file: source::name(file).to_owned(), error: Box::new(error.into()) }
 }
 
-fn open(path: &Path, target: Option<&Path>) -> Result<File, SnapshotError> {
-    source::open(path, target).map_err(|error| in_file(path, Error::Read(error)))
+fn open(
+    path: &Path,
+    target: Option<&Path>,
+    key_file: Option<&Path>,
+) -> Result<File, SnapshotError> {
+    source::open(path, target, key_file).map_err(|error| in_file(path, Error::Read(error)))
 }
 
 fn database_in(file: &File) -> Result<Database<File>, Error> {

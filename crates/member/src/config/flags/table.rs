@@ -227,6 +227,7 @@ const FLAGS: &[Flag] = &[
     text("backup-to", "", "directory or s3://BUCKET/PREFIX for backups"),
     text("backup-interval", "1h", "time between two backups"),
     text("backup-keep", "48", "backups to keep: a number, a duration, or all"),
+    text("backup-recipients", "", "public keys of age for which backups are encrypted, or none"),
     text("consul-http-addr", "", "addresses or URLs for Consul's HTTP API, such as 127.0.0.1:8500"),
     text("consul-dns-addr", "", "addresses for Consul's DNS, such as 127.0.0.1:8600"),
     text("consul-config", "", "Consul's configuration files or directories, comma-separated"),
