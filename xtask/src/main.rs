@@ -106,7 +106,7 @@ Usage: cargo xtask COMMAND
                              move in from a running etcd 3.5, 3.6 and 3.7, through outages
   kubernetes-migration [--megabytes N]
                              the same under the kube-apiserver in PATH, with N MB of other data
-  s3-backups                 make scheduled backups in SeaweedFS, whose weed is in PATH
+  s3-backups                 make scheduled backups in SeaweedFS, also through an outage
   consul-differential [--sequences N]
                              the same for Consul's API, with the real consul in PATH
   console-load [...]         measure the processor time of puts with and without open consoles

@@ -35,6 +35,11 @@ pub(crate) fn dumps() -> Result<()> {
     ignored_tests(Profile::Debug, "dumps:: shell::beside_psql:: backups::manual::", &[])
 }
 
+/// Makes an encrypted backup while SeaweedFS is down for two minutes.
+pub(crate) fn outage_of_s3() -> Result<()> {
+    ignored_tests(Profile::Debug, "outage_of_seaweedfs", &[])
+}
+
 /// Upgrades nodes of the latest release, one by one.
 pub(crate) fn upgrade() -> Result<()> {
     let program = released::program(released::LATEST)?;

@@ -244,7 +244,8 @@ pub(crate) fn kubernetes_migration(megabytes: &str) -> Result<()> {
 
 /// Makes scheduled backups in a real server with S3's API.
 pub(crate) fn s3_backups() -> Result<()> {
-    ensure!(exists("weed", "version"), "put weed, the program of SeaweedFS, into PATH");
+    tools::require(&["age", "curl", "seaweedfs"])?;
+    crate::sql::outage_of_s3()?;
     conformance(Profile::Debug, &["scheduled_backups::backups_in_a_real_bucket"], &[])
 }
 

@@ -6,14 +6,12 @@ use std::process::Stdio;
 use std::sync::atomic::Ordering;
 
 use testkit::cluster::Cluster;
+use testkit::database::S3_CREDENTIALS;
 use testkit::http_client::get;
 use testkit::origin::restore;
-use testkit::process::{Process, free_port, program, quorate, run, until};
+use testkit::process::{Process, quorate, run, until};
 
 use crate::bad_input::QUICK;
-
-const CREDENTIALS: [(&str, &str); 2] =
-    [("AWS_ACCESS_KEY_ID", "test"), ("AWS_SECRET_ACCESS_KEY", "secret")];
 
 /// Members that back up every two seconds, and keep two backups.
 async fn start(count: usize, target: &str) -> Cluster {
@@ -22,7 +20,7 @@ async fn start(count: usize, target: &str) -> Cluster {
         let mut member = cluster.command(index);
         member
             .args(["--backup-to", target, "--backup-interval=2s", "--backup-keep=2"])
-            .envs(CREDENTIALS);
+            .envs(S3_CREDENTIALS);
         cluster.server(index).spawn(&mut member);
     }
     cluster.wait_until_it_serves(0).await;
@@ -183,6 +181,7 @@ async fn wrong_settings_are_refused_at_the_start() {
         ("--backup-to=gs://bucket", "gs:// is not supported"),
         ("--backup-to=backups --backup-interval=0s", "at least 1s"),
         ("--backup-to=backups --backup-keep=0", "a number of backups"),
+        ("--backup-to=backups --backup-recipients=age1typo", "public keys of age"),
         ("--backup-keep=3", "without --backup-to"),
     ] {
         let mut member = cluster.command(0);
@@ -197,75 +196,54 @@ async fn wrong_settings_are_refused_at_the_start() {
     assert!(!cluster.data_directory(0).exists());
 }
 
-/// SeaweedFS checks the signatures.
 #[tokio::test]
-#[ignore = "needs weed in PATH: cargo xtask s3-backups"]
-async fn backups_in_a_real_bucket_outlast_the_leader() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let users = directory.path().join("users.json");
-    let keys =
-        serde_json::json!([{ "accessKey": CREDENTIALS[0].1, "secretKey": CREDENTIALS[1].1 }]);
-    let user = serde_json::json!({ "name": "test", "credentials": keys, "actions": ["Admin", "Read", "Write", "List"] });
-    std::fs::write(&users, serde_json::json!({ "identities": [user] }).to_string())
-        .expect("a file");
-    let port = free_port();
-    let mut weed = program(Path::new("weed"));
-    weed.args([
-        "server",
-        "-ip=127.0.0.1",
-        "-s3",
-        "-master.telemetry=false",
-        "-master.volumeSizeLimitMB=200",
-        "-volume.max=50",
-    ]);
-    weed.args([
-        format!("-dir={}", directory.path().display()),
-        format!("-s3.config={}", users.display()),
-        format!("-s3.port={port}"),
-    ]);
-    for name in [
-        "master.port",
-        "volume.port",
-        "filer.port",
-        "master.port.grpc",
-        "volume.port.grpc",
-        "filer.port.grpc",
-        "s3.port.grpc",
-    ] {
-        weed.arg(format!("-{name}={}", free_port()));
+#[ignore = "slow"]
+async fn an_encrypted_backup_restores_from_a_locked_bucket_and_no_plain_one_follows() {
+    let (bucket, mut cluster) = (testkit::s3::Bucket::start().await, Cluster::prepare(1, QUICK));
+    bucket.state.refuses_deletions.store(true, Ordering::Relaxed);
+    let [wrong, right] = ["wrong", "right"].map(|name| cluster.directory().join(name));
+    let mut public = String::new();
+    for file in [&wrong, &right] {
+        let mut command = quorate();
+        command.arg("backup-key").arg(file);
+        public = run(command).await.stdout;
     }
-    let _weed = Process::start(
-        weed.current_dir(directory.path()).stdout(Stdio::null()).stderr(Stdio::null()),
-    );
-    let curl = async |arguments: &[&str], path: &str| {
-        let mut curl = program(Path::new("curl"));
-        curl.args(["-sf", "--aws-sigv4", "aws:amz:us-east-1:s3", "-u", "test:secret"])
-            .args(arguments);
-        curl.args([
-            "-H",
-            "x-amz-content-sha256: UNSIGNED-PAYLOAD",
-            &format!("http://127.0.0.1:{port}/{path}"),
-        ]);
-        Some(run(curl).await).filter(|ended| ended.status == Some(0)).map(|ended| ended.stdout)
+    let start = async |cluster: &mut Cluster, flags: &[&str]| {
+        let mut member = cluster.command(0);
+        member.args(["--backup-to", &bucket.location(), "--backup-interval=1s", "--backup-keep=1"]);
+        cluster.server(0).spawn(member.args(flags).envs(S3_CREDENTIALS));
+        cluster.wait_until_it_serves(0).await;
     };
-    until("the bucket", async || curl(&["-X", "PUT"], "backups").await.is_some()).await;
-    let names = async || {
-        let listing = curl(&[], "backups").await.expect("a listing");
-        listing
-            .split("<Key>prod/")
-            .skip(1)
-            .filter_map(|rest| Some(rest.split_once('<')?.0.to_owned()))
-            .collect()
-    };
-    let file = directory.path().join("fetched");
-    let fetch = async |name: &str| {
-        curl(&["-o", file.to_str().expect("UTF-8")], &format!("backups/prod/{name}")).await?;
-        std::fs::read(&file).ok()
-    };
-    outlasts_the_leader(
-        &format!("s3://backups/prod?endpoint=http://127.0.0.1:{port}"),
-        names,
-        fetch,
-    )
-    .await;
+    start(&mut cluster, &["--backup-recipients", &public]).await;
+    cluster.put(0, "k/1", &"x".repeat(300_000)).await;
+    let (expected, before) = (cluster.everything(0, "k/").await, verified(&bucket.names()).len());
+    until("backups", async || verified(&bucket.names()).len() >= before + 3).await;
+    assert_eq!(metric(&cluster, 0, "quorate_backup_failing").await, 0);
+    cluster.kill(0);
+    start(&mut cluster, &[]).await;
+    until("the refusal", async || metric(&cluster, 0, "quorate_backup_failing").await == 1).await;
+
+    let newest = verified(&bucket.names()).pop().expect("a backup");
+    assert!(newest.ends_with(".db.age"), "{newest}");
+    let mut restored = Cluster::prepare(1, QUICK);
+    for (file, status) in [(&wrong, 1), (&right, 0)] {
+        assert!(!restored.data_directory(0).exists());
+        let mut command =
+            restore(&restored, 0, &bucket.location().replace('?', &format!("/{newest}?")));
+        command.arg("--backup-key-file").arg(file).envs(S3_CREDENTIALS);
+        let ended = run(command).await;
+        assert_eq!(ended.status, Some(status), "{}", ended.stderr);
+        assert_eq!(ended.stderr.contains("wrong key"), status == 1);
+    }
+    restored.start_member(0);
+    restored.wait_until_it_serves(0).await;
+    assert!(restored.everything(0, "k/").await == expected);
+}
+
+#[tokio::test]
+#[ignore = "needs SeaweedFS: cargo xtask s3-backups"]
+async fn backups_in_a_real_bucket_outlast_the_leader() {
+    let weed = testkit::seaweed::Seaweed::start().await;
+    let fetch = async |name: &str| weed.fetch(name).await;
+    outlasts_the_leader(&weed.location(), async || weed.names().await, fetch).await;
 }

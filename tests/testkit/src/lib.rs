@@ -15,6 +15,7 @@ pub mod origin;
 pub mod process;
 pub mod processor;
 pub mod s3;
+pub mod seaweed;
 pub mod server;
 pub mod statistics;
 pub mod time_limit;

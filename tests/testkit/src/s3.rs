@@ -25,6 +25,10 @@ pub struct Content {
     pub flips_bits: AtomicBool,
     /// Whether all requests fail, with an error that repeats their credentials.
     pub denies_access: AtomicBool,
+    /// Whether all requests fail with `SlowDown`.
+    pub is_busy: AtomicBool,
+    /// Whether deletions fail, as for locked files.
+    pub refuses_deletions: AtomicBool,
     files: Mutex<BTreeMap<String, Vec<u8>>>,
     parts: Mutex<Vec<u8>>,
 }
@@ -80,7 +84,29 @@ async fn respond(
     Ok(response.body(bytes.into()).expect("valid headers"))
 }
 
+/// One folder, on one page.
+fn list(files: &BTreeMap<String, Vec<u8>>, query: &str) -> String {
+    let prefix = query.split('&').find_map(|pair| pair.strip_prefix("prefix="));
+    let prefix = prefix.unwrap_or_default().replace("%2F", "/");
+    let entries = BTreeSet::from_iter(files.iter().filter_map(|(name, bytes)| {
+        let (key, size) = (format!("prod/{name}"), bytes.len());
+        Some(match key.strip_prefix(&prefix)?.split_once('/') {
+            Some((folder, _)) => {
+                format!("<CommonPrefixes><Prefix>{prefix}{folder}/</Prefix></CommonPrefixes>")
+            }
+            None => format!(
+                "<Contents><Key>{key}</Key><Size>{size}</Size>\
+                 <LastModified>2027-01-01T00:00:00Z</LastModified></Contents>"
+            ),
+        })
+    }));
+    format!("<ListBucketResult>{}</ListBucketResult>", String::from_iter(entries))
+}
+
 fn answer(content: &Content, head: &Parts, body: Bytes) -> (StatusCode, Vec<u8>) {
+    if content.is_busy.load(Ordering::Relaxed) {
+        return (StatusCode::SERVICE_UNAVAILABLE, "<Error><Code>SlowDown</Code></Error>".into());
+    }
     if content.denies_access.load(Ordering::Relaxed) {
         let signed = head.headers["authorization"].to_str().expect("ASCII");
         let error = format!(
@@ -93,19 +119,16 @@ fn answer(content: &Content, head: &Parts, body: Bytes) -> (StatusCode, Vec<u8>)
     let name = head.uri.path().strip_prefix(FOLDER).unwrap_or_default().to_owned();
     let is_part = head.uri.query().is_some_and(|query| query.contains("uploadId="));
     let text = match head.method {
-        Method::GET if name.is_empty() => {
-            let listed = files.iter().map(|(name, bytes)| {
-                let size = bytes.len();
-                format!("<Contents><Key>prod/{name}</Key><Size>{size}</Size><LastModified>2027-01-01T00:00:00Z</LastModified></Contents>")
-            });
-            format!("<ListBucketResult>{}</ListBucketResult>", String::from_iter(listed))
-        }
+        Method::GET if name.is_empty() => list(&files, head.uri.query().unwrap_or_default()),
         Method::GET => {
             let Some(mut bytes) = files.get(&name).cloned() else {
                 return (StatusCode::NOT_FOUND, Vec::new());
             };
             bytes[0] ^= u8::from(content.flips_bits.load(Ordering::Relaxed));
             return (StatusCode::OK, bytes);
+        }
+        Method::DELETE if content.refuses_deletions.load(Ordering::Relaxed) => {
+            return (StatusCode::FORBIDDEN, Vec::new());
         }
         Method::DELETE => {
             files.remove(&name);

@@ -43,6 +43,7 @@ pub(super) const STEPS: &[Step] = &[
     full(&[Store], "restored", || suites::restored(Debug)),
     full(&[Raft, Store, Sql], "tutorials", || tutorials::run(Program::Built)),
     full(&[Store, Sql], "web", web::test),
+    full(&[Store, Sql], "s3-backups", suites::s3_backups),
     full(&[Sql], "sql-slow", || run_slow(Sql)),
     full(&[Sql], "sql-drivers", sql::drivers),
     full(&[Sql], "sql-upgrade", sql::upgrade),

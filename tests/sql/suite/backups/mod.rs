@@ -1,5 +1,6 @@
 //! Backups and restores on real nodes.
 
+mod buckets;
 mod contents;
 mod damage;
 mod interruptions;
