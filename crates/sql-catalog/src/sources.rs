@@ -113,7 +113,7 @@ fn source(table: &str) -> Option<Source> {
 }
 
 /// These list PostgreSQL's files, memory, processes and foreign data, or its stored catalog.
-const ABSENT: &str = "pg_aios pg_backend_memory_contexts pg_config pg_file_settings pg_hba_file_rules \
+const ABSENT: &str = "pg_aios pg_backend_memory_contexts pg_config \
     pg_ident_file_mappings pg_shmem_allocations pg_shmem_allocations_numa pg_stat_io \
     pg_stat_progress_basebackup pg_stat_progress_cluster pg_stat_progress_vacuum \
     pg_stat_slru pg_stat_subscription_stats pg_stat_sys_indexes pg_stat_sys_tables \

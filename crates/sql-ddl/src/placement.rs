@@ -8,12 +8,15 @@ use std::collections::BTreeSet;
 use quorate_range_placement::{FormatLevel, NodeState, Rule};
 use quorate_sql_schema::{Object, Relation, Settings, Table};
 use quorate_sql_store::{Claim, ClusterSetting, cluster_rule, rule_options, table_rule};
-use quorate_sql_types::{Notice, Result, SqlError, SqlState};
+use quorate_sql_types::{Notice, Result, SqlState};
 
 use crate::Context;
 
+/// Every session holds them, and needs room for its own.
+const SETTINGS_BYTES_MAX: usize = 32 << 10;
+
 impl Context<'_> {
-    /// Without a name, it resets all settings.
+    /// Without a name, it resets all settings. The session has checked any that is no [`ClusterSetting`].
     pub(crate) async fn alter_system(
         &mut self,
         name: Option<&str>,
@@ -30,9 +33,12 @@ impl Context<'_> {
                 ),
             });
         }
-        let setting = name.map(find_setting).transpose()?;
-        if setting == Some(ClusterSetting::DefaultLocale) && value.is_some() {
-            self.transaction.require_level(FormatLevel::TWO, "quorate.default_locale").await?;
+        let setting = ClusterSetting::all().find(|setting| Some(setting.name()) == name);
+        if let Some(name) = name.filter(|_| value.is_some()) {
+            let level = setting.map_or(FormatLevel::TWO, ClusterSetting::level);
+            if level > self.transaction.format_level() {
+                self.transaction.require_level(level, &format!("ALTER SYSTEM SET {name}")).await?;
+            }
         }
         if let Some(new @ (ClusterSetting::BackupRecipients | ClusterSetting::BackupRetryTime)) =
             setting
@@ -42,11 +48,19 @@ impl Context<'_> {
         }
         self.transaction.claim(&[Claim::Settings]).await?;
         let mut values = self.catalog().settings().0.clone();
-        match (setting, value) {
-            (Some(it), Some(text)) => {
-                drop(values.insert(it.name().into(), it.normalize(it.name(), text)?));
+        match (name, value) {
+            (Some(name), Some(text)) => {
+                let normal = setting.map(|setting| setting.normalize(name, text)).transpose()?;
+                values.insert(name.into(), normal.unwrap_or_else(|| text.into()));
+                let bytes: usize = values.iter().map(|(name, text)| name.len() + text.len()).sum();
+                if bytes > SETTINGS_BYTES_MAX {
+                    return Err(error!(
+                        PROGRAM_LIMIT_EXCEEDED,
+                        "the settings of the cluster exceed {SETTINGS_BYTES_MAX} bytes"
+                    ));
+                }
             }
-            (Some(it), None) => drop(values.remove(it.name())),
+            (Some(name), None) => drop(values.remove(name)),
             (None, _) => values.clear(),
         }
         self.transaction.put(Object::Settings(Settings(values).into()));
@@ -130,17 +144,6 @@ impl Context<'_> {
         warning.report.hint = Some(hint.into());
         self.notices.push(warning);
     }
-}
-
-fn find_setting(name: &str) -> Result<ClusterSetting> {
-    ClusterSetting::all().find(|it| it.name() == name).ok_or_else(|| {
-        let error = match name.starts_with("quorate.") {
-            true => error!(UNDEFINED_OBJECT, "unrecognized configuration parameter \"{name}\""),
-            false => SqlError::unsupported(format_args!("ALTER SYSTEM for \"{name}\"")),
-        };
-        let names = Vec::from_iter(ClusterSetting::all().map(ClusterSetting::name));
-        error.with_hint(format!("ALTER SYSTEM sets {}.", names.join(", ")))
-    })
 }
 
 fn own_leader_zone(table: &Table) -> Option<&str> {

@@ -49,6 +49,7 @@ pub use json::standard::{Occasion, Outcome, SqlJson, blames_value};
 pub use named::{Argument, arrange_arguments};
 pub use polymorphic::Binding;
 pub use quorate_sql_types::{CastContext, Volatility};
+pub use regex::matches_regex;
 pub use registry::{Class, Entry, Home, Role};
 pub use registry::{entries, entry_with_oid, extensions_with, function_oids, functions, home_of};
 pub use resolve::{Resolved, Resolver, resolve_function, resolve_operator};

@@ -18,7 +18,7 @@ use crate::rows::Programs;
 use crate::schema::Member;
 use crate::sequences::Counters;
 use crate::sessions::{
-    ClusterEvent, History, NodeUsage, Recent, ResourceUse, Sessions, Statements,
+    ClusterEvent, History, NodeUsage, Recent, ReloadHandler, ResourceUse, Sessions, Statements,
 };
 use crate::slots::SlotState;
 use crate::statistics::{Growth, SampleCache};
@@ -46,6 +46,8 @@ impl Store {
             resources: Mutex::default(),
             cluster_events: Mutex::default(),
             on_nudge: OnceLock::new(),
+            on_reload: OnceLock::new(),
+            settings_version: AtomicU64::new(0),
             node,
             services,
             built_in,
@@ -85,6 +87,11 @@ impl Store {
         self.shared.catalog()
     }
 
+    /// Rises when the cached catalog gets other results of ALTER SYSTEM. It takes no lock.
+    pub fn settings_version(&self) -> u64 {
+        self.shared.settings_version.load(Ordering::Acquire)
+    }
+
     /// Whether the node's last look at the catalog found no quorum. It looks each second.
     pub fn is_catalog_lost(&self) -> bool {
         self.shared.state().is_catalog_lost
@@ -112,6 +119,8 @@ pub(crate) struct Shared {
     pub(crate) recovered: u32,
     pub(crate) services: Services,
     pub(crate) on_nudge: OnceLock<NudgeHandler>,
+    pub(crate) on_reload: OnceLock<ReloadHandler>,
+    pub(crate) settings_version: AtomicU64,
     pub(crate) built_in: Arc<Catalog>,
     /// One task at a time loads the catalog.
     pub(crate) loading: futures_util::lock::Mutex<()>,

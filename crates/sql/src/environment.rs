@@ -236,6 +236,7 @@ impl Environment {
         match (definition.map(|definition| definition.name), server) {
             (Some("listen_addresses"), Some(address)) => Ok(address.ip().to_string()),
             (Some("port"), Some(address)) => Ok(address.port().to_string()),
+            (Some("hba_file"), _) => Ok(self.rules_path()),
             (Some("ssl"), _) => Ok(on_off(offers_tls).into()),
             _ => self.settings.get(name).map(Into::into),
         }

@@ -83,6 +83,7 @@ impl Environment {
             SessionFunction::ResetCounters => {
                 self.reset_counters(arguments.first().and_then(Value::as_oid)).await?
             }
+            SessionFunction::ReloadConfiguration => Box::pin(self.reload_configuration()).await?,
             SessionFunction::SequenceLastValue => self.last_value(oid(0), storage).await?,
             SessionFunction::SequenceData => {
                 let row = self.sequence_row(oid(0), Privileges::SELECT, storage).await?;
@@ -249,7 +250,7 @@ impl Environment {
         Ok(storages.iter().filter_map(|it| sizes.get(it)).sum::<u64>().cast_signed().into())
     }
 
-    fn warn(&mut self, message: String) {
+    pub(crate) fn warn(&mut self, message: String) {
         if self.step.warning_count < WARNINGS_MAX {
             self.step.warning_count += 1;
             self.notify(Notice::warning(SqlState::WARNING, message));

@@ -6,7 +6,7 @@ use quorate_sql_functions::SettingScope;
 use quorate_sql_parser::access::Access;
 use quorate_sql_parser::ddl::{Ddl, SettingChange};
 use quorate_sql_plan::Plan;
-use quorate_sql_schema::{Catalog, Privileges, Relation, RelationUse, Role, SessionDefault};
+use quorate_sql_schema::{Catalog, Privileges, Relation, RelationUse, Role, SessionDefault, oids};
 use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
@@ -14,7 +14,7 @@ use crate::Login;
 use crate::environment::Environment;
 use crate::functions::denied;
 use crate::settings::{
-    Context, Definition, MAX_STALENESS, READ_AT, Settings, Values, is_of_level_two,
+    Context, Definition, MAX_STALENESS, Origin, READ_AT, Values, is_of_level_two,
 };
 
 /// The SQLSTATEs of constraints and of WITH CHECK OPTION.
@@ -44,11 +44,16 @@ fn stored_defaults(
     catalog: &Catalog,
     user: Oid,
     database: Oid,
-) -> impl Iterator<Item = &SessionDefault> {
+) -> [(Origin, impl Iterator<Item = &SessionDefault>); 4] {
     let of = |object, database| {
         catalog.properties(object).settings.iter().filter(move |it| it.database == database)
     };
-    of(database, Some(database)).chain(of(user, None)).chain(of(user, Some(database)))
+    [
+        (Origin::AllRoles, of(oids::PUBLIC, None)),
+        (Origin::Database, of(database, Some(database))),
+        (Origin::Role, of(user, None)),
+        (Origin::RoleInDatabase, of(user, Some(database))),
+    ]
 }
 
 impl Login {
@@ -56,8 +61,10 @@ impl Login {
     pub(crate) fn staleness_ms(&self, catalog: &Catalog) -> Option<u64> {
         let (user, database) =
             (catalog.role_named(&self.user)?, catalog.database_named(&self.database)?);
-        let stored =
-            stored_defaults(catalog, user.oid, database.oid).map(|it| (&it.name, &it.value));
+        let stored = stored_defaults(catalog, user.oid, database.oid)
+            .into_iter()
+            .flat_map(|(_, defaults)| defaults)
+            .map(|it| (&it.name, &it.value));
         let all = stored.chain(self.settings.iter().map(|(name, value)| (name, value)));
         let (name, value) =
             all.filter(|(name, _)| name.eq_ignore_ascii_case(MAX_STALENESS)).last()?;
@@ -74,15 +81,23 @@ impl Environment {
     /// Applies the stored defaults, and then the client's settings.
     pub(crate) fn apply_login(&mut self, requested: &[(String, String)]) -> Result<()> {
         let catalog = Arc::clone(&self.catalog);
-        let stored = stored_defaults(&catalog, self.authenticated, self.path.database);
-        for SessionDefault { name, value, .. } in stored {
-            // A default that no longer applies must not lock its users out.
-            let _ = self.assign(name, Some(value), SettingScope::Session);
+        // A stored setting may be the reason for a rescue.
+        if !self.login.is_rescue {
+            self.adopt_system_settings();
+            for (origin, defaults) in
+                stored_defaults(&catalog, self.authenticated, self.path.database)
+            {
+                for SessionDefault { name, value, .. } in defaults {
+                    // A default that no longer applies must not lock its users out.
+                    let _ = self.assign(name, Some(value), SettingScope::Session);
+                }
+                self.settings.settle(origin);
+            }
         }
         for (name, value) in requested {
             self.set(name, Some(value), SettingScope::Session)?;
         }
-        self.settings = Settings::new(Values::clone(&self.settings.current));
+        self.settings.settle(Origin::Client);
         self.follow(catalog);
         Ok(())
     }
@@ -120,7 +135,7 @@ impl Environment {
     /// may take a role is checked when the value applies.
     pub(crate) fn check_stored_setting(&self, name: &str, value: &str) -> Result<String> {
         self.admit_value(name, Some(value))?;
-        Values::clone(&self.settings.initial).set(name, value)?;
+        Values::clone(&self.settings.initial).set(name, value, Origin::Session)?;
         let name = Definition::find(name).map_or(name, |known| known.name);
         if name == ROLE {
             self.role_named(value)?;
@@ -186,9 +201,12 @@ impl Environment {
         Ok(())
     }
 
-    /// Checks the value in ALTER ROLE or ALTER DATABASE … SET, and spells the name as SHOW does.
+    /// Checks the value in ALTER SYSTEM, ROLE or DATABASE … SET, and spells the name as SHOW does.
     /// `None` for other statements.
     pub(crate) fn with_checked_default(&self, ddl: &Ddl) -> Result<Option<Ddl>> {
+        if let Ddl::AlterSystem { setting: Some(name), value } = ddl {
+            return self.with_checked_system_setting(name, value.as_deref());
+        }
         let Ddl::Access(access) = ddl else { return Ok(None) };
         let Access::SetDefault(mut default) = Access::clone(access) else { return Ok(None) };
         if let SettingChange::Assign(assignment) = &mut default.change

@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
 
+mod access_rules;
 mod answer;
 mod backups;
 mod cache;
@@ -28,6 +29,7 @@ mod slots;
 mod supervision;
 mod views;
 
+pub use access_rules::{AccessRules, ListedRule};
 pub use answer::Answer;
 pub use backups::{BackupKind, BackupProgress, Backups, Completion, ListedBackup, RestoreRequest};
 pub use interrupt::{Cause, Interrupt, StreamGuard};
@@ -35,6 +37,7 @@ pub use latencies::Latencies;
 pub use locale::{AsciiCase, check_locale, databases_with_ascii_case, is_stored_locale};
 pub use logging::{LogLevel, LogLine, LogThrottle};
 pub use protocol::{Bind, Client, Format, Formats, Named, Request, Response, Status};
+pub use quorate_sql_functions::matches_regex;
 pub use quorate_sql_plan::ResultColumn;
 pub use quorate_sql_schema::Pending;
 pub use quorate_sql_store::Encryption;

@@ -103,6 +103,7 @@ pub struct Service {
     pub(crate) store: Store,
     pub(crate) platform: Arc<dyn Platform>,
     pub(crate) backups: OnceLock<Arc<dyn crate::Backups>>,
+    pub(crate) rules: OnceLock<Arc<dyn crate::AccessRules>>,
     pub(crate) founding_locale: OnceLock<String>,
     pub(crate) limits: Limits,
     pub(crate) account: Account,
@@ -133,6 +134,7 @@ impl Service {
             platform,
             limits,
             backups: OnceLock::new(),
+            rules: OnceLock::new(),
             founding_locale: OnceLock::new(),
             account,
             cache: StatementCache::new(limits.cache_bytes),
@@ -192,14 +194,22 @@ impl Service {
     /// # Errors
     /// If the catalog's range does not answer.
     pub async fn password(&self, login: &Login) -> Result<Password> {
-        let catalog = match select(pin!(self.catalog_for(login)), pin!(self.lost_quorum())).await {
-            Either::Left((catalog, _)) => catalog?,
-            Either::Right((error, _)) => return Err(error),
-        };
+        let catalog = self.login_catalog(login).await?;
         Ok(self.password_of(catalog.role_named(&login.user).map(|role| &**role)))
     }
 
-    /// By the catalog that [`password`](Self::password) has loaded.
+    /// The roles against which a login is checked.
+    ///
+    /// # Errors
+    /// If the catalog's range does not answer.
+    pub async fn login_catalog(&self, login: &Login) -> Result<Arc<Catalog>> {
+        match select(pin!(self.catalog_for(login)), pin!(self.lost_quorum())).await {
+            Either::Left((catalog, _)) => catalog,
+            Either::Right((error, _)) => Err(error),
+        }
+    }
+
+    /// By the catalog that [`login_catalog`](Self::login_catalog) has loaded.
     pub fn is_superuser(&self, user: &str) -> bool {
         self.store.catalog().role_named(user).is_some_and(|role| role.is_superuser)
     }

@@ -2,7 +2,8 @@
 
 use quorate_sql_parser::access::{DefaultPrivileges, SetDefault};
 use quorate_sql_parser::ddl::SettingChange;
-use quorate_sql_schema::{Acl, DefaultAcl, Privileges, Securable, SessionDefault};
+use quorate_sql_schema::{Acl, DefaultAcl, Privileges, Securable, SessionDefault, oids};
+use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Oid, Result};
 
 use super::grant::{privileges_of, securable};
@@ -69,16 +70,30 @@ impl Context<'_> {
         schemas.iter().map(place).collect()
     }
 
+    async fn admit_global_default(&mut self) -> Result<()> {
+        if !self.is_superuser() {
+            return Err(error!(INSUFFICIENT_PRIVILEGE, "permission denied to alter setting")
+                .with_detail(
+                    "Only roles with the SUPERUSER attribute may alter settings globally.",
+                ));
+        }
+        self.transaction.require_level(FormatLevel::TWO, "ALTER ROLE ALL").await
+    }
+
     /// The session has checked the name and the value.
     pub(super) async fn set_session_default(&mut self, default: &SetDefault) -> Result<()> {
         let database = default.database.as_ref().map(|name| self.database_oid(name)).transpose()?;
         let role =
             default.role.as_ref().map(|name| self.find_role(name)).transpose()?.map(|it| it.oid);
-        let object = role.or(database).expect("the grammar names one of them");
+        let object = role.or(database).unwrap_or(oids::PUBLIC);
+        if object == oids::PUBLIC {
+            self.admit_global_default().await?;
+        }
         let mut properties = self.claim_properties(object).await?;
         match role {
             Some(role) if role == self.user() => {}
             Some(role) => self.check_manages(self.role(role)?, "alter")?,
+            None if object == oids::PUBLIC => {}
             None => self.require_ownership(object)?,
         }
         let (name, value) = match &default.change {

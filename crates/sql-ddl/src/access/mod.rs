@@ -58,7 +58,7 @@ impl Context<'_> {
             self.transaction.claim(&[Claim::DatabaseName(&database.name)]).await?;
         }
         self.transaction.claim(&[Claim::Definition(object)]).await?;
-        if self.catalog().role(object).is_none() {
+        if object != quorate_sql_schema::oids::PUBLIC && self.catalog().role(object).is_none() {
             self.header(object)?;
         }
         Ok(Properties { object, ..self.catalog().properties(object).clone() })

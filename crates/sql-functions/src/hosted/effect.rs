@@ -115,6 +115,8 @@ pub enum SessionFunction {
     Counter(CounterScope, &'static str),
     /// `pg_stat_reset`, `pg_stat_reset_single_table_counters`
     ResetCounters,
+    /// `pg_reload_conf`
+    ReloadConfiguration,
     /// `pg_logical_emit_message`
     EmitMessage,
     /// `ts_stat`. It returns its rows as an array.

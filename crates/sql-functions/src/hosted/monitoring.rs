@@ -54,6 +54,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     counter("pg_stat_get_db_stat_reset_time", Database, "stats_reset"),
     session("pg_stat_reset, pg_stat_reset_single_table_counters", SessionFunction::ResetCounters)
         .since_level(2),
+    session("pg_reload_conf", SessionFunction::ReloadConfiguration).since_level(2),
     // Each transaction adds its counts when it ends.
     scalar("pg_stat_force_next_flush", |_| Ok(Value::void())).since_level(2),
     // These events never happen here.

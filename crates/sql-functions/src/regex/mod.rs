@@ -65,6 +65,15 @@ impl Flags {
     }
 }
 
+/// `text ~ pattern` in the collation C.
+///
+/// # Errors
+/// 2201B for an invalid pattern.
+pub fn matches_regex(text: &str, pattern: &str) -> Result<bool> {
+    let regex = Regex::cached(pattern, Flags::default())?;
+    Matcher::new(&regex, text, 0).is_match()
+}
+
 fn invalid(problem: &str) -> SqlError {
     SqlError::new(
         SqlState::INVALID_REGULAR_EXPRESSION,

@@ -10,8 +10,6 @@ use crate::{CatalogFunction, Fact, Inquiry, Rows, Subject};
 pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("getpgusername", |c| c.context.fact(Fact::CurrentUser)).since_level(2),
     scalar("pg_conf_load_time", |c| c.context.fact(Fact::StartTime)).since_level(2),
-    // ALTER SYSTEM takes effect at its commit.
-    scalar("pg_reload_conf", |c| require_superuser(c).map(|()| true.into())).since_level(2),
     scalar("pg_jit_available, pg_numa_available", |_| Ok(false.into())).since_level(2),
     // DEFERRABLE never waits.
     scalar("pg_safe_snapshot_blocking_pids", |_| Ok(Value::array(Vec::new()))).since_level(2),

@@ -40,8 +40,8 @@ impl Access {
     pub fn command(&self) -> &'static str {
         match self {
             Self::CreateRole(..) => "CREATE ROLE",
-            Self::SetDefault(SetDefault { role: None, .. }) => "ALTER DATABASE",
-            Self::AlterRole(..) | Self::RenameRole(..) | Self::SetDefault(_) => "ALTER ROLE",
+            Self::SetDefault(default) => default.command,
+            Self::AlterRole(..) | Self::RenameRole(..) => "ALTER ROLE",
             Self::DropRoles { .. } => "DROP ROLE",
             Self::Membership(MembershipChange { verb: Verb::Grant, .. }) => "GRANT ROLE",
             Self::Membership(_) => "REVOKE ROLE",
@@ -83,7 +83,9 @@ pub struct RoleOptions {
 /// A setting for new sessions. It names a role, a database, or both.
 #[derive(Clone, Debug)]
 pub struct SetDefault {
-    /// The role of those sessions.
+    /// The tag. ALTER ROLE ALL IN DATABASE differs from ALTER DATABASE only in this.
+    pub command: &'static str,
+    /// The role of those sessions; `None` for all.
     pub role: Option<RoleName>,
     /// Their database.
     pub database: Option<String>,

@@ -56,20 +56,15 @@ pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Access> {
             .unsupported("ALTER GROUP")
             .with_hint("Use GRANT, REVOKE or ALTER ROLE."));
     }
-    if tokens.peek("all") {
-        return Err(tokens.unsupported("ALTER ROLE ALL").with_hint("Use ALTER DATABASE."));
+    if tokens.eat("all") {
+        return role_default(tokens, None);
     }
     let role = role_name(tokens)?;
     if tokens.eat_all(&["rename", "to"]) {
         return Ok(Access::RenameRole(role, new_name(tokens)?));
     }
-    let database = tokens.eat_all(&["in", "database"]).then(|| tokens.identifier()).transpose()?;
-    if tokens.peek("set") || tokens.peek("reset") {
-        let change = setting_change(tokens)?;
-        return Ok(Access::SetDefault(SetDefault { role: Some(role), database, change }));
-    }
-    if database.is_some() {
-        return Err(tokens.syntax_error());
+    if ["in", "set", "reset"].into_iter().any(|word| tokens.peek(word)) {
+        return role_default(tokens, Some(role));
     }
     let mut options = RoleOptions::default();
     tokens.eat("with");
@@ -85,9 +80,19 @@ pub(super) fn drop(tokens: &mut Tokens<'_>) -> Result<Access> {
     Ok(Access::DropRoles { roles: tokens.list(role_name)?, if_exists })
 }
 
+fn role_default(tokens: &mut Tokens<'_>, role: Option<RoleName>) -> Result<Access> {
+    let database = tokens.eat_all(&["in", "database"]).then(|| tokens.identifier()).transpose()?;
+    if !tokens.peek("set") && !tokens.peek("reset") {
+        return Err(tokens.syntax_error());
+    }
+    let change = setting_change(tokens)?;
+    Ok(Access::SetDefault(SetDefault { command: "ALTER ROLE", role, database, change }))
+}
+
 pub(super) fn database_default(tokens: &mut Tokens<'_>) -> Result<Access> {
     let database = tokens.after("database", Tokens::identifier)?;
-    Ok(Access::SetDefault(SetDefault { role: None, database, change: setting_change(tokens)? }))
+    let change = setting_change(tokens)?;
+    Ok(Access::SetDefault(SetDefault { command: "ALTER DATABASE", role: None, database, change }))
 }
 
 pub(crate) fn setting_change(tokens: &mut Tokens<'_>) -> Result<SettingChange> {

@@ -6,6 +6,7 @@ use super::ast::*;
 use super::partition::named_table;
 use super::{behavior, default_only, dotted_name, refuse, vacuum, value};
 use crate::Tokens;
+use crate::utility::Assignment;
 
 const LOCK_MODES: [(&[&str], LockMode); 8] = [
     (&["access", "share"], LockMode::AccessShare),
@@ -79,10 +80,16 @@ pub(super) fn alter_system(tokens: &mut Tokens<'_>) -> Result<Ddl> {
         return Ok(Ddl::AlterSystem { setting: None, value: None });
     }
     let sets = tokens.expect_any(&["set", "reset"])? == "set";
-    let setting = Some(dotted_name(tokens)?.join(".").to_lowercase());
+    let name = dotted_name(tokens)?.join(".").to_lowercase();
     if sets {
         tokens.expect_any(&["to", "="])?;
     }
     let values = (sets && !tokens.eat("default")).then(|| tokens.list(value)).transpose()?;
-    Ok(Ddl::AlterSystem { setting, value: values.map(|values| values.join(", ")) })
+    let value = match values {
+        Some(list) if name.starts_with("quorate.") || name == "log_connections" => {
+            Some(list.join(", "))
+        }
+        values => Assignment { name: name.clone(), values: values.unwrap_or_default() }.text()?,
+    };
+    Ok(Ddl::AlterSystem { setting: Some(name), value })
 }

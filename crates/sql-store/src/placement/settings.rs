@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use quorate_range_placement::{self as placement, REPLICAS_MAX, Rule};
+use quorate_range_placement::{self as placement, FormatLevel, REPLICAS_MAX, Rule};
 use quorate_sql_schema::{Catalog, Locale};
 use quorate_sql_types::{Result, SqlError};
 
@@ -19,7 +19,7 @@ const ZONE_BYTES_MAX: usize = 64;
 const ZONES_BYTES_MAX: usize = 256;
 const DAY_S: u64 = 86_400;
 
-/// What ALTER SYSTEM can set.
+/// What only ALTER SYSTEM can set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClusterSetting {
     /// The number of replicas.
@@ -60,6 +60,10 @@ pub enum ClusterSetting {
     SlotMaxLag,
     /// The size above which a range splits.
     RangeMaxBytes,
+    /// The sessions of all nodes together; no limit, if it is 0.
+    ConnectionLimit,
+    /// Whether a role's CONNECTION LIMIT counts on each `node`, or in the `cluster`.
+    RoleLimitScope,
 }
 
 /// The base unit of a number.
@@ -95,7 +99,9 @@ impl ClusterSetting {
         Self::BackupRetryTime,
         Self::BackupTo,
     ];
-    const OTHERS: [Self; 8] = [
+    const OTHERS: [Self; 10] = [
+        Self::ConnectionLimit,
+        Self::RoleLimitScope,
         Self::DefaultLocale,
         Self::DeadNodeTimeout,
         Self::MoveRate,
@@ -128,6 +134,16 @@ impl ClusterSetting {
             Self::CheckInterval => "quorate.check_interval",
             Self::SlotMaxLag => "quorate.slot_max_lag",
             Self::RangeMaxBytes => "quorate.range_max_bytes",
+            Self::ConnectionLimit => "quorate.connection_limit",
+            Self::RoleLimitScope => "quorate.role_limit_scope",
+        }
+    }
+
+    /// The level from which all nodes follow it.
+    pub fn level(self) -> FormatLevel {
+        match self {
+            Self::DefaultLocale | Self::ConnectionLimit | Self::RoleLimitScope => FormatLevel::TWO,
+            _ => FormatLevel::ONE,
         }
     }
 
@@ -150,7 +166,10 @@ impl ClusterSetting {
     pub fn quantity(self) -> Option<Quantity> {
         let (unit, range, wording) = match self {
             Self::Zones | Self::LeaderZone | Self::BackupTo | Self::BackupKeep => return None,
-            Self::DefaultLocale | Self::BackupRecipients => return None,
+            Self::DefaultLocale | Self::BackupRecipients | Self::RoleLimitScope => return None,
+            Self::ConnectionLimit => {
+                (Unit::Count, 0..=1_000_000, "a whole number up to 1000000, or 0 for no limit")
+            }
             Self::BackupHold => {
                 (Unit::Seconds, 0..=3650 * DAY_S, "a time up to 3650d, in the unit s, min, h or d")
             }
@@ -205,6 +224,12 @@ impl ClusterSetting {
         }
         match self {
             Self::DefaultLocale => return Locale::named(text.trim()).map(|_| text.trim().into()),
+            Self::RoleLimitScope => {
+                let scope = ["node", "cluster"]
+                    .into_iter()
+                    .find(|word| word.eq_ignore_ascii_case(text.trim()));
+                return scope.map(Into::into).ok_or_else(|| invalid("'node' or 'cluster'"));
+            }
             // The session has checked it.
             Self::BackupTo => return Ok(text.trim().into()),
             Self::BackupRecipients => {
@@ -314,6 +339,10 @@ impl Store {
                 return setting.stored(catalog).unwrap_or(KEEP_DEFAULT).into();
             }
             ClusterSetting::DefaultLocale => return setting.stored(catalog).unwrap_or("C").into(),
+            ClusterSetting::RoleLimitScope => {
+                return setting.stored(catalog).unwrap_or("node").into();
+            }
+            ClusterSetting::ConnectionLimit => setting.stored_number(catalog).unwrap_or(0),
             ClusterSetting::BackupInterval => backups.interval_s,
             ClusterSetting::BackupFullInterval => backups.full_interval_s,
             ClusterSetting::BackupHold => backups.hold_s,

@@ -1,6 +1,7 @@
 //! Loads the committed catalog into the node's memory.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use quorate_range_placement::{FormatLevel, Timestamp};
@@ -88,6 +89,9 @@ impl Shared {
         self.preload_samples(&catalog).await;
         let state = &mut *self.state();
         state.samples.follow(&state.catalog, &catalog);
+        if state.catalog.settings() != catalog.settings() {
+            self.settings_version.fetch_add(1, Ordering::Release);
+        }
         state.catalog = Arc::new(catalog);
     }
 

@@ -3,8 +3,10 @@
 mod ages;
 mod contention;
 mod details;
+mod limits;
 mod progress;
 mod recent;
+mod reload;
 mod report;
 mod statistics;
 mod traffic;
@@ -13,7 +15,7 @@ mod waits;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
 
 use quorate_range_placement::NodeNumber;
@@ -28,9 +30,11 @@ use serde::{Deserialize, Serialize};
 pub use self::ages::OpenTransaction;
 pub use self::contention::Contention;
 pub use self::details::{Encryption, SessionDetails};
+use self::limits::Limits;
 pub use self::progress::{Progress, ReportedTask, Task};
 pub(crate) use self::recent::Recent;
 pub use self::recent::{ClusterEvent, Recorded, ResourceUse};
+pub(crate) use self::reload::ReloadHandler;
 pub use self::report::{LockReport, LockTarget, Permit, SessionReport};
 pub(crate) use self::report::{SessionAnswer, SessionQuestion};
 pub(crate) use self::statistics::Statements;
@@ -167,6 +171,8 @@ pub(crate) struct Session {
     pub(crate) process_id: i32,
     database: Oid,
     pub(crate) user: Oid,
+    /// Its place among the logins that compete under a limit. Zero once it is admitted.
+    rank: AtomicU64,
     temporary_schema: Arc<str>,
     cancel_hash: Option<[u8; 32]>,
     pub(crate) on_signal: Box<dyn Fn(Signal) + Send + Sync>,
@@ -184,13 +190,15 @@ pub(crate) struct Sessions {
     open: BTreeMap<i32, Arc<Session>>,
     /// Counts the IDs that this process has tried.
     drawn: u64,
+    /// The highest rank that this node has given or seen.
+    last_rank: u64,
 }
 
 impl Store {
     /// Opens a database of the cached catalog. Waits for a DROP DATABASE in progress.
     ///
     /// # Errors
-    /// 3D000, 53300 beyond the role's or the database's limit, and those of
+    /// 3D000, 53300 beyond a limit of connections, and those of
     /// [`confirmed_catalog`](Self::confirmed_catalog).
     pub async fn connect(&self, visitor: Visitor<'_>) -> Result<Connection> {
         let name = visitor.database;
@@ -200,31 +208,23 @@ impl Store {
             if let Some(database) = transaction.catalog().database(database)
                 && database.name == name
             {
-                let session = self.register(visitor, database)?;
-                lock(&self.shared.usage).database(database.oid).sessions += 1;
-                return Ok(Connection { store: self.clone(), session, _locks: transaction.locks });
+                let limits = Limits::of(visitor.role, database, transaction.catalog());
+                let (user, session) = (&visitor.role.name, self.register(visitor, database));
+                let connection =
+                    Connection { store: self.clone(), session, _locks: transaction.locks };
+                self.admit(&connection.session, limits, user, name).await?;
+                lock(&self.shared.usage).database(connection.database()).sessions += 1;
+                return Ok(connection);
             }
         }
         let message = format!("database \"{name}\" does not exist");
         Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message))
     }
 
-    fn register(&self, visitor: Visitor<'_>, database: &Database) -> Result<Arc<Session>> {
+    fn register(&self, visitor: Visitor<'_>, database: &Database) -> Arc<Session> {
         let (process, role) = (self.node().process(), visitor.role);
         let mut sessions = lock(&self.shared.sessions);
-        if let Some(limit) = role.connection_limit.filter(|_| !role.is_superuser)
-            && sessions.open.values().filter(|it| it.user == role.oid).count() >= limit as usize
-        {
-            let message = format!("too many connections for role \"{}\"", role.name);
-            return Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message));
-        }
-        if let Some(limit) = database.connection_limit.filter(|_| !role.is_superuser)
-            && sessions.open.values().filter(|open| open.database == database.oid).count()
-                >= limit as usize
-        {
-            let message = format!("too many connections for database \"{}\"", database.name);
-            return Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message));
-        }
+        sessions.last_rank += 1;
         // Each run begins elsewhere, so that an ID from before a restart seldom names a session.
         let process_id = loop {
             sessions.drawn += 1;
@@ -238,6 +238,7 @@ impl Store {
             process_id,
             database: database.oid,
             user: role.oid,
+            rank: AtomicU64::new(sessions.last_rank),
             temporary_schema: format!(
                 "{}{}_{:x}_{}",
                 Schema::TEMPORARY_PREFIX,
@@ -255,7 +256,7 @@ impl Store {
             has_lost_locks: AtomicBool::new(false),
         });
         sessions.open.insert(process_id, session.clone());
-        Ok(session)
+        session
     }
 
     /// The temporary schemas of this node's former sessions, also from before a restart. The leader of

@@ -12,6 +12,7 @@ use quorate_sql_schema::{AdvisoryKey, TableLock};
 use quorate_sql_types::Oid;
 use serde::{Deserialize, Serialize};
 
+use super::limits::{Newcomer, SessionCounts};
 use super::{
     Activity, ClusterEvent, Contention, DatabaseUsage, IDS_PER_NODE, RelationUsage, ResourceUse,
     SessionDetails, Signal, StatementKey, StatementTotals, Traffic, UsageReset, first_id, lock,
@@ -23,7 +24,7 @@ use crate::{Store, errors};
 
 /// An answer ends with the session that reaches this many sessions and locks.
 const PAGE_ITEMS: usize = 2000;
-/// Milliseconds after which a chart leaves an overloaded node out.
+/// Milliseconds after which a chart or a count leaves an overloaded node out.
 const TRAFFIC_PATIENCE_MS: u64 = 1000;
 
 /// A session at about one moment.
@@ -89,6 +90,8 @@ pub(crate) enum SessionQuestion {
     Usage { database: Oid },
     ResetUsage(UsageReset),
     DetailedList { from: i32 },
+    Count(Newcomer),
+    Reload,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -105,6 +108,8 @@ pub(crate) enum SessionAnswer {
     Measured { bytes: u64, rest: Span },
     Usage { databases: Vec<(Oid, DatabaseUsage)>, relations: Vec<(Oid, RelationUsage)> },
     DetailedPage { sessions: Vec<(SessionReport, Option<SessionDetails>)>, next: Option<i32> },
+    Counts(SessionCounts),
+    Reloaded { problem: Option<String> },
 }
 
 impl Store {
@@ -211,6 +216,15 @@ impl Store {
             true => Vec::from_iter(self.nodes()),
             false => vec![self.node().process().node],
         };
+        self.ask_briefly(nodes, question).await
+    }
+
+    /// Leaves out the nodes that do not answer in time.
+    pub(super) async fn ask_briefly(
+        &self,
+        nodes: Vec<NodeNumber>,
+        question: impl Fn() -> SessionQuestion,
+    ) -> Vec<(NodeNumber, SessionAnswer)> {
         let asked = Vec::from_iter(nodes.iter().map(|node| {
             select(Box::pin(self.ask(*node, question())), self.shared.sleep(TRAFFIC_PATIENCE_MS))
         }));
@@ -249,6 +263,10 @@ impl Shared {
                 });
                 SessionAnswer::DetailedPage { sessions: sessions.collect(), next }
             }
+            SessionQuestion::Count(newcomer) => {
+                SessionAnswer::Counts(self.count_ahead_of(newcomer))
+            }
+            SessionQuestion::Reload => self.reload().await,
             SessionQuestion::Usage { database } => self.report_usage(database),
             SessionQuestion::ResetUsage(reset) => {
                 self.reset_usage(reset);

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use quorate_sql_schema::{Privileges, Role};
+use quorate_sql_schema::{Catalog, Privileges, Role};
 use quorate_sql_store::{Activity, Encryption, SessionDetails, Visitor};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
@@ -34,6 +34,8 @@ pub struct Login {
     pub cancel_hash: Option<[u8; 32]>,
     /// Whether it has asked for a replication connection.
     pub is_for_replication: bool,
+    /// Whether it holds the node's files. Then NOLOGIN, `ALLOW_CONNECTIONS` and stored settings do not apply.
+    pub is_rescue: bool,
 }
 
 impl Login {
@@ -41,27 +43,39 @@ impl Login {
     pub fn new(user: &str) -> Self {
         Self { user: user.into(), database: user.into(), ..Self::default() }
     }
+
+    fn admitted_role<'a>(&self, catalog: &'a Catalog) -> Result<&'a Role> {
+        let refusal = |reason| {
+            let message = format!("role \"{}\" {reason}", self.user);
+            SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message)
+        };
+        let role = catalog.role_named(&self.user).ok_or_else(|| refusal("does not exist"))?;
+        if self.is_rescue {
+            return Ok(role);
+        }
+        if !role.can_login {
+            return Err(refusal("is not permitted to log in"));
+        }
+        if catalog.database_named(&self.database).is_some_and(|own| own.refuses_connections) {
+            let message =
+                format!("database \"{}\" is not currently accepting connections", self.database);
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+        Ok(role)
+    }
 }
 
 impl Session {
     /// # Errors
     /// 28000 if the user may not log in, 3D000 for an unknown database, 42501 without CONNECT or
-    /// REPLICATION, 53300 beyond the role's limit, and the errors of SET.
+    /// REPLICATION, 53300 beyond a limit of connections, and the errors of SET.
     pub async fn open(service: &Arc<Service>, mut login: Login) -> Result<Self> {
         let mut catalog = service.catalog_for(&login).await?;
         if let Some(locale) = service.pending_locale(&catalog) {
             Box::pin(service.apply_founding_locale(locale)).await?;
             catalog = service.catalog_for(&login).await?;
         }
-        let Some(role) = catalog.role_named(&login.user).filter(|role| role.can_login) else {
-            let message = format!("role \"{}\" is not permitted to log in", login.user);
-            return Err(SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message));
-        };
-        if catalog.database_named(&login.database).is_some_and(|own| own.refuses_connections) {
-            let message =
-                format!("database \"{}\" is not currently accepting connections", login.database);
-            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
-        }
+        let role = login.admitted_role(&catalog)?;
         let requested = std::mem::take(&mut login.settings);
         let mut session = Self::open_as(service, role, login).await?;
         let environment = &mut session.environment;

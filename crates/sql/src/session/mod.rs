@@ -98,6 +98,7 @@ impl Session {
 
     /// Reports the changed settings, and asks for the next request.
     pub fn send_ready(&mut self, client: &mut dyn Client) {
+        self.environment.follow_system_settings();
         self.share_encoding(client);
         let current = &self.environment.settings.current;
         if !self.reported.as_ref().is_some_and(|reported| Arc::ptr_eq(reported, current)) {

@@ -41,7 +41,10 @@ impl Session {
     /// The session must end with this error.
     pub async fn handle(&mut self, request: Request, client: &mut dyn Client) -> Result<()> {
         match self.phase {
-            Phase::Ready => self.environment.interrupt.clear(),
+            Phase::Ready => {
+                self.environment.interrupt.clear();
+                self.environment.follow_system_settings();
+            }
             Phase::Skipping if !matches!(request, Request::Sync) => return Ok(()),
             Phase::Skipping => {
                 self.send_ready(client);

@@ -193,6 +193,7 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         cluster(ClusterSetting::BackupRetryTime, "The time for which a failed request to S3 is repeated."),
         cluster(ClusterSetting::BackupTo, "The directory or bucket of scheduled backups; none, if it is empty."),
         cluster(ClusterSetting::CheckInterval, "The time within which the replicas of each range are compared."),
+        cluster(ClusterSetting::ConnectionLimit, "The sessions of all nodes together; no limit, if it is 0."),
         cluster(ClusterSetting::DeadNodeTimeout, "The silence after which the replicas of a node are replaced."),
         cluster(ClusterSetting::DefaultLocale, "The locale of new databases."),
         setting(DISABLED_RULES, "", Text, "The rules that the planner must not use, separated by commas."),
@@ -205,6 +206,7 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         cluster(ClusterSetting::RangeMaxBytes, "The size at which a range splits."),
         setting(READ_AT, "", Text, "Unless it is empty, transactions only read, as of this moment."),
         cluster(ClusterSetting::Replicas, "The number of replicas of each range."),
+        cluster(ClusterSetting::RoleLimitScope, "Whether the CONNECTION LIMIT of a role counts on each node, or in the cluster."),
         cluster(ClusterSetting::SlotMaxLag, "The history that a replication slot may hold before it becomes invalid."),
         cluster(ClusterSetting::Zones, "The zones that may have replicas; all, if it is empty."),
         setting("quote_all_identifiers", "off", OnlyDefault, "Whether definitions quote every name."),
@@ -366,7 +368,7 @@ impl Definition {
         Ok(number * size)
     }
 
-    fn unchangeable(&self) -> SqlError {
+    pub(super) fn unchangeable(&self) -> SqlError {
         let message = format!("parameter \"{}\" cannot be changed", self.name);
         SqlError::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, message).with_detail(self.description)
     }

@@ -2,9 +2,11 @@
 
 mod definitions;
 mod identity;
+mod origin;
 mod overrides;
 mod planning;
 mod postgres;
+mod system;
 mod units;
 mod values;
 
@@ -15,6 +17,7 @@ pub(crate) use definitions::{
     on_off,
 };
 use identity::Identity;
+pub(crate) use origin::Origin;
 pub(crate) use overrides::Overrides;
 pub(crate) use planning::PlanCacheMode;
 pub(crate) use postgres::is_of_level_two;
@@ -37,13 +40,23 @@ pub(crate) struct Settings {
     pub(crate) are_modes_fixed: bool,
     /// The level cannot change then either, because a rollback could not restore it.
     pub(crate) is_in_savepoint: bool,
+    /// The state of ALTER SYSTEM that the values include.
+    system_version: Option<u64>,
 }
 
 impl Settings {
     pub(crate) fn new(initial: Values) -> Self {
         let (modes, initial) = (initial.default_modes, Arc::new(initial));
         let (lasting, current) = (Arc::clone(&initial), Arc::clone(&initial));
-        Self { initial, lasting, current, modes, are_modes_fixed: false, is_in_savepoint: false }
+        Self {
+            initial,
+            lasting,
+            current,
+            modes,
+            are_modes_fixed: false,
+            is_in_savepoint: false,
+            system_version: None,
+        }
     }
 
     pub(crate) fn get(&self, name: &str) -> Result<&str> {
@@ -69,18 +82,21 @@ impl Settings {
             let text = text.ok_or_else(|| SqlError::unsupported(format_args!("RESET {name}")))?;
             return self.set_mode(mode, text);
         }
+        let origin = if text.is_some() { Origin::Session } else { self.initial.origin(name) };
         let text = text.or_else(|| self.initial.get(name)).unwrap_or_default();
         let has_local_changes = !Arc::ptr_eq(&self.current, &self.lasting);
         // A new allocation, so that equal pointers mean equal values.
         let changed = |values: &Values| {
             let mut values = values.clone();
-            values.set(name, text).map(|()| Arc::new(values))
+            values.set(name, text, origin).map(|()| Arc::new(values))
         };
         let current = changed(&self.current)?;
         match scope {
             SettingScope::Transaction if self.lasting.get(name).is_some() => {}
             // An application's setting continues to exist.
-            SettingScope::Transaction => Arc::make_mut(&mut self.lasting).set(name, "")?,
+            SettingScope::Transaction => {
+                Arc::make_mut(&mut self.lasting).set(name, "", Origin::Default)?
+            }
             SettingScope::Session if has_local_changes => self.lasting = changed(&self.lasting)?,
             SettingScope::Session => self.lasting = Arc::clone(&current),
         }

@@ -33,6 +33,7 @@ const MEANINGFUL: &[[&str; 3]] = &[
     ["data_checksums", "on", "All stored data has checksums."],
     ["deadlock_timeout", "1000", "The wait for a lock from which log_lock_waits applies."],
     ["fsync", "on", "Every commit waits for a majority of disks."],
+    ["hba_file", "", "The value of --hba-file on this node."],
     ["listen_addresses", "", "The address that this session has reached."],
     ["log_connections", "", "Logs each successful login."],
     ["log_disconnections", "off", "Logs the end of each session."],

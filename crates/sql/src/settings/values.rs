@@ -11,6 +11,7 @@ use quorate_sql_types::{
 
 use super::Identity;
 use super::definitions::{Definition, MAX_STALENESS, READ_AT, REPLICATION_ROLE, on_off};
+use super::origin::{Entry, Origin};
 use super::planning::{PlanCacheMode, Planning, decides_rules, rules_with};
 use super::postgres::RESTRICTED_KINDS;
 use crate::logging::{LogSettings, ascii_name};
@@ -21,7 +22,7 @@ const TEXT_BYTES_MAX: usize = 64 << 10;
 #[derive(Clone)]
 pub(crate) struct Values {
     /// What differs from the definitions. An application's names are in lower case.
-    texts: BTreeMap<String, String>,
+    pub(super) texts: BTreeMap<String, Entry>,
     pub(crate) identity: Identity,
     pub(crate) format: FormatSettings,
     pub(crate) search_path: Vec<String>,
@@ -96,7 +97,8 @@ impl Values {
     /// About its memory.
     pub(crate) fn bytes(&self) -> usize {
         const ENTRY_BYTES: usize = 96;
-        let texts = self.texts.iter().map(|(name, text)| ENTRY_BYTES + name.len() + text.len());
+        let texts =
+            self.texts.iter().map(|(name, entry)| ENTRY_BYTES + name.len() + entry.text.len());
         let path = self.search_path.iter().map(|schema| size_of::<String>() + schema.len());
         size_of::<Self>() + texts.chain(path).sum::<usize>()
     }
@@ -107,7 +109,10 @@ impl Values {
         fixed: impl IntoIterator<Item = (&'static str, String)>,
     ) -> Self {
         Self {
-            texts: fixed.into_iter().map(|(name, value)| (name.into(), value)).collect(),
+            texts: fixed
+                .into_iter()
+                .map(|(name, value)| (name.into(), Entry::new(value, Origin::Default)))
+                .collect(),
             identity,
             format: FormatSettings::default(),
             search_path: vec!["$user".into(), "public".into()],
@@ -134,10 +139,10 @@ impl Values {
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         match Definition::find(name) {
             Some(known) => {
-                let stored = self.texts.get(known.name).map_or(known.default, String::as_str);
+                let stored = self.texts.get(known.name).map_or(known.default, |entry| &entry.text);
                 self.identity.get(known.name).or(Some(stored))
             }
-            None => self.texts.get(&name.to_ascii_lowercase()).map(String::as_str),
+            None => self.texts.get(&name.to_ascii_lowercase()).map(|entry| &*entry.text),
         }
     }
 
@@ -148,19 +153,20 @@ impl Values {
     /// Adds the other state's settings of an application with empty values, as far as there is room.
     pub(super) fn with_names_of(&self, other: &Self) -> Self {
         let mut values = self.clone();
-        let mut bytes: usize = self.texts.iter().map(|(name, text)| name.len() + text.len()).sum();
+        let mut bytes: usize =
+            self.texts.iter().map(|(name, entry)| name.len() + entry.text.len()).sum();
         for name in other.texts.keys().filter(|name| self.get(name).is_none()) {
             bytes += name.len();
             if bytes <= TEXT_BYTES_MAX {
-                values.texts.insert(name.clone(), String::new());
+                values.texts.insert(name.clone(), Entry::new("", Origin::Default));
             }
         }
         values
     }
 
-    pub(crate) fn set(&mut self, name: &str, text: &str) -> Result<()> {
+    pub(crate) fn set(&mut self, name: &str, text: &str, origin: Origin) -> Result<()> {
         let others = self.texts.iter().filter(|(other, _)| !other.eq_ignore_ascii_case(name));
-        let bytes: usize = others.map(|(name, value)| name.len() + value.len()).sum();
+        let bytes: usize = others.map(|(name, entry)| name.len() + entry.text.len()).sum();
         if bytes + name.len() + text.len() > TEXT_BYTES_MAX {
             let message = format!("the settings of a session exceed {TEXT_BYTES_MAX} bytes");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
@@ -176,7 +182,7 @@ impl Values {
                     "Each part of the name must be an identifier that needs no quotes.",
                 ));
             }
-            self.texts.insert(name, text.into());
+            self.texts.insert(name, Entry::new(text, origin));
             return Ok(());
         };
         let text = definition.normalize(text)?;
@@ -225,7 +231,7 @@ impl Values {
                 self.default_modes.set(name.strip_prefix("default_").unwrap_or_default(), &text);
             }
         }
-        self.texts.insert(definition.name.into(), text);
+        self.texts.insert(definition.name.into(), Entry::new(text, origin));
         Ok(())
     }
 

@@ -1,4 +1,4 @@
-//! `pg_settings`.
+//! `pg_settings` and `pg_file_settings`.
 
 use quorate_sql_catalog::{PostgresSetting, Sink, emit, fill};
 use quorate_sql_schema::{Catalog, Row};
@@ -29,6 +29,14 @@ impl Environment {
         Ok(out.finish())
     }
 
+    /// The results of ALTER SYSTEM, which PostgreSQL keeps in a file.
+    pub(super) fn system_setting_rows(&self, mut out: Sink<'_>) -> Vec<Row> {
+        for (number, (name, value)) in (1_i32..).zip(&self.catalog.settings().0) {
+            emit!(out, seqno = number, name = name, setting = value, applied = true);
+        }
+        out.finish()
+    }
+
     fn describe_values(&self, setting: &Definition, out: &mut Sink<'_>) -> Result<()> {
         let in_base_unit = |text: &str| {
             let number = match setting.values() {
@@ -53,12 +61,11 @@ impl Environment {
         let is_fixed = matches!(setting.kind, Kind::ReadOnly) || setting.context == Context::Server;
         let initial =
             self.settings.initial.get(setting.name).filter(|_| !is_fixed).unwrap_or(&current);
-        let source = if is_fixed || current == setting.default {
-            "default"
-        } else if current == initial {
-            "client"
-        } else {
-            "session"
+        let source = match setting.name {
+            "transaction_isolation" | "transaction_read_only" | "transaction_deferrable" => {
+                "session"
+            }
+            name => self.settings.current.origin(name).name(),
         };
         fill!(
             out,

@@ -57,7 +57,8 @@ const DEFINITIONS: [&str; 18] = [
     "SELECT state FROM \"order\" WHERE history[1] = 'new'",
 ];
 const OF_CLUSTER: &str = "SELECT a::text FROM pg_authid a UNION ALL SELECT m::text FROM pg_auth_members m
-    UNION ALL SELECT 'tags'::regclass::oid::text UNION ALL SELECT current_setting('quorate.merge_delay')";
+    UNION ALL SELECT 'tags'::regclass::oid::text UNION ALL SELECT current_setting('quorate.merge_delay')
+    UNION ALL SELECT current_setting('app.of_system') || current_setting('app.of_all')";
 
 /// The definitions and rows of a database.
 async fn describe(session: &mut Connection) -> Vec<String> {
@@ -101,6 +102,8 @@ async fn every_kind_of_object_returns_as_of_a_moment_between_two_backups() {
     let (to, admin) = (directory.path().display(), &mut source.connect(0).await);
     rows(admin, "CREATE DATABASE shop").await;
     set(admin, "merge_delay", "1h").await;
+    rows(admin, "ALTER SYSTEM SET app.of_system = 1").await;
+    rows(admin, "ALTER ROLE ALL SET app.of_all = 2").await;
     let mut shop = open(&source, 0, "shop").await;
     for script in [ROLES, &SHOP.replace("300", "30").replace("301", "31"), MORE] {
         rows(&mut shop, script).await;
