@@ -52,7 +52,7 @@ pub(crate) fn upgrade() -> Result<()> {
 
 /// Checks that PostgreSQL gives the answers that the shared scripts have recorded.
 pub(crate) fn recordings() -> Result<()> {
-    ignored_tests(Profile::Debug, "scripts::", &[])
+    ignored_tests(Profile::Debug, "scripts:: rules::", &[])
 }
 
 /// Runs the tests of growth, zones, feeds and backups. They measure, so one runs at a time.

@@ -37,7 +37,7 @@ impl Wish {
             .map(|text| if text.trim().is_empty() { "NULL".into() } else { quote_literal(text) });
         let text = format!(
             "BEGIN ISOLATION LEVEL READ COMMITTED; SET statement_timeout = 0; \
-             SET quorate.max_staleness = 0; \
+             SET transaction_timeout = 0; SET quorate.max_staleness = 0; \
              SELECT * FROM quorate.feed({tables}, after => {after}, filter => {filter}, \
              initial => {}, progress => '1 s')",
             self.initial

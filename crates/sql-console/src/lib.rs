@@ -9,6 +9,7 @@ mod events;
 mod feed;
 mod guard;
 mod logins;
+mod permit;
 mod query;
 mod recorder;
 mod reply;
@@ -146,6 +147,7 @@ impl Console {
             return Ok(reply::json(&json!({ "token": token })));
         }
         let ticket = self.logins.find(&head.headers)?;
+        ticket.check_peer(peer)?;
         match call {
             "stream" => {
                 let wish = read(body, FORM_BYTES_MAX).await?;

@@ -11,7 +11,7 @@ use hyper::header::AUTHORIZATION;
 use quorate_sql::{Password, Service};
 use quorate_sql_schema::{Catalog, Privileges};
 use quorate_sql_types::{Oid, SqlError, SqlState, truncate_name};
-use quorate_sql_wire::{Attempt, Authenticator};
+use quorate_sql_wire::{Attempt, Authenticator, Method};
 use ring::digest::{Digest, SHA256, digest};
 use serde::Deserialize;
 use tokio::sync::{Semaphore, watch};
@@ -20,6 +20,7 @@ use tokio::time::timeout;
 
 use crate::catalogs::Catalogs;
 use crate::guard::Trust;
+use crate::permit::Permit;
 use crate::reply::Refusal;
 use crate::throttle::Throttle;
 use crate::{Peer, lock};
@@ -57,6 +58,8 @@ pub(crate) struct Ticket {
     pub(crate) role: Oid,
     pub(crate) user: String,
     password: Password,
+    /// Present if the node has access rules.
+    pub(crate) permit: Option<Permit>,
     began: Instant,
     has_ended: AtomicBool,
     /// Its running query holds the only receiver.
@@ -108,8 +111,26 @@ impl Logins {
         let catalog = catalogs.best(service)?;
         let role = catalog.role_named(user).map(|role| &**role);
         let password = service.password_of(role);
-        let is_proven = (trust == Trust::AsSqlPort && self.authenticator.trusts(user, &password))
-            || self.verify(user.into(), password.clone(), credentials.password).await?;
+        // With rules, a given password always counts, since it may open further databases.
+        let rules = self.authenticator.rules();
+        let is_trusted = trust == Trust::AsSqlPort
+            && match rules {
+                Some(rules) => {
+                    credentials.password.is_empty()
+                        && Permit::new(rules, peer, Method::Trust).opens_any(user, &catalog).await
+                }
+                None => self.authenticator.trusts(user, &password),
+            };
+        let proof = if is_trusted { Method::Trust } else { Method::Password };
+        let permit = rules.map(|rules| Permit::new(rules, peer, proof));
+        // This comes first, so that a forbidden address cannot try passwords.
+        if let Some(permit) = &permit
+            && !permit.opens_any(user, &catalog).await
+        {
+            return Err(Refusal::Rule(client.ip()));
+        }
+        let is_proven =
+            is_trusted || self.verify(user.into(), password.clone(), credentials.password).await?;
         let Some(role) = role.filter(|_| is_proven) else {
             return Err(Refusal::Password);
         };
@@ -120,6 +141,7 @@ impl Logins {
             role: role.oid,
             user: user.into(),
             password,
+            permit,
             began: Instant::now(),
             has_ended: AtomicBool::new(false),
             cancel: Mutex::default(),
@@ -181,11 +203,21 @@ impl Ticket {
         Err(Refusal::LoggedOut)
     }
 
+    pub(crate) fn check_peer(&self, peer: Peer) -> Result<(), Refusal> {
+        let is_covered = self.permit.as_ref().is_none_or(|permit| permit.covers(peer));
+        is_covered.then_some(()).ok_or(Refusal::LoggedOut)
+    }
+
     /// The databases to which its role may connect.
     pub(crate) fn databases<'a>(&self, catalog: &'a Catalog) -> impl Iterator<Item = &'a str> {
         let may_connect =
             |oid| catalog.rights(self.role, oid).on(oid).contains(Privileges::CONNECT);
-        catalog.databases().filter(move |it| may_connect(it.oid)).map(|it| &*it.name)
+        let open = catalog
+            .databases()
+            .filter(move |database| !database.refuses_connections && may_connect(database.oid));
+        open.map(|database| &*database.name).filter(move |name| {
+            self.permit.as_ref().is_none_or(|permit| permit.opens(&self.user, name, catalog))
+        })
     }
 
     /// The result changes when the query should stop. Until it is dropped, no other query begins.

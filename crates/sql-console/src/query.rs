@@ -57,7 +57,14 @@ pub(crate) async fn open_session(
         client: Some(peer.address),
         ..Login::new(&ticket.user)
     };
-    let opened = timeout(TIME_MAX, Session::open(service, login)).await;
+    let opening = async {
+        if let Some(permit) = &ticket.permit {
+            let catalog = service.login_catalog(&login).await?;
+            permit.require(&login.user, &login.database, &catalog).await?;
+        }
+        Session::open(service, login).await
+    };
+    let opened = timeout(TIME_MAX, Box::pin(opening)).await;
     // An open session has confirmed the catalog.
     let catalog = service.store().catalog();
     if catalog.is_loaded() {

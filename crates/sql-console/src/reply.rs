@@ -38,6 +38,8 @@ pub(crate) enum Refusal {
     Password,
     #[error("this role is not permitted to log in, or to connect to any database")]
     NoLogin,
+    #[error("no pg_hba.conf entry admits this user to the console from host \"{0}\"")]
+    Rule(std::net::IpAddr),
     #[error("the login has ended")]
     LoggedOut,
     #[error("too many attempts: try again in a minute")]
@@ -63,7 +65,9 @@ impl Refusal {
             Self::NoRoute => StatusCode::NOT_FOUND,
             Self::Body { .. } | Self::Invalid(_) => StatusCode::BAD_REQUEST,
             Self::Starting | Self::NoCatalog => StatusCode::SERVICE_UNAVAILABLE,
-            Self::Password | Self::NoLogin | Self::LoggedOut => StatusCode::UNAUTHORIZED,
+            Self::Password | Self::NoLogin | Self::Rule(_) | Self::LoggedOut => {
+                StatusCode::UNAUTHORIZED
+            }
             Self::Throttled
             | Self::TooManyPages
             | Self::TooManyQueries

@@ -32,6 +32,12 @@ pub enum SqlCommand {
     /// the first error. The password comes from the URL, PGPASSWORD or a prompt.
     #[command(verbatim_doc_comment)]
     Shell(ShellFlags),
+    /// Open a shell as postgres after a lost password or another lockout
+    ///
+    /// Run it beside a running node, as that node's user or as root. Passwords, NOLOGIN, access rules
+    /// and stored settings do not apply. The node logs the login and its statements.
+    #[command(verbatim_doc_comment)]
+    Rescue(crate::RescueFlags),
     /// Print the changes of tables, one JSON object on each line
     ///
     /// Whole transactions appear in commit order. After a lost connection, the command resumes on
@@ -86,6 +92,9 @@ pub(crate) struct PortFlags {
     /// File with the secret keys of encrypted backups. Each restore reads it, and backups do not need it.
     #[arg(long, value_name = "FILE")]
     pub(crate) backup_key_file: Option<PathBuf>,
+    /// File with access rules, in PostgreSQL's format for host-based authentication. SIGHUP reloads it.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) hba_file: Option<PathBuf>,
     /// Maximum number of SQL sessions on this node [default: one for each 2MiB of --memory].
     #[arg(long, value_name = "N")]
     pub(crate) max_connections: Option<NonZeroU16>,

@@ -13,6 +13,7 @@ mod flags;
 mod lists;
 mod platform;
 mod port;
+mod rules;
 mod serving;
 mod shell;
 mod table;
@@ -26,6 +27,7 @@ pub use crate::feed::FeedFlags;
 pub use crate::flags::{ListFlags, NodeFlags, NodesFlags, SqlCommand, parse_locale};
 use crate::port::SqlPort;
 pub use crate::shell::flags::ShellFlags;
+pub use crate::shell::rescue::RescueFlags;
 
 const RANGES: &str = "SELECT id, table_name, start_key, end_key, replicas, leader, bytes, health, \
     learners FROM quorate.ranges";
@@ -38,6 +40,7 @@ pub fn run(command: SqlCommand) -> ExitCode {
         }
         SqlCommand::Init(flags) => peers::init(*flags),
         SqlCommand::Shell(flags) => shell::run(&flags),
+        SqlCommand::Rescue(flags) => shell::rescue::run(&flags),
         SqlCommand::Feed(flags) => feed::run(&flags),
         SqlCommand::Nodes(flags) => lists::nodes(*flags),
         SqlCommand::Ranges(flags) => lists::query("ranges", &flags, RANGES),

@@ -30,6 +30,7 @@ use crate::findings;
 use crate::flags::PortFlags;
 use crate::platform::{CloseOnDrop, System};
 use crate::serving::Serving;
+use crate::shell::rescue::publish_address;
 
 /// The pause after a failure to accept, which usually means that descriptors have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -105,8 +106,12 @@ impl SqlPort {
                  it with `ulimit -n` or LimitNOFILE"
             );
         }
+        let tls = premises.tls(address, PROTOCOL_NAME)?;
+        let rules = self.flags.hba_file.as_ref().map(|path| crate::rules::load(path, tls.as_ref()));
         let settings = Settings {
-            tls: premises.tls(address, PROTOCOL_NAME)?,
+            tls,
+            rules: rules.transpose()?,
+            data_directory: Some(premises.directory().into()),
             requires_tls: is_guarded,
             first_user: match &self.flags.password_file {
                 Some(path) => FirstUser::Password(read_password(path)?),
@@ -277,6 +282,7 @@ impl Guest for SqlPort {
                 &open.premises.peer_address().to_string(),
                 Some(node.roster().cluster),
             );
+            publish_address(open.premises.directory(), &self.flags.sql_address);
             let system = System::new(open.premises.clone());
             let system = CloseOnDrop(Arc::new(system));
             let service = Service::start(node, Arc::<System>::clone(&system.0), open.limits);
@@ -284,6 +290,9 @@ impl Guest for SqlPort {
             let agent = Agent::start(service.store().clone(), self.flags.backup_key_file.clone());
             *self.backups() = Arc::downgrade(&agent);
             service.enable_backups(agent);
+            if let Some(rules) = open.server.authenticator().rules().cloned() {
+                service.show_rules(rules);
+            }
             *self.serving() = Some(Serving::on_this_runtime(&service));
             tokio::spawn(quorate_sql_console::record(service.store().clone()));
             if open.refuses_first_user {

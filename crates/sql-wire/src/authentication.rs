@@ -1,8 +1,13 @@
-//! SCRAM-SHA-256, bound to the TLS channel if the client can do that.
+//! What a client must prove, and its proof. SCRAM-SHA-256 is bound to the TLS channel if the client can do that.
+
+use std::path::PathBuf;
+use std::sync::Arc;
 
 use bytes::BytesMut;
 use pgwire::messages::startup::{Authentication, SASLInitialResponse};
-use quorate_sql::Password;
+use quorate_net::tls::Stream;
+use quorate_sql::{Login, Password};
+use quorate_sql_schema::Catalog;
 use quorate_sql_scram::{
     BOUND_MECHANISM, Challenge, ITERATIONS, MECHANISM, Verifier, certificate_hash, preparations,
 };
@@ -12,9 +17,10 @@ use ring::hmac;
 use crate::connection::Connection;
 use crate::failed_logins::FailedLogins;
 use crate::incoming::{Incoming, read};
-use crate::violation;
+use crate::rules::{Applicant, CertificateCheck, Demand, Method, Remote, RuleFile};
+use crate::{Settings, lost, rescue, unauthorized, violation};
 
-const FIRST_USER: &str = "postgres";
+pub(crate) const FIRST_USER: &str = "postgres";
 const SALT_BYTES: usize = 16;
 const NONCE_BYTES: usize = 18;
 
@@ -30,6 +36,8 @@ pub enum FirstUser {
 
 /// Decides what each user must prove.
 pub struct Authenticator {
+    rules: Option<Arc<RuleFile>>,
+    data_directory: Option<PathBuf>,
     trusts_first_user: bool,
     /// One for each preparation of its password, because drivers differ in that.
     first_verifiers: Vec<Verifier>,
@@ -40,8 +48,10 @@ pub struct Authenticator {
 }
 
 impl Authenticator {
-    pub(crate) fn new(first_user: &FirstUser) -> Self {
+    pub(crate) fn new(Settings { first_user, rules, data_directory, .. }: &Settings) -> Self {
         let mut authenticator = Self {
+            rules: rules.clone(),
+            data_directory: data_directory.clone(),
             trusts_first_user: matches!(first_user, FirstUser::Trusted),
             first_verifiers: Vec::new(),
             failures: FailedLogins::default(),
@@ -57,7 +67,62 @@ impl Authenticator {
         authenticator
     }
 
-    /// Whether a client of the SQL port needs no password for this user.
+    /// If there are rules, they alone decide what a client must prove.
+    pub fn rules(&self) -> Option<&Arc<RuleFile>> {
+        self.rules.as_ref()
+    }
+
+    /// Returns the [method](Login::method). `certificate` is the server's.
+    pub(crate) async fn check(
+        &self,
+        connection: &mut Connection,
+        certificate: Option<&[u8]>,
+        login: &Login,
+        password: &Password,
+        catalog: &Catalog,
+    ) -> Result<Option<&'static str>> {
+        let Login { user, database, .. } = login;
+        if login.is_rescue {
+            let key = self.data_directory.as_ref().and_then(|path| rescue::verifier(path, login));
+            let key = key.ok_or_else(|| {
+                unauthorized("this node has no rescue key for this login")
+                    .with_hint("Run `quorate sql rescue` on the node's machine, as the node's user or as root.")
+            })?;
+            return connection
+                .demand_proof(user, &[key], certificate)
+                .await
+                .map(|()| Some("rescue"));
+        }
+        // The handshake has verified the client's certificate.
+        let is_named = connection.stream.client_name().as_ref() == Some(user);
+        let only = |method| Demand { method, certificate: CertificateCheck::None };
+        let demand = match &self.rules {
+            Some(rules) => {
+                let client = login.client.ok_or_else(|| lost("it has no address"))?;
+                let remote = &Remote::new(client.ip(), certificate.is_some());
+                rules.demand(Applicant { remote, user, database, catalog }).await?
+            }
+            None if is_named => only(Method::Certificate),
+            None if self.trusts(user, password) => only(Method::Trust),
+            None => only(Method::Password),
+        };
+        if demand.certificate != CertificateCheck::None && !has_certificate(&connection.stream) {
+            return Err(unauthorized("connection requires a valid client certificate"));
+        }
+        if demand.certificate == CertificateCheck::OfUser && !is_named {
+            return Err(failure(demand.method, user));
+        }
+        Ok(match demand.method {
+            Method::Trust => None,
+            Method::Certificate => Some("cert"),
+            Method::Password => {
+                connection.demand_proof(user, &self.verifiers(user, password), certificate).await?;
+                Some("scram-sha-256")
+            }
+        })
+    }
+
+    /// Whether a client of a SQL port without rules needs no password for this user.
     pub fn trusts(&self, user: &str, password: &Password) -> bool {
         self.trusts_first_user && user == FIRST_USER && *password == Password::None
     }
@@ -68,7 +133,7 @@ impl Authenticator {
     }
 
     /// The client must prove one of these. There is at least one, and all have the same salt.
-    pub(crate) fn verifiers(&self, user: &str, password: &Password) -> Vec<Verifier> {
+    fn verifiers(&self, user: &str, password: &Password) -> Vec<Verifier> {
         let mut verifiers = match password {
             Password::Verifier(stored) => Vec::from_iter(Verifier::parse(stored)),
             Password::None if user == FIRST_USER => self.first_verifiers.clone(),
@@ -85,8 +150,21 @@ impl Authenticator {
     }
 }
 
+fn has_certificate(stream: &Stream) -> bool {
+    matches!(stream, Stream::Tls(tls) if tls.get_ref().1.peer_certificates().is_some_and(|chain| !chain.is_empty()))
+}
+
+fn failure(method: Method, user: &str) -> SqlError {
+    let message = |name| format!("{name} authentication failed for user \"{user}\"");
+    match method {
+        Method::Trust => unauthorized(message("\"trust\"")),
+        Method::Certificate => unauthorized(message("certificate")),
+        Method::Password => SqlError::new(SqlState::INVALID_PASSWORD, message("password")),
+    }
+}
+
 impl Connection {
-    pub(crate) async fn demand_proof(
+    async fn demand_proof(
         &mut self,
         user: &str,
         verifiers: &[Verifier],
@@ -103,8 +181,7 @@ impl Connection {
         let question = Authentication::SASLContinue(challenge.message().to_owned().into());
         let proof = self.ask(&question).await?;
         let Some(signature) = verifiers.iter().find_map(|it| challenge.check(&proof, it)) else {
-            let message = format!("password authentication failed for user \"{user}\"");
-            return Err(SqlError::new(SqlState::INVALID_PASSWORD, message));
+            return Err(failure(Method::Password, user));
         };
         self.output.push(&Authentication::SASLFinal(signature.into()));
         Ok(())

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::TcpStream;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -23,7 +24,7 @@ use crate::failed_logins::Attempt;
 use crate::incoming::Incoming;
 use crate::registry::{Entry, Registration, Registry};
 use crate::startup::{self, LATEST_MINOR_VERSION, Opened, Wish};
-use crate::{FirstUser, lost, violation};
+use crate::{FirstUser, RuleFile, lost, rescue, violation};
 
 /// For the first packet, and again for the password.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(20);
@@ -33,7 +34,8 @@ const DRAIN_INTERVAL: Duration = Duration::from_millis(10);
 const ABANDONED_INTERVAL: Duration = Duration::from_secs(1);
 /// Seconds between TCP's probes. They free the locks of a client whose machine has vanished.
 const KEEPALIVE_S: u32 = 15;
-/// Sessions beyond the limit for superusers, so that an operator can always log in.
+/// Sessions beyond the limit for superusers, so that an operator can always log in. A rescue has as
+/// many again.
 const RESERVED_SESSIONS: usize = 3;
 
 /// How a [`Server`] treats its clients.
@@ -44,6 +46,10 @@ pub struct Settings {
     pub requires_tls: bool,
     /// The way into a new cluster.
     pub first_user: FirstUser,
+    /// Who may log in from where.
+    pub rules: Option<Arc<RuleFile>>,
+    /// Where it looks for a [`RescueKey`](crate::RescueKey).
+    pub data_directory: Option<PathBuf>,
     /// Open sessions.
     pub connections_max: usize,
     /// The size of a message, below 2 GiB.
@@ -70,7 +76,7 @@ impl Server {
     /// A server without sessions.
     pub fn new(settings: Settings) -> Self {
         Self {
-            authenticator: Arc::new(Authenticator::new(&settings.first_user)),
+            authenticator: Arc::new(Authenticator::new(&settings)),
             sessions: Registry::default(),
             is_draining: AtomicBool::new(false),
             identity: Mutex::default(),
@@ -214,13 +220,19 @@ impl Server {
             return Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the node is starting or stopping")
                 .with_hint("A new cluster waits for `quorate sql init`. The node's /health names other causes."));
         };
-        login.method = self.authenticate(visitor, &login, service).await?;
-        let key = Vec::from_iter(rand::random_iter().take(key_bytes));
         (login.client, login.server) = (socket.peer_addr().ok(), socket.local_addr().ok());
+        login.method = self.authenticate(visitor, &mut login, service).await?;
+        let key = Vec::from_iter(rand::random_iter().take(key_bytes));
         login.cancel_hash = Some(hash(&key));
         login.offers_tls = self.settings.tls.is_some();
         login.encryption = startup::encryption(&visitor.connection.stream);
-        let reserved = if service.is_superuser(&login.user) { RESERVED_SESSIONS } else { 0 };
+        let reserved = if login.is_rescue {
+            2 * RESERVED_SESSIONS
+        } else if service.is_superuser(&login.user) {
+            RESERVED_SESSIONS
+        } else {
+            0
+        };
         let registration =
             self.sessions.register(socket, self.settings.connections_max + reserved)?;
         let mut session = Session::open(service, login).await?;
@@ -237,7 +249,7 @@ impl Server {
     async fn authenticate(
         &self,
         visitor: &mut Visitor,
-        login: &Login,
+        login: &mut Login,
         service: &Service,
     ) -> Result<Option<&'static str>> {
         let Visitor { connection, certificate, .. } = visitor;
@@ -249,21 +261,22 @@ impl Server {
             .with_hint("Connect with sslmode=verify-full."));
         }
         // With this code, libpq tries its next host, and pg_isready reports the trouble.
-        let password = service.password(login).await.map_err(|mut error| {
+        let catalog = service.login_catalog(login).await.map_err(|mut error| {
             error.code = SqlState::CANNOT_CONNECT_NOW;
             error
         })?;
-        // The handshake has verified the certificate.
-        let method = if connection.stream.client_name().as_ref() == Some(&login.user) {
-            Some("cert")
-        } else if self.authenticator.trusts(&login.user, &password) {
-            None
-        } else {
-            let verifiers = self.authenticator.verifiers(&login.user, &password);
-            let proof = connection.demand_proof(&login.user, &verifiers, certificate.as_deref());
-            timeout(LOGIN_TIMEOUT, proof).await.map_err(lost)??;
-            Some("scram-sha-256")
-        };
+        let password = service.password_of(catalog.role_named(&login.user).map(|role| &**role));
+        let proof = self.authenticator.check(
+            connection,
+            certificate.as_deref(),
+            login,
+            &password,
+            &catalog,
+        );
+        let method = timeout(LOGIN_TIMEOUT, proof).await.map_err(lost)??;
+        if login.is_rescue {
+            rescue::prepare(login, &catalog);
+        }
         connection.output.push(&Authentication::Ok);
         Ok(method)
     }

@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::incoming::read;
 use crate::outgoing::Output;
-use crate::{lost, violation};
+use crate::{RescueKey, lost, violation};
 
 /// The limit of each message before the login, as in PostgreSQL.
 pub(crate) const STARTUP_BYTES_MAX: usize = 10_000;
@@ -126,6 +126,7 @@ pub(crate) fn decode(packet: BytesMut, output: &mut Output) -> Result<Wish> {
         ));
     };
     let mut login = Login::new(truncate_name(&user));
+    login.is_rescue = take(RescueKey::PARAMETER).is_some();
     match take("replication").as_deref() {
         Some("database") => login.is_for_replication = true,
         Some(other) if parse_bool(other) != Some(false) => {

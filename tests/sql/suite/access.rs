@@ -37,7 +37,7 @@ pub(crate) async fn secured(count: usize) -> (Cluster, TempDir) {
     (cluster, files)
 }
 
-async fn open(
+pub(crate) async fn open(
     cluster: &Cluster,
     index: usize,
     login: &str,

@@ -3,6 +3,7 @@
 mod access;
 mod backups;
 mod commands;
+mod connection_limits;
 mod ddl;
 mod deploy;
 mod drivers;
@@ -19,7 +20,9 @@ mod placement;
 mod reads;
 mod released;
 mod replication;
+mod rescue;
 mod resources;
+mod rules;
 #[cfg(target_os = "linux")]
 mod scale;
 mod scripts;

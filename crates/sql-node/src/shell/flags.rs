@@ -16,6 +16,13 @@ pub struct ShellFlags {
     #[command(flatten)]
     cluster: UrlFlag,
     #[command(flatten)]
+    pub(super) script: ScriptFlags,
+}
+
+// What the shell runs, and how it prints.
+#[derive(Debug, Args)]
+pub(super) struct ScriptFlags {
+    #[command(flatten)]
     pub(super) steps: Steps,
     /// Run all of -c, -f or standard input in one transaction.
     #[arg(short = '1', long)]
@@ -43,7 +50,9 @@ impl ShellFlags {
     pub(super) fn url(&self) -> Option<&str> {
         self.cluster.url.as_deref().or(self.database.as_deref())
     }
+}
 
+impl ScriptFlags {
     pub(super) fn style(&self) -> Style {
         let style = self.format.style();
         Style {

@@ -12,6 +12,7 @@ mod error;
 pub(crate) mod flags;
 mod input;
 mod output;
+pub(crate) mod rescue;
 mod script;
 mod session;
 mod statement;
@@ -20,12 +21,13 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
 
+use quorate_sql_client::Target;
 use quorate_sql_client::messages::response::TransactionStatus;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use self::copy::Channel;
 use self::error::{Result, ShellError};
-use self::flags::{ShellFlags, Step};
+use self::flags::{ScriptFlags, ShellFlags, Step};
 use self::input::{Input, Reading};
 use self::output::Output;
 use self::script::{Item, Script};
@@ -63,14 +65,14 @@ struct Shell {
 }
 
 pub(crate) fn run(flags: &ShellFlags) -> ExitCode {
-    finish("shell", converse(flags))
+    finish("shell", async { converse(Choice::for_sql(flags.url())?.target, &flags.script).await })
 }
 
-async fn converse(flags: &ShellFlags) -> Result {
+async fn converse(target: Target, flags: &ScriptFlags) -> Result {
     let steps = &flags.steps.0;
     let has_file = steps.iter().any(|step| matches!(step, Step::File(_)));
     let mut shell = Shell {
-        session: Session::open(Choice::for_sql(flags.url())?.target).await?,
+        session: Session::open(target).await?,
         input: Input::new(),
         output: Output::new(),
         interrupts: signal(SignalKind::interrupt())?,

@@ -34,6 +34,8 @@ impl Port {
             tls: None,
             requires_tls: false,
             first_user: FirstUser::Trusted,
+            rules: None,
+            data_directory: None,
             connections_max: 100,
             message_bytes_max: 5 << 20,
         });
