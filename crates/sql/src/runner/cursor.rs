@@ -138,6 +138,7 @@ impl Runner<'_> {
         let formats = Formats(Vec::from_iter(options.is_binary.then_some(Format::Binary)));
         let portal = self.open_portal(name, formats, State::Started(rows), bytes)?;
         portal.is_held = options.is_held;
+        portal.is_binary = options.is_binary;
         portal.position.past = past;
         portal.position.row.tables = tables;
         portal.text = Some(Arc::clone(&invocation.source.text));
@@ -164,7 +165,7 @@ impl Runner<'_> {
         // No rollback moves a cursor back.
         self.environment.step.has_lasting_effect |= portal.is_held;
         let outcome = match portal.state {
-            State::Failed => Err(has_failed(name)),
+            State::Failed | State::Finished => Err(has_failed(name)),
             _ => self.move_portal(&mut portal, distance, kept, client).await,
         };
         if outcome.is_err() {
@@ -181,8 +182,11 @@ impl Runner<'_> {
         kept: Kept,
         mut client: Option<&mut dyn Client>,
     ) -> Result<Outcome> {
+        if matches!(portal.state, State::Bound { .. }) {
+            self.start_bound(portal).await?;
+        }
         let Portal { state: State::Started(rows), position, .. } = portal else {
-            return Err(SqlError::unsupported("FETCH from a portal that has not been executed"));
+            return Err(SqlError::unsupported("FETCH from a portal that returns no rows"));
         };
         match distance {
             Distance::Forward(0) | Distance::Relative(0) if kept == Kept::None => {
@@ -238,7 +242,8 @@ impl Runner<'_> {
     /// In a simple query, only FETCH from a BINARY cursor returns anything but text.
     pub(super) fn cursor_formats(&self, statement: &Statement) -> Option<Formats> {
         let Statement::Utility(Utility::Fetch(fetch)) = statement else { return None };
-        Some(self.environment.portals.get(&fetch.name)?.formats.clone())
+        let portal = self.environment.portals.get(&fetch.name)?;
+        portal.is_binary.then(|| portal.formats.clone())
     }
 
     /// Lets these cursors outlast the transaction. Their functions can open and close others.

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use quorate_sql_catalog::{Sink, emit};
-use quorate_sql_parser::utility::Distance;
+use quorate_sql_parser::Statement;
+use quorate_sql_parser::utility::{Distance, Utility};
 use quorate_sql_plan::{LeafUse, Plan, ResultColumn};
 use quorate_sql_resources::{Reservation, row_size};
-use quorate_sql_schema::Row;
+use quorate_sql_schema::{Pending, Row};
 use quorate_sql_types::{Result, SqlError, SqlState, Timestamp, Type, Typmod, Value, binary, text};
 
 use super::Runner;
@@ -30,6 +31,8 @@ pub(crate) struct Portal {
     pub(crate) number: u64,
     pub(crate) formats: Formats,
     pub(crate) is_held: bool,
+    /// It was declared BINARY. The formats of Bind apply only to Execute.
+    pub(super) is_binary: bool,
     /// A routine's loop reads it.
     pub(crate) is_pinned: bool,
     pub(super) position: Position,
@@ -49,6 +52,8 @@ pub(crate) enum State {
     Started(Box<Rows>),
     /// A move has failed. The cursor can only be closed.
     Failed,
+    /// Its statement has run, and returns no rows.
+    Finished,
 }
 
 impl Portal {
@@ -78,7 +83,7 @@ impl Portal {
         match &self.state {
             State::Bound { statement, .. } => statement.prepared.columns.as_deref(),
             State::Started(rows) => Some(rows.columns()),
-            State::Failed => None,
+            State::Failed | State::Finished => None,
         }
     }
 }
@@ -92,7 +97,7 @@ impl Environment {
                 name = name,
                 statement = portal.text.as_ref().map_or("", |text| text.as_str()),
                 is_holdable = portal.is_held,
-                is_binary = portal.formats.of(0) == Format::Binary,
+                is_binary = portal.is_binary,
                 is_scrollable = portal.position.can_scroll(),
                 creation_time = Value::TimestampTz(portal.created),
             );
@@ -122,6 +127,9 @@ impl Runner<'_> {
             let message = format!("cursor \"{name}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, message));
         }
+        if self.environment.portals.len() >= PORTALS_MAX {
+            self.environment.portals.retain(|_, portal| !matches!(portal.state, State::Finished));
+        }
         if !name.is_empty() && self.environment.portals.len() >= PORTALS_MAX {
             let message = format!("a session can have at most {PORTALS_MAX} open cursors");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
@@ -134,6 +142,7 @@ impl Runner<'_> {
             number,
             formats,
             is_held: false,
+            is_binary: false,
             is_pinned: false,
             position: Position::default(),
             text: None,
@@ -212,6 +221,60 @@ impl Runner<'_> {
         Ok(())
     }
 
+    /// A plan that was made for this run lives as long as the portal.
+    fn charge_plan(&mut self, portal: &mut Portal) -> Result<()> {
+        let plan_bytes = std::mem::take(&mut self.environment.step.plan_memory).bytes();
+        let share = &self.environment.share;
+        if plan_bytes > 0 {
+            let _may_rest = share.may_rest();
+            portal.memory.grow(plan_bytes, share)?;
+        }
+        Ok(())
+    }
+
+    /// Its name stays in use until the transaction ends.
+    fn keep_finished(&mut self, name: String, mut portal: Portal) {
+        if self.environment.block.is_none() {
+            return;
+        }
+        portal.memory = Reservation::default();
+        if let Some(text) = &portal.text {
+            portal.memory.record(name.len() + text.len(), &self.environment.share);
+        }
+        // The statement may have declared a cursor of this name.
+        self.environment.portals.entry(name).or_insert(portal);
+    }
+
+    /// Starts the statement of a portal that FETCH or MOVE reaches before any Execute.
+    pub(super) fn start_bound<'a>(&'a mut self, portal: &'a mut Portal) -> Pending<'a, ()> {
+        Box::pin(async move {
+            let State::Bound { statement: Loaded { prepared, source: Some(source) }, parameters } =
+                &portal.state
+            else {
+                return Ok(());
+            };
+            let Some(columns) = prepared.columns.as_deref() else { return Ok(()) };
+            // A routine would lend the statement its rights, and FETCH could nest without a limit.
+            if !self.environment.calls.is_empty()
+                || matches!(source.statement, Statement::Utility(Utility::Fetch(_)))
+            {
+                return Err(SqlError::unsupported("a nested FETCH before a portal's Execute"));
+            }
+            let invocation = Invocation {
+                prepared: Some(prepared),
+                parameters,
+                rows_max: 1,
+                ..Invocation::new(source, Place::WithinText)
+            };
+            if let Outcome::Rows(mut rows) = self.run_without_client(invocation).await? {
+                check_columns(columns, rows.columns())?;
+                self.pause(&mut rows);
+                portal.state = State::Started(rows);
+            }
+            self.charge_plan(portal)
+        })
+    }
+
     /// Such a cursor must know each row that it passes, so Execute works like FETCH.
     async fn execute_scrollable(
         &mut self,
@@ -247,8 +310,12 @@ impl Runner<'_> {
             return Box::pin(self.execute_scrollable(&name, rows_max, client)).await;
         }
         let (mut portal, mut measured) = (self.take_portal(&name)?, None);
-        let outcome = match portal.state {
-            State::Failed => return Err(has_failed(&name)),
+        let outcome = match std::mem::replace(&mut portal.state, State::Finished) {
+            State::Failed | State::Finished => {
+                let error = has_failed(&name);
+                self.environment.portals.insert(name, portal);
+                return Err(error);
+            }
             State::Started(rows) => Outcome::Rows(rows),
             State::Bound { statement: Loaded { ref prepared, ref source }, ref parameters } => {
                 let Some(source) = source else {
@@ -272,20 +339,17 @@ impl Runner<'_> {
             }
         };
         let tag = match outcome {
-            Outcome::Done(tag) => Some(tag),
+            Outcome::Done(tag) => {
+                self.keep_finished(name, portal);
+                Some(tag)
+            }
             Outcome::Rows(mut rows) => {
                 let sent = self.send_rows(&mut rows, &portal.formats, rows_max, client).await?;
                 let tag = (sent < rows_max && !rows.is_feed_drained()).then(|| rows.tag(sent));
                 portal.position.pass(sent);
                 portal.state = State::Started(rows);
                 if self.environment.block.is_some() {
-                    // A plan that was made for this run lives as long as the portal.
-                    let plan_bytes = std::mem::take(&mut self.environment.step.plan_memory).bytes();
-                    let share = &self.environment.share;
-                    if plan_bytes > 0 {
-                        let _may_rest = share.may_rest();
-                        portal.memory.grow(plan_bytes, share)?;
-                    }
+                    self.charge_plan(&mut portal)?;
                     self.environment.portals.insert(name, portal);
                 }
                 tag
