@@ -4,7 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_sql_functions::SessionFunction;
-use quorate_sql_parser::ddl::{CreateSchema, DropObjects, Parameter, Renaming, RoleName};
+use quorate_sql_parser::access::{Access, Class, Subject};
+use quorate_sql_parser::ddl::{
+    CreateSchema, Ddl, DropObjects, ObjectKind, Parameter, Renaming, RoleName,
+};
 use quorate_sql_schema::{Database, Object, Privileges, Properties, Schema, TableLock, Wait, oids};
 use quorate_sql_store::{Claim, FormatLevel};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value, text};
@@ -21,6 +24,15 @@ const TEMPLATES: [&str; 2] = ["template0", "template1"];
 const ACCESS_OPTIONS: [&str; 3] = ["allow_connections", "connection_limit", "is_template"];
 
 impl Context<'_> {
+    /// A session in `template1` can change only what all databases share.
+    pub(crate) fn keep_template_empty(&self, ddl: &Ddl) -> Result<()> {
+        if self.database != oids::TEMPLATE || concerns_cluster(ddl) {
+            return Ok(());
+        }
+        Err(SqlError::unsupported(format_args!("{} in template1", ddl.command()))
+            .with_hint("Create a database with IS_TEMPLATE, and name it as the TEMPLATE."))
+    }
+
     pub(crate) async fn create_database(
         &mut self,
         name: &str,
@@ -287,6 +299,30 @@ impl Context<'_> {
     async fn claim_schema(&mut self, oid: Oid) -> Result<Schema> {
         self.transaction.claim(&[Claim::Definition(oid)]).await?;
         self.catalog().schema(oid).map(|schema| Schema::clone(schema)).ok_or_else(|| vanished(oid))
+    }
+}
+
+fn concerns_cluster(ddl: &Ddl) -> bool {
+    match ddl {
+        Ddl::CreateDatabase(..)
+        | Ddl::AlterDatabase(..)
+        | Ddl::AlterOwner(ObjectKind::Database, ..)
+        | Ddl::Rename(ObjectKind::Database, _)
+        | Ddl::Drop(DropObjects { kind: ObjectKind::Database, .. })
+        | Ddl::AlterSystem { .. }
+        | Ddl::Checkpoint => true,
+        Ddl::Access(access) => match &**access {
+            Access::CreateRole(..)
+            | Access::AlterRole(..)
+            | Access::RenameRole(..)
+            | Access::DropRoles { .. }
+            | Access::SetDefault(_)
+            | Access::Membership(_)
+            | Access::Comment(Subject::Role(_) | Subject::Object(Class::Database, _), _) => true,
+            Access::Grant(grant, _) => matches!(grant.class, Class::Database),
+            _ => false,
+        },
+        _ => false,
     }
 }
 

@@ -48,6 +48,7 @@ use quorate_sql_types::Result;
 /// PostgreSQL's. The caller must then roll back, as after a dropped future.
 pub async fn execute(ddl: &Ddl, mut context: Context<'_>) -> Result<String> {
     check_place(ddl, &context)?;
+    context.keep_template_empty(ddl)?;
     Box::pin(context.begin(ddl)).await?;
     let mut tag = ddl.command().to_owned();
     // DROP OWNED is among the statements on access.

@@ -1,7 +1,7 @@
 //! All descriptors at one moment, in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use immutable_chunkmap::map::MapS;
 use immutable_chunkmap::set::SetS;
@@ -145,12 +145,21 @@ impl Catalog {
         self.databases.values()
     }
 
-    /// A database by its OID.
+    /// A database by its OID, also [`oids::TEMPLATE`].
     pub fn database(&self, oid: Oid) -> Option<&Arc<Database>> {
-        self.databases.get(&oid)
+        static TEMPLATE: LazyLock<Arc<Database>> = LazyLock::new(|| {
+            let (oid, owner) = (oids::TEMPLATE, oids::FIRST_ROLE);
+            Database { oid, name: "template1".into(), owner, ..Database::default() }.into()
+        });
+        self.databases.get(&oid).or_else(|| (oid == oids::TEMPLATE).then(|| &*TEMPLATE))
     }
 
-    /// A database by its name.
+    /// The database that a login names.
+    pub fn database_for_login(&self, name: &str) -> Option<&Arc<Database>> {
+        self.databases().chain(self.database(oids::TEMPLATE)).find(|database| database.name == name)
+    }
+
+    /// A stored database by its name.
     pub fn database_named(&self, name: &str) -> Option<&Arc<Database>> {
         self.databases().find(|database| database.name == name)
     }

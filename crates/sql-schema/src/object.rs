@@ -17,6 +17,8 @@ pub mod oids {
 
     /// Stands for every role in a grant.
     pub const PUBLIC: Oid = 0;
+    /// The database `template1`, which is always empty, and is not stored.
+    pub const TEMPLATE: Oid = 1;
     /// The database `postgres`.
     pub const FIRST_DATABASE: Oid = 5;
     /// The superuser `postgres`.

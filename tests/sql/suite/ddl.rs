@@ -88,3 +88,27 @@ async fn a_parent_does_not_look_for_its_children_in_an_unfinished_index() {
     eventually("the index", async || !rows(deleter, BEGUN).await.is_empty()).await;
     assert_eq!(code(deleter.query("DELETE FROM p").await), "23503");
 }
+
+#[tokio::test]
+async fn template1_manages_the_cluster_and_stays_empty() {
+    let cluster = start(1, &["--locale=C.UTF-8"]).await;
+    let session = &mut open(&cluster, 0, "template1").await;
+    let own = "SELECT datname || upper('é') FROM pg_stat_activity WHERE pid = pg_backend_pid()";
+    assert_eq!(rows(session, own).await, ["template1É"]);
+    for object in ["TABLE t ()", "TEMP TABLE t ()", "SCHEMA s", "EXTENSION citext"] {
+        assert_eq!(code(session.query(&format!("CREATE {object}")).await), "0A000", "{object}");
+    }
+    for statement in ["CREATE USER app", "DROP DATABASE postgres", "CREATE DATABASE shop"] {
+        rows(session, statement).await;
+    }
+    let log_in = async |database: &str| {
+        let mut target = cluster.nodes[0].target();
+        target.parameters.insert("user".into(), "app".into());
+        target.parameters.insert("database".into(), database.into());
+        code(quorate_sql_client::Connection::open(&target).await)
+    };
+    assert_eq!(log_in("template0").await, "55000");
+    assert_eq!(log_in("template1").await, "ok");
+    rows(session, "REVOKE CONNECT ON DATABASE shop FROM public").await;
+    assert_eq!(log_in("template1").await, "42501");
+}

@@ -10,8 +10,8 @@ use crate::{Sink, Viewer, emit, fill};
 
 pub(super) const UTF8: i64 = 6;
 pub(crate) const DEFAULT_TABLESPACE: Oid = 1663;
-/// CREATE DATABASE accepts these names. They take no connections.
-pub(crate) const TEMPLATES: [(Oid, &str); 2] = [(1, "template1"), (4, "template0")];
+/// CREATE DATABASE accepts these names. Both lack `datallowconn`, so that pg_dumpall skips them.
+pub(crate) const TEMPLATES: [(Oid, &str); 2] = [(oids::TEMPLATE, "template1"), (4, "template0")];
 
 pub(crate) fn databases(viewer: Viewer<'_>, out: &mut Sink<'_>) {
     let finish = |locale: &Locale, out: &mut Sink<'_>| {

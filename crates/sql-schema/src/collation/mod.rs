@@ -176,6 +176,9 @@ impl Catalog {
 
     /// The rules of a database's own locale.
     pub fn default_collation(&self, database: Oid) -> Collation {
+        if database == crate::oids::TEMPLATE {
+            return self.default_locale().rules;
+        }
         let locale = self.database(database).and_then(|database| database.locale.as_ref());
         locale.map_or(Collation::C, |locale| locale.rules)
     }

@@ -203,7 +203,7 @@ impl Store {
     pub async fn connect(&self, visitor: Visitor<'_>) -> Result<Connection> {
         let name = visitor.database;
         let mut transaction = self.begin(Isolation::ReadCommitted, oids::FIRST_ROLE);
-        if let Some(database) = transaction.catalog().database_named(name).map(|it| it.oid) {
+        if let Some(database) = transaction.catalog().database_for_login(name).map(|it| it.oid) {
             transaction.lock_object(database, TableLock::AccessShare, Wait::Block).await?;
             if let Some(database) = transaction.catalog().database(database)
                 && database.name == name

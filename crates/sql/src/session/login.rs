@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use quorate_sql_schema::{Catalog, Privileges, Role};
+use quorate_sql_schema::{Catalog, Privileges, Role, oids};
 use quorate_sql_store::{Activity, Encryption, SessionDetails, Visitor};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
@@ -56,7 +56,9 @@ impl Login {
         if !role.can_login {
             return Err(refusal("is not permitted to log in"));
         }
-        if catalog.database_named(&self.database).is_some_and(|own| own.refuses_connections) {
+        if self.database == "template0"
+            || catalog.database_named(&self.database).is_some_and(|own| own.refuses_connections)
+        {
             let message =
                 format!("database \"{}\" is not currently accepting connections", self.database);
             return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
@@ -80,6 +82,9 @@ impl Session {
         let mut session = Self::open_as(service, role, login).await?;
         let environment = &mut session.environment;
         environment.rights().require(environment.path.database, Privileges::CONNECT)?;
+        if environment.path.database == oids::TEMPLATE {
+            check_template_login(&catalog, role)?;
+        }
         environment.apply_login(&requested)?;
         if environment.login.is_for_replication {
             environment.require_replication(&catalog)?;
@@ -117,4 +122,15 @@ impl Session {
     pub fn process_id(&self) -> i32 {
         self.environment.connection.process_id()
     }
+}
+
+/// `template1` has no grants to revoke, so it must not admit a role that all databases shut out.
+fn check_template_login(catalog: &Catalog, role: &Role) -> Result<()> {
+    let may_connect = |oid| catalog.rights(role.oid, oid).on(oid).contains(Privileges::CONNECT);
+    if role.is_superuser || catalog.databases().any(|database| may_connect(database.oid)) {
+        return Ok(());
+    }
+    let message = "permission denied for database \"template1\"";
+    Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+        .with_detail("The role needs the CONNECT privilege on another database."))
 }
