@@ -1,0 +1,1 @@
+until [[ -v FOUNDED ]] || quorate endpoint health; do sleep 2; done
