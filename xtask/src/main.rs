@@ -3,6 +3,7 @@
 
 mod check;
 mod deny;
+mod deploy;
 mod dist;
 mod family;
 mod gate;
@@ -82,6 +83,8 @@ Usage: cargo xtask COMMAND
   sql-recordings             check the scripts with several sessions against PostgreSQL 18
   sql-seeds [--count N]      run SQL sessions on simulated nodes with faults, for N seeds
   sql-scale                  test and measure growth, zones, feeds, backups and idle ranges
+  deploy                     run the Helm chart under Kubernetes' control plane, and check the units
+                             and the dashboards
   every-byte                 damage each byte of a store's files in turn
   large-state                send a state of 1 GB to a new member of the library
   versus-postgres [--help]   measure three nodes beside PostgreSQL with two standbys
@@ -169,6 +172,7 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("sql-compare", _) => sql::compare(Profile::Release, options),
         ("sql-record", [_, ..]) => sql::record(options),
         ("sql-recordings", []) => sql::recordings(),
+        ("deploy", []) => deploy::run(),
         ("sql-scale", []) => sql::scale(),
         ("versus-postgres", _) => sql::versus(options),
         ("mutants", ["--check"]) => mutants::check(Finder::Simulator),

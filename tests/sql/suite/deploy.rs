@@ -47,3 +47,23 @@ async fn the_unit_and_the_compose_file_have_valid_flags() {
         );
     }
 }
+
+#[tokio::test]
+#[ignore = "needs systemd: cargo xtask deploy"]
+async fn systemd_accepts_the_units() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("quorate.service");
+    let verify = async |unit: &str| {
+        // The program must exist.
+        std::fs::write(&path, unit.replace("/usr/local/bin/quorate", "/bin/true")).unwrap();
+        let mut command =
+            sql_tests::programs::command("systemd-analyze verify --recursive-errors=no");
+        command.arg(&path);
+        run(command).await
+    };
+    for unit in [UNIT, include_str!("../../../deploy/quorate.service")] {
+        let ended = verify(unit).await;
+        assert_eq!((ended.status, ended.stderr.as_str()), (Some(0), ""));
+        assert!(verify(&unit.replace("Restart=", "Restrat=")).await.stderr.contains("Restrat"));
+    }
+}

@@ -10,6 +10,8 @@ mod drivers;
 mod dumps;
 mod feeds;
 mod interruptions;
+#[cfg(target_os = "linux")]
+mod kubernetes;
 mod locales;
 mod logging;
 mod logic;

@@ -11,7 +11,9 @@ use super::ignored::run_slow;
 use crate::family::Family::{self, Raft, Sql, Store};
 use crate::program::Program;
 use crate::suites::Profile::{Debug, Release};
-use crate::{check, deny, reference, released, run, seeds, sql, suites, tools, tutorials, web};
+use crate::{
+    check, deny, deploy, reference, released, run, seeds, sql, suites, tools, tutorials, web,
+};
 
 pub(super) const STEPS: &[Step] = &[
     gate("style", check::style).in_lane(Lane::First),
@@ -44,6 +46,7 @@ pub(super) const STEPS: &[Step] = &[
     full(&[Raft, Store, Sql], "tutorials", || tutorials::run(Program::Built)),
     full(&[Store, Sql], "web", web::test),
     full(&[Store, Sql], "s3-backups", suites::s3_backups),
+    full(&[Store, Sql], "deploy", deploy::run),
     full(&[Sql], "sql-slow", || run_slow(Sql)),
     full(&[Sql], "sql-drivers", sql::drivers),
     full(&[Sql], "sql-upgrade", sql::upgrade),

@@ -1,0 +1,3 @@
+mode: store
+store: {restoreFrom: /backups/chosen}
+backups: {keySecret: backup-key}
