@@ -37,6 +37,9 @@ pub enum ClientError {
     /// The server asks for a password.
     #[error("the server needs a password: set PGPASSWORD")]
     NoPassword,
+    /// An unverified server asks for the password itself.
+    #[error("the server asks for the password in plain text, which needs sslmode=verify-full")]
+    Unverified,
     /// The server's challenge is unusable.
     #[error("cannot log in: {0}")]
     Challenge(#[from] Malformed),

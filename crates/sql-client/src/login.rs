@@ -4,9 +4,11 @@ use std::io;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use md5::{Digest as _, Md5};
 use pgwire::messages::Message as _;
 use pgwire::messages::startup::{
-    Authentication, PasswordMessageFamily, SASLInitialResponse, SASLResponse, SslRequest, Startup,
+    Authentication, Password, PasswordMessageFamily, SASLInitialResponse, SASLResponse, SslRequest,
+    Startup,
 };
 use quorate_net::socket::Socket;
 use quorate_net::tls::{ClientTlsOptions, Stream, TlsClient};
@@ -21,6 +23,8 @@ use crate::{Backend, ClientError, Connection, Frontend, PROTOCOL_NAME, Report, T
 
 /// The time for a host to answer before the next is tried too.
 const HEAD_START: Duration = Duration::from_secs(2);
+/// Probes end the wait for a server whose machine has died.
+const KEEPALIVE_S: u32 = 10;
 const NONCE_BYTES: usize = 18;
 const INVALID_PASSWORD: &str = "28P01";
 
@@ -63,6 +67,11 @@ impl Connection {
                 Backend::Authentication(Authentication::SASL(_)) => {
                     connection.prove(password.ok_or(ClientError::NoPassword)?).await?;
                 }
+                Backend::Authentication(
+                    request @ (Authentication::MD5Password(_) | Authentication::CleartextPassword),
+                ) if target.allows_older_logins => {
+                    connection.send(&older_login(target, &request)?)?
+                }
                 Backend::BackendKeyData(key) => connection.key = Some(key),
                 Backend::ReadyForQuery(_) => return Ok(connection),
                 Backend::Authentication(Authentication::Ok)
@@ -104,6 +113,22 @@ impl Connection {
     }
 }
 
+fn older_login(target: &Target, request: &Authentication) -> Result<Frontend, ClientError> {
+    let password = target.password.as_deref().ok_or(ClientError::NoPassword)?;
+    let hash = |text: &str, salt: &[u8]| {
+        let digest = Md5::digest([text.as_bytes(), salt].concat());
+        format!("{:032x}", u128::from_be_bytes(digest.into()))
+    };
+    let answer = match request {
+        Authentication::MD5Password(salt) => {
+            format!("md5{}", hash(&hash(password, target.user().as_bytes()), salt))
+        }
+        _ if target.encryption == Encryption::VerifyFull => password.into(),
+        _ => return Err(ClientError::Unverified),
+    };
+    Ok(Frontend::PasswordMessageFamily(PasswordMessageFamily::Password(Password::new(answer))))
+}
+
 /// Asks the hosts in order. A frozen one delays the next only by [`HEAD_START`].
 pub(crate) async fn first_answer<T, F>(
     target: &Target,
@@ -140,6 +165,7 @@ where
 pub(crate) async fn connect(host: &Url, target: &Target) -> Result<Stream, ClientError> {
     let mut socket = Socket::connect(host).await?;
     socket.send_at_once()?;
+    socket.probe_when_idle(KEEPALIVE_S)?;
     if target.encryption == Encryption::Disable {
         return Ok(Stream::Plain(socket));
     }

@@ -1,6 +1,7 @@
 //! Connection URLs, as libpq reads them.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
@@ -21,8 +22,10 @@ pub struct Target {
     pub(crate) hosts: Vec<Url>,
     /// The parameters of the startup message, such as `user` and `database`.
     pub parameters: BTreeMap<String, String>,
-    /// Used only for SCRAM, so the server never receives it.
+    /// With SCRAM, the server never receives it.
     pub password: Option<String>,
+    /// Also answer PostgreSQL's request for an MD5 hash, and give a verified server the password.
+    pub allows_older_logins: bool,
     pub(crate) encryption: Encryption,
     pub(crate) authorities: Option<PathBuf>,
     /// For each host, including the login.
@@ -83,6 +86,7 @@ impl Target {
             hosts: hosts.split(',').map(host).collect::<Result<_, _>>()?,
             parameters: BTreeMap::from([("user".into(), "postgres".into())]),
             password: None,
+            allows_older_logins: false,
             encryption: Encryption::Prefer,
             authorities: None,
             timeout: CONNECT_TIMEOUT,
@@ -106,6 +110,28 @@ impl Target {
     /// Each host with its port.
     pub fn addresses(&self) -> Vec<String> {
         self.hosts.iter().map(|host| host.address().to_string()).collect()
+    }
+
+    /// The variables with which a program of libpq makes the same connection.
+    pub fn variables(&self) -> BTreeMap<&'static str, OsString> {
+        let list = |part: fn(&Url) -> String| Vec::from_iter(self.hosts.iter().map(part)).join(",");
+        let mode = match self.encryption {
+            Encryption::Disable => "disable",
+            Encryption::Prefer => "prefer",
+            Encryption::Require if self.authorities.is_none() => "require",
+            Encryption::Require | Encryption::VerifyFull => "verify-full",
+        };
+        let system = (self.encryption == Encryption::VerifyFull).then(|| "system".into());
+        let variables = [
+            ("PGHOST", Some(list(|url| url.host().replace(['[', ']'], "")).into())),
+            ("PGPORT", Some(list(|url| url.port().to_string()).into())),
+            ("PGUSER", Some(self.user().into())),
+            ("PGDATABASE", Some(self.database().into())),
+            ("PGPASSWORD", self.password.as_ref().map(Into::into)),
+            ("PGSSLMODE", Some(mode.into())),
+            ("PGSSLROOTCERT", self.authorities.as_ref().map(Into::into).or(system)),
+        ];
+        variables.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
     }
 
     /// Replaces the hosts. Both are lists as in `PGHOST` and `PGPORT`, and may be empty.
