@@ -51,6 +51,7 @@ const RUNS: [Run; 3] = [
             "sql-scram",
             "sql-wire",
             "sql-client",
+            "sql-import",
             "sql-node",
             "registry",
             "database",

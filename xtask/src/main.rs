@@ -76,6 +76,7 @@ Usage: cargo xtask COMMAND
   sql-tools                  run psql and pgbench on three nodes, also through kills and splits
   sql-drivers                run a program with each of five drivers for PostgreSQL
   sql-replication            replicate to PostgreSQL 18, and to Debezium
+  sql-import                 import from a running PostgreSQL 18, with kills
   sql-dumps                  move a database from PostgreSQL 18 to Quorate, and back
   sql-upgrade                upgrade database nodes of the latest release under load
   sql-compare [--help]       compare generated queries with PostgreSQL 18
@@ -167,6 +168,7 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("sql-tools", []) => sql::tools(Profile::Release),
         ("sql-drivers", []) => sql::drivers(),
         ("sql-upgrade", []) => sql::upgrade(),
+        ("sql-import", []) => sql::import(""),
         ("sql-dumps", []) => sql::dumps(),
         ("sql-replication", []) => sql::replication(),
         ("sql-compare", _) => sql::compare(Profile::Release, options),

@@ -40,6 +40,11 @@ pub(crate) fn outage_of_s3() -> Result<()> {
     ignored_tests(Profile::Debug, "outage_of_seaweedfs", &[])
 }
 
+/// Runs the tests of `quorate sql import` whose names start with this.
+pub(crate) fn import(prefix: &str) -> Result<()> {
+    ignored_tests(Profile::Debug, &format!("import::{prefix}"), &[])
+}
+
 /// Upgrades nodes of the latest release, one by one.
 pub(crate) fn upgrade() -> Result<()> {
     let program = released::program(released::LATEST)?;

@@ -27,6 +27,10 @@ pub(crate) fn complain_of(command: &str, error: impl Display) {
 pub(crate) trait Failure: Display + From<io::Error> {
     /// Whether the reader of the output has gone, as `head` does. That deserves no message.
     fn is_closed_pipe(&self) -> bool;
+
+    fn exit_code(&self) -> ExitCode {
+        ExitCode::FAILURE
+    }
 }
 
 pub(crate) fn finish<E: Failure>(
@@ -40,10 +44,9 @@ pub(crate) fn finish<E: Failure>(
         runtime.shutdown_background();
         result
     });
-    match result {
-        Ok(()) => return ExitCode::SUCCESS,
-        Err(error) if error.is_closed_pipe() => {}
-        Err(error) => complain_of(name, error),
+    let Err(error) = result else { return ExitCode::SUCCESS };
+    if !error.is_closed_pipe() {
+        complain_of(name, &error);
     }
-    ExitCode::FAILURE
+    error.exit_code()
 }

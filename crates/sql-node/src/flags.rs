@@ -67,6 +67,15 @@ pub enum SqlCommand {
     /// be empty. If you interrupt the command, nothing is restored.
     #[command(verbatim_doc_comment)]
     Restore(Box<RestoreFlags>),
+    /// Move a database in from PostgreSQL 14 to 18, while that serves
+    ///
+    /// Run it with --check, then with --follow, and beside that with --switch. The copy gets the
+    /// name of the source, unless --url names another database than postgres.
+    ///
+    /// Exit status: 1 if nothing was switched, 4 if a switch is unfinished, and 5 if a client has
+    /// written to PostgreSQL after the switch.
+    #[command(verbatim_doc_comment)]
+    Import(Box<crate::ImportFlags>),
     /// The commands for the peer port.
     #[command(flatten)]
     Admin(AdminCommand),

@@ -10,6 +10,7 @@ mod fairness;
 mod feed;
 mod findings;
 mod flags;
+mod import;
 mod lists;
 mod platform;
 mod port;
@@ -25,6 +26,7 @@ pub use crate::backups::flags::{BackupFlags, BackupKeyFlags, BackupsFlags, Resto
 use crate::cluster::peers;
 pub use crate::feed::FeedFlags;
 pub use crate::flags::{ListFlags, NodeFlags, NodesFlags, SqlCommand, parse_locale};
+pub use crate::import::ImportFlags;
 use crate::port::SqlPort;
 pub use crate::shell::flags::ShellFlags;
 pub use crate::shell::rescue::RescueFlags;
@@ -48,6 +50,7 @@ pub fn run(command: SqlCommand) -> ExitCode {
         SqlCommand::BackupKey(flags) => backups::make_key(&flags),
         SqlCommand::Backups(flags) => backups::list(flags),
         SqlCommand::Restore(flags) => backups::restore(&flags),
+        SqlCommand::Import(flags) => import::run(&flags),
         SqlCommand::Admin(command) => peers::administer(command),
     }
 }

@@ -58,6 +58,13 @@ impl Postgres {
         postgres
     }
 
+    /// Stops the primary without a checkpoint, and starts it again.
+    pub async fn crash(&mut self, settings: &str) {
+        output(self.command("pg_ctl stop -m immediate -D primary")).await;
+        self.serve("primary", self.port, settings).await;
+        self.servers.swap_remove(0);
+    }
+
     async fn serve(&mut self, name: &str, port: u16, settings: &str) {
         let mut command = self.command(&format!(
             "postgres -D {name} -h 127.0.0.1 -p {port} --unix-socket-directories= --cluster-name={name} \

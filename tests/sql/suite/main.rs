@@ -9,6 +9,7 @@ mod deploy;
 mod drivers;
 mod dumps;
 mod feeds;
+mod import;
 mod interruptions;
 #[cfg(target_os = "linux")]
 mod kubernetes;

@@ -19,6 +19,7 @@ const RUNNING: &[&str] = &[
     "sql-console",
     "sql-client",
     "sql-node",
+    "sql-import",
     "net",
     "runtime",
     "quorate",
@@ -170,7 +171,7 @@ mod tests {
             [
                 "`wal` must not depend on `kv` (docs/internals/crates.md)",
                 "only process, range-node, sql-wire, sql-backup, sql-console, sql-client, sql-node, \
-                 net, runtime, quorate, node, service, api, console, link, catalog, agent, \
+                 sql-import, net, runtime, quorate, node, service, api, console, link, catalog, agent, \
                  consul, raft-node, client, migration, archive, member, server may depend on `tokio`"
             ]
         );

@@ -1,0 +1,117 @@
+//! `--check`: lists what would fail or differ.
+//!
+//! It has no list of Quorate's features or limits. It rehearses the import on the real cluster,
+//! with the whole schema and the hardest rows, and rolls that back.
+
+mod cluster;
+mod findings;
+mod objects;
+mod rehearsal;
+mod rows;
+mod settings;
+mod sizes;
+mod source;
+
+use self::findings::{Findings, Verdict};
+use self::rehearsal::Rehearsal;
+use self::sizes::Measured;
+use crate::dump::{self, Entry};
+use crate::side::Session;
+use crate::table::{self, Table};
+use crate::{Import, ImportError, Result};
+
+/// Prints all findings. Fails if the import would.
+pub(crate) async fn run(import: &Import<'_>) -> Result<()> {
+    let mut findings = Findings::default();
+    let examined = examine(import, &mut findings).await;
+    // The findings so far can explain an error.
+    findings.to_string().lines().for_each(|line| import.report(line));
+    examined?;
+    match findings.failures() {
+        0 => import.report("The import can start."),
+        count => {
+            return Err(ImportError::Refused(format!("findings that stop the import: {count}")));
+        }
+    }
+    Ok(())
+}
+
+/// The checks that read no table, and without which an import would fail halfway.
+pub(crate) async fn preconditions(import: &Import<'_>) -> Result<()> {
+    let (source, mut findings) = (&mut import.source.open().await?, Findings::default());
+    source::require_version(source).await?;
+    source::check_requirements(import, source, &mut findings).await?;
+    cluster::check_requirements(import, &mut findings).await?;
+    match findings.failures() {
+        0 => Ok(()),
+        _ => Err(ImportError::Refused(format!(
+            "the import cannot start\n{findings}--check also tries the schema and the rows"
+        ))),
+    }
+}
+
+async fn examine(import: &Import<'_>, findings: &mut Findings) -> Result<()> {
+    let source = &mut import.source.open().await?;
+    source::require_version(source).await?;
+    source::check_requirements(import, source, findings).await?;
+    let mut tables: Vec<Table> = table::describe(source).await?;
+    tables.retain(|table| !import.options.skips(&table.label));
+    source::check_differences(import, source, &tables, findings).await?;
+    let entries = read_schema(import, findings).await?;
+    let can_rehearse = cluster::check_requirements(import, findings).await?;
+
+    import.report("Measuring all rows.");
+    let measured = sizes::measure(import, source, &tables, findings).await?;
+    if !can_rehearse {
+        return Ok(());
+    }
+    cluster::check_destination(import, source, findings).await?;
+    cluster::check_room(import, &measured, findings).await?;
+
+    import.report("Trying the schema and some rows in Quorate.");
+    let name = rehearsal::create_database(import, source, findings).await?;
+    let rehearsed = match Rehearsal::begin(import, &name, source, findings).await {
+        Ok(rehearsal) => rehearse(rehearsal, &entries, &measured).await,
+        Err(error) => Err(error),
+    };
+    rehearsed.and(rehearsal::drop_database(import, &name).await)
+}
+
+async fn rehearse(
+    mut rehearsal: Rehearsal<'_>,
+    entries: &[Entry],
+    tables: &[Measured],
+) -> Result<()> {
+    rehearsal.try_roles().await?;
+    let created = rehearsal.try_schema(entries).await?;
+    rehearsal.try_settings().await?;
+    rehearsal.compare_defaults().await?;
+    rehearsal.use_search_path().await?;
+    rehearsal.try_bodies(&created).await?;
+    for measured in tables {
+        if created.iter().any(|entry| entry.label == measured.table.label) {
+            rehearsal.try_rows(measured).await?;
+        }
+    }
+    rehearsal.target.query("ROLLBACK").await.map(drop)
+}
+
+async fn read_schema(import: &Import<'_>, findings: &mut Findings) -> Result<Vec<Entry>> {
+    match dump::read(import).await {
+        Err(ImportError::Dump(reason) | ImportError::Refused(reason)) => {
+            let advice = "Give --pg-dump a pg_dump that is at least as new as the source, and use \
+                a role that can read all tables. Then check again: the schema was not tried.";
+            findings.add(Verdict::Fails, "pg_dump cannot read the schema.", advice, reason);
+            Ok(Vec::new())
+        }
+        entries => entries,
+    }
+}
+
+/// Lists the names in the first column of a query, without the names that `--skip` has.
+async fn unskipped(import: &Import<'_>, session: &mut Session, sql: &str) -> Result<Vec<String>> {
+    let mut labels = session.column(sql).await?;
+    labels.retain(|label| !import.options.skips(label));
+    labels.sort();
+    Ok(labels)
+}

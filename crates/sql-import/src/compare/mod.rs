@@ -1,0 +1,107 @@
+//! Compares all rows of both sides.
+//!
+//! Neither server sorts, so their collations do not matter. The first pass adds up the hashes of a
+//! table's rows in buckets. If a bucket differs, another pass finds its keys.
+
+mod reader;
+mod reprint;
+mod tally;
+
+use std::cell::RefCell;
+use std::fmt;
+
+use self::reader::{Reader, Sessions};
+use self::reprint::UnstableColumn;
+use self::tally::{Buckets, Counts, Mismatch};
+use crate::table::Table;
+use crate::{Import, Result, jobs};
+
+#[derive(Debug, Default)]
+pub(crate) struct Comparison {
+    /// In the source.
+    pub(crate) rows: u64,
+    pub(crate) differences: Vec<Difference>,
+}
+
+/// A table whose rows differ.
+#[derive(Debug)]
+pub(crate) struct Difference {
+    /// Its OID in the source.
+    pub(crate) table: u32,
+    name: String,
+    /// The columns that identify a row.
+    key: String,
+    rows: Counts,
+    /// A lower bound of the keys that differ.
+    keys_min: usize,
+    examples: Vec<Mismatch>,
+}
+
+impl fmt::Display for Difference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { name, key, rows: Counts { source, target }, .. } = self;
+        write!(f, "{name} differs. Rows: {source} in PostgreSQL, {target} in Quorate")?;
+        for example in &self.examples {
+            write!(f, "\n  ({key}) = {example}")?;
+        }
+        match self.keys_min.saturating_sub(self.examples.len()) {
+            0 => Ok(()),
+            more => write!(f, "\n  and at least {more} more"),
+        }
+    }
+}
+
+/// Compares the source at `snapshot` with the target, which must not change meanwhile.
+pub(crate) async fn run(
+    import: &Import<'_>,
+    snapshot: &str,
+    tables: &[Table],
+) -> Result<Comparison> {
+    let unstable = reprint::unstable_columns(&mut import.source.open().await?).await?;
+    let comparison = RefCell::new(Comparison::default());
+    let open = async || {
+        let source = import.source.open().await?;
+        Ok(Sessions { source, target: import.target.open().await? })
+    };
+    let work = async |sessions: &mut Sessions, table: &Table| {
+        let unstable = unstable.get(&table.oid).map_or(&[][..], Vec::as_slice);
+        sessions.source.begin_at(snapshot).await?;
+        let found = compare_table(sessions, table, unstable).await;
+        let found = found.map_err(|error| error.during(format!("compare {}", table.name)))?;
+        sessions.source.query("COMMIT").await?;
+        let mut comparison = comparison.borrow_mut();
+        comparison.rows += found.rows;
+        comparison.differences.extend(found.differences);
+        Ok(())
+    };
+    jobs::for_each(import, tables, open, work).await?;
+    let mut comparison = comparison.into_inner();
+    comparison.differences.sort_by(|left, right| left.name.cmp(&right.name));
+    Ok(comparison)
+}
+
+async fn compare_table(
+    sessions: &mut Sessions,
+    table: &Table,
+    unstable: &[UnstableColumn],
+) -> Result<Comparison> {
+    let mut reader = Reader::new(table);
+    let mut buckets = reader.read(sessions, Buckets::default()).await?;
+    // Reprinting is slow, and most values do not need it.
+    if buckets.unequal().next().is_some() && !unstable.is_empty() {
+        reader.reprint(unstable);
+        buckets = reader.read(sessions, Buckets::default()).await?;
+    }
+    let mut comparison = Comparison { rows: buckets.rows.source, differences: Vec::new() };
+    if buckets.unequal().next().is_some() {
+        comparison.differences.push(Difference {
+            table: table.oid,
+            name: table.name.clone(),
+            key: reader.key(),
+            rows: buckets.rows,
+            keys_min: buckets.unequal().count(),
+            examples: reader.read(sessions, buckets.suspects()).await?.mismatches(),
+        });
+    }
+    Ok(comparison)
+}

@@ -1,0 +1,188 @@
+//! The database itself: its locale, owner, rights and settings.
+
+use crate::quote::{identifier, list, literal};
+use crate::side::Session;
+use crate::table::USER_SCHEMA;
+use crate::{Import, ImportError, Result};
+
+/// The database from which the import creates the copy.
+pub(crate) const MAINTENANCE: &str = "postgres";
+pub(crate) const READ_ONLY: &str = "default_transaction_read_only";
+pub(crate) const OWN_OID: &str = "(SELECT oid FROM pg_database WHERE datname = current_database())";
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Locale {
+    pub(crate) collate: String,
+    pub(crate) ctype: String,
+    /// `c` for libc, `i` for ICU, or `b` for the built-in one.
+    pub(crate) provider: String,
+    /// Empty for libc.
+    pub(crate) name: String,
+    rules: String,
+}
+
+impl Locale {
+    pub(crate) async fn of(session: &mut Session) -> Result<Self> {
+        // Each version has other columns.
+        let sql = "SELECT d->>'datcollate', d->>'datctype', coalesce(d->>'datlocprovider', 'c'), \
+              coalesce(d->>'datlocale', d->>'daticulocale'), d->>'daticurules' \
+            FROM (SELECT to_jsonb(p) d FROM pg_database p WHERE datname = current_database()) own";
+        let [collate, ctype, provider, name, rules] = session.row(sql).await?;
+        Ok(Self { collate: in_utf8(&collate), ctype: in_utf8(&ctype), provider, name, rules })
+    }
+
+    /// The options of CREATE DATABASE.
+    pub(crate) fn clause(&self) -> String {
+        let [collate, ctype, name, rules] =
+            [&self.collate, &self.ctype, &self.name, &self.rules].map(|text| literal(text));
+        let provider = match self.provider.as_str() {
+            "i" if self.rules.is_empty() => format!("icu ICU_LOCALE {name}"),
+            "i" => format!("icu ICU_LOCALE {name} ICU_RULES {rules}"),
+            "b" => format!("builtin BUILTIN_LOCALE {name}"),
+            _ => "libc".into(),
+        };
+        format!(
+            "TEMPLATE template0 LC_COLLATE {collate} LC_CTYPE {ctype} LOCALE_PROVIDER {provider}"
+        )
+    }
+}
+
+/// The same language in Quorate's only encoding.
+fn in_utf8(locale: &str) -> String {
+    if ["C", "POSIX"].contains(&locale) {
+        return "C".into();
+    }
+    let (name, modifier) = locale.split_at(locale.find('@').unwrap_or(locale.len()));
+    let language = name.split_once('.').map_or(name, |(language, _encoding)| language);
+    format!("{language}.UTF-8{}", modifier.trim_end_matches("@euro"))
+}
+
+/// `None` if the database does not exist.
+pub(crate) async fn open_copy(import: &Import<'_>) -> Result<Option<Session>> {
+    match import.target.open().await {
+        Err(error) if error.sqlstate() == Some("3D000") => Ok(None),
+        opened => opened.map(Some),
+    }
+}
+
+/// Creates the copy, or accepts an empty database with the right locale.
+pub(crate) async fn create(import: &Import<'_>, source: &mut Session) -> Result<Session> {
+    let (locale, name) = (Locale::of(source).await?, identifier(import.target.database()));
+    let Some(mut target) = open_copy(import).await? else {
+        let mut cluster = import.target.in_database(MAINTENANCE).open().await?;
+        cluster.query(&format!("CREATE DATABASE {name} {}", locale.clause())).await?;
+        return import.target.open().await;
+    };
+    check_existing(import, &mut target, &locale).await?;
+    Ok(target)
+}
+
+/// Fails unless an existing database can become the copy.
+pub(crate) async fn check_existing(
+    import: &Import<'_>,
+    target: &mut Session,
+    locale: &Locale,
+) -> Result<()> {
+    let name = identifier(import.target.database());
+    let has_relations = format!(
+        "EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
+         WHERE {USER_SCHEMA} AND n.nspname <> 'quorate')"
+    );
+    let problem = if target.holds(&has_relations).await? {
+        "is not empty"
+    } else if Locale::of(target).await? != *locale {
+        "has another locale than the source"
+    } else {
+        return Ok(());
+    };
+    Err(ImportError::Refused(format!(
+        "the database {name} in Quorate {problem}: name a new one in --url"
+    )))
+}
+
+/// Gives the copy the source's owner, connection limit, comment and rights.
+pub(crate) async fn copy_properties(
+    import: &Import<'_>,
+    source: &mut Session,
+    target: &mut Session,
+) -> Result<()> {
+    let name = literal(import.target.database());
+    let sql = format!(
+        "SELECT format('ALTER DATABASE %1$I OWNER TO %2$s; \
+             ALTER DATABASE %1$I CONNECTION LIMIT %3$s; COMMENT ON DATABASE %1$I IS %4$L', \
+             {name}, datdba::regrole, datconnlimit, shobj_description(oid, 'pg_database')), \
+           CASE WHEN datacl IS NOT NULL THEN \
+             format('REVOKE ALL ON DATABASE %I FROM PUBLIC, %s', {name}, datdba::regrole) END, \
+           (SELECT string_agg(format('GRANT %s ON DATABASE %I TO %s %s', privilege_type, {name}, \
+             CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END, \
+             CASE WHEN is_grantable THEN 'WITH GRANT OPTION' END), ';') FROM aclexplode(datacl)) \
+         FROM pg_database WHERE datname = current_database()"
+    );
+    target.query(&source.row::<3>(&sql).await?.join(";")).await.map(drop)
+}
+
+/// A default for the sessions of the database.
+pub(crate) struct Setting {
+    /// Empty if it applies to all roles.
+    pub(crate) role: String,
+    pub(crate) name: String,
+    pub(crate) sql: String,
+}
+
+/// Lists the stored settings that apply in the source. Each statement affects only the copy, so
+/// the cluster's other databases keep their behaviour. Later ones take precedence.
+pub(crate) async fn settings(source: &mut Session, copy: &str) -> Result<Vec<Setting>> {
+    let sql = format!(
+        "SELECT rolname, unnest(setconfig) FROM pg_db_role_setting \
+         LEFT JOIN pg_roles r ON r.oid = setrole WHERE setdatabase IN (0, {OWN_OID}) \
+         ORDER BY setdatabase"
+    );
+    let settings = source.rows(&sql).await?.into_iter().filter_map(|[role, assignment]| {
+        let (name, value) = assignment.split_once('=')?;
+        let subject = match role.as_str() {
+            // The import uses this one itself.
+            "" if name == READ_ONLY => return None,
+            "" => format!("DATABASE {}", identifier(copy)),
+            role => format!("ROLE {} IN DATABASE {}", identifier(role), identifier(copy)),
+        };
+        let is_list = ["search_path", "temp_tablespaces"].contains(&name);
+        let value = if is_list { names_as_literals(value) } else { literal(value) };
+        let sql = format!("ALTER {subject} SET {} = {value}", identifier(name));
+        Some(Setting { role, name: name.into(), sql })
+    });
+    Ok(settings.collect())
+}
+
+/// SET would take a single literal for a single name.
+pub(crate) fn names_as_literals(names: &str) -> String {
+    let mut is_quoted = false;
+    let names = names.split(|letter| {
+        is_quoted ^= letter == '"';
+        letter == ',' && !is_quoted
+    });
+    list(names.map(str::trim).map(|name| {
+        match name.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+            Some(quoted) => literal(&quoted.replace("\"\"", "\"")),
+            None => literal(&name.to_ascii_lowercase()),
+        }
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_locale_keeps_its_language() {
+        let locales = ["POSIX", "C.utf8", "de_DE@euro", "sr_RS.ISO-8859-2@latin"].map(in_utf8);
+        assert_eq!(locales, ["C", "C.UTF-8", "de_DE.UTF-8", "sr_RS.UTF-8@latin"]);
+    }
+
+    #[test]
+    fn a_search_path_keeps_its_names() {
+        assert_eq!(
+            names_as_literals(r#""$user", App,"a,""'", """#),
+            r#"'$user', 'app', 'a,"''', ''"#
+        );
+    }
+}

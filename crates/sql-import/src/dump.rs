@@ -1,0 +1,159 @@
+//! Reads the schema with `pg_dump`, and divides it into objects.
+
+use std::process::Stdio;
+
+use tokio::process::Command;
+
+use crate::side::APPLICATION;
+use crate::{Import, ImportError, Result};
+
+/// When an object is created.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Stage {
+    /// Before the rows. That includes primary keys, because adding one copies its table.
+    Tables,
+    /// After the rows.
+    Indexes,
+    /// Once all tables show the same moment: foreign keys, triggers and policies.
+    Links,
+}
+
+/// The statements that create one object.
+#[derive(Debug)]
+pub(crate) struct Entry {
+    /// Such as `INDEX public.orders_total`.
+    pub(crate) label: String,
+    pub(crate) sql: String,
+    pub(crate) stage: Stage,
+}
+
+/// Returns the objects in the order of their creation.
+pub(crate) async fn read(import: &Import<'_>) -> Result<Vec<Entry>> {
+    let mut entries = split(&run(import, "--section=pre-data").await?);
+    let mut stage = Stage::Indexes;
+    for entry in split(&run(import, "--section=post-data").await?) {
+        let is = |kind: &str| entry.label.starts_with(kind);
+        if entry.label.contains("PUBLICATION ") && entry.label.contains(crate::publication::PREFIX)
+        {
+            continue;
+        }
+        // Whatever follows the first link may depend on it.
+        if is("TRIGGER ") || is("FK CONSTRAINT ") || is("PUBLICATION ") {
+            stage = Stage::Links;
+        }
+        let is_key = is("CONSTRAINT ") && entry.sql.contains(" PRIMARY KEY (");
+        entries.push(Entry { stage: if is_key { Stage::Tables } else { stage }, ..entry });
+    }
+    entries.sort_by_key(|entry| entry.stage);
+    Ok(entries)
+}
+
+async fn run(import: &Import<'_>, section: &str) -> Result<String> {
+    let program = &import.options.pg_dump;
+    let mut command = Command::new(program);
+    command.args(["--schema-only", section, "--no-tablespaces", "--no-subscriptions"]);
+    command.args(["--encoding=UTF8", "--no-password"]);
+    // The inherited variables describe the target. Unlike arguments, variables are private.
+    for (name, _) in std::env::vars_os() {
+        if name.as_encoded_bytes().starts_with(b"PG") {
+            command.env_remove(name);
+        }
+    }
+    let options = import.source.address.parameters.get("options").map_or("", String::as_str);
+    command.envs(import.source.address.variables()).env("PGAPPNAME", APPLICATION);
+    command.env("PGOPTIONS", format!("{options} -c standard_conforming_strings=on"));
+    let output = command.stdin(Stdio::null()).kill_on_drop(true).output().await;
+    let output = output.map_err(|error| {
+        let advice = "Install PostgreSQL's client programs, or pass --pg-dump";
+        ImportError::Refused(format!("cannot run {}: {error}. {advice}", program.display()))
+    })?;
+    if !output.status.success() {
+        // If the source has gone, this error leads to another attempt.
+        import.source.open().await?;
+        return Err(ImportError::Dump(String::from_utf8_lossy(&output.stderr).trim().into()));
+    }
+    String::from_utf8(output.stdout).or(Err(ImportError::Dump("its output is not UTF-8".into())))
+}
+
+/// Divides a dump at the comments that name its objects. Drops the settings before the first, and
+/// the commands for psql.
+fn split(dump: &str) -> Vec<Entry> {
+    let (mut entries, mut rest) = (Vec::new(), dump);
+    while !rest.is_empty() {
+        let token;
+        (token, rest) = rest.split_at(token_length(rest));
+        if let Some(label) = label_of(token) {
+            entries.push(Entry { label, sql: String::new(), stage: Stage::Tables });
+        } else if let Some(entry) = entries.last_mut()
+            && !token.starts_with("--")
+            && !token.starts_with('\\')
+        {
+            entry.sql.push_str(token);
+        }
+    }
+    entries.retain(|entry| !entry.sql.trim().is_empty());
+    entries
+}
+
+/// Quoted text is one token, since a routine's body can have any comment. `pg_dump` doubles quotes
+/// even in strings with escapes, so backslashes do not matter there.
+fn token_length(text: &str) -> usize {
+    let is_word = |letter: char| letter.is_alphanumeric() || letter == '_' || !letter.is_ascii();
+    let quoted = |length: usize| {
+        let (mark, body) = text.split_at(length);
+        body.find(mark).map(|end| end + 2 * length)
+    };
+    let length = match text.as_bytes() {
+        [b'-', b'-', ..] | [b'\\', ..] => text.find('\n'),
+        [b'\'' | b'"', ..] => quoted(1),
+        [b'$', ..] => match text[1..].trim_start_matches(is_word).strip_prefix('$') {
+            Some(body) => quoted(text.len() - body.len()),
+            None => Some(1),
+        },
+        _ if text.starts_with(is_word) => text.find(|letter| !is_word(letter) && letter != '$'),
+        _ => Some(1),
+    };
+    length.unwrap_or(text.len())
+}
+
+fn label_of(comment: &str) -> Option<String> {
+    let (name, rest) = comment.strip_prefix("-- Name: ")?.rsplit_once("; Type: ")?;
+    let (kind, rest) = rest.split_once("; Schema: ")?;
+    let (schema, _owner) = rest.rsplit_once("; Owner: ")?;
+    Some(match (kind, name.split_once(' ')) {
+        _ if schema == "-" => format!("{kind} {name}"),
+        ("COMMENT" | "ACL", Some((object, name))) => format!("{kind} {object} {schema}.{name}"),
+        _ => format!("{kind} {schema}.{name}"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ROUTINE: &str = "CREATE FUNCTION public.\"é'\"(a text = '--''$$') AS $_$ $1 $$\n\
+        -- Name: x; Type: TABLE; Schema: public; Owner: o\n\\x $_$;";
+
+    fn dump() -> String {
+        format!(
+            "\\restrict k\nSET a = 1;\n--\n-- Name: é'(text); Type: FUNCTION; Schema: public; \
+             Owner: o\n--\n{ROUTINE}\n-- Name: s; Type: SCHEMA; Schema: -; Owner: o\n\
+             CREATE SCHEMA s;\n\\unrestrict k\n"
+        )
+    }
+
+    #[test]
+    fn quoted_text_does_not_divide_a_dump() {
+        let entries = split(&dump());
+        let found = Vec::from_iter(entries.iter().map(|entry| [&entry.label, entry.sql.trim()]));
+        assert_eq!(
+            found,
+            [["FUNCTION public.é'(text)", ROUTINE], ["SCHEMA s", "CREATE SCHEMA s;"]]
+        );
+    }
+
+    #[test]
+    fn fuzz_dumps() {
+        quorate_fuzz::fuzz(1, &[dump()], |text| split(&String::from_utf8_lossy(text)).len() == 2);
+    }
+}

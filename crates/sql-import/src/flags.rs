@@ -1,0 +1,88 @@
+//! The command line.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use clap::{Args, value_parser};
+
+/// The flags of `quorate sql import`, apart from the cluster.
+#[derive(Args)]
+pub struct ImportOptions {
+    /// URL of the database in PostgreSQL. Its password can also be in `QUORATE_SOURCE_PASSWORD`.
+    #[arg(value_name = "SOURCE")]
+    pub(crate) source: String,
+    #[command(flatten)]
+    action: ActionFlags,
+    /// Number of tables to copy, index or compare at once.
+    #[arg(long, value_name = "N", default_value_t = 4, value_parser = value_parser!(u8).range(1..=64))]
+    pub(crate) jobs: u8,
+    /// Leave out an object, named as in the output, such as 'EXTENSION pgaudit'. Can be repeated.
+    #[arg(long, value_name = "OBJECT")]
+    pub(crate) skip: Vec<String>,
+    /// The program that dumps the schema. It must be at least as new as the source.
+    #[arg(long, value_name = "FILE", default_value = "pg_dump")]
+    pub(crate) pg_dump: PathBuf,
+    /// Give up a switch that has stopped the writers for this long, and let them continue.
+    #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = value_parser!(u32).range(1..))]
+    pub(crate) max_pause: u32,
+    /// After the switch, watch PostgreSQL this long for clients that still write to it.
+    #[arg(long, value_name = "SECONDS", default_value_t = 5)]
+    pub(crate) watch: u32,
+    /// With --switch: keep the copy's later changes in a slot, so that PostgreSQL can follow them.
+    #[arg(long, conflicts_with_all = ["check", "follow", "compare", "abandon"])]
+    pub(crate) way_back: bool,
+}
+
+#[derive(Args)]
+#[group(required = true, multiple = false)]
+struct ActionFlags {
+    /// List what would fail or differ, and change nothing.
+    #[arg(long)]
+    check: bool,
+    /// Copy the database, and then apply its changes until the switch. Repeat it to resume.
+    #[arg(long)]
+    follow: bool,
+    /// Compare all rows of both sides, while PostgreSQL serves.
+    #[arg(long)]
+    compare: bool,
+    /// Compare, stop PostgreSQL's writers, apply their last changes, and open the copy for writes.
+    #[arg(long)]
+    switch: bool,
+    /// Give up the import, and remove its slot and its other objects from PostgreSQL.
+    #[arg(long)]
+    abandon: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    Check,
+    Follow,
+    Compare,
+    Switch,
+    Abandon,
+}
+
+impl ImportOptions {
+    pub(crate) fn action(&self) -> Action {
+        match self.action {
+            ActionFlags { follow: true, .. } => Action::Follow,
+            ActionFlags { compare: true, .. } => Action::Compare,
+            ActionFlags { switch: true, .. } => Action::Switch,
+            ActionFlags { abandon: true, .. } => Action::Abandon,
+            _ => Action::Check,
+        }
+    }
+
+    /// Whether `--skip` names this object, or the object of this comment.
+    pub(crate) fn skips(&self, label: &str) -> bool {
+        let commented = label.strip_prefix("COMMENT ");
+        self.skip.iter().any(|skipped| skipped == label || Some(skipped.as_str()) == commented)
+    }
+}
+
+/// Omits the URL, which can have a password.
+impl fmt::Debug for ImportOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ImportOptions").field("action", &self.action()).finish_non_exhaustive()
+    }
+}

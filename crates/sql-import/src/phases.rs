@@ -1,0 +1,177 @@
+//! Leads an import from an empty database to a copy that follows its source.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::definitions::Definitions;
+use crate::dump::Stage;
+use crate::follow::Follower;
+use crate::publication::Publication;
+use crate::quote::literal;
+use crate::side::Session;
+use crate::slot::{self, Position, Snapshot};
+use crate::state::{self, Phase, State};
+use crate::table::{self, Table, Tracking};
+use crate::{
+    Import, ImportError, Result, check, compare, copy, database, dump, roles, schema, way_back,
+};
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Creates the copy's database, and records the work. It changes nothing in the source.
+pub(crate) async fn begin(import: &Import<'_>) -> Result<State> {
+    check::preconditions(import).await?;
+    let source = &mut import.source.open().await?;
+    let definitions = Definitions::current(source).await?;
+    let entries = dump::read(import).await?;
+    if Definitions::current(source).await? != definitions {
+        return Err(ImportError::Disturbed("the schema has changed during its dump".into()));
+    }
+    let target = &mut database::create(import, source).await?;
+    State::create(import, target, &entries, &definitions).await
+}
+
+/// What a command works with during its turn.
+pub(crate) struct Work<'a> {
+    pub(crate) import: &'a Import<'a>,
+    pub(crate) publication: &'a Publication,
+    pub(crate) source: Session,
+    pub(crate) target: Session,
+}
+
+impl Work<'_> {
+    /// Continues with the stored phase, and then follows until it fails or is dropped.
+    pub(crate) async fn follow(&mut self, state: &State) -> Result<()> {
+        way_back::drop_slot(&mut self.target).await?;
+        if state.phase == Phase::Schema {
+            self.create_schema(&state.id).await?;
+        }
+        let tables = self.tables().await?;
+        if state.phase <= Phase::Rows {
+            self.copy_rows(&tables).await?;
+        }
+        if state.phase <= Phase::Links {
+            self.create_links(&tables).await?;
+        }
+        if state.phase <= Phase::Comparison {
+            self.compare(&tables).await?;
+            self.target.query(&Phase::Following.enter()).await?;
+        }
+        let mut follower = self.follower(&tables).await?;
+        loop {
+            let end: Position = self.source.value("SELECT pg_current_wal_flush_lsn()").await?;
+            let (changes, lag) =
+                (follower.changes, end.0.saturating_sub(follower.applied().0) >> 10);
+            self.import
+                .report(format_args!("Following: {changes} changes applied, {lag} KiB behind."));
+            let reported = Instant::now();
+            while reported.elapsed() < PROGRESS_INTERVAL {
+                follower.step(Position(u64::MAX)).await?;
+            }
+        }
+    }
+
+    /// The source stays untouched until Quorate has accepted the tables.
+    async fn create_schema(&mut self, id: &str) -> Result<()> {
+        let Self { import, publication, source, target } = self;
+        import.report("Creating roles and tables.");
+        roles::copy(import, source, target).await?;
+        database::copy_properties(import, source, target).await?;
+        schema::create(import, target, Stage::Tables).await?;
+        let mut tables = Vec::new();
+        for table in table::describe(source).await? {
+            // An earlier command may have skipped it.
+            if target.holds(&format!("to_regclass({}) IS NOT NULL", literal(&table.name))).await? {
+                tables.push(table);
+            }
+        }
+        publication.create(import, id, &tables).await?;
+        state::begin_rows(target, &tables, slot::create(import, &publication.name).await?).await
+    }
+
+    async fn copy_rows(&mut self, tables: &[Table]) -> Result<()> {
+        copy::published(self.import, &mut self.target, tables).await?;
+        self.import.report("Building indexes.");
+        schema::create(self.import, &mut self.target, Stage::Indexes).await?;
+        // After an interruption, the tables come from several snapshots. Foreign keys need one.
+        let newest = state::copies(&mut self.target).await?.into_values().max().unwrap_or_default();
+        self.advance(&mut self.follower(tables).await?, newest).await?;
+        self.target.query(&Phase::Links.enter()).await.map(drop)
+    }
+
+    async fn create_links(&mut self, tables: &[Table]) -> Result<()> {
+        let Self { import, source, target, .. } = self;
+        import.report("Collecting statistics.");
+        for table in tables {
+            target.query(&format!("ANALYZE {}", table.name)).await?;
+        }
+        import.report("Creating foreign keys and triggers.");
+        schema::create(import, target, Stage::Links).await?;
+        for trigger in schema::eager_triggers(source, target).await? {
+            target.query(&trigger.suspend).await?;
+        }
+        schema::refresh_views(import, source, target).await?;
+        target.query(&Phase::Comparison.enter()).await.map(drop)
+    }
+
+    /// Brings the copy to exactly a snapshot of the source, and holds it there for the comparison.
+    pub(crate) async fn compare(&mut self, tables: &[Table]) -> Result<()> {
+        self.import.report("Comparing all rows.");
+        let (mut open, mut rows) = (tables.to_vec(), 0);
+        open.retain(|table| table.tracking != Tracking::AtSwitch);
+        while !open.is_empty() {
+            let snapshot = Snapshot::take(self.import).await?;
+            self.advance(&mut self.follower(tables).await?, snapshot.position).await?;
+            let comparison = compare::run(self.import, &snapshot.name, &open).await?;
+            rows += comparison.rows;
+            let (mut truncated, mut differences) = (Vec::new(), Vec::new());
+            for table in open {
+                let found = comparison.differences.iter().filter(|found| found.table == table.oid);
+                let found = Vec::from_iter(found.map(ToString::to_string));
+                if found.is_empty() {
+                    continue;
+                }
+                if snapshot.begin_reading(&mut self.source, &table).await? {
+                    differences.extend(found);
+                } else {
+                    truncated.push(table);
+                }
+                self.source.query("COMMIT").await?;
+            }
+            if !differences.is_empty() {
+                return Err(ImportError::Differs(differences.join("\n")));
+            }
+            open = truncated;
+        }
+        self.import.report(format_args!("All {rows} rows are equal."));
+        Ok(())
+    }
+
+    /// The imported tables. Fails if the slot would miss the changes of one.
+    pub(crate) async fn tables(&mut self) -> Result<Vec<Table>> {
+        let tables = state::tables(&mut self.source, &mut self.target).await?;
+        match self.publication.missing(&mut self.source, &tables).await?.first() {
+            Some(table) => Err(ImportError::SlotLost(format!("no longer covers {}", table.name))),
+            None => Ok(tables),
+        }
+    }
+
+    pub(crate) async fn follower<'t>(&self, tables: &'t [Table]) -> Result<Follower<'t>> {
+        Follower::open(self.import, &self.publication.name, tables).await
+    }
+
+    /// Applies the transactions before `end`, and no other.
+    pub(crate) async fn advance(&self, follower: &mut Follower<'_>, end: Position) -> Result<()> {
+        let mut reported = Instant::now();
+        while follower.applied() < end {
+            if reported.elapsed() >= PROGRESS_INTERVAL {
+                let lag = (end.0 - follower.applied().0) >> 10;
+                self.import.report(format_args!("  catching up: {lag} KiB behind"));
+                reported = Instant::now();
+            }
+            follower.step(end).await?;
+        }
+        Ok(())
+    }
+}

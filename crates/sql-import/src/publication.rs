@@ -1,0 +1,193 @@
+//! The import's publication in the source. Its comment records, as JSON, what the import has
+//! changed there. So the source can be restored even if the copy is lost.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use crate::database::OWN_OID;
+use crate::quote::literal;
+use crate::side::Session;
+use crate::slot::{self, Position};
+use crate::table::{Table, Tracking};
+use crate::{Import, ImportError, Result};
+
+pub(crate) const PREFIX: &str = "quorate_import_";
+/// The application's statements queue behind a request for an exclusive lock, so it gives up soon.
+const LOCK_WAIT_MS: u32 = 300;
+const LOCK_PAUSE: Duration = Duration::from_secs(2);
+
+/// A database has at most one import, since two would undo each other's changes.
+pub(crate) struct Publication {
+    /// Also the name of the slot.
+    pub(crate) name: String,
+}
+
+impl Publication {
+    /// It need not exist.
+    pub(crate) async fn of(source: &mut Session) -> Result<Self> {
+        let oid: u32 = source.value(&format!("SELECT {OWN_OID}")).await?;
+        Ok(Self { name: format!("{PREFIX}{oid}") })
+    }
+
+    fn oid(&self) -> String {
+        format!("(SELECT oid FROM pg_publication WHERE pubname = '{}')", self.name)
+    }
+
+    /// An expression for the comment.
+    pub(crate) fn notes(&self) -> String {
+        format!("coalesce(obj_description({}, 'pg_publication'), '{{}}')::jsonb", self.oid())
+    }
+
+    /// Sets a field of the comment to the value of an expression.
+    pub(crate) async fn note(&self, source: &mut Session, key: &str, value: &str) -> Result<()> {
+        let sql = format!("SELECT {} || jsonb_build_object('{key}', {value})", self.notes());
+        let notes = literal(&source.value::<String>(&sql).await?);
+        source.query(&format!("COMMENT ON PUBLICATION {} IS {notes}", self.name)).await.map(drop)
+    }
+
+    /// Waits for a change of the comment that an interrupted command may still commit.
+    pub(crate) async fn settle(&self, source: &mut Session) -> Result<()> {
+        if self.owner(source).await?.is_some() {
+            source
+                .query(&format!("BEGIN; COMMENT ON PUBLICATION {} IS ''; ROLLBACK", self.name))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// The ID of the import that has created it.
+    pub(crate) async fn owner(&self, source: &mut Session) -> Result<Option<String>> {
+        let id: String = source.value(&format!("SELECT {}->>'import'", self.notes())).await?;
+        Ok((!id.is_empty()).then_some(id))
+    }
+
+    /// A position after all commits so far. Its own commit flushes the log, so that the slot also
+    /// sends the transactions that have not waited for the disk.
+    pub(crate) async fn mark(&self, source: &mut Session) -> Result<Position> {
+        source.query("BEGIN").await?;
+        let position = source.value("SELECT pg_current_wal_insert_lsn()").await?;
+        self.note(source, "marked", "now()").await?;
+        source.query("COMMIT").await?;
+        Ok(position)
+    }
+
+    /// Publishes the tables. PostgreSQL refuses to update a published table without a replica
+    /// identity, so such a table gets one in the same transaction.
+    pub(crate) async fn create(
+        &self,
+        import: &Import<'_>,
+        id: &str,
+        tables: &[Table],
+    ) -> Result<()> {
+        let (source, name) = (&mut import.source.open().await?, &self.name);
+        if self.owner(source).await?.is_none() {
+            // Version 18 also refuses updates if the identity has an unpublished column.
+            let options = match source.major_version().await? {
+                ..18 => "",
+                _ => "WITH (publish_generated_columns = stored)",
+            };
+            source.query(&format!("BEGIN; CREATE PUBLICATION {name} {options}")).await?;
+            self.note(source, "import", &literal(id)).await?;
+            source.query("COMMIT").await?;
+        }
+        for table in self.missing(source, tables).await? {
+            let add = format!("ALTER PUBLICATION {name} ADD TABLE ONLY {}", table.name);
+            if table.tracking == Tracking::Slot {
+                source.query(&add).await?;
+                continue;
+            }
+            let identity = format!(
+                "(SELECT ARRAY[relreplident::text, (SELECT i.relname::text FROM pg_index \
+                   JOIN pg_class i ON i.oid = indexrelid WHERE indrelid = c.oid AND indisreplident)] \
+                 FROM pg_class c WHERE oid = {})",
+                table.oid
+            );
+            self.note(source, &table.oid.to_string(), &identity).await?;
+            let sql = format!("ALTER TABLE ONLY {} REPLICA IDENTITY FULL; {add}", table.name);
+            alter_gently(import, source, &table.name, &sql).await?;
+        }
+        Ok(())
+    }
+
+    /// The tables that should be published, but are not.
+    pub(crate) async fn missing<'a>(
+        &self,
+        source: &mut Session,
+        tables: &'a [Table],
+    ) -> Result<Vec<&'a Table>> {
+        let sql = format!("SELECT prrelid FROM pg_publication_rel WHERE prpubid = {}", self.oid());
+        let members = source.column(&sql).await?;
+        let followed = tables.iter().filter(|table| table.tracking != Tracking::AtSwitch);
+        Ok(followed.filter(|table| !members.contains(&table.oid.to_string())).collect())
+    }
+
+    /// Fails if DDL has taken the identity of published tables. It first removes them from the
+    /// publication, so that the application can update them again.
+    pub(crate) async fn check_identities(&self, source: &mut Session) -> Result<()> {
+        let sql = format!(
+            "SELECT prrelid::regclass FROM pg_publication_rel JOIN pg_class c ON c.oid = prrelid \
+             WHERE prpubid = {} AND CASE relreplident \
+               WHEN 'f' THEN EXISTS (SELECT FROM pg_attribute \
+                 WHERE attrelid = c.oid AND attgenerated = 'v') \
+               ELSE NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indimmediate \
+                 AND (indisreplident OR indisprimary AND relreplident = 'd')) END",
+            self.oid()
+        );
+        let tables = source.column(&sql).await?.join(", ");
+        if tables.is_empty() {
+            return Ok(());
+        }
+        source.query(&format!("ALTER PUBLICATION {} DROP TABLE {tables}", self.name)).await?;
+        Err(ImportError::SchemaChanged(format!("the replica identity of {tables} is gone")))
+    }
+
+    /// Drops the slot, restores the replica identities, and drops the publication.
+    pub(crate) async fn remove(&self, import: &Import<'_>) -> Result<()> {
+        let (source, name) = (&mut import.source.open().await?, &self.name);
+        slot::remove(import, name).await?;
+        if self.owner(source).await?.is_none() {
+            return Ok(());
+        }
+        // A publication of inserts needs no identity. A publication of the user may by now.
+        source.query(&format!("ALTER PUBLICATION {name} SET (publish = 'insert')")).await?;
+        let sql = format!(
+            "SELECT c.oid::regclass, coalesce((SELECT format('USING INDEX %I', i.relname) \
+                 FROM pg_class i WHERE i.relnamespace = n.oid AND i.relname = value->>1), \
+               CASE value->>0 WHEN 'd' THEN 'DEFAULT' ELSE 'NOTHING' END) \
+             FROM jsonb_each({}) JOIN pg_class c ON c.oid::text = key AND relreplident = 'f' \
+             JOIN pg_namespace n ON n.oid = c.relnamespace \
+             WHERE NOT EXISTS (SELECT FROM pg_publication_tables JOIN pg_publication USING (pubname) \
+               WHERE schemaname = nspname AND tablename = c.relname AND (pubupdate OR pubdelete))",
+            self.notes()
+        );
+        for [table, identity] in source.rows(&sql).await? {
+            let sql = format!("ALTER TABLE ONLY {table} REPLICA IDENTITY {identity}");
+            alter_gently(import, source, &table, &sql).await?;
+        }
+        source.query(&format!("DROP PUBLICATION {name}")).await.map(drop)
+    }
+}
+
+/// Runs DDL once the table is free. The first lock blocks no reader or writer, and so can wait
+/// long enough for autovacuum to give way.
+async fn alter_gently(
+    import: &Import<'_>,
+    source: &mut Session,
+    table: &str,
+    sql: &str,
+) -> Result<()> {
+    let sql = format!(
+        "LOCK ONLY {table} IN SHARE UPDATE EXCLUSIVE MODE; \
+         SET LOCAL lock_timeout = {LOCK_WAIT_MS}; {sql}"
+    );
+    loop {
+        match source.query(&sql).await {
+            Err(error) if error.sqlstate() == Some("55P03") => {
+                import.report(format_args!("Waiting for a transaction that uses {table}."));
+                sleep(LOCK_PAUSE).await;
+            }
+            result => return result.map(drop),
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Copies roles, with their memberships and settings.
+
+use crate::quote::{identifier, literal};
+use crate::side::Session;
+use crate::{Import, Result, database};
+
+pub(crate) struct Role {
+    /// Not quoted.
+    pub(crate) name: String,
+    pub(crate) password: Password,
+    pub(crate) can_login: bool,
+    attributes: String,
+}
+
+#[derive(PartialEq, Eq)]
+pub(crate) enum Password {
+    None,
+    Scram(String),
+    /// Quorate refuses such a hash.
+    Md5,
+    /// Managed services hide `pg_authid`.
+    Unreadable,
+}
+
+impl Role {
+    pub(crate) fn create(&self) -> String {
+        format!("CREATE ROLE {}", self.definition())
+    }
+
+    /// Without a usable hash, it keeps a password that the user has set in the target.
+    fn definition(&self) -> String {
+        let password = match &self.password {
+            Password::Scram(hash) => format!(" PASSWORD {}", literal(hash)),
+            Password::None | Password::Md5 | Password::Unreadable => String::new(),
+        };
+        format!("{} {}{password}", identifier(&self.name), self.attributes)
+    }
+}
+
+pub(crate) async fn read(source: &mut Session) -> Result<Vec<Role>> {
+    let sees_hashes = source.holds("has_table_privilege('pg_authid', 'SELECT')").await?;
+    let table = if sees_hashes { "pg_authid" } else { "pg_roles" };
+    let sql = format!(
+        "SELECT rolname, rolpassword, rolcanlogin, concat_ws(' ', \
+           (SELECT string_agg(CASE WHEN has THEN word ELSE 'NO' || word END, ' ') FROM (VALUES \
+             (rolsuper, 'SUPERUSER'), (rolinherit, 'INHERIT'), (rolcreaterole, 'CREATEROLE'), \
+             (rolcreatedb, 'CREATEDB'), (rolcanlogin, 'LOGIN'), (rolreplication, 'REPLICATION'), \
+             (rolbypassrls, 'BYPASSRLS')) attributes (has, word)), \
+           'CONNECTION LIMIT ' || rolconnlimit, 'VALID UNTIL ' || quote_literal(rolvaliduntil)) \
+         FROM {table} WHERE rolname !~ '^pg_' ORDER BY 1"
+    );
+    let roles = source.rows(&sql).await?.into_iter().map(|[name, hash, can_login, attributes]| {
+        let password = match hash.as_str() {
+            _ if !sees_hashes => Password::Unreadable,
+            "" => Password::None,
+            _ if hash.starts_with("md5") => Password::Md5,
+            _ => Password::Scram(hash),
+        };
+        Role { name, password, can_login: can_login == "t", attributes }
+    });
+    Ok(roles.collect())
+}
+
+/// Creates the missing roles, and updates the roles that it has created before. The others may
+/// serve other databases, and stay as they are.
+pub(crate) async fn copy(
+    import: &Import<'_>,
+    source: &mut Session,
+    target: &mut Session,
+) -> Result<()> {
+    let mut roles = read(source).await?;
+    roles.retain(|role| !import.options.skips(&format!("ROLE {}", role.name)));
+    let existing = target.column("SELECT rolname FROM pg_roles").await?;
+    let mut own = target.column("SELECT name FROM quorate_import.roles").await?;
+    for name in own.iter().filter(|name| roles.iter().all(|role| role.name != **name)) {
+        let sql = format!("ALTER ROLE {} NOLOGIN", identifier(name));
+        try_to(import, target, &format!("lock the dropped role {name}"), &sql).await?;
+    }
+    for role in &roles {
+        let name = &role.name;
+        let sql = if !existing.contains(name) {
+            own.push(name.clone());
+            if role.can_login && !matches!(role.password, Password::Scram(_)) {
+                import.report(format_args!("Warning: the role {name} needs a new password."));
+            }
+            format!(
+                "{}; INSERT INTO quorate_import.roles VALUES ({})",
+                role.create(),
+                literal(name)
+            )
+        } else if own.contains(name) {
+            format!("ALTER ROLE {}", role.definition())
+        } else {
+            if name != import.target.address.user() {
+                import
+                    .report(format_args!("The role {name} exists in Quorate, and is not changed."));
+            }
+            continue;
+        };
+        target.query(&sql).await.map_err(|error| error.during(format!("copy ROLE {name}")))?;
+    }
+    copy_memberships(import, &own, source, target).await?;
+    for setting in database::settings(source, import.target.database()).await? {
+        let subject = if setting.role.is_empty() { "the database" } else { &setting.role };
+        try_to(import, target, &format!("set {} for {subject}", setting.name), &setting.sql)
+            .await?;
+    }
+    Ok(())
+}
+
+async fn copy_memberships(
+    import: &Import<'_>,
+    own: &[String],
+    source: &mut Session,
+    target: &mut Session,
+) -> Result<()> {
+    // Version 16 has added two options, and a row for each grantor.
+    const MEMBERSHIPS: &str = "SELECT g.rolname, u.rolname, 'ADMIN ' || bool_or(admin_option) \
+          || ', INHERIT ' || bool_or(coalesce((to_jsonb(m)->>'inherit_option')::bool, u.rolinherit)) \
+          || ', SET ' || bool_or(coalesce((to_jsonb(m)->>'set_option')::bool, true)) \
+        FROM pg_auth_members m JOIN pg_roles g ON g.oid = roleid JOIN pg_roles u ON u.oid = member \
+        GROUP BY 1, 2";
+    let (wanted, present) = (source.rows(MEMBERSHIPS).await?, target.rows(MEMBERSHIPS).await?);
+    for [group, member, _] in present.iter().filter(|row| !wanted.contains(row)) {
+        if own.contains(group) || own.contains(member) {
+            let sql = format!("REVOKE {} FROM {}", identifier(group), identifier(member));
+            try_to(import, target, &format!("revoke {group} from {member}"), &sql).await?;
+        }
+    }
+    for [group, member, options] in wanted.iter().filter(|row| !present.contains(row)) {
+        if own.contains(group) || own.contains(member) {
+            let sql =
+                format!("GRANT {} TO {} WITH {options}", identifier(group), identifier(member));
+            try_to(import, target, &format!("grant {group} to {member}"), &sql).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Only warns of a refusal, since Quorate lacks some of PostgreSQL's groups and settings.
+async fn try_to(import: &Import<'_>, target: &mut Session, task: &str, sql: &str) -> Result<()> {
+    match target.query(sql).await {
+        Err(error) if !error.is_passing() => {
+            import.report(format_args!("Warning: cannot {task}: {error}"));
+            Ok(())
+        }
+        result => result.map(drop),
+    }
+}

@@ -1,0 +1,106 @@
+//! Creates the dumped objects in the copy.
+
+use crate::dump::Stage;
+use crate::quote::{identifier, literal};
+use crate::side::Session;
+use crate::{Import, ImportError, Result, jobs, state};
+
+/// Runs the remaining steps of a stage. Each deletes itself in its own transaction.
+pub(crate) async fn create(import: &Import<'_>, target: &mut Session, stage: Stage) -> Result<()> {
+    let sql = format!(
+        "SELECT number, label, sql FROM quorate_import.steps WHERE stage = '{stage:?}' ORDER BY 1"
+    );
+    let steps = target.rows::<3>(&sql).await?;
+    // Indexes do not depend on each other.
+    let is_index = |[_, label, _]: &[String; 3]| {
+        label.starts_with("INDEX ") && !label.starts_with("INDEX ATTACH ")
+    };
+    for group in steps.chunk_by(|one, next| is_index(one) && is_index(next)) {
+        if let [step] = group {
+            run(import, target, stage, step).await?;
+        } else {
+            let open = async || import.target.open().await;
+            let work =
+                async |target: &mut Session, step: &_| run(import, target, stage, step).await;
+            jobs::for_each(import, group, open, work).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn run(
+    import: &Import<'_>,
+    target: &mut Session,
+    stage: Stage,
+    [number, label, sql]: &[String; 3],
+) -> Result<()> {
+    state::claim(target, &format!("DELETE FROM quorate_import.steps WHERE number = {number}"))
+        .await?;
+    if import.options.skips(label) {
+        import.report(format_args!("  skipping {label}"));
+    } else {
+        if stage != Stage::Tables {
+            import.report(format_args!("  {label}"));
+        }
+        target.query(sql).await.map_err(|error| match error.during(format!("create {label}")) {
+            error if error.is_passing() => error,
+            error => ImportError::Refused(format!(
+                "{error}\nTo continue without it, add --skip '{label}'. To give up, run --abandon"
+            )),
+        })?;
+    }
+    target.query("COMMIT").await.map(drop)
+}
+
+/// A trigger with ENABLE ALWAYS or ENABLE REPLICA. It would fire for the import's writes, so it is
+/// an ordinary trigger until the switch.
+pub(crate) struct EagerTrigger {
+    pub(crate) suspend: String,
+    pub(crate) restore: String,
+}
+
+pub(crate) async fn eager_triggers(
+    source: &mut Session,
+    target: &mut Session,
+) -> Result<Vec<EagerTrigger>> {
+    const FROM: &str = "FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid \
+        JOIN pg_namespace n ON n.oid = relnamespace";
+    let copied = target.rows(&format!("SELECT nspname, relname, tgname {FROM}")).await?;
+    let sql = format!(
+        "SELECT nspname, relname, tgname, CASE tgenabled WHEN 'A' THEN 'ALWAYS' ELSE 'REPLICA' END \
+         {FROM} WHERE tgenabled IN ('A', 'R')"
+    );
+    let triggers = source.rows(&sql).await?.into_iter().filter_map(|[names @ .., mode]: [_; 4]| {
+        let [schema, table, name] = names.each_ref().map(|name| identifier(name));
+        let enable =
+            |mode| format!("ALTER TABLE ONLY {schema}.{table} ENABLE {mode} TRIGGER {name}");
+        copied
+            .contains(&names)
+            .then(|| EagerTrigger { suspend: enable(""), restore: enable(&mode) })
+    });
+    Ok(triggers.collect())
+}
+
+/// Fills the materialized views that are filled in the source, each after the views that it reads.
+pub(crate) async fn refresh_views(
+    import: &Import<'_>,
+    source: &mut Session,
+    target: &mut Session,
+) -> Result<()> {
+    const VIEWS: &str = "WITH RECURSIVE reads (reader, relation) AS ( \
+          SELECT oid, oid FROM pg_class WHERE relkind = 'm' AND relispopulated \
+          UNION SELECT reader, refobjid FROM reads JOIN pg_rewrite r ON ev_class = relation \
+            JOIN pg_depend ON classid = 'pg_rewrite'::regclass AND objid = r.oid \
+              AND refclassid = 'pg_class'::regclass) \
+        SELECT reader::regclass FROM reads GROUP BY reader ORDER BY count(*), reader";
+    for view in source.column(VIEWS).await? {
+        let label = format!("MATERIALIZED VIEW DATA {view}");
+        let exists = target.holds(&format!("to_regclass({}) IS NOT NULL", literal(&view))).await?;
+        if exists && !import.options.skips(&label) {
+            import.report(format_args!("  {label}"));
+            let refreshed = target.query(&format!("REFRESH MATERIALIZED VIEW {view}")).await;
+            refreshed.map_err(|error| error.during(format!("create {label}")))?;
+        }
+    }
+    Ok(())
+}

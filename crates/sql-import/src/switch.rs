@@ -1,0 +1,185 @@
+//! Makes the copy the database that accepts writes. One commit in the copy decides it.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::database::READ_ONLY;
+use crate::definitions::Definitions;
+use crate::follow::Follower;
+use crate::phases::Work;
+use crate::publication::Publication;
+use crate::quote::identifier;
+use crate::sequences::Sequences;
+use crate::side::APPLICATION;
+use crate::state::{self, Phase};
+use crate::table::Table;
+use crate::{Import, ImportError, Result, copy, fence, roles, schema, way_back};
+
+/// The writers stop only after a round of catching up that was this short.
+const ROUND_TIME_MAX: Duration = Duration::from_secs(1);
+/// The number of rounds that may fail to be the shortest so far.
+const SLOW_ROUNDS_MAX: u32 = 10;
+
+/// How far a switch has come. That decides who may write after a failure.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Handover {
+    /// The source has no fence.
+    NotBegun,
+    /// It may have one, which is safe to lift.
+    Fenced,
+    /// The deciding commit may have happened.
+    InDoubt,
+    Done,
+}
+
+impl Work<'_> {
+    pub(crate) async fn switch(
+        &mut self,
+        definitions: &Definitions,
+        handover: &mut Handover,
+    ) -> Result<()> {
+        // All that takes long comes before the pause.
+        let (import, tables) = (self.import, self.tables().await?);
+        fence::check_rights(&mut self.source).await?;
+        self.compare(&tables).await?;
+        roles::copy(import, &mut self.source, &mut self.target).await?;
+        let (follower, mut sequences) = (&mut self.follower(&tables).await?, Sequences::default());
+        self.drain(follower).await?;
+        self.copy_the_rest(follower, &tables, &mut sequences).await?;
+        schema::refresh_views(import, &mut self.source, &mut self.target).await?;
+        way_back::publish(import, &mut self.target, &tables).await?;
+        self.catch_up(follower).await?;
+
+        import.report("Stopping the writers of PostgreSQL.");
+        let stopped = Instant::now();
+        *handover = Handover::Fenced;
+        let pause = async {
+            fence::raise(&mut self.source, self.publication).await?;
+            self.drain(follower).await?;
+            self.copy_the_rest(follower, &tables, &mut sequences).await?;
+            definitions.check(&mut self.source).await?;
+            way_back::create_slot(import, &mut self.target).await?;
+            self.open_copy(follower).await?;
+            self.check_silence(follower).await
+        };
+        let limit = import.options.max_pause;
+        timeout(Duration::from_secs(limit.into()), pause).await.map_err(|_| {
+            ImportError::Refused(format!(
+                "not switched: the pause has exceeded --max-pause {limit}"
+            ))
+        })??;
+        *handover = Handover::InDoubt;
+        self.target.query("COMMIT").await?;
+        *handover = Handover::Done;
+        self.end_readers().await?;
+        let seconds = stopped.elapsed().as_secs_f64();
+        import.report(format_args!(
+            "Switched. Quorate accepts writes, after a pause of {seconds:.1} s."
+        ));
+        Ok(())
+    }
+
+    /// Applies all commits so far.
+    async fn drain(&mut self, follower: &mut Follower<'_>) -> Result<()> {
+        let end = self.publication.mark(&mut self.source).await?;
+        self.advance(follower, end).await
+    }
+
+    async fn catch_up(&mut self, follower: &mut Follower<'_>) -> Result<()> {
+        let (mut shortest, mut slow_rounds) = (Duration::MAX, 0);
+        while slow_rounds < SLOW_ROUNDS_MAX {
+            let begun = Instant::now();
+            self.drain(follower).await?;
+            match begun.elapsed() {
+                time if time <= ROUND_TIME_MAX => return Ok(()),
+                time if time < shortest => shortest = time,
+                _ => slow_rounds += 1,
+            }
+        }
+        Err(ImportError::Refused(
+            "not switched: the copy does not catch up. Try again under less load".into(),
+        ))
+    }
+
+    /// Copies what the slot does not send.
+    async fn copy_the_rest(
+        &mut self,
+        follower: &Follower<'_>,
+        tables: &[Table],
+        sequences: &mut Sequences,
+    ) -> Result<()> {
+        copy::unpublished(self.import, tables, &follower.claim()).await?;
+        sequences.copy(self.import, &mut self.source, &mut self.target).await
+    }
+
+    /// Runs the deciding transaction up to its commit.
+    async fn open_copy(&mut self, follower: &Follower<'_>) -> Result<()> {
+        let triggers = schema::eager_triggers(&mut self.source, &mut self.target).await?;
+        state::claim(&mut self.target, &follower.claim()).await?;
+        for trigger in triggers {
+            self.target.query(&trigger.restore).await?;
+        }
+        let copy = identifier(self.import.target.database());
+        let sql = format!("ALTER DATABASE {copy} RESET {READ_ONLY}; {}", Phase::Switched.enter());
+        self.target.query(&sql).await.map(drop)
+    }
+
+    /// A client can override the fence. Its write is then either still open, or in the slot.
+    async fn check_silence(&mut self, follower: &mut Follower<'_>) -> Result<()> {
+        let mut writer = fence::open_writer(&mut self.source).await?;
+        if writer.is_none() {
+            let end = self.publication.mark(&mut self.source).await?;
+            writer = follower.first_change(end).await?.map(|table| format!("a client of {table}"));
+        }
+        writer.map_or(Ok(()), |writer| {
+            Err(ImportError::Refused(format!(
+                "not switched: {writer} still writes to PostgreSQL. Stop it, and repeat --switch"
+            )))
+        })
+    }
+
+    /// Sessions from before the switch would stay read-only.
+    pub(crate) async fn end_readers(&mut self) -> Result<()> {
+        let sql = format!(
+            "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
+             WHERE datname = current_database() AND application_name <> '{APPLICATION}'"
+        );
+        self.target.query(&sql).await.map(drop)
+    }
+
+    /// Looks for writes that the copy has missed, and removes the import's objects.
+    pub(crate) async fn finish(&mut self) -> Result<()> {
+        let (import, publication) = (self.import, self.publication);
+        report_fence(import, publication).await?;
+        sleep(Duration::from_secs(import.options.watch.into())).await;
+        let tables = state::tables(&mut self.source, &mut self.target).await?;
+        let late = match self.follower(&tables).await {
+            Ok(mut follower) => {
+                follower.first_change(publication.mark(&mut self.source).await?).await?
+            }
+            // An interrupted command has already looked.
+            Err(ImportError::SlotLost(_)) => None,
+            Err(error) => return Err(error),
+        };
+        if let Some(table) = &late {
+            import.report(format_args!("Warning: {table} has changed in PostgreSQL."));
+        }
+        publication.remove(import).await?;
+        state::remove(import).await?;
+        import.report("The slot and the publication are removed.");
+        way_back::report(import, &mut self.target).await?;
+        late.map_or(Ok(()), |table| Err(ImportError::LateWrite(table)))
+    }
+}
+
+/// Says how to lift a fence that outlasts the import.
+pub(crate) async fn report_fence(import: &Import<'_>, publication: &Publication) -> Result<()> {
+    if let Some(sql) = fence::undo(&mut import.source.open().await?, publication).await? {
+        import.report(
+            "PostgreSQL refuses writes. To undo that, run this in another of its databases:",
+        );
+        import.report(format_args!("  {sql};"));
+    }
+    Ok(())
+}
