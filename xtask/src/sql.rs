@@ -32,7 +32,7 @@ pub(crate) fn replication() -> Result<()> {
 
 /// Moves a database from PostgreSQL and back, and restores a single table with pg_dump.
 pub(crate) fn dumps() -> Result<()> {
-    ignored_tests(Profile::Debug, "dumps:: shell::beside_psql:: backups::manual::", &[])
+    ignored_tests(Profile::Debug, "dumps:: shell::beside_psql::", &[])
 }
 
 /// Makes an encrypted backup while SeaweedFS is down for two minutes.

@@ -20,7 +20,7 @@ const BEFORE_KEYS: char = '\0';
 
 /// It has no secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct TargetAddress {
+pub struct TargetAddress {
     /// With its options.
     pub(crate) location: String,
     /// Public keys. Empty for plain backups.
@@ -41,6 +41,13 @@ impl TargetAddress {
             location.endpoint().map(|url| format!("?endpoint={url}")).unwrap_or_default();
         let keys = Bytes::copy_from_slice(&checksum(self.recipients.as_bytes())[..8]);
         format!("{location}{endpoint}{BEFORE_KEYS}{keys:x}")
+    }
+}
+
+/// The location, without its options.
+impl std::fmt::Display for TargetAddress {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        parse_location(&self.location).map_or(Ok(()), |location| location.fmt(f))
     }
 }
 

@@ -2,54 +2,65 @@
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
 
 use quorate_archive::Location;
 use quorate_range_placement::FormatLevel;
 use quorate_sql::{
     BackupKind, BackupProgress, Backups, Completion, ListedBackup, Pending, RestoreRequest,
 };
-use quorate_sql_store::{BackupSettings, Store};
+use quorate_sql_store::Store;
 use quorate_sql_types::{SqlError, SqlState};
 
-use crate::address::TargetAddress;
+use crate::backup::{self, Coordinator, Origin};
 use crate::error::{Result, refusal, retry};
 use crate::job::Job;
-use crate::ledger::{Command, Ledger};
+use crate::ledger::Command;
+use crate::repository::Repository;
 use crate::schedule::Seen;
+use crate::server::Server;
+use crate::site::{Host, Site, Usage};
 use crate::target::parse_recipients;
-use crate::{Depth, Target, backup, parse_location, restore};
+use crate::{Depth, TargetAddress, parse_location, progress, restore};
 
-/// Runs the backups and restores of a node's sessions, and takes part in the schedule.
+/// Runs the backups and restores of a node's sessions, and takes part in all other backups.
 pub struct Agent {
-    pub(crate) store: Store,
+    pub(crate) site: Arc<Site>,
     seen: Mutex<Seen>,
-    /// The secret keys for restores.
-    key_file: Option<PathBuf>,
 }
 
 impl Agent {
     /// Spawns its tasks on the current tokio runtime, with which they end.
     pub fn start(store: Store, key_file: Option<PathBuf>) -> Arc<Self> {
-        let agent = Arc::new(Self { store, seen: Mutex::new(Seen::new()), key_file });
-        tokio::spawn(agent.clone().watch_ledger());
-        tokio::spawn(agent.clone().follow_schedule());
+        let runtime = tokio::runtime::Handle::current();
+        Self::start_on(store.clone(), Box::new(Server { store, runtime, key_file }))
+    }
+
+    /// The same for any host.
+    pub fn start_on(store: Store, host: Box<dyn Host>) -> Arc<Self> {
+        let site = Arc::new(Site::new(store, host));
+        let seen = Mutex::new(Seen::new(site.now_ms()));
+        let agent = Arc::new(Self { site: site.clone(), seen });
+        site.host.spawn(Box::pin(agent.clone().watch_ledger()));
+        site.host.spawn(Box::pin(agent.clone().follow_schedule()));
+        site.host.spawn(Box::pin(agent.clone().resume_backups()));
+        site.host.spawn(Box::pin(backup::help(site.clone())));
         agent
+    }
+
+    /// Announces a planned stop. The end of a session then leaves its backup to other nodes.
+    pub fn prepare_stop(&self) {
+        self.site.stop();
     }
 
     pub(crate) fn seen(&self) -> MutexGuard<'_, Seen> {
         self.seen.lock().expect("nothing panics under this lock")
     }
 
-    pub(crate) fn settings(&self) -> BackupSettings {
-        BackupSettings::of(&self.store.catalog())
-    }
-
     /// By default that of the schedule.
-    pub(crate) fn target(&self, location: Option<String>) -> Result<Target> {
+    pub(crate) fn repository(&self, location: Option<String>) -> Result<Repository> {
         let invalid =
             |message, hint| Err(refusal(SqlState::INVALID_PARAMETER_VALUE, message, hint));
-        let settings = self.settings();
+        let settings = self.site.settings();
         let Some(location) = location.or(settings.location) else {
             return invalid(
                 "no location is given, and quorate.backup_to is not set",
@@ -65,23 +76,13 @@ impl Agent {
         let address = TargetAddress { location, recipients: settings.recipients };
         let name = address.ledger_name(FormatLevel::TWO);
         let has_worked = self.seen().ledger.bases.iter().any(|base| base.location == name);
-        if has_worked { self.target_at(&address) } else { self.untried_target(address) }
-    }
-
-    /// For an address that has worked before. It outwaits an outage from its first request on.
-    pub(crate) fn target_at(&self, address: &TargetAddress) -> Result<Target> {
-        self.untried_target(address.clone()).inspect(Target::trust_address)
-    }
-
-    fn untried_target(&self, address: TargetAddress) -> Result<Target> {
-        let patience = Duration::from_secs(self.settings().retry_s);
-        Ok(Target::at(address, self.key_file.clone())?.with_patience(patience))
+        self.site.open(&address, if has_worked { Usage::Continued } else { Usage::First })
     }
 }
 
 impl Backups for Agent {
     fn check_location(&self, location: &str) -> Result<(), SqlError> {
-        Ok(self.target(Some(location.into())).map(drop)?)
+        Ok(self.repository(Some(location.into())).map(drop)?)
     }
 
     fn check_recipients(&self, recipients: &str) -> Result<(), SqlError> {
@@ -91,50 +92,38 @@ impl Backups for Agent {
     fn back_up(&self, location: Option<String>, kind: BackupKind) -> Pending<'_, Completion> {
         Box::pin(async move {
             // Another node may just have turned encryption on.
-            retry!(self.store.confirmed_catalog())?;
-            let target = self.target(location)?;
-            let job = Job::begin(&self.store, Command::Backup, &target).await?;
-            Ok(backup::back_up(&job, &target, kind).await?)
+            retry!(self.site.store, self.site.store.confirmed_catalog())?;
+            let job = backup::begin_job(&self.site, &self.repository(location)?).await?;
+            Ok(Coordinator::begin(&job, kind, Origin::Command).await?)
         })
+    }
+
+    fn await_backup(&self) -> Pending<'_, Completion> {
+        Box::pin(async { Ok(progress::await_backup(&self.site).await?) })
+    }
+
+    fn cancel_backup(&self) -> Pending<'_, bool> {
+        Box::pin(async { Ok(backup::cancel(&self.site).await?) })
     }
 
     fn restore(&self, request: RestoreRequest) -> Pending<'_, Completion> {
         Box::pin(async move {
-            let target = self.target(request.location.clone())?;
-            let job = Job::begin(&self.store, Command::Restore, &target).await?;
-            Ok(restore::restore(&job, &target, &request).await?)
+            let repository = self.repository(request.location.clone())?;
+            let job = Job::begin(&self.site, Command::Restore, &repository).await?;
+            Ok(restore::restore(&job, &request).await?)
         })
     }
 
     fn list(&self) -> Pending<'_, Vec<ListedBackup>> {
         Box::pin(async {
-            match self.settings().location {
-                None => Ok(Vec::new()),
-                location => {
-                    // A view reports an outage at once.
-                    let target = self.target(location)?.with_patience(Duration::ZERO);
-                    Ok(target.backups(Depth::Manifests).await?)
-                }
-            }
+            let Some(address) = TargetAddress::of_schedule(&self.site.settings()) else {
+                return Ok(Vec::new());
+            };
+            Ok(self.site.open(&address, Usage::View)?.backups(Depth::Manifests).await?)
         })
     }
 
     fn progress(&self) -> Pending<'_, Vec<BackupProgress>> {
-        Box::pin(async {
-            let rows =
-                Ledger::read(&self.store).await?.jobs.into_iter().map(|job| BackupProgress {
-                    command: job.command.name(),
-                    node: job.process.node,
-                    location: job.location,
-                    started: job.started,
-                    phase: job.progress.phase.name(),
-                    bytes_done: job.progress.bytes_done,
-                    bytes_total: job
-                        .progress
-                        .bytes_total
-                        .map(|total| total.max(job.progress.bytes_done)),
-                });
-            Ok(rows.collect())
-        })
+        Box::pin(async { Ok(progress::rows(&self.site.store).await?) })
     }
 }

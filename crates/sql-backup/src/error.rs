@@ -1,19 +1,17 @@
 //! Why a backup or restore fails, and which failures it outwaits.
 
-use std::time::Duration;
-
 use quorate_archive::{KeyError, LocationError};
 use quorate_range_cluster::AdminError;
 use quorate_range_placement::Unavailable;
 use quorate_range_txn::Error as RangeError;
+use quorate_sql_store::Store;
 use quorate_sql_types::{SqlError, SqlState};
-use tokio::time::{Instant, sleep};
 
 use crate::format::Flaw;
 
 /// How long one step may fail, as during a failover, before hours of work are given up.
-const PATIENCE: Duration = Duration::from_secs(60);
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
+const PATIENCE_MS: u64 = 60_000;
+const RETRY_PAUSE_MS: u64 = 200;
 
 pub(crate) type Result<T = (), E = BackupError> = std::result::Result<T, E>;
 
@@ -56,7 +54,9 @@ pub enum BackupError {
         flaw: Flaw,
     },
     /// Another node has ended the job.
-    #[error("the cluster has given this work up, because its node did not answer")]
+    #[error(
+        "the cluster has given this work up, because its node did not answer, or it was canceled"
+    )]
     Abandoned,
     /// A transaction failed.
     #[error(transparent)]
@@ -116,8 +116,8 @@ impl BackupError {
         }
     }
 
-    /// Pauses if another attempt may succeed. `since` is the first failure of this step.
-    pub(crate) async fn outwait(self, since: &mut Option<Instant>) -> Result {
+    /// Whether the cluster may recover from it.
+    pub(crate) fn may_pass(&self) -> bool {
         let passing = [
             SqlState::SERIALIZATION_FAILURE,
             SqlState::STATEMENT_COMPLETION_UNKNOWN,
@@ -125,12 +125,17 @@ impl BackupError {
             SqlState::SYSTEM_ERROR,
             SqlState::CANNOT_CONNECT_NOW,
         ];
-        if !passing.contains(&self.code())
-            || since.get_or_insert_with(Instant::now).elapsed() > PATIENCE
-        {
+        passing.contains(&self.code())
+    }
+
+    /// Pauses if another attempt may succeed. `since_ms` is the first failure of this step.
+    pub(crate) async fn outwait(self, store: &Store, since_ms: &mut Option<u64>) -> Result {
+        let runtime = store.node().runtime();
+        let now_ms = runtime.now_ms();
+        if !self.may_pass() || now_ms - *since_ms.get_or_insert(now_ms) > PATIENCE_MS {
             return Err(self);
         }
-        sleep(RETRY_PAUSE).await;
+        runtime.sleep(RETRY_PAUSE_MS).await;
         Ok(())
     }
 }
@@ -141,17 +146,25 @@ pub(crate) fn refusal(code: SqlState, message: impl Into<String>, hint: &str) ->
 
 /// Awaits a step, and repeats it while the cluster may recover. The step must be idempotent.
 macro_rules! retry {
-    ($step:expr) => {{
+    ($store:expr, $step:expr) => {{
         let mut since = None;
         loop {
-            let error = match $step.await {
+            let error = match Box::pin($step).await {
                 Ok(value) => break Ok(value),
                 Err(error) => $crate::BackupError::from(error),
             };
-            if let Err(error) = error.outwait(&mut since).await {
+            if let Err(error) = error.outwait(&$store, &mut since).await {
                 break Err(error);
             }
         }
     }};
 }
 pub(crate) use retry;
+
+/// The same for a step that commits a transaction.
+macro_rules! retry_commit {
+    ($store:expr, $step:expr) => {
+        $crate::error::retry!($store, async { $step.await.map_err($crate::BackupError::of_writer) })
+    };
+}
+pub(crate) use retry_commit;

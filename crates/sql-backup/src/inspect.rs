@@ -10,14 +10,17 @@ use quorate_sql_store::transfer;
 use quorate_sql_types::quote_identifier;
 
 use crate::error::{BackupError, Result};
-use crate::format::{Manifest, Name};
+use crate::format::Name;
 use crate::listing::Listing;
-use crate::target::Target;
+use crate::repository::{Repository, Wanted};
+
+/// A list looks for this many files in the folders of backups, from the newest on.
+const CHECKED_FILES_MAX: u64 = 20_000;
 
 /// How closely a list looks at each backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Depth {
-    /// Its manifest, the lengths of its files, and its predecessors.
+    /// Its manifest, its predecessors, and the lengths of its files, up to a limit.
     Manifests,
     /// Also every byte.
     Data,
@@ -43,27 +46,45 @@ struct Descriptors {
     objects: BTreeMap<ObjectId, Object>,
 }
 
-impl Target {
+/// What a list has found out about one backup by itself.
+#[derive(Default)]
+struct Finding {
+    predecessor: Option<Name>,
+    folder_bytes: u64,
+    problem: Option<String>,
+}
+
+impl Repository {
     /// All backups, by series and time. Fails only if the location does.
     pub async fn backups(&self, depth: Depth) -> Result<Vec<ListedBackup>> {
-        let (listing, mut usable, mut rows) = (self.list().await?, BTreeSet::new(), Vec::new());
-        for (&name, files) in &listing.0 {
-            let (state, problem) =
-                match self.check(&listing, name, depth).await.map(|it| it.predecessor()) {
-                    _ if !listing.is_finished(name) => ("unfinished", None),
-                    Ok(Some(earlier)) if !usable.contains(&earlier) => {
-                        ("unusable", Some(format!("it needs {earlier}")))
-                    }
-                    Ok(_) => {
-                        usable.insert(name);
-                        ("complete", None)
-                    }
-                    // It has expired meanwhile.
-                    Err(_) if !self.list().await?.is_finished(name) => continue,
-                    Err(error @ BackupError::File { .. }) => ("unusable", Some(error.to_string())),
-                    Err(error) => return Err(error),
-                };
-            let (series, bytes) = (name.series.to_string(), files.values().sum());
+        let (listing, mut findings) = (self.list().await?, BTreeMap::new());
+        let mut files_left = if depth == Depth::Data { u64::MAX } else { CHECKED_FILES_MAX };
+        for &name in listing.0.keys().rev() {
+            let mut finding = Finding::default();
+            match self.check(&listing, name, depth, &mut files_left, &mut finding).await {
+                Ok(()) => {}
+                // It has expired meanwhile.
+                Err(_) if !self.list().await?.is_finished(name) => continue,
+                Err(error @ BackupError::File { .. }) => finding.problem = Some(error.to_string()),
+                Err(error) => return Err(error),
+            }
+            findings.insert(name, finding);
+        }
+        let (mut usable, mut rows) = (BTreeSet::new(), Vec::new());
+        for (name, Finding { predecessor, folder_bytes, problem }) in findings {
+            let missing = predecessor.filter(|earlier| !usable.contains(earlier));
+            let problem = problem.or(missing.map(|earlier| format!("it needs {earlier}")));
+            let state = match problem {
+                _ if !listing.is_finished(name) => "unfinished",
+                Some(_) => "unusable",
+                None => {
+                    usable.insert(name);
+                    "complete"
+                }
+            };
+            let (series, listed) = (name.series.to_string(), &listing.0[&name]);
+            let lengths = listed.manifests.values().chain(listed.data.values());
+            let bytes = folder_bytes.saturating_add(lengths.sum());
             rows.push(ListedBackup {
                 series,
                 kind: name.kind(),
@@ -76,14 +97,35 @@ impl Target {
         Ok(rows)
     }
 
-    async fn check(&self, listing: &Listing, name: Name, depth: Depth) -> Result<Manifest> {
-        let manifest = self.manifest(listing, name).await?;
-        if depth == Depth::Data {
-            for file in &manifest.files {
-                self.verify(name, file).await?;
-            }
+    async fn check(
+        &self,
+        listing: &Listing,
+        name: Name,
+        depth: Depth,
+        files_left: &mut u64,
+        finding: &mut Finding,
+    ) -> Result {
+        if !listing.is_finished(name) {
+            return self
+                .files
+                .visit(&name.folder(), &mut |file| finding.folder_bytes += file.bytes)
+                .await;
         }
-        Ok(manifest)
+        let manifest = self.manifest(listing, name).await?;
+        finding.predecessor = manifest.predecessor();
+        finding.folder_bytes = if manifest.indexes.is_empty() { 0 } else { manifest.bytes() };
+        let indexed = manifest.indexes.iter().map(|index| u64::from(index.data_files)).sum();
+        if let Some(left) = files_left.checked_sub(indexed) {
+            *files_left = left;
+            self.check_lengths(listing, &manifest, Wanted::All).await?;
+        }
+        let mut files = self.data_files(&manifest, Wanted::All);
+        while depth == Depth::Data
+            && let Some(file) = files.next().await?
+        {
+            self.verify(&file).await?;
+        }
+        Ok(())
     }
 
     /// The drops and truncations in all readable backups, by series and time.

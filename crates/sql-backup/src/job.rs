@@ -1,123 +1,151 @@
-//! A running backup or restore: its place in the ledger, its progress and its pace.
+//! One node's work on a backup or restore: its place in the ledger, and its progress.
 
-use std::time::Duration;
+use std::sync::Arc;
 
 use quorate_range_placement::{FormatLevel, Timestamp};
-use quorate_sql_store::{BackupSettings, Store};
+use quorate_sql_store::Store;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
 
+use crate::backup::{Run, canceled};
 use crate::error::{BackupError, Result, retry};
 use crate::ledger::{Command, JobRecord, Ledger, Phase, Progress};
-use crate::target::Target;
+use crate::repository::Repository;
+use crate::site::{LOOK_MS, Site};
 
-const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// How often a waiting job looks at the ledger, and a pausing one at the rate.
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+pub(crate) const REPORT_MS: u64 = 1000;
 
-/// Dropping it removes it from the ledger, and so discards what it has staged.
+/// Dropping it removes it from the ledger. That cancels its backup, or discards what it has staged.
 pub(crate) struct Job {
-    pub(crate) store: Store,
+    pub(crate) site: Arc<Site>,
+    pub(crate) repository: Repository,
     pub(crate) started: Timestamp,
-    progress: watch::Sender<Progress>,
+    state: watch::Sender<State>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct State {
+    progress: Progress,
+    /// Whether another job may continue its backup.
+    is_suspended: bool,
 }
 
 impl Job {
     /// Waits until no other job in the cluster runs this command. Two names can mean one location, so
     /// the location does not matter.
-    pub(crate) async fn begin(store: &Store, command: Command, target: &Target) -> Result<Self> {
-        let store = store.clone();
+    pub(crate) async fn begin(
+        site: &Arc<Site>,
+        command: Command,
+        repository: &Repository,
+    ) -> Result<Self> {
         loop {
-            if !retry!(Ledger::read(&store))?.runs(command) {
-                // The task ends its commit even if the caller is dropped, and then drops the job.
-                let entered = tokio::spawn(Self::enter(store.clone(), command, target.clone()));
-                match entered.await {
-                    Ok(Err(BackupError::Abandoned)) | Err(_) => {}
-                    Ok(result) => return result,
-                }
+            match Self::try_begin(site, command, repository).await? {
+                Some(job) => return Ok(job),
+                None => site.sleep(LOOK_MS).await,
             }
-            sleep(LOOK_INTERVAL).await;
         }
     }
 
-    async fn enter(store: Store, command: Command, target: Target) -> Result<Self> {
-        let (started, process) = (retry!(store.node().timestamp())?, store.node().process());
-        let progress = Progress::default();
+    pub(crate) async fn try_begin(
+        site: &Arc<Site>,
+        command: Command,
+        repository: &Repository,
+    ) -> Result<Option<Self>> {
+        if retry!(site.store, Ledger::read(&site.store))?.runs(command) {
+            return Ok(None);
+        }
+        // The task ends its commit even if the caller is dropped, and then drops the job.
+        match site.detach(Box::pin(Self::enter(site.clone(), command, repository.clone()))).await {
+            Err(BackupError::Abandoned) => Ok(None),
+            entered => entered.map(Some),
+        }
+    }
+
+    async fn enter(site: Arc<Site>, command: Command, repository: Repository) -> Result<Self> {
+        let store = &site.store;
+        let started = retry!(store, store.node().timestamp())?;
         let record = JobRecord {
             started,
             command,
-            process,
-            location: target.to_string(),
+            process: store.node().process(),
+            location: repository.to_string(),
             reported: started,
-            progress,
+            progress: Progress::default(),
             staged: None,
         };
-        Ledger::update(&store, &|ledger| {
+        Ledger::update(store, &|ledger| {
             if !ledger.runs(command) {
                 ledger.jobs.push(record.clone());
             }
             ledger.job(started).map(drop)
         })
         .await?;
-        let (progress, reports) = watch::channel(progress);
-        tokio::spawn(report(store.clone(), started, target, reports));
-        Ok(Self { store, started, progress })
+        let (state, reports) = watch::channel(State::default());
+        site.host.spawn(Box::pin(report(site.clone(), repository.clone(), started, reports)));
+        Ok(Self { site, repository, started, state })
+    }
+
+    pub(crate) fn store(&self) -> &Store {
+        &self.site.store
     }
 
     /// The current ledger. Fails if the cluster has given the job up.
     pub(crate) async fn confirm(&self) -> Result<Ledger> {
-        let mut ledger = retry!(Ledger::read(&self.store))?;
+        let mut ledger = retry!(self.store(), Ledger::read(self.store()))?;
         ledger.job(self.started)?;
         Ok(ledger)
     }
 
     pub(crate) fn begin_phase(&self, phase: Phase, bytes_total: Option<u64>) {
-        self.progress.send_replace(Progress { phase, bytes_done: 0, bytes_total });
+        let progress = Progress { phase, bytes_done: 0, bytes_total };
+        self.state.send_modify(|state| state.progress = progress);
     }
 
     /// Fails once the node knows that the job was given up.
     pub(crate) fn advance(&self, bytes: usize) -> Result {
-        self.progress.send_modify(|progress| progress.bytes_done += bytes as u64);
-        if self.progress.is_closed() { Err(BackupError::Abandoned) } else { Ok(()) }
+        let bytes_done = self.state.borrow().progress.bytes_done;
+        self.advance_to(bytes_done + bytes as u64)
     }
 
-    /// Pauses until a step has taken as long as the rate demands. A new rate applies at once.
-    pub(crate) async fn keep_rate(&self, began: Instant, bytes: usize) {
-        loop {
-            let rate = BackupSettings::of(&self.store.catalog()).bytes_per_second;
-            match Duration::from_secs_f64(bytes as f64 / rate as f64).checked_sub(began.elapsed()) {
-                Some(left) => sleep(left.min(LOOK_INTERVAL)).await,
-                None => return,
-            }
-        }
+    pub(crate) fn advance_to(&self, bytes_done: u64) -> Result {
+        self.state.send_modify(|state| state.progress.bytes_done = bytes_done);
+        if self.state.is_closed() { Err(BackupError::Abandoned) } else { Ok(()) }
+    }
+
+    /// Its backup then outlasts it.
+    pub(crate) fn suspend(&self) {
+        self.state.send_modify(|state| state.is_suspended = true);
     }
 }
 
 /// Publishes the progress until the job is dropped, and then removes it.
 async fn report(
-    store: Store,
+    site: Arc<Site>,
+    repository: Repository,
     started: Timestamp,
-    target: Target,
-    mut reports: watch::Receiver<Progress>,
+    mut reports: watch::Receiver<State>,
 ) {
-    while timeout(REPORT_INTERVAL, async { while reports.changed().await.is_ok() {} })
-        .await
-        .is_err()
+    let store = &site.store;
+    while site.within(REPORT_MS, async { while reports.changed().await.is_ok() {} }).await.is_none()
     {
         let Ok(now) = store.node().timestamp().await else { continue };
-        let mut progress = *reports.borrow();
-        if target.is_retrying() && store.node().format_level() >= FormatLevel::TWO {
+        let mut progress = reports.borrow().progress;
+        if repository.files.is_retrying() && store.node().format_level() >= FormatLevel::TWO {
             progress.phase = Phase::Retrying;
         }
         let note = |ledger: &mut Ledger| {
             ledger.job(started).map(|job| (job.reported, job.progress) = (now, progress))
         };
-        if let Err(BackupError::Abandoned) = Ledger::update(&store, &note).await {
+        if let Err(BackupError::Abandoned) = Ledger::update(store, &note).await {
             return;
         }
     }
+    // A node that stops ends its sessions, but their users have canceled nothing.
+    let is_canceled = !reports.borrow().is_suspended && !site.is_stopping();
+    if is_canceled {
+        let _ = Run::end_own(store, started, Some(canceled())).await;
+    }
     // If this fails, the record ends for lack of reports.
-    let _ = remove_jobs(&store, &|job| job.started == started).await;
+    let _ = remove_jobs(store, &|job| job.started == started).await;
 }
 
 pub(crate) async fn remove_jobs(

@@ -10,14 +10,14 @@ use quorate_sql_store::{Store, transfer};
 use quorate_sql_types::{Oid, SqlError};
 use serde::{Deserialize, Serialize};
 
-use crate::error::{BackupError, Result, retry};
+use crate::error::{BackupError, Result, retry_commit};
 use crate::format::{Name, checksum};
 
 const FORMAT: u8 = 1;
 /// A further location replaces the one with the oldest backup.
 const BASES_MAX: usize = 16;
 /// The first byte of the IDs of our holds.
-const HOLD_OWNER: u64 = 3;
+pub(crate) const HOLD_OWNER: u64 = 3;
 /// Milliseconds without a report after which a job ends, if its node is silent too.
 const SILENCE_MS_MAX: u64 = 15_000;
 /// The same while its node answers.
@@ -125,7 +125,7 @@ impl Ledger {
         store: &Store,
         change: &(dyn Fn(&mut Self) -> Result + Sync),
     ) -> Result<Self> {
-        retry!(async { Self::try_update(store, change).await.map_err(BackupError::of_writer) })
+        retry_commit!(store, Self::try_update(store, change))
     }
 
     async fn try_update(
@@ -163,14 +163,18 @@ impl Ledger {
     }
 }
 
-impl JobRecord {
-    /// `running` is the process that answers on its node. A wrong suspicion only fails the job.
-    pub(crate) fn is_abandoned(&self, running: Option<Process>, now: Timestamp) -> bool {
-        let age_ms = now.unix_ms().saturating_sub(self.reported.unix_ms());
-        match running {
-            Some(process) => process != self.process || age_ms > REPORT_MS_MAX,
-            None => age_ms > SILENCE_MS_MAX,
-        }
+/// Whether work should be taken from its owner. `running` is the process that answers on that node.
+/// A wrong suspicion only fails a restore, or repeats a file of a backup.
+pub(crate) fn has_vanished(
+    owner: Process,
+    reported: Timestamp,
+    running: Option<Process>,
+    now: Timestamp,
+) -> bool {
+    let age_ms = now.unix_ms().saturating_sub(reported.unix_ms());
+    match running {
+        Some(process) => process != owner || age_ms > REPORT_MS_MAX,
+        None => age_ms > SILENCE_MS_MAX,
     }
 }
 
@@ -252,7 +256,8 @@ mod tests {
     fn a_job_ends_at_a_restart_or_after_a_silence() {
         let own = job().process;
         let ends = |running| {
-            [1000, 20_000, 400_000].map(|ms| job().is_abandoned(running, Timestamp::of_unix_ms(ms)))
+            [1000, 20_000, 400_000]
+                .map(|ms| has_vanished(own, job().reported, running, Timestamp::of_unix_ms(ms)))
         };
         assert_eq!(ends(Some(own)), [false, false, true]);
         assert_eq!(ends(None), [false, true, true]);

@@ -4,26 +4,34 @@
 mod address;
 mod agent;
 mod backup;
+mod deletion;
 mod error;
 mod format;
-mod increment;
 mod inspect;
 mod job;
 mod ledger;
 mod listing;
+mod progress;
+mod repository;
 mod restore;
 mod retention;
 #[cfg(test)]
 mod samples;
 mod schedule;
+mod server;
+mod site;
 mod target;
 mod words;
-mod writer;
 
+pub use address::TargetAddress;
 pub use agent::Agent;
 pub use error::BackupError;
+pub use format::Flaw;
 pub use inspect::{Depth, Loss};
+pub use quorate_archive::Entry as ListedFile;
+pub use repository::{Files, Repository, Request};
 pub use schedule::Health;
+pub use site::{Host, Usage};
 pub use target::{Target, parse_location};
 pub use words::{size, time};
 

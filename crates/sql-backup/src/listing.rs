@@ -6,30 +6,55 @@ use quorate_range_placement::Timestamp;
 use quorate_sql_types::SqlState;
 
 use crate::error::{BackupError, Result, refusal};
-use crate::format::{Flaw, Name, Series};
+use crate::format::{Flaw, Name, Role, Series};
 use crate::words::time;
 
-/// The names and sizes of each backup's files.
+/// The top of a location. From format 2 on, a backup has only two names there.
 #[derive(Default)]
-pub(crate) struct Listing(pub(crate) BTreeMap<Name, BTreeMap<String, u64>>);
+pub(crate) struct Listing(pub(crate) BTreeMap<Name, Listed>);
+
+#[derive(Default)]
+pub(crate) struct Listed {
+    /// Their lengths, by attempt.
+    pub(crate) manifests: BTreeMap<u32, u64>,
+    /// The lengths of the data files in format 1, by number.
+    pub(crate) data: BTreeMap<u32, u64>,
+    pub(crate) leftovers: Vec<String>,
+    pub(crate) has_folder: bool,
+}
 
 impl Listing {
-    pub(crate) fn of(entries: Vec<quorate_archive::Entry>) -> Self {
+    pub(crate) fn add(&mut self, file: quorate_archive::Entry) {
+        let Some((backup, role)) = Name::of_file(&file.name) else { return };
+        let listed = self.0.entry(backup).or_default();
+        match role {
+            Role::Manifest(attempt) => listed.manifests.extend([(attempt, file.bytes)]),
+            Role::Data(number) => listed.data.extend([(number, file.bytes)]),
+            Role::Folder => listed.has_folder = true,
+            Role::Leftover => listed.leftovers.push(file.name),
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn of(names: impl IntoIterator<Item = String>) -> Self {
         let mut listing = Self::default();
-        for entry in entries {
-            if let Some(name) = Name::of_file(&entry.name) {
-                listing.0.entry(name).or_default().insert(entry.name, entry.bytes);
-            }
+        for name in names {
+            listing.add(quorate_archive::Entry { name, bytes: 1 });
         }
         listing
     }
 
-    pub(crate) fn bytes_of(&self, backup: Name, file: &str) -> Option<u64> {
-        self.0.get(&backup)?.get(file).copied()
+    pub(crate) fn data_bytes(&self, backup: Name, number: u32) -> Option<u64> {
+        self.0.get(&backup)?.data.get(&number).copied()
+    }
+
+    /// All attempts describe the same data, but a deposed coordinator may delete its own.
+    pub(crate) fn manifest(&self, backup: Name) -> Option<String> {
+        Some(backup.manifest_of(*self.0.get(&backup)?.manifests.last_key_value()?.0))
     }
 
     pub(crate) fn is_finished(&self, backup: Name) -> bool {
-        self.bytes_of(backup, &backup.manifest()).is_some()
+        self.0.get(&backup).is_some_and(|listed| !listed.manifests.is_empty())
     }
 
     /// Oldest first.
@@ -96,17 +121,9 @@ impl Listing {
         })
     }
 
-    /// The files of backups without a manifest.
-    pub(crate) fn unfinished(&self, series: Series) -> Vec<String> {
-        self.files(self.backups(series).filter(|name| !self.is_finished(*name)))
-    }
-
-    /// Each manifest comes before its data.
-    pub(crate) fn files(&self, backups: impl Iterator<Item = Name>) -> Vec<String> {
-        backups
-            .filter_map(|name| self.0.get(&name))
-            .flat_map(|files| files.keys().rev().cloned())
-            .collect()
+    /// The backups without a manifest.
+    pub(crate) fn unfinished(&self, series: Series) -> Vec<Name> {
+        self.backups(series).filter(|name| !self.is_finished(*name)).collect()
     }
 }
 
@@ -142,10 +159,8 @@ mod tests {
             name(50, 50),
             other(5),
         ]);
-        files.extend([name(50, 60).data_file(1), other(6).data_file(1), "notes.txt".into()]);
-        Listing::of(
-            files.into_iter().map(|name| quorate_archive::Entry { name, bytes: 1 }).collect(),
-        )
+        files.extend([name(50, 60).folder(), other(6).data_file(1), "notes.txt".into()]);
+        Listing::of(files)
     }
 
     #[test]
@@ -160,13 +175,13 @@ mod tests {
     #[test]
     fn only_whole_chains_of_the_own_series_expire() {
         let expired = |retention| listing().expired(name(50, 50), retention, 10);
-        let all = files(&[name(20, 30), name(20, 20), name(10, 20), name(10, 10)]);
-        for (count, seconds, gone) in [(1, 19, &all[..]), (2, 20, &all[4..]), (3, 30, &[])] {
+        let all = [name(10, 20), name(10, 10), name(20, 30), name(20, 20)];
+        for (count, seconds, gone) in [(1, 19, &all[..]), (2, 20, &all[..2]), (3, 30, &[])] {
             assert_eq!(expired(Retention::Newest(count)), gone);
             assert_eq!(expired(Retention::Seconds(seconds)), gone);
         }
         assert!(expired(Retention::All).is_empty());
-        assert_eq!(listing().unfinished(OWN), [name(50, 60).data_file(1)]);
+        assert_eq!(listing().unfinished(OWN), [name(50, 60)]);
     }
 
     #[test]

@@ -12,14 +12,9 @@ use crate::format::Name;
 use crate::listing::Listing;
 
 impl Listing {
-    /// The files of whole chains before that of `newest`, in the order of their deletion. Later backups
-    /// go first, so an interruption leaves only backups that can be restored.
-    pub(crate) fn expired(
-        &self,
-        newest: Name,
-        retention: Retention,
-        interval_s: u64,
-    ) -> Vec<String> {
+    /// Whole chains before that of `newest`, in the order of their deletion. Within a chain, later
+    /// backups go first, so an interruption leaves only backups that can be restored.
+    pub(crate) fn expired(&self, newest: Name, retention: Retention, interval_s: u64) -> Vec<Name> {
         let ageing = Ageing::new(Duration::from_secs(interval_s));
         let all =
             Vec::from_iter(self.finished(newest.series).rev().filter(|it| it.at <= newest.at));
@@ -47,7 +42,9 @@ impl Listing {
                 older().filter(|name| name.at >= from).map(|name| name.chain).collect()
             }
         };
-        self.files(older().filter(|name| !kept.contains(&name.chain)))
+        let mut expired = Vec::from_iter(older().filter(|name| !kept.contains(&name.chain)));
+        expired.sort_by_key(|name| name.chain);
+        expired
     }
 }
 
@@ -74,10 +71,9 @@ mod tests {
                 names.push(Name { series, at, chain: at });
             }
         }
-        let files = names.iter().map(|it| quorate_archive::Entry { name: it.manifest(), bytes: 1 });
-        let expired =
-            Listing::of(files.collect()).expired(names[names.len() - 1], retention, HOUR_S);
-        let chains = expired.iter().map(|file| hour_of(Name::of_file(file).unwrap().chain));
+        let files = names.iter().map(|name| name.manifest());
+        let expired = Listing::of(files).expired(names[names.len() - 1], retention, HOUR_S);
+        let chains = expired.iter().map(|name| hour_of(name.chain));
         BTreeSet::from_iter(chains).into_iter().collect()
     }
 

@@ -1,6 +1,7 @@
 //! The roots of all that this crate stores or sends.
 
-use crate::format::{Entry, Manifest};
+use crate::backup::{Frontier, Outcome, Part, Run};
+use crate::format::{Entry, IndexFile, Manifest, PartFile};
 use crate::ledger::Ledger;
 
 #[test]
@@ -10,5 +11,11 @@ fn stored_and_sent_types_match_their_samples() {
     samples.add::<Entry>();
     samples.add::<Ledger>();
     samples.add::<crate::address::TargetAddress>();
+    samples.add::<IndexFile>();
+    samples.add::<PartFile>();
+    samples.add::<Run>();
+    samples.add::<Outcome>();
+    samples.add::<Frontier>();
+    samples.add::<Part>();
     samples.check();
 }

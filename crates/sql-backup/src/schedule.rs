@@ -1,22 +1,24 @@
 //! The work in the background. The leader of the system range makes the scheduled backups, ends
 //! abandoned jobs, and adjusts the holds. All state is in the cluster, so a new leader continues.
+//! Any node that can use its location resumes an interrupted backup.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use quorate_range_cluster::AdminError;
 use quorate_sql::BackupKind;
 use quorate_sql_store::BackupSettings;
-use tokio::time::{Instant, sleep, timeout};
 
 use crate::Agent;
 use crate::address::TargetAddress;
-use crate::backup::back_up;
+use crate::backup::{Coordinator, Origin, adopt, begin_job};
 use crate::error::Result;
 use crate::job::{Job, remove_jobs};
-use crate::ledger::{Base, Command, JobRecord, Ledger};
+use crate::ledger::{Base, Command, JobRecord, Ledger, has_vanished};
+use crate::repository::Request;
 
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const ROUND_MS: u64 = 1000;
+/// Deletions take at most half of the interval, or this long. The next backup continues them.
+const DELETING_MS_MIN: u64 = 10_000;
 /// The longest time before a failed backup is repeated.
 const RETRY_S_MAX: u64 = 60;
 
@@ -38,12 +40,12 @@ pub struct Health {
 /// What a node remembers for [`Health`].
 pub(crate) struct Seen {
     pub(crate) ledger: Ledger,
-    unscheduled: Instant,
+    unscheduled_ms: u64,
 }
 
 impl Seen {
-    pub(crate) fn new() -> Self {
-        Self { ledger: Ledger::default(), unscheduled: Instant::now() }
+    pub(crate) fn new(now_ms: u64) -> Self {
+        Self { ledger: Ledger::default(), unscheduled_ms: now_ms }
     }
 }
 
@@ -71,7 +73,7 @@ fn scheduled_base<'a>(ledger: &'a Ledger, settings: &BackupSettings) -> Option<&
 impl Agent {
     /// Asks no other node.
     pub fn health(&self) -> Health {
-        let (seen, settings, now_ms) = (self.seen(), self.settings(), self.unix_ms());
+        let (seen, settings, now_ms) = (self.seen(), self.site.settings(), self.unix_ms());
         let age_s = |base: &Base| now_ms.abs_diff(base.unix_ms) / 1000;
         let ages = seen.ledger.bases.iter().map(age_s);
         let held_s = ages.filter(|age| *age < settings.hold_s).max().unwrap_or(0);
@@ -81,7 +83,7 @@ impl Agent {
         let base = scheduled_base(&seen.ledger, &settings);
         Health {
             interval_s: settings.interval_s,
-            age_s: base.map_or(seen.unscheduled.elapsed().as_secs(), age_s),
+            age_s: base.map_or((self.site.now_ms() - seen.unscheduled_ms) / 1000, age_s),
             bytes: base.map_or(0, |base| base.bytes),
             failure: seen.ledger.failure.clone(),
             held_s,
@@ -89,25 +91,25 @@ impl Agent {
     }
 
     fn leads(&self) -> bool {
-        self.store.node().collected().is_some()
+        self.site.store.node().collected().is_some()
     }
 
     fn unix_ms(&self) -> u64 {
-        self.store.node().unix_ms()
+        self.site.store.node().unix_ms()
     }
 
     /// The next round repeats what fails.
     pub(crate) async fn watch_ledger(self: Arc<Self>) {
         let mut held = None;
         loop {
-            sleep(LOOK_INTERVAL).await;
-            let settings = self.settings();
+            self.site.sleep(ROUND_MS).await;
+            let settings = self.site.settings();
             if settings.location.is_none() {
-                self.seen().unscheduled = Instant::now();
+                self.seen().unscheduled_ms = self.site.now_ms();
             }
-            let Ok(ledger) = Ledger::read(&self.store).await else { continue };
+            let Ok(ledger) = Ledger::read(&self.site.store).await else { continue };
             self.seen().ledger = ledger.clone();
-            if !self.leads() || !self.store.catalog().is_loaded() {
+            if !self.leads() || !self.site.store.catalog().is_loaded() {
                 held = None;
                 continue;
             }
@@ -126,17 +128,17 @@ impl Agent {
     }
 
     async fn end_abandoned_jobs(&self) -> Result {
-        let node = self.store.node();
+        let node = self.site.store.node();
         let now = node.timestamp().await?;
-        remove_jobs(&self.store, &|job: &JobRecord| {
-            job.is_abandoned(node.peer(job.process.node), now)
+        remove_jobs(&self.site.store, &|job: &JobRecord| {
+            has_vanished(job.process, job.reported, node.peer(job.process.node), now)
         })
         .await
     }
 
     async fn hold(&self, bases: &[Base], seconds: u64) -> Result {
         for base in bases {
-            match self.store.node().hold(base.hold(seconds)).await {
+            match self.site.store.node().hold(base.hold(seconds)).await {
                 Ok(()) | Err(AdminError::TooOld(_)) => {}
                 Err(error) => return Err(error.into()),
             }
@@ -146,66 +148,98 @@ impl Agent {
 
     pub(crate) async fn follow_schedule(self: Arc<Self>) {
         loop {
-            sleep(LOOK_INTERVAL).await;
-            let settings = self.settings();
-            if settings.location.is_none()
-                || !self.leads()
-                || self.due(&self.seen().ledger).is_none()
+            self.site.sleep(ROUND_MS).await;
+            let settings = self.site.settings();
+            let Some(address) = TargetAddress::of_schedule(&settings) else { continue };
+            if self.leads()
+                && self.due(&self.seen().ledger).is_some()
+                && !self.run_scheduled(&address, Box::pin(self.back_up_if_due())).await
             {
-                continue;
-            }
-            let outcome = tokio::select! {
-                outcome = self.back_up_if_due() => outcome,
-                () = self.until_moved(&settings) => continue,
-            };
-            let failure = outcome.err().map(|error| error.to_string());
-            let note = |ledger: &mut Ledger| {
-                ledger.failure.clone_from(&failure);
-                Ok(())
-            };
-            if let Ok(ledger) = Ledger::update(&self.store, &note).await {
-                self.seen().ledger = ledger;
-            }
-            if let Some(error) = failure {
-                tracing::error!(%error, "the scheduled backup failed; the cluster keeps serving");
-                let pause = Duration::from_secs(settings.interval_s.min(RETRY_S_MAX));
-                let _ = timeout(pause, self.until_moved(&settings)).await;
+                let pause_ms = settings.interval_s.min(RETRY_S_MAX) * 1000;
+                self.site.within(pause_ms, self.until_moved(&address)).await;
             }
         }
+    }
+
+    pub(crate) async fn resume_backups(self: Arc<Self>) {
+        while !self.site.is_stopping() {
+            if let Ok(Some((job, run))) = Box::pin(adopt(&self.site)).await {
+                let (address, origin) = (run.address.clone(), run.origin);
+                let resumed = Box::pin(Coordinator::resume(&job, run));
+                if origin == Origin::Schedule {
+                    let work = async {
+                        resumed.await?;
+                        self.delete_expired(&job).await
+                    };
+                    self.run_scheduled(&address, Box::pin(work)).await;
+                } else if let Err(error) = resumed.await {
+                    tracing::error!(%error, "the resumed backup failed; the cluster keeps serving");
+                }
+            }
+            self.site.sleep(ROUND_MS).await;
+        }
+    }
+
+    /// Ends the work if the schedule moves, and otherwise records its outcome. Returns false after a failure.
+    async fn run_scheduled(&self, address: &TargetAddress, work: Request<'_>) -> bool {
+        let failure = tokio::select! {
+            biased;
+            outcome = work => outcome.err().map(|error| error.to_string()),
+            () = self.until_moved(address) => return true,
+        };
+        let note = |ledger: &mut Ledger| {
+            ledger.failure.clone_from(&failure);
+            Ok(())
+        };
+        if let Ok(ledger) = Ledger::update(&self.site.store, &note).await {
+            self.seen().ledger = ledger;
+        }
+        if let Some(error) = &failure {
+            tracing::error!(%error, "the scheduled backup failed; the cluster keeps serving");
+        }
+        failure.is_none()
     }
 
     /// A failed attempt may have written its incremental backup, but it counts as not made.
     fn due(&self, ledger: &Ledger) -> Option<BackupKind> {
-        let settings = self.settings();
+        let settings = self.site.settings();
         let mut base = scheduled_base(ledger, &settings).cloned();
         if let Some(base) = base.as_mut().filter(|_| ledger.failure.is_some()) {
             base.unix_ms = 0;
         }
-        due(base.as_ref(), &settings, self.unix_ms(), self.store.node().timestamps_ahead_ms())
+        due(base.as_ref(), &settings, self.unix_ms(), self.site.store.node().timestamps_ahead_ms())
     }
 
-    async fn until_moved(&self, from: &BackupSettings) {
-        while TargetAddress::of_schedule(&self.settings()) == TargetAddress::of_schedule(from) {
-            sleep(LOOK_INTERVAL).await;
+    async fn until_moved(&self, from: &TargetAddress) {
+        while TargetAddress::of_schedule(&self.site.settings()).as_ref() == Some(from) {
+            self.site.sleep(ROUND_MS).await;
         }
     }
 
     async fn back_up_if_due(&self) -> Result {
-        let target = self.target(None)?;
-        let job = Job::begin(&self.store, Command::Backup, &target).await?;
-        // A former leader may have made it during that wait.
+        let job = begin_job(&self.site, &self.repository(None)?).await?;
+        // Another node may have made it during that wait.
         let Some(kind) = self.due(&job.confirm().await?) else { return Ok(()) };
-        back_up(&job, &target, kind).await?;
-        let (listing, ledger) = (target.list().await?, job.confirm().await?);
-        let clocks = self.store.node().clock_agreement();
-        match ledger.base(target.address()) {
-            // A restore may be reading the oldest chain.
-            Some(newest) if !ledger.runs(Command::Restore) && clocks.permits_deletion() => {
-                let BackupSettings { retention, interval_s, .. } = self.settings();
-                target.delete(&listing.expired(newest.name, retention, interval_s)).await
-            }
-            _ => Ok(()),
+        Coordinator::begin(&job, kind, Origin::Schedule).await?;
+        self.delete_expired(&job).await
+    }
+
+    async fn delete_expired(&self, job: &Job) -> Result {
+        let (repository, listing) = (&job.repository, job.repository.list().await?);
+        // Another node may have finished this job's backup.
+        let Ok(ledger) = job.confirm().await else { return Ok(()) };
+        // A restore may be reading the oldest chain.
+        if let Some(newest) = ledger.base(repository.address())
+            && !ledger.runs(Command::Restore)
+            && self.site.store.node().clock_agreement().permits_deletion()
+        {
+            let BackupSettings { retention, interval_s, .. } = self.site.settings();
+            let mut backups = listing.unfinished(newest.name.series);
+            backups.extend(listing.expired(newest.name, retention, interval_s));
+            let limit_ms = DELETING_MS_MIN.max(interval_s * 1000 / 2);
+            self.site.within(limit_ms, repository.delete(&listing, backups)).await;
         }
+        Ok(())
     }
 }
 

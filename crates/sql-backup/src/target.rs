@@ -1,4 +1,4 @@
-//! The files at one location. Every read checks what it returns.
+//! The files in a real directory or bucket.
 
 use std::fmt;
 use std::io::Read as _;
@@ -8,18 +8,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_archive::{
-    Archive, ArchiveError, ENCRYPTION_MARK, KeyError, KeyFile, Location, LocationError,
-    OVERHEAD_BYTES_MAX, PATIENCE, Recipients,
+    Archive, ArchiveError, ENCRYPTION_MARK, KeyError, KeyFile, Location, LocationError, PATIENCE,
+    Recipients,
 };
 use quorate_sql_types::SqlState;
 use tokio::sync::OnceCell;
 
 use crate::address::TargetAddress;
 use crate::error::{BackupError, Result, refusal};
-use crate::format::{
-    self, CATALOG, DataFile, Entry, FILE_BYTES_MAX, Flaw, MANIFEST_BYTES_MAX, Manifest, Name,
-};
-use crate::listing::Listing;
+use crate::format::Flaw;
 
 const LOCATION_BYTES_MAX: usize = 2048;
 
@@ -33,12 +30,6 @@ pub struct Target {
     key_file: Option<PathBuf>,
     /// Read at the first encrypted file, so that only a restore needs them.
     keys: Arc<OnceCell<Arc<KeyFile>>>,
-}
-
-/// The rest of a verified data file.
-pub(crate) struct Blocks {
-    name: String,
-    pub(crate) rest: Bytes,
 }
 
 /// Reads a location. Fails if it is invalid, or has credentials.
@@ -64,9 +55,10 @@ pub(crate) fn parse_recipients(text: &str) -> Result<Option<Recipients>> {
     })
 }
 
-/// Keeps compression and checksums off the threads that run statements.
+/// Keeps compression and checksums off the threads that run statements, if the host has threads.
 pub(crate) async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
+    let Ok(runtime) = tokio::runtime::Handle::try_current() else { return work() };
+    match runtime.spawn_blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
         Ok(result) => result,
         Err(Ok(panic)) => std::panic::resume_unwind(panic),
         // The runtime stops, and is about to drop the caller.
@@ -147,19 +139,6 @@ impl Target {
         self.archive.visit(folder, take).await.map_err(|error| self.failure(&error))
     }
 
-    pub(crate) async fn list(&self) -> Result<Listing> {
-        let mut entries = Vec::new();
-        self.visit("", &mut |entry| entries.push(entry)).await?;
-        Ok(compute(|| Listing::of(entries)).await)
-    }
-
-    /// Like `list`, but fails if there is no backup.
-    pub(crate) async fn list_some(&self) -> Result<Listing> {
-        let hint = "Check the location. A directory must be on the machine of the session's node.";
-        let none = || refusal(SqlState::UNDEFINED_FILE, format!("{self} has no backups"), hint);
-        Some(self.list().await?).filter(|listing| !listing.0.is_empty()).ok_or_else(none)
-    }
-
     /// Writes a file, and reads it back.
     pub(crate) async fn put(&self, name: String, content: Bytes) -> Result {
         self.archive.put(&name, content.clone()).await.map_err(|error| self.failure(&error))?;
@@ -172,14 +151,11 @@ impl Target {
         })
     }
 
-    pub(crate) async fn delete(&self, files: &[String]) -> Result {
-        for file in files {
-            self.archive.delete(file).await.map_err(|error| match error {
-                ArchiveError::Refused(cause) => BackupError::Refused { name: file.clone(), cause },
-                error => self.failure(&error),
-            })?;
-        }
-        Ok(())
+    pub(crate) async fn delete(&self, name: String) -> Result {
+        self.archive.delete(&name).await.map_err(|error| match error {
+            ArchiveError::Refused(cause) => BackupError::Refused { name, cause },
+            error => self.failure(&error),
+        })
     }
 
     /// Cuts a longer file off, somewhere beyond the limit.
@@ -196,91 +172,10 @@ impl Target {
         })?;
         Ok(content.into())
     }
-
-    /// Also checks that all its files are listed, with their lengths.
-    pub(crate) async fn manifest(&self, listing: &Listing, backup: Name) -> Result<Manifest> {
-        let flawed = |flaw| BackupError::File { name: backup.manifest(), flaw };
-        if !listing.is_finished(backup) {
-            return Err(flawed(Flaw::Missing));
-        }
-        let bytes = self.read(&backup.manifest(), MANIFEST_BYTES_MAX).await?;
-        let manifest = Manifest::decode(backup, &bytes).map_err(flawed)?;
-        for file in &manifest.files {
-            let name = backup.data_file(file.number);
-            let flaw = match listing.bytes_of(backup, &name) {
-                Some(bytes) if bytes == u64::from(file.bytes) => continue,
-                Some(_) => Flaw::Length,
-                None => Flaw::Missing,
-            };
-            return Err(BackupError::File { name, flaw });
-        }
-        Ok(manifest)
-    }
-
-    /// The manifests from a full backup up to this one.
-    pub(crate) async fn chain(&self, listing: &Listing, last: Name) -> Result<Vec<Manifest>> {
-        let mut chain = vec![self.manifest(listing, last).await?];
-        while let Some(earlier) = chain.last().and_then(Manifest::predecessor) {
-            chain.push(self.manifest(listing, earlier).await?);
-        }
-        chain.reverse();
-        Ok(chain)
-    }
-
-    pub(crate) async fn open(&self, backup: Name, file: &DataFile) -> Result<Blocks> {
-        let name = backup.data_file(file.number);
-        let rest = self.read(&name, FILE_BYTES_MAX + OVERHEAD_BYTES_MAX).await?;
-        let content = rest.clone();
-        if compute(move || format::checksum(&content)).await != file.checksum {
-            return Err(BackupError::File { name, flaw: Flaw::Checksum });
-        }
-        let rest = self.decrypt(&name, rest).await?;
-        Ok(Blocks { name, rest })
-    }
-
-    pub(crate) async fn verify(&self, backup: Name, file: &DataFile) -> Result {
-        let mut blocks = self.open(backup, file).await?;
-        while blocks.next().await?.is_some() {}
-        Ok(())
-    }
-
-    /// Passes on the entries of descriptors.
-    pub(crate) async fn read_catalog(
-        &self,
-        manifest: &Manifest,
-        take: &mut (dyn FnMut(Entry) -> Result + Send),
-    ) -> Result {
-        for file in
-            &manifest.files[..manifest.files.partition_point(|it| it.storages.contains(&CATALOG))]
-        {
-            let mut blocks = self.open(manifest.name, file).await?;
-            while let Some(entries) = blocks.next().await? {
-                for entry in entries {
-                    if entry.storage() != CATALOG {
-                        return Ok(());
-                    }
-                    take(entry)?;
-                }
-            }
-        }
-        Ok(())
-    }
 }
 
 impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.location.fmt(f)
-    }
-}
-
-impl Blocks {
-    pub(crate) async fn next(&mut self) -> Result<Option<Vec<Entry>>> {
-        if self.rest.is_empty() {
-            return Ok(None);
-        }
-        let mut rest = self.rest.clone();
-        let (entries, rest) = compute(move || (format::decode_block(&mut rest), rest)).await;
-        self.rest = rest;
-        entries.map(Some).map_err(|flaw| BackupError::File { name: self.name.clone(), flaw })
     }
 }

@@ -61,7 +61,7 @@ pub enum SqlCommand {
     Backups(BackupsFlags),
     /// Make a secret key for encrypted backups, and print its public key.
     BackupKey(BackupKeyFlags),
-    /// Restore a cluster or one database, as of any moment that the backups cover
+    /// Restore a cluster, a database or a table, as of any moment that the backups cover
     ///
     /// It verifies the backups first, and replaces no data. Without --database, the cluster must
     /// be empty. If you interrupt the command, nothing is restored.

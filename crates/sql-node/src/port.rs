@@ -323,6 +323,9 @@ impl Guest for SqlPort {
     }
 
     fn drain(self: Arc<Self>, timeout: Duration) -> Task<()> {
+        if let Some(agent) = self.backups().upgrade() {
+            agent.prepare_stop();
+        }
         Box::pin(async move {
             let Open { server, console, .. } = self.opened();
             tokio::join!(server.drain(timeout), console.drain(timeout));

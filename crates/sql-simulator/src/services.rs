@@ -24,14 +24,22 @@ pub struct Services(Rc<RefCell<BTreeMap<NodeNumber, Arc<Service>>>>);
 impl Services {
     /// Starts SQL on all nodes, and again after each restart. Call it before any time passes.
     pub fn start(cluster: &mut Cluster<'_>) -> Checked<Self> {
+        Self::start_with(cluster, |_| {})
+    }
+
+    /// Passes each new service to `extend`.
+    pub(crate) fn start_with(
+        cluster: &mut Cluster<'_>,
+        extend: impl Fn(&Service) + 'static,
+    ) -> Checked<Self> {
         let services = Self(Rc::default());
         let latest = Rc::clone(&services.0);
         cluster.on_start(move |node| {
             let rng = Mutex::new(Rng::new(node.process().boot));
             let platform = Arc::new(Simulated { runtime: node.runtime().clone(), rng });
-            latest
-                .borrow_mut()
-                .insert(node.process().node, Service::start(node.clone(), platform, LIMITS));
+            let service = Service::start(node.clone(), platform, LIMITS);
+            extend(&service);
+            latest.borrow_mut().insert(node.process().node, service);
         });
         cluster.run_for(0).map(|()| services)
     }

@@ -23,7 +23,7 @@ pub const FORMAT: u8 = record::FORMAT;
 /// Changes a value of a restored row.
 pub type Conversion<'a> = &'a dyn Fn(&Value) -> Value;
 
-/// The key of the row that records backups and restores.
+/// The key of the row that records backups and restores. All keys that begin with it are theirs too.
 pub fn ledger_key() -> Bytes {
     keys::ledger()
 }

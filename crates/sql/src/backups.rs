@@ -29,7 +29,13 @@ pub trait Backups: Send + Sync {
     /// Writes one backup, by default to the schedule's location.
     fn back_up(&self, location: Option<String>, kind: BackupKind) -> Pending<'_, Completion>;
 
-    /// Restores the cluster or one database.
+    /// The result of the running backup, or else of the last one. Dropping this ends no backup.
+    fn await_backup(&self) -> Pending<'_, Completion>;
+
+    /// Returns whether a backup was running.
+    fn cancel_backup(&self) -> Pending<'_, bool>;
+
+    /// Restores the cluster, one database or one table.
     fn restore(&self, request: RestoreRequest) -> Pending<'_, Completion>;
 
     /// The backups at the schedule's location.
@@ -75,6 +81,19 @@ pub struct RestoreRequest {
     pub keeps_placement: bool,
     /// Whether it only checks and verifies.
     pub is_dry_run: bool,
+    /// Only this table of the database.
+    pub table: Option<TableRequest>,
+}
+
+/// The table of `quorate.restore_table`. Its names are written as in SQL, perhaps with a schema.
+#[derive(Clone, Debug)]
+pub struct TableRequest {
+    /// Its name in the backup.
+    pub name: String,
+    /// By default the same.
+    pub new_name: Option<String>,
+    /// The database that receives it. By default the one with its database's name.
+    pub into: Option<String>,
 }
 
 /// The result of a backup or restore.
@@ -105,7 +124,7 @@ pub struct ListedBackup {
 pub struct BackupProgress {
     /// `backup` or `restore`.
     pub command: &'static str,
-    /// The node that does the work.
+    /// The node that leads the work, or last did.
     pub node: NodeNumber,
     /// Without its options.
     pub location: String,
@@ -117,6 +136,10 @@ pub struct BackupProgress {
     pub bytes_done: u64,
     /// An estimate.
     pub bytes_total: Option<u64>,
+    /// The nodes that copy data now.
+    pub workers: Vec<NodeNumber>,
+    /// The files that a resumed backup would keep.
+    pub files: Option<u64>,
 }
 
 impl Service {
@@ -151,6 +174,8 @@ pub(crate) fn descriptors() -> [VirtualTable; 2] {
         ("phase", Type::TEXT),
         ("bytes_done", Type::INT8),
         ("bytes_total", Type::INT8),
+        ("workers", Type::INT4_ARRAY),
+        ("files", Type::INT8),
     ];
     [view(BACKUPS, "backups", &backups), view(PROGRESS, "backup_progress", &progress)]
 }
@@ -191,6 +216,8 @@ impl Environment {
                 phase = it.phase,
                 bytes_done = it.bytes_done,
                 bytes_total = it.bytes_total,
+                workers = Vec::from_iter(it.workers.iter().map(|node| u64::from(node.0))),
+                files = it.files,
             );
         }
         Ok(out.finish())
@@ -222,9 +249,17 @@ impl Environment {
         Ok(self.report_completion(completion))
     }
 
-    pub(crate) async fn restore(&mut self, arguments: &[Value]) -> Result<Value> {
+    pub(crate) async fn await_backup(&mut self) -> Result<Value> {
         self.connection.excuse_transaction();
-        let backups = self.admit_backups()?;
+        let completion = self.admit_backups()?.await_backup().await?;
+        Ok(self.report_completion(completion))
+    }
+
+    pub(crate) async fn cancel_backup(&mut self) -> Result<Value> {
+        self.admit_backups()?.cancel_backup().await.map(Value::Bool)
+    }
+
+    pub(crate) async fn restore(&mut self, arguments: &[Value]) -> Result<Value> {
         let request = RestoreRequest {
             location: text_at(arguments, 0),
             database: text_at(arguments, 1),
@@ -233,7 +268,33 @@ impl Environment {
             series: text_at(arguments, 4),
             keeps_placement: arguments.get(5) != Some(&Value::Bool(false)),
             is_dry_run: arguments.get(6) == Some(&Value::Bool(true)),
+            table: None,
         };
+        self.run_restore(request).await
+    }
+
+    pub(crate) async fn restore_table(&mut self, arguments: &[Value]) -> Result<Value> {
+        let table = TableRequest {
+            name: text_at(arguments, 1).unwrap_or_default(),
+            new_name: text_at(arguments, 2),
+            into: text_at(arguments, 3),
+        };
+        let request = RestoreRequest {
+            database: text_at(arguments, 0),
+            table: Some(table),
+            new_name: None,
+            at: text_at(arguments, 4).map(|text| self.moment_of(&text)).transpose()?,
+            location: text_at(arguments, 5),
+            series: text_at(arguments, 6),
+            keeps_placement: arguments.get(7) != Some(&Value::Bool(false)),
+            is_dry_run: arguments.get(8) == Some(&Value::Bool(true)),
+        };
+        self.run_restore(request).await
+    }
+
+    async fn run_restore(&mut self, request: RestoreRequest) -> Result<Value> {
+        self.connection.excuse_transaction();
+        let backups = self.admit_backups()?;
         if self.settings.modes.is_read_only && !request.is_dry_run {
             let message = "cannot execute restore() in a read-only transaction";
             return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));

@@ -50,6 +50,9 @@ impl Environment {
             }
             SessionFunction::Backup => self.back_up(arguments).await?,
             SessionFunction::Restore => self.restore(arguments).await?,
+            SessionFunction::RestoreTable => self.restore_table(arguments).await?,
+            SessionFunction::AwaitBackup => self.await_backup().await?,
+            SessionFunction::CancelBackup => self.cancel_backup().await?,
             SessionFunction::BlockingPids => self.blocking_sessions(process_id).await,
             SessionFunction::ResetStatements if self.rights().is_superuser() => {
                 let pattern =

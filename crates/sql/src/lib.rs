@@ -31,7 +31,9 @@ mod views;
 
 pub use access_rules::{AccessRules, ListedRule};
 pub use answer::Answer;
-pub use backups::{BackupKind, BackupProgress, Backups, Completion, ListedBackup, RestoreRequest};
+pub use backups::{
+    BackupKind, BackupProgress, Backups, Completion, ListedBackup, RestoreRequest, TableRequest,
+};
 pub use interrupt::{Cause, Interrupt, StreamGuard};
 pub use latencies::Latencies;
 pub use locale::{AsciiCase, check_locale, databases_with_ascii_case, is_stored_locale};

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! manifest    "QRTSQLBK", format u32, postcard of `Manifest`, in format 2 also of its
-//!             `Timeline`, SHA-256 of all that
+//!             `Timeline` and its list of `IndexFile`, SHA-256 of all that
+//! index       postcard of a list of `PartFile`
 //! data file   blocks, each a length u32 and that many bytes of DEFLATE
 //! block       postcard of one `Entry` after the other
 //! ```
@@ -26,11 +27,11 @@ use quorate_sql_schema::StorageId;
 use quorate_sql_store::{history, transfer};
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::name::{Name, Series};
+pub(crate) use self::name::{Name, Role, Series};
 
 const MAGIC: &[u8; 8] = b"QRTSQLBK";
 const FORMAT: u32 = 2;
-/// A cluster at format level 1 writes this, which has no timeline.
+/// A cluster at format level 1 writes this, which has no timeline and no indexes.
 const FIRST_FORMAT: u32 = 1;
 const _: () = assert!(transfer::FORMAT == 1, "backups contain rows, so raise FORMAT too");
 
@@ -41,7 +42,9 @@ pub(crate) const BLOCK_ENTRIES_MAX: usize = 8192;
 const BLOCK_BYTES_MAX: usize = 2 * BLOCK_BYTES + quorate_range_txn::VALUE_BYTES_MAX;
 /// One request of S3 takes such a file, so a crash leaves no unlisted parts.
 pub(crate) const FILE_BYTES_MAX: usize = 8 << 20;
-/// Enough for a million files.
+/// An index then has about 50 KiB, and so has the manifest of a million files.
+pub(crate) const INDEX_FILES_MAX: usize = 1024;
+/// Enough for a million files in format 1.
 pub(crate) const MANIFEST_BYTES_MAX: usize = 64 << 20;
 /// Stands for the keys of descriptors, which come before all storages.
 pub(crate) const CATALOG: StorageId = StorageId(0);
@@ -76,10 +79,32 @@ pub(crate) struct Manifest {
     pub(crate) name: Name,
     /// The position of an incremental backup's predecessor.
     pub(crate) after: Option<Timestamp>,
+    /// Empty in format 2.
     pub(crate) files: Vec<DataFile>,
     /// The doubtful times of the cluster up to this backup. `None` in format 1.
     #[serde(skip)]
     pub(crate) timeline: Option<Timeline>,
+    /// They list the data files. Empty in format 1.
+    #[serde(skip)]
+    pub(crate) indexes: Vec<IndexFile>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct IndexFile {
+    /// Part of its name.
+    pub(crate) attempt: u32,
+    /// The index itself, with the storages of all its data files.
+    pub(crate) file: DataFile,
+    pub(crate) data_files: u32,
+    pub(crate) data_bytes: u64,
+}
+
+/// A data file in the folder of its backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PartFile {
+    pub(crate) part: u32,
+    pub(crate) attempt: u32,
+    pub(crate) file: DataFile,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -121,7 +146,7 @@ impl Manifest {
     pub(crate) fn encode(&self) -> Bytes {
         let header = |format: u32| [&MAGIC[..], &format.to_le_bytes()].concat();
         let encoded = match &self.timeline {
-            Some(timeline) => postcard::to_extend(&(self, timeline), header(FORMAT)),
+            Some(timeline) => postcard::to_extend(&(self, timeline, &self.indexes), header(FORMAT)),
             None => postcard::to_extend(self, header(FIRST_FORMAT)),
         };
         let mut bytes = encoded.expect("postcard encodes our types");
@@ -137,9 +162,11 @@ impl Manifest {
         let mut body = content.strip_prefix(MAGIC).ok_or(Flaw::Content)?;
         let decoded = match body.try_get_u32_le() {
             Ok(FIRST_FORMAT) => postcard::take_from_bytes(body),
-            Ok(FORMAT) => postcard::take_from_bytes(body).map(|((manifest, timeline), rest)| {
-                (Self { timeline: Some(timeline), ..manifest }, rest)
-            }),
+            Ok(FORMAT) => {
+                postcard::take_from_bytes(body).map(|((manifest, timeline, indexes), rest)| {
+                    (Self { timeline: Some(timeline), indexes, ..manifest }, rest)
+                })
+            }
             Ok(format) if format > FORMAT => return Err(Flaw::Newer(format)),
             _ => return Err(Flaw::Content),
         };
@@ -156,15 +183,33 @@ impl Manifest {
                 .after
                 .map_or(name.at == name.chain, |after| (name.chain..name.at).contains(&after))
             && self.files.iter().all(|file| !file.storages.is_empty())
+            && self.indexes.iter().all(|index| !index.file.storages.is_empty())
     }
 
     pub(crate) fn predecessor(&self) -> Option<Name> {
         self.after.map(|at| Name { at, ..self.name })
     }
 
-    /// The size of its data files.
+    /// The size of its data files and indexes.
     pub(crate) fn bytes(&self) -> u64 {
-        self.files.iter().map(|file| u64::from(file.bytes)).sum()
+        let indexed =
+            self.indexes.iter().flat_map(|index| [index.data_bytes, index.file.bytes.into()]);
+        self.files
+            .iter()
+            .map(|file| u64::from(file.bytes))
+            .chain(indexed)
+            .fold(0, u64::saturating_add)
+    }
+}
+
+pub(crate) fn encode_index(files: &[PartFile]) -> Bytes {
+    postcard::to_extend(files, Vec::new()).expect("postcard encodes our types").into()
+}
+
+pub(crate) fn decode_index(bytes: &[u8]) -> Result<Vec<PartFile>, Flaw> {
+    match postcard::take_from_bytes::<Vec<PartFile>>(bytes) {
+        Ok((files, [])) if files.iter().all(|own| !own.file.storages.is_empty()) => Ok(files),
+        _ => Err(Flaw::Content),
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! quorate-sql-CLUSTER-SERIES-20270102T030000Z-POSITION-full.manifest
-//! quorate-sql-CLUSTER-SERIES-20270102T040000Z-POSITION-on-CHAIN.000001.data
+//! quorate-sql-CLUSTER-SERIES-20270102T040000Z-POSITION-on-CHAIN.000001.data      at level 1
+//! quorate-sql-CLUSTER-SERIES-20270102T040000Z-POSITION-on-CHAIN.files/PART-ATTEMPT-NUMBER.data
 //! ```
 
 use std::fmt;
@@ -33,6 +34,18 @@ pub(crate) struct Name {
     pub(crate) chain: Timestamp,
 }
 
+/// What a name at the top of a location is to its backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// With the attempt that has written it.
+    Manifest(u32),
+    /// With its number.
+    Data(u32),
+    Folder,
+    /// A crash has interrupted its write to a directory.
+    Leftover,
+}
+
 impl Series {
     pub(crate) fn of(roster: &Roster) -> Self {
         Self { cluster: roster.cluster, number: roster.recovered + 1 }
@@ -48,13 +61,35 @@ impl Name {
         format!("{self}.manifest")
     }
 
+    /// No name is written twice, so a coordinator that takes over numbers its manifest.
+    pub(crate) fn manifest_of(self, attempt: u32) -> String {
+        if attempt == 0 { self.manifest() } else { format!("{self}.{attempt}.manifest") }
+    }
+
+    pub(crate) fn folder(self) -> String {
+        format!("{self}.files/")
+    }
+
+    pub(crate) fn part_file(self, part: u32, attempt: u32, number: u32) -> String {
+        format!("{}{part:06}-{attempt}-{number:04}.data", self.folder())
+    }
+
+    pub(crate) fn index_file(self, attempt: u32, number: u32) -> String {
+        format!("{}{number:06}-{attempt}.index", self.folder())
+    }
+
+    pub(crate) fn marker(self, written: Timestamp) -> String {
+        format!("{}{written}.marker", self.folder())
+    }
+
+    /// In format 1.
     pub(crate) fn data_file(self, number: u32) -> String {
         format!("{self}.{number:06}.data")
     }
 
     /// `None` unless a backup can have written this file. So an operator's own files are never deleted.
-    pub(crate) fn of_file(file: &str) -> Option<Self> {
-        let file = file.strip_suffix(".part").unwrap_or(file);
+    pub(crate) fn of_file(listed: &str) -> Option<(Self, Role)> {
+        let file = listed.strip_suffix(".part").unwrap_or(listed);
         let (stem, ending) = file.strip_prefix(PREFIX)?.split_once('.')?;
         let position =
             |text: &str| text.parse().ok().map(Timestamp).filter(|at| *at <= Timestamp::MAX);
@@ -70,11 +105,14 @@ impl Name {
             at: position(at)?,
             chain: position(kind.get(1).unwrap_or(&at))?,
         };
-        let expected = match ending.strip_suffix(".data") {
-            Some(number) => name.data_file(number.parse().ok()?),
-            None => name.manifest(),
+        let (number, extension) = ending.split_once('.').unwrap_or(("0", ending));
+        let number = number.parse().ok()?;
+        let (expected, role) = match extension {
+            "data" => (name.data_file(number), Role::Data(number)),
+            "manifest" => (name.manifest_of(number), Role::Manifest(number)),
+            _ => (name.folder(), Role::Folder),
         };
-        (file == expected).then_some(name)
+        (file == expected).then_some((name, if file == listed { role } else { Role::Leftover }))
     }
 }
 

@@ -17,11 +17,19 @@ fn entries() -> [Entry; 2] {
 fn manifest() -> Manifest {
     let file =
         DataFile { number: 1, bytes: 200, checksum: [9; 32], storages: CATALOG..=StorageId(7) };
-    Manifest { name: name(), after: Some(name().chain), files: vec![file], timeline: None }
+    Manifest {
+        name: name(),
+        after: Some(name().chain),
+        files: vec![file],
+        timeline: None,
+        indexes: Vec::new(),
+    }
 }
 
 fn with_timeline() -> Manifest {
-    Manifest { timeline: Some(Timeline::default().with_present(1000, 9000)), ..manifest() }
+    let file = manifest().files.remove(0);
+    let indexes = vec![IndexFile { attempt: 2, file, data_files: 3, data_bytes: 4 }];
+    Manifest { indexes, timeline: Some(Timeline::default().with_present(1000, 9000)), ..manifest() }
 }
 
 fn unsealed(manifest: &Manifest) -> Vec<u8> {
@@ -50,10 +58,11 @@ fn format_1_stays_readable() {
 }
 
 #[test]
-fn format_2_adds_the_timeline() {
+fn format_2_adds_the_timeline_and_indexes() {
     let mut bytes = unsealed(&manifest());
     bytes[MAGIC.len()] = 2;
     bytes.extend(b"\x00\x01\x00\xa9\x46\x00\x00");
+    bytes.extend([&[1, 2, 1, 0xc8, 1][..], &[9; 32], &[0, 7, 3, 4]].concat());
     assert_eq!(unsealed(&with_timeline()), bytes);
     assert_eq!(decode_sealed(&bytes), Ok(with_timeline()));
 }
@@ -100,6 +109,13 @@ fn fuzz_manifests() {
 }
 
 #[test]
+fn fuzz_indexes() {
+    let files = [PartFile { part: 1, attempt: 2, file: manifest().files.remove(0) }];
+    assert_eq!(decode_index(&encode_index(&files)).unwrap(), files);
+    quorate_fuzz::fuzz(2, &[encode_index(&files).to_vec()], |bytes| decode_index(bytes).is_ok());
+}
+
+#[test]
 fn fuzz_blocks() {
     quorate_fuzz::fuzz(10, &[encode_block(&entries())], |bytes| {
         decode_block(&mut Bytes::copy_from_slice(bytes)).is_ok()
@@ -110,7 +126,9 @@ fn fuzz_blocks() {
 fn fuzz_names() {
     let full = Name { chain: name().at, ..name() };
     assert_eq!(Name::of_file(&(full.manifest() + ".gpg")), None);
-    quorate_fuzz::fuzz(2, &[full.manifest(), name().data_file(7) + ".part"], |bytes| {
-        Name::of_file(&String::from_utf8_lossy(bytes)).is_some()
-    });
+    quorate_fuzz::fuzz(
+        2,
+        &[full.manifest_of(2), full.folder(), name().data_file(7) + ".part"],
+        |bytes| Name::of_file(&String::from_utf8_lossy(bytes)).is_some(),
+    );
 }

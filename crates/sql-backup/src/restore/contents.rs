@@ -8,6 +8,7 @@ use quorate_sql_schema::{Catalog, Object, Properties, Role, StorageId, Table};
 use quorate_sql_types::{NAME_BYTES_MAX, Oid, SqlState};
 
 use super::placement;
+use super::table::Graft;
 use crate::error::{Result, refusal};
 
 pub(super) struct Contents {
@@ -20,24 +21,37 @@ pub(super) struct Contents {
     /// All that the objects have or name.
     pub(super) oids: BTreeSet<Oid>,
     pub(super) storages: BTreeSet<StorageId>,
+    /// Present for one table.
+    pub(super) graft: Option<Graft>,
 }
 
 impl Contents {
-    pub(super) fn select(mut objects: Vec<Object>, request: &RestoreRequest) -> Result<Self> {
+    pub(super) fn select(
+        mut objects: Vec<Object>,
+        request: &RestoreRequest,
+        present: &Catalog,
+    ) -> Result<Self> {
         let mut source = Catalog::default();
         objects.iter().for_each(|object| source.put(object.clone()));
         let database = chosen_database(&source, request)?;
+        let mut graft = None;
+        if let Some((table, database)) = request.table.as_ref().zip(database) {
+            let planned = Graft::plan(&source, database, table, present)?;
+            objects.clone_from(&planned.objects);
+            graft = Some(planned);
+        }
         source.prepare_copy(&mut objects, database);
         objects.iter_mut().for_each(|object| adapt(object, request));
         let storages = BTreeSet::from_iter(objects.iter().flat_map(Object::storages));
         let oids = BTreeSet::from_iter(objects.iter().flat_map(Object::oids));
-        let subject = match request.new_name.as_ref().or(request.database.as_ref()) {
-            Some(name) => format!("database \"{name}\""),
-            None => "the cluster".into(),
+        let subject = match (&graft, request.new_name.as_ref().or(request.database.as_ref())) {
+            (Some(graft), _) => graft.subject.clone(),
+            (None, Some(name)) => format!("database \"{name}\""),
+            (None, None) => "the cluster".into(),
         };
         let is_cluster = database.is_none();
         let mut contents =
-            Self { subject, is_cluster, objects, role_settings: Vec::new(), oids, storages };
+            Self { subject, is_cluster, objects, role_settings: Vec::new(), oids, storages, graft };
         if let Some(database) = database {
             contents.add_roles(&source, database);
         }
@@ -49,7 +63,7 @@ impl Contents {
         for role in source.roles() {
             let mut settings = source.properties(role.oid).settings.clone();
             settings.retain(|setting| setting.database == Some(database));
-            if !settings.is_empty() {
+            if !settings.is_empty() && self.graft.is_none() {
                 self.oids.insert(role.oid);
                 self.role_settings.push(Properties { settings, ..Properties::new(role.oid) });
             }
@@ -77,6 +91,11 @@ fn chosen_database(source: &Catalog, request: &RestoreRequest) -> Result<Option<
         (1..=NAME_BYTES_MAX).contains(&name.len()) && !matches!(name, "template0" | "template1")
     };
     match (&request.database, &request.new_name) {
+        (None, _) if request.table.is_some() => Err(refusal(
+            SqlState::INVALID_PARAMETER_VALUE,
+            "a table needs its database",
+            "Name the database that had it.",
+        )),
         (None, None) => Ok(None),
         (None, Some(_)) => Err(refusal(
             SqlState::INVALID_PARAMETER_VALUE,

@@ -1,26 +1,23 @@
 //! Fills the staged storages: first from the full backup, then from each incremental one in turn.
 
-use std::collections::BTreeSet;
-use std::time::Duration;
+use std::collections::{BTreeSet, VecDeque};
 
 use quorate_range_placement::{FormatLevel, Timestamp};
-use quorate_range_txn::{Existing, Isolation, LoadRow, Transactions};
+use quorate_range_txn::{Existing, Isolation, LoadRow, Task, Transactions};
 use quorate_sql_schema::{Object, StorageId, renumbered_value};
 use quorate_sql_store::transfer::{self, Conversion};
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
 
 use super::contents::Contents;
 use super::numbering::Numbering;
-use crate::error::{BackupError, Result, retry};
+use crate::error::{Result, retry_commit};
 use crate::format::{Entry, Manifest};
 use crate::job::Job;
-use crate::ledger::{Ledger, Phase};
-use crate::target::Target;
+use crate::ledger::Ledger;
+use crate::repository::Wanted;
 
 /// The commits under way at full pace. Each has one block.
 const COMMITS_MAX: usize = 2;
-const REST_MAX: Duration = Duration::from_secs(1);
+const REST_MS_MAX: u64 = 1000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Pace {
@@ -45,7 +42,7 @@ pub(super) struct Loader<'a> {
     converted: BTreeSet<StorageId>,
     /// The last version of each key so far, with its new key.
     batch: Vec<Entry>,
-    commits: JoinSet<Result>,
+    commits: VecDeque<Task<Result>>,
     row_number: u64,
 }
 
@@ -61,7 +58,7 @@ impl<'a> Loader<'a> {
                 .columns
                 .iter()
                 .filter_map(|it| it.ty.definition())
-                .any(|oid| numbering.oid(oid) != oid)
+                .any(|oid| numbering.changes_values_of(oid))
         });
         let converted = tables.flat_map(|table| Object::Table(table.clone()).storages()).collect();
         Self {
@@ -70,7 +67,7 @@ impl<'a> Loader<'a> {
             pace,
             converted,
             batch: Vec::new(),
-            commits: JoinSet::new(),
+            commits: VecDeque::new(),
             row_number: 0,
         }
     }
@@ -78,17 +75,18 @@ impl<'a> Loader<'a> {
     /// Returns the highest number in a row ID.
     pub(super) async fn load(
         mut self,
-        target: &Target,
+        wanted: Wanted<'_>,
         chain: &[Manifest],
         at: Timestamp,
     ) -> Result<u64> {
-        self.job.begin_phase(Phase::Loading, Some(chain.iter().map(Manifest::bytes).sum()));
+        let repository = &self.job.repository;
         for manifest in chain {
             let can_load = manifest.after.is_none()
-                && self.job.store.node().format_level() >= FormatLevel::TWO;
+                && self.job.store().node().format_level() >= FormatLevel::TWO;
             let method = if can_load { Method::Load } else { Method::Intents };
-            for file in &manifest.files {
-                let mut blocks = target.open(manifest.name, file).await?;
+            let mut files = repository.data_files(manifest, wanted);
+            while let Some(file) = files.next().await? {
+                let mut blocks = repository.open(&file).await?;
                 let mut left = blocks.rest.len();
                 while let Some(entries) = blocks.next().await? {
                     entries
@@ -118,7 +116,7 @@ impl<'a> Loader<'a> {
         };
         let convert: Conversion<'_> = &|value| renumbered_value(value, &|oid| numbering.oid(oid));
         let conversion = self.converted.contains(&old).then_some(convert);
-        let level = self.job.store.node().format_level();
+        let level = self.job.store().node().format_level();
         let value = entry.value.map(|value| {
             transfer::moved_value(&key, value, level, conversion, &mut self.row_number)
         });
@@ -132,28 +130,25 @@ impl<'a> Loader<'a> {
             return Ok(());
         }
         self.until_running(COMMITS_MAX - 1).await?;
-        let (began, batch) = (Instant::now(), std::mem::take(&mut self.batch));
-        let bytes = batch.iter().map(Entry::bytes).sum();
-        let (transactions, job) = (self.job.store.node().transactions().clone(), self.job.started);
-        self.commits.spawn(async move {
-            retry!(async {
-                commit(&transactions, job, &batch, method).await.map_err(BackupError::of_writer)
-            })
-        });
+        let (site, batch) = (&self.job.site, std::mem::take(&mut self.batch));
+        let (began_ms, bytes) = (site.now_ms(), batch.iter().map(Entry::bytes).sum::<usize>());
+        let (store, job) = (site.store.clone(), self.job.started);
+        self.commits.push_back(site.detach(Box::pin(async move {
+            retry_commit!(store, commit(store.node().transactions(), job, &batch, method))
+        })));
         if self.pace == Pace::Gentle {
             self.until_running(0).await?;
-            sleep(began.elapsed().min(REST_MAX)).await;
-            self.job.keep_rate(began, bytes).await;
+            site.sleep((site.now_ms() - began_ms).min(REST_MS_MAX)).await;
+            site.keep_rate(began_ms, bytes as u64).await;
         }
         Ok(())
     }
 
     async fn until_running(&mut self, count: usize) -> Result {
         while self.commits.len() > count
-            && let Some(joined) = self.commits.join_next().await
+            && let Some(oldest) = self.commits.pop_front()
         {
-            // Only a node that stops cancels the task.
-            joined.unwrap_or(Err(BackupError::Abandoned))?;
+            oldest.await?;
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Restores a cluster or a database.
+//! Restores a cluster, a database or a table.
 //!
 //! 1. Read the descriptors as of the moment, check them against the cluster, and verify the files.
 //! 2. Reserve OIDs and storages, and note the storages in the ledger.
@@ -13,6 +13,7 @@ mod moment;
 mod numbering;
 mod placement;
 mod plan;
+mod table;
 
 use std::collections::BTreeMap;
 
@@ -27,33 +28,32 @@ use self::load::Loader;
 use self::moment::Source;
 use self::numbering::Numbering;
 use self::plan::Plan;
-use crate::error::{BackupError, Result, retry};
-use crate::format::{DataFile, Manifest, Series};
+use crate::error::{Result, retry, retry_commit};
+use crate::format::{Manifest, Series};
 use crate::job::Job;
 use crate::ledger::{Ledger, Phase};
-use crate::target::Target;
+use crate::listing::Listing;
+use crate::repository::{Repository, Wanted};
 use crate::words::{notice, time, warning};
 
-pub(crate) async fn restore(
-    job: &Job,
-    target: &Target,
-    request: &RestoreRequest,
-) -> Result<Completion> {
-    let (store, listing) = (&job.store, target.list_some().await?);
+pub(crate) async fn restore(job: &Job, request: &RestoreRequest) -> Result<Completion> {
+    let (store, repository) = (job.store(), &job.repository);
+    let listing = repository.list_some().await?;
     // An empty cluster's own backups are not what its operator wants.
-    let catalog = retry!(store.confirmed_catalog())?;
+    let catalog = retry!(store, store.confirmed_catalog())?;
     let is_in_use = plan::first_used_database(&catalog).is_some();
     let own = is_in_use.then(|| Series::of(&store.node().roster()));
     let series = listing.series(request.series.as_deref(), own)?;
-    let (source, mut notices) = (Source { target, listing: &listing, series }, Vec::new());
+    let (source, mut notices) = (Source { repository, listing: &listing, series }, Vec::new());
     let wanted = match request.at {
         Some(moment) => Some(source.position(job, moment, &mut notices).await?),
         None => None,
     };
     let last = listing.covering(series, wanted)?;
     let at = wanted.map_or(last.at, |at| at.max(last.chain).min(last.at));
-    let mut chain = target.chain(&listing, last).await?;
-    let contents = Contents::select(read_objects(target, &chain, at).await?, request)?;
+    let chain = repository.chain(&listing, last).await?;
+    let contents =
+        Contents::select(read_objects(repository, &chain, at).await?, request, &catalog)?;
     let trial = Numbering::trial(&contents);
     let plan = Plan::new(&contents, &trial, &catalog, &store.node().roster())?;
     for object in plan.objects {
@@ -61,21 +61,17 @@ pub(crate) async fn restore(
     }
     let mut warnings = plan.warnings;
 
-    let is_needed =
-        |file: &DataFile| contents.storages.range(file.storages.clone()).next().is_some();
-    chain.iter_mut().for_each(|manifest| manifest.files.retain(is_needed));
-    verify(job, target, &chain).await?;
+    let needed = Wanted::Storages(&contents.storages);
+    let bytes = verify(job, &listing, &chain, needed).await?;
     if !request.is_dry_run {
-        let numbering =
-            retry!(async { reserve(job, &contents).await.map_err(BackupError::of_writer) })?;
+        let numbering = retry_commit!(store, reserve(job, &contents))?;
+        job.begin_phase(Phase::Loading, Some(bytes));
         let pace = if is_in_use { load::Pace::Gentle } else { load::Pace::Full };
         let row_number =
-            Loader::new(job, &contents, &numbering, pace).load(target, &chain, at).await?;
+            Loader::new(job, &contents, &numbering, pace).load(needed, &chain, at).await?;
         job.begin_phase(Phase::Finishing, None);
-        retry!(store.raise_row_numbers(row_number))?;
-        retry!(async {
-            publish(job, &contents, &numbering, &mut warnings).await.map_err(BackupError::of_writer)
-        })?;
+        retry!(store, store.raise_row_numbers(row_number))?;
+        retry_commit!(store, publish(job, &contents, &numbering, &mut warnings))?;
         warnings.extend(numbering.warning(&contents));
         tracing::info!(backup = %last, at = time(at), "restored {}", contents.subject);
     }
@@ -96,10 +92,14 @@ pub(crate) async fn restore(
     Ok(Completion { at, notices })
 }
 
-async fn read_objects(target: &Target, chain: &[Manifest], at: Timestamp) -> Result<Vec<Object>> {
+async fn read_objects(
+    repository: &Repository,
+    chain: &[Manifest],
+    at: Timestamp,
+) -> Result<Vec<Object>> {
     let mut objects = BTreeMap::new();
     for manifest in chain {
-        target
+        repository
             .read_catalog(manifest, &mut |entry| {
                 match entry.value {
                     _ if entry.at > at => None,
@@ -113,19 +113,30 @@ async fn read_objects(target: &Target, chain: &[Manifest], at: Timestamp) -> Res
     Ok(objects.into_values().collect())
 }
 
-async fn verify(job: &Job, target: &Target, chain: &[Manifest]) -> Result {
-    job.begin_phase(Phase::Verifying, Some(chain.iter().map(Manifest::bytes).sum()));
+/// Returns the size of the needed files.
+async fn verify(
+    job: &Job,
+    listing: &Listing,
+    chain: &[Manifest],
+    needed: Wanted<'_>,
+) -> Result<u64> {
+    let (repository, mut bytes) = (&job.repository, 0);
     for manifest in chain {
-        for file in &manifest.files {
-            target.verify(manifest.name, file).await?;
-            job.advance(file.bytes as usize)?;
+        bytes += repository.check_lengths(listing, manifest, needed).await?;
+    }
+    job.begin_phase(Phase::Verifying, Some(bytes));
+    for manifest in chain {
+        let mut files = repository.data_files(manifest, needed);
+        while let Some(named) = files.next().await? {
+            repository.verify(&named).await?;
+            job.advance(named.file.bytes as usize)?;
         }
     }
-    Ok(())
+    Ok(bytes)
 }
 
 async fn reserve(job: &Job, contents: &Contents) -> Result<Numbering> {
-    let mut transaction = job.store.node().transactions().begin(Isolation::ReadCommitted);
+    let mut transaction = job.store().node().transactions().begin(Isolation::ReadCommitted);
     let mut ledger = Ledger::lock(&mut transaction).await?;
     let next = transfer::next_oid(&mut transaction).await?;
     // So the second attempt at a restore can keep the OIDs too.
@@ -146,16 +157,22 @@ async fn publish(
     numbering: &Numbering,
     warnings: &mut Vec<Notice>,
 ) -> Result {
-    let mut transaction = job.store.begin(Isolation::ReadCommitted, oids::FIRST_ROLE);
+    let mut transaction = job.store().begin(Isolation::ReadCommitted, oids::FIRST_ROLE);
     transaction.begin_ddl().await?;
     // Names lead to databases and roles, and those to schemas. Each round fixes one more level.
     for _ in 0..3 {
         let claims = plan::claims(contents, transaction.catalog());
         transaction.claim(&claims).await?;
     }
+    if let Some(graft) = &contents.graft {
+        graft.lock(&mut transaction).await?;
+    }
     if job.confirm().await?.job(job.started)?.staged.is_none() {
         // An earlier attempt has committed, but received no answer. The claims have waited for it.
         return Ok(());
+    }
+    if let Some(graft) = &contents.graft {
+        graft.check_again(transaction.catalog())?;
     }
     let plan = Plan::new(contents, numbering, transaction.catalog(), &transaction.roster())?;
     *warnings = plan.warnings;

@@ -8,12 +8,12 @@ use crate::error::{BackupError, Result, retry};
 use crate::format::Series;
 use crate::job::Job;
 use crate::listing::Listing;
-use crate::target::Target;
+use crate::repository::Repository;
 use crate::words::warning;
 
 /// The backups of one series at one location.
 pub(super) struct Source<'a> {
-    pub(super) target: &'a Target,
+    pub(super) repository: &'a Repository,
     pub(super) listing: &'a Listing,
     pub(super) series: Series,
 }
@@ -31,9 +31,9 @@ impl Source<'_> {
             Moment::Time(unix_ms) => unix_ms,
         };
         // The clocks may have been set back since the last backup.
-        let node = job.store.node();
+        let node = job.store().node();
         if self.series == Series::of(&node.roster()) {
-            moment.position(&retry!(node.confirmed_timeline())?)?;
+            moment.position(&retry!(job.store(), node.confirmed_timeline())?)?;
         }
         let timeline = self.newest_timeline().await?;
         if !timeline.covers(unix_ms) {
@@ -49,7 +49,7 @@ impl Source<'_> {
     /// A jump back casts doubt on the times of earlier backups too, so the newest knows most.
     async fn newest_timeline(&self) -> Result<Timeline> {
         for backup in self.listing.finished(self.series).rev() {
-            match self.target.manifest(self.listing, backup).await {
+            match self.repository.manifest(self.listing, backup).await {
                 Ok(manifest) => return Ok(manifest.timeline.unwrap_or_default()),
                 // The restore reports this if it needs that backup.
                 Err(BackupError::File { .. }) => {}

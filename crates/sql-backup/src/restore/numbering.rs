@@ -19,6 +19,8 @@ pub(super) struct Numbering {
     pub(super) storages: BTreeMap<StorageId, StorageId>,
     /// The new storages. They follow all other numbers.
     pub(super) staged: Range<u32>,
+    /// A present type can have its former OID by chance, while a type inside it has another.
+    has_other_namesakes: bool,
 }
 
 impl Numbering {
@@ -38,8 +40,12 @@ impl Numbering {
         let first_oid = next.next_multiple_of(2);
         let first_storage = first_oid + 2 * changed.len() as u32;
         let staged = first_storage..first_storage + contents.storages.len() as u32;
+        let mut oids = BTreeMap::from_iter(changed.into_iter().zip((first_oid..).step_by(2)));
+        let namesakes = || contents.graft.iter().flat_map(|graft| &graft.namesakes);
+        oids.extend(namesakes());
         Self {
-            oids: changed.into_iter().zip((first_oid..).step_by(2)).collect(),
+            oids,
+            has_other_namesakes: namesakes().any(|(old, new)| old != new),
             storages: contents
                 .storages
                 .iter()
@@ -59,6 +65,10 @@ impl Numbering {
 
     pub(super) fn oid(&self, old: Oid) -> Oid {
         self.oids.get(&old).copied().unwrap_or(old)
+    }
+
+    pub(super) fn changes_values_of(&self, definition: Oid) -> bool {
+        self.has_other_namesakes || self.oid(definition) != definition
     }
 
     pub(super) fn warning(&self, contents: &Contents) -> Option<Notice> {

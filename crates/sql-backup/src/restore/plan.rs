@@ -84,6 +84,7 @@ impl Plan {
             ));
         }
         let mut plan = Self::default();
+        plan.warnings.extend(contents.graft.iter().flat_map(|graft| graft.notices.clone()));
         let namesakes = plan.match_names(contents, catalog)?;
         let new_oid = |old| namesakes.get(&old).copied().unwrap_or_else(|| numbering.oid(old));
         for mut object in contents.objects.iter().cloned() {

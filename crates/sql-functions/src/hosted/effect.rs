@@ -31,6 +31,9 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     session("pg_get_sequence_data", SessionFunction::SequenceData),
     session("quorate.backup", SessionFunction::Backup),
     session("quorate.restore", SessionFunction::Restore),
+    session("quorate.restore_table", SessionFunction::RestoreTable).since_level(2),
+    session("quorate.await_backup", SessionFunction::AwaitBackup).since_level(2),
+    session("quorate.cancel_backup", SessionFunction::CancelBackup).since_level(2),
     session("quorate.current_position", SessionFunction::CurrentPosition),
     session("pg_create_logical_replication_slot", SessionFunction::Slot(SlotAction::Create)),
     session("pg_drop_replication_slot", SessionFunction::Slot(SlotAction::Drop)),
@@ -88,7 +91,8 @@ pub enum Effect {
 impl Effect {
     /// Whether a NULL argument makes the result NULL. Otherwise it stands for a default.
     pub fn is_strict(self) -> bool {
-        !matches!(self, Self::Session(SessionFunction::Backup | SessionFunction::Restore))
+        use SessionFunction::{Backup, Restore, RestoreTable};
+        !matches!(self, Self::Session(Backup | Restore | RestoreTable))
     }
 }
 
@@ -133,6 +137,12 @@ pub enum SessionFunction {
     Backup,
     /// `quorate.restore`
     Restore,
+    /// `quorate.restore_table`
+    RestoreTable,
+    /// `quorate.await_backup`
+    AwaitBackup,
+    /// `quorate.cancel_backup`
+    CancelBackup,
     /// `quorate.current_position`
     CurrentPosition,
     /// `pg_stat_statements_reset`

@@ -80,6 +80,11 @@ const OWN: &[&str] = &[
     "quorate.backup;text bool;int8;fv;2;0;location incremental;NULL true",
     "quorate.restore;text text text text text bool bool;int8;fv;7;0;\
      location database new_name at series placement dry_run;NULL NULL NULL NULL NULL true false",
+    "quorate.restore_table;text text text text text text text bool bool;int8;fv;7;0;\
+     database table_name new_name into_database at location series placement dry_run;\
+     NULL NULL NULL NULL NULL true false",
+    "quorate.await_backup;;int8;fv!;0;0",
+    "quorate.cancel_backup;;bool;fv!;0;0",
     "quorate.current_position;;int8;fv!;0;0",
     "quorate.feed;text int8 int8 text bool interval;record;sv;6;0;\
      tables after until filter initial progress;NULL NULL NULL NULL NULL NULL;\

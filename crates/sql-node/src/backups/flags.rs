@@ -14,6 +14,12 @@ pub struct BackupFlags {
     /// Copy all rows, even if the changes since the last backup would do.
     #[arg(long)]
     pub(super) full: bool,
+    /// Begin no backup, but wait for the running one, or else show how the last one ended.
+    #[arg(long, conflicts_with_all = ["location", "full"])]
+    pub(super) wait: bool,
+    /// Cancel the running backup.
+    #[arg(long, conflicts_with_all = ["location", "full", "wait"])]
+    pub(super) cancel: bool,
     #[command(flatten)]
     pub(super) cluster: UrlFlag,
 }
@@ -54,7 +60,13 @@ pub struct RestoreFlags {
     /// Restore only this database. The cluster may then have other data.
     #[arg(long, value_name = "NAME")]
     pub(super) database: Option<String>,
-    /// Give that database another name.
+    /// Restore only this table of that database, such as orders or sales.orders.
+    #[arg(long, value_name = "NAME", requires = "database")]
+    pub(super) table: Option<String>,
+    /// Put that table into this existing database [default: the one that --database names].
+    #[arg(long, value_name = "DATABASE", requires = "table")]
+    pub(super) into: Option<String>,
+    /// Give that table, or else that database, another name.
     #[arg(long = "as", value_name = "NAME", requires = "database")]
     pub(super) new_name: Option<String>,
     /// Such as '2027-01-02 03:04:05+01', '20 minutes ago' or a position [default: the newest backup].

@@ -5,12 +5,13 @@ pub(crate) mod health;
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_archive::{KeyError, KeyFile, KeyKind};
-use quorate_sql_backup::{BackupError, Depth, Target, parse_location, size, time};
+use quorate_sql_backup::{BackupError, Depth, Repository, Target, parse_location, size, time};
 use quorate_sql_client::{self as client, ClientError, Connection, Row};
-use quorate_sql_types::quote_literal;
+use quorate_sql_types::{SqlState, quote_literal};
 
 use self::flags::{BackupFlags, BackupKeyFlags, BackupsFlags, RestoreFlags};
 use crate::cluster::{Choice, ClusterError, announce, log_in};
@@ -21,7 +22,8 @@ use crate::table::{Column, Style, Table, printable};
 
 /// A role's defaults must not end hours of work, or hide its result.
 const SETTINGS: &str = "SET statement_timeout = 0; SET transaction_timeout = 0; \
-    SET client_min_messages = notice; SET default_transaction_isolation = 'read committed'";
+    SET lock_timeout = 0; SET client_min_messages = notice; \
+    SET default_transaction_isolation = 'read committed'";
 /// The time between two lines of progress at a terminal, and in a log.
 const PROGRESS_INTERVALS: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(10)];
 
@@ -33,6 +35,11 @@ enum CommandError {
         "{0}. The work has either ended completely, or has no effect: check, and repeat the command"
     )]
     Lost(ClientError),
+    #[error(
+        "{0}. From format level 2 on, the cluster continues the backup of a stopped node: follow it \
+         with `quorate sql backup --wait` on any node. Otherwise repeat the command"
+    )]
+    LostBackup(ClientError),
     #[error(transparent)]
     Cluster(#[from] ClusterError),
     #[error(transparent)]
@@ -57,17 +64,50 @@ type Result<T = ()> = std::result::Result<T, CommandError>;
 
 pub(crate) fn back_up(flags: &BackupFlags) -> ExitCode {
     finish::<CommandError>("backup", async {
-        let arguments = [location(&flags.location)?, (!flags.full).to_string()];
-        call(&flags.cluster, "backup", &arguments).await
+        if flags.cancel {
+            return cancel(&flags.cluster).await;
+        }
+        let function = match flags.wait {
+            true => "await_backup()".into(),
+            false => format!("backup({}, {})", location(&flags.location)?, !flags.full),
+        };
+        call(&flags.cluster, "backup", &function).await.map_err(|error| match error {
+            CommandError::Lost(error) => CommandError::LostBackup(error),
+            CommandError::Client(error)
+                if error.sqlstate() == Some(SqlState::ADMIN_SHUTDOWN.as_str()) =>
+            {
+                CommandError::LostBackup(error)
+            }
+            error => error,
+        })
     })
+}
+
+async fn cancel(cluster: &UrlFlag) -> Result {
+    let mut target = Choice::for_sql(cluster.url.as_deref())?.target;
+    let mut connection = log_in(&mut target).await?;
+    announce(&connection, &target).await;
+    let answer = connection.query("SELECT quorate.cancel_backup()").await?;
+    let message = if answer.rows == [[Some("f".to_owned())]] {
+        "no backup is running"
+    } else {
+        "canceled the backup"
+    };
+    Ok(writeln!(io::stdout(), "{message}")?)
 }
 
 pub(crate) fn restore(flags: &RestoreFlags) -> ExitCode {
     finish::<CommandError>("restore", async {
-        let mut arguments = vec![location(&flags.location)?];
-        arguments.extend([&flags.database, &flags.new_name, &flags.at, &flags.series].map(literal));
-        arguments.extend([!flags.no_placement, flags.dry_run].map(|flag| flag.to_string()));
-        call(&flags.cluster, "restore", &arguments).await
+        let RestoreFlags { location: from, database, table, new_name, into, at, series, .. } =
+            flags;
+        location(from)?;
+        let (name, texts) = match table {
+            Some(_) => ("restore_table", vec![database, table, new_name, into, at, from, series]),
+            None => ("restore", vec![from, database, new_name, at, series]),
+        };
+        let texts = Vec::from_iter(texts.into_iter().map(literal)).join(", ");
+        let function = format!("{name}({texts}, {}, {})", !flags.no_placement, flags.dry_run);
+        call(&flags.cluster, "restore", &function).await
     })
 }
 
@@ -77,12 +117,13 @@ pub(crate) fn list(flags: BackupsFlags) -> ExitCode {
     };
     finish::<CommandError>("backups", async {
         let target = Target::new(&location, flags.backup_key_file)?;
+        let repository = Repository::new(Arc::new(target.clone()));
         let style = flags.list.format.style();
         let list = async {
             match (flags.drops, flags.verify) {
-                (true, _) => list_drops(&target, &style).await,
-                (_, true) => list_backups(&target, Depth::Data, &style).await,
-                (_, false) => list_backups(&target, Depth::Manifests, &style).await,
+                (true, _) => list_drops(&repository, &style).await,
+                (_, true) => list_backups(&repository, Depth::Data, &style).await,
+                (_, false) => list_backups(&repository, Depth::Manifests, &style).await,
             }
         };
         tokio::select! {
@@ -119,15 +160,15 @@ fn location(text: &Option<String>) -> Result<String> {
 }
 
 /// If this program ends, the node ends the statement.
-async fn call(cluster: &UrlFlag, function: &str, arguments: &[String]) -> Result {
+async fn call(cluster: &UrlFlag, command: &str, function: &str) -> Result {
     let mut target = Choice::for_sql(cluster.url.as_deref())?.target;
     let mut connection = log_in(&mut target).await?;
     announce(&connection, &target).await;
     connection.query(SETTINGS).await?;
-    let statement = format!("SELECT quorate.{function}({})", arguments.join(", "));
+    let statement = format!("SELECT quorate.{function}");
     let answer = tokio::select! {
         answer = connection.query(&statement) => answer,
-        never = show_progress(&target, function) => match never {},
+        never = show_progress(&target, command) => match never {},
     };
     let answer = answer.map_err(|error| match error {
         ClientError::Lost(_) => CommandError::Lost(error),
@@ -175,8 +216,8 @@ fn progress_line(row: &Row) -> Option<String> {
     )
 }
 
-async fn list_backups(target: &Target, depth: Depth, style: &Style) -> Result {
-    let backups = target.backups(depth).await?;
+async fn list_backups(repository: &Repository, depth: Depth, style: &Style) -> Result {
+    let backups = repository.backups(depth).await?;
     let rows = backups.iter().map(|it| {
         let (kind, problem) = (it.kind.name().into(), it.problem.clone().unwrap_or_default());
         vec![
@@ -200,8 +241,8 @@ async fn list_backups(target: &Target, depth: Depth, style: &Style) -> Result {
     backups.iter().any(|it| it.state == "complete").then_some(()).ok_or(CommandError::NoBackup)
 }
 
-async fn list_drops(target: &Target, style: &Style) -> Result {
-    let rows = target.losses().await?.into_iter().map(|it| {
+async fn list_drops(repository: &Repository, style: &Style) -> Result {
+    let rows = repository.losses().await?.into_iter().map(|it| {
         vec![it.series, it.table, it.event.into(), time(it.before), it.before.to_string()]
     });
     print(style, &["series", "table", "event", "time", "position_before"], rows.collect())

@@ -1,5 +1,6 @@
 //! Directed tests, and a taste of the seeds.
 
+mod backups;
 mod banned_readers;
 mod costs;
 mod ddl_shortcuts;

@@ -16,6 +16,11 @@ fn parse_seeds(text: &str) -> Option<Range<u64>> {
     Some(first.parse().ok()?..end.parse().ok()?).filter(|seeds| !seeds.is_empty())
 }
 
+pub(super) fn chosen_seeds() -> Range<u64> {
+    let seeds = env::var("SEEDS").map_or(Some(0..20), |text| parse_seeds(&text));
+    seeds.expect("SEEDS must be FIRST..END, such as 7..8 for seed 7")
+}
+
 fn run_on_all_cores(seeds: Range<u64>, detail: Detail, mut judge: impl FnMut(u64, Report)) {
     let remaining = Mutex::new(seeds);
     let next_seed = || remaining.lock().unwrap().next();
@@ -35,8 +40,7 @@ fn run_on_all_cores(seeds: Range<u64>, detail: Detail, mut judge: impl FnMut(u64
 #[test]
 #[ignore = "takes seconds for each seed: cargo xtask sql-seeds"]
 fn seeds_pass() {
-    let seeds = env::var("SEEDS").map_or(Some(0..20), |text| parse_seeds(&text));
-    let seeds = seeds.expect("SEEDS must be FIRST..END, such as 7..8 for seed 7");
+    let seeds = chosen_seeds();
     let detail = if env::var("TRACE").is_ok() { Detail::Events } else { Detail::Off };
     let (mut counters, mut violations) = (Counters::default(), BTreeMap::new());
     run_on_all_cores(seeds, detail, |seed, report| {

@@ -10,6 +10,7 @@
 //! 0x07 epoch number            notifications of one transaction
 //! 0x08 name                    a replication slot
 //! 0x09                         the ledger of backups and restores
+//! 0x09 kind …                  the state of the running backup
 //! 0x0a object ID               the owner or the grants with which an object was dropped
 //! 0x0b storage                 the sample of a table
 //! 0x10 storage                 the counter of a sequence

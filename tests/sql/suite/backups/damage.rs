@@ -1,11 +1,10 @@
 //! Backups that must be refused, and chains that cannot continue.
 
-use std::collections::BTreeSet;
 use std::fs;
 
 use sql_tests::cluster::{eventually, rows};
 
-use super::{fails, position, set, succeeds};
+use super::{fails, files_in, position, set, succeeds};
 use crate::{code, start};
 
 /// A manifest of format 3, with its checksum.
@@ -24,10 +23,10 @@ async fn each_kind_of_damage_is_refused_before_anything_is_written() {
         rows(session, change).await;
         succeeds(&cluster, &backup, "").await;
     }
-    // The data and the manifest of each backup.
-    let files = Vec::from_iter(BTreeSet::from_iter(
-        fs::read_dir(&directory).unwrap().map(|it| it.unwrap().path()),
-    ));
+    // The data and the manifest of each backup, and then the indexes.
+    let files =
+        [files_in(directory.path(), &["data", "manifest"]), files_in(directory.path(), &["index"])]
+            .concat();
     let intact = Vec::from_iter(files.iter().map(|file| fs::read(file).unwrap()));
     let flipped = |file: usize| {
         Some([&intact[file][..20], &[!intact[file][20]], &intact[file][21..]].concat())
@@ -40,6 +39,8 @@ async fn each_kind_of_damage_is_refused_before_anything_is_written() {
         (2, cut(2), "wrong length"),
         (1, cut(1), "wrong length"),
         (4, None, "data is missing"),
+        (7, None, "index is missing"),
+        (6, flipped(6), "does not match its checksum"),
         (3, None, "manifest is missing"),
         (1, None, "full.manifest is missing"),
         (5, Some(intact[3].clone()), "other content"),

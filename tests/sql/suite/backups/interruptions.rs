@@ -47,7 +47,7 @@ async fn a_killed_backup_does_not_count_and_a_killed_restore_is_erased() {
     set(session, "backup_hold", "0").await;
     drop(begin_slowly(&cluster, session, &backup, COPYING).await);
     until_true(session, "SELECT count(*) = 0 FROM quorate.backup_progress").await;
-    fails(&cluster, &restore, "has no backups").await;
+    fails(&cluster, &restore, "manifest is missing").await;
     set(session, "backup_rate", "1GB").await;
     succeeds(&cluster, &backup, "the full backup").await;
 
@@ -88,4 +88,30 @@ async fn the_work_outlasts_other_nodes_and_a_backup_includes_a_running_restore()
     succeeds(&cluster, &format!("backup {to}"), "the incremental backup").await;
     succeeds(&cluster, &format!("restore {to} --database copy --as third"), "").await;
     assert_eq!(rows(&mut open(&cluster, worker, "third").await, INTACT).await, ["60"]);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_backup_outlasts_a_stop_and_a_kill_of_its_node() {
+    let (mut cluster, directory) = (start(1, &[]).await, tempfile::tempdir().unwrap());
+    let (to, session) = (directory.path().display(), &mut cluster.connect(0).await);
+    rows(session, TABLE).await;
+    set(session, "backup_rate", "64kB").await;
+    let backup = testkit::process::run(command(&cluster, &format!("backup {to}")));
+    let (ended, ()) = tokio::join!(backup, async {
+        until_true(session, COPYING).await;
+        rows(session, "DROP TABLE wide").await;
+        cluster.nodes[0].running().terminate();
+        cluster.nodes[0].process.take().unwrap().ended().await;
+    });
+    assert!(ended.stderr.contains("quorate sql backup --wait"), "{}", ended.stderr);
+    cluster.start_node(0);
+    cluster.until_ready().await;
+    eventually("a successor", async || cluster.log(0).contains("resuming a backup")).await;
+
+    set(&mut restart(&mut cluster).await, "backup_rate", "1GB").await;
+    succeeds(&cluster, "backup --wait", "wrote and verified the full backup").await;
+    succeeds(&cluster, "backup --cancel", "no backup is running").await;
+    succeeds(&cluster, &format!("restore {to} --database postgres --table wide"), "").await;
+    assert_eq!(rows(&mut cluster.connect(0).await, INTACT).await, ["60"]);
 }

@@ -38,3 +38,23 @@ async fn a_whole_row_from_level_1_keeps_its_columns() {
     rows(&mut session, "ALTER TABLE t ADD b int; INSERT INTO t VALUES (2, NULL)").await;
     assert_eq!(crate::code(session.query("INSERT INTO t VALUES (1, NULL)").await), "23505");
 }
+
+#[tokio::test]
+async fn a_chain_continues_across_the_rise_of_the_level() {
+    let (mut cluster, directory) = (start(1, HELD).await, tempfile::tempdir().unwrap());
+    let to = directory.path().display();
+    rows(&mut cluster.connect(0).await, "CREATE TABLE t AS SELECT 1 n").await;
+    succeeds(&cluster, &format!("backup {to}"), "the full backup").await;
+    cluster.nodes[0].kill();
+    cluster.nodes[0].flags.retain(|flag| !HELD.contains(&flag.as_str()));
+    cluster.start_node(0);
+    cluster.until_ready().await;
+    crate::upgrade::until_risen(&cluster.nodes[0]).await;
+
+    let session = &mut cluster.connect(0).await;
+    rows(session, "INSERT INTO t VALUES (2)").await;
+    succeeds(&cluster, &format!("backup {to}"), "the incremental backup").await;
+    assert_eq!(files_in(directory.path(), &["index"]).len(), 1);
+    succeeds(&cluster, &format!("restore {to} --database postgres --table t --as u"), "").await;
+    assert_eq!(rows(session, "SELECT sum(n) FROM u").await, ["3"]);
+}

@@ -11,15 +11,16 @@ use crate::start;
 const MANUAL: &str = include_str!("../../../../docs/sql/restore.md");
 const CREATE: &str = "CREATE TABLE orders (id serial PRIMARY KEY, item text)";
 
-/// The section's scripts: back up, find, restore, copy with pg_dump or else without it, clean up.
-fn steps() -> [&'static str; 6] {
+/// The section's scripts: back up, find, restore, restore under another name, copy the rows.
+fn steps() -> [&'static str; 5] {
     let section =
         MANUAL.split("\n## ").find(|it| it.starts_with("Bring back a dropped table")).unwrap();
     let scripts = section.split("```sh").skip(1).map(|it| it.split_once("```").unwrap().0);
     Vec::from_iter(scripts).try_into().unwrap()
 }
 
-async fn bring_back(copy: &str) {
+#[tokio::test]
+async fn a_dropped_table_returns_as_of_the_second_before() {
     let (cluster, directory) = (start(1, &[]).await, tempfile::tempdir().unwrap());
     let (to, port) = (directory.path().to_str().unwrap(), cluster.nodes[0].port);
     rows(&mut cluster.connect(0).await, "CREATE DATABASE shop").await;
@@ -45,7 +46,7 @@ async fn bring_back(copy: &str) {
             .current_dir(to);
         output(shell).await
     };
-    let [back_up, find, restore, _, _, clean_up] = steps();
+    let [back_up, find, restore, restore_beside, copy] = steps();
     follow(back_up).await;
     let drops = follow(find).await;
     let time = drops
@@ -57,24 +58,11 @@ async fn bring_back(copy: &str) {
         .unwrap();
     let before = rows(shop, &format!("SELECT timestamptz '{time}' - interval '1 second'")).await;
     follow(&restore.replace("2027-01-02 03:04:04+00", &before[0])).await;
+    rows(shop, "DELETE FROM orders WHERE id = 1").await;
+    follow(&restore_beside.replace("2027-01-02 03:04:04+00", &before[0])).await;
     follow(copy).await;
-    follow(clean_up).await;
     assert_eq!(
         rows(shop, "SELECT * FROM orders, later").await,
         ["1|early|stays", "2|after the backup|stays"]
     );
-}
-
-#[tokio::test]
-async fn a_dropped_table_returns_as_of_the_second_before() {
-    let create = format!("quorate sql shell postgres://db1.example.com/shop -c '{CREATE}'");
-    bring_back(&(create + steps()[4])).await;
-}
-
-mod dumps {
-    #[tokio::test]
-    #[ignore = "needs pg_dump and psql: cargo xtask sql-dumps"]
-    async fn a_dropped_table_returns_with_its_definition() {
-        super::bring_back(super::steps()[3]).await;
-    }
 }

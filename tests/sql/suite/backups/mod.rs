@@ -7,8 +7,10 @@ mod interruptions;
 mod levels;
 mod manual;
 mod schedule;
+mod table;
 mod targets;
 
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use quorate_sql_client::Connection;
@@ -40,6 +42,20 @@ pub(crate) async fn open(cluster: &Cluster, index: usize, database: &str) -> Con
     let mut target = cluster.nodes[index].target();
     target.parameters.insert("database".into(), database.into());
     Connection::open(&target).await.unwrap()
+}
+
+/// The sorted files of a location that have one of these extensions, also within folders.
+fn files_in(directory: &Path, extensions: &[&str]) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for path in std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
+        if path.is_dir() {
+            files.extend(files_in(&path, extensions));
+        } else if extensions.iter().any(|wanted| path.extension() == Some(wanted.as_ref())) {
+            files.push(path);
+        }
+    }
+    files.sort();
+    files
 }
 
 async fn set(session: &mut Connection, name: &str, value: &str) {

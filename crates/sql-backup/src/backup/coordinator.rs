@@ -1,0 +1,322 @@
+//! Leads a run through its stages.
+
+use std::convert::Infallible;
+use std::sync::atomic::Ordering::Relaxed;
+
+use quorate_range_cluster::AdminError;
+use quorate_range_placement::{FormatLevel, Span};
+use quorate_range_txn::Error as RangeError;
+use quorate_sql::{BackupKind, Completion};
+use quorate_sql_types::SqlError;
+use tokio::sync::Notify;
+
+use super::copier::{Copier, Meter, Scope};
+use super::cuts::Cuts;
+use super::run::{Origin, Remark, Run, Stage};
+use super::takeover::{MARKER, follow};
+use super::worker::Worker;
+use super::{parts, seal};
+use crate::error::{BackupError, Result, retry, retry_commit};
+use crate::format::{DataFile, Manifest, Name, Series};
+use crate::job::Job;
+use crate::ledger::{Base, Phase};
+use crate::listing::Listing;
+use crate::repository::Wanted;
+use crate::site::LOOK_MS;
+use crate::words::{size, time};
+
+/// Each backup and each restore reads all manifests of its chain.
+const CHAIN_BACKUPS_MAX: usize = 2000;
+/// The time for the files of unfinished backups, before a backup and after a failed one.
+const CLEANING_MS_MAX: u64 = 60_000;
+const DISCARDING_MS_MAX: u64 = 10_000;
+/// How often a run that makes progress renews its hold, and its picture of the ranges.
+const RENEWAL_MS: u64 = 60_000;
+
+pub(crate) struct Coordinator<'a> {
+    job: &'a Job,
+    run: Run,
+}
+
+impl<'a> Coordinator<'a> {
+    /// Continues the location's chain if that is possible. It does so even before a full backup, so
+    /// that no moment lies between two chains.
+    pub(crate) async fn begin(
+        job: &'a Job,
+        kind: BackupKind,
+        origin: Origin,
+    ) -> Result<Completion> {
+        let (store, node, repository) = (job.store(), job.store().node(), &job.repository);
+        let (series, listing) = (Series::of(&node.roster()), repository.list().await?);
+        // This job still has its place, so no listed file belongs to a later one.
+        let ledger = job.confirm().await?;
+        let cleaning = repository.delete(&listing, listing.unfinished(series));
+        job.site.within(CLEANING_MS_MAX, cleaning).await;
+
+        let at = retry!(store, node.timestamp())?;
+        // It keeps the horizon back until a hold takes over.
+        let _snapshot = retry!(store, node.transactions().begin_at(at))?;
+        let timeline = retry!(store, node.confirmed_timeline())?;
+        let base = ledger.base(repository.address()).map(|base| base.name);
+        let run = Run {
+            full: Name { series, at, chain: at },
+            job: job.started,
+            node: node.process().node,
+            origin,
+            address: repository.address().clone(),
+            marker: String::new(),
+            unix_ms: node.unix_ms(),
+            timeline: (node.format_level() >= FormatLevel::TWO).then_some(timeline),
+            base: base.filter(|base| base.series == series),
+            needs_rows: kind == BackupKind::Full,
+            seals: 0,
+            progressed: at,
+            remarks: Vec::new(),
+        };
+        let mut coordinator = Self { job, run };
+        if let Err(error) = Box::pin(coordinator.prepare(listing)).await {
+            coordinator.discard().await;
+            return Err(error);
+        }
+        Box::pin(coordinator.finish()).await
+    }
+
+    pub(crate) async fn resume(job: &'a Job, run: Run) -> Result<Completion> {
+        tracing::info!(location = %run.address, at = time(run.full.at), "resuming a backup");
+        let node = job.store().node().process().node;
+        Box::pin(Self { job, run: Run { job: job.started, node, ..run } }.finish()).await
+    }
+
+    async fn prepare(&mut self, listing: Listing) -> Result {
+        match self.run.base {
+            None => self.run.needs_rows = true,
+            Some(base) => match self.check_chain(&listing, base).await {
+                Ok(length) => self.run.needs_rows |= length + 1 >= CHAIN_BACKUPS_MAX,
+                Err(error) => self.break_chain(error)?,
+            },
+        }
+        if let Some(stage) = self.run.stage().filter(|_| self.run.is_stored()) {
+            self.run.marker = stage.name.marker(self.job.started);
+            self.job.repository.files.put(self.run.marker.clone(), MARKER.into()).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns its length.
+    async fn check_chain(&self, listing: &Listing, base: Name) -> Result<usize> {
+        let (store, repository) = (self.job.store(), &self.job.repository);
+        let mut history = retry!(store, store.node().transactions().begin_at(base.at))?;
+        retry!(store, history.get(quorate_sql_store::transfer::ledger_key()))?;
+        let chain = repository.chain(listing, base).await?;
+        for manifest in &chain {
+            repository.check_lengths(listing, manifest, Wanted::All).await?;
+        }
+        Ok(chain.len())
+    }
+
+    /// Turns to a full backup, if that avoids the error.
+    fn break_chain(&mut self, error: BackupError) -> Result {
+        let reason = match (&error, self.run.base) {
+            (BackupError::File { .. }, Some(_)) => error.to_string(),
+            (
+                BackupError::Range(RangeError::TooOld) | BackupError::System(AdminError::TooOld(_)),
+                Some(base),
+            ) => {
+                let since = time(base.at);
+                format!("the changes since {since} are no longer kept (quorate.backup_hold)")
+            }
+            _ => return Err(error),
+        };
+        let message = format!("a full backup is needed, because {reason}");
+        tracing::warn!(location = %self.run.address, "{message}");
+        self.run.remarks.push(Remark::Warning(message));
+        (self.run.base, self.run.needs_rows, self.run.seals) = (None, true, 0);
+        Ok(())
+    }
+
+    async fn finish(mut self) -> Result<Completion> {
+        let job = self.job;
+        let failure = match self.write_stages().await {
+            Ok(()) => None,
+            Err(BackupError::Abandoned) if self.run.is_stored() => {
+                return follow(&job.site, self.run.full.at).await;
+            }
+            Err(error) if self.run.is_stored() && error.may_pass() => {
+                job.suspend();
+                let hint = "The cluster continues the backup once it has recovered. \
+                            Follow it with `quorate sql backup --wait`.";
+                return Err(SqlError::from(error).with_hint(hint).into());
+            }
+            Err(error) => Some(SqlError::from(error)),
+        };
+        // If the end cannot be recorded, a successor records it.
+        job.suspend();
+        let ended = Run::end_own(job.store(), job.started, failure.clone()).await;
+        if failure.is_some() && ended.is_ok() {
+            self.discard().await;
+        }
+        self.run.outcome(failure).into_result()
+    }
+
+    async fn write_stages(&mut self) -> Result {
+        while let Some(stage) = self.run.stage() {
+            if let Err(error) = Box::pin(self.write_stage(stage)).await {
+                self.break_chain(error)?;
+            }
+        }
+        // A successor that finds nothing left to write must still own the run to end it.
+        self.run.save(self.job.store(), None).await
+    }
+
+    async fn write_stage(&mut self, stage: Stage) -> Result {
+        let (job, store, Stage { name, after }) = (self.job, self.job.store(), stage);
+        let _history =
+            retry!(store, store.node().transactions().begin_at(after.unwrap_or(name.at)))?;
+        self.save_with_hold().await?;
+        let cuts = Cuts::new(&store.node().survey().await, name.kind());
+        match after {
+            Some(_) => job.begin_phase(Phase::CopyingChanges, None),
+            None => job.begin_phase(Phase::CopyingRows, Some(cuts.bytes)),
+        }
+        let (timeline, attempt) = (self.run.timeline.clone(), self.run.seals);
+        let mut manifest =
+            Manifest { name, after, files: Vec::new(), timeline, indexes: Vec::new() };
+        if self.run.is_stored() {
+            Box::pin(self.write_together(stage, cuts)).await?;
+            job.begin_phase(Phase::Finishing, None);
+            self.run.seals += 1;
+            self.run.save(store, None).await?;
+            manifest.indexes = seal::write_indexes(job, name, attempt).await?;
+        } else {
+            manifest.files = Box::pin(write_alone(job, stage)).await?;
+        }
+        let bytes = seal::write_manifest(job, &manifest, attempt).await?;
+        self.record(name, bytes).await
+    }
+
+    async fn save_with_hold(&self) -> Result {
+        let store = self.job.store();
+        // Saved first, so that the run's end releases the hold.
+        self.run.save(store, None).await?;
+        if self.run.is_stored() {
+            retry!(store, store.node().hold(self.run.hold()))?;
+        }
+        Ok(())
+    }
+
+    /// The coordinator is a worker too, since no other node may see the location.
+    async fn write_together(&mut self, stage: Stage, cuts: Cuts) -> Result {
+        let (job, has_worked, has_refilled) = (self.job, Notify::new(), Notify::new());
+        tokio::select! {
+            biased;
+            outcome = self.dispatch(stage, cuts, &has_worked, &has_refilled) => outcome,
+            Err(error) = work(job, stage, &has_worked, &has_refilled) => Err(error),
+        }
+    }
+
+    /// Keeps the slots filled until all parts are finished.
+    async fn dispatch(
+        &mut self,
+        stage: Stage,
+        mut cuts: Cuts,
+        has_worked: &Notify,
+        has_refilled: &Notify,
+    ) -> Result {
+        let (job, store) = (self.job, self.job.store());
+        let (mut renewed_ms, mut renewed_at) = (job.site.now_ms(), None);
+        loop {
+            let tally = retry_commit!(store, parts::refill(store, stage, &cuts))?;
+            job.advance_to(tally.done.bytes)?;
+            if tally.is_complete {
+                return Ok(());
+            }
+            has_refilled.notify_one();
+            let has_progressed = tally.done.bytes > *renewed_at.get_or_insert(tally.done.bytes);
+            if has_progressed && job.site.now_ms() - renewed_ms > RENEWAL_MS {
+                (renewed_ms, renewed_at) = (job.site.now_ms(), None);
+                self.run.progressed = retry!(store, store.node().timestamp())?;
+                self.save_with_hold().await?;
+                cuts = Cuts::new(&store.node().survey().await, stage.name.kind());
+            }
+            job.site.within(LOOK_MS, has_worked.notified()).await;
+        }
+    }
+
+    /// The former hold covers the new base, so it moves last.
+    async fn record(&mut self, name: Name, bytes: u64) -> Result {
+        let (store, run) = (self.job.store(), &mut self.run);
+        if run.base.take().is_none() {
+            run.needs_rows = false;
+        }
+        run.seals = 0;
+        run.remarks.push(Remark::Notice(format!(
+            "wrote and verified the {} backup of {} (position {}): {} in {}",
+            name.kind().name(),
+            time(name.at),
+            name.at,
+            size(bytes),
+            run.address
+        )));
+        let location = run.address.ledger_name(store.node().format_level());
+        let base = Base { location, name, bytes, unix_ms: run.unix_ms };
+        run.save(store, Some(&base)).await?;
+        let took_ms = store.node().unix_ms().saturating_sub(run.unix_ms);
+        let took = std::time::Duration::from_millis(took_ms);
+        tracing::info!(%name, bytes, ?took, "wrote and verified a backup");
+        let hold = base.hold(self.job.site.settings().hold_s);
+        if let Err(error) = retry!(store, store.node().hold(hold)) {
+            tracing::warn!(%error, "cannot hold old versions, so the next backup may be a full one");
+        }
+        Ok(())
+    }
+
+    /// Deletes the files of the failed stage. The next backup removes what this leaves.
+    async fn discard(&self) {
+        let (job, Some(stage)) = (self.job, self.run.stage()) else { return };
+        let discarding = async {
+            // A deposed coordinator must not touch what its successor continues.
+            if (!self.run.is_stored() || job.confirm().await.is_ok())
+                && let Ok(listing) = job.repository.list().await
+            {
+                job.repository.delete(&listing, vec![stage.name]).await;
+            }
+        };
+        job.site.within(DISCARDING_MS_MAX, Box::pin(discarding)).await;
+    }
+}
+
+async fn work(
+    job: &Job,
+    stage: Stage,
+    has_worked: &Notify,
+    has_refilled: &Notify,
+) -> Result<Infallible> {
+    let _turn = job.site.writing.lock().await;
+    let mut worker = Worker::new(&job.site, &job.repository, stage.name.at);
+    loop {
+        has_refilled.notified().await;
+        while worker.write_next_part().await? {
+            has_worked.notify_one();
+        }
+    }
+}
+
+/// At format level 1, the coordinator writes all files, and records none before the manifest.
+async fn write_alone(job: &Job, stage: Stage) -> Result<Vec<DataFile>> {
+    let (meter, scope) = (Meter::default(), Scope::read(job.store(), stage).await?);
+    let mut copier = Copier::open(&job.site, &meter, &scope, Span::all(), None).await?;
+    let mut writing = std::pin::pin!(async {
+        let mut files = Vec::new();
+        while let Some(packed) = copier.next_file().await? {
+            let number = files.len() as u32 + 1;
+            files.push(packed.write(&job.repository, stage.name.data_file(number), number).await?);
+        }
+        Ok(files)
+    });
+    loop {
+        match job.site.within(LOOK_MS, &mut writing).await {
+            Some(files) => return files,
+            None => job.advance_to(meter.bytes_read.load(Relaxed))?,
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Shows the running work to sessions on any node.
+
+use quorate_range_placement::FormatLevel;
+use quorate_sql::{BackupProgress, Completion};
+use quorate_sql_schema::oids;
+use quorate_sql_store::{Isolation, Store};
+use quorate_sql_types::SqlState;
+
+use crate::backup::{Outcome, Run, Tally, follow};
+use crate::error::{Result, refusal, retry};
+use crate::ledger::{Command, Ledger};
+use crate::site::{LOOK_MS, Site};
+use crate::words::{notice, time};
+
+pub(crate) async fn rows(store: &Store) -> Result<Vec<BackupProgress>> {
+    let jobs = Ledger::read(store).await?.jobs.into_iter().map(|job| BackupProgress {
+        command: job.command.name(),
+        node: job.process.node,
+        location: job.location,
+        started: job.started,
+        phase: job.progress.phase.name(),
+        bytes_done: job.progress.bytes_done,
+        bytes_total: job.progress.bytes_total,
+        workers: vec![job.process.node],
+        files: None,
+    });
+    let mut rows = Vec::from_iter(jobs);
+    if let Some(run) = Run::read(store).await? {
+        let (command, tally) = (Command::Backup.name(), Tally::read(store).await?);
+        let Tally { done, workers, .. } = tally.unwrap_or_default();
+        let job = rows.iter().position(|row| row.command == command).map(|at| rows.remove(at));
+        rows.push(BackupProgress {
+            command,
+            node: run.node,
+            location: run.address.to_string(),
+            started: run.full.at,
+            phase: job.as_ref().map_or("waiting to resume", |job| job.phase),
+            bytes_done: done.bytes,
+            bytes_total: job.and_then(|job| job.bytes_total),
+            workers,
+            files: Some(done.files.into()),
+        });
+    }
+    for row in &mut rows {
+        row.bytes_total = row.bytes_total.map(|total| total.max(row.bytes_done));
+    }
+    Ok(rows)
+}
+
+/// The result of the running backup, or else of the last one.
+pub(crate) async fn await_backup(site: &Site) -> Result<Completion> {
+    let store = &site.store;
+    let mut transaction = store.begin(Isolation::ReadCommitted, oids::FIRST_ROLE);
+    transaction.require_level(FormatLevel::TWO, "waiting for a backup").await?;
+    drop(transaction);
+    let mut first_job = None;
+    loop {
+        if let Some(run) = retry!(store, Run::read(store))? {
+            return follow(site, run.full.at).await;
+        }
+        // A job without a run still prepares, or deletes old backups.
+        let jobs = retry!(store, Ledger::read(store))?.jobs;
+        let Some(job) = jobs.into_iter().find(|job| job.command == Command::Backup) else { break };
+        first_job.get_or_insert(job.started);
+        site.sleep(LOOK_MS).await;
+    }
+    let last = Outcome::recent(store).await?.into_iter().next();
+    // An earlier backup must not pass for the result of a job that died before its snapshot.
+    let Some(last) = last.filter(|last| first_job.is_none_or(|job| job <= last.job)) else {
+        let (code, hint) = (SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "Begin a new one.");
+        return Err(refusal(code, "no backup is running", hint));
+    };
+    let remark = notice(format!("no backup is running; the last one began at {}", time(last.at)));
+    let mut completion = last.into_result()?;
+    completion.notices.insert(0, remark);
+    Ok(completion)
+}

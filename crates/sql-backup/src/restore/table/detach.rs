@@ -1,0 +1,132 @@
+//! Removes the parts of a table that cannot return with it, and reports each.
+
+use std::collections::BTreeSet;
+
+use quorate_sql_schema::{
+    Address, Catalog, ColumnId, Deferral, ForeignKey, KeyAction, Object, Part, Relation, Table,
+};
+use quorate_sql_types::{Notice, Oid, quote_identifier};
+
+use super::{describe, empty_path};
+use crate::words::{notice, warning};
+
+/// Other tables have changed since the backup, so no foreign key to or from them is known to hold.
+/// And a copy beside the original must not block or follow their deletions.
+pub(super) fn from_other_tables(source: &mut Catalog, root: Oid, notices: &mut Vec<Notice>) {
+    let (before, tree) = (source.clone(), BTreeSet::from_iter(source.partition_tree(root)));
+    let tables = || tree.iter().filter_map(|oid| before.table(*oid));
+    let keys = tables().flat_map(|table| &table.foreign_keys);
+    let inner_keys =
+        BTreeSet::from_iter(keys.filter(|key| tree.contains(&key.parent)).map(|key| key.oid));
+    for former in tables() {
+        let mut table = Table::clone(former);
+        if table.oid == root && table.partition.take().is_some() {
+            let name = &table.name;
+            notices.push(notice(format!("partition \"{name}\" returns as a table of its own")));
+        }
+        report_losses(&before, &table, &tree, notices);
+        table.listings.clear();
+        table.foreign_keys.retain(|key| inner_keys.contains(&key.oid));
+        if let Some(partition) = &mut table.partition {
+            partition.key_aliases.retain(|alias| inner_keys.contains(&alias.key));
+            for lost in former.foreign_keys.iter().filter(|key| !inner_keys.contains(&key.oid)) {
+                partition.inherited.retain(|tie| tie.oid() != Some(lost.oid));
+            }
+        }
+        // As with DETACH PARTITION, the identity stays with the former parent.
+        for column in &mut table.columns {
+            column.identity.take_if(|identity| {
+                let owner = before.sequence(identity.sequence).and_then(|own| own.owned_by);
+                owner.is_none_or(|owner| !tree.contains(&owner.table))
+            });
+        }
+        source.put(Object::Table(table.into()));
+    }
+}
+
+fn report_losses(source: &Catalog, table: &Table, tree: &BTreeSet<Oid>, notices: &mut Vec<Notice>) {
+    let outgoing = table.foreign_keys.iter().map(|key| (table, key));
+    let incoming = source.references_to(table.oid).map(|(child, key)| (&**child, key));
+    for (child, key) in outgoing.chain(incoming) {
+        if !(tree.contains(&child.oid) && tree.contains(&key.parent))
+            && child.inheritance_of(key.oid).is_none()
+            && let Some(parent) = source.table(key.parent)
+        {
+            let statement = definition(source, child, parent, key);
+            notices.push(warning(format!("this foreign key is not restored: {statement}")));
+        }
+    }
+    let whole = Address::of(table.oid);
+    let listings = table.listings.iter().map(|listing| whole.with(Part::Listing(listing.oid)));
+    let users = source.user_oids(table.oid).filter(|user| {
+        matches!(source.member(*user), Some(Object::StatisticsObject(_)))
+            || source.relation(*user).and_then(Relation::query).is_some()
+    });
+    for lost in listings.chain(users.map(Address::of)) {
+        notices.push(notice(format!("{} is not restored", describe(source, lost))));
+    }
+}
+
+/// Removes a trigger or a policy that needs something which the database lacks.
+pub(super) fn remove_part(
+    source: &mut Catalog,
+    part: Address,
+    obstacle: &str,
+    notices: &mut Vec<Notice>,
+) {
+    let Some(table) = source.table(part.object).filter(|_| source.locate(part).is_some()) else {
+        return;
+    };
+    let (mut table, name) = (Table::clone(table), describe(source, part));
+    let mut message = format!("{name} is not restored, because {obstacle}");
+    table.triggers.retain(|trigger| Part::Trigger(trigger.oid) != part.part);
+    if let Some(partition) = &mut table.partition {
+        partition.inherited.retain(|tie| tie.own != part.part);
+    }
+    let place = table.policies.iter().position(|policy| Part::Policy(policy.oid) == part.part);
+    if place.is_some_and(|place| table.policies.remove(place).is_restrictive) {
+        table.policies.clear();
+        message += ". The other policies would permit more without it, so none is restored";
+    }
+    notices.push(warning(message));
+    source.put(Object::Table(table.into()));
+}
+
+/// The statement that adds the key, with the names of the backup.
+fn definition(source: &Catalog, child: &Table, parent: &Table, key: &ForeignKey) -> String {
+    let path = empty_path(source, child.oid);
+    let [child_name, parent_name] = [child, parent].map(|table| {
+        source.relation(table.oid).map(|own| source.visible_name(&path, own)).unwrap_or_default()
+    });
+    let list = |table: &Table, ids: &[ColumnId]| {
+        let names =
+            ids.iter().map(|id| quote_identifier(&table.columns[table.position_of(*id)].name));
+        Vec::from_iter(names).join(", ")
+    };
+    let mut words = vec![format!(
+        "ALTER TABLE {child_name} ADD CONSTRAINT {} FOREIGN KEY ({}) REFERENCES {parent_name} ({})",
+        quote_identifier(&key.name),
+        list(child, &key.columns),
+        list(parent, &key.parent_columns)
+    )];
+    words.extend(key.is_match_full.then(|| "MATCH FULL".into()));
+    for (event, action) in [("UPDATE", key.on_update), ("DELETE", key.on_delete)] {
+        let action = match action {
+            KeyAction::NoAction => continue,
+            KeyAction::Restrict => "RESTRICT",
+            KeyAction::Cascade => "CASCADE",
+            KeyAction::SetNull => "SET NULL",
+            KeyAction::SetDefault => "SET DEFAULT",
+        };
+        words.push(format!("ON {event} {action}"));
+    }
+    words.extend((!key.cleared.is_empty()).then(|| format!("({})", list(child, &key.cleared))));
+    let attributes = [
+        (key.deferral.is_deferrable(), "DEFERRABLE"),
+        (key.deferral == Deferral::InitiallyDeferred, "INITIALLY DEFERRED"),
+        (key.is_unenforced, "NOT ENFORCED"),
+        (!key.is_valid && !key.is_unenforced, "NOT VALID"),
+    ];
+    words.extend(attributes.iter().filter(|(applies, _)| *applies).map(|(_, word)| (*word).into()));
+    words.join(" ") + ";"
+}

@@ -1,0 +1,130 @@
+//! Restores of one table.
+
+use sql_tests::cluster::rows;
+
+use super::{fails, open, position, succeeds};
+use crate::{code, start};
+
+const SHOP: &str = "CREATE ROLE clerk; CREATE SCHEMA sales; CREATE EXTENSION citext;
+    GRANT USAGE ON SCHEMA sales TO clerk;
+    CREATE TYPE state AS ENUM ('new', 'paid'); CREATE TYPE step AS (state state, note text);
+    CREATE DOMAIN price AS int CHECK (VALUE > 0);
+    CREATE FUNCTION twice(price) RETURNS int IMMUTABLE RETURN $1 * 2;
+    CREATE FUNCTION stamp() RETURNS trigger LANGUAGE plpgsql
+        AS $$ BEGIN NEW.total := NEW.total + 100; RETURN NEW; END $$;
+    CREATE TABLE customers (id int PRIMARY KEY); INSERT INTO customers VALUES (1);
+    CREATE TABLE sales.orders (
+        id serial PRIMARY KEY, customer int REFERENCES customers ON DELETE CASCADE,
+        follows int REFERENCES sales.orders, step step, total price CHECK (orders.total < 999),
+        code citext);
+    CREATE INDEX by_total ON sales.orders (twice(total));
+    COMMENT ON CONSTRAINT orders_customer_fkey ON sales.orders IS 'goes';
+    COMMENT ON TABLE sales.orders IS 'stays';
+    INSERT INTO sales.orders (customer, step, total)
+        VALUES (1, '(paid,a)', 5), (NULL, ROW('new', repeat('x', 300000)), 6);
+    CREATE TRIGGER stamp BEFORE INSERT ON sales.orders FOR EACH ROW EXECUTE FUNCTION stamp();
+    GRANT SELECT ON sales.orders, customers TO clerk;
+    ALTER TABLE sales.orders ENABLE ROW LEVEL SECURITY;
+    CREATE POLICY anyone ON sales.orders USING (true);
+    CREATE POLICY known ON sales.orders AS RESTRICTIVE USING (customer IN (TABLE customers));
+    CREATE PUBLICATION news FOR TABLE sales.orders";
+const ROWS: &str = "SELECT id, (step).state, length((step).note) FROM sales.orders ORDER BY 1";
+const EXPECTED: [&str; 2] = ["1|paid|1", "2|new|300000"];
+
+#[tokio::test]
+async fn a_table_returns_beside_itself_in_its_place_and_in_another_database() {
+    let (cluster, directory) = (start(1, &[]).await, tempfile::tempdir().unwrap());
+    let (to, session) = (directory.path().display(), &mut cluster.connect(0).await);
+    rows(session, &format!("SELECT quorate.backup('{to}')")).await;
+    rows(session, SHOP).await;
+    let at = position(session).await;
+    rows(session, "DELETE FROM sales.orders; ALTER TYPE state ADD VALUE 'sent'").await;
+    rows(session, &format!("SELECT quorate.backup('{to}')")).await;
+    let restore = format!("restore {to} --database postgres --table sales.orders --at {at}");
+    fails(&cluster, &restore, "relation \"orders\" already exists").await;
+
+    succeeds(&cluster, &format!("{restore} --as public.old"), "news is not restored").await;
+    let names = "SELECT relname FROM pg_class WHERE relname ~ '^(old|by_)' ORDER BY 1";
+    assert_eq!(
+        rows(session, names).await,
+        ["by_total", "by_total", "old", "old_id_seq", "old_pkey"]
+    );
+    let insert = "INSERT INTO old (total) VALUES (1) RETURNING id > 2, total";
+    assert_eq!(rows(session, insert).await, ["t|101"]);
+    assert_eq!(code(session.query("UPDATE old SET follows = -1").await), "23503");
+    assert_eq!(rows(session, "SET LOCAL ROLE clerk; SELECT id FROM old").await, ["1"]);
+
+    rows(session, "DROP TABLE old, sales.orders").await;
+    let report = succeeds(&cluster, &restore, "restored table \"orders\"").await;
+    let add_key = report.split_once("key is not restored: ").unwrap().1.lines().next().unwrap();
+    assert_eq!(rows(session, ROWS).await, EXPECTED);
+    rows(session, &format!("{add_key} DELETE FROM customers")).await;
+    assert_eq!(rows(session, ROWS).await, EXPECTED[1..]);
+
+    rows(session, "CREATE DATABASE other").await;
+    let (restore, other) =
+        (format!("{restore} --into other"), &mut open(&cluster, 0, "other").await);
+    fails(&cluster, &restore, "has no extension citext").await;
+    rows(other, "CREATE EXTENSION citext").await;
+    for (name, definition) in [
+        ("TYPE state", "ENUM ('paid', 'new')"),
+        ("TYPE step", "(state text, note text)"),
+        ("DOMAIN price", "int CHECK (VALUE > 5)"),
+    ] {
+        rows(other, &format!("CREATE {name} AS {definition}")).await;
+        fails(&cluster, &restore, "differs from the backup's").await;
+        rows(other, &format!("DROP {name}")).await;
+    }
+    rows(other, "CREATE TYPE state AS ENUM ('new', 'paid')").await;
+    let report = succeeds(&cluster, &restore, "so none is restored").await;
+    assert!(report.contains("function public.stamp() is missing, and comes from"), "{report}");
+    rows(session, "DROP TABLE sales.orders; DROP TYPE step, state").await;
+    assert_eq!(rows(other, ROWS).await, EXPECTED);
+    let found = "SET enable_seqscan = off; \
+        SELECT id, obj_description(tableoid, 'pg_class') FROM sales.orders WHERE twice(total) = 12";
+    assert_eq!(rows(other, found).await, ["2|stays"]);
+    assert_eq!(rows(other, "SET ROLE clerk; SELECT count(*) FROM sales.orders").await, ["0"]);
+}
+
+#[tokio::test]
+async fn partitions_return_with_their_table_or_alone_and_wrong_requests_are_refused() {
+    let (cluster, directory) = (start(1, &[]).await, tempfile::tempdir().unwrap());
+    let (to, session) = (directory.path().display(), &mut cluster.connect(0).await);
+    let schema = "CREATE ROLE clerk; CREATE TABLE kinds (id int PRIMARY KEY);
+        CREATE TABLE log (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, kind int REFERENCES kinds)
+            PARTITION BY RANGE (id);
+        CREATE TABLE log_low PARTITION OF log FOR VALUES FROM (1) TO (3);
+        CREATE TABLE rest PARTITION OF log DEFAULT; CREATE VIEW v AS TABLE log;
+        INSERT INTO log (kind) VALUES (NULL), (NULL), (NULL)";
+    rows(session, schema).await;
+    rows(session, "CREATE DATABASE unicode TEMPLATE template0 LOCALE 'C.UTF-8'").await;
+    rows(session, &format!("SELECT quorate.backup('{to}')")).await;
+    let restore =
+        |arguments: &str| format!("SELECT quorate.restore_table({arguments}, location => '{to}')");
+    rows(session, &restore("'postgres', 'log', 'old', dry_run => true")).await;
+    rows(session, &restore("'postgres', 'log', 'old'")).await;
+    let homes = "INSERT INTO old (kind) VALUES (9); SELECT tableoid::regclass FROM old ORDER BY id";
+    assert_eq!(rows(session, homes).await, ["old_low", "old_low", "rest1", "rest1"]);
+
+    rows(session, "DROP TABLE old, log_low").await;
+    rows(session, &restore("'postgres', 'log_low'")).await;
+    rows(session, "ALTER TABLE log ATTACH PARTITION log_low FOR VALUES FROM (1) TO (3)").await;
+    assert_eq!(rows(session, "SELECT count(*) FROM log").await, ["3"]);
+
+    for (arguments, expected) in [
+        ("'postgres', 'nothing'", "42P01"),
+        ("'postgres', 'v'", "42809"),
+        ("'postgres', 'a.b.c'", "42602"),
+        ("'postgres', NULL", "42602"),
+        ("NULL, 'log'", "22023"),
+        ("'postgres', 'log', 'pg_catalog.log'", "3F000"),
+        ("'postgres', 'log', NULL, 'nowhere'", "3D000"),
+        ("'postgres', 'log', NULL, 'unicode'", "42P21"),
+    ] {
+        assert_eq!(code(session.query(&restore(arguments)).await), expected, "{arguments}");
+    }
+    rows(session, "SET ROLE clerk").await;
+    for call in ["restore_table('postgres', 'log', 'mine')", "await_backup()", "cancel_backup()"] {
+        assert_eq!(code(session.query(&format!("SELECT quorate.{call}")).await), "42501");
+    }
+}
