@@ -132,11 +132,7 @@ fn filters_and_aggregates_run_at_the_range() {
 
 #[test]
 fn an_index_scan_fetches_large_rows_a_page_at_a_time() {
-    let configure = |config: &mut Config| {
-        // At level 1, large values stay in their rows.
-        super::levels::old_program(config);
-        config.transactions.page_bytes_max = 1000;
-    };
+    let configure = |config: &mut Config| config.transactions.page_bytes_max = 1000;
     play(configure, |scene| {
         scene.query('a', "CREATE TABLE doc (id int PRIMARY KEY, k int, rank int, body text)");
         scene.query('a', "CREATE INDEX ON doc (k, rank)");
