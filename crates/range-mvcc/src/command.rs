@@ -21,6 +21,16 @@ pub const FIRST_DATA_BYTE: u8 = 0x10;
 /// So do keys that have these bytes after their first five. They hold the small notes that must
 /// accompany some deletions.
 pub const NOTE_MARK: [u8; 2] = [0xff, 0xfe];
+/// Keys with these bytes at that place hold the pieces of large values. They are deleted unread, so only
+/// the key tells that a commit must move a wide row.
+pub const PIECE_MARK: [u8; 2] = [0xff, 0xfa];
+/// The size of a full piece.
+pub const PIECE_BYTES: usize = 64 << 10;
+
+/// Whether the key has [`PIECE_MARK`].
+pub fn is_piece(key: &[u8]) -> bool {
+    key.get(5..7) == Some(&PIECE_MARK)
+}
 
 /// A request that every replica checks and applies in log order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

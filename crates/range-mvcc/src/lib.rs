@@ -29,7 +29,8 @@ pub use apply::apply;
 pub use changes::{ChangePage, ChangeQuery, ChangeStop, KeyChange};
 pub use command::{
     COMMAND_BYTES_MAX, Claim, Command, CommitOne, FIRST_DATA_BYTE, KEY_BYTES_MAX, NOTE_MARK,
-    Outcome, Prepare, Refusal, Resolution, Target, VALUE_BYTES_MAX, Verdict, claim_bytes,
+    Outcome, PIECE_BYTES, PIECE_MARK, Prepare, Refusal, Resolution, Target, VALUE_BYTES_MAX,
+    Verdict, claim_bytes, is_piece,
 };
 pub use garbage::{GarbagePage, StoredKey};
 pub use intent::{Change, Expect, Intent, LockMode, Seen, Step, prune};

@@ -76,7 +76,7 @@ fn stage<'a>(
         return Err(Refusal::IntentTooLarge(key.clone()).into());
     }
     let others = Found { row: state.intents, bytes };
-    let has_wide_row = head.bytes > BATCHED_HEAD_BYTES_MAX;
+    let has_wide_row = head.bytes > BATCHED_HEAD_BYTES_MAX || crate::is_piece(key);
     Ok(Some(Staged { key, steps, others, is_first, has_wide_row }))
 }
 

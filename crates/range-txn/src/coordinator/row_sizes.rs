@@ -7,7 +7,7 @@ const REWRITTEN_BYTES: usize = 4 << 20;
 /// down the commit of a million narrow ones.
 const EXCESS_MAX: usize = 16;
 
-/// Sums up the rows that a transaction has locked.
+/// Sums up the rows that a transaction has locked, and the pieces that it deletes.
 #[derive(Default)]
 pub(super) struct RowSizes {
     count: usize,

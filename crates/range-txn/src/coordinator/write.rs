@@ -1,7 +1,9 @@
 //! Locks and writes.
 
 use bytes::Bytes;
-use quorate_range_mvcc::{Change, Expect, Filter, LockMode, Row, Sequence, Step, VALUE_BYTES_MAX};
+use quorate_range_mvcc::{
+    Change, Expect, Filter, LockMode, PIECE_BYTES, Row, Sequence, Step, VALUE_BYTES_MAX, is_piece,
+};
 use quorate_range_placement::Span;
 
 use super::cleanup::Leftovers;
@@ -212,6 +214,9 @@ impl Transaction {
             Some(value) => (LockMode::NoKeyUpdate, put(value)?),
             None => (LockMode::Update, Change::Delete),
         };
+        if change == Change::Delete && is_piece(&key) {
+            self.row_sizes.add(PIECE_BYTES);
+        }
         self.make_room(&key).await?;
         let sequence = self.take_sequence();
         self.push(key, Step { sequence, mode, change, expect: Expect::Nothing });

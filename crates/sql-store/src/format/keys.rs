@@ -59,7 +59,7 @@ const SAMPLE: u8 = 0x0b;
 const DATA: u8 = quorate_range_txn::FIRST_DATA_BYTE;
 pub(crate) const AFTER_COLUMNS: u8 = 0xff;
 /// These follow `AFTER_COLUMNS`. No row ID begins with them.
-const PIECE: u8 = 0xfa;
+const PIECE: u8 = quorate_range_mvcc::PIECE_MARK[1];
 const LOGGED_PIECE: u8 = 0xfb;
 const DEPARTURE: u8 = 0xfc;
 const LOGGED_DATA: u8 = 0xfd;

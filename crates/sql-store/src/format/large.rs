@@ -18,7 +18,7 @@ use quorate_sql_types::{
 use super::row::{Header, RowId, encode_row};
 
 /// Every piece but the last has this size. It is a part of the format.
-pub(crate) const PIECE_BYTES: usize = 64 << 10;
+pub(crate) const PIECE_BYTES: usize = quorate_range_mvcc::PIECE_BYTES;
 /// A larger row gives up values. Below it, the further requests would cost more than they save.
 pub(crate) const INLINE_BYTES_MAX: usize = 32 << 10;
 /// A smaller value stays. Even 1,600 of them fit into one key.

@@ -229,7 +229,9 @@ async fn the_versions_of_one_row_may_span_blocks_and_files() {
     /// Almost a block, which does not compress.
     const NOISE: &str =
         "SELECT string_agg(gen_random_bytes(1024), '') FROM generate_series(1, 900)";
-    let (cluster, directory) = (start(1, &[]).await, tempfile::tempdir().unwrap());
+    // At level 1, the value stays in its row.
+    let (cluster, directory) =
+        (start(1, &["--hold-format-level=1"]).await, tempfile::tempdir().unwrap());
     let (to, session) = (directory.path().display(), &mut cluster.connect(0).await);
     rows(session, "CREATE TABLE t AS SELECT generate_series(1, 3) id, ''::bytea body").await;
     succeeds(&cluster, &format!("backup {to}"), "the full backup").await;
