@@ -98,11 +98,14 @@ async fn template1_manages_the_cluster_and_stays_empty() {
     for object in ["TABLE t ()", "TEMP TABLE t ()", "SCHEMA s", "EXTENSION citext"] {
         assert_eq!(code(session.query(&format!("CREATE {object}")).await), "0A000", "{object}");
     }
-    for statement in ["CREATE USER app", "DROP DATABASE postgres", "CREATE DATABASE shop"] {
+    for statement in
+        ["CREATE USER app PASSWORD 'app'", "DROP DATABASE postgres", "CREATE DATABASE shop"]
+    {
         rows(session, statement).await;
     }
     let log_in = async |database: &str| {
         let mut target = cluster.nodes[0].target();
+        target.password = Some("app".into());
         target.parameters.insert("user".into(), "app".into());
         target.parameters.insert("database".into(), database.into());
         code(quorate_sql_client::Connection::open(&target).await)
