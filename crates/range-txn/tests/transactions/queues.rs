@@ -190,3 +190,18 @@ fn locks_on_wide_rows_are_committed_in_several_entries() {
         assert_eq!(cluster.take_events().matches("1>2 Resolve").count(), 3);
     });
 }
+
+#[test]
+fn deleted_pieces_are_committed_in_several_entries() {
+    run(async |cluster| {
+        let mut deleter = cluster.begin(1);
+        for number in 0..192_u8 {
+            let key = [&b"a0000"[..], &quorate_range_mvcc::PIECE_MARK, &[number]].concat();
+            deleter.write_covered(key.into(), None).await.unwrap();
+        }
+        cluster.take_events();
+        deleter.commit().await.unwrap();
+        cluster.sleep(1000).await;
+        assert!(cluster.take_events().matches("Resolve").count() >= 3);
+    });
+}
