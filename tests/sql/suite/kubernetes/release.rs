@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
-use sql_tests::programs::output;
+use sql_tests::programs::{command, output};
 use testkit::process::{Ended, run};
 
 use super::container::{Pod, secret};
@@ -143,27 +143,26 @@ pub(super) async fn prepare_backups() -> String {
     let spec = json!({ "accessModes": ["ReadWriteOnce"], "resources": size });
     create("persistentvolumeclaims", &json!({ "metadata": { "name": "backups" }, "spec": spec }))
         .await;
-    let key = run(sql_tests::programs::command("age-keygen")).await.stdout;
+    let key = run(command("age-keygen")).await.stdout;
     let secret = json!({ "metadata": { "name": "backup-key" }, "stringData": { "key": key } });
     create("secrets", &secret).await;
     let recipient = key.split_whitespace().find(|word| word.starts_with("age1")).unwrap();
     format!("backups.to=/backups,backups.keySecret=backup-key,backups.recipients={{{recipient}}}")
 }
 
-/// Waits for a complete file in the claim `backups`.
+/// Waits for a complete file with data in the claim `backups`.
 pub(super) async fn backup_file() -> PathBuf {
     let claim = get("persistentvolumeclaims/backups").await;
-    let (directory, mut found) = (work(text(&claim["spec"]["volumeName"])), None);
+    let directory = work(text(&claim["spec"]["volumeName"]));
+    let others = "! -name *.part ! -name *.sha256 ! -name *.manifest";
+    let search = format!("find {} -type f -size +0 {others} -print -quit", directory.display());
+    let mut found = String::new();
     wait_for("a backup", async || {
-        found = directory.read_dir().unwrap().flatten().find(|file| {
-            let name = file.file_name().into_string().unwrap();
-            let has_content = file.metadata().is_ok_and(|file| file.is_file() && file.len() > 0);
-            has_content && !name.ends_with(".part") && !name.ends_with(".sha256")
-        });
-        found.is_some()
+        found = run(command(&search)).await.stdout;
+        !found.is_empty()
     })
     .await;
-    found.unwrap().path()
+    PathBuf::from(found.trim())
 }
 
 pub(super) fn assert_encrypted(file: &Path) {
