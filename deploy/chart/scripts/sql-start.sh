@@ -4,6 +4,6 @@ if [[ $ZONES == required && -z $ZONE ]]; then
 fi
 # With --join, a node never founds a cluster by itself. init does so only if all pods run and are empty.
 if [[ ! -v FOUNDED && $POD == "$CLUSTER-0" ]]; then
-    until quorate sql init $ADMIN; do sleep 1; done &
+    until quorate sql init --peer-address="$POD.$DOMAIN:5480" $PEER_TLS; do sleep 1; done &
 fi
 exec quorate sql start --join="$(each_pod "@.$DOMAIN:5480")" ${ZONE:+"--zone=$ZONE"} "$@"

@@ -51,6 +51,8 @@ securityContext:
 {{- range until 3 }}
 {{- $addresses = append $addresses (printf "%s-%d.%s:5480" $.Release.Name . $domain) }}
 {{- end }}
+- name: PEER_TLS
+  value: {{ include "quorate.peerFlags" . }}
 - name: ADMIN
   value: --peer-address={{ join "," $addresses }} {{ include "quorate.peerFlags" . }}
 - name: QUORATE_SQL_URL

@@ -154,8 +154,8 @@ pub(super) async fn prepare_backups() -> String {
 pub(super) async fn backup_file() -> PathBuf {
     let claim = get("persistentvolumeclaims/backups").await;
     let directory = work(text(&claim["spec"]["volumeName"]));
-    let others = "! -name *.part ! -name *.sha256 ! -name *.manifest";
-    let search = format!("find {} -type f -size +0 {others} -print -quit", directory.display());
+    let names = "( -name *.data -o -name *.db -o -name *.age )";
+    let search = format!("find {} {names} -print -quit", directory.display());
     let mut found = String::new();
     wait_for("a backup", async || {
         found = run(command(&search)).await.stdout;
