@@ -30,6 +30,8 @@ const CHAIN_BACKUPS_MAX: usize = 2000;
 /// The time for the files of unfinished backups, before a backup and after a failed one.
 const CLEANING_MS_MAX: u64 = 60_000;
 const DISCARDING_MS_MAX: u64 = 10_000;
+/// The schedule deletes after its backups too. Before one, it only makes some room.
+const SCHEDULED_CLEANING_MS_MAX: u64 = 2000;
 /// How often a run that makes progress renews its hold, and its picture of the ranges.
 const RENEWAL_MS: u64 = 60_000;
 
@@ -51,7 +53,11 @@ impl<'a> Coordinator<'a> {
         // This job still has its place, so no listed file belongs to a later one.
         let ledger = job.confirm().await?;
         let cleaning = repository.delete(&listing, listing.unfinished(series));
-        job.site.within(CLEANING_MS_MAX, cleaning).await;
+        let limit_ms = match origin {
+            Origin::Command => CLEANING_MS_MAX,
+            Origin::Schedule => SCHEDULED_CLEANING_MS_MAX,
+        };
+        job.site.within(limit_ms, cleaning).await;
 
         let at = retry!(store, node.timestamp())?;
         // It keeps the horizon back until a hold takes over.

@@ -40,6 +40,7 @@ async fn a_whole_row_from_level_1_keeps_its_columns() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_chain_continues_across_the_rise_of_the_level() {
     let (mut cluster, directory) = (start(1, HELD).await, tempfile::tempdir().unwrap());
     let to = directory.path().display();

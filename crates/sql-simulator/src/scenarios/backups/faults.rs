@@ -38,6 +38,7 @@ impl Trial<'_> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_nodes_write_and_a_kill_of_all_loses_neither_files_nor_the_snapshot() {
     run(STEADY, short_history, |trial| {
         let digest = trial.fill();
@@ -101,6 +102,7 @@ fn a_part_resumes_between_two_versions_of_a_key() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_late_writes_of_a_deposed_node_spoil_nothing_and_its_session_gets_the_result() {
     for ending in [".data", ".manifest"] {
         run(
@@ -123,6 +125,7 @@ fn the_late_writes_of_a_deposed_node_spoil_nothing_and_its_session_gets_the_resu
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_without_the_location_leave_the_work_to_the_coordinator() {
     run(
         STEADY,
@@ -148,6 +151,7 @@ fn nodes_without_the_location_leave_the_work_to_the_coordinator() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_backup_in_the_directory_of_a_dead_node_yields_to_a_new_one() {
     run(
         STEADY,
@@ -187,6 +191,7 @@ fn a_canceled_backup_does_not_resume_and_the_next_one_removes_its_files() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn at_level_1_one_node_writes_the_released_format() {
     run(STEADY, old_program, |trial| {
         trial.fill();

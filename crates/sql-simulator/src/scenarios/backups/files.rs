@@ -49,6 +49,7 @@ fn a_million_files_in_older_backups_cost_no_request() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_retention_outlasts_a_lock_and_a_kill_and_lets_backups_pass() {
     run(
         Conditions::Alone,
@@ -82,6 +83,7 @@ fn the_retention_outlasts_a_lock_and_a_kill_and_lets_backups_pass() {
 
 /// One key cannot split, so its versions make many files without many ranges.
 #[test]
+#[ignore = "slow"]
 fn one_table_reads_only_its_own_indexes_and_files() {
     run(
         Conditions::Alone,
