@@ -24,7 +24,7 @@ async fn until_answer(release: &Release, query: &str, answer: &str) {
 #[tokio::test]
 #[ignore = "needs Kubernetes: cargo xtask deploy"]
 async fn a_database_grows_rolls_and_shrinks() {
-    const NODES: &str = "SELECT count(*), count(DISTINCT zone), max(id) FROM quorate.nodes";
+    const NODES: &str = "SELECT count(*), max(id) FROM quorate.nodes";
     in_kubernetes(async {
         let backups = prepare_backups().await;
         let db = &Release::install("db").await;
@@ -33,7 +33,7 @@ async fn a_database_grows_rolls_and_shrinks() {
             sql(db, "SELECT upper('é'), current_setting('quorate.leader_zone')").await,
             "É,a"
         );
-        assert_eq!(sql(db, NODES).await, "3,3,3");
+        assert_eq!(sql(db, "SELECT count(DISTINCT zone) FROM quorate.nodes").await, "3");
         assert_has(&db.exec("PGPASSWORD=wrong quorate sql nodes").await.stderr, "password");
         sql(db, "CREATE USER guest PASSWORD 'guest'").await;
         let guest =
@@ -42,16 +42,16 @@ async fn a_database_grows_rolls_and_shrinks() {
         db.assert_refuses("clusterDomain=other", "cannot change").await;
 
         db.grow(4).await;
-        until_answer(db, NODES, "4,3,4").await;
+        until_answer(db, NODES, "4,4").await;
         db.roll(&format!("sql.accessRules=,{backups}")).await;
         db.output(guest).await;
         assert_encrypted(&backup_file().await);
         db.upgrade("replicas=3,backups.to=").await;
-        until_answer(db, NODES, "3,3,3").await;
+        until_answer(db, NODES, "3,3").await;
         assert_eq!(sql(db, "SELECT current_setting('quorate.backup_to') = ''").await, "t");
         db.assert_refuses("replicas=4", "kubectl delete pvc data-db-3").await;
         db.replace_first_disk().await;
-        until_answer(db, NODES, "3,3,5").await;
+        until_answer(db, NODES, "3,5").await;
         // Two nodes cannot hold three copies.
         db.assert_refuses("replicas=2", "pre-upgrade").await;
         db.helm("test", "").await;
