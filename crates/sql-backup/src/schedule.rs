@@ -117,12 +117,13 @@ impl Agent {
                 let _ = self.end_abandoned_jobs().await;
             }
             let wanted = Some((ledger.bases.clone(), settings.hold_s));
-            if held != wanted && self.hold(&ledger.bases, settings.hold_s).await.is_ok() {
-                if let Some((mut former, _)) = std::mem::replace(&mut held, wanted) {
-                    // The hold of an entry that was renamed or pushed out ends now.
-                    former.retain(|old| ledger.bases.iter().all(|new| new.place() != old.place()));
-                    let _ = self.hold(&former, 0).await;
-                }
+            if held != wanted
+                && self.hold(&ledger.bases, settings.hold_s).await.is_ok()
+                && let Some((mut former, _)) = std::mem::replace(&mut held, wanted)
+            {
+                // The hold of an entry that was renamed or pushed out ends now.
+                former.retain(|old| ledger.bases.iter().all(|new| new.place() != old.place()));
+                let _ = self.hold(&former, 0).await;
             }
         }
     }
