@@ -1,7 +1,10 @@
 //! `quorate sql import`, from a real PostgreSQL.
 
+mod check;
+mod compare;
 mod interruptions;
 mod refusals;
+mod way_back;
 
 use std::process::{Command, Stdio};
 
