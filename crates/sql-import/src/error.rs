@@ -49,7 +49,7 @@ pub enum ImportError {
     #[error("the replication slot {0}, so the copy lacks changes. {START_AGAIN}")]
     SlotLost(String),
     /// The two sides have different rows.
-    #[error("the copy differs from PostgreSQL: {0}. {START_AGAIN}")]
+    #[error("the copy differs from PostgreSQL:\n{0}\n{START_AGAIN}")]
     Differs(String),
     /// A switch has ended at an unknown point.
     #[error("the switch is unfinished, so repeat --switch. The cause: {0}")]
