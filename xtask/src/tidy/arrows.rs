@@ -71,7 +71,7 @@ const ENCODING: &[&str] = &[
 /// Dependencies that only some crates may have.
 const RESERVED: [(&str, &[&str]); 6] = [
     ("axum", SERVING),
-    ("clap", &["range-node", "sql-node", "server"]),
+    ("clap", &["range-node", "sql-node", "sql-import", "server"]),
     ("prost", ENCODING),
     ("tokio", RUNNING),
     ("tonic", GRPC),
