@@ -62,8 +62,10 @@ pub(super) fn delete(table: &Table, rows: &[(Identity, u64)]) -> String {
         return format!("DELETE FROM {name} WHERE {} IN ({keys})", key_columns(table));
     }
     // Unlike a cast, `concat` gives the text of the stream. IS NULL would look into a composite.
+    // Without the schema, an application's function with exact types would be preferred.
     let hashes = list(table.columns.iter().map(|Column { name, .. }| {
-        format!("CASE num_nulls({name}) WHEN 1 THEN '-' ELSE md5(concat({name})) END")
+        let text = format!("pg_catalog.concat({name})");
+        format!("CASE pg_catalog.num_nulls({name}) WHEN 1 THEN '-' ELSE md5({text}) END")
     }));
     let hints: Option<Vec<_>> = rows.iter().map(|(identity, _)| identity.hint.as_ref()).collect();
     let filter = hint_place(table).zip(hints).map_or(String::new(), |(place, hints)| {
@@ -75,7 +77,7 @@ pub(super) fn delete(table: &Table, rows: &[(Identity, u64)]) -> String {
         "DELETE FROM {name} WHERE ctid IN (SELECT place FROM ( \
            SELECT place, copies, row_number() OVER (PARTITION BY hash) AS number \
            FROM (SELECT ctid AS place, \
-             md5(array_to_string(ARRAY[{hashes}]::text[], '')) COLLATE \"C\" AS hash \
+             md5(pg_catalog.array_to_string(ARRAY[{hashes}]::text[], '')) COLLATE \"C\" AS hash \
              FROM {name} {filter}) hashed \
            JOIN (VALUES {wanted}) wanted (hash, copies) USING (hash)) found \
          WHERE number <= copies)"

@@ -23,6 +23,8 @@ ALTER TABLE accounts ALTER body SET STORAGE EXTERNAL;
 ALTER TABLE "Odd, one"."li""nes" ALTER body SET STORAGE EXTERNAL;
 ALTER TABLE log ALTER body SET STORAGE EXTERNAL;
 
+-- The import's own statements must not call this.
+CREATE FUNCTION concat(bool) RETURNS text LANGUAGE sql RETURN 'wrong';
 CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN INSERT INTO public.audit (what) VALUES (TG_NAME); RETURN NULL; END $$;
 CREATE TRIGGER plain AFTER INSERT OR UPDATE ON accounts FOR EACH ROW EXECUTE FUNCTION audit();
