@@ -69,7 +69,8 @@ async fn the_command_resumes_in_every_phase() {
     let shop = Move::prepare(SHOP).await;
     under_writes(shop.postgres.port, async {
         for phase in PHASES {
-            shop.spawn(&["--follow"]).until(phase).await;
+            // The previous command may have finished this phase before its kill.
+            shop.spawn(&["--follow"]).until_any(&[phase, "Following"]).await;
         }
         let first = shop.following().await;
         let second = shop.spawn(&["--follow"]).until("Waiting for another command").await;

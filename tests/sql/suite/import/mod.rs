@@ -121,14 +121,18 @@ impl Move {
 }
 
 impl Running {
-    async fn until(mut self, text: &str) -> Self {
+    async fn until(self, text: &str) -> Self {
+        self.until_any(&[text]).await
+    }
+
+    async fn until_any(mut self, texts: &[&str]) -> Self {
         while let Some(line) = self.lines.next_line().await.unwrap() {
             println!("{line}");
-            if line.contains(text) {
+            if texts.iter().any(|text| line.contains(text)) {
                 return self;
             }
         }
-        panic!("no line has {text:?}: {:?}", self.child.wait_with_output().await);
+        panic!("no line has {texts:?}: {:?}", self.child.wait_with_output().await);
     }
 
     async fn ends(self, status: i32, error: &str) {

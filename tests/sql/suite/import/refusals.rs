@@ -1,6 +1,6 @@
 //! What stops an import, and what the source looks like afterwards.
 
-use sql_tests::cluster::rows;
+use sql_tests::cluster::{eventually, rows};
 
 use super::{Move, SHOP, SMALL, shop_url};
 
@@ -46,7 +46,7 @@ async fn a_wrong_copy_is_never_switched_to() {
 
     let skip = "SELECT pg_replication_slot_advance(slot_name, pg_current_wal_lsn()) \
         FROM pg_replication_slots";
-    rows(&mut shop.source().await, skip).await;
+    eventually("a free slot", async || shop.source().await.query(skip).await.is_ok()).await;
     shop.expect(&["--follow"], 1, "is ahead of the copy").await;
     rows(&mut shop.cluster.connect(0).await, "DROP DATABASE shop (FORCE)").await;
     abandon(&shop).await;
