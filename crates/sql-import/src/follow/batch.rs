@@ -18,6 +18,8 @@ use crate::{ImportError, Result};
 const ROWS_PER_DELETE: usize = 500;
 /// Larger values go through COPY, which has no such limit.
 const PATCH_BYTES_MAX: usize = 1 << 20;
+/// A row with more patches is read once instead, so that its further updates cost nothing.
+const PATCHES_PER_ROW_MAX: usize = 16;
 
 struct Insertion {
     row: Row,
@@ -28,9 +30,10 @@ struct Insertion {
 pub(super) struct Batch<'a> {
     pub(super) table: &'a Table,
     deletions: BTreeMap<Identity, u64>,
-    patches: Vec<Row>,
-    /// The place of each row's last patch.
-    patched: BTreeMap<Identity, usize>,
+    /// `None` where a later change has replaced the patch.
+    patches: Vec<Option<Row>>,
+    /// The places of each row's patches.
+    patched: BTreeMap<Identity, Vec<usize>>,
     insertions: BTreeMap<Identity, Insertion>,
 }
 
@@ -40,13 +43,14 @@ impl<'a> Batch<'a> {
         Self { table, deletions, patches, patched, insertions }
     }
 
-    pub(super) async fn add(&mut self, target: &mut Session, change: Change) -> Result<()> {
+    /// Returns the bytes that it has fetched from the copy, and now holds too.
+    pub(super) async fn add(&mut self, target: &mut Session, change: Change) -> Result<usize> {
         match change {
             Change::Insert(new) => self.insert(new),
             Change::Delete(old) => self.delete(Identity::of(self.table, &old)),
-            Change::Update { old, new } => self.update(target, old, new).await?,
+            Change::Update { old, new } => return self.update(target, old, new).await,
         }
-        Ok(())
+        Ok(0)
     }
 
     fn insert(&mut self, row: Row) {
@@ -55,6 +59,7 @@ impl<'a> Batch<'a> {
     }
 
     fn delete(&mut self, identity: Identity) {
+        self.take_patches(&identity);
         match self.insertions.get_mut(&identity) {
             Some(Insertion { copies: 1, .. }) => drop(self.insertions.remove(&identity)),
             Some(insertion) => insertion.copies -= 1,
@@ -62,7 +67,12 @@ impl<'a> Batch<'a> {
         }
     }
 
-    async fn update(&mut self, target: &mut Session, old: Option<Row>, mut new: Row) -> Result<()> {
+    async fn update(
+        &mut self,
+        target: &mut Session,
+        old: Option<Row>,
+        mut new: Row,
+    ) -> Result<usize> {
         let table = self.table;
         let identity = Identity::of(table, old.as_ref().unwrap_or(&new));
         // Look for omitted values: in the old identity, then in this batch, then in the copy.
@@ -76,69 +86,75 @@ impl<'a> Batch<'a> {
         if let Some(insertion) = self.insertions.get_mut(&identity) {
             complete(&mut new, &mut insertion.row);
         }
-        if new.contains(&Field::Unchanged) {
-            if self.can_patch(&identity, &new) {
-                self.patch(identity, new);
-                return Ok(());
-            }
-            self.fetch_unchanged(target, &identity, &mut new).await?;
+        if new.contains(&Field::Unchanged) && self.can_patch(&identity, &new) {
+            self.patch(identity, new);
+            return Ok(0);
         }
+        for mut patch in self.take_patches(&identity).into_iter().rev() {
+            complete(&mut new, &mut patch);
+        }
+        let fetched = self.fetch_unchanged(target, &identity, &mut new).await?;
         self.delete(identity);
         self.insert(new);
-        Ok(())
+        Ok(fetched)
     }
 
     fn can_patch(&self, identity: &Identity, new: &Row) -> bool {
         let Table { columns, key, .. } = self.table;
         *identity == Identity::of(self.table, new)
+            && self.patched.get(identity).is_none_or(|places| places.len() < PATCHES_PER_ROW_MAX)
             && new.iter().filter_map(Field::text).map(str::len).sum::<usize>() <= PATCH_BYTES_MAX
             && (0..columns.len())
                 .all(|place| !columns[place].is_always_identity || key.contains(&place))
     }
 
     fn patch(&mut self, identity: Identity, mut new: Row) {
-        match self.patched.get(&identity) {
-            // The order among rows matters only to a second unique index.
-            Some(&place) if self.table.unique_indexes == 1 => {
-                complete(&mut new, &mut self.patches[place]);
-                self.patches[place] = new;
-            }
-            _ => {
-                self.patched.insert(identity, self.patches.len());
-                self.patches.push(new);
-            }
+        // The order among rows matters only to a second unique index.
+        if self.table.unique_indexes == 1
+            && let Some(mut previous) = self.take_patches(&identity).pop()
+        {
+            complete(&mut new, &mut previous);
         }
+        self.patched.entry(identity).or_default().push(self.patches.len());
+        self.patches.push(Some(new));
     }
 
-    /// It flushes first, so that the copy is current, and the batch holds only one fetched row.
+    fn take_patches(&mut self, identity: &Identity) -> Vec<Row> {
+        let places = self.patched.remove(identity).unwrap_or_default();
+        places.into_iter().filter_map(|place| self.patches[place].take()).collect()
+    }
+
+    /// Reads any values that are still missing from the copy, and returns their size.
     async fn fetch_unchanged(
-        &mut self,
+        &self,
         target: &mut Session,
         identity: &Identity,
         new: &mut Row,
-    ) -> Result<()> {
-        self.flush(target).await?;
+    ) -> Result<usize> {
+        if !new.contains(&Field::Unchanged) {
+            return Ok(0);
+        }
         let rows =
             target.query(&statements::select_unchanged(self.table, identity, new)).await?.rows;
         self.expect(1, rows.len() as u64)?;
+        let bytes = rows.iter().flatten().flatten().map(String::len).sum();
         let omitted = new.iter_mut().filter(|field| **field == Field::Unchanged);
         for (field, value) in omitted.zip(rows.into_iter().flatten()) {
             *field = value.map_or(Field::Null, Field::Text);
         }
-        Ok(())
+        Ok(bytes)
     }
 
     /// Writes the batch within the current transaction, and empties it.
     pub(super) async fn flush(&mut self, target: &mut Session) -> Result<()> {
-        let Self { table, deletions, mut patches, insertions, .. } =
+        let Self { table, deletions, patches, insertions, .. } =
             std::mem::replace(self, Self::new(self.table));
-        patches.retain(|row| !deletions.contains_key(&Identity::of(table, row)));
         for rows in Vec::from_iter(deletions).chunks(ROWS_PER_DELETE) {
             let found = target.change(&statements::delete(table, rows)).await?;
             self.expect(rows.iter().map(|(_, count)| count).sum(), found)?;
         }
         let mut updates =
-            patches.iter().filter_map(|row| statements::update(table, row)).peekable();
+            patches.iter().flatten().filter_map(|row| statements::update(table, row)).peekable();
         while updates.peek().is_some() {
             let (mut sql, mut count) = (String::new(), 0);
             while let Some(update) = updates.next_if(|_| sql.len() < COPY_BYTES) {

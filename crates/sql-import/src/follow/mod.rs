@@ -168,7 +168,8 @@ impl<'a> Follower<'a> {
         self.changes += 1;
         self.batch_bytes += BYTES_PER_CHANGE + batch.table.columns.len() * size_of::<Field>();
         let change = layout.as_ref().and_then(|layout| layout.arrange(change)).ok_or(UNREADABLE)?;
-        batch.add(&mut self.target, change).await
+        self.batch_bytes += batch.add(&mut self.target, change).await?;
+        Ok(())
     }
 
     async fn truncate(&mut self, oids: &[u32]) -> Result<()> {
