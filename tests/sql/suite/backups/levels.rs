@@ -42,7 +42,11 @@ async fn a_whole_row_from_level_1_keeps_its_columns() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_chain_continues_across_the_rise_of_the_level() {
-    let (mut cluster, directory) = (start(1, HELD).await, tempfile::tempdir().unwrap());
+    let (mut cluster, directory) =
+        (Cluster::prepare(crate::program(), 1, &[]), tempfile::tempdir().unwrap());
+    cluster.nodes[0].flags.extend(HELD.iter().map(|flag| (*flag).to_owned()));
+    cluster.start_node(0);
+    let mut cluster = cluster.init().await;
     let to = directory.path().display();
     rows(&mut cluster.connect(0).await, "CREATE TABLE t AS SELECT 1 n").await;
     succeeds(&cluster, &format!("backup {to}"), "the full backup").await;

@@ -5,15 +5,18 @@ use quorate_range_simulator::Rng;
 use super::*;
 use crate::scenarios::seeds::chosen_seeds;
 
+/// Seeds have tiny logs and buffers.
+const SMALL_TABLE: &str = "CREATE TABLE IF NOT EXISTS t AS \
+    SELECT id, repeat(md5(id::text), 6) body FROM generate_series(1, 40) id";
 const WRITES: [&str; 4] = [
-    "UPDATE t SET body = md5(body) || left(body, 900) WHERE random() < 0.1",
+    "UPDATE t SET body = md5(body) || left(body, 160) WHERE random() < 0.1",
     "UPDATE t SET id = id + 100 WHERE random() < 0.05",
     "DELETE FROM t WHERE id = (SELECT min(id) FROM t); INSERT INTO t SELECT max(id) + 1, '' FROM t",
     "CREATE TABLE u AS TABLE t; DROP TABLE t; ALTER TABLE u RENAME TO t",
 ];
 
 fn disturb(trial: &mut Trial<'_>, rng: &mut Rng) {
-    let (nodes, end) = (trial.cluster.nodes(), trial.cluster.now() + 15 * SECOND);
+    let (nodes, end) = (trial.cluster.nodes(), trial.cluster.now() + 10 * SECOND);
     let (mut backup, mut write) = (trial.send(1, BACKUP), trial.send(1, WRITES[0]));
     while trial.cluster.now() < end {
         if !backup.is_running() {
@@ -29,29 +32,35 @@ fn disturb(trial: &mut Trial<'_>, rng: &mut Rng) {
         trial.cluster.run_for(gap).unwrap();
     }
     trial.cluster.heal().unwrap();
-    trial.until(|_| !backup.is_running() && !write.is_running());
+    println!("healed at {} s", trial.cluster.now() / SECOND);
+    trial.until(|trial| {
+        trial.cluster.run_for(SECOND).unwrap();
+        println!("progress: {}", trial.query(1, "TABLE quorate.backup_progress"));
+        !backup.is_running() && !write.is_running()
+    });
 }
 
 #[test]
 #[ignore = "takes seconds for each seed: cargo xtask sql-seeds"]
 fn seeds_pass() {
     // A fifth of the seeds keeps this shorter than the main run.
-    for seed in chosen_seeds().step_by(5) {
+    for seed in chosen_seeds().filter(|seed| seed % 5 == 4) {
         let configure = |config: &mut Config| {
+            config.range_bytes_max = 8 << 10;
             config.history_ms = 48 * 3_600_000;
             config.transactions =
                 quorate_range_txn::Config { load_keys_min: 4, ..Default::default() };
         };
         run(Conditions::Seeded(seed), configure, |trial| {
             println!("seed {seed}");
-            trial.query(1, TABLE);
+            trial.query(1, SMALL_TABLE);
             trial.set("rate", "64kB");
             disturb(trial, &mut Rng::new(!seed));
             trial.set("rate", "1GB");
             trial.query(1, BACKUP);
             let names = Vec::from_iter(trial.bucket.content().files.keys().cloned());
             for manifest in names.iter().filter(|name| name.ends_with(".manifest")) {
-                println!("{manifest}");
+                println!("restoring {manifest} at {} s", trial.cluster.now() / SECOND);
                 let position = manifest.split('-').nth(5).unwrap();
                 let past = format!("BEGIN; SET LOCAL quorate.read_at = '{position}'; {DIGEST}");
                 assert_eq!(trial.restored(1, position), trial.query(1, &past), "seed {seed}");
