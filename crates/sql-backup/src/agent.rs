@@ -56,6 +56,20 @@ impl Agent {
         self.seen.lock().expect("nothing panics under this lock")
     }
 
+    /// Waits for its turn. Any node may turn encryption on until then, so it checks the settings last.
+    pub(crate) async fn begin_backup(&self, location: Option<String>) -> Result<Job> {
+        let mut waited: Option<Job> = None;
+        loop {
+            retry!(self.site.store, self.site.store.confirmed_catalog())?;
+            let repository = self.repository(location.clone())?;
+            if let Some(job) = waited.filter(|job| job.repository.address() == repository.address())
+            {
+                return Ok(job);
+            }
+            waited = Some(backup::begin_job(&self.site, &repository).await?);
+        }
+    }
+
     /// By default that of the schedule.
     pub(crate) fn repository(&self, location: Option<String>) -> Result<Repository> {
         let invalid =
@@ -91,9 +105,7 @@ impl Backups for Agent {
 
     fn back_up(&self, location: Option<String>, kind: BackupKind) -> Pending<'_, Completion> {
         Box::pin(async move {
-            // Another node may just have turned encryption on.
-            retry!(self.site.store, self.site.store.confirmed_catalog())?;
-            let job = backup::begin_job(&self.site, &self.repository(location)?).await?;
+            let job = self.begin_backup(location).await?;
             Ok(Coordinator::begin(&job, kind, Origin::Command).await?)
         })
     }

@@ -10,7 +10,7 @@ use quorate_sql_store::BackupSettings;
 
 use crate::Agent;
 use crate::address::TargetAddress;
-use crate::backup::{Coordinator, Origin, adopt, begin_job};
+use crate::backup::{Coordinator, Origin, adopt};
 use crate::error::Result;
 use crate::job::{Job, remove_jobs};
 use crate::ledger::{Base, Command, JobRecord, Ledger, has_vanished};
@@ -218,7 +218,7 @@ impl Agent {
     }
 
     async fn back_up_if_due(&self) -> Result {
-        let job = begin_job(&self.site, &self.repository(None)?).await?;
+        let job = self.begin_backup(None).await?;
         // Another node may have made it during that wait.
         let Some(kind) = self.due(&job.confirm().await?) else { return Ok(()) };
         Coordinator::begin(&job, kind, Origin::Schedule).await?;

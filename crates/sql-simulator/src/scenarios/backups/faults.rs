@@ -206,3 +206,25 @@ fn at_level_1_one_node_writes_the_released_format() {
         }
     });
 }
+
+#[test]
+fn a_waiting_backup_uses_the_keys_that_are_set_at_its_turn() {
+    run(
+        Conditions::Alone,
+        |_| {},
+        |trial| {
+            trial.query(1, "SELECT");
+            trial.stall_at(".data");
+            let waiting = trial.send(1, BACKUP);
+            trial.cluster.run_for(SECOND).unwrap();
+            trial.set(
+                "recipients",
+                "age1l58vn5f7mf7zy7gmgn4htjv5kl9k8s6lf9d5zg5sjsldct5sh54q6srewp",
+            );
+            trial.bucket.content().faults.clear();
+            trial.answer(&waiting).unwrap();
+            // Other keys begin another chain.
+            assert_eq!(trial.bucket.writers("full.manifest").len(), 2);
+        },
+    );
+}
