@@ -10,7 +10,7 @@ use quorate_sql_store::BackupSettings;
 
 use crate::Agent;
 use crate::address::TargetAddress;
-use crate::backup::{Coordinator, Origin, adopt};
+use crate::backup::{Coordinator, Origin, Run, adopt};
 use crate::error::Result;
 use crate::job::{Job, remove_jobs};
 use crate::ledger::{Base, Command, JobRecord, Ledger, has_vanished};
@@ -165,19 +165,24 @@ impl Agent {
     pub(crate) async fn resume_backups(self: Arc<Self>) {
         while !self.site.is_stopping() {
             if let Ok(Some((job, run))) = Box::pin(adopt(&self.site)).await {
-                let (address, origin) = (run.address.clone(), run.origin);
-                let resumed = Box::pin(Coordinator::resume(&job, run));
-                if origin == Origin::Schedule {
-                    let work = async {
-                        resumed.await?;
-                        self.delete_expired(&job).await
-                    };
-                    self.run_scheduled(&address, Box::pin(work)).await;
-                } else if let Err(error) = resumed.await {
-                    tracing::error!(%error, "the resumed backup failed; the cluster keeps serving");
-                }
+                // A deposed coordinator waits for its successor, which may have to be this node.
+                self.site.host.spawn(Box::pin(self.clone().resume(job, run)));
             }
             self.site.sleep(ROUND_MS).await;
+        }
+    }
+
+    async fn resume(self: Arc<Self>, job: Job, run: Run) {
+        let (address, origin) = (run.address.clone(), run.origin);
+        let resumed = Box::pin(Coordinator::resume(&job, run));
+        if origin == Origin::Schedule {
+            let work = async {
+                resumed.await?;
+                self.delete_expired(&job).await
+            };
+            self.run_scheduled(&address, Box::pin(work)).await;
+        } else if let Err(error) = resumed.await {
+            tracing::error!(%error, "the resumed backup failed; the cluster keeps serving");
         }
     }
 

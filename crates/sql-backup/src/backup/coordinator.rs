@@ -165,13 +165,14 @@ impl<'a> Coordinator<'a> {
     }
 
     async fn write_stages(&mut self) -> Result {
+        // A successor must own the run to end it, also if it fails at once or has nothing to write.
+        self.run.save(self.job.store(), None).await?;
         while let Some(stage) = self.run.stage() {
             if let Err(error) = Box::pin(self.write_stage(stage)).await {
                 self.break_chain(error)?;
             }
         }
-        // A successor that finds nothing left to write must still own the run to end it.
-        self.run.save(self.job.store(), None).await
+        Ok(())
     }
 
     async fn write_stage(&mut self, stage: Stage) -> Result {

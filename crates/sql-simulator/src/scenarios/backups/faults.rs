@@ -228,3 +228,32 @@ fn a_waiting_backup_uses_the_keys_that_are_set_at_its_turn() {
         },
     );
 }
+
+#[test]
+#[ignore = "slow"]
+fn the_only_node_with_the_location_resumes_a_backup_twice() {
+    run(
+        STEADY,
+        |_| {},
+        |trial| {
+            let is_orphan = |trial: &mut Trial<'_>| {
+                trial.cluster.run_for(5 * SECOND).unwrap();
+                trial.query(2, "SELECT phase FROM quorate.backup_progress") == "waiting to resume"
+            };
+            trial.fault(2, Fault::NoCredentials);
+            trial.fault(3, Fault::NoCredentials);
+            trial.query(1, "CREATE TABLE t AS SELECT 1 id, 'one' body");
+            trial.stall_at(".data");
+            trial.cluster.kill(NodeNumber(1), 0);
+            // Each coordinator writes a marker.
+            trial.until(|trial| trial.bucket.writers(".marker").len() > 1);
+            assert!(!is_orphan(trial));
+            trial.cluster.isolate(NodeNumber(1), LONG);
+            trial.until(is_orphan);
+            trial.cluster.heal().unwrap();
+            trial.bucket.content().faults.remove(&1);
+            let position = trial.query(2, AWAIT);
+            assert_eq!(trial.restored(1, &position), trial.query(1, DIGEST));
+        },
+    );
+}
