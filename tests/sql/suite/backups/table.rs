@@ -128,3 +128,20 @@ async fn partitions_return_with_their_table_or_alone_and_wrong_requests_are_refu
         assert_eq!(code(session.query(&format!("SELECT quorate.{call}")).await), "42501");
     }
 }
+
+#[tokio::test]
+async fn each_change_to_the_results_of_an_indexed_function_gets_a_warning() {
+    let (cluster, directory) = (start(1, &[]).await, tempfile::tempdir().unwrap());
+    let (to, session) = (directory.path().display(), &mut cluster.connect(0).await);
+    let base = "CREATE OR REPLACE FUNCTION base(int, int = 0) RETURNS int IMMUTABLE RETURN $1 + $2";
+    let schema = "CREATE FUNCTION top(int) RETURNS int IMMUTABLE RETURN base($1);
+        CREATE TABLE t (n int); CREATE INDEX ON t (top(n))";
+    rows(session, &format!("{base}; {schema}")).await;
+    rows(session, &format!("SELECT quorate.backup('{to}')")).await;
+    let restore = format!("restore {to} --database postgres --table t --as old --dry-run");
+    assert!(!succeeds(&cluster, &restore, "can restore").await.contains("REINDEX"));
+    for (old, new) in [("+", "-"), ("= 0", "= 1"), ("IMMUTABLE", "IMMUTABLE STRICT")] {
+        rows(session, &base.replace(old, new)).await;
+        succeeds(&cluster, &restore, "run REINDEX").await;
+    }
+}

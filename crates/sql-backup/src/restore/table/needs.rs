@@ -208,7 +208,7 @@ impl<'a> Needs<'a> {
                 if !self.routine_fits(old, new)? {
                     return Ok(false);
                 }
-                body_texts(old) == body_texts(new)
+                has_same_code(old, new) && self.calls_same_code(oid)
             }
             (Object::SearchDictionary(old), Object::SearchDictionary(new)) => {
                 old.settings == new.settings
@@ -228,6 +228,29 @@ impl<'a> Needs<'a> {
             self.found.notices.push(warning(format!("{difference}. {remedy}")));
         }
         Ok(true)
+    }
+
+    /// A routine's results also depend on the routines and text search objects that it names.
+    fn calls_same_code(&mut self, routine: Oid) -> bool {
+        let (source, before) = (self.source, self.found.clone());
+        let is_same = source.dependencies(routine).iter().all(|need| {
+            let is_code = matches!(
+                source.member(need.needed.object),
+                Some(
+                    Object::Routine(_)
+                        | Object::SearchConfiguration(_)
+                        | Object::SearchDictionary(_)
+                )
+            );
+            !is_code
+                || (self.meet(need.needed).is_ok()
+                    && self.found.notices.len() == before.notices.len())
+        });
+        if !is_same {
+            // The namesake has all that it needs, so nothing must come along for it.
+            self.found = before;
+        }
+        is_same
     }
 
     /// No restored value is checked, so the domain must have no new constraint.
@@ -299,6 +322,17 @@ impl<'a> Needs<'a> {
         let (name, database) = (describe(self.source, need), &self.database.name);
         format!("{name} in database \"{database}\" differs from the backup's")
     }
+}
+
+fn has_same_code(old: &Routine, new: &Routine) -> bool {
+    let parameters = old.parameters.iter().zip(&new.parameters);
+    let mut defaults =
+        parameters.filter_map(|(old, new)| old.default.as_ref().zip(new.default.as_ref()));
+    body_texts(old) == body_texts(new)
+        && defaults.all(|(old, new)| old.text == new.text)
+        && old.is_strict == new.is_strict
+        && old.is_security_definer == new.is_security_definer
+        && old.settings == new.settings
 }
 
 fn body_texts(routine: &Routine) -> Vec<&String> {
