@@ -158,15 +158,22 @@ fn next_page(rest: &mut std::fs::ReadDir) -> io::Result<Vec<Entry>> {
     while page.len() < PAGE_ENTRIES
         && let Some(entry) = rest.next().transpose()?
     {
-        // Another member may delete a file meanwhile.
-        if let (Ok(name), Ok(metadata)) = (entry.file_name().into_string(), entry.metadata()) {
-            page.push(match metadata.is_dir() {
-                true => Entry { name: name + "/", bytes: 0 },
-                false => Entry { name, bytes: metadata.len() },
-            });
+        if let Ok(name) = entry.file_name().into_string() {
+            page.extend(listed(name, entry.metadata()));
         }
     }
     Ok(page)
+}
+
+fn listed(name: String, metadata: io::Result<std::fs::Metadata>) -> Option<Entry> {
+    match metadata {
+        Ok(metadata) if metadata.is_dir() => Some(Entry { name: name + "/", bytes: 0 }),
+        Ok(metadata) => Some(Entry { name, bytes: metadata.len() }),
+        // Another member may delete a file meanwhile.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        // Without its manifest or checksum in the list, a backup would be deleted as unfinished.
+        Err(_) => Some(Entry { name, bytes: 0 }),
+    }
 }
 
 async fn sync_directory(path: &Path) -> Result<()> {
@@ -178,5 +185,16 @@ async fn remove(path: &Path) -> Result<()> {
     match fs::remove_file(path).await {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(at(path)(error)),
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_of_the_file_system_hides_no_file() {
+        let is_listed = |kind: io::ErrorKind| listed("file".into(), Err(kind.into())).is_some();
+        assert!(is_listed(io::ErrorKind::TimedOut) && !is_listed(io::ErrorKind::NotFound));
     }
 }
