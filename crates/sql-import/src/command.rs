@@ -16,7 +16,7 @@ use crate::side::{Session, Side};
 use crate::state::{self, Phase, State};
 use crate::switch::{Handover, report_fence};
 use crate::turn::Turn;
-use crate::{Import, ImportError, ImportOptions, Result, Server, check, fence};
+use crate::{Import, ImportError, ImportOptions, Result, Server, check, fence, way_back};
 
 const PASSWORD_VARIABLE: &str = "QUORATE_SOURCE_PASSWORD";
 /// The pause between attempts doubles from the first to the second.
@@ -184,9 +184,9 @@ impl Command<'_> {
         let mut target = import.target.open().await?;
         if state.phase == Phase::Switched {
             self.handover = Handover::Done;
-            import.report("Switched. Quorate accepts writes.");
             let mut work = Work { import, publication, source, target };
             work.end_readers().await?;
+            import.report("Switched. Quorate accepts writes.");
             return work.finish().await;
         }
         // A switch may have been killed during its pause.
@@ -197,7 +197,8 @@ impl Command<'_> {
         let mut work = Work { import, publication, source, target };
         let result = match import.options.action() {
             Action::Switch => {
-                work.switch(&definitions, &mut self.handover).await?;
+                let turn = self.turn.as_mut().expect("only --follow keeps its turn elsewhere");
+                work.switch(&definitions, turn, &mut self.handover).await?;
                 return work.finish().await;
             }
             Action::Follow => tokio::select! {
@@ -271,6 +272,7 @@ async fn abandon(import: &Import<'_>, publication: &Publication) -> Result<()> {
     }
     publication.remove(import).await?;
     if has_copy {
+        way_back::drop_slot(&mut import.target.open().await?).await?;
         state::remove(import).await?;
     }
     import.report("Abandoned. Drop the copy in Quorate before you start again.");

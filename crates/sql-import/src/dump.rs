@@ -10,9 +10,10 @@ use crate::{Import, ImportError, Result};
 /// When an object is created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stage {
-    /// Before the rows. That includes primary keys, because adding one copies its table.
+    /// Before the rows. That includes primary keys, because adding one copies its table, and
+    /// row security, because users can already log in.
     Tables,
-    /// After the rows.
+    /// After the rows. That includes restrictive policies, which must precede the others.
     Indexes,
     /// Once all tables show the same moment: foreign keys, triggers and policies.
     Links,
@@ -38,11 +39,18 @@ pub(crate) async fn read(import: &Import<'_>) -> Result<Vec<Entry>> {
             continue;
         }
         // Whatever follows the first link may depend on it.
-        if is("TRIGGER ") || is("FK CONSTRAINT ") || is("PUBLICATION ") {
+        if is("TRIGGER ") || is("FK CONSTRAINT ") || is("POLICY ") || is("PUBLICATION ") {
             stage = Stage::Links;
         }
         let is_key = is("CONSTRAINT ") && entry.sql.contains(" PRIMARY KEY (");
-        entries.push(Entry { stage: if is_key { Stage::Tables } else { stage }, ..entry });
+        let own_stage = if is_key || is("ROW SECURITY ") {
+            Stage::Tables
+        } else if is("POLICY ") && entry.sql.contains(" AS RESTRICTIVE") {
+            Stage::Indexes
+        } else {
+            stage
+        };
+        entries.push(Entry { stage: own_stage, ..entry });
     }
     entries.sort_by_key(|entry| entry.stage);
     Ok(entries)

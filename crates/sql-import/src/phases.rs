@@ -76,6 +76,7 @@ impl Work<'_> {
     async fn create_schema(&mut self, id: &str) -> Result<()> {
         let Self { import, publication, source, target } = self;
         import.report("Creating roles and tables.");
+        roles::record_skipped(import, target).await?;
         roles::copy(import, source, target).await?;
         database::copy_properties(import, source, target).await?;
         schema::create(import, target, Stage::Tables).await?;
@@ -111,7 +112,7 @@ impl Work<'_> {
         for trigger in schema::eager_triggers(source, target).await? {
             target.query(&trigger.suspend).await?;
         }
-        schema::refresh_views(import, source, target).await?;
+        schema::refresh_views(import, source).await?;
         target.query(&Phase::Comparison.enter()).await.map(drop)
     }
 

@@ -1,6 +1,6 @@
 //! Copies roles, with their memberships and settings.
 
-use crate::quote::{identifier, literal};
+use crate::quote::{identifier, list, literal};
 use crate::side::Session;
 use crate::{Import, Result, database};
 
@@ -35,6 +35,17 @@ impl Role {
         };
         format!("{} {}{password}", identifier(&self.name), self.attributes)
     }
+
+    /// The statement that notes the role as the import's, with a digest of any copied password.
+    fn record(&self) -> String {
+        format!(
+            "INSERT INTO quorate_import.roles SELECT rolname, CASE WHEN {} THEN md5(rolpassword) END \
+             FROM pg_authid WHERE rolname = {} \
+             ON CONFLICT (name) DO UPDATE SET password_digest = excluded.password_digest",
+            matches!(self.password, Password::Scram(_)),
+            literal(&self.name)
+        )
+    }
 }
 
 pub(crate) async fn read(source: &mut Session) -> Result<Vec<Role>> {
@@ -61,6 +72,13 @@ pub(crate) async fn read(source: &mut Session) -> Result<Vec<Role>> {
     Ok(roles.collect())
 }
 
+/// Keeps a switch without `--skip` from creating the roles that the user has left out.
+pub(crate) async fn record_skipped(import: &Import<'_>, target: &mut Session) -> Result<()> {
+    let labels = list(import.options.skip.iter().map(|label| literal(label)));
+    let sql = format!("UPDATE quorate_import.state SET skipped = ARRAY[{labels}]::text[]");
+    target.query(&sql).await.map(drop)
+}
+
 /// Creates the missing roles, and updates the roles that it has created before. The others may
 /// serve other databases, and stay as they are.
 pub(crate) async fn copy(
@@ -69,7 +87,10 @@ pub(crate) async fn copy(
     target: &mut Session,
 ) -> Result<()> {
     let mut roles = read(source).await?;
-    roles.retain(|role| !import.options.skips(&format!("ROLE {}", role.name)));
+    let mut skipped = target.column("SELECT unnest(skipped) FROM quorate_import.state").await?;
+    skipped.extend_from_slice(&import.options.skip);
+    roles.retain(|role| !skipped.contains(&format!("ROLE {}", role.name)));
+    remove_old_passwords(import, &roles, target).await?;
     let existing = target.column("SELECT rolname FROM pg_roles").await?;
     let mut own = target.column("SELECT name FROM quorate_import.roles").await?;
     for name in own.iter().filter(|name| roles.iter().all(|role| role.name != **name)) {
@@ -83,11 +104,7 @@ pub(crate) async fn copy(
             if role.can_login && !matches!(role.password, Password::Scram(_)) {
                 import.report(format_args!("Warning: the role {name} needs a new password."));
             }
-            format!(
-                "{}; INSERT INTO quorate_import.roles VALUES ({})",
-                role.create(),
-                literal(name)
-            )
+            role.create()
         } else if own.contains(name) {
             format!("ALTER ROLE {}", role.definition())
         } else {
@@ -97,6 +114,7 @@ pub(crate) async fn copy(
             }
             continue;
         };
+        let sql = format!("{sql}; {}", role.record());
         target.query(&sql).await.map_err(|error| error.during(format!("copy ROLE {name}")))?;
     }
     copy_memberships(import, &own, source, target).await?;
@@ -104,6 +122,24 @@ pub(crate) async fn copy(
         let subject = if setting.role.is_empty() { "the database" } else { &setting.role };
         try_to(import, target, &format!("set {} for {subject}", setting.name), &setting.sql)
             .await?;
+    }
+    Ok(())
+}
+
+/// Removes each copied password that the source has since dropped, or replaced with an MD5 hash.
+async fn remove_old_passwords(
+    import: &Import<'_>,
+    roles: &[Role],
+    target: &mut Session,
+) -> Result<()> {
+    let sql = "SELECT name FROM quorate_import.roles JOIN pg_authid ON rolname = name \
+        WHERE md5(rolpassword) = password_digest";
+    let copied = target.column(sql).await?;
+    for Role { name, password, .. } in roles {
+        if matches!(password, Password::None | Password::Md5) && copied.contains(name) {
+            import.report(format_args!("Warning: the role {name} loses its old password."));
+            target.query(&format!("ALTER ROLE {} PASSWORD NULL", identifier(name))).await?;
+        }
     }
     Ok(())
 }

@@ -82,17 +82,19 @@ pub(crate) async fn eager_triggers(
 }
 
 /// Fills the materialized views that are filled in the source, each after the views that it reads.
-pub(crate) async fn refresh_views(
-    import: &Import<'_>,
-    source: &mut Session,
-    target: &mut Session,
-) -> Result<()> {
+pub(crate) async fn refresh_views(import: &Import<'_>, source: &mut Session) -> Result<()> {
     const VIEWS: &str = "WITH RECURSIVE reads (reader, relation) AS ( \
           SELECT oid, oid FROM pg_class WHERE relkind = 'm' AND relispopulated \
           UNION SELECT reader, refobjid FROM reads JOIN pg_rewrite r ON ev_class = relation \
             JOIN pg_depend ON classid = 'pg_rewrite'::regclass AND objid = r.oid \
               AND refclassid = 'pg_class'::regclass) \
         SELECT reader::regclass FROM reads GROUP BY reader ORDER BY count(*), reader";
+    // The rows can depend on these settings, so they must be the database's, not the import's.
+    const DEFAULTS: &str = "RESET TimeZone; RESET DateStyle; RESET IntervalStyle; \
+        RESET extra_float_digits; RESET bytea_output; RESET search_path; RESET row_security";
+    // An older session lacks the defaults that the import has copied since.
+    let mut target = import.target.open().await?;
+    target.query(DEFAULTS).await?;
     for view in source.column(VIEWS).await? {
         let label = format!("MATERIALIZED VIEW DATA {view}");
         let exists = target.holds(&format!("to_regclass({}) IS NOT NULL", literal(&view))).await?;

@@ -15,11 +15,11 @@ use crate::{Import, ImportError, Result};
 const VERSION: &str = "1";
 const TABLES: &str = "CREATE SCHEMA quorate_import; \
     CREATE TABLE quorate_import.state (version int PRIMARY KEY, id uuid, source text, phase text, \
-      applied text); \
+      applied text, skipped text[], has_readers bool DEFAULT true); \
     CREATE TABLE quorate_import.steps (number int PRIMARY KEY, stage text, label text, sql text); \
     CREATE TABLE quorate_import.tables (id bigint PRIMARY KEY, copied_at text); \
     CREATE TABLE quorate_import.definitions (name text, hash text); \
-    CREATE TABLE quorate_import.roles (name text)";
+    CREATE TABLE quorate_import.roles (name text PRIMARY KEY, password_digest text)";
 const ROWS_PER_INSERT: usize = 50;
 
 /// The work that comes next. Its name is stored.

@@ -14,6 +14,7 @@ use crate::sequences::Sequences;
 use crate::side::APPLICATION;
 use crate::state::{self, Phase};
 use crate::table::Table;
+use crate::turn::Turn;
 use crate::{Import, ImportError, Result, copy, fence, roles, schema, way_back};
 
 /// The writers stop only after a round of catching up that was this short.
@@ -37,6 +38,7 @@ impl Work<'_> {
     pub(crate) async fn switch(
         &mut self,
         definitions: &Definitions,
+        turn: &mut Turn,
         handover: &mut Handover,
     ) -> Result<()> {
         // All that takes long comes before the pause.
@@ -47,7 +49,7 @@ impl Work<'_> {
         let (follower, mut sequences) = (&mut self.follower(&tables).await?, Sequences::default());
         self.drain(follower).await?;
         self.copy_the_rest(follower, &tables, &mut sequences).await?;
-        schema::refresh_views(import, &mut self.source, &mut self.target).await?;
+        schema::refresh_views(import, &mut self.source).await?;
         way_back::publish(import, &mut self.target, &tables).await?;
         self.catch_up(follower).await?;
 
@@ -61,6 +63,10 @@ impl Work<'_> {
             definitions.check(&mut self.source).await?;
             way_back::create_slot(import, &mut self.target).await?;
             self.open_copy(follower).await?;
+            // Another command would lift the fence. From here on, it would wait for the commit.
+            if !turn.is_held().await {
+                return Err(ImportError::Disturbed("the switch has lost its lock".into()));
+            }
             self.check_silence(follower).await
         };
         let limit = import.options.max_pause;
@@ -139,11 +145,14 @@ impl Work<'_> {
         })
     }
 
-    /// Sessions from before the switch would stay read-only.
+    /// Sessions from before the switch would stay read-only. Later ones belong to the application,
+    /// so this works only once, and must precede the report of the switch.
     pub(crate) async fn end_readers(&mut self) -> Result<()> {
         let sql = format!(
             "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
-             WHERE datname = current_database() AND application_name <> '{APPLICATION}'"
+             WHERE datname = current_database() AND application_name <> '{APPLICATION}' \
+               AND (SELECT has_readers FROM quorate_import.state); \
+             UPDATE quorate_import.state SET has_readers = false"
         );
         self.target.query(&sql).await.map(drop)
     }

@@ -146,3 +146,22 @@ async fn the_writers_continue_after_a_failed_switch() {
     shop.assert_equal().await;
     shop.assert_clean().await;
 }
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn a_switch_needs_its_turn_and_ends_only_older_sessions() {
+    let shop = Move::prepare(SHOP).await;
+    drop(shop.following().await);
+    let reader = &mut shop.target().await;
+    let (mut switch, blocker) = shop.stalled_switch(&["--switch", "--watch=600"]).await;
+    let cut = "SELECT pg_terminate_backend(pid, 60000) FROM pg_locks WHERE locktype = 'advisory'";
+    rows(&mut shop.source().await, cut).await;
+    drop(blocker);
+    assert!(switch.lines.next_line().await.unwrap().unwrap().contains("has lost its lock"));
+    drop(switch.until("Switched").await);
+    eventually("the reader's end", async || reader.query("SELECT").await.is_err()).await;
+
+    let application = &mut shop.target().await;
+    shop.switch().await;
+    rows(application, WRITES).await;
+}

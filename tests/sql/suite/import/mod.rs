@@ -4,6 +4,7 @@ mod check;
 mod compare;
 mod interruptions;
 mod refusals;
+mod rights;
 mod way_back;
 
 use std::process::{Command, Stdio};

@@ -1,0 +1,43 @@
+//! No user gets more in the copy than in the source.
+
+use sql_tests::cluster::rows;
+
+use super::{Move, SMALL};
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn policies_guard_an_unfinished_copy_and_views_get_their_settings() {
+    let schema = "CREATE USER tenant; GRANT SELECT ON t TO tenant; \
+        ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY every ON t USING (true); \
+        CREATE POLICY own ON t AS RESTRICTIVE USING (id = 1); \
+        ALTER TABLE log ADD FOREIGN KEY (n) REFERENCES t; INSERT INTO log VALUES (2); \
+        CREATE RULE r AS ON DELETE TO log DO NOTHING; \
+        ALTER DATABASE shop SET TimeZone = 'Asia/Tokyo'; SET TimeZone = 'Asia/Tokyo'; \
+        CREATE MATERIALIZED VIEW days AS SELECT id, to_timestamp(-id)::date FROM t; \
+        ALTER MATERIALIZED VIEW days OWNER TO tenant; REFRESH MATERIALIZED VIEW days";
+    let shop = Move::prepare(&format!("{SMALL}; {schema}")).await;
+    shop.expect(&["--follow"], 1, "--skip 'RULE public.log r'").await;
+    let target = &mut shop.target().await;
+    assert_eq!(rows(target, "SELECT count(*) FROM t").await, ["2"]);
+    assert_eq!(rows(target, "SET ROLE tenant; SELECT count(*) FROM t").await, ["0"]);
+    shop.spawn(&["--follow", "--skip=RULE public.log r"]).until("Following").await;
+    assert_eq!(rows(target, "SELECT id FROM t").await, ["1"]);
+    assert_eq!(rows(target, "TABLE days").await, ["1|1970-01-01"]);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn old_passwords_and_skipped_roles_stay_behind() {
+    let users = "CREATE USER u_kept PASSWORD 'a'; CREATE USER u_locked PASSWORD 'a'; \
+        CREATE USER u_md5 PASSWORD 'a'; CREATE USER u_set; CREATE USER u_skipped PASSWORD 'a'";
+    let shop = Move::prepare(&format!("{SMALL}; {users}")).await;
+    shop.spawn(&["--follow", "--skip=ROLE u_skipped"]).until("Following").await;
+    let changes = "ALTER USER u_locked PASSWORD NULL; \
+        SET password_encryption = md5; ALTER USER u_md5 PASSWORD 'b'";
+    rows(&mut shop.source().await, changes).await;
+    rows(&mut shop.cluster.connect(0).await, "ALTER USER u_set PASSWORD 'b'").await;
+    shop.switch().await;
+    let sql =
+        "SELECT rolname FROM pg_authid WHERE rolname ~ '^u_' AND rolpassword <> '' ORDER BY 1";
+    assert_eq!(rows(&mut shop.target().await, sql).await, ["u_kept", "u_set"]);
+}
