@@ -97,6 +97,8 @@ pub(crate) struct StepState {
     /// The last plan to run was made for its values.
     pub(crate) has_custom_plan: AtomicBool,
     pub(crate) warning_count: usize,
+    /// When a lone change sent the request that has committed it, on the monotonic clock.
+    pub(crate) commit_began: Option<Duration>,
     /// When `statement_timeout` ends it, on the monotonic clock.
     pub(crate) expiry: Option<Duration>,
     /// A rollback would not undo everything, so the session must not repeat the statement.

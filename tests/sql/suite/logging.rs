@@ -107,6 +107,10 @@ async fn no_line_has_a_password() {
         "CREATE SUBSCRIPTION s CONNECTION 'host=h password=hunter2' PUBLICATION p",
         "SELECT 'postgres://a:hunter2@h/d'::int",
         "EXECUTE p('hunter2')",
+        "EXECUTE p('hunter2'",
+        r#"INSERT INTO t (password) VALUES ("hunter2")"#,
+        r#"ALTER SYSTEM SET quorate.backup_recipients = "AGE-SECRET-KEY-1hunter2""#,
+        "SELECT AGE-SECRET-KEY-hunter2",
     ] {
         let _ = session.query(sql).await;
         extended(session, sql, &[]).await;

@@ -10,7 +10,8 @@ use quorate_range_txn::TransactionId;
 use super::{LockReport, SessionAnswer, SessionQuestion, SessionReport, lock};
 use crate::Store;
 
-const HOLDERS_PATIENCE_MS: u64 = 1000;
+const HOLDERS_PATIENCE_MS: u64 = 3000;
+const RETRY_PAUSE_MS: u64 = 20;
 /// The victim of a deadlock keeps its locks during this search.
 const WAITERS_PATIENCE_MS: u64 = 100;
 /// For each node.
@@ -44,7 +45,12 @@ impl Store {
         let mut found = Vec::new();
         let Some(id) = self.transaction_of(process_id) else { return found };
         let search = async {
-            let blockers = self.node().transactions().blockers(id).await;
+            let mut blockers = self.node().transactions().blockers(id).await;
+            // Between two of its requests, a waiter stands in no queue.
+            while blockers.is_empty() && self.awaited_lock(process_id).is_some() {
+                self.shared.sleep(RETRY_PAUSE_MS).await;
+                blockers = self.node().transactions().blockers(id).await;
+            }
             let _turn = self.shared.session_search.lock().await;
             for node in BTreeSet::from_iter(blockers.iter().map(|blocker| blocker.coordinator.node))
             {

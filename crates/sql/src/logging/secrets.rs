@@ -56,7 +56,8 @@ pub(super) fn may_quote_secret(error: &SqlError) -> bool {
 
 /// A name ends after 63 bytes, so a URL in it can have lost its `@`.
 pub(super) fn has_connection_string(name: &str) -> bool {
-    name.contains("://") || (name.contains('=') && has_sign(&name.to_ascii_lowercase()))
+    let folded = name.to_ascii_lowercase();
+    has_whole_secret(&folded) || (name.contains('=') && has_sign(&folded))
 }
 
 fn has_sign(folded: &str) -> bool {
@@ -72,6 +73,10 @@ fn has_login_in_url(text: &str) -> bool {
 
 fn is_in_word(character: char) -> bool {
     character.is_alphanumeric() || character == '_'
+}
+
+pub(super) fn has_word(text: &str, wanted: &str) -> bool {
+    text.split(|next| !is_in_word(next)).any(|word| word.eq_ignore_ascii_case(wanted))
 }
 
 /// Finds the statements whose keyword PASSWORD is missing, misspelled or put together.
@@ -96,11 +101,39 @@ pub(super) fn concealed(text: &str) -> String {
 /// The same for the start of a statement that has parsed.
 pub(super) fn masked(text: &str) -> String {
     let shape = without_constants(text);
-    match bare_value(&shape.to_ascii_lowercase()) {
-        _ if shape.is_empty() || shape.contains("://") => opening(text),
-        Some(start) => format!("{}{HIDDEN}", &shape[..start]),
+    let folded = shape.to_ascii_lowercase();
+    if shape.is_empty() || has_whole_secret(&folded) {
+        return opening(text);
+    }
+    match bare_value(&folded) {
+        Some(start) => without_quoted_values(&shape[..start]) + HIDDEN,
+        None if has_sign(&folded) => without_quoted_values(&shape),
         None => shape,
     }
+}
+
+/// These signs are a part of the secret itself, not the name of its place.
+fn has_whole_secret(folded: &str) -> bool {
+    ["://", "age-secret-key", "scram-sha-256$", "private key"]
+        .iter()
+        .any(|sign| folded.contains(sign))
+}
+
+/// A secret in the wrong quotes parses as a name. So a quoted name stays only beside a dot, or after
+/// a keyword that no value can follow.
+fn without_quoted_values(shape: &str) -> String {
+    let keywords = ["from", "join", "into", "update", "set", "table", "column", "role", "user"];
+    let (mut shown, mut rest) = (String::new(), shape);
+    while let Some((before, quoted)) = rest.split_once('"') {
+        let (name, after) = quoted.split_once('"').unwrap_or((quoted, ""));
+        let last_word = before.split_whitespace().next_back().unwrap_or_default();
+        let is_name = before.ends_with('.')
+            || after.starts_with('.')
+            || keywords.iter().any(|keyword| keyword.eq_ignore_ascii_case(last_word));
+        shown.extend([before, "\"", if is_name { name } else { HIDDEN }, "\""]);
+        rest = after;
+    }
+    shown + rest
 }
 
 /// Where a secret follows as a name, as in `SET app.secret = word` and `password = "word"`.
@@ -155,7 +188,7 @@ pub(super) fn refusal_message(error: &SqlError) -> Cow<'_, str> {
 /// In a message without quotes, a value could be anywhere.
 fn before_values(message: &str) -> String {
     let start = message.split_once('"').map_or("", |(start, _)| start);
-    format!("{}{HIDDEN}", if start.contains("://") { "" } else { start })
+    format!("{}{HIDDEN}", if has_connection_string(start) { "" } else { start })
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use quorate_sql_parser::utility::{CopyFlow, Utility};
 use quorate_sql_parser::{Query, Statement};
 
 use super::settings::Class;
-use super::subject::Subject;
+use super::subject::{Executed, Subject};
 use crate::cache::Source;
 use crate::environment::Environment;
 use crate::options::is_on;
@@ -89,8 +89,10 @@ impl Environment {
 
     fn subject_of(&self, source: &Source) -> Subject {
         let mut subject = Subject::new(&source.text);
-        subject.prepared = executed_name(&source.statement)
-            .and_then(|name| self.statements.get(name).ok()?.text.clone());
+        subject.executed = executed_name(&source.statement).map_or(Executed::Nothing, |name| {
+            let text = self.statements.get(name).ok().and_then(|prepared| prepared.text.clone());
+            text.map_or(Executed::Unknown, Executed::Text)
+        });
         subject
     }
 

@@ -19,11 +19,18 @@ const PARAMETERS_MAX: usize = TEXT_BYTES_MAX / 8;
 
 pub(super) struct Subject {
     pub(super) text: Arc<String>,
-    /// The text of the statement that its EXECUTE names.
-    pub(super) prepared: Option<Arc<String>>,
+    pub(super) executed: Executed,
     /// Empty unless a setting needs them.
     parameters: Vec<Parameter>,
     is_secret: OnceLock<bool>,
+}
+
+/// The prepared statement that a text runs with EXECUTE.
+pub(super) enum Executed {
+    Nothing,
+    Text(Arc<String>),
+    /// The text has no tree yet, or names no existing statement.
+    Unknown,
 }
 
 enum Parameter {
@@ -34,7 +41,12 @@ enum Parameter {
 impl Subject {
     pub(super) fn new(text: &Arc<String>) -> Self {
         let text = Arc::clone(text);
-        Self { text, prepared: None, parameters: Vec::new(), is_secret: OnceLock::new() }
+        Self {
+            text,
+            executed: Executed::Unknown,
+            parameters: Vec::new(),
+            is_secret: OnceLock::new(),
+        }
     }
 
     pub(super) fn keep_parameters(&mut self, values: &[Value], types: &[Type]) {
@@ -49,8 +61,14 @@ impl Subject {
     }
 
     pub(super) fn is_secret(&self) -> bool {
-        let mut texts = self.prepared.iter().chain([&self.text]);
-        *self.is_secret.get_or_init(|| texts.any(|text| secrets::may_have_secret(text)))
+        *self.is_secret.get_or_init(|| {
+            secrets::may_have_secret(&self.text)
+                || match &self.executed {
+                    Executed::Nothing => false,
+                    Executed::Text(prepared) => secrets::may_have_secret(prepared),
+                    Executed::Unknown => secrets::has_word(&self.text, "execute"),
+                }
+        })
     }
 }
 
@@ -90,7 +108,7 @@ impl Environment {
             return line.statement(&secrets::concealed(&subject.text));
         }
         line = line.statement(&subject.text);
-        if let Some(prepared) = &subject.prepared {
+        if let Executed::Text(prepared) = &subject.executed {
             line = line.text("prepared", prepared);
         }
         if parameter_bytes == 0 || subject.parameters.is_empty() {

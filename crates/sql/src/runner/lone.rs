@@ -28,7 +28,7 @@ impl Runner<'_> {
             let began = self.environment.service.platform.clock();
             let rows = match self.storage().change_alone(&change).await? {
                 LoneResult::Committed(row) => {
-                    self.environment.service.count_commit(began);
+                    self.environment.step.commit_began = Some(began);
                     vec![row]
                 }
                 LoneResult::Unmatched => Vec::new(),

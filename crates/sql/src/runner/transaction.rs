@@ -274,7 +274,9 @@ impl Runner<'_> {
         if let Some(mut transaction) = self.transaction.take() {
             transaction.set_interrupt(self.environment.interrupt.begin_commit());
             let service = &self.environment.service;
-            let began = transaction.has_written().then(|| service.platform.clock());
+            let began = self.environment.step.commit_began.take();
+            let began =
+                began.or_else(|| transaction.has_written().then(|| service.platform.clock()));
             transaction.commit().await.map_err(|error| {
                 match self.environment.interrupt.cause() {
                     Some(cause) if error.code == SqlState::LOCK_NOT_AVAILABLE => cause.into(),
