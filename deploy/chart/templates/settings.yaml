@@ -10,8 +10,12 @@
 {{- end }}
 {{- end }}
 {{- range $name, $value := $settings }}
-{{- $text := $value | replace "'" "''" | replace "$" "$$" }}
-{{- $command = concat $command (list "-c" (printf "ALTER SYSTEM SET %s = '%s'" $name $text)) }}
+{{- $text := $value | replace "'" "''" | squote }}
+{{- /* In quotes, a list of schemas would be one name. */}}
+{{- if and (eq $name "search_path") $value }}
+{{- $text = $value }}
+{{- end }}
+{{- $command = concat $command (list "-c" (printf "ALTER SYSTEM SET %s = %s" $name (replace "$" "$$" $text))) }}
 {{- end }}
 {{- $events := "post-install,post-upgrade" }}
 {{ include "quorate.job" (dict "root" . "name" "settings" "events" $events "weight" 2 "retries" 4 "command" (toYaml $command)) }}

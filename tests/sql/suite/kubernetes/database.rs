@@ -33,6 +33,7 @@ async fn a_database_grows_rolls_and_shrinks() {
             sql(db, "SELECT upper('é'), current_setting('quorate.leader_zone')").await,
             "É,a"
         );
+        assert_eq!(sql(db, "SELECT current_schema").await, "public");
         assert_eq!(sql(db, "SELECT count(DISTINCT zone) FROM quorate.nodes").await, "3");
         assert_has(&db.exec("PGPASSWORD=wrong quorate sql nodes").await.stderr, "password");
         sql(db, "CREATE USER guest PASSWORD 'guest'").await;
