@@ -39,6 +39,25 @@ async fn log_in(node: &Node, login: &str, rest: &str) -> String {
 }
 
 #[tokio::test]
+async fn fetch_logs_the_statement_that_it_starts() {
+    let cluster = start(1, &[]).await;
+    let (node, session) = (&cluster.nodes[0], &mut cluster.connect(0).await);
+    rows(session, "BEGIN; CREATE TABLE t (password text); SET log_statement = mod").await;
+    let sql = "INSERT INTO t VALUES ($1) RETURNING password::int";
+    let values = vec![Some("hunter2".into())];
+    for message in [
+        Frontend::Parse(Parse::new(None, sql.into(), vec![])),
+        Frontend::Bind(Bind::new(Some("p".into()), None, vec![], values, vec![])),
+    ] {
+        session.send(&message).unwrap();
+    }
+    assert_eq!(extended(session, "MOVE p", &[]).await, "22P02");
+    line(node, &["INFO statement", sql]).await;
+    line(node, &["statement failed", sql]).await;
+    assert!(!node.log().contains("hunter2"));
+}
+
+#[tokio::test]
 async fn the_settings_choose_the_lines() {
     let cluster = start(1, &[]).await;
     let (node, session) = (&cluster.nodes[0], &mut cluster.connect(0).await);

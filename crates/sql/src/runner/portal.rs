@@ -260,6 +260,8 @@ impl Runner<'_> {
             {
                 return Err(SqlError::unsupported("a nested FETCH before a portal's Execute"));
             }
+            // No Execute will log this statement, or show that its errors can quote a secret.
+            self.environment.log_query(source);
             let invocation = Invocation {
                 prepared: Some(prepared),
                 parameters,
@@ -340,7 +342,10 @@ impl Runner<'_> {
         };
         let tag = match outcome {
             Outcome::Done(tag) => {
-                self.keep_finished(name, portal);
+                // These end the portal's transaction or savepoint, even if a block continues.
+                if !matches!(&*tag, "COMMIT" | "ROLLBACK") {
+                    self.keep_finished(name, portal);
+                }
                 Some(tag)
             }
             Outcome::Rows(mut rows) => {
