@@ -96,7 +96,7 @@ impl Environment {
         Ok(true.into())
     }
 
-    fn admit_function(&self, name: &str) -> Result<()> {
+    pub(crate) fn admit_function(&self, name: &str) -> Result<()> {
         if self.rights().is_superuser() {
             return Ok(());
         }

@@ -143,6 +143,22 @@ impl Environment {
         Ok(name.into())
     }
 
+    /// Adds the schema to a value that names an object. `None` for other settings.
+    pub(crate) fn qualified_value(
+        &self,
+        name: &str,
+        value: Option<&str>,
+    ) -> Result<Option<String>> {
+        let Some(value) = value.filter(|_| name.eq_ignore_ascii_case("default_text_search_config"))
+        else {
+            return Ok(None);
+        };
+        self.view().qualified_configuration(value).map(Some).ok_or_else(|| {
+            let message = format!("invalid value for parameter \"{name}\": \"{value}\"");
+            SqlError::invalid_parameter(message)
+        })
+    }
+
     fn assign(&mut self, name: &str, value: Option<&str>, scope: SettingScope) -> Result<()> {
         if let Some(moment) =
             value.filter(|it| name.eq_ignore_ascii_case(READ_AT) && !it.is_empty())
@@ -151,14 +167,7 @@ impl Environment {
             self.follow(Arc::clone(&self.catalog));
             return self.settings.set(name, Some(&self.position_of(moment)?.to_string()), scope);
         }
-        if let Some(value) =
-            value.filter(|_| name.eq_ignore_ascii_case("default_text_search_config"))
-        {
-            let qualified = self.view().qualified_configuration(value).ok_or_else(|| {
-                quorate_sql_types::SqlError::invalid_parameter(format!(
-                    "invalid value for parameter \"{name}\": \"{value}\""
-                ))
-            })?;
+        if let Some(qualified) = self.qualified_value(name, value)? {
             return self.settings.set(name, Some(&qualified), scope);
         }
         if !names_a_role(name) {

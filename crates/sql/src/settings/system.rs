@@ -28,6 +28,8 @@ impl Environment {
         }
         known.map(Definition::admit_as_system_default).transpose()?;
         let name = known.map_or(name, |known| known.name);
+        let qualified = self.qualified_value(name, value)?;
+        let value = qualified.as_deref().or(value);
         let mut trial = Values::new(self.settings.initial.identity.clone(), []);
         trial.set(name, value.unwrap_or(default_of(name)), Origin::System)?;
         let value = value.and(trial.get(name)).map(Into::into);

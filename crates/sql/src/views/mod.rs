@@ -67,7 +67,7 @@ impl Environment {
                 Ok(cluster::rows(scan, &survey, &names))
             }
             "pg_settings" => self.setting_rows(Sink::new(scan)),
-            "pg_file_settings" => Ok(self.system_setting_rows(Sink::new(scan))),
+            "pg_file_settings" => self.system_setting_rows(Sink::new(scan)),
             "pg_hba_file_rules" => self.rule_rows(Sink::new(scan)),
             "pg_sequences" => self.sequence_rows(scan, storage).await,
             "pg_stat_activity" | "pg_stat_gssapi" | "pg_stat_ssl" => {

@@ -30,11 +30,12 @@ impl Environment {
     }
 
     /// The results of ALTER SYSTEM, which PostgreSQL keeps in a file.
-    pub(super) fn system_setting_rows(&self, mut out: Sink<'_>) -> Vec<Row> {
+    pub(super) fn system_setting_rows(&self, mut out: Sink<'_>) -> Result<Vec<Row>> {
+        self.admit_function("pg_show_all_file_settings")?;
         for (number, (name, value)) in (1_i32..).zip(&self.catalog.settings().0) {
             emit!(out, seqno = number, name = name, setting = value, applied = true);
         }
-        out.finish()
+        Ok(out.finish())
     }
 
     fn describe_values(&self, setting: &Definition, out: &mut Sink<'_>) -> Result<()> {
