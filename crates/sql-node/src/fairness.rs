@@ -56,6 +56,8 @@ const INTERRUPT_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) struct Slots(Arc<Semaphore>);
 
 type Slot = OwnedSemaphorePermit;
+/// A place in the queue for a slot. It keeps the slot that it is granted, even if nothing polls it.
+type Place = BoxFuture<'static, Slot>;
 
 /// One poll of a session, as its checkpoints see it.
 struct Turn {
@@ -64,6 +66,8 @@ struct Turn {
     began: Instant,
     is_aside: bool,
     slot: Option<Slot>,
+    /// A checkpoint must use this place. With a second one, the session would wait behind itself.
+    queued: Option<Place>,
 }
 
 thread_local! {
@@ -96,8 +100,7 @@ struct Driver<F> {
     alarm: Arc<Alarm>,
     waker: Waker,
     strain: u8,
-    /// The place in the queue for a slot.
-    queued: Option<BoxFuture<'static, Slot>>,
+    queued: Option<Place>,
 }
 
 impl Slots {
@@ -130,9 +133,9 @@ impl Slots {
     }
 
     /// Blocks the thread. `None` if the work must end.
-    fn wait(&self, is_interrupted: &dyn Fn() -> bool) -> Option<Slot> {
+    fn wait(&self, queued: Option<Place>, is_interrupted: &dyn Fn() -> bool) -> Option<Slot> {
         let waker = Waker::from(Arc::new(Unpark(thread::current())));
-        let mut acquiring = pin!(self.acquire());
+        let mut acquiring = queued.unwrap_or_else(|| self.acquire().boxed());
         while !is_interrupted() {
             if let Poll::Ready(slot) = acquiring.as_mut().poll(&mut Context::from_waker(&waker)) {
                 return Some(slot);
@@ -187,7 +190,8 @@ impl<F: Future + Unpin> Driver<F> {
     /// With a slot, the work passes its yields until the slice is over.
     fn take_turn(&mut self, slot: Option<Slot>) -> Poll<F::Output> {
         let (began, is_aside) = (Instant::now(), slot.is_some());
-        TURN.set(Some(Turn { slots: Arc::clone(&self.slots), began, is_aside, slot }));
+        let (was_queued, queued) = (self.queued.is_some(), self.queued.take());
+        TURN.set(Some(Turn { slots: Arc::clone(&self.slots), began, is_aside, slot, queued }));
         let _end = EndOfTurn;
         let polled = loop {
             let polled = Pin::new(&mut self.work).poll(&mut Context::from_waker(&self.waker));
@@ -198,6 +202,9 @@ impl<F: Future + Unpin> Driver<F> {
             // The system would let a thread that has just woken wait for several milliseconds.
             thread::yield_now();
         };
+        if was_queued {
+            self.queued = TURN.with_borrow_mut(|turn| turn.as_mut()?.queued.take());
+        }
         let has_yielded = self.alarm.has_rung.load(SeqCst);
         let long_turn = if has_yielded { LONG_TURN } else { LONG_TURN_BEFORE_WAIT };
         self.strain = match began.elapsed() {
@@ -228,7 +235,7 @@ pub(crate) fn share_processor(next: Upcoming, is_interrupted: &dyn Fn() -> bool)
         }
         if took >= 2 * SLICE || (is_large && turn.slot.is_none()) {
             turn.slot = None;
-            turn.slot = block_in_place(|| turn.slots.wait(is_interrupted));
+            turn.slot = block_in_place(|| turn.slots.wait(turn.queued.take(), is_interrupted));
             turn.began = Instant::now();
         }
     });
@@ -252,6 +259,24 @@ mod tests {
     use super::*;
 
     const LONG_TASKS: usize = 6;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn a_woken_session_does_not_wait_behind_itself() {
+        let (slots, alarm) = (Arc::new(Slots::new(1)), Arc::<Alarm>::default());
+        let other_sessions_slot = slots.acquire().await;
+        let work = Box::pin(async move {
+            drop(other_sessions_slot);
+            // The wait ends before its second attempt.
+            let has_tried = AtomicBool::new(false);
+            let large = Upcoming { steps: WORKER_STEPS_MAX, bytes: 0 };
+            share_processor(large, &|| has_tried.swap(true, SeqCst));
+            TURN.with_borrow(|turn| turn.as_ref().unwrap().slot.is_some())
+        });
+        let (waker, queued) = (Waker::from(Arc::clone(&alarm)), Some(slots.acquire().boxed()));
+        waker.wake_by_ref();
+        let mut driver = Driver { work, slots, alarm, waker, strain: STRAIN_MAX, queued };
+        assert!(poll_fn(|context| driver.poll(context)).await, "it has got no slot");
+    }
 
     #[derive(Default)]
     struct Progress {
