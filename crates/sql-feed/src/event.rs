@@ -33,7 +33,7 @@ pub enum Detail {
     /// for published tables.
     ///
     /// A large value stays [unread](quorate_sql_types::Value::Unread) where a slot does not send it:
-    /// in an old row outside the replica identity, and in a new row that has kept it.
+    /// in an old row outside the replica identity, and in a new row that has kept a value above 2 MiB.
     EachChange,
 }
 

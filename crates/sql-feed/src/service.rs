@@ -14,7 +14,7 @@ use quorate_sql_types::{Result, SqlError, SqlState};
 use crate::recent::Recent;
 use crate::{Feed, Options};
 
-/// Milliseconds before a feed asks an unavailable range again.
+/// Milliseconds before a feed asks again for an unavailable range, or for memory.
 const RETRY_MS: u64 = 200;
 
 /// The feeds of one node. Cheap to clone. It does no work while none is open.
@@ -105,8 +105,12 @@ impl Shared {
     /// Pauses if another attempt can succeed. A feed retries for as long as its reader waits.
     pub(crate) async fn outlast(&self, error: Error) -> Result<()> {
         let Error::Unavailable(_) = error else { return Err(self.store.explain_past(error)) };
-        self.store.node().runtime().sleep(RETRY_MS).await;
+        self.pause().await;
         Ok(())
+    }
+
+    pub(crate) async fn pause(&self) {
+        self.store.node().runtime().sleep(RETRY_MS).await;
     }
 
     pub(crate) fn explain(&self, error: SqlError, position: Timestamp) -> SqlError {

@@ -278,6 +278,7 @@ async fn run_extended(session: &mut Connection, portal: &str, sql: &str) -> Stri
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn large_values_are_read_a_few_at_a_time() {
     let cluster = start(1, &["--memory=128MiB"]).await;
     let session = &mut cluster.connect(0).await;

@@ -1,7 +1,12 @@
 //! Which statements touch the pieces of large values, and when those go.
 
-use quorate_range_placement::Span;
+use std::sync::Arc;
+
+use quorate_range_placement::{NodeNumber, Span, Timestamp};
+use quorate_range_simulator::MS;
 use quorate_range_txn::{Isolation, Row, ScanOptions};
+use quorate_sql_feed::{Detail, Event, Feeds, Options, Start};
+use quorate_sql_resources::{Account, Budget, FilesInMemory};
 use sql_cases::script::Server as _;
 
 use super::feeds::{outcome, short_history};
@@ -68,4 +73,46 @@ fn pieces_go_with_their_values() {
             assert_eq!(pieces(scene, &start).len(), count, "{statements}");
         }
     });
+}
+
+async fn count_changes(feeds: Feeds) -> usize {
+    let options = Options {
+        detail: Detail::NetEffect,
+        start: Start::After(Timestamp::ZERO),
+        until: feeds.current_position().await.ok(),
+        progress_ms: 1000,
+        tables: Box::new(|catalog| catalog.all_relations().map(|table| table.oid()).collect()),
+    };
+    let (mut feed, mut count) = (feeds.open(options).await.unwrap(), 0);
+    while let Some(event) = feed.next().await.unwrap() {
+        if let Event::Row { old, new, .. } = event {
+            assert!(old.iter().chain(&new).flatten().all(|value| value.as_unread().is_none()));
+            count += 1;
+        }
+    }
+    count
+}
+
+#[test]
+fn feeds_take_turns_if_their_memory_is_short() {
+    play(
+        |_| {},
+        |scene| {
+            scene.query('a', TABLE);
+            scene.query('a', "UPDATE t SET body = body || 'y'");
+            // One feed needs 210 kB for the update.
+            let budget =
+                Budget { sessions_max: 1, share_bytes: 350_000, common_bytes: 0, files_max: 64 };
+            let share = Account::new(budget, Arc::new(FilesInMemory)).open_share();
+            let feeds = Feeds::new(scene.services.on(NodeNumber(2)).store().clone(), share);
+            let readers = [(); 4].map(|()| {
+                let changes = Box::pin(count_changes(feeds.clone()));
+                scene.cluster.spawn(NodeNumber(2), async move { assert_eq!(changes.await, 2) })
+            });
+            scene.cluster.run_for(3000 * MS).unwrap();
+            for reader in readers {
+                assert!(!reader.is_running());
+            }
+        },
+    );
 }

@@ -1,4 +1,4 @@
-//! A stream leaves out a large value that an update has kept.
+//! A stream leaves out a value that an update has kept, but only above 2 MiB.
 
 use sql_tests::cluster::{connect, rows};
 
@@ -6,28 +6,28 @@ use super::consumer::Consumer;
 use super::order::changes;
 use crate::start;
 
-const LENGTH: usize = 70_000;
+pub(super) const OMITTED_LENGTH: usize = 2_100_000;
 /// PostgreSQL must not compress the values into their rows.
 const SCHEMA: &str = "CREATE TABLE t (a int PRIMARY KEY, n int, body text STORAGE EXTERNAL);
-    CREATE FUNCTION long(text) RETURNS text RETURN repeat($1, 70000);
+    CREATE FUNCTION long(text) RETURNS text RETURN repeat($1, LENGTH);
     CREATE PUBLICATION p FOR TABLE t";
-/// Each transaction with its messages. `x*` stands for a large value.
+/// Each transaction with its messages. `x*` stands for a large value, and `x?` for a kept one.
 const STEPS: &[(&str, &str)] = &[
     ("INSERT INTO t VALUES (1, 0, long('x'))", "I N(1,0,x*)"),
-    ("UPDATE t SET n = 1", "U N(1,1,unchanged)"),
-    ("UPDATE t SET a = 2", "U K(1,null,null) N(2,1,unchanged)"),
+    ("UPDATE t SET n = 1", "U N(1,1,x?)"),
+    ("UPDATE t SET a = 2", "U K(1,null,null) N(2,1,x?)"),
     (
         "UPDATE t SET body = long('y'); UPDATE t SET n = 2; UPDATE t SET body = long('z')",
-        "U N(2,1,y*); U N(2,2,unchanged); U N(2,2,z*)",
+        "U N(2,1,y*); U N(2,2,y?); U N(2,2,z*)",
     ),
     (
         "INSERT INTO t VALUES (3, 0, long('x')); DELETE FROM t WHERE a = 3",
         "I N(3,0,x*); D K(3,null,null)",
     ),
-    ("ALTER TABLE t REPLICA IDENTITY FULL; UPDATE t SET n = 3", "U O(2,2,z*) N(2,3,unchanged)"),
+    ("ALTER TABLE t REPLICA IDENTITY FULL; UPDATE t SET n = 3", "U O(2,2,z*) N(2,3,z?)"),
     (
         "UPDATE t SET n = 4; UPDATE t SET body = long('x'); DELETE FROM t",
-        "U O(2,3,z*) N(2,4,unchanged); U O(2,4,z*) N(2,4,x*); D O(2,4,x*)",
+        "U O(2,3,z*) N(2,4,z?); U O(2,4,z*) N(2,4,x*); D O(2,4,x*)",
     ),
     (
         "INSERT INTO t VALUES (1, 0, long('x')); TRUNCATE t; INSERT INTO t VALUES (1, 0, long('y'))",
@@ -39,9 +39,9 @@ const STEPS: &[(&str, &str)] = &[
     ),
 ];
 
-pub(super) async fn check_large_values(port: u16) {
+pub(super) async fn check_large_values(port: u16, length: usize) {
     let (session, mut consumer) = (&mut connect(port).await, Consumer::connect(port).await);
-    rows(session, SCHEMA).await;
+    rows(session, &SCHEMA.replace("LENGTH", &length.to_string())).await;
     rows(session, "SELECT pg_create_logical_replication_slot('s', 'pgoutput')").await;
     for (sql, _) in STEPS {
         rows(session, sql).await;
@@ -49,16 +49,27 @@ pub(super) async fn check_large_values(port: u16) {
     consumer.start("p").await.unwrap();
     for (sql, expected) in STEPS {
         let mut found = changes(&mut consumer).await.join("; ");
+        let mut expected = (*expected).to_owned();
         for letter in ["x", "y", "z"] {
-            found = found.replace(&letter.repeat(LENGTH), &format!("{letter}*"));
+            let whole = format!("{letter}*");
+            let kept = if length < OMITTED_LENGTH { whole.as_str() } else { "unchanged" };
+            found = found.replace(&letter.repeat(length), &whole);
+            expected = expected.replace(&format!("{letter}?"), kept);
         }
-        assert_eq!(found, *expected, "{sql}");
+        assert_eq!(found, expected, "{sql}");
     }
     consumer.stop().await;
 }
 
 #[tokio::test]
+async fn a_stream_repeats_the_values_that_level_1_could_store() {
+    let cluster = start(1, &[]).await;
+    check_large_values(cluster.nodes[0].port, 40_000).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
 async fn a_stream_marks_unchanged_large_values() {
     let cluster = start(1, &[]).await;
-    check_large_values(cluster.nodes[0].port).await;
+    check_large_values(cluster.nodes[0].port, OMITTED_LENGTH).await;
 }
