@@ -46,7 +46,7 @@ impl Permit {
         catalog: &Catalog,
     ) -> Result<()> {
         let applicant = Applicant { remote: &self.remote, user, database, catalog };
-        self.meet(self.rules.demand(applicant).await?)
+        self.meet(self.rules.demand(applicant, &mut None).await?)
     }
 
     fn meet(&self, demand: Demand) -> Result<()> {

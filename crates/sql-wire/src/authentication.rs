@@ -18,6 +18,7 @@ use crate::connection::Connection;
 use crate::failed_logins::FailedLogins;
 use crate::incoming::{Incoming, read};
 use crate::rules::{Applicant, CertificateCheck, Demand, Method, Remote, RuleFile};
+use crate::server::Visitor;
 use crate::{Settings, lost, rescue, unauthorized, violation};
 
 pub(crate) const FIRST_USER: &str = "postgres";
@@ -72,16 +73,17 @@ impl Authenticator {
         self.rules.as_ref()
     }
 
-    /// Returns the [method](Login::method). `certificate` is the server's.
+    /// Returns the [method](Login::method).
     pub(crate) async fn check(
         &self,
-        connection: &mut Connection,
-        certificate: Option<&[u8]>,
+        visitor: &mut Visitor,
         login: &Login,
         password: &Password,
         catalog: &Catalog,
     ) -> Result<Option<&'static str>> {
         let Login { user, database, .. } = login;
+        let Visitor { connection, certificate, attempt } = visitor;
+        let certificate = certificate.as_deref();
         if login.is_rescue {
             let key = self.data_directory.as_ref().and_then(|path| rescue::verifier(path, login));
             let key = key.ok_or_else(|| {
@@ -100,7 +102,9 @@ impl Authenticator {
             Some(rules) => {
                 let client = login.client.ok_or_else(|| lost("it has no address"))?;
                 let remote = &Remote::new(client.ip(), certificate.is_some());
-                rules.demand(Applicant { remote, user, database, catalog }).await?
+                rules
+                    .demand(Applicant { remote, user, database, catalog }, &mut attempt.detail)
+                    .await?
             }
             None if is_named => only(Method::Certificate),
             None if self.trusts(user, password) => only(Method::Trust),

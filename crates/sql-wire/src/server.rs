@@ -66,10 +66,11 @@ pub struct Server {
 }
 
 /// A connection before its login.
-struct Visitor {
-    connection: Connection,
-    certificate: Option<Arc<[u8]>>,
-    attempt: Attempt,
+pub(crate) struct Visitor {
+    pub(crate) connection: Connection,
+    /// The server's, if the connection uses TLS.
+    pub(crate) certificate: Option<Arc<[u8]>>,
+    pub(crate) attempt: Attempt,
 }
 
 impl Server {
@@ -252,8 +253,7 @@ impl Server {
         login: &mut Login,
         service: &Service,
     ) -> Result<Option<&'static str>> {
-        let Visitor { connection, certificate, .. } = visitor;
-        if self.settings.requires_tls && certificate.is_none() {
+        if self.settings.requires_tls && visitor.certificate.is_none() {
             return Err(SqlError::new(
                 SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
                 "this node requires TLS",
@@ -266,18 +266,12 @@ impl Server {
             error
         })?;
         let password = service.password_of(catalog.role_named(&login.user).map(|role| &**role));
-        let proof = self.authenticator.check(
-            connection,
-            certificate.as_deref(),
-            login,
-            &password,
-            &catalog,
-        );
+        let proof = self.authenticator.check(visitor, login, &password, &catalog);
         let method = timeout(LOGIN_TIMEOUT, proof).await.map_err(lost)??;
         if login.is_rescue {
             rescue::prepare(login, &catalog);
         }
-        connection.output.push(&Authentication::Ok);
+        visitor.connection.output.push(&Authentication::Ok);
         Ok(method)
     }
 

@@ -38,6 +38,7 @@ async fn the_holder_of_the_files_passes_every_lockout() {
     assert_eq!(ended.status, Some(0), "{}", ended.stderr);
     assert_eq!(code(open(&cluster, 0, "postgres:Zebra7", "dbname=shop").await), "ok");
     cluster.nodes[0].until_logged("rescue: a holder").await;
+    cluster.nodes[0].until_logged("ALTER ROLE postgres LOGIN").await;
     assert!(!cluster.log(0).contains("Zebra7") && !directory.join("rescue").exists());
 }
 

@@ -151,6 +151,7 @@ async fn the_first_matching_rule_decides() {
     let files = Files::with(&format!("\u{feff}{RULES}"));
     let cluster = start(1, &[&files.flag()]).await;
     check_answers(cluster.nodes[0].port, &files).await;
+    cluster.nodes[0].until_logged("The connection matched line 6 of").await;
 }
 
 #[tokio::test]

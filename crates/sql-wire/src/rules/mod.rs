@@ -110,11 +110,15 @@ impl RuleFile {
         Ok(())
     }
 
-    /// Looks the client's host name up if a rule needs it.
+    /// Looks the client's host name up if a rule needs it. `detail` gets the matching line, for the log.
     ///
     /// # Errors
     /// 28000 if no rule admits the login.
-    pub async fn demand(&self, applicant: Applicant<'_>) -> Result<Demand> {
+    pub async fn demand(
+        &self,
+        applicant: Applicant<'_>,
+        detail: &mut Option<String>,
+    ) -> Result<Demand> {
         let rules = Arc::clone(&lock(&self.in_force));
         let mut found = applicant.first_match(&rules);
         if matches!(found, Err(Undecided::NeedsName)) {
@@ -123,6 +127,7 @@ impl RuleFile {
         }
         match found {
             Ok(Some(rule)) => {
+                *detail = Some(format!("The connection matched {}.", rule.place));
                 rule.demand().ok_or_else(|| applicant.refusal("pg_hba.conf rejects connection"))
             }
             Ok(None) => Err(applicant.refusal("no pg_hba.conf entry")),
