@@ -3,7 +3,6 @@
 mod access;
 mod backups;
 mod commands;
-mod connection_limits;
 mod ddl;
 mod deploy;
 mod drivers;

@@ -2,6 +2,7 @@
 
 mod backups;
 mod banned_readers;
+mod connection_limits;
 mod costs;
 mod ddl_shortcuts;
 mod feeds;
