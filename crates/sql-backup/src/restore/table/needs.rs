@@ -235,7 +235,7 @@ impl<'a> Needs<'a> {
         let (source, before) = (self.source, self.found.clone());
         let is_same = source.dependencies(routine).iter().all(|need| {
             let is_code = matches!(
-                source.member(need.needed.object),
+                source.object(ObjectId::Oid(need.needed.object)),
                 Some(
                     Object::Routine(_)
                         | Object::SearchConfiguration(_)
