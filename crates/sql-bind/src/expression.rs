@@ -114,7 +114,7 @@ impl Binder<'_> {
     }
 
     pub(crate) fn constant(&mut self, value: Value, ty: Type) -> Result<Expr> {
-        self.spend(value.memory_size() / size_of::<Expr>())?;
+        self.spend_on_constant(value.memory_size())?;
         Ok(Expr::constant(value, ty))
     }
 

@@ -100,6 +100,10 @@ pub use view::{describe_view, is_security_invoker};
 
 /// The most operations and columns in a statement, after views and shorthands are expanded.
 const SIZE_MAX: usize = 1_000_000;
+/// Constants from this size on have their own limit, since one of them can exceed [`SIZE_MAX`].
+const LARGE_CONSTANT_BYTES_MIN: usize = 4 << 20;
+/// Their total in a statement: the size of the largest row.
+const LARGE_CONSTANTS_BYTES_MAX: usize = 1 << 30;
 /// The most queries and tables in a statement. This bounds the height of its plan.
 const RELATIONS_MAX: usize = 5_000;
 /// The deepest nesting, also through views.
@@ -183,6 +187,7 @@ struct Binder<'a> {
     /// The variables that are computed from the ID of the session's transaction.
     transaction_id_vars: Vec<Var>,
     size: usize,
+    large_constants_bytes: usize,
     relation_count: usize,
     depth: u32,
 }
@@ -290,6 +295,7 @@ impl<'a> Binder<'a> {
             xmin_vars: Vec::new(),
             transaction_id_vars: Vec::new(),
             size: 0,
+            large_constants_bytes: 0,
             relation_count: 0,
             depth: 0,
         }
@@ -308,6 +314,18 @@ impl<'a> Binder<'a> {
         } else {
             Ok(())
         }
+    }
+
+    fn spend_on_constant(&mut self, bytes: usize) -> Result<()> {
+        if bytes < LARGE_CONSTANT_BYTES_MIN {
+            return self.spend(bytes / size_of::<Expr>());
+        }
+        work::read(bytes);
+        self.large_constants_bytes += bytes;
+        if self.large_constants_bytes > LARGE_CONSTANTS_BYTES_MAX {
+            return Err(too_complex(LARGE_CONSTANTS_BYTES_MAX, "bytes of constants"));
+        }
+        Ok(())
     }
 
     /// Stops the planner from turning its subqueries into joins.
