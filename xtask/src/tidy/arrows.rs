@@ -77,6 +77,8 @@ const RESERVED: [(&str, &[&str]); 6] = [
     ("tonic", GRPC),
     ("tracing", RUNNING),
 ];
+/// Sessions write the log of statements. No decision depends on it, so they can still be simulated.
+const LOGGING_SESSIONS: &str = "sql";
 
 pub(crate) fn check(sources: &[Source], findings: &mut Vec<Finding>) -> Result<()> {
     let page = sources
@@ -104,6 +106,9 @@ pub(crate) fn check(sources: &[Source], findings: &mut Vec<Finding>) -> Result<(
                     let what = format!("`{name}` must not depend on `{ours}` ({PAGE})");
                     findings.push(Finding { place, what });
                 }
+                continue;
+            }
+            if name == LOGGING_SESSIONS && dependency == "tracing" {
                 continue;
             }
             let reserved = RESERVED.iter().find(|(banned, _)| dependency.starts_with(banned));
