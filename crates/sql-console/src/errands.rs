@@ -24,8 +24,9 @@ const LOCK_TIMEOUT: (&str, &str) = ("lock_timeout", "5s");
 /// No user's object can stand in for a built-in one.
 const BUILT_IN_NAMES: (&str, &str) = ("search_path", "pg_catalog");
 /// A role's defaults must not end hours of work.
-const BACKUP_SETTINGS: [(&str, &str); 4] = [
+const BACKUP_SETTINGS: [(&str, &str); 5] = [
     ("statement_timeout", "0"),
+    ("lock_timeout", "0"),
     ("transaction_timeout", "0"),
     ("default_transaction_isolation", "read committed"),
     BUILT_IN_NAMES,

@@ -166,7 +166,7 @@ impl Printer {
         let Self { arguments, after, needs_initial_rows, .. } = &*self;
         connection.send(&Frontend::Query(Query::new(format!(
             "SET statement_timeout = 0; SET transaction_timeout = 0; SET quorate.max_staleness = 0; \
-             BEGIN ISOLATION LEVEL READ COMMITTED; \
+             SET lock_timeout = 0; BEGIN ISOLATION LEVEL READ COMMITTED; \
              SELECT position, operation, to_json(table_name), old, new \
              FROM quorate.feed({arguments}, after => {}, initial => {needs_initial_rows}, \
              progress => '{PROGRESS_SECONDS} s')",
