@@ -242,7 +242,7 @@ async fn the_versions_of_one_row_may_span_blocks_and_files() {
     }
     succeeds(&cluster, &format!("backup {to}"), "the incremental backup").await;
     let files = super::files_in(directory.path(), &["data"]);
-    assert!(files.iter().any(|name| name.to_string_lossy().ends_with("-0002.data")));
+    assert!(files.iter().any(|name| name.to_string_lossy().ends_with(".000002.data")));
     for (at, expected) in [&moments[2], &moments[9]] {
         let restore = format!("restore {to} --database postgres --as at{at} --at {at}");
         succeeds(&cluster, &restore, "restored").await;
