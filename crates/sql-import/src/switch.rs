@@ -176,7 +176,7 @@ impl Work<'_> {
         }
         publication.remove(import).await?;
         state::remove(import).await?;
-        import.report("The slot and the publication are removed.");
+        import.report("The import's slot and publication are removed from PostgreSQL.");
         way_back::report(import, &mut self.target).await?;
         late.map_or(Ok(()), |table| Err(ImportError::LateWrite(table)))
     }

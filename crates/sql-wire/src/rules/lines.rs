@@ -83,7 +83,7 @@ impl Reader {
             )));
         }
         if bytes.contains(&0) {
-            return Err(io::Error::other("it has zero bytes: save it as UTF-8"));
+            return Err(io::Error::other("it contains NUL bytes: save it as UTF-8"));
         }
         // Old files have comments in other encodings.
         Ok(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').into())
