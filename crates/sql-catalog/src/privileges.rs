@@ -172,6 +172,9 @@ impl Viewer<'_> {
             object = oid;
         }
         let Some(owned) = self.catalog.header(object) else { return Ok(None) };
+        if (kind == Securable::Database) != self.catalog.database(object).is_some() {
+            return Ok(None);
+        }
         let mut held = Held {
             kind,
             granted: rights.on(object)
