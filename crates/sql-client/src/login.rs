@@ -70,7 +70,7 @@ impl Connection {
                 Backend::Authentication(
                     request @ (Authentication::MD5Password(_) | Authentication::CleartextPassword),
                 ) if target.allows_older_logins => {
-                    connection.send(&older_login(target, &request)?)?
+                    connection.send(&older_login(target, &request)?)?;
                 }
                 Backend::BackendKeyData(key) => connection.key = Some(key),
                 Backend::ReadyForQuery(_) => return Ok(connection),

@@ -229,7 +229,7 @@ async fn an_encrypted_backup_restores_from_a_locked_bucket_and_no_plain_one_foll
     for (file, status) in [(&wrong, 1), (&right, 0)] {
         assert!(!restored.data_directory(0).exists());
         let mut command =
-            restore(&restored, 0, &bucket.location().replace('?', &format!("/{newest}?")));
+            restore(&restored, 0, bucket.location().replace('?', &format!("/{newest}?")));
         command.arg("--backup-key-file").arg(file).envs(S3_CREDENTIALS);
         let ended = run(command).await;
         assert_eq!(ended.status, Some(status), "{}", ended.stderr);

@@ -158,7 +158,7 @@ impl Http {
             }
             None => {
                 *request.uri_mut() =
-                    uri.path_and_query().cloned().map(Uri::from).unwrap_or_default()
+                    uri.path_and_query().cloned().map(Uri::from).unwrap_or_default();
             }
         }
         let (server, route) = (server_of(&uri), proxy.map_or(Route::Direct, |_| Route::Proxy));

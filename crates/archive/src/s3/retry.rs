@@ -183,7 +183,7 @@ impl Attempts<'_> {
                 return Ok(Some(answer));
             }
             Ok(Err(error)) => {
-                self.tolerate(Fault::of(&error), self.retries.without_secrets(&error))?
+                self.tolerate(Fault::of(&error), self.retries.without_secrets(&error))?;
             }
             Err(_) => {
                 self.time_max = REQUEST_TIME_MAX.min(self.time_max * 2);

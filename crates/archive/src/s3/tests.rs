@@ -103,7 +103,7 @@ async fn passing_errors_are_repeated_and_a_refusal_is_not() {
     ];
     match Server::start(&answers).await.archive().delete("f").await {
         Err(ArchiveError::Refused(cause)) => {
-            assert!(cause.ends_with("AccessDenied</Code><Message>for ***"), "{cause}")
+            assert!(cause.ends_with("AccessDenied</Code><Message>for ***"), "{cause}");
         }
         other => panic!("{other:?}"),
     }

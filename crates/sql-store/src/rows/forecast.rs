@@ -152,7 +152,7 @@ impl SqlTransaction {
             RowWrite::Insert(row) | RowWrite::Update(RowChange { new: row, .. })
                 if row_size(row) > BATCH_BYTES_MAX => {}
             RowWrite::Insert(row) => {
-                drop(edits.insert(RowId { epoch: 0, number: 0 }, row, &|| None)?)
+                drop(edits.insert(RowId { epoch: 0, number: 0 }, row, &|| None)?);
             }
             RowWrite::Update(change) => drop(edits.update(change, self.reviser(), &|| None)?),
             RowWrite::Delete(row) | RowWrite::MoveOut(row) => {

@@ -95,7 +95,7 @@ impl Settings {
             SettingScope::Transaction if self.lasting.get(name).is_some() => {}
             // An application's setting continues to exist.
             SettingScope::Transaction => {
-                Arc::make_mut(&mut self.lasting).set(name, "", Origin::Default)?
+                Arc::make_mut(&mut self.lasting).set(name, "", Origin::Default)?;
             }
             SettingScope::Session if has_local_changes => self.lasting = changed(&self.lasting)?,
             SettingScope::Session => self.lasting = Arc::clone(&current),
