@@ -321,6 +321,7 @@ async fn local_commands(stage: &mut Stage) {
     }
     stage.prints("cert renew m", "Renewed tls/m-peer.pem").await;
     stage.prints("cert list", "729 days   10.0.0.1\n").await;
+    stage.prints("backup-key backups.key", "age1").await;
     assert_eq!(stage.ok("version").await, stage.ok("--version").await);
 }
 

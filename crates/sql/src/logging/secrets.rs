@@ -228,7 +228,8 @@ mod tests {
     fn fuzz_statements() {
         quorate_fuzz::fuzz(1, &SHOWN.map(|[text, _]| text), |bytes| {
             let text = String::from_utf8_lossy(bytes);
-            may_have_secret(&text) && concealed(&text) == masked(&text)
+            assert!([masked(&text), opening(&text)].contains(&concealed(&text)));
+            may_have_secret(&text)
         });
     }
 }
