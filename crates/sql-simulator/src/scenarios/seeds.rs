@@ -5,11 +5,16 @@ use std::ops::Range;
 use std::sync::{Mutex, mpsc};
 use std::{env, thread};
 
-use quorate_range_simulator::{Counters, Detail, MS, Report};
-
-use crate::run_seed;
+use quorate_range_simulator::{Counters, Detail, MS, Micros, Report};
 
 const COMMAND: &str = "cargo test -p quorate-sql-simulator --lib -- --ignored seeds_pass";
+/// Unoptimised, a trigger that writes takes more than the 2 MiB of a test's thread. A node has far more.
+const STACK_BYTES: usize = 16 << 20;
+
+fn run_seed(seed: u64, length: Micros, detail: Detail) -> Report {
+    let builder = thread::Builder::new().name(format!("seed {seed}")).stack_size(STACK_BYTES);
+    builder.spawn(move || crate::run_seed(seed, length, detail)).unwrap().join().unwrap()
+}
 
 fn parse_seeds(text: &str) -> Option<Range<u64>> {
     let (first, end) = text.split_once("..")?;
