@@ -214,6 +214,22 @@ impl TlsClient {
         Ok(Self(Reloading::new("cert", Vec::new(), load)?))
     }
 
+    /// Trusts only these authorities, which come from `setting`. Offers no protocol or certificate.
+    ///
+    /// # Errors
+    /// There is no authority.
+    #[doc(hidden)]
+    pub fn trusting(setting: &'static str, roots: Arc<RootCertStore>) -> Result<Self, TlsError> {
+        let load = move || {
+            let provider = Arc::new(provider(&[])?);
+            let verifier = verifier_with_roots(setting, Arc::clone(&roots), &provider)?;
+            let verifier = ServerVerifier::new(Some(verifier), AllowedNames::default(), &provider);
+            let files = CertificateFiles { cert: ("cert", None), key: ("key", None) };
+            client_config(provider, verifier, DEFAULT_VERSIONS, files)
+        };
+        Ok(Self(Reloading::new(setting, Vec::new(), load)?))
+    }
+
     /// For the targets of health checks, which need not know ALPN. If the options take any
     /// certificate, its key can be of a kind that is otherwise refused.
     ///
@@ -377,7 +393,14 @@ fn server_verifier(
     trusted_ca_file: &Option<PathBuf>,
     provider: &Arc<CryptoProvider>,
 ) -> Result<(Arc<WebPkiServerVerifier>, UnusualVerifier), TlsError> {
-    let roots = Arc::new(roots(flag, trusted_ca_file)?);
+    verifier_with_roots(flag, Arc::new(roots(flag, trusted_ca_file)?), provider)
+}
+
+fn verifier_with_roots(
+    flag: &'static str,
+    roots: Arc<RootCertStore>,
+    provider: &Arc<CryptoProvider>,
+) -> Result<(Arc<WebPkiServerVerifier>, UnusualVerifier), TlsError> {
     let unusual = UnusualVerifier::new(&roots, provider);
     let verifier = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(provider)).build();
     Ok((verifier.map_err(|error| TlsError::Verifier { flag, error })?, unusual))
