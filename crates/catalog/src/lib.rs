@@ -3,6 +3,7 @@
 pub mod acl;
 pub mod authorship;
 pub mod definitions;
+pub mod format_level;
 pub mod formats;
 #[cfg(test)]
 mod fuzz;

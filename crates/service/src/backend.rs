@@ -130,9 +130,7 @@ impl Backend {
         let command = Command::Registry(command);
         let applied = match self.gate().propose(&command).await {
             Err(ServiceError::NotCapable) => {
-                if let Some(missing) = use_format(self.gate(), REGISTRY_LEVEL).await? {
-                    return Err(BackendError::NotUpgraded(missing));
-                }
+                self.require_format_level(REGISTRY_LEVEL).await?;
                 self.gate().propose(&command).await
             }
             applied => applied,
@@ -141,6 +139,21 @@ impl Backend {
             unreachable!("the registry answers its own commands")
         };
         Ok(outcome)
+    }
+
+    /// The cluster's format level, as far as this member has applied the log. It never falls.
+    pub async fn format_level(&self) -> Result<u8, BackendError> {
+        let read = |machine: &KvMachine| machine.format_level();
+        Ok(self.gate().read(Consistency::Stale, read).await?)
+    }
+
+    /// Raises the cluster's format level if it is below `needed`. All members must support that.
+    pub async fn require_format_level(&self, needed: u8) -> Result<(), BackendError> {
+        if self.format_level().await? >= needed {
+            return Ok(());
+        }
+        let missing = use_format(self.gate(), needed).await?;
+        missing.map_or(Ok(()), |names| Err(BackendError::NotUpgraded(names)))
     }
 
     /// Follows a scope of the registry.

@@ -10,6 +10,7 @@ use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use quorate_catalog::acl::{Level, Resource, tokens};
+use quorate_catalog::format_level::restores_mesh_data;
 use quorate_catalog::formats::{hex, now, random_uuid, sha256};
 use quorate_catalog::import::{Imported, import};
 use quorate_catalog::refusal::Refusal;
@@ -83,6 +84,9 @@ pub(crate) async fn restore(call: &Call) -> Answer {
         if matches!(command, Command::Restore { .. }) {
             // The parts can take minutes.
             call.current_rights().await?.require(Resource::Acl, "", Level::Write)?;
+        }
+        if restores_mesh_data(&command) {
+            call.store().require_mesh_level("a snapshot with auth methods or a mesh").await?;
         }
         let outcome = call.store().backend.write(command).await?;
         outcome.map_err(|_| {

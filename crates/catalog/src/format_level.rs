@@ -1,0 +1,43 @@
+//! Keeps auth methods and the service mesh out of a cluster until all its servers enforce them.
+
+use quorate_registry::{Command, Row};
+use quorate_service::BackendError;
+use quorate_service::machine::MESH_LEVEL;
+
+use crate::refusal::Refusal;
+use crate::store::Store;
+
+/// The collections of documents that servers below [`MESH_LEVEL`] know.
+const EARLIER_COLLECTIONS: [&str; 4] = ["acl", "events", "operator", "queries"];
+
+impl Store {
+    /// Whether the cluster may store auth methods and the mesh. Raises no level, so background work
+    /// can ask: an upgrade alone must leave the way back open.
+    pub async fn has_mesh_level(&self) -> Result<bool, Refusal> {
+        Ok(self.backend.format_level().await? >= MESH_LEVEL)
+    }
+
+    /// Raises the cluster's format level if necessary. Call it before a write of `feature`, such as
+    /// "intentions". A rise is final, so check the caller's rights and input first.
+    pub async fn require_mesh_level(&self, feature: &str) -> Result<(), Refusal> {
+        self.backend.require_format_level(MESH_LEVEL).await.map_err(|error| match error {
+            BackendError::NotUpgraded(servers) => Refusal::failed(format!(
+                "Cannot use {feature} until all servers support format level {MESH_LEVEL}: start \
+                 or upgrade {servers}, and try again"
+            )),
+            error => error.into(),
+        })
+    }
+}
+
+/// Whether this step of a restore brings data of auth methods or of the mesh.
+pub fn restores_mesh_data(command: &Command) -> bool {
+    matches!(command, Command::Stage { rows, .. } if rows.iter().any(|(_, row)| is_mesh_data(row)))
+}
+
+fn is_mesh_data(row: &Row) -> bool {
+    match row {
+        Row::Document(document) => !EARLIER_COLLECTIONS.contains(&&*document.collection),
+        _ => false,
+    }
+}
