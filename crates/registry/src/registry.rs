@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::command::{Command, DecodeError, Failure, Operation, Outcome, Verb};
 use crate::names::{COLLECTION, LAST, Table};
+use crate::recent::RecentServices;
 use crate::rows::{Changes, Item, Row, Rows};
 use crate::scope::Scope;
 use crate::tags::Copies;
@@ -25,6 +26,7 @@ pub struct Registry {
     pub(crate) copies: Copies,
     /// The nodes for all of whose services the current command has raised the index.
     pub(crate) touched_nodes: BTreeSet<String>,
+    pub(crate) recent_services: RecentServices,
 }
 
 /// An item whose writes keep other rows up to date.
@@ -41,6 +43,7 @@ impl Registry {
     pub fn load(rows: impl IntoIterator<Item = (Vec<u8>, Vec<u8>)>) -> Result<Self, DecodeError> {
         let mut registry = Self::default();
         rows.into_iter().try_for_each(|(name, encoded)| registry.rows.load(name, &encoded))?;
+        registry.recent_services.complete_after = registry.index();
         Ok(registry)
     }
 
@@ -49,6 +52,7 @@ impl Registry {
         let mut registry = Self { now: index, ..Self::default() };
         registry.touch(LAST);
         registry.rows.commit();
+        registry.recent_services.complete_after = index;
         registry
     }
 
@@ -98,7 +102,9 @@ impl Registry {
             self.reap_tombstones();
             self.touch(LAST);
         }
-        (outcome, self.rows.commit())
+        let changes = self.rows.commit();
+        self.recent_services.note(self.now, &changes);
+        (outcome, changes)
     }
 
     /// Runs a transaction that only reads.

@@ -372,3 +372,24 @@ fn fuzz_registry_snapshots() {
         true
     });
 }
+
+#[test]
+fn the_changes_of_services_are_complete_or_absent() {
+    fn ids_after(registry: &Registry, index: u64) -> Option<Vec<String>> {
+        Some(registry.service_changes_after(index)?.map(|change| change.id.clone()).collect())
+    }
+    let mut registry = registry();
+    let start = registry.index();
+    run(&mut registry, [service(Verb::Set, "DB"), key(Verb::Set, "k")]).unwrap();
+    run(&mut registry, [service(Verb::Set, "undone"), key(Verb::Get, "missing")]).unwrap_err();
+    run(&mut registry, [service(Verb::Delete, "web")]).unwrap();
+    assert_eq!(ids_after(&registry, start).unwrap(), ["db", "web"]);
+
+    let rows = registry.take_flush().into_iter().filter(|(_, row)| !row.is_empty());
+    assert_eq!(ids_after(&Registry::load(rows).unwrap(), start), None);
+
+    let many = (1..recent::CHANGES_MAX).map(|number| service(Verb::Set, &number.to_string()));
+    run(&mut registry, many).unwrap();
+    assert_eq!(ids_after(&registry, start), None);
+    assert_eq!(ids_after(&registry, start + 1).unwrap().len(), recent::CHANGES_MAX);
+}
