@@ -2,6 +2,7 @@
 
 mod check;
 mod life;
+pub mod proxy;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
