@@ -61,6 +61,7 @@ const RUNS: [Run; 3] = [
             "api",
             "catalog",
             "consul",
+            "consul-mesh",
             "client",
             "certificates",
             "member",
