@@ -64,6 +64,7 @@ const RUNS: [Run; 3] = [
             "consul-mesh",
             "client",
             "certificates",
+            "consul-authority",
             "member",
             "server",
         ],
