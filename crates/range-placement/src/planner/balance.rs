@@ -7,7 +7,7 @@ use std::collections::BinaryHeap;
 
 use super::draft::{Draft, Range, Urgency};
 use super::nodes::{Measure, Slot};
-use crate::Action;
+use crate::{Action, RangeId};
 
 /// Two nodes are level within this fraction of the larger share.
 const TOLERANCE_DIVISOR: u64 = 10;
@@ -23,6 +23,8 @@ const LOAD_MIN_DIVISOR: u64 = 100;
 /// Up to this many ranges, only load moves leaders. A transaction is faster if one node leads all of
 /// its ranges.
 const FEW_RANGES: usize = 8;
+/// A range with this multiple of all other load moves to the node that hands out the timestamps.
+const DOMINANT_LOAD_FACTOR: u64 = 3;
 
 pub(super) fn balance_replicas(draft: &mut Draft<'_>) {
     draft.begin_stage();
@@ -32,9 +34,35 @@ pub(super) fn balance_replicas(draft: &mut Draft<'_>) {
 
 pub(super) fn balance_leaders(draft: &mut Draft<'_>) {
     draft.begin_stage();
+    lead_beside_timestamps(draft);
     level(draft, Measure::Load);
     if draft.ranges.len() > FEW_RANGES {
         level(draft, Measure::Leaders);
+    }
+}
+
+/// Gives a range with most of the cluster's load to the system range's leader. Each of its commits
+/// then saves a call for its timestamp, during which it holds its locks.
+fn lead_beside_timestamps(draft: &mut Draft<'_>) {
+    let system = draft.ranges.first().filter(|range| range.report.descriptor.id == RangeId::SYSTEM);
+    let Some(to) = system.filter(|range| !range.is_busy).and_then(|range| range.leader) else {
+        return;
+    };
+    let loads = draft.ranges.iter().map(|range| range.weight(Measure::Load)).enumerate().skip(1);
+    let Some((at, load)) = loads.clone().max_by_key(|&(_, load)| load) else { return };
+    let other_load = loads.map(|(_, load)| load).fold(0, u64::saturating_add) - load;
+    let range = &draft.ranges[at];
+    let Some(from) = range.leader else { return };
+    if from == to {
+        // It stays with a smaller share than it needs to come, so that noise cannot move it back.
+        draft.ranges[at].is_pinned |= load > other_load;
+        return;
+    }
+    let load_min = draft.survey.policy.settings.hot_requests_per_second / LOAD_TOLERANCE_DIVISOR;
+    let is_dominant = load > other_load.saturating_mul(DOMINANT_LOAD_FACTOR).max(load_min);
+    let can_move = draft.is_ready(range) && !range.is_pinned;
+    if is_dominant && can_move && successors(draft, range, from).any(|node| node == to) {
+        draft.push(at, Action::Lead(draft.nodes[to].number));
     }
 }
 
@@ -135,9 +163,15 @@ fn give(draft: &Draft<'_>, range: &Range<'_>, measure: Measure, from: Slot) -> O
         let to = draft.target(range, Some(from), Urgency::Optional).filter(is_gain)?;
         return draft.keeps_spread(range, from, to).then(|| draft.movement(Some(to), Some(from)));
     }
-    let keeps_zone = |to| draft.is_leader_zone(range, to) || !draft.is_leader_zone(range, from);
-    let able =
-        range.voters.iter().copied().filter(|&to| draft.nodes[to].can_lead() && keeps_zone(to));
-    let to = able.filter(is_gain).min_by_key(|&to| draft.nodes[to].share(measure))?;
+    let gainers = successors(draft, range, from).filter(is_gain);
+    let to = gainers.min_by_key(|&to| draft.nodes[to].share(measure))?;
     Some(Action::Lead(draft.nodes[to].number))
+}
+
+/// The voters that can take the leadership without moving it out of its preferred zone.
+fn successors(draft: &Draft<'_>, range: &Range<'_>, from: Slot) -> impl Iterator<Item = Slot> {
+    range.voters.iter().copied().filter(move |&to| {
+        let keeps_zone = draft.is_leader_zone(range, to) || !draft.is_leader_zone(range, from);
+        draft.nodes[to].can_lead() && keeps_zone
+    })
 }

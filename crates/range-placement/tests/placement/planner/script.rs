@@ -117,6 +117,7 @@ impl Model {
         range.bytes = arguments.number("mib").unwrap_or(0) * MIB;
         range.requests_per_second = arguments.number("load").unwrap_or(0);
         range.calm_ms = arguments.number("calm_minutes").unwrap_or(0) * 60_000;
+        range.leader = arguments.nodes("leader").pop().or(range.leader);
     }
 
     fn add_rule(&mut self, arguments: &Arguments<'_>) {
