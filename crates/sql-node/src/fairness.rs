@@ -193,6 +193,8 @@ impl<F: Future + Unpin> Driver<F> {
         let (was_queued, queued) = (self.queued.is_some(), self.queued.take());
         TURN.set(Some(Turn { slots: Arc::clone(&self.slots), began, is_aside, slot, queued }));
         let _end = EndOfTurn;
+        // This clock costs a system call, so only a session with a recent long turn reads it.
+        let used_before = (self.strain > 0).then(processor_time);
         let polled = loop {
             let polled = Pin::new(&mut self.work).poll(&mut Context::from_waker(&self.waker));
             let has_time = polled.is_pending() && is_aside && began.elapsed() < SLICE;
@@ -206,13 +208,27 @@ impl<F: Future + Unpin> Driver<F> {
             self.queued = TURN.with_borrow_mut(|turn| turn.as_mut()?.queued.take());
         }
         let has_yielded = self.alarm.has_rung.load(SeqCst);
-        let long_turn = if has_yielded { LONG_TURN } else { LONG_TURN_BEFORE_WAIT };
-        self.strain = match began.elapsed() {
-            took if took < long_turn => self.strain.saturating_sub(1),
-            _ => STRAIN_MAX.min(self.strain + STRAIN_PER_LONG_TURN),
+        let was_long = match used_before {
+            _ if has_yielded => began.elapsed() >= LONG_TURN,
+            // On a full machine, the thread often loses its core to the client that it has answered.
+            Some(before) => processor_time().saturating_sub(before) >= LONG_TURN_BEFORE_WAIT,
+            None => began.elapsed() >= LONG_TURN_BEFORE_WAIT,
+        };
+        self.strain = if was_long {
+            STRAIN_MAX.min(self.strain + STRAIN_PER_LONG_TURN)
+        } else {
+            self.strain.saturating_sub(1)
         };
         polled
     }
+}
+
+/// The time for which this thread has run.
+fn processor_time() -> Duration {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the call writes only `time`. After a failure it stays zero.
+    unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &mut time) };
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
 /// Frees the slot, also after a panic.
@@ -276,6 +292,27 @@ mod tests {
         waker.wake_by_ref();
         let mut driver = Driver { work, slots, alarm, waker, strain: STRAIN_MAX, queued };
         assert!(poll_fn(|context| driver.poll(context)).await, "it has got no slot");
+    }
+
+    #[test]
+    fn a_turn_before_a_wait_is_long_only_if_it_computes() {
+        let strain_after = |turn: fn()| {
+            let work = poll_fn(|_| {
+                turn();
+                Poll::<()>::Pending
+            });
+            let (slots, alarm, waker) =
+                (Arc::new(Slots::new(1)), Arc::default(), Waker::noop().clone());
+            let mut driver = Driver { work, slots, alarm, waker, strain: 1, queued: None };
+            assert!(driver.take_turn(None).is_pending());
+            driver.strain
+        };
+        assert_eq!(strain_after(|| thread::sleep(LONG_TURN_BEFORE_WAIT)), 0);
+        let compute = || {
+            let end = processor_time() + LONG_TURN_BEFORE_WAIT;
+            while processor_time() < end {}
+        };
+        assert_eq!(strain_after(compute), 1 + STRAIN_PER_LONG_TURN);
     }
 
     #[derive(Default)]
