@@ -64,8 +64,15 @@ pub fn quote_identifier(name: &str) -> Cow<'_, str> {
 
 /// Writes a string constant.
 pub fn quote_literal(text: &str) -> String {
-    let prefix = if text.contains('\\') { "E" } else { "" };
-    format!("{prefix}'{}'", text.replace('\'', "''").replace('\\', "\\\\"))
+    let mut quoted = String::with_capacity(text.len() + "E''".len());
+    quoted.push_str(if text.contains('\\') { "E'" } else { "'" });
+    for character in text.chars() {
+        if matches!(character, '\'' | '\\') {
+            quoted.push(character);
+        }
+        quoted.push(character);
+    }
+    quoted + "'"
 }
 
 /// Cuts a name to [`NAME_BYTES_MAX`], between two characters.
