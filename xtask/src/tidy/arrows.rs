@@ -33,6 +33,8 @@ const RUNNING: &[&str] = &[
     "consul",
     "raft-node",
     "client",
+    "consul-client",
+    "consul-cli",
     "migration",
     "archive",
     "member",

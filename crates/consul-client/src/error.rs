@@ -1,0 +1,64 @@
+//! Why a call fails.
+
+use std::io;
+
+use quorate_net::tls::TlsError;
+
+/// Why a call failed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The agent's address is malformed.
+    #[error("the address {0:?} is not valid: use HOST:PORT, an http or https URL, or unix://PATH")]
+    Address(String),
+    /// A certificate or key is unusable.
+    #[error("{0}; check -ca-file, -client-cert and -client-key")]
+    Tls(Box<TlsError>),
+    /// HTTP cannot carry the request, for example because the token has a line break.
+    #[error("cannot encode the request: {0}; check the token and the arguments")]
+    Unsendable(String),
+    /// No complete answer arrived. A write may have taken effect.
+    #[error("cannot reach the agent at {address}: {cause}; check that it runs, and -http-addr")]
+    Unreachable {
+        /// The agent's address.
+        address: String,
+        /// What failed.
+        cause: io::Error,
+    },
+    /// The agent refused. Scripts look for this wording of Consul's.
+    #[error("Unexpected response code: {status} ({body})")]
+    Refused {
+        /// The HTTP status.
+        status: u16,
+        /// The agent's reason.
+        body: String,
+    },
+    /// The answer exceeds this number of bytes.
+    #[error("the agent's answer exceeds {0} bytes; ask for less")]
+    TooLarge(usize),
+    /// The answer is not the expected JSON.
+    #[error("cannot decode the agent's answer: {0}; check that -http-addr leads to an agent")]
+    Malformed(serde_json::Error),
+}
+
+impl Error {
+    /// The HTTP status, if the agent refused.
+    pub fn status(&self) -> Option<u16> {
+        match self {
+            Self::Refused { status, .. } => Some(*status),
+            _ => None,
+        }
+    }
+
+    /// Whether the same request may succeed later.
+    pub fn is_transient(&self) -> bool {
+        matches!(self, Self::Unreachable { .. } | Self::Refused { status: 429 | 500.., .. })
+    }
+}
+
+/// Hyper's own message omits the cause, such as a refused certificate.
+pub(crate) fn with_cause(error: hyper::Error) -> io::Error {
+    match std::error::Error::source(&error) {
+        Some(cause) => io::Error::other(format!("{error}: {cause}")),
+        None => io::Error::other(error),
+    }
+}

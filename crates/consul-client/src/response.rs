@@ -1,0 +1,91 @@
+//! An answer of the agent, whole or as a stream.
+
+use bytes::Bytes;
+use http::HeaderMap;
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+
+use crate::client::{Client, Sender};
+use crate::error::{Error, with_cause};
+
+/// An export of all keys is the longest answer that is not streamed.
+const ANSWER_BYTES_MAX: usize = 2 << 30;
+
+/// A complete answer.
+#[derive(Clone, Debug)]
+pub struct Response {
+    /// The HTTP status.
+    pub status: u16,
+    /// The headers.
+    pub headers: HeaderMap,
+    /// The body.
+    pub body: Bytes,
+}
+
+impl Response {
+    /// Decodes the body.
+    pub fn json<T: serde::de::DeserializeOwned>(&self) -> Result<T, Error> {
+        serde_json::from_slice(&self.body).map_err(Error::Malformed)
+    }
+
+    /// The body as text.
+    pub fn text(&self) -> String {
+        String::from_utf8_lossy(&self.body).into_owned()
+    }
+
+    /// The value of a header.
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name)?.to_str().ok()
+    }
+
+    /// The index for the next blocking query, or 0 if the route has none.
+    pub fn index(&self) -> u64 {
+        self.header("x-consul-index").and_then(|index| index.parse().ok()).unwrap_or(0)
+    }
+
+    /// Whether the status is 404.
+    pub fn is_missing(&self) -> bool {
+        self.status == 404
+    }
+
+    pub(crate) fn refusal(&self) -> Error {
+        Error::Refused { status: self.status, body: self.text().trim_end().to_owned() }
+    }
+}
+
+/// An answer whose body is still arriving. Dropping it closes the connection.
+pub struct Stream {
+    pub(crate) answer: http::Response<Incoming>,
+    pub(crate) sender: Sender,
+    pub(crate) client: Client,
+}
+
+impl Stream {
+    /// The next part of the body, or `None` at its end. A body that breaks off is an error.
+    pub async fn next_chunk(&mut self) -> Result<Option<Bytes>, Error> {
+        while let Some(frame) = self.answer.body_mut().frame().await {
+            let frame = frame.map_err(|error| self.client.unreachable(with_cause(error)))?;
+            if let Ok(chunk) = frame.into_data() {
+                return Ok(Some(chunk));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Reads the rest, which frees the connection for another request.
+    pub(crate) async fn finish(mut self) -> Result<Response, Error> {
+        let mut body = Vec::new();
+        while let Some(chunk) = self.next_chunk().await? {
+            if body.len() + chunk.len() > ANSWER_BYTES_MAX {
+                return Err(Error::TooLarge(ANSWER_BYTES_MAX));
+            }
+            body.extend_from_slice(&chunk);
+        }
+        let (head, _) = self.answer.into_parts();
+        // After a refusal, the agent may close the connection instead of reading the request's body.
+        if head.status.is_success() || head.status == 404 {
+            self.client.keep(self.sender);
+        }
+        Ok(Response { status: head.status.as_u16(), headers: head.headers, body: body.into() })
+    }
+}
