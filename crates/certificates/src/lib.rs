@@ -17,6 +17,7 @@
 //! - Keys are not encrypted, except in the file for a browser. Only their owner can read them.
 //! - There are no revocation lists, and no intermediate authorities.
 
+mod der;
 mod directory;
 mod error;
 mod files;

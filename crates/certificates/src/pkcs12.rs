@@ -10,6 +10,9 @@ use aes::cipher::{BlockCipherEncrypt as _, KeyInit as _};
 use ring::digest::{SHA256, digest};
 use ring::{hmac, pbkdf2};
 
+use crate::der::{
+    BMP_STRING, EXPLICIT, INTEGER, NULL, OCTETS, SEQUENCE, SET, der, named, sequence,
+};
 use crate::signing::random;
 use crate::{Result, Summary};
 
@@ -17,16 +20,6 @@ use crate::{Result, Summary};
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(2048).unwrap();
 const AES_BLOCK_BYTES: usize = 16;
 const SHA256_BLOCK_BYTES: usize = 64;
-
-/// Tags of DER.
-const INTEGER: u8 = 0x02;
-const OCTETS: u8 = 0x04;
-const NULL: u8 = 0x05;
-const IDENTIFIER: u8 = 0x06;
-const BMP_STRING: u8 = 0x1e;
-const SEQUENCE: u8 = 0x30;
-const SET: u8 = 0x31;
-const EXPLICIT: u8 = 0xa0;
 
 /// Object identifiers, encoded. All but the last two begin with 1.2.840.113549.
 const DATA: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x07\x01";
@@ -107,22 +100,4 @@ fn utf16(text: &str) -> Vec<u8> {
 /// A `ContentInfo` that is not encrypted.
 fn data(content: &[u8]) -> Vec<u8> {
     named(DATA, &der(EXPLICIT, &der(OCTETS, content)))
-}
-
-/// A sequence that begins with an object identifier.
-fn named(identifier: &[u8], rest: &[u8]) -> Vec<u8> {
-    sequence([der(IDENTIFIER, identifier), rest.to_vec()])
-}
-
-fn sequence<const COUNT: usize>(parts: [Vec<u8>; COUNT]) -> Vec<u8> {
-    der(SEQUENCE, &Vec::from_iter(parts.into_iter().flatten()))
-}
-
-fn der(tag: u8, content: &[u8]) -> Vec<u8> {
-    let length = content.len().to_be_bytes();
-    let length = &length[content.len().leading_zeros() as usize / 8..];
-    match u8::try_from(content.len()) {
-        Ok(short @ ..0x80) => [&[tag, short], content].concat(),
-        _ => [&[tag, 0x80 | length.len() as u8], length, content].concat(),
-    }
 }
