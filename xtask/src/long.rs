@@ -62,6 +62,7 @@ const RUNS: [Run; 3] = [
             "catalog",
             "consul",
             "consul-mesh",
+            "consul-xds",
             "client",
             "certificates",
             "consul-authority",
