@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 pub mod acl;
+pub mod archive;
 pub mod authorship;
 pub mod definitions;
 pub mod format_level;

@@ -1,11 +1,12 @@
 //! Changed settings, bodies, queries and snapshots.
 
+use quorate_catalog::archive::pack;
 use quorate_fuzz::fuzz;
 use quorate_registry::Registry;
 use serde_json::json;
 
 use crate::dns::{Query, Transport};
-use crate::endpoints::cluster::snapshot::{pack, unpack};
+use crate::endpoints::cluster::snapshot::unpack;
 use crate::settings::{Settings, Source};
 
 #[test]
