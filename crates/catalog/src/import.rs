@@ -91,7 +91,7 @@ pub fn import(state: &mut dyn Read) -> io::Result<Imported> {
     Ok(imported)
 }
 
-fn read(state: &mut impl Read) -> io::Result<Packed> {
+pub(crate) fn read(state: &mut impl Read) -> io::Result<Packed> {
     let record = read_value_with_max_depth(&mut state.take(RECORD_BYTES_MAX), DEPTH_MAX);
     record.map_err(|error| io::Error::other(format!("a record is damaged or too large: {error}")))
 }

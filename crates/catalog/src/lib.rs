@@ -9,6 +9,7 @@ pub mod formats;
 #[cfg(test)]
 mod fuzz;
 pub mod import;
+pub mod inventory;
 pub mod limits;
 pub mod queries;
 pub mod refusal;

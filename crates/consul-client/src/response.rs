@@ -48,7 +48,8 @@ impl Response {
         self.status == 404
     }
 
-    pub(crate) fn refusal(&self) -> Error {
+    /// The answer as an error.
+    pub fn refusal(&self) -> Error {
         Error::Refused { status: self.status, body: self.text().trim_end().to_owned() }
     }
 }

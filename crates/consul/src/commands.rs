@@ -1,18 +1,13 @@
-//! Calls a running agent, for the commands that service units and images use.
+//! Calls a running agent, for programs that embed this crate.
 
 use std::io;
 use std::path::PathBuf;
 
-use axum::body::Bytes;
-use axum::http::{Method, Request};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use quorate_agent::probes::web::{Caller, address};
+use quorate_agent::probes::web::address;
+use quorate_consul_client::{Client, Error as CallError, Options, Request};
 use quorate_net::tls::ClientTlsOptions;
-use quorate_net::url::Url;
 use thiserror::Error;
-
-/// The longest answer lists the members.
-const ANSWER_BYTES_MAX: usize = 256 << 20;
 
 /// Where an agent listens, and how to be admitted. An empty text is not set.
 #[derive(Clone, Debug, Default)]
@@ -52,7 +47,7 @@ impl LocalAgent {
     /// # Errors
     /// See [`CommandError`].
     pub async fn get(&self, path: &str) -> Result<String, CommandError> {
-        self.call(Method::GET, path, Vec::new()).await
+        self.call(Request::get(&self.escaped(path)?)).await
     }
 
     /// As [`LocalAgent::get`], for a write. `name` follows the path.
@@ -60,39 +55,27 @@ impl LocalAgent {
     /// # Errors
     /// The same.
     pub async fn put(&self, path: &str, name: &str, body: Vec<u8>) -> Result<String, CommandError> {
-        self.call(
-            Method::PUT,
-            &format!("{path}{}", utf8_percent_encode(name, NON_ALPHANUMERIC)),
-            body,
-        )
-        .await
+        let path = format!("{path}{}", utf8_percent_encode(name, NON_ALPHANUMERIC));
+        self.call(Request::put(&self.escaped(&path)?).body(body)).await
     }
 
-    async fn call(
-        &self,
-        method: Method,
-        path: &str,
-        body: Vec<u8>,
-    ) -> Result<String, CommandError> {
-        let invalid = || CommandError::Invalid(self.address.clone());
-        let socket = Url::parse(&self.address).ok().filter(|url| url.socket_path().is_some());
-        let base =
-            if socket.is_some() { "http://localhost" } else { self.address.trim_end_matches('/') };
-        let uri = address(&format!("{base}/v1/{path}")).ok_or_else(invalid)?;
-        let request =
-            Request::builder().method(method).uri(uri).header("x-consul-token", &self.token);
-        let server_name = Some(self.server_name.clone()).filter(|name| !name.is_empty());
-        let caller = Caller { tls: self.tls.clone(), server_name, socket };
-        let exchange = caller
-            .exchange(request.body(Bytes::from(body)).map_err(|_| invalid())?, ANSWER_BYTES_MAX);
-        let (head, body) = exchange
-            .await
-            .map_err(|error| CommandError::Unreachable(self.address.clone(), error))?
-            .into_parts();
-        if head.status.is_success() {
-            Ok(body)
-        } else {
-            Err(CommandError::Refused(head.status.as_u16(), body))
-        }
+    /// Escapes what no URL may contain, such as a space in a filter.
+    fn escaped(&self, path: &str) -> Result<String, CommandError> {
+        let uri = address(&format!("http://agent/{path}"));
+        let target = uri.as_ref().and_then(|uri| uri.path_and_query()?.as_str().strip_prefix('/'));
+        target.map(str::to_owned).ok_or_else(|| CommandError::Invalid(self.address.clone()))
+    }
+
+    async fn call(&self, request: Request) -> Result<String, CommandError> {
+        let Self { address, token, tls, server_name } = self.clone();
+        let options = Options { address, token, tls, server_name, ..Options::default() };
+        let answer = async { Client::new(&options)?.send(&request).await }.await;
+        let address = options.address;
+        answer.map(|response| response.text()).map_err(|error| match error {
+            CallError::Address(_) | CallError::Unsendable(_) => CommandError::Invalid(address),
+            CallError::Refused { status, body } => CommandError::Refused(status, body),
+            CallError::Unreachable { cause, .. } => CommandError::Unreachable(address, cause),
+            other => CommandError::Unreachable(address, io::Error::other(other)),
+        })
     }
 }

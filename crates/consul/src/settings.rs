@@ -216,6 +216,17 @@ impl Settings {
         Ok(settings)
     }
 
+    /// The services in these sources, as bodies for their registration. Warns of unknown names.
+    #[doc(hidden)]
+    pub fn services_in(
+        sources: &[Source],
+        warn: fn(String),
+    ) -> Result<Vec<serde_json::Value>, SettingsError> {
+        let (merged, unknown) = sources::read(sources)?;
+        unknown.into_iter().for_each(warn);
+        Ok(merged["services"].as_array().cloned().unwrap_or_default())
+    }
+
     /// A line for each unknown name, and one for the settings that have no effect.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
         let ignored = (!self.ignored.is_empty())

@@ -18,15 +18,25 @@ The settings of a member are under [`quorate server`](#quorate-server). Commands
 
 const COMMANDS: &str = "Commands:";
 const EXIT_STATUS: &str = "Exit status";
-/// Sections that stand once on the page, since all client commands have them. Those of
-/// [`MODEL_CLIENT`] are the model.
-const SHARED: [&str; 2] = ["Client options:", "Exit status:"];
-const MODEL_CLIENT: &str = "quorate get";
+const SHARED: [Shared; 2] = [
+    Shared { model: &["get"], headings: ["Client options:", "Exit status:"] },
+    Shared {
+        model: &["consul", "kv", "get"],
+        headings: ["Consul connection options:", "Consul query options:"],
+    },
+];
 /// The command whose flags all have an environment variable, and the prefix of those.
 const SERVER: &str = "quorate server";
 const SERVER_VARIABLES: &str = "ETCD_";
 /// The introduction covers these.
 const LEFT_OUT: [&str; 4] = ["help", "--help", "-h, --help", "--version"];
+
+/// Sections that stand once on the page, since many commands have them.
+struct Shared {
+    /// The words of one such command.
+    model: &'static [&'static str],
+    headings: [&'static str; 2],
+}
 
 struct Command {
     /// With all its words, such as `quorate lease grant`.
@@ -37,19 +47,19 @@ struct Command {
 
 pub(super) fn page(program: &Path) -> Result<String> {
     let top = read(program, &[])?;
-    let commands = &top.subcommands;
-    let model =
-        commands.iter().find(|command| command.name == MODEL_CLIENT).context(MODEL_CLIENT)?;
-    let mut shared = model.help.sections.clone();
-    shared.retain(|section| SHARED.contains(&section.text.as_str()));
+    let mut shared = Vec::new();
+    for Shared { model, headings } in SHARED {
+        let sections = read(program, model)?.help.sections.into_iter();
+        shared.extend(sections.filter(|section| headings.contains(&section.text.as_str())));
+    }
 
     let mut blocks = vec![INTRODUCTION.to_owned()];
     let lists = top.help.sections.iter().filter(|section| lists_commands(&section.text));
     blocks.extend(lists.flat_map(|section| [section.text.clone(), entries(&top, section)]));
     for section in &shared {
-        blocks.extend([format!("## {}", heading(section)), entries(model, section)]);
+        blocks.extend([format!("## {}", heading(section)), entries(&top, section)]);
     }
-    for command in commands {
+    for command in &top.subcommands {
         describe(command, &shared, &mut blocks);
     }
     blocks.retain(|block| !block.is_empty());

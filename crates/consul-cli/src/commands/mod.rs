@@ -1,13 +1,33 @@
 //! Lists the commands.
 
+mod agent;
+mod autopilot;
+mod catalog;
+mod event;
+mod kv;
 mod local;
+mod lock;
 mod members;
+mod raft;
+mod services;
+mod snapshot;
+mod watch;
 
 use crate::frame::{Command, Group, Menu, Program, Unsupported};
 
 const FAMILIES: &[&[Command]] = &[
     // The help sorts the commands by name.
     local::COMMANDS,
+    agent::COMMANDS,
+    autopilot::COMMANDS,
+    catalog::COMMANDS,
+    event::COMMANDS,
+    kv::COMMANDS,
+    lock::COMMANDS,
+    raft::COMMANDS,
+    services::COMMANDS,
+    snapshot::COMMANDS,
+    watch::COMMANDS,
     members::COMMANDS,
 ];
 

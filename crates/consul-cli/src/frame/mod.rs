@@ -1,6 +1,7 @@
 //! What all commands share: flags, help, the connection to the agent, input and output.
 
 mod agent;
+pub(crate) mod child;
 mod dispatch;
 mod failure;
 mod flag;
@@ -8,11 +9,13 @@ mod help;
 pub mod input;
 mod line;
 pub mod output;
+pub(crate) mod signals;
 
 pub use agent::{Agent, HTTP, SERVER};
 pub(crate) use dispatch::{Group, Menu, Unsupported};
 pub use failure::{Context, Failure, Outcome};
 pub use flag::Flag;
+pub(crate) use flag::parse_switch;
 pub use line::Line;
 
 /// A command and its help.
@@ -41,6 +44,8 @@ pub struct Program {
     pub start_logging: fn(&str, LogFormat) -> Outcome,
     /// Checks configuration files, and returns the warnings.
     pub validate: fn(&[&str], FileChoice) -> Result<Vec<String>, Failure>,
+    /// Reads the services in configuration files, as bodies for their registration.
+    pub read_services: fn(&[String]) -> Result<Vec<serde_json::Value>, Failure>,
 }
 
 /// The form of a log's lines.

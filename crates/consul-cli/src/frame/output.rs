@@ -26,6 +26,11 @@ pub fn line(text: impl Display) -> Outcome {
     bytes(format!("{text}\n").as_bytes())
 }
 
+/// As [`line()`], between the steps of a task that a closed output must not cut short.
+pub fn progress(text: impl Display) {
+    let _ = line(text);
+}
+
 /// Writes a line to standard error, if that is possible.
 pub fn warn(text: impl Display) {
     let _ = writeln!(io::stderr(), "{text}");
@@ -86,22 +91,12 @@ pub fn printable(text: &str) -> String {
 
 /// Replaces a file atomically. Only the owner can read the new one.
 pub fn private_file(path: &Path, content: &[u8]) -> io::Result<()> {
-    let mut draft = draft_of(path)?;
-    draft.write_all(content)?;
-    publish(draft, path)
-}
-
-/// A private file beside `path`, which vanishes unless it is published.
-pub(crate) fn draft_of(path: &Path) -> io::Result<NamedTempFile> {
     // Renaming would replace a device or a pipe instead of writing to it.
     if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
         return Err(io::Error::other("it is not a regular file"));
     }
-    NamedTempFile::new_in(directory_of(path))
-}
-
-/// Gives a draft its name, durably.
-pub(crate) fn publish(draft: NamedTempFile, path: &Path) -> io::Result<()> {
+    let mut draft = NamedTempFile::new_in(directory_of(path))?;
+    draft.write_all(content)?;
     draft.as_file().sync_all()?;
     draft.persist(path)?;
     File::open(directory_of(path))?.sync_all()

@@ -1,25 +1,21 @@
-//! `quorate consul`, and the program under the name `consul`: an agent with Consul's flags and files.
+//! `quorate consul`, and the program under the name `consul`: the agent, or a client command.
 
 mod agent;
 mod arguments;
-mod commands;
+mod program;
 mod translation;
 
-use quorate_consul::EMULATED_VERSION;
+use std::ffi::OsString;
 
 use super::{EXIT_DONE, EXIT_REFUSED, EXIT_USAGE, complain, say};
 use arguments::{Arguments, UsageError};
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Run an agent with Consul's API, flags and configuration files
 
 Usage: quorate consul agent [flags] [-- flags of `quorate server`]
-       quorate consul validate FILE|DIRECTORY...
-       quorate consul keygen | version
-       quorate consul members | reload | leave | join ADDRESS... | force-leave NODE
-       quorate consul snapshot restore FILE
 
-Flags of agent:
+Options:
   -dev                    one server on 127.0.0.1, whose data is deleted when it stops
   -server                 be a member of the cluster; otherwise pass requests to the servers
   -data-dir DIRECTORY     data directory
@@ -64,22 +60,15 @@ Flags of agent:
   -disable-host-node-id, -disable-keyring-file, -non-voting-server, -read-replica, -rejoin, -syslog, -ui
                           accepted, but without effect
 
-Flags of the commands that call an agent, each also as a variable such as CONSUL_HTTP_ADDR:
-  -http-addr ADDRESS (default: 127.0.0.1:8500), -token TOKEN, -token-file FILE,
-  -ca-file FILE, -ca-path DIRECTORY, -client-cert FILE, -client-key FILE, -tls-server-name NAME
-
 etcd's API is off unless `-- --listen-client-urls URL --advertise-client-urls URL` turns it on.
-For `kv`, `acl` and the other client commands, use Consul's own program.
 ";
 
 #[derive(Debug, thiserror::Error)]
 enum ConsulError {
-    #[error("{0}; run 'quorate consul --help' for a list of flags")]
+    #[error("{0}; run 'quorate consul agent --help' for a list of flags")]
     Usage(#[from] UsageError),
     #[error(transparent)]
     Settings(#[from] quorate_consul::SettingsError),
-    #[error(transparent)]
-    Command(#[from] quorate_consul::CommandError),
     #[error(transparent)]
     Tls(#[from] quorate_node::tls::TlsError),
     #[error(transparent)]
@@ -112,23 +101,24 @@ enum ConsulError {
 }
 
 /// Runs the command and returns the exit status.
-pub(super) fn run(words: &[String]) -> u8 {
-    let asks_for_help = words.iter().any(|word| ["-h", "-help", "--help"].contains(&word.as_str()));
-    let Some((command, words)) = words.split_first().filter(|_| !asks_for_help) else {
+pub(super) fn run(words: Vec<OsString>) -> u8 {
+    // A lossy conversion would store another value than the given one.
+    let Ok(words) = words.into_iter().map(OsString::into_string).collect::<Result<Vec<_>, _>>()
+    else {
+        complain(
+            "consul",
+            "an argument is not UTF-8: pass binary data as @FILE or on standard input",
+        );
+        return EXIT_USAGE;
+    };
+    let Some((_, flags)) = words.split_first().filter(|(command, _)| *command == "agent") else {
+        return quorate_consul_cli::run(&program::PROGRAM, &words);
+    };
+    if flags.iter().any(|word| ["-h", "-help", "--help"].contains(&word.as_str())) {
         say(HELP);
         return EXIT_DONE;
-    };
-    let ended = match command.as_str() {
-        "version" | "-v" | "-version" | "--version" => {
-            say(format_args!(
-                "Consul v{EMULATED_VERSION}\nQuorate {}\n",
-                env!("CARGO_PKG_VERSION")
-            ));
-            Ok(EXIT_DONE)
-        }
-        "agent" => Arguments::parse(words).map_err(Into::into).and_then(agent::run),
-        command => commands::run(command, words).map(|()| EXIT_DONE),
-    };
+    }
+    let ended = Arguments::parse(flags).map_err(Into::into).and_then(agent::run);
     ended.unwrap_or_else(|error| {
         complain("consul", &error);
         if matches!(error, ConsulError::Usage(_)) { EXIT_USAGE } else { EXIT_REFUSED }

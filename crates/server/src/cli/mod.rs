@@ -164,12 +164,12 @@ enum Command {
     },
     /// Print the version, as --version.
     Version,
-    /// Run an agent with Consul's API, flags and configuration files
-    #[command(disable_help_flag = true, override_help = consul::HELP)]
+    /// Run an agent with Consul's API, or one of Consul's commands
+    #[command(disable_help_flag = true, override_help = quorate_consul_cli::overview())]
     Consul {
         /// `agent` or another command, and its flags.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        words: Vec<String>,
+        words: Vec<OsString>,
     },
     /// Run one member of a cluster, with etcd's flags and environment variables.
     #[command(disable_help_flag = true, override_help = flag_help())]
@@ -188,7 +188,7 @@ pub fn run() -> ExitCode {
     let as_text = |word: OsString| word.to_string_lossy().into_owned();
     match program.file_name().and_then(OsStr::to_str) {
         Some(ETCD) => return ExitCode::from(server::run(words.map(as_text).collect(), None)),
-        Some(CONSUL) => return ExitCode::from(consul::run(&Vec::from_iter(words.map(as_text)))),
+        Some(CONSUL) => return ExitCode::from(consul::run(words.collect())),
         Some(ETCDCTL) => return ExitCode::from(etcdctl::run_etcdctl(words.collect())),
         Some(ETCDUTL) => return ExitCode::from(etcdctl::run_etcdutl(words.collect())),
         _ => {}
@@ -234,7 +234,7 @@ pub fn run() -> ExitCode {
         #[cfg(feature = "sql")]
         Command::Sql(command) => return quorate_sql_node::run(command),
         Command::Server { flags } => server::run(flags, None),
-        Command::Consul { words } => consul::run(&words),
+        Command::Consul { words } => consul::run(words),
     };
     ExitCode::from(status)
 }

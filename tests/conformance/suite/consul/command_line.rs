@@ -50,7 +50,7 @@ async fn wrong_flags_are_named_and_leave_no_data() {
         free_port()
     );
     for (line, status, text) in [
-        ("consul kv get a".to_owned(), 2, "use Consul's own program"),
+        ("consul rtt a".to_owned(), 2, "`consul rtt` is not supported"),
         ("consul agent -dve".to_owned(), 2, "not defined: -dve"),
         ("consul agent -http-port eighty".to_owned(), 2, "invalid value \"eighty\""),
         ("consul agent -bind 127.0.0.1 -bootstrap -data-dir d".to_owned(), 1, "need -server"),

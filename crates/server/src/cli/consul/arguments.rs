@@ -94,10 +94,6 @@ pub(super) enum UsageError {
     NoValue(&'static str),
     #[error("invalid value {0:?} for flag -{1}")]
     Value(String, &'static str),
-    #[error("{0:?} is not supported: use Consul's own program for it")]
-    Command(String),
-    #[error("the command needs {0}")]
-    Operands(&'static str),
 }
 
 #[derive(Debug, Default)]

@@ -14,12 +14,16 @@ const REQUEST_BYTES_SPARE: usize = 1 << 20;
 type Flags = Vec<(String, String)>;
 
 pub(super) fn level(settings: &Settings) -> Result<Level, ConsulError> {
-    match &*settings.log_level.to_lowercase() {
+    level_named(&settings.log_level)
+}
+
+pub(super) fn level_named(name: &str) -> Result<Level, ConsulError> {
+    match &*name.to_lowercase() {
         "" | "info" => Ok(Level::INFO),
         "trace" | "debug" => Ok(Level::DEBUG),
         "warn" => Ok(Level::WARN),
         "err" | "error" | "panic" | "fatal" => Ok(Level::ERROR),
-        _ => Err(ConsulError::Level(settings.log_level.clone())),
+        _ => Err(ConsulError::Level(name.to_owned())),
     }
 }
 

@@ -1,0 +1,161 @@
+//! Starts and stops the program that `lock` or `watch` runs.
+//!
+//! The child stays in our process group, so that it can use the terminal. A shell passes no signal
+//! on, so stopping the child includes a search for its descendants.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::process::ExitStatus;
+use std::time::Duration;
+
+use libc::pid_t;
+use tokio::process::{Child, Command};
+use tokio::time::{sleep, timeout};
+
+use super::line::variable;
+use super::{Flag, Line};
+
+/// The time between SIGTERM and SIGKILL, as in Consul.
+const GRACE: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+pub(crate) const SHELL: Flag =
+    Flag::switch("shell", "join the words of the command, and run them in $SHELL").default("true");
+
+/// The command for these words, as the flag [`SHELL`] asks.
+pub(crate) fn command(line: &Line, words: &[String]) -> Command {
+    let mut command;
+    if let [program, arguments @ ..] = words
+        && !line.is_on("shell")
+    {
+        command = Command::new(program);
+        command.args(arguments);
+    } else {
+        command = Command::new(variable("SHELL").as_deref().unwrap_or("/bin/sh"));
+        command.arg("-c").arg(words.join(" "));
+    }
+    // If this process is killed, the child must not keep running without the lock.
+    #[cfg(target_os = "linux")]
+    // SAFETY: prctl only makes a system call, which is allowed between fork and exec.
+    unsafe {
+        command.pre_exec(|| {
+            libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL);
+            Ok(())
+        });
+    }
+    command
+}
+
+/// Turns any end but success into an error with Go's wording.
+pub(crate) fn require_success(status: ExitStatus) -> io::Result<()> {
+    match status.code() {
+        Some(0) => Ok(()),
+        Some(code) => Err(io::Error::other(format!("exit status {code}"))),
+        None => Err(io::Error::other(status.to_string())),
+    }
+}
+
+/// Ends the child and its descendants, and waits for that.
+pub(crate) async fn stop(child: &mut Child) {
+    stop_within(child, GRACE).await;
+}
+
+async fn stop_within(child: &mut Child, grace: Duration) {
+    let mut family = Family { child, running: BTreeSet::new() };
+    family.refresh();
+    family.signal(libc::SIGTERM);
+    let ended = async {
+        while !family.running.is_empty() {
+            sleep(POLL_INTERVAL).await;
+            family.refresh();
+        }
+    };
+    let _ = timeout(grace, ended).await;
+    let killed = async {
+        family.refresh();
+        while !family.running.is_empty() {
+            family.signal(libc::SIGKILL);
+            sleep(POLL_INTERVAL).await;
+            family.refresh();
+        }
+    };
+    // A process of another user, or in a stuck system call, cannot be ended.
+    if timeout(GRACE, killed).await.is_err() {
+        super::output::warn(format_args!("Failed to kill the processes {:?}", family.running));
+    }
+}
+
+/// A child and its descendants. A known descendant stays known when its parent ends.
+struct Family<'a> {
+    child: &'a mut Child,
+    running: BTreeSet<pid_t>,
+}
+
+impl Family<'_> {
+    /// Forgets the processes that have ended, and adds the children of the others.
+    fn refresh(&mut self) {
+        let processes = running_processes();
+        self.running.retain(|id| processes.iter().any(|process| process.id == *id));
+        if let Ok(None) = self.child.try_wait() {
+            self.running.extend(self.child.id().and_then(|id| pid_t::try_from(id).ok()));
+        }
+        let mut parents = Vec::from_iter(self.running.iter().copied());
+        while let Some(parent) = parents.pop() {
+            let children = processes.iter().filter(|process| process.parent == parent);
+            parents.extend(children.map(|child| child.id).filter(|&id| self.running.insert(id)));
+        }
+    }
+
+    fn signal(&self, signal: libc::c_int) {
+        for &id in &self.running {
+            // SAFETY: kill has no memory effects.
+            unsafe { libc::kill(id, signal) };
+        }
+    }
+}
+
+struct Process {
+    id: pid_t,
+    parent: pid_t,
+}
+
+/// Without zombies. Empty on a system without Linux's `/proc`.
+fn running_processes() -> Vec<Process> {
+    // The `/proc` of another PID namespace gives our numbers to other processes.
+    let own_id = std::process::id().to_string();
+    if !std::fs::read_link("/proc/self").is_ok_and(|target| target.as_os_str() == &*own_id) {
+        return Vec::new();
+    }
+    let read = |entry: std::fs::DirEntry| {
+        let id = entry.file_name().to_str()?.parse().ok()?;
+        let status = std::fs::read(entry.path().join("stat")).ok()?;
+        // The state and the parent follow the name, which is in parentheses and can contain any byte.
+        let status = String::from_utf8_lossy(&status);
+        let mut fields = status.rsplit_once(')')?.1.split_whitespace();
+        fields.next().filter(|state| *state != "Z")?;
+        Some(Process { id, parent: fields.next()?.parse().ok()? })
+    };
+    std::fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(read).collect()
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::process::Stdio;
+
+    use tokio::io::{AsyncBufReadExt as _, BufReader};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_grandchild_that_ignores_the_request_is_killed() {
+        let script = r#"sh -c 'trap "" TERM; echo $$; exec sleep 60'; true"#;
+        let mut child =
+            Command::new("sh").args(["-c", script]).stdout(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+        let grandchild: pid_t = lines.next_line().await.unwrap().unwrap().parse().unwrap();
+        let is_running = || running_processes().iter().any(|process| process.id == grandchild);
+        assert!(is_running());
+        stop_within(&mut child, Duration::ZERO).await;
+        assert!(!is_running());
+    }
+}
