@@ -20,6 +20,7 @@ mod parameters;
 mod rights;
 #[cfg(target_os = "linux")]
 mod threads;
+mod transcripts;
 
 use std::os::unix::process::CommandExt as _;
 use std::process::Stdio;
