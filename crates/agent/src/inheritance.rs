@@ -91,6 +91,9 @@ fn add_service(all: &mut Registrations, stored: &Value) -> Result<(), Refusal> {
     if all.services.contains_key(&service.id) {
         return Ok(());
     }
+    if stored["LocallyRegisteredAsSidecar"] == true {
+        return all.add_sidecar(service, Scripts::Refused).map(drop);
+    }
     all.add_service(service, Scripts::Refused).map(drop)
 }
 

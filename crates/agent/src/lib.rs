@@ -5,12 +5,14 @@ pub mod files;
 mod inheritance;
 pub mod probes;
 pub mod registrations;
+mod sidecars;
 
 pub use agent::{
     Agent, Catalog, CheckState, Contents, Enrolled, Holdings, Options, Proposed, Reader, Reported,
     Space, Subject, load, removed, synchronize,
 };
 pub use inheritance::inherit;
+pub use sidecars::SidecarSettings;
 
 #[cfg(test)]
 #[global_allocator]

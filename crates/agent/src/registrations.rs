@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_catalog::definitions::{
-    CheckDefinition, NODE_CHECK, SERVER_SERVICE, Scripts, ServiceDefinition,
+    CheckDefinition, NODE_CHECK, SERVER_SERVICE, Scripts, ServiceDefinition, sidecar_of,
 };
 use quorate_catalog::refusal::Refusal;
 use quorate_registry::{Check, Operation, Verb};
 use serde::{Deserialize, Serialize};
 
 use crate::probes::Probe;
+use crate::sidecars::SidecarSettings;
 
 /// Services and checks together.
 const ITEMS_MAX: usize = 25_000;
@@ -64,7 +65,7 @@ fn completed(mut check: CheckDefinition, scripts: Scripts) -> Result<CheckDefini
 }
 
 /// The refusal for clients would recommend the setting that lets them all run programs.
-fn check_local_script(check: &CheckDefinition, scripts: Scripts) -> Result<(), Refusal> {
+pub(crate) fn check_local_script(check: &CheckDefinition, scripts: Scripts) -> Result<(), Refusal> {
     if check.args.is_empty() || scripts == Scripts::Allowed {
         return Ok(());
     }
@@ -119,8 +120,16 @@ impl Registrations {
         self.insert_checks(checks).map(|()| ids)
     }
 
-    /// Removes a service with its checks.
+    /// Removes a service with its checks and its sidecar.
     pub fn remove_service(&mut self, id: &str) {
+        let sidecar = sidecar_of(id);
+        if self.has_sidecar(&sidecar) {
+            self.remove_with_checks(&sidecar);
+        }
+        self.remove_with_checks(id);
+    }
+
+    fn remove_with_checks(&mut self, id: &str) {
         self.services.remove(id);
         self.checks.retain(|_, check| check.service_id.is_empty() || check.service_id != id);
     }
@@ -204,13 +213,15 @@ impl Registrations {
         self.services.len() + self.checks.len()
     }
 
-    /// Replaces the services and checks that come from configuration files.
+    /// Replaces the services and checks that come from configuration files. Returns warnings.
     pub fn configure(
         &mut self,
         services: &[ServiceDefinition],
         checks: &[CheckDefinition],
         scripts: Scripts,
-    ) -> Result<(), Refusal> {
+        sidecars: &SidecarSettings,
+    ) -> Result<Vec<String>, Refusal> {
+        let earlier_ports = self.sidecar_ports();
         let old = std::mem::take(&mut self.configured);
         // Clients may have added checks, such as maintenance, to a service that stays.
         self.services.retain(|id, _| !old.services.contains(id));
@@ -222,11 +233,10 @@ impl Registrations {
             let mut own = service.checks.iter().chain([&service.check]);
             own.try_for_each(|check| check_local_script(check, scripts)).map_err(named)?;
             let added = self.add_service(service.clone(), scripts).map_err(named)?;
-            self.configured
-                .services
-                .insert(if service.id.is_empty() { &service.name } else { &service.id }.clone());
+            self.configured.services.insert(service.id_or_name().to_owned());
             self.configured.checks.extend(added);
         }
+        let warnings = self.configure_sidecars(services, &earlier_ports, scripts, sidecars);
         for check in checks {
             let named = |error| naming("check", &check.name, &error);
             check_local_script(check, scripts).map_err(named)?;
@@ -235,6 +245,6 @@ impl Registrations {
         }
         self.checks
             .retain(|_, it| it.service_id.is_empty() || self.services.contains_key(&it.service_id));
-        Ok(())
+        Ok(warnings)
     }
 }

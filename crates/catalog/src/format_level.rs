@@ -4,6 +4,8 @@ use quorate_registry::{Command, Row};
 use quorate_service::BackendError;
 use quorate_service::machine::MESH_LEVEL;
 
+use crate::formats::json;
+use crate::queries::{self, Query};
 use crate::refusal::Refusal;
 use crate::store::Store;
 
@@ -37,6 +39,9 @@ pub fn restores_mesh_data(command: &Command) -> bool {
 
 fn is_mesh_data(row: &Row) -> bool {
     match row {
+        Row::Document(document) if document.collection == queries::COLLECTION => {
+            json::stored::<Query>(&document.body).service.connect
+        }
         Row::Document(document) => !EARLIER_COLLECTIONS.contains(&&*document.collection),
         _ => false,
     }

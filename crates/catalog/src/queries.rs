@@ -90,7 +90,8 @@ pub struct Selector {
     tags: Vec<String>,
     node_meta: BTreeMap<String, String>,
     service_meta: BTreeMap<String, String>,
-    connect: bool,
+    /// Whether to select among the proxies and native instances of the service.
+    pub connect: bool,
     // Both are refused, because the instances of this cluster would be a wrong answer.
     #[serde(skip_serializing)]
     peer: String,
@@ -105,6 +106,11 @@ impl Selector {
     /// Selects what a name of a service in DNS stands for.
     pub fn of_service(service: String, literal_tag: Option<String>) -> Self {
         Self { service, literal_tag, ..Self::default() }
+    }
+
+    /// Selects what `NAME.connect` stands for in DNS.
+    pub fn of_proxies(service: String) -> Self {
+        Self { service, connect: true, ..Self::default() }
     }
 
     /// Whether an instance is selected, and may be shown.
@@ -137,6 +143,7 @@ impl Selector {
                 ))
             && rights.reads(Resource::Node, &node.name)
             && rights.reads_service(service)
+            && (!self.connect || rights.reads(Resource::Service, &self.service))
     }
 }
 
@@ -215,8 +222,6 @@ impl Query {
         check_count("bytes in a prepared query", json::encoded_bytes(self), QUERY_BYTES_MAX)?;
         let problem = if self.service.service.is_empty() {
             "Must provide a Service name to query".to_owned()
-        } else if self.service.connect {
-            return Err(Refusal::unsupported("the service mesh"));
         } else if !self.service.peer.is_empty() || !self.service.sameness_group.is_empty() {
             return Err(Refusal::unsupported("federation"));
         } else if is_uuid(&self.name) || self.name.len() > NAME_BYTES_MAX {

@@ -51,6 +51,7 @@ mod exchange;
 mod fuzz;
 mod http;
 mod links;
+mod local_service;
 mod memory;
 mod messages;
 mod node_health;

@@ -138,6 +138,8 @@ pub(crate) enum Question {
         name: String,
         tag: Option<String>,
     },
+    /// The usable proxies and native instances of a service. Release 0.3.0 refuses it.
+    Proxies(String),
     /// The result of a prepared query.
     Query(String),
     Node(String),
@@ -196,6 +198,7 @@ fn messages_of_version_1_keep_their_form() {
         r#"{"Meet":{"cluster":7,"member":1,"url":"http://a:1","version":3,"incarnations":{"1":9},"others":["http://b:1"]}}"#,
         r#"{"Heard":{"url":"http://a:1","hosts":["b"]}}"#,
         r#"{"Write":{"identity":{"node":"a","secret":"s"},"operations":[{"Service":["Set",{"node":"a","id":"i","name":"n","tags":[],"address":"","port":1,"details":""}]}],"token":"","tokens":{}}}"#,
+        r#"{"LookUp":{"question":{"Proxies":"n"},"token":"","freshness":"Local","only_passing":true}}"#,
         r#"{"LookUp":{"question":{"Service":{"name":"n","tag":null}},"token":"","freshness":"CurrentIfLed","only_passing":false}}"#,
     ] {
         assert_eq!(

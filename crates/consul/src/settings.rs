@@ -11,6 +11,7 @@ use std::fmt::Display;
 use std::io;
 use std::path::PathBuf;
 
+use quorate_agent::SidecarSettings;
 use quorate_agent::registrations::Registrations;
 use quorate_catalog::definitions::{CheckDefinition, Scripts, ServiceDefinition, check_meta};
 use quorate_catalog::formats::{GoDuration, is_uuid, json};
@@ -120,6 +121,12 @@ pub struct Settings {
     /// A line for each name that no version of Consul knows.
     #[serde(skip)]
     unknown: Vec<String>,
+    /// A line for each sidecar that cannot be registered.
+    #[serde(skip)]
+    skipped_sidecars: Vec<String>,
+    /// From `ports`, with any type: earlier releases started with every value.
+    sidecar_min_port: serde_json::Value,
+    sidecar_max_port: serde_json::Value,
     pub(crate) domain: String,
     pub(crate) node_id: String,
     pub(crate) node_meta: BTreeMap<String, String>,
@@ -213,6 +220,7 @@ impl Settings {
         settings.unknown = unknown;
         settings.fill_in();
         settings.check()?;
+        settings.skipped_sidecars = settings.configure(&mut Registrations::default())?;
         Ok(settings)
     }
 
@@ -227,11 +235,11 @@ impl Settings {
         Ok(merged["services"].as_array().cloned().unwrap_or_default())
     }
 
-    /// A line for each unknown name, and one for the settings that have no effect.
+    /// A line for each unknown name and skipped sidecar, and one for the settings that have no effect.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
         let ignored = (!self.ignored.is_empty())
             .then(|| format!("settings without effect: {}", self.ignored.join(", ")));
-        self.unknown.iter().cloned().chain(ignored)
+        self.unknown.iter().chain(&self.skipped_sidecars).cloned().chain(ignored)
     }
 
     /// Logs the settings that have no effect.
@@ -242,7 +250,6 @@ impl Settings {
         if !self.ignored.is_empty() {
             tracing::warn!(settings = self.ignored.join(","), "Consul settings without effect");
         }
-        self.services.iter().for_each(ServiceDefinition::warn_of_sidecar);
     }
 
     /// Whether any setting asks for TLS.
@@ -373,7 +380,7 @@ impl Settings {
         self.watches.iter().try_for_each(Watch::check)?;
         self.unix_sockets.mode()?;
         self.http_config.headers()?;
-        self.add_to(&mut Registrations::default())
+        Ok(())
     }
 
     /// Whether the checks that clients register may run programs.
@@ -381,15 +388,38 @@ impl Settings {
         if self.enable_script_checks { Scripts::Allowed } else { Scripts::Refused }
     }
 
+    /// A bound that is 0, or no port at all, turns off the choice of ports.
+    pub(crate) fn sidecars(&self) -> SidecarSettings {
+        const MIN_PORT: u16 = 21000;
+        const MAX_PORT: u16 = 21255;
+        let bound = |given: &serde_json::Value, default| match given {
+            serde_json::Value::Null => Some(default),
+            _ => u16::try_from(given.as_u64()?).ok().filter(|&port| port > 0),
+        };
+        let bounds =
+            bound(&self.sidecar_min_port, MIN_PORT).zip(bound(&self.sidecar_max_port, MAX_PORT));
+        SidecarSettings {
+            datacenter: self.datacenter.clone(),
+            ports: bounds.map(|(min, max)| min..=max),
+        }
+    }
+
     /// Replaces the services and checks of an earlier configuration by those of this one.
     pub(crate) fn add_to(&self, registrations: &mut Registrations) -> Result<(), SettingsError> {
+        for warning in self.configure(registrations)? {
+            tracing::warn!("{warning}");
+        }
+        Ok(())
+    }
+
+    fn configure(&self, registrations: &mut Registrations) -> Result<Vec<String>, SettingsError> {
         let scripts = if self.enable_local_script_checks {
             Scripts::Allowed
         } else {
             self.scripts_of_clients()
         };
         registrations
-            .configure(&self.services, &self.checks, scripts)
+            .configure(&self.services, &self.checks, scripts, &self.sidecars())
             .map_err(|error| invalid("services and checks", error))
     }
 }

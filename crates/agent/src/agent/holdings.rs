@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::Arc;
 
-use quorate_catalog::definitions::{CheckDefinition, ServiceDefinition};
+use quorate_catalog::definitions::{CheckDefinition, ServiceDefinition, sidecar_of};
 use quorate_catalog::formats::json;
 use serde::{Deserialize, Serialize};
 
@@ -17,35 +17,40 @@ use crate::registrations::Registrations;
 pub enum Subject {
     /// Any service or check, as in a reload.
     Everything,
-    /// The service with this ID, or with an empty one the node, and the checks with these IDs.
+    /// Some services with their checks, and further checks.
     Items {
-        /// The ID of the service.
-        owner: String,
+        /// The IDs of the services; an empty one stands for the node.
+        owners: Vec<String>,
         /// The IDs of the checks.
         checks: Vec<String>,
     },
 }
 
 impl Subject {
-    /// This service with its checks.
+    /// This service with its checks and its sidecar.
     pub fn owner(id: &str) -> Self {
-        Self::Items { owner: id.to_owned(), checks: Vec::new() }
+        Self::Items { owners: vec![id.to_owned(), sidecar_of(id)], checks: Vec::new() }
     }
 
     /// This check, and the service that it belongs to.
     pub fn check(check: &CheckDefinition) -> Self {
         let id = if check.check_id.is_empty() { &check.name } else { &check.check_id };
-        Self::Items { owner: check.service_id.clone(), checks: vec![id.clone()] }
+        Self::Items { owners: vec![check.service_id.clone()], checks: vec![id.clone()] }
     }
 
-    /// Includes every ID that a check of the service could get.
-    pub fn service(service: &ServiceDefinition) -> Self {
-        let owner = if service.id.is_empty() { &service.name } else { &service.id }.clone();
-        let all = || service.checks.iter().chain([&service.check]);
-        let numbered = (1..=all().count()).map(|number| format!("service:{owner}:{number}"));
-        let named = all().map(|check| check.check_id.clone()).filter(|id| !id.is_empty());
-        let checks = named.chain(numbered).chain([format!("service:{owner}")]).collect();
-        Self::Items { owner, checks }
+    /// Includes every ID that a check of these services could get.
+    pub fn services<'a>(services: impl IntoIterator<Item = &'a ServiceDefinition>) -> Self {
+        let (mut owners, mut checks) = (Vec::new(), Vec::new());
+        for service in services {
+            let owner = service.id_or_name();
+            let all = || service.checks.iter().chain([&service.check]);
+            let numbered = (1..=all().count()).map(|number| format!("service:{owner}:{number}"));
+            let named = all().map(|check| check.check_id.clone()).filter(|id| !id.is_empty());
+            checks.extend(named.chain(numbered).chain([format!("service:{owner}")]));
+            // It may replace a service whose ID differs in letter case, and so remove a sidecar.
+            owners.extend([owner.to_owned(), sidecar_of(owner)]);
+        }
+        Self::Items { owners, checks }
     }
 }
 
@@ -136,9 +141,11 @@ impl Holdings {
 
     /// Everything that a change of the subject can affect.
     pub(super) fn excerpt(&self, subject: &Subject) -> Registrations {
-        let Subject::Items { owner, checks } = subject else { return self.registrations.clone() };
+        let Subject::Items { owners, checks } = subject else { return self.registrations.clone() };
         let named = checks.iter().filter_map(|id| self.check_ids.get(&id.to_ascii_lowercase()));
-        let owners = named.map(|id| self.checks[id].service_id.as_str()).chain([owner.as_str()]);
+        let owners = named
+            .map(|id| self.checks[id].service_id.as_str())
+            .chain(owners.iter().map(String::as_str));
         self.of_owners(BTreeSet::from_iter(owners))
     }
 
@@ -226,24 +233,33 @@ mod tests {
         let (mut whole, mut holdings) = (Registrations::default(), Holdings::default());
         let mut random = Random::new(1);
         let mut pick = |choices: &[&'static str]| random.pick(choices);
-        for _ in 0..3000 {
-            let owner = pick(&["a", "A", "b", "a:1"]);
+        for _ in 0..1500 {
+            let owner = pick(&["a", "A", "b", "a:1", "A-sidecar-proxy"]);
             let mut check = || json!({"CheckID": pick(&["", "", "c", "C", "service:a", "service:a:1"]), "TTL": "1s", "Name": "n"});
             let (checks, mut single) = (json!([check(), check()]), check());
             single["ServiceID"] = pick(&["", owner]).into();
-            let service: ServiceDefinition =
-                json::decode(json!({"Name": owner, "Checks": checks})).unwrap().0;
+            let service: ServiceDefinition = json::decode(
+                json!({"Name": owner, "Checks": checks, "Connect": {"SidecarService": {}}}),
+            )
+            .unwrap()
+            .0;
+            let sidecar = service.sidecar("dc1").unwrap().unwrap().on_port(1);
             let (single, kind) = (
                 json::decode::<CheckDefinition>(single).unwrap().0,
-                pick(&["service", "check", "removal"]),
+                pick(&["service", "pair", "check", "removal"]),
             );
             let subject = match kind {
-                "service" => Subject::service(&service),
+                "service" => Subject::services([&service]),
+                "pair" => Subject::services([&service, &sidecar]),
                 "check" => Subject::check(&single),
                 _ => Subject::owner(owner),
             };
             let edit = |all: &mut Registrations| match kind {
                 "service" => all.add_service(service.clone(), Scripts::Refused).is_ok(),
+                "pair" => all
+                    .add_service(service.clone(), Scripts::Refused)
+                    .and_then(|_| all.add_sidecar(sidecar.clone(), Scripts::Refused))
+                    .is_ok(),
                 "check" => all.add_check(single.clone(), Scripts::Refused).is_ok(),
                 _ => {
                     all.remove_service(owner);

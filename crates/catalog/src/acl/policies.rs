@@ -12,6 +12,7 @@ use super::plain_form::plain_form;
 use super::rules::{Level, Resource, Rule};
 use super::templates::{Template, TemplatedPolicy};
 use super::{COLLECTION, MANAGEMENT, READ_ONLY, document_id, load, stamped};
+use crate::definitions::sidecar_of;
 use crate::formats::json;
 use crate::limits::check_count;
 use crate::refusal::Refusal;
@@ -179,7 +180,10 @@ impl Grants {
             if nodes.clone().next().is_some() {
                 granted.rules.push(read_all(Resource::Service));
             }
-            granted.rules.extend(services.map(|it| write(Resource::Service, &it.service_name)));
+            for ServiceIdentity { service_name, .. } in services {
+                granted.rules.push(write(Resource::Service, service_name));
+                granted.rules.push(write(Resource::Service, &sidecar_of(service_name)));
+            }
             granted.rules.extend(nodes.map(|it| write(Resource::Node, &it.node_name)));
         }
         // Its stored text dates from before prepared queries.

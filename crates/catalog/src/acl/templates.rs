@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::rules::Level::{Read, Write};
 use super::rules::Resource::{Acl, Agent, Key, Node, Query, Service};
 use super::rules::{Level, Resource, Rule};
+use crate::definitions::sidecar_of;
 use crate::refusal::Refusal;
 
 /// Rules with at most one variable.
@@ -81,8 +82,11 @@ impl Template {
 
     pub(super) fn rules(&self, variable: &str) -> impl Iterator<Item = Rule> {
         let named = self.named.map(|resource| Rule::exact(resource, variable, Write));
+        let sidecar = (self.name == "builtin/service")
+            .then(|| Rule::exact(Service, &sidecar_of(variable), Write));
         named
             .into_iter()
+            .chain(sidecar)
             .chain(self.general.iter().map(|&(resource, level)| Rule::all(resource, level)))
     }
 

@@ -3,6 +3,7 @@
 mod check;
 mod life;
 pub mod proxy;
+mod sidecar;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -14,6 +15,7 @@ use serde_json::{Map, Value};
 pub use self::check::{CheckDefinition, Scripts};
 pub(crate) use self::life::shows_life;
 pub use self::life::{agent_check, member_of, node_check};
+pub use self::sidecar::{Sidecar, sidecar_of};
 use crate::formats::{GoDuration, is_uuid, json};
 use crate::limits::OUTPUT_BYTES_MAX;
 use crate::refusal::Refusal;
@@ -206,13 +208,16 @@ pub struct ServiceDefinition {
     /// The token with which an agent that is no server writes the service to the catalog.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub token: String,
+    /// Whether the agent has made it from a `SidecarService`. A client cannot set this.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_sidecar: bool,
     #[serde(skip_serializing)]
     namespace: Scope,
     #[serde(skip_serializing)]
     partition: Scope,
 }
 
-/// The fields of the service mesh are kept for other programs, and have no effect.
+/// The fields of a service that the registry keeps as text.
 #[derive(Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct ServiceDetails {
@@ -226,9 +231,9 @@ pub struct ServiceDetails {
     pub enable_tag_override: bool,
     /// Empty, or a kind of the mesh such as `connect-proxy`.
     pub kind: String,
-    /// The settings of a proxy, kept for other programs.
+    /// The settings of a [proxy](proxy::Proxy).
     pub proxy: Map<String, Value>,
-    /// Its settings for the mesh, likewise.
+    /// Its settings for the mesh, such as `Native`.
     pub connect: Map<String, Value>,
     /// Its region and zone.
     pub locality: Map<String, Value>,
@@ -249,11 +254,22 @@ fn field<'a>(fields: &'a Map<String, Value>, name: &str) -> &'a Value {
 
 /// The services that a proxy names as its destination. Clients differ in which spelling they read.
 fn destinations<'a>(kind: &str, proxy: &'a Map<String, Value>) -> impl Iterator<Item = &'a str> {
-    let is_proxy = kind == "connect-proxy";
+    let is_proxy = kind == proxy::PROXY_KIND;
     proxy
         .iter()
         .filter(move |(name, _)| is_proxy && json::is_same_name(name, "DestinationServiceName"))
         .filter_map(|(_, value)| value.as_str())
+}
+
+/// The service whose calls this instance takes in the mesh: as a proxy, or natively.
+pub fn served_in_mesh(service: &Service) -> Option<String> {
+    // Spares most services the decoding.
+    if !service.details.contains(proxy::PROXY_KIND) && !service.details.contains("true") {
+        return None;
+    }
+    let details: ServiceDetails = json::stored(&service.details);
+    let own_name = details.is_native_proxy().then_some(service.name.as_str());
+    details.destinations().next().or(own_name).map(str::to_owned)
 }
 
 impl ServiceDetails {
@@ -287,14 +303,9 @@ impl ServiceDefinition {
         self.check_fields().map_err(Refusal::failed)
     }
 
-    /// Logs that the sidecar is skipped, if the service has one.
-    pub fn warn_of_sidecar(&self) {
-        if !field(&self.connect, "SidecarService").is_null() {
-            tracing::warn!(
-                service = self.name,
-                "skipped the sidecar_service: Quorate has no service mesh"
-            );
-        }
+    /// The ID that it has or will get.
+    pub fn id_or_name(&self) -> &str {
+        if self.id.is_empty() { &self.name } else { &self.id }
     }
 
     /// Checks the service, and fills in its ID and tagged addresses. Drops its sidecar.
@@ -305,7 +316,7 @@ impl ServiceDefinition {
         if self.weights.passing == 0 {
             return Err(Refusal::bad("Invalid Weights: Passing must be greater than 0"));
         }
-        self.connect.retain(|name, _| !json::is_same_name(name, "SidecarService"));
+        self.tidy_mesh_fields();
         self.check_fields()?;
         if let Ok(ip) = self.address.parse::<IpAddr>() {
             for tag in

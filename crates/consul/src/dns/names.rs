@@ -7,8 +7,8 @@ use crate::settings::Settings;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Subject {
-    /// `[tag.]name.service`, `_name._tag.service` as in RFC 2782, `name.node`, `name.query`, or a
-    /// name below `in-addr.arpa` or `ip6.arpa`.
+    /// `[tag.]name.service`, `_name._tag.service` as in RFC 2782, `name.node`, `name.query`,
+    /// `name.connect`, or a name below `in-addr.arpa` or `ip6.arpa`.
     Listed(Question),
     /// `0a000001.addr`: the target of an SRV record whose service has an address of its own.
     Address(IpAddr),
@@ -67,7 +67,7 @@ fn in_domain(labels: &[&str], datacenter: &str) -> Subject {
     }
     let local = labels.strip_suffix(&[datacenter, "dc"]).or(labels.strip_suffix(&[datacenter]));
     Subject::Listed(match local.unwrap_or(labels) {
-        [] | ["service" | "node" | "addr" | "query"] => return Subject::Branch,
+        [] | ["service" | "node" | "addr" | "query" | "connect"] => return Subject::Branch,
         [name, "_tcp" | "_udp", "query"] if name.starts_with('_') => {
             Question::Query(name[1..].to_owned())
         }
@@ -79,6 +79,7 @@ fn in_domain(labels: &[&str], datacenter: &str) -> Subject {
             name: (*name).to_owned(),
             tag: (!tag.is_empty()).then(|| tag.join(".")),
         },
+        [name, "connect"] => Question::Proxies((*name).to_owned()),
         [name @ .., "node"] => Question::Node(name.join(".")),
         [name @ .., "query"] => Question::Query(name.join(".")),
         [digits, "addr"] => return address(digits).map_or(Subject::Unknown, Subject::Address),

@@ -18,6 +18,7 @@ use tokio::time::timeout;
 use super::names::{self, Subject};
 use crate::access;
 use crate::consul::{Consul, TokenKind};
+use crate::endpoints::catalog::rendered::Listing;
 use crate::messages::{Freshness, Inquiry, Message, Place, Places, Question};
 use crate::remote::client::Client;
 use crate::settings::Settings;
@@ -102,6 +103,7 @@ pub(crate) async fn find(consul: &Arc<Consul>, inquiry: &Inquiry) -> Result<Plac
     );
     let (mut selector, ttl, rights) = match inquiry.question.clone() {
         Question::Service { name, tag } => (Selector::of_service(name, tag), None, rights),
+        Question::Proxies(name) => (Selector::of_proxies(name), None, rights),
         Question::Query(name) => {
             let found =
                 backend.read_registry(consistency, move |it| queries::find(it, &name)).await?;
@@ -122,9 +124,9 @@ pub(crate) async fn find(consul: &Arc<Consul>, inquiry: &Inquiry) -> Result<Plac
         Question::Reverse(ip) => return with_address(consul, ip, rights, consistency).await,
     };
     selector.only_passing |= inquiry.only_passing;
-    let (name, shared) = (selector.service.clone(), Arc::clone(consul));
-    let current = move |it: &Registry| shared.server().renderings.current(it, &name);
-    let rendering = backend.read_registry(consistency, current).await?;
+    let (listing, shared) = (Listing::of_selector(&selector), Arc::clone(consul));
+    let current = move |it: &Registry| shared.server().renderings.current(it, listing);
+    let (rendering, _) = backend.read_registry(consistency, current).await?;
     let settings = consul.settings();
     let job = move |work: &Work| {
         let instances = work.over(rendering.instances.iter().zip(&rendering.weights));

@@ -16,6 +16,7 @@ use tokio::time::sleep;
 
 use self::own_node::OwnCatalog;
 use crate::consul::{Consul, Role, Server};
+use crate::endpoints::catalog::proxies;
 use crate::remote::catalog::RemoteCatalog;
 use crate::settings::texts;
 
@@ -66,6 +67,7 @@ impl Consul {
         tokio::join!(
             synchronize(&self.agent, &catalog),
             catalog.follow_restores(),
+            proxies::follow_services(self),
             follow_leader(server),
             self.expire_tokens(),
             with_links

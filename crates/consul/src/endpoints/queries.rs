@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 
 use crate::access;
 use crate::endpoints::catalog::render;
+use crate::endpoints::catalog::rendered::Listing;
 use crate::exchange::{Answer, Call, Reply, with_leader_headers};
 
 /// Each change reads all queries.
@@ -86,6 +87,10 @@ async fn write(call: &Call, id: String) -> Result<(), Refusal> {
         .workers
         .run(Steps::Long, move |_| query.check().map(|()| query.clone()))
         .await?;
+    if query.service.connect {
+        // An earlier server would answer with the service's own instances.
+        call.store().require_mesh_level("prepared queries with Connect").await?;
+    }
     let plan = move |registry: &Registry| {
         let all = registry.documents(COLLECTION, BY_ID);
         let mut outdated =
@@ -176,7 +181,7 @@ pub(crate) async fn read(call: &Call) -> Answer {
     ))
 }
 
-async fn execute(call: &Call, query: Query) -> Answer {
+async fn execute(call: &Call, mut query: Query) -> Answer {
     #[derive(Serialize)]
     #[serde(rename_all = "PascalCase")]
     struct Rendered<'a, N> {
@@ -187,15 +192,11 @@ async fn execute(call: &Call, query: Query) -> Answer {
         datacenter: &'a str,
         failovers: u8,
     }
-    if call.boolean("connect") == Some(true) {
-        return Err(Refusal::unsupported("the service mesh"));
-    }
+    query.service.connect |= call.is_on("connect");
     let rights =
         access::of_query(&call.consul, &query, call.rights.clone(), call.consistency()).await?;
     let count_max = call.number("limit")?.filter(|&it| it > 0).map_or(usize::MAX, |it| it as usize);
-    let name = query.service.service.clone();
-    let (all, _) =
-        call.read(Scope::Service(name.clone()), move |it| it.placements(Some(&name))).await?;
+    let (rendering, _) = Listing::of_selector(&query.service).read(call).await?;
     call.render(move |call, work| {
         // Without gossip, only the node itself is known to be near.
         let near = match Some(call.value("near"))
@@ -205,8 +206,9 @@ async fn execute(call: &Call, query: Query) -> Answer {
             "_agent" => call.node_name(),
             node => node,
         };
-        let mut usable =
-            Vec::from_iter(work.over(&all).filter(|it| query.service.accepts(it, &rights)));
+        let mut usable = Vec::from_iter(
+            work.over(&*rendering.instances).filter(|it| query.service.accepts(it, &rights)),
+        );
         usable.sort_by_cached_key(|it| (!it.node.name.eq_ignore_ascii_case(near), random_u64()));
         let datacenter = &call.settings.datacenter;
         let nodes = List::of(

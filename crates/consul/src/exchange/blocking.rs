@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use futures_util::future::select_all;
+use futures_util::future::{OptionFuture, select_all};
 use quorate_catalog::formats::GoDuration;
 use quorate_catalog::refusal::Refusal;
 use quorate_net::random_u64;
 use quorate_node::duration::parse_duration;
 use quorate_registry::{Registry, Scope};
 use quorate_service::Consistency;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use super::call::Call;
@@ -66,7 +67,7 @@ impl Blocking {
     }
 
     /// Waits until the origin has changed, or the wait has ended.
-    pub(crate) async fn wait(&self, call: &Call, origin: Origin) -> Result<(), Refusal> {
+    pub(crate) async fn wait(&self, call: &Call, mut origin: Origin) -> Result<(), Refusal> {
         let backend = &call.store().backend;
         let mut subscriptions = Vec::with_capacity(origin.scopes.len());
         for scope in &origin.scopes {
@@ -86,8 +87,10 @@ impl Blocking {
             }
             let changes =
                 select_all(subscriptions.iter_mut().map(|scope| Box::pin(scope.changed())));
+            let signal = OptionFuture::from(origin.signal.as_mut().map(watch::Receiver::changed));
             tokio::select! {
                 _ = changes => {}
+                Some(_) = signal => return Ok(()),
                 Ok(()) = roles.changed() => {}
                 () = self.ended(call) => return Ok(()),
             }

@@ -21,7 +21,6 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use serde_json::ser::{PrettyFormatter, Serializer};
 
-use super::blocking::latest_index;
 use super::reply::{Answer, Origin, Reply};
 use crate::access;
 use crate::consul::{Consul, TokenKind, lock};
@@ -323,10 +322,7 @@ impl Call {
         scopes: Vec<Scope>,
         read: impl FnOnce(&Registry) -> T + Send + 'static,
     ) -> Result<(T, Origin), Refusal> {
-        let read = |registry: &Registry| {
-            let index = latest_index(registry, &scopes);
-            (read(registry), Origin { scopes, seen: index, index })
-        };
+        let read = |registry: &Registry| (read(registry), Origin::of(registry, scopes));
         Ok(self.store().backend.read_registry(self.consistency(), read).await?)
     }
 

@@ -5,7 +5,10 @@ use std::fmt::Display;
 use axum::body::Body;
 use axum::http::{HeaderValue, Response, StatusCode};
 use quorate_catalog::refusal::Refusal;
-use quorate_registry::Scope;
+use quorate_registry::{Registry, Scope};
+use tokio::sync::watch;
+
+use super::blocking::latest_index;
 
 pub(crate) type Answer = Result<Reply, Refusal>;
 
@@ -17,6 +20,20 @@ pub(crate) struct Origin {
     pub(super) seen: u64,
     /// The index for the client, usually the same.
     pub(crate) index: u64,
+    /// Reports changes that no scope shows.
+    pub(super) signal: Option<watch::Receiver<()>>,
+}
+
+impl Origin {
+    pub(crate) fn of(registry: &Registry, scopes: Vec<Scope>) -> Self {
+        let index = latest_index(registry, &scopes);
+        Self { scopes, seen: index, index, signal: None }
+    }
+
+    /// Adds a source outside the scopes, whose last change had this index.
+    pub(crate) fn with_signal(self, index: u64, signal: watch::Receiver<()>) -> Self {
+        Self { index: self.index.max(index), signal: Some(signal), ..self }
+    }
 }
 
 /// A response, and what a blocking query for it must wait for.

@@ -13,6 +13,12 @@ const SYNONYMS: [(&str, &str); 3] =
     [("service", "services"), ("check", "checks"), ("start_join", "retry_join")];
 /// Lists of blocks. Any other list of blocks is one block in parts.
 const LISTS: [&str; 3] = ["services", "checks", "watches"];
+/// Names in `ports` for which [`super::Ports`] has no room, and their fields in the settings.
+const MOVED_PORTS: [(&str, &str); 3] = [
+    ("serf_lan", "serf_lan_port"),
+    ("sidecar_min_port", "sidecar_min_port"),
+    ("sidecar_max_port", "sidecar_max_port"),
+];
 
 /// The merged sources, and a warning for each unknown name.
 pub(super) fn read(sources: &[Source]) -> Result<(Value, Vec<String>), SettingsError> {
@@ -67,10 +73,11 @@ fn parse(place: &str, text: &str, unknown: &mut Vec<String>) -> Result<Value, Se
         unknown.push(format!("{place}: {finding}"));
     }
     let mut settings = block(parsed, Place::Top);
-    if let Some(port) =
-        settings.get_mut("ports").and_then(|it| it.as_object_mut()?.remove("serf_lan"))
-    {
-        settings["serf_lan_port"] = port;
+    for (name, setting) in MOVED_PORTS {
+        let ports = settings.get_mut("ports").and_then(Value::as_object_mut);
+        if let Some(port) = ports.and_then(|ports| ports.remove(name)) {
+            settings[setting] = port;
+        }
     }
     decode::<Settings>(settings.clone()).map_err(|error| invalid(place, error))?;
     Ok(settings)
@@ -103,14 +110,30 @@ fn block(fields: Map<String, Value>, place: Place) -> Value {
             Place::Other => false,
         };
         let value = match (place, name) {
-            // The mesh has lists of its own, and no effect.
-            (Place::Item, "proxy" | "connect") => joined(value, |fields| fields.into()),
+            (Place::Item, "proxy" | "connect") => joined(value, mesh_block),
             _ if is_list => parts(value).map(item).collect(),
             _ => joined(value, |fields| block(fields, Place::Other)),
         };
         merge(&mut merged, json!({ name: value }));
     }
     merged
+}
+
+/// As [`block`], for `proxy`, `connect` and upstreams. What only a proxy interprets keeps its form.
+fn mesh_block(fields: Map<String, Value>) -> Value {
+    let shaped = fields.into_iter().map(|(name, value)| {
+        let value = match &*name {
+            _ if value.is_null() => value,
+            "sidecar_service" => joined(value, |fields| block(fields, Place::Item)),
+            "upstreams" => parts(value).map(|upstream| joined(upstream, mesh_block)).collect(),
+            "access_logs" | "config" | "expose" | "mesh_gateway" | "transparent_proxy" => {
+                joined(value, Value::Object)
+            }
+            _ => value,
+        };
+        (name, value)
+    });
+    Value::Object(shaped.collect())
 }
 
 fn item(value: Value) -> Value {

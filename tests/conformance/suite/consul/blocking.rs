@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{Agents, Client};
 
-async fn assert_wakes(client: &Client, path: &str, change: impl Future<Output = Value>) {
+pub(super) async fn assert_wakes(client: &Client, path: &str, change: impl Future<Output = Value>) {
     let before = client.index(path).await;
     let waiting = format!("{path}?index={before}");
     let (after, ()) = tokio::join!(client.index(&waiting), async {

@@ -18,6 +18,7 @@ mod later_versions;
 mod operations;
 mod parameters;
 mod rights;
+mod sidecars;
 #[cfg(target_os = "linux")]
 mod threads;
 mod transcripts;

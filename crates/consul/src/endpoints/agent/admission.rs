@@ -22,10 +22,21 @@ const FILE_BYTES_MAX: usize = 16 << 20;
 pub(super) fn check_change(call: &Call, change: &Proposed<'_>) -> Result<(), Refusal> {
     let Proposed { all, before, after } = *change;
     let bytes_max = call.consul.item_bytes_max();
+    // The right to remove a service includes its sidecar.
+    let leaves_with_parent = |id: &str| {
+        let parent = before.services.get(id).and_then(|service| service.parent_id());
+        let is_removed =
+            |id: &str| before.services.contains_key(id) && !after.services.contains_key(id);
+        is_removed(id) && parent.is_some_and(is_removed)
+    };
     let mut owners = BTreeSet::new();
     for (one, other) in [(after, before), (before, after)] {
-        owners.extend(one.services_beyond(other).map(|service| Some(service.name.as_str())));
-        owners.extend(one.checks_beyond(other).map(|check| one.owner_of(check)));
+        let services =
+            one.services_beyond(other).filter(|service| !leaves_with_parent(&service.id));
+        owners.extend(services.map(|service| Some(service.name.as_str())));
+        let checks =
+            one.checks_beyond(other).filter(|check| !leaves_with_parent(&check.service_id));
+        owners.extend(checks.map(|check| one.owner_of(check)));
     }
     let node = call.consul.node_name();
     owners.into_iter().try_for_each(|service| call.rights.require_owner(node, service))?;

@@ -6,6 +6,7 @@ pub(crate) mod metrics;
 pub(crate) mod monitor;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use axum::http::StatusCode;
 use quorate_agent::registrations::Registrations;
@@ -13,7 +14,6 @@ use quorate_agent::{Contents, Proposed, Reported, Subject};
 use quorate_catalog::acl::{Level, Resource};
 use quorate_catalog::definitions::{CheckDefinition, ServiceDefinition, health_name, parse_health};
 use quorate_catalog::formats::lazy::{List, Object};
-use quorate_catalog::formats::{hex, sha256};
 use quorate_catalog::limits::{CHECKS_MAX, check_count};
 use quorate_catalog::refusal::Refusal;
 use quorate_catalog::work::Work;
@@ -25,6 +25,7 @@ use tokio::time::Instant;
 use crate::endpoints::catalog::reads::filtered;
 use crate::endpoints::catalog::render;
 use crate::exchange::{Answer, Blocking, Call, RIGHTS_AGE_MAX, Reply};
+use crate::local_service::LocalService;
 
 const NODE_MAINTENANCE: &str = "_node_maintenance";
 const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
@@ -42,8 +43,10 @@ pub(crate) async fn services(call: &Call) -> Answer {
     call.render(move |call, work| {
         let all = work.over(registrations.services.values());
         let readable = all.filter(|service| call.rights.reads(Resource::Service, &service.name));
-        let rendered = readable.map(|service| render::local_service(&service.to_service("")));
-        let sample = render::local_service(&Service::default());
+        let datacenter = &call.settings.datacenter;
+        let rendered =
+            readable.map(|service| render::local_service(&service.to_service(""), datacenter));
+        let sample = render::local_service(&Service::default(), datacenter);
         let shown = filtered(call, work, &sample, rendered)?;
         call.long_json(work, &Object::of(shown.map(|it| (it["ID"].clone(), it))))
     })
@@ -69,24 +72,22 @@ pub(crate) async fn checks(call: &Call) -> Answer {
 /// One service. With `?hash`, waits until it has another hash.
 pub(crate) async fn service(call: &Call) -> Answer {
     let (id, blocking) = (call.required("service ID")?, Blocking::of(call)?);
-    let mut changes = call.consul.agent.changes();
-    let mut service = changes.borrow_and_update().services.get(&id).cloned();
-    let (mut rights, mut waits) = (call.rights.clone(), true);
+    let mut service = LocalService::follow(&call.consul, &id, &call.token());
+    // Before the agent follows any defaults for this client.
+    call.rights.require(Resource::Service, &service.definition()?.name, Level::Read)?;
+    let (mut value, mut rights, mut waits) = (service.latest().await?, call.rights.clone(), true);
     loop {
-        let seen = service.ok_or_else(|| Refusal::missing(format!("unknown service ID: {id}")))?;
-        rights.require(Resource::Service, &seen.name, Level::Read)?;
-        let mut value = render::local_service(&seen.to_service(""));
-        let hash = hex(&sha256(value.to_string().as_bytes())[..8]);
-        if hash != call.value("hash") || !waits {
-            value["ContentHash"] = hash.clone().into();
-            return Ok(call.json(&value).header("x-consul-contenthash", hash));
+        let text = |field: &str| value[field].as_str().unwrap_or_default();
+        rights.require(Resource::Service, text("Service"), Level::Read)?;
+        if text("ContentHash") != call.value("hash") || !waits {
+            return Ok(call.json(&value).header("x-consul-contenthash", text("ContentHash")));
         }
         drop(value);
         waits = tokio::select! {
-            _ = changes.wait_for(|all| all.services.get(&id) != Some(&seen)) => true,
+            () = service.changed() => true,
             () = blocking.ended(call) => false,
         };
-        service = changes.borrow_and_update().services.get(&id).cloned();
+        value = service.latest().await?;
         // After the service was read: a token that was revoked before a change must not see that.
         rights = call.current_rights().await?;
     }
@@ -132,21 +133,35 @@ pub(crate) async fn register_service(call: &Call) -> Answer {
         return Err(Refusal::bad("Missing service name"));
     }
     call.rights.require(Resource::Service, &service.name, Level::Write)?;
-    let count = service.checks.len() + usize::from(service.check != CheckDefinition::default());
-    check_count("checks", count, CHECKS_MAX)?;
-    let replaces = call.has("replace-existing-checks")
-        && call.boolean("replace-existing-checks") != Some(false);
-    let scripts = call.settings.scripts_of_clients();
-    let id = if service.id.is_empty() { &service.name } else { &service.id }.clone();
-    service.warn_of_sidecar();
     if service.token.is_empty() && !call.consul.is_server() {
         service.token = call.token();
     }
+    let settings = call.settings.sidecars();
+    let mut sidecar = service.sidecar(&settings.datacenter)?;
+    let mut count = service.checks.len() + usize::from(service.check != CheckDefinition::default());
+    if let Some(sidecar) = &mut sidecar {
+        call.rights.require(Resource::Service, &sidecar.service().name, Level::Write)?;
+        count += sidecar.service().checks.len();
+        sidecar.checks_mut().iter_mut().for_each(|check| lend_token(call, check));
+    }
+    check_count("checks", count, CHECKS_MAX)?;
     service.checks.iter_mut().chain([&mut service.check]).for_each(|check| lend_token(call, check));
-    edit(call, Subject::service(&service), move |all| {
-        let added = all.add_service(service, scripts)?;
-        all.checks.retain(|check_id, check| {
-            !replaces || check.service_id != id || added.contains(check_id)
+
+    // The port is chosen when the change has its turn. No ID depends on it.
+    let draft = sidecar.as_ref().map(|sidecar| sidecar.on_port(0));
+    let subject = Subject::services(draft.iter().chain([&service]));
+    let replaces = call.is_on("replace-existing-checks");
+    let (scripts, agent) = (call.settings.scripts_of_clients(), Arc::clone(&call.consul.agent));
+    edit(call, subject, move |part| {
+        let mut owners = vec![service.id_or_name().to_owned()];
+        let mut added = part.add_service(service, scripts)?;
+        if let Some(sidecar) = sidecar {
+            let port = settings.port_for(&sidecar, &agent.registrations())?;
+            owners.push(sidecar.service().id.clone());
+            added.extend(part.add_sidecar(sidecar.on_port(port), scripts)?);
+        }
+        part.checks.retain(|check_id, check| {
+            !replaces || !owners.contains(&check.service_id) || added.contains(check_id)
         });
         Ok(())
     })
@@ -342,7 +357,7 @@ impl<'a> Summaries<'a> {
             checks: List::of(
                 work.over(checks).map(|it| render_check(call, self.registrations, it)),
             ),
-            service: render::local_service(&service.to_service("")),
+            service: render::local_service(&service.to_service(""), &call.settings.datacenter),
         }
     }
 }

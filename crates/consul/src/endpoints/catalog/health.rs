@@ -10,8 +10,9 @@ use quorate_catalog::work::{Steps, Work};
 use quorate_registry::{Check, Health, Indexed, Placement, Registry, Scope, Stored};
 use serde_json::{Value, json};
 
-use super::reads::{Selection, filtered, is_shown, selects_node};
+use super::reads::{Selection, filtered, is_shown, reach_of, selects_node};
 use super::render;
+use super::rendered::{Listing, Reach};
 use crate::exchange::{Answer, Call, Origin, Reply};
 
 pub(crate) async fn node(call: &Call) -> Answer {
@@ -56,31 +57,33 @@ async fn list_checks(
 }
 
 pub(crate) async fn service(call: &Call) -> Answer {
-    if call.value("filter").is_empty()
-        && !call.has("pretty")
-        && let Some(reply) = from_rendering(call).await?
-    {
-        return Ok(reply);
-    }
-    list_instances(call, Selection::instances(call).await?).await
+    instances(call, reach_of(call)).await
 }
 
 pub(crate) async fn proxies(call: &Call) -> Answer {
-    list_instances(call, Selection::proxies(call).await?).await
+    instances(call, Reach::Mesh).await
+}
+
+async fn instances(call: &Call, reach: Reach) -> Answer {
+    if call.value("filter").is_empty()
+        && !call.has("pretty")
+        && let Some(reply) = from_rendering(call, reach).await?
+    {
+        return Ok(reply);
+    }
+    list_instances(call, Selection::named(call, reach).await?).await
 }
 
 /// `None` if the service is too large to keep rendered.
-async fn from_rendering(call: &Call) -> Result<Option<Reply>, Refusal> {
-    let (name, consul) = (call.required("service name")?, Arc::clone(&call.consul));
+async fn from_rendering(call: &Call, reach: Reach) -> Result<Option<Reply>, Refusal> {
+    let listing = Listing::new(&call.required("service name")?, reach);
     let worst = worst_shown(call)?;
-    let (rendering, origin) = call
-        .read(Scope::Service(name.clone()), move |it| consul.server().renderings.current(it, &name))
-        .await?;
+    let (rendering, origin) = listing.read(call).await?;
     let (own, instances) = (call.clone(), Arc::clone(&rendering.instances));
     let choose = move |work: &Work| {
         let shown = work
             .over(instances.iter().enumerate())
-            .filter(|(_, it)| it.health() <= worst && is_shown(&own, it));
+            .filter(|(_, it)| it.health() <= worst && is_shown(&own, reach, it));
         let mut places = Vec::from_iter(shown.map(|(place, _)| place));
         places.sort_by_key(|&place| !own.is_near(&instances[place].node.name));
         Ok(places)

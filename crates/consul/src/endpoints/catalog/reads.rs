@@ -4,8 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_catalog::acl::Resource;
-use quorate_catalog::definitions::ServiceDetails;
-use quorate_catalog::formats::json::stored;
 use quorate_catalog::formats::lazy::{List, Object};
 use quorate_catalog::refusal::Refusal;
 use quorate_catalog::work::Work;
@@ -14,6 +12,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::render;
+use super::rendered::{Listing, Reach};
 use crate::exchange::{Answer, Call, Origin};
 
 /// Whether a node has the labels of `?node-meta=key:value`. No node is imported from a `?peer`.
@@ -39,63 +38,50 @@ pub(crate) fn filtered(
 /// The instances among which a request selects.
 pub(super) struct Selection {
     instances: Arc<[Placement]>,
-    /// The service whose proxies are wanted.
-    destination: Option<String>,
+    reach: Reach,
 }
 
 impl Selection {
     async fn all(call: &Call) -> Result<(Self, Origin), Refusal> {
         let (instances, origin) =
             call.read(Scope::Catalog, |it| it.placements(None).into()).await?;
-        Ok((Self { instances, destination: None }, origin))
+        Ok((Self { instances, reach: Reach::Direct }, origin))
     }
 
-    pub(super) async fn instances(call: &Call) -> Result<(Self, Origin), Refusal> {
-        let name = call.required("service name")?;
-        let (instances, origin) = call
-            .read(Scope::Service(name.clone()), move |it| it.placements(Some(&name)).into())
-            .await?;
-        Ok((Self { instances, destination: None }, origin))
-    }
-
-    /// The instances that are registered as proxies of a service.
-    pub(super) async fn proxies(call: &Call) -> Result<(Self, Origin), Refusal> {
-        let destination = Some(call.required("service name")?);
-        let (all, origin) = Self::all(call).await?;
-        Ok((Self { destination, ..all }, origin))
+    /// The instances for the service in the path.
+    pub(super) async fn named(call: &Call, reach: Reach) -> Result<(Self, Origin), Refusal> {
+        let listing = Listing::new(&call.required("service name")?, reach);
+        let (rendering, origin) = listing.read(call).await?;
+        Ok((Self { instances: Arc::clone(&rendering.instances), reach }, origin))
     }
 
     /// The instances that the client may read, and selects by tags and labels. Both `/v1/catalog` and
     /// `/v1/health` list them in this order: Traefik pairs the two lists by position.
     pub(super) fn shown(&self, call: &Call, work: &Work) -> Vec<&Placement> {
-        let mut shown = Vec::from_iter(work.over(&*self.instances).filter(|instance| {
-            let is_proxy = |name: &String| {
-                call.rights.reads(Resource::Service, name) && is_proxy_for(&instance.service, name)
-            };
-            is_shown(call, instance) && self.destination.as_ref().is_none_or(is_proxy)
-        }));
-        if self.destination.is_some() {
-            shown.sort_by_key(|it| (&it.node.name, &it.service.id));
-        }
+        let all = work.over(&*self.instances);
+        let mut shown = Vec::from_iter(all.filter(|instance| is_shown(call, self.reach, instance)));
         shown.sort_by_key(|instance| !call.is_near(&instance.node.name));
         shown
     }
 }
 
 /// Whether the client may read an instance, and selects it by tags and labels.
-pub(super) fn is_shown(call: &Call, Placement { node, service, .. }: &Placement) -> bool {
+pub(super) fn is_shown(
+    call: &Call,
+    reach: Reach,
+    Placement { node, service, .. }: &Placement,
+) -> bool {
     let has_tag = |tag| service.tags.iter().any(|given| given.eq_ignore_ascii_case(tag));
     call.values("tag").all(has_tag)
         && selects_node(call, node)
         && call.rights.reads(Resource::Node, &node.name)
         && call.rights.reads_service(service)
+        && (reach == Reach::Direct || call.rights.reads(Resource::Service, &call.name))
 }
 
-fn is_proxy_for(service: &Service, name: &str) -> bool {
-    let details: ServiceDetails = stored(&service.details);
-    let served =
-        details.destinations().next().or(details.is_native_proxy().then_some(&service.name));
-    served.is_some_and(|served| served.eq_ignore_ascii_case(name))
+/// `?connect` turns a path for a service's own instances into the path for its proxies.
+pub(super) fn reach_of(call: &Call) -> Reach {
+    if call.is_on("connect") { Reach::Mesh } else { Reach::Direct }
 }
 
 pub(crate) async fn datacenters(call: &Call) -> Answer {
@@ -204,11 +190,11 @@ fn tags_by_name<'a>(
 }
 
 pub(crate) async fn service(call: &Call) -> Answer {
-    list(call, Selection::instances(call).await?).await
+    list(call, Selection::named(call, reach_of(call)).await?).await
 }
 
 pub(crate) async fn proxies(call: &Call) -> Answer {
-    list(call, Selection::proxies(call).await?).await
+    list(call, Selection::named(call, Reach::Mesh).await?).await
 }
 
 async fn list(call: &Call, (selection, origin): (Selection, Origin)) -> Answer {

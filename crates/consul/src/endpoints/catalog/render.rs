@@ -45,7 +45,13 @@ pub(crate) fn node(node: &Indexed<Node>, datacenter: &str) -> Value {
 }
 
 /// A service as the agent shows it.
-pub(crate) fn local_service(service: &Service) -> Value {
+pub(crate) fn local_service(service: &Service, datacenter: &str) -> Value {
+    let mut value = service_fields(service);
+    value["Datacenter"] = datacenter.into();
+    value
+}
+
+fn service_fields(service: &Service) -> Value {
     let details: ServiceDetails = stored(&service.details);
     let value = json!({
         "Kind": details.kind,
@@ -71,7 +77,7 @@ pub(crate) fn local_service(service: &Service) -> Value {
 }
 
 pub(crate) fn service(service: &Indexed<Service>) -> Value {
-    let mut value = local_service(service);
+    let mut value = service_fields(service);
     value["Meta"] = or_null(value["Meta"].take());
     for (name, default) in [("Proxy", proxy(&ServiceDetails::default())), ("Connect", json!({}))] {
         if value[name].is_null() {

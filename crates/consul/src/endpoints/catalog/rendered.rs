@@ -6,31 +6,70 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use axum::body::Bytes;
+use quorate_catalog::queries::Selector;
 use quorate_catalog::refusal::Refusal;
 use quorate_catalog::work::{Steps, Work, Workers};
 use quorate_registry::{Placement, Registry, Scope};
 use tokio::sync::OnceCell;
 
+use super::proxies::Proxies;
 use super::render;
 use crate::cache::Cache;
+use crate::exchange::{Call, Origin};
 use crate::settings::Settings;
 
 const CACHED_BYTES_MAX: usize = 32 << 20;
 /// A longer answer is rendered for each caller.
 const TEXT_BYTES_MAX: usize = 8 << 20;
 
-/// By the name of a service in lower case.
-pub(crate) struct Renderings(Cache<String, Arc<Rendering>>);
+/// Which instances stand for a service.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Reach {
+    /// Those with its name.
+    Direct,
+    /// Its proxies, and its native instances.
+    Mesh,
+}
+
+/// Names a list of instances.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Listing {
+    /// In lower case.
+    service: String,
+    reach: Reach,
+}
+
+impl Listing {
+    pub(crate) fn new(service: &str, reach: Reach) -> Self {
+        Self { service: service.to_ascii_lowercase(), reach }
+    }
+
+    pub(crate) fn of_selector(selector: &Selector) -> Self {
+        Self::new(&selector.service, if selector.connect { Reach::Mesh } else { Reach::Direct })
+    }
+
+    /// Reads it with the consistency that the client asked for.
+    pub(crate) async fn read(self, call: &Call) -> Result<(Arc<Rendering>, Origin), Refusal> {
+        let consul = Arc::clone(&call.consul);
+        let read = move |registry: &Registry| consul.server().renderings.current(registry, self);
+        Ok(call.store().backend.read_registry(call.consistency(), read).await?)
+    }
+}
+
+pub(crate) struct Renderings {
+    cache: Cache<Listing, Arc<Rendering>>,
+    pub(super) proxies: Proxies,
+}
 
 impl Default for Renderings {
     fn default() -> Self {
-        Self(Cache::new(CACHED_BYTES_MAX))
+        Self { cache: Cache::new(CACHED_BYTES_MAX), proxies: Proxies::default() }
     }
 }
 
 /// The instances of a service at one index.
 pub(crate) struct Rendering {
-    name: String,
+    listing: Listing,
     index: u64,
     pub(crate) instances: Arc<[Placement]>,
     /// For each instance, its weight in SRV records, once DNS has decoded it.
@@ -47,22 +86,37 @@ struct Text {
 
 impl Renderings {
     /// Runs within a read of the registry. Threads that miss at the same time each make a rendering.
-    pub(crate) fn current(&self, registry: &Registry, name: &str) -> Arc<Rendering> {
-        let (index, name) =
-            (registry.index_of(&Scope::Service(name.to_owned())), name.to_ascii_lowercase());
-        if let Some(known) = self.0.get(&name).filter(|known| known.index == index) {
-            return known;
+    pub(crate) fn current(
+        &self,
+        registry: &Registry,
+        listing: Listing,
+    ) -> (Arc<Rendering>, Origin) {
+        let Listing { service, reach } = &listing;
+        let origin = match reach {
+            Reach::Direct => Origin::of(registry, vec![Scope::Service(service.clone())]),
+            Reach::Mesh => self.proxies.origin(registry, service),
+        };
+        let index = origin.index;
+        if let Some(known) = self.cache.get(&listing).filter(|known| known.index == index) {
+            return (known, origin);
         }
-        let instances: Arc<[_]> = registry.placements(Some(&name)).into();
+        let instances: Arc<[Placement]> = match reach {
+            Reach::Direct => registry.placements(Some(service)).into(),
+            Reach::Mesh => self.proxies.placements(registry, service).into(),
+        };
         let weights = instances.iter().map(|_| OnceLock::new()).collect();
-        let new = Arc::new(Rendering { name, index, instances, weights, text: OnceCell::new() });
+        let new = Arc::new(Rendering { listing, index, instances, weights, text: OnceCell::new() });
         match new.instances.len() {
-            0 => self.0.remove(&new.name),
+            0 => self.cache.remove(&new.listing),
             count => {
-                self.0.insert(new.name.clone(), Arc::clone(&new), count * size_of::<Placement>());
+                self.cache.insert(
+                    new.listing.clone(),
+                    Arc::clone(&new),
+                    count * size_of::<Placement>(),
+                );
             }
         }
-        new
+        (new, origin)
     }
 }
 
@@ -112,8 +166,12 @@ impl Renderings {
             let text = workers.run(Steps::Short, job).await?;
             // The rows may be as large as their text, and may have no other owner by now.
             let bytes = 2 * text.as_ref().map_or(TEXT_BYTES_MAX, |it| it.list.len());
-            if self.0.get(&rendering.name).is_some_and(|known| Arc::ptr_eq(&known, rendering)) {
-                self.0.insert(rendering.name.clone(), Arc::clone(rendering), bytes);
+            if self
+                .cache
+                .get(&rendering.listing)
+                .is_some_and(|known| Arc::ptr_eq(&known, rendering))
+            {
+                self.cache.insert(rendering.listing.clone(), Arc::clone(rendering), bytes);
             }
             Ok::<_, Refusal>(text)
         };

@@ -134,6 +134,10 @@ impl Transcript {
                 if fields.contains_key("CheckID") && fields["Node"] == "n1" {
                     fields.remove("ServiceTags");
                 }
+                // Later versions of Consul have added this to the agent's services.
+                if path.starts_with("agent/") && fields.contains_key("Weights") {
+                    fields.remove("Datacenter");
+                }
                 fields.retain(|name, _| !HIDDEN.contains(&name.as_str()));
                 for (name, field) in fields {
                     match (name.as_str(), field.as_u64()) {
