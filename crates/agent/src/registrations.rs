@@ -59,6 +59,7 @@ fn completed(mut check: CheckDefinition, scripts: Scripts) -> Result<CheckDefini
         check.check_id.clone_from(&check.name);
     }
     check.check(scripts)?;
+    check.set_container_command_apart();
     Probe::of(&check, &Default::default())
         .map_err(|error| Refusal::bad(format!("Invalid check: {error}")))?;
     Ok(check)
@@ -66,7 +67,7 @@ fn completed(mut check: CheckDefinition, scripts: Scripts) -> Result<CheckDefini
 
 /// The refusal for clients would recommend the setting that lets them all run programs.
 pub(crate) fn check_local_script(check: &CheckDefinition, scripts: Scripts) -> Result<(), Refusal> {
-    if check.args.is_empty() || scripts == Scripts::Allowed {
+    if check.command().is_empty() || scripts == Scripts::Allowed {
         return Ok(());
     }
     Err(Refusal::bad("Scripts are disabled on this agent: set enable_local_script_checks"))
@@ -226,7 +227,7 @@ impl Registrations {
         // Clients may have added checks, such as maintenance, to a service that stays.
         self.services.retain(|id, _| !old.services.contains(id));
         self.checks.retain(|id, check| {
-            !old.checks.contains(id) && (scripts == Scripts::Allowed || check.args.is_empty())
+            !old.checks.contains(id) && (scripts == Scripts::Allowed || check.command().is_empty())
         });
         for service in services {
             let named = |error| naming("service", &service.name, &error);

@@ -1,6 +1,7 @@
 //! Runs a check once: over HTTP, TCP, UDP, gRPC or HTTP/2, or as a program.
 
 mod descriptors;
+mod docker;
 mod http1;
 pub mod script;
 pub mod web;
@@ -62,6 +63,7 @@ enum Kind {
     Grpc { address: Url, service: String, tls: Option<Protocol> },
     Ping { address: Url, tls: Option<Protocol> },
     Script(Vec<String>),
+    Docker { container: String, arguments: Vec<String> },
 }
 
 type Finding = (Health, String);
@@ -100,7 +102,8 @@ impl Probe {
         definition: &CheckDefinition,
         tls: &ClientTlsOptions,
     ) -> Result<Option<Self>, ProbeError> {
-        let CheckDefinition { tcp, udp, grpc, h2ping, args, tls_server_name, .. } = definition;
+        let CheckDefinition { tcp, udp, grpc, h2ping, tls_server_name, .. } = definition;
+        let args = definition.command();
         let (title, kind) = match definition.kind() {
             "http" => {
                 let request = http_request(definition)?;
@@ -137,7 +140,14 @@ impl Probe {
                 let tls = (definition.h2ping_use_tls != Some(false)).then_some(Protocol::Http2);
                 (format!("HTTP2 ping {h2ping}"), Kind::Ping { address: address(h2ping)?, tls })
             }
-            "script" => (args[0].clone(), Kind::Script(args.clone())),
+            "script" => (args[0].clone(), Kind::Script(args.to_vec())),
+            "docker" => {
+                let container = definition.docker_container_id.clone();
+                (
+                    format!("Docker exec {container}"),
+                    Kind::Docker { container, arguments: args.to_vec() },
+                )
+            }
             _ => return Ok(None),
         };
         let default = if args.is_empty() { TIMEOUT_DEFAULT } else { SCRIPT_TIMEOUT_DEFAULT };
@@ -176,6 +186,9 @@ impl Probe {
                 Kind::Grpc { address, service, tls } => self.ask_grpc(address, service, *tls).await,
                 Kind::Ping { address, tls } => self.ping(address, *tls).await,
                 Kind::Script(arguments) => script::run(script::command(arguments), &[]).await,
+                Kind::Docker { container, arguments } => {
+                    docker::Daemon::from_environment()?.run(container, arguments).await
+                }
             }
         };
         match timeout(self.timeout, run).await {

@@ -49,12 +49,16 @@ pub async fn run(mut command: Command, input: &[u8]) -> io::Result<(Health, Stri
     )?;
     let status = child.wait().await?;
     group.0 = None;
-    let health = match status.code() {
+    Ok((health_of(status.code()), String::from_utf8_lossy(&[output, errors].concat()).into_owned()))
+}
+
+/// What an exit code means for a check.
+pub(super) fn health_of(code: Option<i32>) -> Health {
+    match code {
         Some(0) => Health::Passing,
         Some(1) => Health::Warning,
         _ => Health::Critical,
-    };
-    Ok((health, String::from_utf8_lossy(&[output, errors].concat()).into_owned()))
+    }
 }
 
 /// Reads to the end, so that the script never blocks, and keeps the beginning.

@@ -93,9 +93,13 @@ pub struct CheckDefinition {
     /// The token with which an alias reads another node.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub token: String,
-    // Kinds that are refused by name.
-    #[serde(skip_serializing)]
-    docker_container_id: String,
+    /// The container in which the program runs; empty for the agent's host.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub docker_container_id: String,
+    /// See [`CheckDefinition::set_container_command_apart`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    container_args: Vec<String>,
+    // A kind that is refused by name.
     #[serde(skip_serializing)]
     os_service: String,
     // Accepted without effect.
@@ -119,6 +123,19 @@ impl CheckDefinition {
         }
     }
 
+    /// The program that it runs, with its arguments; empty for none.
+    pub fn command(&self) -> &[String] {
+        let is_apart = self.args.is_empty() && !self.docker_container_id.is_empty();
+        if is_apart { &self.container_args } else { &self.args }
+    }
+
+    /// Prepares it for the agent's file. After a downgrade, release 0.3.0 would run `args` on the host.
+    pub fn set_container_command_apart(&mut self) {
+        if !self.docker_container_id.is_empty() && !self.args.is_empty() {
+            self.container_args = std::mem::take(&mut self.args);
+        }
+    }
+
     /// Consul's name of the kind.
     pub fn kind(&self) -> &'static str {
         let kinds = [
@@ -129,6 +146,7 @@ impl CheckDefinition {
             ("udp", self.udp.is_empty()),
             ("h2ping", self.h2ping.is_empty()),
             ("alias", self.alias_node.is_empty() && self.alias_service.is_empty()),
+            ("docker", self.docker_container_id.is_empty()),
             ("script", self.args.is_empty()),
         ];
         kinds.into_iter().find(|(_, is_unset)| !is_unset).map_or("maintenance", |(kind, _)| kind)
@@ -136,16 +154,19 @@ impl CheckDefinition {
 
     /// Refuses a check without exactly one kind, or with fields that do not fit its kind.
     pub fn check(&self, scripts: Scripts) -> Result<(), Refusal> {
-        if !self.docker_container_id.is_empty() || !self.os_service.is_empty() {
-            return Err(Refusal::unsupported("checks in Docker and of Windows services"));
+        if !self.os_service.is_empty() {
+            return Err(Refusal::unsupported("checks of Windows services"));
         }
         if !self.status.is_empty() && parse_health(&self.status).is_none() {
             return Err(Refusal::bad("Bad check status"));
         }
         let invalid = |problem: &str| Err(Refusal::bad(format!("Invalid check: {problem}")));
+        if !self.docker_container_id.is_empty() && self.command().is_empty() {
+            return invalid("DockerContainerID needs Args");
+        }
         let targets = [&self.http, &self.tcp, &self.udp, &self.grpc, &self.h2ping];
-        let count =
-            targets.iter().filter(|it| !it.is_empty()).count() + usize::from(!self.args.is_empty());
+        let count = targets.iter().filter(|it| !it.is_empty()).count()
+            + usize::from(!self.command().is_empty());
         let is_alias = !self.alias_node.is_empty() || !self.alias_service.is_empty();
         match (count, self.interval.is_zero(), self.ttl.is_zero()) {
             (0, true, true) if is_alias => {}
@@ -165,7 +186,7 @@ impl CheckDefinition {
         if self.failures_before_warning > Some(self.failures_before_critical) {
             return invalid("FailuresBeforeWarning can't be higher than FailuresBeforeCritical");
         }
-        if !self.args.is_empty() && scripts == Scripts::Refused {
+        if !self.command().is_empty() && scripts == Scripts::Refused {
             return Err(Refusal::failed(
                 "Scripts are disabled on this agent from remote calls; to enable, configure 'enable_script_checks' to true",
             ));
