@@ -2,7 +2,7 @@
 
 use axum::http::{HeaderMap, StatusCode, header};
 use quorate_catalog::acl::policies::{Granted, Grants, Link, Sources};
-use quorate_catalog::acl::tokens::Token;
+use quorate_catalog::acl::tokens::{Token, is_bootstrapped};
 use quorate_catalog::acl::{ANONYMOUS_SECRET, MANAGEMENT, Rights, not_found};
 use quorate_catalog::formats::{json, sha256};
 use quorate_catalog::queries::Query;
@@ -152,6 +152,15 @@ async fn find(
     }
     // The anonymous token exists only after the first start with ACLs.
     let granted = granted.or_else(|| (secret == ANONYMOUS_SECRET).then(Default::default));
+    if granted.is_none()
+        && !has_users
+        && !consul.store().backend.read_registry(Consistency::Stale, is_bootstrapped).await?
+    {
+        return Err(Refusal::forbidden(format!(
+            "ACL system must be bootstrapped before making any requests that require authorization: {}",
+            not_found()
+        )));
+    }
     Ok(Some(Found { sources: granted.ok_or_else(not_found)?, allows_by_default }))
 }
 

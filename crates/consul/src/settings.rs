@@ -19,8 +19,8 @@ use serde::Deserialize;
 use thiserror::Error;
 
 pub(crate) use self::blocks::{Acl, Autopilot, Dns, Http, Limits, UnixSockets, Watch};
-pub(crate) use self::network::JOIN_PORT;
 pub use self::network::Network;
+pub(crate) use self::network::{JOIN_PORT, VERSION_LABEL};
 pub use self::security::Security;
 use self::security::{AutoEncrypt, Tls};
 pub(crate) use self::sources::texts;

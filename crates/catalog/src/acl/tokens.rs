@@ -217,6 +217,11 @@ pub fn builtins(registry: &Registry) -> Vec<Operation> {
     [policies, anonymous.operations(Verb::Set)].concat()
 }
 
+/// Whether the cluster has ever had a management token.
+pub fn is_bootstrapped(registry: &Registry) -> bool {
+    registry.document(COLLECTION, &document_id(BOOTSTRAP, "")).is_some()
+}
+
 pub(crate) fn bootstrapped() -> Operation {
     document(Verb::Set, COLLECTION, document_id(BOOTSTRAP, ""), &true)
 }

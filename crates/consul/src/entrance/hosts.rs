@@ -23,6 +23,7 @@ use crate::access;
 use crate::consul::Consul;
 use crate::messages::Identity;
 use crate::roll::{Checked, Host};
+use crate::settings::VERSION_LABEL;
 
 pub(super) fn lacks_node_right(name: &str) -> Refusal {
     Refusal::forbidden(format!(
@@ -89,10 +90,10 @@ pub(super) async fn enroll(
     let is_own = old.as_ref().is_some_and(|it| {
         json::stored::<CheckDetails>(&it.details).agent.is_some_and(|it| it.digest == digest)
     });
-    let is_current = stored.is_some_and(|it| it.item == node);
+    let is_current = stored.as_ref().is_some_and(|it| it.item == node);
 
-    // An expired token must not stop the results of checks.
-    if !is_own || !is_current {
+    // An expired token must not stop the results of checks, also after an upgrade.
+    if !is_own || stored.is_none_or(|stored| without_version(&stored) != without_version(&node)) {
         let rights = access::resolve(consul, token, None, Consistency::Linearizable).await?;
         for name in namesake.iter().map(|(name, _)| name).chain([name]) {
             rights
@@ -129,6 +130,12 @@ pub(super) async fn enroll(
         store.write(missing).await?.map_err(|_| removed())?;
     }
     Ok(Enrolled { silence: old.and_then(|it| silence(&it)).unwrap_or_default(), ..enrolled })
+}
+
+fn without_version(node: &Node) -> Node {
+    let mut node = node.clone();
+    node.meta.remove(VERSION_LABEL);
+    node
 }
 
 /// The time since the last heartbeat, if the node with this check has failed.

@@ -9,7 +9,7 @@ use quorate_catalog::refusal::Refusal;
 use crate::endpoints::acl::{policies, templates, tokens};
 use crate::endpoints::agent::{self, information, metrics, monitor};
 use crate::endpoints::catalog::{health, reads, writes};
-use crate::endpoints::cluster::{members, operator, snapshot};
+use crate::endpoints::cluster::{members, operator, snapshot, usage};
 use crate::endpoints::{events, kv, queries, sessions, txn};
 use crate::exchange::{Answer, Call};
 
@@ -94,6 +94,8 @@ static ROUTES: &[Route] = routes! {
     GET "operator/autopilot/configuration" operator::autopilot;
     PUT "operator/autopilot/configuration" operator::set_autopilot;
     GET "operator/autopilot/health" operator::health;
+    GET "operator/autopilot/state" operator::state;
+    GET "operator/usage" usage::show;
     GET "snapshot" snapshot::save;
     PUT "snapshot" snapshot::restore;
     PUT "event/fire/" events::fire;

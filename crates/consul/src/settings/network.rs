@@ -9,7 +9,10 @@ use quorate_net::url::Url;
 use quorate_registry::Node;
 
 use super::{Settings, SettingsError, invalid};
+use crate::EMULATED_VERSION;
 
+/// The label of a node with the version of its agent.
+pub(crate) const VERSION_LABEL: &str = "consul-version";
 const SERVER_PORT: i32 = 8300;
 /// Consul's gossip port, which addresses to join name or imply.
 pub(crate) const JOIN_PORT: u16 = 8301;
@@ -181,6 +184,7 @@ impl Settings {
         }
         let mut meta = self.node_meta.clone();
         meta.insert("consul-network-segment".to_owned(), String::new());
+        meta.insert(VERSION_LABEL.to_owned(), EMULATED_VERSION.to_owned());
         let (id, node) = (self.node_id.clone(), self.node_name.clone());
         CatalogNode { id, node, tagged_addresses, address: lan.clone(), meta, modify_index: 0 }
             .into_node()

@@ -29,7 +29,8 @@ async fn three_agents_form_a_cluster_from_consul_s_flags_and_files() {
     let leader = (0..3).find(|&index| servers[index]["Leader"] == true).unwrap();
     let next = &servers[(leader + 1) % 3];
     let transfer = format!("operator/raft/transfer-leader?id={}", next["ID"].as_str().unwrap());
-    Client::at(ports[leader].1).call("POST", &transfer, "").await;
+    // A follower passes the request on.
+    Client::at(ports[(leader + 2) % 3].1).call("POST", &transfer, "").await;
     client.until("status/leader", "", next["Address"].clone()).await;
 
     let pid_file = directory.path().join("p0");

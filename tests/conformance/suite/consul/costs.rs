@@ -418,6 +418,7 @@ async fn queries(meter: &mut Meter) {
 async fn constant(meter: &mut Meter) {
     let reads = "catalog/datacenters agent/self agent/host agent/metrics agent/members status/leader \
         status/peers coordinate/datacenters coordinate/nodes operator/raft/configuration \
+        operator/autopilot/state operator/usage \
         operator/autopilot/configuration operator/autopilot/health acl/replication agent/version \
         acl/templated-policies acl/templated-policy/name/builtin/node";
     for path in reads.split(' ') {

@@ -11,6 +11,7 @@ mod costs;
 mod differential;
 mod dns;
 mod fleet;
+mod go_client;
 mod health;
 mod http_checks;
 mod keys;

@@ -103,6 +103,8 @@ POST operator/raft/transfer-leader | | 500 cannot find peer
 GET operator/autopilot/configuration | | 200 MinQuorum
 PUT operator/autopilot/configuration | {} | 200 true
 GET operator/autopilot/health | | 200 m0
+GET operator/autopilot/state | | 200 m0
+GET operator/usage | | 200 ServiceInstances
 GET snapshot | | 200
 PUT snapshot | x | 500 failed to read
 PUT event/fire/deploy | | 200 deploy

@@ -23,7 +23,16 @@ fn require_enabled(call: &Call) -> Result<(), Refusal> {
 /// Checks the right to read or manage ACLs.
 fn require(call: &Call, level: Level) -> Result<(), Refusal> {
     require_enabled(call)?;
-    call.rights.require(Resource::Acl, "", level)
+    call.rights.require(Resource::Acl, "", level).map_err(|denial| {
+        if !call.token().is_empty() || call.certificate.is_some() {
+            return denial;
+        }
+        let level = if level == Level::Write { "write" } else { "read" };
+        Refusal::forbidden(format!(
+            "{denial}: anonymous token lacks permission 'acl:{level}'. The anonymous token is used \
+             implicitly when a request does not specify a token."
+        ))
+    })
 }
 
 /// The document that an update has written.

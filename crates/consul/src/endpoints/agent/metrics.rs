@@ -130,6 +130,14 @@ impl Figures<'_> {
         let mut gauges = Vec::from_iter(
             self.gauges.iter().map(|&(name, it)| gauge(&full(name), it as f64, BTreeMap::new())),
         );
+        // Consul puts the name of the host into these, unless `telemetry` says otherwise.
+        if let Ok(host) = std::fs::read_to_string("/proc/sys/kernel/hostname") {
+            for (name, value) in self.gauges.iter().filter(|(name, _)| name.starts_with("runtime."))
+            {
+                let name = full(&format!("{}.{name}", host.trim()));
+                gauges.push(gauge(&name, *value as f64, BTreeMap::new()));
+            }
+        }
         let mut counters = Vec::from_iter(
             self.counters
                 .iter()

@@ -3,3 +3,4 @@
 pub(crate) mod members;
 pub(crate) mod operator;
 pub(crate) mod snapshot;
+pub(crate) mod usage;

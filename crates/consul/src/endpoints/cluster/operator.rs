@@ -1,8 +1,11 @@
 //! `/v1/operator`: the Raft configuration, and the health of its members.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use axum::http::StatusCode;
+use axum::body::{Body, to_bytes};
+use axum::http::{Request, StatusCode};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use quorate_catalog::acl::{Level, Resource};
 use quorate_catalog::formats::{GoDuration, json};
 use quorate_catalog::refusal::Refusal;
@@ -10,10 +13,12 @@ use quorate_catalog::store::document;
 use quorate_registry::{Document, Registry, Scope, Stored, Verb};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use super::members::{Server, Servers, remove};
 use crate::EMULATED_VERSION;
 use crate::exchange::{Answer, Call};
+use crate::remote::calls::dial;
 use crate::settings::Settings;
 use crate::whereabouts;
 
@@ -21,6 +26,10 @@ const COLLECTION: &str = "operator";
 const AUTOPILOT: &str = "autopilot";
 /// How long members have to report their status.
 const STATUS_PATIENCE: Duration = Duration::from_secs(1);
+/// Marks a transfer that a follower has passed on. It is not passed on again.
+const FORWARDED_HEADER: &str = "x-quorate-forwarded";
+const TRANSFER_WAIT_MAX: Duration = Duration::from_secs(15);
+const REFUSAL_BYTES_MAX: usize = 64 << 10;
 
 /// `CleanupDeadServers` and `MinQuorum` steer autopilot, and `MaxTrailingLogs` the report of health.
 #[derive(Deserialize, Serialize)]
@@ -109,10 +118,10 @@ pub(crate) async fn transfer_leader(call: &Call) -> Answer {
     let servers = Servers::of(call).await?;
     let own = call.store().backend.info().member_id;
     if !servers.0.iter().any(|it| it.is_leader && it.member.id == own) {
-        return Err(Refusal::failed(format!(
-            "Send this request to the leader, whose Raft address is {}",
-            servers.leader_address()
-        )));
+        let forwarded = timeout(TRANSFER_WAIT_MAX, forward_transfer(call, &servers)).await;
+        return forwarded.map_err(|_| {
+            Refusal::failed("The leader did not answer in time, and may still hand over")
+        })?;
     }
     let next = match call.value("id") {
         "" => servers
@@ -124,6 +133,31 @@ pub(crate) async fn transfer_leader(call: &Call) -> Answer {
     };
     call.store().backend.move_leader(next.member.id).await?;
     Ok(call.json(&json!({ "Success": true })))
+}
+
+/// Only the leader can hand over. Under `quorate server`, no link leads to it.
+async fn forward_transfer(call: &Call, servers: &Servers) -> Answer {
+    let can_forward = call.consul.links.is_some() && !call.headers.contains_key(FORWARDED_HEADER);
+    let leader = servers.0.iter().find(|server| server.is_leader && can_forward);
+    let Some(url) = leader.and_then(|leader| leader.member.peer_urls.first()) else {
+        return Err(Refusal::failed(format!(
+            "Send this request to the leader, whose Raft address is {}",
+            servers.leader_address()
+        )));
+    };
+    let id = utf8_percent_encode(call.value("id"), NON_ALPHANUMERIC);
+    let request = Request::post(format!("http://server/v1/operator/raft/transfer-leader?id={id}"))
+        .header("x-consul-token", call.token())
+        .header(FORWARDED_HEADER, "1")
+        .body(Body::empty())
+        .map_err(Refusal::bad)?;
+    let link = dial(&call.consul, url).await.map_err(Refusal::failed)?;
+    let (head, body) = link.send(request).await.map_err(Refusal::failed)?.into_parts();
+    if head.status.is_success() {
+        return Ok(call.json(&json!({ "Success": true })));
+    }
+    let text = to_bytes(body, REFUSAL_BYTES_MAX).await.map_err(Refusal::failed)?;
+    Err(Refusal::new(head.status, String::from_utf8_lossy(&text)))
 }
 
 /// The settings, with the indexes of their creation and last change; 0 for the defaults.
@@ -154,9 +188,33 @@ pub(crate) async fn set_autopilot(call: &Call) -> Answer {
     Ok(call.json(&outcome.is_ok()))
 }
 
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ClusterHealth {
+    healthy: bool,
+    failure_tolerance: usize,
+    servers: Vec<ServerHealth>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ServerHealth {
+    #[serde(rename = "ID")]
+    id: String,
+    name: String,
+    address: String,
+    version: &'static str,
+    serf_status: &'static str,
+    leader: bool,
+    voter: bool,
+    last_term: u64,
+    last_index: u64,
+    healthy: bool,
+}
+
 /// A member is healthy if it answers, its log was not far behind when the request began, and it does
-/// not wait for its vote. Scripts restart the next server on this answer.
-pub(crate) async fn health(call: &Call) -> Answer {
+/// not wait for its vote.
+async fn examine(call: &Call) -> Result<ClusterHealth, Refusal> {
     let ((settings, ..), Servers(servers)) =
         (read_autopilot(call).await?, Servers::local(&call.consul).await?);
     let (backend, own) = (&call.store().backend, call.store().backend.handle().status());
@@ -164,25 +222,62 @@ pub(crate) async fn health(call: &Call) -> Answer {
         .statuses(&Vec::from_iter(servers.iter().map(|it| it.member.id)), STATUS_PATIENCE)
         .await;
     let members = if call.is_stale() { None } else { Some(backend.current_members().await?) };
-    let (mut rendered, mut voters, mut healthy_voters) = (Vec::new(), 0_usize, 0_usize);
-    for (server, status) in servers.iter().zip(statuses) {
-        let (term, last) = status.map_or((0, 0), |it| (it.term.0, it.last.0));
-        let is_healthy = term == own.role.term.0
-            && !members.as_ref().is_some_and(|it| it.waits_for_vote(server.member.id))
-            && own.commit.0.saturating_sub(last) <= settings.max_trailing_logs;
-        voters += usize::from(server.member.is_voter);
-        healthy_voters += usize::from(server.member.is_voter && is_healthy);
-        rendered.push(json!({
-            "ID": server.node_id, "Name": server.name, "Address": server.address(), "Version": EMULATED_VERSION,
-            "SerfStatus": if server.is_alive { "alive" } else { "failed" },
-            "Leader": server.is_leader, "Voter": server.member.is_voter,
-            "LastTerm": term, "LastIndex": last, "Healthy": is_healthy,
-        }));
-    }
-    let is_healthy = rendered.iter().all(|server| server["Healthy"] == true);
-    let tolerance = healthy_voters.saturating_sub(voters / 2 + 1);
-    let reply = call.json(
-        &json!({ "Healthy": is_healthy, "FailureTolerance": tolerance, "Servers": rendered }),
-    );
-    Ok(reply.status(if is_healthy { StatusCode::OK } else { StatusCode::TOO_MANY_REQUESTS }))
+    let servers = Vec::from_iter(servers.into_iter().zip(statuses).map(|(server, status)| {
+        let (last_term, last_index) =
+            status.map_or((0, 0), |status| (status.term.0, status.last.0));
+        ServerHealth {
+            address: server.address(),
+            id: server.node_id,
+            name: server.name,
+            version: EMULATED_VERSION,
+            serf_status: if server.is_alive { "alive" } else { "failed" },
+            leader: server.is_leader,
+            voter: server.member.is_voter,
+            last_term,
+            last_index,
+            healthy: last_term == own.role.term.0
+                && !members.as_ref().is_some_and(|all| all.waits_for_vote(server.member.id))
+                && own.commit.0.saturating_sub(last_index) <= settings.max_trailing_logs,
+        }
+    }));
+    let voters = || servers.iter().filter(|server| server.voter);
+    let quorum = voters().count() / 2 + 1;
+    Ok(ClusterHealth {
+        healthy: servers.iter().all(|server| server.healthy),
+        failure_tolerance: voters().filter(|voter| voter.healthy).count().saturating_sub(quorum),
+        servers,
+    })
+}
+
+/// Scripts restart the next server on this answer.
+pub(crate) async fn health(call: &Call) -> Answer {
+    let health = examine(call).await?;
+    let status = if health.healthy { StatusCode::OK } else { StatusCode::TOO_MANY_REQUESTS };
+    Ok(call.json(&health).status(status))
+}
+
+/// The same facts as [`health`], in the form of later versions, and always with status 200.
+pub(crate) async fn state(call: &Call) -> Answer {
+    let ClusterHealth { healthy, failure_tolerance, servers } = examine(call).await?;
+    let render = |server: &ServerHealth| {
+        let status = match server {
+            ServerHealth { leader: true, .. } => "leader",
+            ServerHealth { voter: true, .. } => "voter",
+            _ => "non-voter",
+        };
+        json!({
+            "ID": server.id, "Name": server.name, "Address": server.address, "Version": server.version,
+            "NodeStatus": server.serf_status, "NodeType": "voter", "Status": status,
+            "LastTerm": server.last_term, "LastIndex": server.last_index, "Healthy": server.healthy,
+        })
+    };
+    let leader = servers.iter().find(|server| server.leader).map_or("", |leader| &leader.id);
+    let voters =
+        Vec::from_iter(servers.iter().filter(|server| server.voter).map(|voter| &voter.id));
+    let by_id = BTreeMap::from_iter(servers.iter().map(|server| (&server.id, render(server))));
+    Ok(call.json(&json!({
+        "Healthy": healthy, "FailureTolerance": failure_tolerance,
+        "OptimisticFailureTolerance": failure_tolerance,
+        "Leader": leader, "Voters": voters, "Servers": by_id,
+    })))
 }

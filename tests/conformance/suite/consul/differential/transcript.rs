@@ -23,8 +23,8 @@ const PARSER_ERRORS: [&str; 3] = [
     "Failed to parse body",
     "Failed to create boolean expression evaluator",
 ];
-/// A hash that only its server interprets, and the service of the server itself.
-const HIDDEN: [&str; 2] = ["ContentHash", "consul"];
+/// A hash that only its server interprets, the service of the server itself, and its version.
+const HIDDEN: [&str; 3] = ["ContentHash", "consul", "consul-version"];
 const UNKNOWN_SESSION: &str = "00000000-0000-0000-0000-000000000000";
 
 #[derive(Default)]
