@@ -149,6 +149,14 @@ mod tests {
     }
 
     #[test]
+    fn sidecars_and_checks_in_containers_keep_their_form() {
+        let sample = r#"{"services":{"s":{"Id":"web-sidecar-proxy","IsSidecar":true}},"checks":{"c":{"DockerContainerId":"d","ContainerArgs":["x"]}},"configured":[[],[]]}"#;
+        let all: Registrations = serde_json::from_str(sample).unwrap();
+        assert_eq!(all.services["s"].parent_id(), Some("web"));
+        assert_eq!(all.checks["c"].command(), ["x"]);
+    }
+
+    #[test]
     fn every_change_is_found_again_and_the_journal_stays_short() {
         let directory = directory_with_samples("");
         let (mut writer, mut holdings) =
