@@ -166,7 +166,8 @@ mod tests {
     use super::*;
 
     fn sidecar(mut parent: Value, given: Value) -> Result<ServiceDefinition, Refusal> {
-        (parent["Name"], parent["Connect"]) = ("web".into(), json!({ "sidecar_service": given }));
+        parent["Name"] = "web".into();
+        parent["Connect"]["sidecar_service"] = given;
         let (parent, _) = json::decode::<ServiceDefinition>(parent).unwrap();
         Ok(parent.sidecar("dc1")?.unwrap().on_port(21000))
     }
