@@ -2,6 +2,7 @@
 
 /// Tags of DER.
 pub(crate) const INTEGER: u8 = 0x02;
+pub(crate) const BITS: u8 = 0x03;
 pub(crate) const OCTETS: u8 = 0x04;
 pub(crate) const NULL: u8 = 0x05;
 pub(crate) const IDENTIFIER: u8 = 0x06;
@@ -9,6 +10,7 @@ pub(crate) const BMP_STRING: u8 = 0x1e;
 pub(crate) const SEQUENCE: u8 = 0x30;
 pub(crate) const SET: u8 = 0x31;
 pub(crate) const EXPLICIT: u8 = 0xa0;
+pub(crate) const SECOND_EXPLICIT: u8 = 0xa1;
 
 /// A sequence that begins with an object identifier.
 pub(crate) fn named(identifier: &[u8], rest: &[u8]) -> Vec<u8> {

@@ -36,6 +36,17 @@ pub enum CertificateError {
         /// What is wrong with it.
         problem: &'static str,
     },
+    /// Clients would refuse the certificate.
+    #[error(
+        "the name constraints of {} do not permit {host}: leave it out, or use another authority",
+        authority.display()
+    )]
+    NotPermitted {
+        /// The certificate of the authority.
+        authority: PathBuf,
+        /// The name or address.
+        host: crate::Host,
+    },
     /// The library for certificates failed.
     #[error("cannot make the certificate: {0}")]
     Signing(#[from] rcgen::Error),

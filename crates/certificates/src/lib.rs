@@ -17,10 +17,12 @@
 //! - Keys are not encrypted, except in the file for a browser. Only their owner can read them.
 //! - There are no revocation lists, and no intermediate authorities.
 
+pub mod consul;
 mod der;
 mod directory;
 mod error;
 mod files;
+mod keys;
 mod names;
 mod pkcs12;
 mod signing;

@@ -13,7 +13,7 @@ use time::OffsetDateTime;
 use x509_parser::der_parser::asn1_rs::Tag;
 use x509_parser::extensions::ParsedExtension;
 
-use crate::{CertificateError, Host, Purpose, Result, Summary, files};
+use crate::{CertificateError, Host, Purpose, Result, Summary, files, keys};
 
 /// Certificates are valid from this long before they are made, because clocks differ.
 const CLOCK_MARGIN: Duration = Duration::from_secs(60 * 60);
@@ -27,18 +27,34 @@ pub(crate) struct Pair {
 impl Pair {
     /// Reads `NAME.pem` and `NAME.key`.
     pub(crate) fn read(path: &Path) -> Result<Self> {
-        let (summary, path) = (Summary::read(path)?, path.with_extension("key"));
-        let unusable = |problem| CertificateError::Unusable { path: path.clone(), problem };
-        let key = KeyPair::from_pem(&String::from_utf8_lossy(&files::read(&path)?))
-            .map_err(|_| unusable("expected a private key in PKCS#8 format, without a password"))?;
+        Self::read_with_key(path, &path.with_extension("key"))
+    }
+
+    pub(crate) fn read_with_key(path: &Path, key_path: &Path) -> Result<Self> {
+        let summary = Summary::read(path)?;
+        let unusable = |problem| CertificateError::Unusable { path: key_path.to_owned(), problem };
+        let key = keys::parse(&files::read(key_path)?).ok_or_else(|| {
+            unusable("expected a private key in PKCS#8, SEC 1 or PKCS#1 format, without a password")
+        })?;
         if *summary.certificate()?.public_key().subject_public_key.data != *key.public_key_raw() {
-            return Err(unusable("the key does not belong to the certificate of the same name"));
+            return Err(unusable("the key does not belong to the certificate"));
         }
         Ok(Self { summary, key })
     }
 
     /// Signs as an authority. The certificate ends with the authority's at the latest.
     pub(crate) fn sign(
+        &self,
+        template: CertificateParams,
+        key: &KeyPair,
+        lifetime: Duration,
+    ) -> Result<String> {
+        refuse_constraints(&self.summary)?;
+        self.sign_checked_names(template, key, lifetime)
+    }
+
+    /// As [`Self::sign`], after the caller has checked the authority's name constraints.
+    pub(crate) fn sign_checked_names(
         &self,
         template: CertificateParams,
         key: &KeyPair,
@@ -54,7 +70,7 @@ impl Pair {
         let mut params = dated(template, lifetime)?;
         params.not_after = params.not_after.min(self.summary.expires);
         params.use_authority_key_identifier_extension = true;
-        let issuer = Issuer::new(template_of(&self.summary)?, &self.key);
+        let issuer = Issuer::new(template_without_constraints(&self.summary)?, &self.key);
         let signed = params.signed_by(key, &issuer)?;
         // An authority from another tool may have a name that rcgen writes differently.
         let own = self.summary.certificate()?;
@@ -102,6 +118,18 @@ pub(crate) fn template(purpose: Purpose, name: &str, hosts: &[Host]) -> Result<C
 
 /// The template of an existing certificate: its subject, hosts, usages and key identifier.
 pub(crate) fn template_of(summary: &Summary) -> Result<CertificateParams> {
+    refuse_constraints(summary)?;
+    template_without_constraints(summary)
+}
+
+fn refuse_constraints(summary: &Summary) -> Result<()> {
+    match summary.certificate()?.name_constraints() {
+        Ok(None) => Ok(()),
+        _ => Err(summary.unusable("it has name constraints: use its own tool")),
+    }
+}
+
+fn template_without_constraints(summary: &Summary) -> Result<CertificateParams> {
     let certificate = summary.certificate()?;
     let mut params = template(summary.purpose, &summary.name, &summary.hosts)?;
     params.distinguished_name = DistinguishedName::new();
@@ -124,9 +152,6 @@ pub(crate) fn template_of(summary: &Summary) -> Result<CertificateParams> {
             // A renewal must not allow more than before.
             ParsedExtension::ExtendedKeyUsage(usage) if !usage.client_auth => {
                 params.extended_key_usages.retain(|usage| *usage != ClientAuth);
-            }
-            ParsedExtension::NameConstraints(_) => {
-                return Err(summary.unusable("it has name constraints: use its own tool"));
             }
             _ => {}
         }
