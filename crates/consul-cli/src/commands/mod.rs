@@ -1,22 +1,40 @@
 //! Lists the commands.
 
+mod acl;
 mod agent;
 mod autopilot;
 mod catalog;
+mod config;
+mod connect_ca;
 mod event;
+mod intention;
 mod kv;
 mod local;
 mod lock;
+mod login;
 mod members;
 mod raft;
 mod services;
 mod snapshot;
+mod tls;
 mod watch;
 
 use crate::frame::{Command, Group, Menu, Program, Unsupported};
 
 const FAMILIES: &[&[Command]] = &[
     // The help sorts the commands by name.
+    acl::COMMANDS,
+    acl::auth_method::COMMANDS,
+    acl::binding_rule::COMMANDS,
+    acl::policy::COMMANDS,
+    acl::role::COMMANDS,
+    acl::templated_policy::COMMANDS,
+    acl::token::COMMANDS,
+    config::COMMANDS,
+    connect_ca::COMMANDS,
+    intention::COMMANDS,
+    login::COMMANDS,
+    tls::COMMANDS,
     local::COMMANDS,
     agent::COMMANDS,
     autopilot::COMMANDS,

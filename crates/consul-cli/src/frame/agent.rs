@@ -39,6 +39,10 @@ pub const SERVER: &[Flag] = &[
 impl Line {
     /// Reads the flags of [`HTTP`], and the variables without a flag.
     pub fn options(&self) -> Result<Options, Failure> {
+        Ok(Options { token: self.token()?, ..self.options_without_token()? })
+    }
+
+    fn options_without_token(&self) -> Result<Options, Failure> {
         for flag in ["namespace", "partition"] {
             if self.value(flag).is_some() {
                 self.choice(flag, &["default"])?;
@@ -52,7 +56,7 @@ impl Line {
         }
         Ok(Options {
             address,
-            token: self.token()?,
+            token: String::new(),
             basic_auth: variable("CONSUL_HTTP_AUTH").unwrap_or_default(),
             tls: ClientTlsOptions {
                 trusted_ca_file: path("ca-file").or_else(|| path("ca-path")),
@@ -77,9 +81,18 @@ impl Line {
 
     /// The agent that the flags name. Does not connect yet.
     pub fn agent(&self) -> Result<Agent, Failure> {
+        self.agent_with(&self.options()?)
+    }
+
+    /// As [`Line::agent`], but ignores the flags and variables for a token.
+    pub fn agent_without_token(&self) -> Result<Agent, Failure> {
+        self.agent_with(&self.options_without_token()?)
+    }
+
+    fn agent_with(&self, options: &Options) -> Result<Agent, Failure> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         Ok(Agent {
-            client: Client::new(&self.options()?).context("Error connecting to Consul agent")?,
+            client: Client::new(options).context("Error connecting to Consul agent")?,
             datacenter: self.value("datacenter").map(str::to_owned),
             allows_stale: self.is_on("stale"),
             runtime: runtime.context("cannot start the runtime")?,

@@ -115,7 +115,8 @@ fn run(program: &'static Program, command: &Command, words: &[String]) -> Outcom
 fn with_hint(command: &Command, mut failure: Failure) -> Failure {
     if failure.is_usage {
         failure.message += &format!("\nRun 'consul {} -help' for its usage.", command.name);
-        if LENIENT.contains(&command.name) {
+        // For `intention check`, 1 means "denied".
+        if LENIENT.contains(&command.name) || command.name == "intention check" {
             failure.status = EXIT_USAGE;
         }
     }

@@ -22,3 +22,19 @@ pub fn file(path: &str) -> Result<Vec<u8>, Failure> {
     std::io::stdin().read_to_end(&mut bytes).context("cannot read standard input")?;
     Ok(bytes)
 }
+
+/// As [`data`], for text.
+pub fn data_text(argument: &str) -> Result<String, Failure> {
+    text(&data(argument)?, argument)
+}
+
+/// As [`file()`], for text.
+pub fn file_text(path: &str) -> Result<String, Failure> {
+    text(&file(path)?, path)
+}
+
+/// Drops the byte order mark of Windows' editors.
+fn text(bytes: &[u8], source: &str) -> Result<String, Failure> {
+    let text = str::from_utf8(bytes).context(format_args!("{source} is not text in UTF-8"))?;
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
+}

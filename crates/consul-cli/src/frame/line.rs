@@ -57,6 +57,12 @@ impl Line {
         Some(self.text(flag)).filter(|text| !text.is_empty())
     }
 
+    /// As [`Line::value`], for a flag that the command needs.
+    pub fn required(&self, flag: &str) -> Result<&str, Failure> {
+        self.value(flag)
+            .ok_or_else(|| Failure::usage(format_args!("Missing required '-{flag}' flag")))
+    }
+
     /// Whether a switch is on.
     pub fn is_on(&self, flag: &str) -> bool {
         parse_switch(self.text(flag)) == Some(true)
