@@ -274,6 +274,21 @@ mod tests {
         }
     }
 
+    /// Consul 1.8.7 made the files, with `tls ca create -days 36500 -name-constraint`.
+    #[test]
+    fn an_authority_of_consul_signs_within_its_constraints() {
+        let directory = tempfile::tempdir().unwrap();
+        let authority =
+            FileNames::with_stem(concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/consul-agent-ca"));
+        let mut new = certificate(&authority, Holder::Server);
+        assert!(matches!(new.create(directory.path()), Err(CertificateError::NotPermitted { .. })));
+        new.additional_hosts.clear();
+        let names = new.create(directory.path()).unwrap();
+        let [signer, signed] = [&authority, &names]
+            .map(|names| Summary::read(&directory.path().join(&names.certificate)).unwrap());
+        assert_eq!(signed.certificate().unwrap().issuer(), signer.certificate().unwrap().subject());
+    }
+
     #[test]
     fn an_expired_authority_signs_nothing() {
         let directory = tempfile::tempdir().unwrap();
