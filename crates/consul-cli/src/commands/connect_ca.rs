@@ -10,9 +10,12 @@ use crate::frame::{
 };
 
 const ROUTE: &str = "connect/ca/configuration";
+const DROP_OLD_ROOTS: Flag =
+    Flag::switch("drop-old-roots", "distrust all earlier roots at once, which interrupts calls");
 const SET: &[Flag] = &[
+    DROP_OLD_ROOTS,
     Flag::value("config-file", "FILE", "JSON as get-config prints it; - is standard input"),
-    Flag::switch("force-without-cross-signing", "allow a new root that the old one cannot sign"),
+    Flag::switch("force-without-cross-signing", "do not sign a new root with the old one"),
 ];
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -29,7 +32,7 @@ pub(super) const COMMANDS: &[Command] = &[
         summary: "Replace the mesh's root certificate and its key",
         operands: "",
         details: "The agents then renew their certificates. Consul has no such command.",
-        flags: &[HTTP, SERVER],
+        flags: &[&[DROP_OLD_ROOTS], HTTP, SERVER],
         run: rotate,
     },
     Command {
@@ -59,6 +62,10 @@ fn get(line: &Line) -> Outcome {
     output::json(&configuration, "\t")
 }
 
+fn change(route: &str, line: &Line) -> Request {
+    Request::put(route).query_if_set("drop-old-roots", line.is_on("drop-old-roots").then_some(true))
+}
+
 fn set(line: &Line) -> Outcome {
     let text = input::file_text(line.required("config-file")?)?;
     let decoded = serde_json::from_str(&text).and_then(json::decode::<Configuration>);
@@ -71,7 +78,7 @@ fn set(line: &Line) -> Outcome {
     }
     configuration.force_without_cross_signing = line.is_on("force-without-cross-signing");
     line.agent()?
-        .send(Request::put(ROUTE).json(&configuration))
+        .send(change(ROUTE, line).json(&configuration))
         .context("Error setting CA configuration")?;
     output::line("Configuration updated!")
 }
@@ -83,6 +90,6 @@ fn rotate(line: &Line) -> Outcome {
         active: String,
     }
     let Roots { active } =
-        line.agent()?.json(Request::put("connect/ca/rotate")).context("Error rotating the root")?;
+        line.agent()?.json(change("connect/ca/rotate", line)).context("Error rotating the root")?;
     output::line(format_args!("Active root: {active}"))
 }
