@@ -24,7 +24,8 @@ fn require_enabled(call: &Call) -> Result<(), Refusal> {
 fn require(call: &Call, level: Level) -> Result<(), Refusal> {
     require_enabled(call)?;
     call.rights.require(Resource::Acl, "", level).map_err(|denial| {
-        if !call.token().is_empty() || call.certificate.is_some() {
+        let may_be_user = call.certificate.as_ref().is_some_and(|name| !name.0.is_empty());
+        if !call.token().is_empty() || may_be_user {
             return denial;
         }
         let level = if level == Level::Write { "write" } else { "read" };
