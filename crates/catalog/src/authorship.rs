@@ -3,11 +3,15 @@
 
 use std::collections::BTreeSet;
 
-use quorate_registry::{Command, Operation};
+use quorate_registry::{Command, Operation, Verb};
 
 use crate::acl::policies::{Named as _, Policy};
 use crate::acl::{COLLECTION, READ_ONLY, document_id};
 use crate::definitions::shows_life;
+
+/// The collection of the mesh's certificate authority. A mere read of the roots creates it, with
+/// [`Verb::Ensure`].
+pub const AUTHORITY: &str = "authority";
 
 /// Reads the commands of a log, from its first.
 #[derive(Default)]
@@ -41,6 +45,7 @@ impl Authorship {
             Operation::Node(_, node) => !self.hosts.contains(&node.name),
             Operation::Service(_, service) => !self.hosts.contains(&service.node),
             Operation::Check(_, check) => !self.hosts.contains(&check.node),
+            Operation::Document(Verb::Ensure, new) if new.collection == AUTHORITY => false,
             Operation::Document(..) | Operation::ExpectCollection(..) => !sets_up_acls,
             _ => true,
         })

@@ -128,6 +128,9 @@ impl Authority {
             self.active.trusted_until = self.last_leaf_ends(now);
             self.lifetimes = configuration.lifetimes;
         }
+        if handover == Handover::DropOldRoots {
+            self.retired.clear();
+        }
         let current = self.active_root()?;
         let has_certificate = configuration.root_certificate.is_some();
         let key = match (&configuration.private_key, configuration.key_kind) {
@@ -252,6 +255,11 @@ impl Authority {
     /// The host in the identity of each service. It never changes.
     pub fn trust_domain(&self) -> String {
         trust_domain(&self.cluster_id)
+    }
+
+    /// Whether the active root is valid for the whole life of a new leaf.
+    pub fn outlives_leaf(&self, now: Seconds) -> bool {
+        self.active_root().is_ok_and(|root| root.not_after - now >= self.lifetimes.leaf)
     }
 
     /// Of new certificates.

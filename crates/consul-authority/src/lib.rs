@@ -8,6 +8,8 @@ mod identity;
 mod keys;
 mod leaves;
 mod root;
+#[cfg(test)]
+mod tests;
 
 pub use answers::{Leaf, RootInfo, Roots};
 pub use authority::{Authority, Handover};
@@ -22,3 +24,7 @@ pub type Seconds = i64;
 
 /// How far the clocks of any two hosts may differ. Certificates begin this long before they are made.
 const CLOCK_SKEW_MAX: Seconds = 5 * 60;
+
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

@@ -108,12 +108,24 @@ pub(crate) async fn ask_server(
             _ => client.entitlements.get(&key).ok_or(error)?,
         },
     };
-    Ok(match entitlement {
+    Ok(rights_of(entitlement))
+}
+
+/// The rights that a server last sent for a token, unless `acl.down_policy` ignores them.
+pub(crate) fn remembered(consul: &Consul, client: &Client, secret: &str) -> Option<Rights> {
+    if ["allow", "deny"].contains(&&*consul.settings().acl.down_policy) {
+        return None;
+    }
+    client.entitlements.get(&sha256(secret.as_bytes())).map(rights_of)
+}
+
+fn rights_of(entitlement: Entitlement) -> Rights {
+    match entitlement {
         Entitlement::Unenforced => Rights::unenforced(),
         Entitlement::Granted { granted, allows_by_default } => {
             Rights::new(granted, allows_by_default)
         }
-    })
+    }
 }
 
 /// `None` while no rights are enforced. A user, named by a certificate, comes before the token.

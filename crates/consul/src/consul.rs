@@ -17,6 +17,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::spawn_blocking;
 
 use crate::endpoints::catalog::rendered::Renderings;
+use crate::following::Following;
 use crate::links::Links;
 use crate::memory::Memory;
 use crate::remote::client::Client;
@@ -46,6 +47,7 @@ pub struct Consul {
     /// The open connections of each client.
     pub(crate) visitors: Mutex<BTreeMap<IpAddr, usize>>,
     pub(crate) workers: Workers,
+    pub(crate) following: Following,
     pub(crate) dns_connections: Arc<Semaphore>,
     pub(crate) recursions: Semaphore,
     pub(crate) tallies: Tallies,
@@ -206,9 +208,14 @@ impl Consul {
         }
     }
 
+    /// Whether a request has a chance to reach a leader now.
+    pub(crate) fn is_led(&self) -> bool {
+        self.client().map_or_else(|| self.store().knows_leader(), Client::is_led)
+    }
+
     /// Lets a client find its change in the catalog, unless no leader could write it.
     pub(crate) async fn wait_for_catalog(&self) {
-        if self.client().map_or_else(|| self.store().knows_leader(), Client::is_led) {
+        if self.is_led() {
             self.agent.wait_for_catalog().await;
         }
     }

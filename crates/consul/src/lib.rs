@@ -19,6 +19,7 @@
 //!   http, dns, entrance      the ways in: for clients, resolvers, and other agents
 //!   endpoints                one function for each path
 //!   exchange, access         a call, its rights and its reply
+//!   following, authority     an agent's copies of server data, and the certificates of the mesh
 //!   consul, remote           the state that all calls share, and an agent's link to its server
 //!   node_health, roll        the health of nodes
 //!   messages                 what agents and servers say to each other
@@ -39,6 +40,7 @@
 //! Answers and error texts are those of Consul, because clients match them.
 
 mod access;
+mod authority;
 mod cache;
 mod commands;
 mod consul;
@@ -47,6 +49,7 @@ mod duties;
 mod endpoints;
 mod entrance;
 mod exchange;
+mod following;
 #[cfg(test)]
 mod fuzz;
 mod http;

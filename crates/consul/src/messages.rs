@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use quorate_catalog::acl::policies::Granted;
-use quorate_catalog::formats::{GoDuration, hex, sha256};
+use quorate_catalog::formats::{Base64, GoDuration, hex, sha256};
 use quorate_pilot::formation::Greeting;
 use quorate_registry::{Node, Operation};
 use serde::{Deserialize, Serialize};
@@ -60,6 +60,17 @@ pub(crate) enum Message {
     Rights(String),
     /// Answered by [`Places`].
     LookUp(Inquiry),
+    /// Answered by a [`quorate_consul_authority::Signed`]. Servers below format level 5 refuse it.
+    Sign(SigningRequest),
+}
+
+/// Asks for the certificate of a service. The server chooses all else in it.
+#[derive(Deserialize, Serialize)]
+pub(crate) struct SigningRequest {
+    pub(crate) service: String,
+    pub(crate) public_key: Base64,
+    /// Of the client that wants the certificate, not of the agent.
+    pub(crate) token: String,
 }
 
 #[derive(Deserialize, Serialize)]
@@ -196,6 +207,7 @@ fn messages_of_version_1_keep_their_form() {
         r#"{"Starting":{"node":"a","secret":"s"}}"#,
         r#"{"Move":{"member":1,"url":"http://a:1"}}"#,
         r#"{"Meet":{"cluster":7,"member":1,"url":"http://a:1","version":3,"incarnations":{"1":9},"others":["http://b:1"]}}"#,
+        r#"{"Sign":{"service":"n","public_key":"BAE=","token":""}}"#,
         r#"{"Heard":{"url":"http://a:1","hosts":["b"]}}"#,
         r#"{"Write":{"identity":{"node":"a","secret":"s"},"operations":[{"Service":["Set",{"node":"a","id":"i","name":"n","tags":[],"address":"","port":1,"details":""}]}],"token":"","tokens":{}}}"#,
         r#"{"LookUp":{"question":{"Proxies":"n"},"token":"","freshness":"Local","only_passing":true}}"#,

@@ -1,6 +1,7 @@
 //! Reads Consul's configuration files, in HCL or JSON.
 
 mod blocks;
+mod connect;
 mod names;
 mod network;
 mod security;
@@ -19,6 +20,8 @@ use serde::Deserialize;
 use thiserror::Error;
 
 pub(crate) use self::blocks::{Acl, Autopilot, Dns, Http, Limits, UnixSockets, Watch};
+pub(crate) use self::connect::AuthorityOptions;
+use self::connect::Connect;
 pub use self::network::Network;
 pub(crate) use self::network::{JOIN_PORT, VERSION_LABEL};
 pub use self::security::Security;
@@ -118,7 +121,7 @@ pub struct Settings {
     /// The names of the settings that have no effect.
     #[serde(skip)]
     pub ignored: Vec<String>,
-    /// A line for each name that no version of Consul knows.
+    /// A line for each name that no version of Consul knows, and for a mistake in `connect`.
     #[serde(skip)]
     unknown: Vec<String>,
     /// A line for each sidecar that cannot be registered.
@@ -131,6 +134,7 @@ pub struct Settings {
     pub(crate) node_id: String,
     pub(crate) node_meta: BTreeMap<String, String>,
     pub(crate) acl: Acl,
+    pub(crate) connect: Connect,
     acl_datacenter: String,
     acl_default_policy: String,
     acl_enable_key_list_policy: bool,
@@ -217,7 +221,9 @@ impl Settings {
         let (mut settings, ignored): (Self, _) =
             json::decode(merged).map_err(|error| invalid("the configuration", error))?;
         settings.ignored = Vec::from_iter(BTreeSet::from_iter(ignored));
+        settings.ignored.append(&mut settings.connect.ignored);
         settings.unknown = unknown;
+        settings.unknown.extend(settings.connect.authority.as_ref().err().map(ToString::to_string));
         settings.fill_in();
         settings.check()?;
         settings.skipped_sidecars = settings.configure(&mut Registrations::default())?;

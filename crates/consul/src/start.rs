@@ -213,6 +213,7 @@ impl Prepared {
             given_tokens: ReadMostly::new(persisted.unwrap_or_default()),
             visitors: Mutex::default(),
             workers: Workers::default(),
+            following: Default::default(),
             dns_connections: Arc::new(Semaphore::new(dns::CONNECTIONS_MAX)),
             recursions: Semaphore::new(dns::RECURSIONS_MAX),
             tallies: Default::default(),

@@ -15,6 +15,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use self::own_node::OwnCatalog;
+use crate::authority;
 use crate::consul::{Consul, Role, Server};
 use crate::endpoints::catalog::proxies;
 use crate::remote::catalog::RemoteCatalog;
@@ -42,7 +43,12 @@ impl Consul {
                 }
             }
         };
-        tokio::join!(of_role, watches::run(&self), self.reload_when_changed());
+        tokio::join!(
+            of_role,
+            watches::run(&self),
+            self.following.sweep(),
+            self.reload_when_changed()
+        );
     }
 
     /// Removes the node of an agent without a member from the catalog, and logs the result. Does
@@ -69,6 +75,7 @@ impl Consul {
             catalog.follow_restores(),
             proxies::follow_services(self),
             follow_leader(server),
+            authority::keep_up(self),
             self.expire_tokens(),
             with_links
         );

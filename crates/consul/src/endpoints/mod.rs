@@ -3,6 +3,7 @@
 pub(crate) mod acl;
 pub(crate) mod agent;
 pub(crate) mod catalog;
+pub(crate) mod certificates;
 pub(crate) mod cluster;
 pub(crate) mod events;
 pub(crate) mod kv;

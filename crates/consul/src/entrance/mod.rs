@@ -24,6 +24,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 
 use crate::access;
+use crate::authority;
 use crate::consul::{Consul, lock};
 use crate::dns;
 use crate::exchange::{Answer, Relayed, Reply};
@@ -203,6 +204,7 @@ impl Visit {
                 let consistency = Consistency::stale_if(!consul.store().knows_leader());
                 reply(&access::entitlement(consul, &secret, consistency).await?)
             }
+            Message::Sign(request) => reply(&authority::sign(consul, request).await?),
             Message::LookUp(inquiry) => reply(&dns::find(consul, &inquiry).await?),
         }
     }

@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::call::Call;
 use super::reply::Origin;
+use crate::following::Followed;
 
 const WAIT_DEFAULT: Duration = Duration::from_secs(300);
 const WAIT_MAX: Duration = Duration::from_secs(600);
@@ -64,6 +65,24 @@ impl Blocking {
             () = sleep_until(self.deadline) => {}
             _ = stopping.wait_for(|&stops| stops) => {}
         }
+    }
+
+    /// If the client has the latest value of a feed, waits for the next or until the wait has ended.
+    /// Returns whether it has waited. Any other index is news, since a cluster can be rebuilt.
+    pub(crate) async fn wait_for_feed<T>(
+        &self,
+        call: &Call,
+        followed: &mut Followed<T>,
+        index_of: fn(&T) -> u64,
+    ) -> Result<bool, Refusal> {
+        if self.index == 0 || index_of(&*followed.latest()?) != self.index {
+            return Ok(false);
+        }
+        tokio::select! {
+            () = followed.changed() => {}
+            () = self.ended(call) => {}
+        }
+        Ok(true)
     }
 
     /// Waits until the origin has changed, or the wait has ended.

@@ -56,6 +56,8 @@ pub(crate) struct Call {
     pub(crate) rights: Rights,
     /// Whether the request has a path that works without a leader.
     pub(crate) is_local: bool,
+    /// Whether calls between services wait for the request, so that it must not wait for a leader.
+    pub(crate) serves_proxies: bool,
     query: Arc<[(String, String)]>,
     body: Arc<Mutex<Content>>,
 }
@@ -84,6 +86,7 @@ impl Call {
             headers: Arc::new(head.headers),
             rights: Rights::default(),
             is_local,
+            serves_proxies: false,
             body: Arc::new(Mutex::new(Content::Unread(body))),
         })
     }
@@ -198,6 +201,15 @@ impl Call {
         self.consul.store()
     }
 
+    /// The user of etcd's API whose certificate stands in for a token.
+    pub(crate) async fn user(&self) -> Result<Option<&CertificateName>, Refusal> {
+        let counts = self.certificate.is_some()
+            && self.secret().is_empty()
+            && self.consul.is_server()
+            && self.store().backend.auth().await?.is_enabled();
+        Ok(self.certificate.as_ref().filter(|_| counts))
+    }
+
     /// Resolves the rights of the request anew.
     pub(crate) async fn current_rights(&self) -> Result<Rights, Refusal> {
         let (consul, token) = (&self.consul, self.token());
@@ -206,6 +218,9 @@ impl Call {
             && let Some(rights) = access::of_recovery(consul, &token)
         {
             return Ok(rights);
+        }
+        if self.serves_proxies && self.user().await?.is_none() {
+            return Box::pin(consul.known_rights(&token)).await;
         }
         if let Some(client) = consul.client() {
             return Box::pin(access::ask_server(consul, client, &token)).await;

@@ -1,6 +1,7 @@
 //! The answers of endpoints.
 
 use std::fmt::Display;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{HeaderValue, Response, StatusCode};
@@ -68,6 +69,13 @@ impl Reply {
             self.response.headers_mut().insert(name, value);
         }
         self
+    }
+
+    /// Adds how current the agent's copy is.
+    pub(crate) fn aged(self, outage: Option<Duration>) -> Self {
+        self.header("age", outage.unwrap_or_default().as_secs())
+            .header("x-consul-knownleader", outage.is_none())
+            .header("x-consul-lastcontact", outage.unwrap_or_default().as_millis())
     }
 
     pub(crate) fn read_at(self, origin: Origin) -> Self {

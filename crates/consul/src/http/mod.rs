@@ -1,5 +1,6 @@
 //! The rules that hold for every endpoint: paths, methods, tokens, consistency and headers.
 
+mod cached;
 mod parameters;
 mod routes;
 mod visitors;
@@ -92,10 +93,16 @@ async fn route(consul: Arc<Consul>, request: Request<Body>) -> Answer {
     if consul.is_server() || !consul.settings().server {
         consul.agent.started().await;
     }
-    let uri = (!consul.is_server() && route.needs_member()).then(|| request.uri().clone());
-    let call = Call::new(consul, request, name, route.is_local())?;
+    let uri = request.uri().clone();
+    let mut call = Call::new(consul, request, name, route.is_local())?;
+    call.serves_proxies = route.serves_proxies();
     parameters::check(&call, route)?;
-    match uri {
+    if cached::is_wanted(&call, route)
+        && let Some(reply) = Box::pin(cached::answer(&call, &uri)).await?
+    {
+        return Ok(reply);
+    }
+    match (!call.consul.is_server() && route.needs_member()).then_some(uri) {
         // Scripts poll these while the cluster forms.
         Some(_) if call.settings.server && route.path == "/v1/status/leader" => Ok(call.json(&"")),
         Some(_) if call.settings.server && route.path == "/v1/status/peers" => {

@@ -8,7 +8,7 @@ use crate::exchange::Call;
 
 /// The paths below `/v1/` whose data Consul Enterprise divides. Clients send their namespace with
 /// every request, and Consul ignores it elsewhere.
-const DIVIDED: [&str; 9] = [
+const DIVIDED: [&str; 10] = [
     "kv/",
     "txn",
     "session/",
@@ -17,6 +17,7 @@ const DIVIDED: [&str; 9] = [
     "acl/",
     "agent/service",
     "agent/check",
+    "agent/connect/",
     "agent/health/",
 ];
 

@@ -10,7 +10,7 @@ use crate::endpoints::acl::{policies, templates, tokens};
 use crate::endpoints::agent::{self, information, metrics, monitor};
 use crate::endpoints::catalog::{health, reads, writes};
 use crate::endpoints::cluster::{members, operator, snapshot, usage};
-use crate::endpoints::{events, kv, queries, sessions, txn};
+use crate::endpoints::{certificates, events, kv, queries, sessions, txn};
 use crate::exchange::{Answer, Call};
 
 type Endpoint = for<'a> fn(&'a Call) -> Pin<Box<dyn Future<Output = Answer> + Send + 'a>>;
@@ -82,6 +82,13 @@ static ROUTES: &[Route] = routes! {
     PUT "agent/join/" members::join;
     PUT "agent/leave" members::leave;
     PUT "agent/force-leave/" members::force_leave;
+
+    GET "connect/ca/roots" certificates::roots;
+    GET "connect/ca/configuration" certificates::configuration;
+    PUT "connect/ca/configuration" certificates::configure;
+    PUT "connect/ca/rotate" certificates::rotate;
+    GET "agent/connect/ca/roots" certificates::roots_of_agent;
+    GET "agent/connect/ca/leaf/" certificates::leaf;
 
     GET "status/leader" members::leader;
     GET "status/peers" members::peers;
@@ -159,6 +166,12 @@ impl Route {
     /// Whether the endpoint works without a leader.
     pub(super) fn is_local(&self) -> bool {
         self.path.starts_with("/v1/agent/")
+    }
+
+    /// Whether proxies need the endpoint, also in an outage. None of these changes anything.
+    pub(super) fn serves_proxies(&self) -> bool {
+        self.path.starts_with("/v1/agent/connect/")
+            || ["/v1/agent/service/", "/v1/agent/services"].contains(&self.path)
     }
 
     /// Whether the endpoint belongs to the catalog or its health.

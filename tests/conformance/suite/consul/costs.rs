@@ -290,6 +290,22 @@ async fn full_agent(meter: &mut Meter) {
     meter.send(&format!("PUT agent/service/deregister/{}", "a".repeat(4000)), "").await;
 }
 
+async fn certificates(meter: &mut Meter) {
+    let configure = "PUT connect/ca/configuration";
+    let options = |options: Value| json!({"Provider": "consul", "Config": options});
+    meter.send(configure, padded(options(json!({"PrivateKeyBits": 384})))).await;
+    meter.refused(configure, options(json!({"RootCert": "c".repeat(500_000)})), 400, "8 KiB").await;
+    for _ in 0..5 {
+        meter.send("PUT connect/ca/rotate", "").await;
+    }
+    meter.refused("PUT connect/ca/rotate", "", 400, "too many earlier roots").await;
+    let leaf = format!("agent/connect/ca/leaf/{}", "n".repeat(256));
+    for path in ["connect/ca/roots", "connect/ca/configuration", "agent/connect/ca/roots", &leaf] {
+        meter.send(&format!("GET {path}?pretty"), "").await;
+    }
+    meter.refused(&format!("GET {leaf}n"), "", 400, "256 bytes").await;
+}
+
 async fn events(meter: &mut Meter) {
     let pattern = encoded(&format!("{}[a-z]{{0,500}}", "()".repeat(21)));
     let fire = format!("PUT event/fire/e?node={pattern}&service={pattern}&tag={pattern}");
@@ -474,6 +490,7 @@ async fn no_permitted_request_exceeds_its_memory() {
     }
     catalog_reads(&mut meter).await;
     agent(&mut meter).await;
+    certificates(&mut meter).await;
     events(&mut meter).await;
     full_agent(&mut meter).await;
     tokens(&mut meter).await;

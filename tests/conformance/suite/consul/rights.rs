@@ -92,6 +92,12 @@ PUT agent/token/agent | {} | 200
 GET agent/members | | 200 m0
 PUT agent/join/127.0.0.1 | | 200
 PUT agent/force-leave/m0 | | 200
+GET connect/ca/roots | | 200 RootCert
+GET connect/ca/configuration | | 200 LeafCertTTL
+PUT connect/ca/configuration | {"Provider": "consul"} | 200
+PUT connect/ca/rotate | | 200 RootCert
+GET agent/connect/ca/roots | | 200 RootCert
+GET agent/connect/ca/leaf/web | | 200 CertPEM
 GET status/leader | | 200 127.0.0.1
 GET status/peers | | 200 127.0.0.1
 GET coordinate/datacenters | | 200 dc1

@@ -47,7 +47,7 @@ pub(crate) async fn own(call: &Call) -> Answer {
     let debug = json!({
         "ACLsEnabled": call.rights.is_enforced(),
         "AdvertiseAddrLAN": settings.advertise_addr,
-        "ConnectEnabled": false,
+        "ConnectEnabled": settings.connect.is_enabled,
         "Datacenter": settings.datacenter,
         "DNSAddrs": Vec::from_iter(dns.clone().flat_map(|it| [format!("tcp://{it}"), format!("udp://{it}")])),
         "DNSDomain": format!("{}.", settings.domain),

@@ -1,6 +1,7 @@
 //! Servers and agents of `consul agent`, each a process with ports of its own.
 
 mod agents;
+mod certificates;
 mod moves;
 mod protection;
 mod second_cluster;

@@ -54,6 +54,7 @@ async fn a_second_founding_at_a_new_address_raises_the_alarm() {
 async fn a_server_that_has_only_registered_itself_joins_the_first_cluster() {
     let mut servers = refounded(KEY).await;
     until_written(&servers[0], "agent/service/register", r#"{"Name":"web"}"#).await;
+    servers[0].client.get("agent/connect/ca/leaf/web").await;
     servers[1..].iter_mut().for_each(Host::restart);
     servers[0].client.until("kv/first", "/0/Value", "dg==").await;
     servers[1].client.until("catalog/service/web", "/0/Node", "s1").await;

@@ -1,0 +1,163 @@
+//! Keeps the certificate authority of the mesh in the registry, and signs with it.
+//!
+//! The authority is one document, which its first use creates. So a cluster without a mesh stores
+//! no key, and keeps its format level. Any server can sign, or change the document at its index.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_catalog::acl::{Level, Resource};
+use quorate_catalog::authorship::AUTHORITY;
+use quorate_catalog::formats::{GoDuration, now, random_uuid};
+use quorate_catalog::refusal::Refusal;
+use quorate_catalog::store::document;
+use quorate_catalog::work::Steps;
+use quorate_consul_authority::{Authority, AuthorityError, KeyKind, Seconds, Signed};
+use quorate_registry::{Document, Registry, Scope, Stored, Verb};
+use quorate_service::{BackendError, Consistency};
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+
+use crate::access;
+use crate::consul::Consul;
+use crate::messages::SigningRequest;
+use crate::settings::AuthorityOptions;
+
+const DOCUMENT: &str = "state";
+/// Attempts to change the authority while other servers do.
+const ATTEMPTS_MAX: usize = 8;
+/// Interval at which roots are pruned and renewed.
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The body of the document. It contains the private key, so no route may show it.
+#[derive(Clone, Deserialize, PartialEq, Serialize)]
+pub(crate) struct Record {
+    pub(crate) authority: Authority,
+    /// Clients expect to read back this option and the next. There are no intermediates.
+    pub(crate) intermediate_lifetime: GoDuration,
+    pub(crate) provider_state: BTreeMap<String, String>,
+}
+
+impl Record {
+    pub(crate) fn new(authority: Authority, options: &AuthorityOptions) -> Self {
+        let (intermediate_lifetime, provider_state) =
+            (options.intermediate_cert_ttl, options.test_state.clone());
+        Self { authority, intermediate_lifetime, provider_state }
+    }
+
+    pub(crate) fn first(options: &AuthorityOptions, now: Seconds) -> Result<Self, Refusal> {
+        let given = &options.cluster_id;
+        let cluster_id = if given.is_empty() { random_uuid() } else { given.clone() };
+        let authority = Authority::new(&cluster_id, &options.configuration()?, now);
+        Ok(Self::new(authority.map_err(Refusal::bad)?, options))
+    }
+
+    pub(crate) fn decode(document: &Document) -> Result<Self, Refusal> {
+        // The decoder's error could quote the key.
+        serde_json::from_str(&document.body).map_err(|_| {
+            Refusal::failed("The stored certificate authority is invalid: restore another snapshot")
+        })
+    }
+
+    pub(crate) fn changed(
+        self,
+        change: impl FnOnce(Authority) -> Result<Authority, AuthorityError>,
+    ) -> Result<Self, Refusal> {
+        Ok(Self { authority: change(self.authority).map_err(Refusal::bad)?, ..self })
+    }
+}
+
+pub(crate) fn scope() -> Scope {
+    Scope::Collection(AUTHORITY.to_owned())
+}
+
+pub(crate) fn find(registry: &Registry) -> Option<Stored<Document>> {
+    registry.document(AUTHORITY, DOCUMENT).cloned()
+}
+
+/// Creates the authority from this server's settings, unless another server is faster.
+pub(crate) async fn create(consul: &Consul) -> Result<(), Refusal> {
+    let options = consul.settings().connect.authority.clone()?;
+    let record = Record::first(&options, now().unix_timestamp())
+        .map_err(|error| Refusal::failed(format!("Invalid setting connect.ca_config: {error}")))?;
+    write(consul, Verb::Ensure, &record).await.map(drop)
+}
+
+/// Returns whether the condition of the verb has held.
+async fn write(consul: &Consul, verb: Verb, record: &Record) -> Result<bool, Refusal> {
+    consul.store().require_mesh_level("the certificate authority").await?;
+    let operation = document(verb, AUTHORITY, DOCUMENT.to_owned(), record);
+    Ok(consul.store().write(vec![operation]).await?.is_ok())
+}
+
+/// Stores what `plan` derives from the document and the time, unless that is `None` or the same.
+/// Returns the result of the plan.
+pub(crate) async fn update<P>(consul: &Consul, plan: P) -> Result<Option<Record>, Refusal>
+where
+    P: Fn(Option<&Stored<Document>>, Seconds) -> Result<Option<Record>, Refusal>,
+{
+    for _ in 0..ATTEMPTS_MAX {
+        let stored = consul.store().read(find).await?;
+        let Some(new) = plan(stored.as_ref(), now().unix_timestamp())? else { return Ok(None) };
+        if stored.as_ref().is_some_and(|old| Record::decode(old).as_ref() == Ok(&new)) {
+            return Ok(Some(new));
+        }
+        if write(consul, Verb::SetAt(stored.map_or(0, |old| old.modify_index)), &new).await? {
+            let roots = new.authority.roots().map_err(Refusal::failed)?;
+            let (active_root, trusted_roots) = (roots.active_root_id, roots.roots.len());
+            tracing::info!(active_root, trusted_roots, "changed the certificate authority");
+            return Ok(Some(new));
+        }
+    }
+    Err(BackendError::Overload.into())
+}
+
+/// Prunes and renews the roots, if that is due. `None` without an authority.
+async fn maintain(consul: &Consul) -> Result<Option<Record>, Refusal> {
+    update(consul, |stored, now| {
+        let Some(stored) = stored else { return Ok(None) };
+        Record::decode(stored)?.changed(|authority| authority.maintained(now)).map(Some)
+    })
+    .await
+}
+
+/// Never ends. Runs on each server, because the leader may serve only etcd's API.
+pub(crate) async fn keep_up(consul: &Consul) {
+    loop {
+        sleep(UPKEEP_INTERVAL).await;
+        if consul.is_led()
+            && let Err(error) = maintain(consul).await
+        {
+            tracing::warn!(%error, "cannot check the roots of the mesh for expiry; retrying");
+        }
+    }
+}
+
+/// On a member: signs the key of a service, if the token may write that service.
+pub(crate) async fn sign(consul: &Consul, request: SigningRequest) -> Result<Signed, Refusal> {
+    let settings = consul.settings();
+    settings.connect.require_enabled()?;
+    let rights = access::resolve(consul, &request.token, None, Consistency::Linearizable).await?;
+    rights.require(Resource::Service, &request.service, Level::Write)?;
+    // The time comes before the read, so that no leaf outlives the trust in its root.
+    let time = now().unix_timestamp();
+    let Record { authority, .. } = signer(consul, time).await?;
+    let is_slow = matches!(authority.key_kind(), Ok(KeyKind::Rsa(_)));
+    let signed = consul.workers.run(if is_slow { Steps::Long } else { Steps::Short }, move |_| {
+        let SigningRequest { service, public_key, .. } = &request;
+        authority.sign(&settings.datacenter, service, &public_key.0, time).map_err(Refusal::bad)
+    });
+    signed.await
+}
+
+/// The current authority. Writes only if it could not sign otherwise, so a full database signs too.
+async fn signer(consul: &Consul, now: Seconds) -> Result<Record, Refusal> {
+    match consul.store().read(find).await?.map(|stored| Record::decode(&stored)).transpose()? {
+        Some(record) if record.authority.outlives_leaf(now) => return Ok(record),
+        // After a long outage, or the restore of an old snapshot.
+        Some(_) => {}
+        None => create(consul).await?,
+    }
+    let removed = || Refusal::failed("A restore has removed the certificate authority: try again");
+    maintain(consul).await?.ok_or_else(removed)
+}

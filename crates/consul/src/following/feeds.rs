@@ -1,0 +1,312 @@
+//! A bounded table of feeds, and their two ends.
+
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use axum::http::StatusCode;
+use quorate_catalog::formats::sha256;
+use quorate_catalog::refusal::Refusal;
+use quorate_net::random_u64;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use crate::consul::{Consul, lock};
+
+/// Of each table. Feeds without a reader make room, the least recently used first. Two tables
+/// hold requests open, and must leave room on the agent's link.
+const FEEDS_MAX: usize = quorate_link::REQUESTS_MAX as usize / 4;
+const BYTES_MAX: usize = 32 << 20;
+/// As in Consul. A service that is rarely called must still find its intentions in an outage.
+const UNUSED_MAX: Duration = Duration::from_secs(72 * 3600);
+/// The pause after a failure doubles up to the longest, which delays a denial after an outage.
+const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
+const RETRY_PAUSE_MAX: Duration = Duration::from_millis(800);
+
+struct State<T> {
+    /// `None` until the first attempt has ended.
+    latest: Option<Result<Arc<T>, Refusal>>,
+    failing_since: Option<Instant>,
+}
+
+/// The reading end of a feed. It keeps the feed running.
+pub(crate) struct Followed<T>(watch::Receiver<State<T>>);
+
+impl<T> Clone for Followed<T> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl<T> Followed<T> {
+    /// The last value, unless it was withdrawn. Marks it as seen.
+    pub(crate) fn latest(&mut self) -> Result<Arc<T>, Refusal> {
+        let stops = || Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "The agent stops"));
+        self.0.borrow_and_update().latest.clone().unwrap_or_else(stops)
+    }
+
+    /// Waits for a value that was not seen. Safe to cancel.
+    pub(crate) async fn changed(&mut self) {
+        if self.0.changed().await.is_err() {
+            pending::<()>().await;
+        }
+    }
+
+    /// For how long no leader has answered; `None` while one does.
+    pub(crate) fn outage(&self) -> Option<Duration> {
+        self.0.borrow().failing_since.map(|since| since.elapsed())
+    }
+
+    /// Waits for the first attempt, and fails if that did.
+    pub(super) async fn ready(mut self) -> Result<Self, Refusal> {
+        let _ = self.0.wait_for(|state| state.latest.is_some()).await;
+        self.latest().map(|_| self)
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Key {
+    /// A path, or a service.
+    subject: String,
+    token_digest: Vec<u8>,
+}
+
+impl Key {
+    pub(super) fn new(subject: &str, token: &str) -> Self {
+        Self { subject: subject.to_owned(), token_digest: sha256(token.as_bytes()) }
+    }
+}
+
+struct Entry<T> {
+    sender: watch::Sender<State<T>>,
+    /// The table's own reader.
+    followed: Followed<T>,
+    used_at: Instant,
+    bytes: usize,
+}
+
+impl<T> Entry<T> {
+    fn has_reader(&self) -> bool {
+        self.sender.receiver_count() > 1
+    }
+}
+
+type Entries<T> = BTreeMap<Key, Entry<T>>;
+
+/// Returns whether the table is within its limits afterwards.
+fn make_room<T>(entries: &mut Entries<T>, count_max: usize) -> bool {
+    let mut bytes: usize = entries.values().map(|entry| entry.bytes).sum();
+    while entries.len() > count_max || bytes > BYTES_MAX {
+        let unused = entries.iter().filter(|(_, entry)| !entry.has_reader());
+        let Some((key, oldest)) = unused.min_by_key(|(_, entry)| entry.used_at) else {
+            return false;
+        };
+        let key = key.clone();
+        bytes -= oldest.bytes;
+        entries.remove(&key);
+    }
+    true
+}
+
+pub(super) struct Feeds<T>(Arc<Mutex<Entries<T>>>);
+
+impl<T> Default for Feeds<T> {
+    fn default() -> Self {
+        Self(Arc::default())
+    }
+}
+
+impl<T> Feeds<T> {
+    pub(super) fn contains(&self, key: &Key) -> bool {
+        lock(&self.0).contains_key(key)
+    }
+
+    /// Joins a feed. If it is new, `start` gets its writing end.
+    pub(super) fn join(
+        &self,
+        key: Key,
+        now: Instant,
+        start: impl FnOnce(Publisher<T>),
+    ) -> Result<Followed<T>, Refusal> {
+        let mut entries = lock(&self.0);
+        if let Some(entry) = entries.get_mut(&key) {
+            entry.used_at = now;
+            return Ok(entry.followed.clone());
+        }
+        if !make_room(&mut entries, FEEDS_MAX - 1) {
+            let text = "This agent follows too many results: move some proxies to another agent";
+            return Err(Refusal::new(StatusCode::TOO_MANY_REQUESTS, text));
+        }
+        let (sender, receiver) = watch::channel(State { latest: None, failing_since: None });
+        let followed = Followed(receiver.clone());
+        entries.insert(
+            key.clone(),
+            Entry { sender: sender.clone(), followed, used_at: now, bytes: 0 },
+        );
+        drop(entries);
+        start(Publisher { entries: Arc::clone(&self.0), key, sender, pause: RETRY_PAUSE_MIN });
+        Ok(Followed(receiver))
+    }
+
+    pub(super) fn sweep(&self, now: Instant) {
+        let mut entries = lock(&self.0);
+        entries.retain(|_, entry| {
+            if entry.has_reader() {
+                entry.used_at = now;
+            }
+            now.saturating_duration_since(entry.used_at) < UNUSED_MAX
+        });
+        make_room(&mut entries, FEEDS_MAX);
+    }
+}
+
+/// The task of a feed. Boxed, because it sends requests, which can start feeds.
+pub(super) type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// The writing end of a feed.
+pub(super) struct Publisher<T> {
+    entries: Arc<Mutex<Entries<T>>>,
+    key: Key,
+    sender: watch::Sender<State<T>>,
+    pause: Duration,
+}
+
+impl<T: PartialEq + Send + Sync + 'static> Publisher<T> {
+    /// Runs a task until the feed has left the table and lost its readers, or the agent stops.
+    pub(super) fn spawn(self, consul: &Consul, task: impl FnOnce(Self) -> Task) {
+        let (sender, mut stopping) = (self.sender.clone(), consul.stopping.subscribe());
+        let task = task(self);
+        tokio::spawn(async move {
+            tokio::select! {
+                () = task => {}
+                () = sender.closed() => {}
+                _ = stopping.wait_for(|&stops| stops) => {}
+            }
+        });
+    }
+
+    /// Wakes the readers only if the value is new.
+    pub(super) fn publish(&mut self, value: T, bytes: usize) {
+        self.pause = RETRY_PAUSE_MIN;
+        self.set(Ok(Arc::new(value)));
+        let mut entries = lock(&self.entries);
+        if let Some(entry) = entries.get_mut(&self.key).filter(|entry| self.owns(entry))
+            && std::mem::replace(&mut entry.bytes, bytes) < bytes
+        {
+            make_room(&mut entries, FEEDS_MAX);
+        }
+    }
+
+    /// Notes an outage. The last value stays.
+    pub(super) fn fail(&self, error: Refusal) {
+        if self.sender.borrow().latest.is_none() {
+            return self.withdraw(error);
+        }
+        self.sender.send_if_modified(|state| {
+            state.failing_since.get_or_insert_with(Instant::now);
+            false
+        });
+    }
+
+    /// Gives the readers an error. A later caller starts another feed, so no error is cached.
+    pub(super) fn withdraw(&self, error: Refusal) {
+        self.leave_table();
+        self.set(Err(error));
+    }
+
+    fn set(&self, latest: Result<Arc<T>, Refusal>) {
+        self.sender.send_if_modified(|state| {
+            state.failing_since = None;
+            let is_new = state.latest.as_ref() != Some(&latest);
+            if is_new {
+                state.latest = Some(latest);
+            }
+            is_new
+        });
+    }
+
+    /// Waits before the next attempt.
+    pub(super) async fn back_off(&mut self) {
+        sleep(self.pause / 2 + random_part(self.pause / 2)).await;
+        self.pause = RETRY_PAUSE_MAX.min(self.pause * 2);
+    }
+}
+
+impl<T> Publisher<T> {
+    fn owns(&self, entry: &Entry<T>) -> bool {
+        entry.sender.same_channel(&self.sender)
+    }
+
+    fn leave_table(&self) {
+        let mut entries = lock(&self.entries);
+        if entries.get(&self.key).is_some_and(|entry| self.owns(entry)) {
+            entries.remove(&self.key);
+        }
+    }
+}
+
+/// Without its task, a feed would serve an old value for ever.
+impl<T> Drop for Publisher<T> {
+    fn drop(&mut self) {
+        self.leave_table();
+    }
+}
+
+pub(super) fn random_part(duration: Duration) -> Duration {
+    duration.mul_f64(random_u64() as f64 / u64::MAX as f64)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    fn start(feeds: &Feeds<u8>, subject: &str, now: Instant) -> (Followed<u8>, Publisher<u8>) {
+        let mut publisher = None;
+        let followed = feeds.join(Key::new(subject, ""), now, |new| publisher = Some(new));
+        (followed.unwrap(), publisher.expect("the feed is new"))
+    }
+
+    #[test]
+    fn a_value_outlasts_an_outage_but_not_a_refusal() {
+        let (feeds, now) = (Feeds::default(), Instant::now());
+        let (mut followed, mut publisher) = start(&feeds, "a", now);
+        publisher.publish(1, 0);
+        publisher.fail(Refusal::failed("no leader"));
+        assert_eq!((followed.latest(), followed.outage().is_some()), (Ok(Arc::new(1)), true));
+        publisher.publish(1, 0);
+        assert_eq!((followed.changed().now_or_never(), followed.outage()), (None, None));
+        assert!(!feeds.contains(&Key::new("a", "another token")));
+
+        publisher.withdraw(Refusal::forbidden("revoked"));
+        publisher.fail(Refusal::failed("no leader"));
+        assert_eq!(followed.latest(), Err(Refusal::forbidden("revoked")));
+        let _successor = start(&feeds, "a", now);
+        drop(publisher);
+        assert!(feeds.contains(&Key::new("a", "")));
+    }
+
+    #[test]
+    fn only_feeds_without_a_reader_make_room_or_expire() {
+        let (feeds, now) = (Feeds::default(), Instant::now());
+        let (_reader, mut read) = start(&feeds, "read", now);
+        let (_, mut older) = start(&feeds, "older", now + UNUSED_MAX / 4);
+        let (_, mut newer) = start(&feeds, "newer", now + UNUSED_MAX / 2);
+        for publisher in [&mut read, &mut older, &mut newer] {
+            publisher.publish(1, BYTES_MAX / 2);
+        }
+        feeds.sweep(now + UNUSED_MAX);
+        assert_eq!(
+            [&read, &older, &newer].map(|feed| feed.sender.is_closed()),
+            [false, true, false]
+        );
+        feeds.sweep(now + 2 * UNUSED_MAX);
+        assert!(newer.sender.is_closed());
+        read.publish(2, BYTES_MAX + 1);
+        let refused = feeds.join(Key::new("more", ""), now, drop).err().unwrap();
+        assert_eq!(refused.status, StatusCode::TOO_MANY_REQUESTS);
+    }
+}

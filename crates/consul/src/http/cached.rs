@@ -1,0 +1,72 @@
+//! `?cached`: answers a read from the copy that the agent follows, also while no server answers.
+
+use axum::http::{Method, StatusCode, Uri, header};
+use quorate_catalog::refusal::Refusal;
+
+use super::routes::Route;
+use crate::exchange::{Blocking, Call, Reply};
+
+/// Other routes ignore the parameter.
+const CACHED: [&str; 7] = [
+    "/v1/catalog/connect/",
+    "/v1/catalog/service/",
+    "/v1/config/",
+    "/v1/connect/intentions/match",
+    "/v1/discovery-chain/",
+    "/v1/health/connect/",
+    "/v1/health/service/",
+];
+/// Parameters that do not select the result.
+const OF_ONE_REQUEST: [&str; 5] = ["cached", "index", "stale", "token", "wait"];
+
+/// Whether the client accepts an answer of any age.
+pub(super) fn is_wanted(call: &Call, route: &Route) -> bool {
+    // Go's `connect` package looks up its destination like this for each connection.
+    let is_lookup = route.path == "/v1/health/connect/" && call.has("stale");
+    let bounds_age = || {
+        let control = call.headers.get(header::CACHE_CONTROL).and_then(|value| value.to_str().ok());
+        let forbids = |text: &str| text.contains("no-cache") || text.contains("must-revalidate");
+        call.has("consistent") || call.has("max_stale") || control.is_some_and(forbids)
+    };
+    (call.is_on("cached") || (is_lookup && !call.consul.is_server()))
+        && route.method == Method::GET
+        && CACHED.contains(&route.path)
+        && call.relayed.is_none()
+        && !bounds_age()
+}
+
+/// `None` if the agent has no copy and cannot get one. The request then takes its usual way.
+pub(super) async fn answer(call: &Call, uri: &Uri) -> Result<Option<Reply>, Refusal> {
+    let (consul, token, path) = (&call.consul, call.token(), followed_path(uri));
+    let (blocking, is_hit) = (Blocking::of(call)?, consul.has_cached(&path, &token));
+    // A feed has the rights of a token, not those of a user's certificate.
+    if !(is_hit || consul.is_led()) || call.user().await?.is_some() {
+        return Ok(None);
+    }
+    consul.known_rights(&token).await?;
+    let mut followed = match consul.follow_cached(&path, &token).await {
+        Ok(followed) => followed,
+        Err(error) if call.is_stale() || error.status == StatusCode::TOO_MANY_REQUESTS => {
+            return Ok(None);
+        }
+        Err(error) => return Err(error),
+    };
+    if blocking.wait_for_feed(call, &mut followed, |known| known.index).await? {
+        // A token can be revoked while its query waits.
+        consul.known_rights(&token).await?;
+    }
+    let known = followed.latest()?;
+    let mut reply = Reply::new("application/json", known.body.clone()).status(known.status);
+    reply.response.headers_mut().clone_from(&known.headers);
+    reply = reply.header("x-cache", if is_hit { "HIT" } else { "MISS" });
+    Ok(Some(reply.header("x-consul-effective-consistency", "stale").aged(followed.outage())))
+}
+
+fn followed_path(uri: &Uri) -> String {
+    let given = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
+    let parameters = form_urlencoded::Serializer::new(String::new())
+        .extend_pairs(given.filter(|(name, _)| !OF_ONE_REQUEST.contains(&&**name)))
+        .finish();
+    // The first part is `v1`, perhaps with escapes.
+    format!("{}?{parameters}", uri.path().splitn(3, '/').last().unwrap_or_default())
+}
