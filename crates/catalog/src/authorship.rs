@@ -12,6 +12,9 @@ use crate::definitions::shows_life;
 /// The collection of the mesh's certificate authority. A mere read of the roots creates it, with
 /// [`Verb::Ensure`].
 pub const AUTHORITY: &str = "authority";
+/// The collection of all configuration entries. Servers create those of their settings with
+/// [`Verb::Ensure`], which no request of a client uses.
+pub const MESH_COLLECTION: &str = "mesh";
 
 /// Reads the commands of a log, from its first.
 #[derive(Default)]
@@ -42,6 +45,9 @@ impl Authorship {
             }
         }
         operations.iter().any(|operation| match operation {
+            Operation::Document(Verb::Ensure, entry) if entry.collection == MESH_COLLECTION => {
+                false
+            }
             Operation::Node(_, node) => !self.hosts.contains(&node.name),
             Operation::Service(_, service) => !self.hosts.contains(&service.node),
             Operation::Check(_, check) => !self.hosts.contains(&check.node),

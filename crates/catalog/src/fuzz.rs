@@ -15,6 +15,7 @@ fn fuzz_consul_rules() {
     let samples = [
         r#"key_prefix "a\n" { policy = "read" } acl = "write" # c"#,
         r#"{"node": {"": [{"policy": "deny"}]}}"#,
+        r#"service "db" { policy = "read", intentions = "write" } mesh = "read""#,
     ];
     fuzz(1, &samples, |bytes| parse_rules(&String::from_utf8_lossy(bytes)).is_ok());
     fuzz(2, &samples, |bytes| plain_form(&String::from_utf8_lossy(bytes)).is_ok());
@@ -50,5 +51,5 @@ fn fuzz_the_state_of_a_consul_snapshot() {
     let mut files = tar::Archive::new(flate2::read::GzDecoder::new(&archive[..]));
     let mut state = Vec::new();
     std::io::copy(&mut files.entries().unwrap().nth(1).unwrap().unwrap(), &mut state).unwrap();
-    fuzz(20, &[state], |mut bytes| crate::import::import(&mut bytes).is_ok());
+    fuzz(20, &[state], |mut bytes| crate::import::import(&mut bytes, &mut []).is_ok());
 }

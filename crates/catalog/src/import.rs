@@ -49,8 +49,8 @@ fn skipped_kind(kind: u8) -> Option<&'static str> {
         5 | 6 | 16 | 29..=31 | 34 => return None,
         4 => "legacy tokens",
         9 => "settings of autopilot",
-        12..=15 | 21 | 32 | 33 => "records of the service mesh",
-        22 => "configuration entries",
+        13..=15 | 21 => "records of the certificate authority",
+        32 | 33 => "virtual addresses",
         25 => "binding rules",
         27 => "auth methods",
         _ => "records of other features",
@@ -62,11 +62,23 @@ pub struct Imported {
     /// All that was taken.
     pub registry: Registry,
     /// How many of each kind.
-    pub skipped: BTreeMap<&'static str, usize>,
+    pub skipped: BTreeMap<String, usize>,
+}
+
+/// Imports the records of a feature that a crate above this one defines.
+pub trait Extension {
+    /// Returns whether the record is one of its own. An error ends the import.
+    fn take(&mut self, kind: u8, record: &Packed, imported: &mut Imported)
+    -> Result<bool, Refusal>;
+
+    /// Runs after the last record.
+    fn finish(&mut self, _imported: &mut Imported) -> Result<(), Refusal> {
+        Ok(())
+    }
 }
 
 /// Fails unless it can take every key, token, policy and role.
-pub fn import(state: &mut dyn Read) -> io::Result<Imported> {
+pub fn import(state: &mut dyn Read, extensions: &mut [&mut dyn Extension]) -> io::Result<Imported> {
     let mut state = io::BufReader::new(state);
     let foreign = || io::Error::other("neither Consul nor Quorate wrote its state");
     let index = read(&mut state)
@@ -80,31 +92,36 @@ pub fn import(state: &mut dyn Read) -> io::Result<Imported> {
     let mut kind = [0];
     while state.read(&mut kind)? == 1 {
         let record = read(&mut state)?;
-        imported.add(kind[0], &record).map_err(|error| {
+        imported.add(kind[0], &record, extensions).map_err(|error| {
             let name = ["Key", "Name", "AccessorID", "Node"]
                 .into_iter()
                 .find_map(|field| record[field].as_str());
             io::Error::other(format!("cannot take {:?}: {error}", name.unwrap_or_default()))
         })?;
     }
+    for extension in extensions {
+        extension.finish(&mut imported).map_err(io::Error::other)?;
+    }
     imported.apply(tokens::builtins(&imported.registry));
     Ok(imported)
 }
 
-pub(crate) fn read(state: &mut impl Read) -> io::Result<Packed> {
+/// Reads one value of MessagePack, within the limits for a record.
+pub fn read(state: &mut impl Read) -> io::Result<Packed> {
     let record = read_value_with_max_depth(&mut state.take(RECORD_BYTES_MAX), DEPTH_MAX);
     record.map_err(|error| io::Error::other(format!("a record is damaged or too large: {error}")))
 }
 
 /// Consul's encoder writes bytes as strings.
-fn bytes(value: &Packed) -> &[u8] {
+pub fn bytes(value: &Packed) -> &[u8] {
     match value {
         Packed::Ext(_, bytes) => bytes,
         value => value.as_slice().unwrap_or_default(),
     }
 }
 
-fn to_json(value: &Packed) -> Value {
+/// Bytes become text.
+pub fn to_json(value: &Packed) -> Value {
     let text = |value| String::from_utf8_lossy(bytes(value)).into_owned();
     match value {
         Packed::Nil => Value::Null,
@@ -119,13 +136,14 @@ fn to_json(value: &Packed) -> Value {
     }
 }
 
-fn decode<T: DeserializeOwned>(value: Value) -> Result<T, Refusal> {
+/// Ignores unknown fields.
+pub fn decode<T: DeserializeOwned>(value: Value) -> Result<T, Refusal> {
     Ok(json::decode(value).map_err(Refusal::failed)?.0)
 }
 
 /// Go's binary form of a time: a version, seconds since the year 1, nanoseconds and a zone. `None`
 /// if the time is not set.
-fn time(value: &Packed) -> Result<Option<String>, Refusal> {
+pub fn time(value: &Packed) -> Result<Option<String>, Refusal> {
     const SECONDS_UNTIL_1970: i64 = 62_135_596_800;
     let seconds = match bytes(value) {
         [] => return Ok(None),
@@ -147,8 +165,9 @@ fn time(value: &Packed) -> Result<Option<String>, Refusal> {
 }
 
 impl Imported {
-    fn skip(&mut self, kind: &'static str) {
-        *self.skipped.entry(kind).or_default() += 1;
+    /// Lists a part that is left out.
+    pub fn skip(&mut self, kind: &str) {
+        *self.skipped.entry(kind.to_owned()).or_default() += 1;
     }
 
     /// Whether they have succeeded.
@@ -159,7 +178,8 @@ impl Imported {
         is_done
     }
 
-    fn require(&mut self, operations: Vec<Operation>) -> Result<(), Refusal> {
+    /// Applies operations that must succeed.
+    pub fn require(&mut self, operations: Vec<Operation>) -> Result<(), Refusal> {
         Refusal::check_names(&operations)?;
         if self.apply(operations) {
             Ok(())
@@ -168,7 +188,17 @@ impl Imported {
         }
     }
 
-    fn add(&mut self, kind: u8, record: &Packed) -> Result<(), Refusal> {
+    fn add(
+        &mut self,
+        kind: u8,
+        record: &Packed,
+        extensions: &mut [&mut dyn Extension],
+    ) -> Result<(), Refusal> {
+        for extension in extensions {
+            if extension.take(kind, record, self)? {
+                return Ok(());
+            }
+        }
         match kind {
             REGISTRATION if !bytes(&record["PeerName"]).is_empty() => {
                 self.skip("nodes, services and checks of peers");

@@ -1,1 +1,32 @@
 #![doc = include_str!("../README.md")]
+//!
+//! # Design
+//!
+//! Each [`Entry`] is one document of the registry. The intentions of one destination form one entry,
+//! so the routes for single intentions and those for entries share their data. A [`Change`] rewrites
+//! one entry. [`Callers`] combines two entries with the default policy, and decides every call.
+
+mod callers;
+pub mod chain;
+mod change;
+mod defaults;
+mod entry;
+mod fields;
+mod import;
+pub mod intentions;
+mod salvage;
+pub mod stored;
+#[cfg(test)]
+mod tests;
+
+pub use callers::{Action, Callers, Decision, DefaultPolicy};
+pub use change::Change;
+pub use defaults::{Defaults, ProxyDefaults, ServiceDefaults};
+pub use entry::{Entry, Kind};
+pub use import::MeshImport;
+pub use quorate_catalog::authorship::MESH_COLLECTION as COLLECTION;
+pub use salvage::{Salvage, Salvaged};
+
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

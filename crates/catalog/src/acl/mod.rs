@@ -16,7 +16,7 @@ use quorate_registry::{Document, Indexed, Registry};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-pub use rights::{Rights, denied};
+pub use rights::{Rights, WILDCARD, denied};
 
 #[cfg(test)]
 pub(crate) use plain_form::plain_form;

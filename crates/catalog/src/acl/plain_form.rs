@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::rules::{RuleError, WITHOUT_EFFECT, parse_rules};
+use super::rules::{InvalidMeshLevel, RuleError, WITHOUT_EFFECT, parse};
 use crate::formats::hcl::{self, SyntaxError};
 
 /// Checks a client's rules. Returns the text to store, unless their own has Consul's meaning.
@@ -16,9 +16,9 @@ pub(crate) fn plain_form(text: &str) -> Result<Option<String>, RuleError> {
     if let Err(error @ SyntaxError::TooLarge(_)) = hcl::check_size(text) {
         return Err(error.into());
     }
-    let as_written = parse_rules(text).map(BTreeSet::from_iter);
+    let as_written = parse(text, InvalidMeshLevel::IsRefused).map(BTreeSet::from_iter);
     let Some(plain) = rewrite(text) else { return as_written.map(|_| None) };
-    let meant = BTreeSet::from_iter(parse_rules(&plain)?);
+    let meant = BTreeSet::from_iter(parse(&plain, InvalidMeshLevel::IsRefused)?);
     Ok((as_written.ok() != Some(meant)).then_some(plain))
 }
 
@@ -29,13 +29,13 @@ fn rewrite(text: &str) -> Option<String> {
     let mut named = BTreeMap::<String, Vec<String>>::new();
     for (word, value) in items(&file)? {
         let word = word.to_ascii_lowercase();
-        if word == "acl" || word == "operator" {
+        if ["acl", "mesh", "operator"].contains(&&*word) {
             levels.insert(word, value);
         } else if !WITHOUT_EFFECT.contains(&word.strip_suffix("_prefix").unwrap_or(&word)) {
             let rules = named.entry(word).or_default();
             for block in blocks(value) {
                 for (name, bodies) in items(block)? {
-                    let bodies: Option<Vec<_>> = blocks(bodies).iter().map(last_policy).collect();
+                    let bodies: Option<Vec<_>> = blocks(bodies).iter().map(last_levels).collect();
                     rules.push(format!("{{{}:[{}]}}", json!(name), bodies?.join(",")));
                 }
             }
@@ -47,10 +47,15 @@ fn rewrite(text: &str) -> Option<String> {
     Some(format!("{{{}}}", Vec::from_iter(levels.chain(named)).join(",")))
 }
 
-fn last_policy(block: &Value) -> Option<String> {
-    let (_, level) =
-        items(block)?.into_iter().rfind(|(word, _)| word.eq_ignore_ascii_case("policy"))?;
-    Some(json!({ "policy": level }).to_string())
+fn last_levels(block: &Value) -> Option<String> {
+    let items = items(block)?;
+    let last = |wanted| items.iter().rfind(|(word, _)| word.eq_ignore_ascii_case(wanted));
+    let (_, policy) = last("policy")?;
+    let mut levels = json!({ "policy": policy });
+    if let Some((_, intentions)) = last("intentions") {
+        levels["intentions"] = json!(intentions);
+    }
+    Some(levels.to_string())
 }
 
 fn items(block: &Value) -> Option<Vec<(&String, &Value)>> {
@@ -68,6 +73,7 @@ fn blocks(value: &Value) -> &[Value] {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::acl::parse_rules;
 
     /// The meanings are those of Consul 1.8.7.
     #[test]
@@ -77,6 +83,11 @@ mod tests {
         for (text, meaning) in [
             (r#"KEY "A" { Policy = "read" }"#, r#"key "A" { policy = "read" }"#),
             (r#"acl = "" operator = "read" operator = """#, ""),
+            (r#"Mesh = "deny""#, r#"mesh = "deny""#),
+            (
+                r#"service "a" { policy = "read" Intentions = "deny" }"#,
+                r#"service "a" { policy = "read" intentions = "deny" }"#,
+            ),
             (r#"{"operator": null}"#, ""),
             (r#"acl = "deny" acl = "read""#, r#"acl = "read""#),
             (r#"operator = "read" Operator = "deny""#, r#"operator = "deny""#),
@@ -95,6 +106,8 @@ mod tests {
         for text in [
             r#"operator = ["read"]"#,
             r#"key "a" { Policy = "" }"#,
+            r#"mesh = "wirte""#,
+            r#"service "a" { policy = "read" intentions = "list" }"#,
             r#"key "a" {}"#,
             r#"Kye "a" { policy = "deny" }"#,
             r#"{"key": null}"#,

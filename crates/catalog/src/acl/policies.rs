@@ -35,6 +35,9 @@ node_prefix "" { policy = "write" }
 service_prefix "" { policy = "write" }
 session_prefix "" { policy = "write" }
 "#;
+/// The stored text of the management policy dates from before the mesh.
+const MANAGEMENT_OF_MESH: &str =
+    r#"mesh = "write" service_prefix "" { policy = "write", intentions = "write" }"#;
 
 /// A reference to a policy or role, by ID or else by name.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -126,7 +129,8 @@ impl Sources {
         let policies = self.policies.values().map(|it| json::stored::<Policy>(&it.body));
         let texts =
             policies.filter(|it| applies_in(&it.datacenters, datacenter)).map(|it| it.rules);
-        Granted { texts: texts.collect(), rules: self.rules.clone() }
+        let of_mesh = self.policies.contains_key(MANAGEMENT).then(|| MANAGEMENT_OF_MESH.to_owned());
+        Granted { texts: texts.chain(of_mesh).collect(), rules: self.rules.clone() }
     }
 }
 

@@ -1,14 +1,17 @@
 //! Decides what a request may do. The rule with the exact name wins, then the longest prefix.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use quorate_registry::{Check, Service};
 
 use super::policies::Granted;
 use super::rules::{Level, Resource, Rule, parse_rules};
 use crate::refusal::Refusal;
+
+/// Stands for all services in an intention.
+pub const WILDCARD: &str = "*";
 
 /// The greatest level for each name.
 #[derive(Debug, Default)]
@@ -63,6 +66,51 @@ struct Tables {
     as_written: BTreeMap<Resource, Table>,
     /// In lower case. The catalog ignores letter case, so a rule that denies a name must do so too.
     denials: BTreeMap<Resource, Table>,
+    /// The level for the intentions of [`WILDCARD`], which depends on all rules for services.
+    of_wildcard: OnceLock<Level>,
+}
+
+impl Tables {
+    /// The rank and level of the rule that decides.
+    fn find(&self, resource: Resource, name: &str) -> Option<(usize, Level)> {
+        let rule = self.as_written.get(&resource).and_then(|table| table.find(name));
+        let denial =
+            self.denials.get(&resource).and_then(|table| table.find(&name.to_ascii_lowercase()));
+        rule.max(denial)
+    }
+
+    /// The deciding rule for the service also decides about its intentions.
+    fn find_for_intentions(&self, service: &str) -> Option<(usize, Level)> {
+        let (rank, level) = self.find(Resource::Service, service)?;
+        let stated = self.find(Resource::Intention, service).filter(|&(own, _)| own >= rank);
+        stated.or(Some((rank, implied_for_intentions(level))))
+    }
+
+    /// The wildcard affects every service. So to write it needs the right for all, and to read it
+    /// the right for any.
+    fn level_of_wildcard(&self, default: Level) -> Level {
+        let empty = Table::default();
+        let [services, stated] = [Resource::Service, Resource::Intention]
+            .map(|resource| self.as_written.get(&resource).unwrap_or(&empty));
+        let covers_all = services.prefixes.0.contains_key(b"".as_slice());
+        let mut levels = BTreeSet::from_iter((!covers_all).then_some(default));
+        for (rules, stated) in
+            [(&services.names, &stated.names), (&services.prefixes, &stated.prefixes)]
+        {
+            for (name, &level) in &rules.0 {
+                levels.insert(stated.0.get(name).copied().unwrap_or(implied_for_intentions(level)));
+            }
+        }
+        match Vec::from_iter(levels)[..] {
+            [only] => only,
+            _ => Level::Read,
+        }
+    }
+}
+
+/// The level that a rule for a service gives if it lacks `intentions`.
+fn implied_for_intentions(of_service: Level) -> Level {
+    if of_service == Level::Deny { Level::Deny } else { Level::Read }
 }
 
 /// The default allows nothing. Cheap to clone.
@@ -103,11 +151,22 @@ impl Rights {
     }
 
     fn allows(&self, resource: Resource, name: &str, wanted: Level) -> bool {
-        let Tables { as_written, denials } = &*self.tables;
-        let rule = as_written.get(&resource).and_then(|table| table.find(name));
-        let denial =
-            denials.get(&resource).and_then(|table| table.find(&name.to_ascii_lowercase()));
-        self.decide(resource, rule.max(denial), wanted)
+        let tables = &*self.tables;
+        let rule = match resource {
+            Resource::Mesh => tables.find(resource, "").or(tables.find(Resource::Operator, "")),
+            Resource::Intention if name == WILDCARD => {
+                let default = if self.allows_by_default() { Level::Write } else { Level::Deny };
+                Some((0, *tables.of_wildcard.get_or_init(|| tables.level_of_wildcard(default))))
+            }
+            Resource::Intention => tables.find_for_intentions(name),
+            _ => tables.find(resource, name),
+        };
+        self.decide(resource, rule, wanted)
+    }
+
+    /// Whether ACLs are off, or their default policy is `allow`.
+    pub fn allows_by_default(&self) -> bool {
+        self.is_unenforced || self.allows_by_default
     }
 
     fn decide(&self, resource: Resource, rule: Option<(usize, Level)>, wanted: Level) -> bool {
@@ -195,6 +254,15 @@ mod tests {
             ["", "a", "ab", "abc", "ac", "ax", "axe"].map(|it| rights.require_tree(it).is_ok()),
             [false, false, false, false, true, false, true]
         );
+    }
+
+    #[test]
+    fn an_invalid_stored_level_for_the_mesh_denies_and_keeps_the_other_rules() {
+        let text = r#"mesh = 1 service "db" { policy = "read", intentions = "x" }"#;
+        let rights = rights(&[text], true);
+        assert!(!rights.reads(Resource::Mesh, "") && !rights.reads(Resource::Intention, "db"));
+        assert!(rights.reads(Resource::Service, "db"));
+        assert!(!rights.allows(Resource::Service, "db", Level::Write));
     }
 
     #[test]

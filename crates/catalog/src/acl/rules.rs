@@ -27,6 +27,11 @@ pub enum Resource {
     Service,
     /// Sessions, by the name of their node.
     Session,
+    /// Intentions, by their destination. Agents of 0.3.0 cannot decode this variant or the next, so
+    /// such rules reach an agent only as text.
+    Intention,
+    /// The settings of the whole mesh.
+    Mesh,
 }
 
 /// Among rules for the same name, the greatest level wins.
@@ -74,12 +79,36 @@ pub(crate) enum RuleError {
     Level(Value),
 }
 
-/// Resources of features that do not exist here. Their rules have no effect.
+/// Resources of features that do not exist here. Their rules have no effect. Of `mesh`, that is
+/// only the form `mesh_prefix`, which a stored policy can contain.
 pub(super) const WITHOUT_EFFECT: [&str; 5] =
     ["keyring", "mesh", "peering", "namespace", "identity"];
 
+/// Earlier releases stored `mesh` and `intentions` unread, so a stored level of these can be invalid.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum InvalidMeshLevel {
+    /// The other rules of the policy stay in force.
+    Denies,
+    IsRefused,
+}
+
+impl InvalidMeshLevel {
+    /// The last level counts, and an empty one is no rule.
+    fn read(self, value: &Value) -> Result<Option<Level>, RuleError> {
+        let last = one_or_many(value).last().filter(|last| !last.is_null() && **last != "");
+        match last.map(|last| level(Resource::Mesh, last)).transpose() {
+            Err(_) if self == Self::Denies => Ok(Some(Level::Deny)),
+            read => read,
+        }
+    }
+}
+
 /// Parses stored rules, as every release does. `plain_form` rewrites other forms before they are stored.
 pub(crate) fn parse_rules(text: &str) -> Result<Vec<Rule>, RuleError> {
+    parse(text, InvalidMeshLevel::Denies)
+}
+
+pub(super) fn parse(text: &str, invalid: InvalidMeshLevel) -> Result<Vec<Rule>, RuleError> {
     let mut rules = Vec::new();
     for (word, value) in &hcl::parse(text)? {
         let (kind, is_prefix) =
@@ -94,6 +123,12 @@ pub(crate) fn parse_rules(text: &str) -> Result<Vec<Rule>, RuleError> {
             ("query", _) => Resource::Query,
             ("service", _) => Resource::Service,
             ("session", _) => Resource::Session,
+            ("mesh", false) => {
+                rules.extend(
+                    invalid.read(value)?.map(|level| Rule::exact(Resource::Mesh, "", level)),
+                );
+                continue;
+            }
             _ if WITHOUT_EFFECT.contains(&kind) => continue,
             _ => return Err(RuleError::Resource(word.clone())),
         };
@@ -106,7 +141,7 @@ pub(crate) fn parse_rules(text: &str) -> Result<Vec<Rule>, RuleError> {
             });
             continue;
         }
-        match named_rules(word, value, resource) {
+        match named_rules(word, value, resource, invalid) {
             // Earlier releases stored these unread. The other rules of such a policy must stay in force.
             Err(_) if resource == Resource::Query => {}
             named => rules.extend(named?),
@@ -115,22 +150,33 @@ pub(crate) fn parse_rules(text: &str) -> Result<Vec<Rule>, RuleError> {
     Ok(rules)
 }
 
-fn named_rules(word: &str, value: &Value, resource: Resource) -> Result<Vec<Rule>, RuleError> {
+fn named_rules(
+    word: &str,
+    value: &Value,
+    resource: Resource,
+    invalid: InvalidMeshLevel,
+) -> Result<Vec<Rule>, RuleError> {
     let (malformed, mut rules) = (|| RuleError::Form(word.to_owned()), Vec::new());
     for by_name in one_or_many(value) {
         for (name, blocks) in by_name.as_object().ok_or_else(malformed)? {
             // One rule for all blocks, so that a long name is not copied for each.
-            let mut greatest = None;
+            let (mut greatest, mut of_intentions) = (None, None);
             for block in one_or_many(blocks) {
                 let policy = block.get("policy").ok_or_else(malformed)?;
                 greatest = greatest.max(Some(level(resource, policy)?));
+                if resource == Resource::Service {
+                    of_intentions = of_intentions.max(invalid.read(&block["intentions"])?);
+                }
             }
-            rules.extend(greatest.map(|level| Rule {
-                resource,
-                name: name.clone(),
-                is_prefix: word.ends_with("_prefix"),
-                level,
-            }));
+            let is_prefix = word.ends_with("_prefix");
+            for (resource, level) in [(resource, greatest), (Resource::Intention, of_intentions)] {
+                rules.extend(level.map(|level| Rule {
+                    resource,
+                    name: name.clone(),
+                    is_prefix,
+                    level,
+                }));
+            }
         }
     }
     Ok(rules)

@@ -245,7 +245,7 @@ async fn a_snapshot_of_consul_restores_keys_catalog_sessions_and_acls() {
     std::fs::write(host.path("snap"), include_bytes!("consul-1.8.7.snap")).unwrap();
     let restored = host.command("snapshot restore snap").await;
     assert!(
-        restored.stdout.contains("configuration entries (1)"),
+        restored.stdout.contains("settings of autopilot (1)"),
         "{}{}",
         restored.stdout,
         restored.stderr

@@ -10,6 +10,7 @@ use quorate_catalog::format_level::restores_mesh_data;
 use quorate_catalog::formats::{now, random_uuid};
 use quorate_catalog::import::{Imported, import};
 use quorate_catalog::refusal::Refusal;
+use quorate_consul_mesh::MeshImport;
 use quorate_registry::{Command, Registry, Snapshot};
 use serde_json::json;
 use tokio::sync::{SemaphorePermit, mpsc};
@@ -104,7 +105,7 @@ pub(crate) fn unpack(
     archive: &[u8],
     row_bytes_max: usize,
     mut emit: impl FnMut(Command) -> io::Result<()>,
-) -> io::Result<BTreeMap<&'static str, usize>> {
+) -> io::Result<BTreeMap<String, usize>> {
     verify(archive)?;
     let (id, mut imported) = (random_uuid(), None);
     let mut read = |emit: &mut dyn FnMut(Command) -> io::Result<()>| {
@@ -115,7 +116,8 @@ pub(crate) fn unpack(
                 return Snapshot::read_commands(state, &id, row_bytes_max, &mut *emit);
             }
             if imported.is_none() {
-                let Imported { registry, skipped } = import(&mut beginning.chain(state))?;
+                let Imported { registry, skipped } =
+                    import(&mut beginning.chain(state), &mut [&mut MeshImport::default()])?;
                 imported = Some((registry.snapshot().encode(), skipped));
             }
             let (rows, _) = imported.as_ref().expect("it was just set");

@@ -1,0 +1,213 @@
+//! Finds the fields of Consul's entries that nothing here enforces, and checks those that all entries
+//! share.
+
+use std::collections::BTreeMap;
+
+use quorate_catalog::formats::json::{self, is_same_name};
+use quorate_catalog::refusal::Refusal;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+/// Answers repeat the name of a destination for each of its sources.
+const NAME_BYTES_MAX: usize = 256;
+const META_PAIRS_MAX: usize = 64;
+const META_KEY_BYTES_MAX: usize = 128;
+/// A description, or a value in `Meta`.
+pub(crate) const TEXT_BYTES_MAX: usize = 512;
+
+pub(crate) type Meta = BTreeMap<String, String>;
+
+/// Fields whose keys are the user's own.
+const OPAQUE: [&str; 3] = ["Config", "Meta", "LegacyMeta"];
+/// Fields that hold one block. The JSON form of HCL puts a block into a list.
+const BLOCKS: [&str; 5] = ["Config", "Meta", "LegacyMeta", "UpstreamConfig", "Defaults"];
+/// Fields that the server derives. Clients send them back with an entry that they have read.
+const DERIVED: [&str; 6] =
+    ["CreateIndex", "ModifyIndex", "Hash", "Precedence", "CreatedAt", "UpdatedAt"];
+
+/// A feature of Consul that is missing here.
+struct Feature {
+    name: &'static str,
+    fields: &'static [&'static str],
+    /// Besides an empty value, this one asks for nothing.
+    neutral: &'static str,
+}
+
+const fn feature(name: &'static str, fields: &'static [&'static str]) -> Feature {
+    Feature { name, fields, neutral: "" }
+}
+
+const MISSING: &[Feature] = &[
+    feature("HTTP permissions", &["Permissions", "JWT"]),
+    feature("settings for HTTP", &["LocalRequestTimeoutMs", "MaxRequestHeadersKB", "RateLimits"]),
+    feature("exposed paths", &["Expose"]),
+    feature("gateways", &["Destination", "ExternalSNI"]),
+    Feature { neutral: "none", ..feature("gateways", &["MeshGateway", "OverrideMeshGateway"]) },
+    feature("transparent proxies", &["TransparentProxy"]),
+    Feature { neutral: "direct", ..feature("transparent proxies", &["Mode"]) },
+    Feature { neutral: "strict", ..feature("calls without mutual TLS", &["MutualTLSMode"]) },
+    feature("peers", &["Peer", "SourcePeer", "SamenessGroup", "SourceSamenessGroup"]),
+    feature("failover", &["FailoverPolicy", "PrioritizeByLocality"]),
+    feature("extensions of Envoy", &["EnvoyExtensions", "EnvoyListenerJSON", "EnvoyClusterJSON"]),
+    feature("access logs", &["AccessLogs"]),
+    feature("limits and passive checks of upstreams", &["Limits", "PassiveHealthCheck"]),
+    feature("exact balancing", &["BalanceInboundConnections", "BalanceOutboundConnections"]),
+    feature("addresses in intentions", &["DefaultAddr", "DefaultPort"]),
+    Feature { neutral: "consul", ..feature("other types of sources", &["Type", "SourceType"]) },
+    Feature {
+        neutral: "default",
+        ..feature("namespaces", &["Namespace", "SourceNS", "DestinationNS"])
+    },
+    Feature {
+        neutral: "default",
+        ..feature("partitions", &["Partition", "SourcePartition", "DestinationPartition"])
+    },
+];
+/// Entries keep the neutral value of these, because clients compare what they read with what they wrote.
+const KEPT: [&str; 2] = ["Mode", "MutualTLSMode"];
+
+/// A field that asks for a missing feature.
+pub(crate) struct Unenforced {
+    pub(crate) field: String,
+    pub(crate) feature: &'static str,
+    pub(crate) value: Value,
+}
+
+impl Unenforced {
+    pub(crate) fn refusal(&self) -> Refusal {
+        Refusal::unsupported(&format!("{}: remove {}", self.feature, self.field))
+    }
+}
+
+fn find(names: &[&'static str], given: &str) -> Option<&'static str> {
+    names.iter().copied().find(|name| is_same_name(name, given))
+}
+
+/// Go's clients send every field, with a zero value if it is not set.
+fn asks_for_nothing(value: &Value, neutral: &str) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(is_on) => !is_on,
+        Value::Number(number) => number.as_u64() == Some(0),
+        Value::String(text) => text.is_empty() || text == neutral,
+        Value::Array(items) => items.iter().all(|item| asks_for_nothing(item, neutral)),
+        Value::Object(fields) => fields.values().all(|field| asks_for_nothing(field, neutral)),
+    }
+}
+
+/// Removes the derived fields and those of missing features, at any depth. Returns the latter if
+/// they ask for anything.
+pub(crate) fn sift(value: &mut Value) -> Vec<Unenforced> {
+    let fields = match value {
+        Value::Object(fields) => fields,
+        Value::Array(items) => return items.iter_mut().flat_map(sift).collect(),
+        _ => return Vec::new(),
+    };
+    let mut found = Vec::new();
+    fields.retain(|name, value| {
+        for missing in MISSING {
+            let Some(field) = find(missing.fields, name) else { continue };
+            if asks_for_nothing(value, missing.neutral) {
+                return KEPT.contains(&field);
+            }
+            let field = field.to_owned();
+            found.push(Unenforced { field, feature: missing.name, value: value.take() });
+            return false;
+        }
+        if let Some([block]) = value.as_array_mut().map(Vec::as_mut_slice)
+            && find(&BLOCKS, name).is_some()
+        {
+            *value = block.take();
+        }
+        match find(&OPAQUE, name) {
+            Some("Config") => found.extend(sift_config(value)),
+            Some(_) => {}
+            None => found.extend(sift(value)),
+        }
+        find(&DERIVED, name).is_none()
+    });
+    found
+}
+
+/// `Config` is free for any proxy to interpret, but these keys would replace a part of what xDS sends.
+fn sift_config(config: &mut Value) -> Vec<Unenforced> {
+    const REPLACEMENTS: [&str; 2] = ["envoy_public_listener_json", "envoy_local_cluster_json"];
+    let mut found = Vec::new();
+    if let Value::Object(keys) = config {
+        keys.retain(|key, value| {
+            let Some(key) = find(&REPLACEMENTS, key) else { return true };
+            let field = format!("Config.{key}");
+            found.push(Unenforced { field, feature: "extensions of Envoy", value: value.take() });
+            false
+        });
+    }
+    found
+}
+
+/// The field of an object, in either style of names.
+pub(crate) fn get<'a>(value: &'a Value, name: &str) -> &'a Value {
+    let mut fields = value.as_object().into_iter().flatten().filter(|(_, field)| !field.is_null());
+    fields.find(|(given, _)| is_same_name(given, name)).map_or(&Value::Null, |(_, field)| field)
+}
+
+/// Removes a field, in either style of names.
+pub(crate) fn take(value: &mut Value, name: &str) -> Option<Value> {
+    let fields = value.as_object_mut()?;
+    let given = fields.keys().find(|given| is_same_name(given, name))?.clone();
+    fields.remove(&given)
+}
+
+/// The items of a list. In HCL, a list of one block looks like the block itself.
+pub(crate) fn items(value: Value) -> Vec<Value> {
+    match value {
+        Value::Array(items) => items,
+        Value::Null => Vec::new(),
+        single => vec![single],
+    }
+}
+
+pub(crate) fn malformed(problem: impl std::fmt::Display) -> Refusal {
+    Refusal::bad(format!("Request decoding failed: {problem}"))
+}
+
+/// Refuses unenforced fields, and unknown ones: a misspelt restriction must not pass.
+pub(crate) fn decode<T: DeserializeOwned>(mut value: Value) -> Result<T, Refusal> {
+    if let Some(unenforced) = sift(&mut value).first() {
+        return Err(unenforced.refusal());
+    }
+    let (decoded, unknown) = json::decode(value).map_err(malformed)?;
+    match unknown.first() {
+        Some(name) => Err(malformed(format!("invalid config key {name:?}"))),
+        None => Ok(decoded),
+    }
+}
+
+/// Accepts the name of a service, or `*`.
+pub(crate) fn check_name(field: &str, name: &str) -> Result<(), Refusal> {
+    let problem = if name.is_empty() {
+        format!("{field} must be set")
+    } else if name.len() > 1 && name.contains('*') {
+        format!("{field}: wildcard character '*' cannot be used with partial values")
+    } else if name.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
+        format!("{field} must have at most {NAME_BYTES_MAX} bytes of printable text")
+    } else {
+        return Ok(());
+    };
+    Err(Refusal::failed(problem))
+}
+
+pub(crate) fn check_meta(meta: &Meta) -> Result<(), Refusal> {
+    let fits = |(key, value): (&String, &String)| {
+        key.len() <= META_KEY_BYTES_MAX && value.len() <= TEXT_BYTES_MAX
+    };
+    if meta.len() <= META_PAIRS_MAX && meta.iter().all(fits) {
+        return Ok(());
+    }
+    Err(Refusal::failed(format!(
+        "Meta can have {META_PAIRS_MAX} keys of {META_KEY_BYTES_MAX} bytes, with values of {TEXT_BYTES_MAX} bytes"
+    )))
+}
+
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}

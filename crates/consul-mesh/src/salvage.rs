@@ -1,0 +1,180 @@
+//! Takes what it can of entries that cannot simply be refused: those in a snapshot of Consul, and
+//! in the settings of a server.
+//!
+//! To drop a restriction would allow calls that Consul refused. So a restriction that nothing here
+//! enforces becomes a denial of all the calls that it covered.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_catalog::acl::WILDCARD;
+use quorate_catalog::refusal::Refusal;
+use serde_json::Value;
+
+use crate::callers::Action;
+use crate::entry::{Entry, Kind};
+use crate::fields::{self, Unenforced};
+use crate::intentions::{ServiceIntentions, Source};
+
+/// The extensions of Envoy that cannot refuse a call.
+const HARMLESS_EXTENSIONS: [&str; 3] =
+    ["builtin/aws/lambda", "builtin/otel-access-logging", "builtin/property-override"];
+
+/// Collects entries in Consul's form.
+#[derive(Default)]
+pub struct Salvage {
+    /// By their destination in lower case.
+    intentions: BTreeMap<String, ServiceIntentions>,
+    defaults: Vec<Entry>,
+    /// The keys of `intentions` that must deny every call.
+    closed: BTreeSet<String>,
+    is_all_closed: bool,
+    losses: Vec<String>,
+}
+
+/// What can be stored.
+pub struct Salvaged {
+    /// Checked entries.
+    pub entries: Vec<Entry>,
+    /// Each part that was left out, and the denial that replaces it.
+    pub losses: Vec<String>,
+}
+
+fn text<'a>(value: &'a Value, field: &str) -> &'a str {
+    fields::get(value, field).as_str().unwrap_or_default()
+}
+
+/// Whether a field of defaults may have refused calls.
+fn may_restrict(unenforced: Unenforced) -> bool {
+    match &*unenforced.field {
+        "Config.envoy_public_listener_json" => true,
+        "EnvoyExtensions" => fields::items(unenforced.value)
+            .iter()
+            .any(|extension| !HARMLESS_EXTENSIONS.contains(&text(extension, "Name"))),
+        _ => false,
+    }
+}
+
+/// Keeps the sources, so that the operator sees whom to allow again.
+fn deny_all(intentions: &mut ServiceIntentions) {
+    intentions.sources.iter_mut().for_each(|source| source.action = Action::Deny);
+    if !intentions.sources.iter().any(|source| source.name == WILDCARD) {
+        intentions.sources.push(Source::new(WILDCARD.to_owned(), Action::Deny));
+    }
+}
+
+impl Salvage {
+    /// Takes the entries in the setting `config_entries`.
+    pub fn of_settings(blocks: &Value) -> Salvaged {
+        let mut salvage = Self::default();
+        for block in fields::items(blocks.clone()) {
+            let listed = fields::items(fields::get(&block, "bootstrap").clone());
+            listed.into_iter().flat_map(fields::items).for_each(|entry| salvage.add(entry));
+        }
+        for source in salvage.intentions.values_mut().flat_map(|entry| &mut entry.sources) {
+            source.forget_id();
+        }
+        salvage.finish()
+    }
+
+    pub(crate) fn add(&mut self, entry: Value) {
+        let (kind, name) = (text(&entry, "Kind"), text(&entry, "Name").to_owned());
+        let title = format!("{kind} {name:?}");
+        match Kind::parse(kind) {
+            Ok(Kind::ServiceIntentions) => {
+                if let Err(refusal) = self.add_intentions(&name, entry) {
+                    self.close(&name, &format!("{title} [{refusal}]"));
+                }
+            }
+            Ok(kind) => self.add_defaults(kind, &name, entry),
+            Err(_) => self.lose(title),
+        }
+    }
+
+    pub(crate) fn lose(&mut self, part: String) {
+        self.losses.push(part);
+    }
+
+    /// Denies all calls to a destination, in place of a part that was left out.
+    fn close(&mut self, destination: &str, part: &str) {
+        self.lose(format!("{part}: calls to {destination:?} are now denied"));
+        self.intentions_of(destination);
+        self.closed.insert(destination.to_ascii_lowercase());
+    }
+
+    pub(crate) fn intentions_of(&mut self, destination: &str) -> &mut ServiceIntentions {
+        let slot = self.intentions.entry(destination.to_ascii_lowercase());
+        slot.or_insert_with(|| ServiceIntentions::of(destination))
+    }
+
+    fn add_intentions(&mut self, destination: &str, mut entry: Value) -> Result<(), Refusal> {
+        for mut source in fields::items(fields::take(&mut entry, "Sources").unwrap_or_default()) {
+            let name = text(&source, "Name").to_owned();
+            let title = format!("the intention {name:?} => {destination:?}");
+            let unenforced = fields::sift(&mut source);
+            let source = match &unenforced[..] {
+                [] => fields::decode(source)?,
+                // No peer can connect. A local service of the same name is another caller.
+                all if all.iter().any(|part| part.field == "Peer") => {
+                    self.lose(format!("{title} for a peer"));
+                    continue;
+                }
+                [only] if only.field == "Permissions" => {
+                    self.lose(format!("Permissions of {title}: it now denies"));
+                    Source::new(name, Action::Deny)
+                }
+                [first, ..] => return Err(first.refusal()),
+            };
+            self.intentions_of(destination).sources.push(source);
+        }
+        fields::take(&mut entry, "Kind");
+        // Sources remain if the entry spells their key in both styles.
+        let ServiceIntentions { sources, meta, .. } = fields::decode(entry)?;
+        let intentions = self.intentions_of(destination);
+        intentions.sources.extend(sources);
+        intentions.meta = meta;
+        Ok(())
+    }
+
+    fn add_defaults(&mut self, kind: Kind, name: &str, mut entry: Value) {
+        let title = format!("{} {name:?}", kind.name());
+        for unenforced in fields::sift(&mut entry) {
+            let part = format!("{} of {title}", unenforced.field);
+            if !may_restrict(unenforced) {
+                self.lose(part);
+            } else if kind == Kind::ProxyDefaults {
+                self.is_all_closed = true;
+                self.close(WILDCARD, &part);
+            } else {
+                self.close(name, &part);
+            }
+        }
+        match Entry::decode(entry) {
+            Ok(entry) => self.defaults.push(entry),
+            Err(refusal) => self.lose(format!("{title} [{refusal}]")),
+        }
+    }
+
+    pub(crate) fn finish(self) -> Salvaged {
+        let Self { intentions, defaults: mut entries, closed, is_all_closed, mut losses } = self;
+        for (key, mut intentions) in intentions {
+            if is_all_closed || closed.contains(&key) {
+                deny_all(&mut intentions);
+            }
+            if key.is_empty() || intentions.sources.is_empty() {
+                continue;
+            }
+            let mut entry = Entry::ServiceIntentions(intentions);
+            if let Err(refusal) = entry.normalize() {
+                let name = entry.name();
+                losses.push(format!(
+                    "service-intentions {name:?} [{refusal}]: calls to {name:?} are now denied"
+                ));
+                let mut denial = ServiceIntentions::of(name);
+                deny_all(&mut denial);
+                entry = Entry::ServiceIntentions(denial);
+            }
+            entries.push(entry);
+        }
+        Salvaged { entries, losses }
+    }
+}

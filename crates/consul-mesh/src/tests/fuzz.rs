@@ -1,0 +1,32 @@
+//! Changed entries, and changed snapshots of Consul.
+
+use quorate_catalog::formats::hcl;
+use quorate_catalog::import::import;
+use quorate_fuzz::fuzz;
+use serde_json::{Value, json};
+
+use super::snapshots::{state_of_consul_1_8, state_with_entries};
+use crate::{Entry, MeshImport, Salvage};
+
+#[test]
+fn fuzz_configuration_entries() {
+    let samples = [
+        r#"kind = "service-intentions" name = "db" sources { name = "*" action = "deny" peer = "" }"#,
+        r#"{"Kind": "proxy-defaults", "Config": [{"protocol": "tcp"}], "MeshGateway": {}}"#,
+        r#"Kind = "service-defaults" Name = "a" UpstreamConfig { Overrides = [{ Name = "b" }] }"#,
+    ];
+    fuzz(4, &samples, |bytes| {
+        let Ok(fields) = hcl::parse(&String::from_utf8_lossy(bytes)) else { return false };
+        let salvaged = Salvage::of_settings(&json!({ "bootstrap": fields }));
+        let Ok(entry) = Entry::decode(Value::Object(fields)) else { return false };
+        assert_eq!(json!(salvaged.entries), json!([entry]), "a valid entry loses nothing");
+        true
+    });
+}
+
+#[test]
+fn fuzz_the_mesh_in_a_consul_snapshot() {
+    fuzz(40, &[state_of_consul_1_8(), state_with_entries()], |mut bytes| {
+        import(&mut bytes, &mut [&mut MeshImport::default()]).is_ok()
+    });
+}

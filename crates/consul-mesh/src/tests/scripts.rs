@@ -1,0 +1,133 @@
+//! Golden scripts for decisions, changes and rights. `UPDATE_GOLDENFILES=1` renews their output.
+
+use std::error::Error;
+
+use goldenscript::Context;
+use quorate_catalog::acl::policies::Granted;
+use quorate_catalog::acl::{Level, Resource, Rights};
+use quorate_catalog::formats::hcl;
+use quorate_catalog::refusal::Refusal;
+use quorate_registry::{Command, Operation, Registry};
+use serde_json::{Value, json};
+
+use super::callers;
+use crate::intentions::Draft;
+use crate::{Action, COLLECTION, Change, Defaults, Entry, Kind, Salvage, stored};
+
+#[test]
+fn scripts() {
+    for script in std::fs::read_dir("tests/scripts").unwrap() {
+        let mut mesh = Mesh {
+            registry: Registry::default(),
+            rights: Rights::unenforced(),
+            default: Action::Deny,
+        };
+        goldenscript::run(&mut mesh, script.unwrap().path()).unwrap();
+    }
+}
+
+struct Mesh {
+    registry: Registry,
+    rights: Rights,
+    default: Action,
+}
+
+impl goldenscript::Runner for Mesh {
+    type Command = goldenscript::Command;
+
+    /// Each command is a literal line, because it can contain HCL.
+    fn run(&mut self, command: &Self::Command, _: &Context) -> Result<String, Box<dyn Error>> {
+        let output = self.run_line(&command.name);
+        Ok(output.unwrap_or_else(|refusal| format!("{} {refusal}", refusal.status.as_u16())))
+    }
+}
+
+fn change(words: &[&str]) -> Result<Change, Refusal> {
+    let draft = |action: &str, source: &str, destination: &str| {
+        Draft::decode(
+            json!({"Action": action, "SourceName": source, "DestinationName": destination}),
+        )
+    };
+    Ok(match *words {
+        ["delete", kind, name] => Change::Delete { kind: Kind::parse(kind)?, name: name.into() },
+        ["remove", id] => Change::RemoveById(id.into()),
+        ["remove", from, to] => Change::Remove { source: from.into(), destination: to.into() },
+        ["create", id, action, from, to] => {
+            Change::Create { id: id.into(), draft: draft(action, from, to)?, now: "first".into() }
+        }
+        ["update", id, action, from, to] => {
+            Change::Update { id: id.into(), draft: draft(action, from, to)?, now: "later".into() }
+        }
+        [action, from, to] => Change::Upsert(draft(action, from, to)?),
+        _ => panic!("unknown command {words:?}"),
+    })
+}
+
+impl Mesh {
+    fn run_line(&mut self, line: &str) -> Result<String, Refusal> {
+        let (_, rest) = line.split_once(' ').unwrap_or_default();
+        let parsed = || Value::Object(hcl::parse(rest).unwrap());
+        let mut lines = Vec::new();
+        match Vec::from_iter(line.split_whitespace())[..] {
+            ["default", action] => self.default = action.to_owned().try_into().unwrap(),
+            ["token", ..] => {
+                let mut granted = Granted::default();
+                granted.texts.extend(rest.split(';').map(str::to_owned));
+                self.rights = Rights::new(granted, self.default == Action::Allow);
+            }
+            ["levels", ref names @ ..] => {
+                lines.push(Vec::from_iter(names.iter().map(|name| self.level(name))).join(" "));
+            }
+            ["write", ..] => self.change(&Change::Write(Entry::decode(parsed())?))?,
+            ["salvage", ..] => {
+                let salvaged = Salvage::of_settings(&parsed());
+                self.registry = Registry::default();
+                self.apply(salvaged.entries.iter().map(stored::bootstrap).collect());
+                lines = salvaged.losses;
+            }
+            ["call", source, destination] => lines.push(self.call(source, destination)),
+            ["defaults", service, upstream] => {
+                let defaults = Defaults::of(&self.registry, service);
+                lines.push(
+                    json!([defaults.proxy_config(), defaults.upstream_config(upstream)])
+                        .to_string(),
+                );
+            }
+            ["stored"] => {
+                let documents = self.registry.documents(COLLECTION, "");
+                lines.extend(
+                    documents.iter().map(|stored| format!("{} {}", stored.id, stored.body)),
+                );
+            }
+            ref words => self.change(&change(words)?)?,
+        }
+        Ok(lines.join("\n"))
+    }
+
+    fn change(&mut self, change: &Change) -> Result<(), Refusal> {
+        let target = change.target(&self.registry).cloned();
+        self.apply(change.plan(target.as_deref(), &self.rights)?);
+        Ok(())
+    }
+
+    fn apply(&mut self, operations: Vec<Operation>) {
+        self.registry.apply(0, Command::Transaction(operations)).0.unwrap();
+    }
+
+    /// Also checks that a proxy, and the form for Envoy, decide alike.
+    fn call(&self, source: &str, destination: &str) -> String {
+        let callers = callers(&self.registry, destination, self.default);
+        assert_eq!(callers, serde_json::from_value(json!(callers)).unwrap());
+        let decision = callers.decide(source);
+        let is_exception = callers.exceptions().any(|name| name == source);
+        assert_eq!(is_exception, decision.action != callers.otherwise());
+        format!("{} {source} => {destination}: {}", decision.action.name(), decision.reason)
+    }
+
+    fn level(&self, name: &str) -> String {
+        let resource = if name == "mesh" { Resource::Mesh } else { Resource::Intention };
+        let has = |level: &Level| self.rights.require(resource, name, *level).is_ok();
+        let level = [Level::Write, Level::Read].into_iter().find(has).unwrap_or(Level::Deny);
+        format!("{name}:{level:?}")
+    }
+}
