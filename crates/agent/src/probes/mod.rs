@@ -158,7 +158,7 @@ impl Probe {
             caller: Caller {
                 tls: ClientTlsOptions { takes_any: definition.tls_skip_verify, ..tls.clone() },
                 server_name: Some(tls_server_name.clone()).filter(|name| !name.is_empty()),
-                socket: None,
+                ..Caller::default()
             },
         }))
     }
