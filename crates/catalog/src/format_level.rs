@@ -42,6 +42,10 @@ fn is_mesh_data(row: &Row) -> bool {
         Row::Document(document) if document.collection == queries::COLLECTION => {
             json::stored::<Query>(&document.body).service.connect
         }
+        // The token of a login. Within a user's text, the quotes would be escaped.
+        Row::Document(document) if document.collection == crate::acl::COLLECTION => {
+            document.body.contains(r#","auth_method":"#)
+        }
         Row::Document(document) => !EARLIER_COLLECTIONS.contains(&&*document.collection),
         _ => false,
     }

@@ -51,8 +51,6 @@ fn skipped_kind(kind: u8) -> Option<&'static str> {
         9 => "settings of autopilot",
         13..=15 | 21 => "records of the certificate authority",
         32 | 33 => "virtual addresses",
-        25 => "binding rules",
-        27 => "auth methods",
         _ => "records of other features",
     })
 }
@@ -258,6 +256,7 @@ impl Imported {
         all.insert("ExpirationTime".to_owned(), time(&record["ExpirationTime"])?.into());
         let mut token = decode::<tokens::Body>(fields)?.into_token()?;
         token.created = time(&record["CreateTime"])?.unwrap_or(token.created);
+        token.auth_method = record["AuthMethod"].as_str().unwrap_or_default().to_owned();
         // Otherwise any caller could make a new management token.
         let bootstrap = (token.accessor != tokens::ANONYMOUS_ACCESSOR).then(tokens::bootstrapped);
         self.require(token.operations(Verb::Set).into_iter().chain(bootstrap).collect())

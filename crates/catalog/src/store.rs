@@ -84,3 +84,8 @@ pub fn document(
         Document { collection: collection.to_owned(), id, body: json::encode(value) },
     )
 }
+
+/// Deletes a stored document.
+pub fn removal(stored: &Document) -> Operation {
+    document(Verb::Delete, &stored.collection, stored.id.clone(), &())
+}

@@ -10,6 +10,7 @@ use quorate_catalog::limits::ITEM_BYTES_MAX;
 use quorate_catalog::refusal::Refusal;
 use quorate_catalog::store::Store;
 use quorate_catalog::work::Workers;
+use quorate_consul_login::KeyCache;
 use quorate_net::threads::{ReadMostly, Spawner};
 use quorate_service::Site;
 use tokio::runtime;
@@ -68,6 +69,7 @@ pub(crate) struct Server {
     /// A snapshot is held in memory, so only one is saved or restored at a time.
     pub(crate) snapshots: Semaphore,
     pub(crate) leaderless_since: ReadMostly<Option<Instant>>,
+    pub(crate) login_keys: KeyCache,
     pub(crate) roll: Roll,
     pub(crate) sightings: Sightings,
     pub(crate) renderings: Renderings,

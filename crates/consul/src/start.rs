@@ -142,6 +142,7 @@ impl Prepared {
             mirror,
             snapshots: Semaphore::new(1),
             leaderless_since: ReadMostly::default(),
+            login_keys: Default::default(),
             roll: Default::default(),
             sightings: Default::default(),
             renderings: Default::default(),

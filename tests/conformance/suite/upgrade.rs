@@ -24,7 +24,7 @@ const MEMBERS: [usize; 3] = [0, 1, 2];
 /// Answers of each member between two steps.
 const ANSWERS: usize = 50;
 
-fn released() -> PathBuf {
+pub(crate) fn released() -> PathBuf {
     let program = std::env::var_os("QUORATE_RELEASED");
     program.expect("QUORATE_RELEASED names the released program: run `cargo xtask upgrade`").into()
 }
@@ -67,7 +67,7 @@ async fn start_with_way_back() -> Cluster {
 }
 
 /// The format level of the cluster, as a member reports it. A program of level 0 does not.
-async fn format_level(cluster: &Cluster, member: usize) -> Option<u64> {
+pub(crate) async fn format_level(cluster: &Cluster, member: usize) -> Option<u64> {
     let answer = ask(&cluster.client_address(member), "GET", "/debug/vars", &[], "").await;
     let vars: serde_json::Value = serde_json::from_str(&answer.body).expect("JSON");
     vars["quorate.format_level"]["used"].as_u64()

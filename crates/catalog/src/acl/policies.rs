@@ -85,6 +85,26 @@ pub struct Grants {
     pub(crate) templated_policies: Vec<TemplatedPolicy>,
 }
 
+/// One source of rights, by name.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Grant {
+    /// A policy.
+    Policy(String),
+    /// A role.
+    Role(String),
+    /// The identity of a service.
+    Service(String),
+    /// The identity of a node.
+    Node(String),
+    /// A templated policy.
+    Template {
+        /// The name of the template.
+        name: String,
+        /// Its variable, if it has one.
+        variable: Option<String>,
+    },
+}
+
 /// The rules of policies, still as text, and those of identities.
 #[derive(Clone, Default, Deserialize, Serialize)]
 pub struct Granted {
@@ -149,6 +169,41 @@ impl Grants {
         Self { policies, roles, ..Self::default() }
     }
 
+    /// Leaves out the policies and roles that do not exist. `None` if nothing is left.
+    pub fn existing(
+        registry: &Registry,
+        wanted: impl IntoIterator<Item = Grant>,
+        datacenter: &str,
+    ) -> Option<Self> {
+        let mut grants = Self::default();
+        for grant in wanted {
+            match grant {
+                Grant::Policy(name) => grants.policies.extend(link_to::<Policy>(registry, name)),
+                Grant::Role(name) => grants.roles.extend(link_to::<Role>(registry, name)),
+                Grant::Service(service_name) => {
+                    let identity = ServiceIdentity { service_name, datacenters: Vec::new() };
+                    grants.service_identities.push(identity);
+                }
+                Grant::Node(node_name) => {
+                    let identity = NodeIdentity { node_name, datacenter: datacenter.to_owned() };
+                    grants.node_identities.push(identity);
+                }
+                Grant::Template { name, variable } => {
+                    grants.templated_policies.push(TemplatedPolicy::new(name, variable));
+                }
+            }
+        }
+        (grants.count() > 0).then_some(grants)
+    }
+
+    fn count(&self) -> usize {
+        self.policies.len()
+            + self.roles.len()
+            + self.service_identities.len()
+            + self.node_identities.len()
+            + self.templated_policies.len()
+    }
+
     /// Collects the policies, also through roles. Links to deleted ones are left out.
     pub fn resolve(&self, registry: &Registry, datacenter: &str) -> Sources {
         let roles = self.roles.iter().filter_map(|link| find::<Role>(registry, link));
@@ -199,18 +254,11 @@ impl Grants {
 
     /// Gives each link its ID, and refuses links to nothing.
     pub fn bind(&mut self, registry: &Registry) -> Result<(), Refusal> {
-        let Self { policies, roles, service_identities, node_identities, templated_policies } =
-            self;
-        let count = policies.len()
-            + roles.len()
-            + service_identities.len()
-            + node_identities.len()
-            + templated_policies.len();
-        for used in templated_policies {
+        for used in &self.templated_policies {
             Template::with_name(&used.template_name)?.check(used.variable())?;
         }
-        check_count("policies, roles and identities", count, GRANTS_MAX)?;
-        check_count("roles", roles.len(), ROLES_MAX)?;
+        check_count("policies, roles and identities", self.count(), GRANTS_MAX)?;
+        check_count("roles", self.roles.len(), ROLES_MAX)?;
         bind::<Policy>(registry, &mut self.policies)?;
         bind::<Role>(registry, &mut self.roles)
     }
@@ -425,6 +473,10 @@ pub fn id_of<T: Named>(registry: &Registry, link: &Link) -> Option<String> {
     } else {
         Some(link.id.clone())
     }
+}
+
+fn link_to<T: Named>(registry: &Registry, name: String) -> Option<Link> {
+    Some(Link { id: load(registry, &name_kind::<T>(), &name)?, name })
 }
 
 fn find<T: Named>(registry: &Registry, link: &Link) -> Option<T> {

@@ -125,6 +125,11 @@ pub struct Variables {
 }
 
 impl TemplatedPolicy {
+    pub(super) fn new(template_name: String, variable: Option<String>) -> Self {
+        let template_variables = variable.map(|name| Variables { name });
+        Self { template_name, template_variables, datacenters: Vec::new() }
+    }
+
     pub(super) fn variable(&self) -> &str {
         self.template_variables.as_ref().map_or("", |it| &it.name)
     }

@@ -25,7 +25,7 @@ const SECRET: &str = "secret";
 const BOOTSTRAP: &str = "bootstrap";
 /// The ID of the token of requests that have none.
 pub const ANONYMOUS_ACCESSOR: &str = "00000000-0000-0000-0000-000000000002";
-/// Expired tokens that are removed at once.
+/// Tokens that one command removes.
 const REMOVALS_MAX: usize = 1000;
 
 /// A token as it is stored.
@@ -43,6 +43,21 @@ pub struct Token {
     pub created: String,
     /// RFC 3339; empty for never.
     expires: String,
+    /// The method whose login has created it; otherwise empty.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub auth_method: String,
+}
+
+/// The properties of a login's token, apart from its rights.
+pub struct LoginTerms {
+    /// The name of the method.
+    pub auth_method: String,
+    /// For people.
+    pub description: String,
+    /// Only shown, since there is one datacenter.
+    pub is_local: bool,
+    /// Zero for no expiry.
+    pub lifetime: GoDuration,
 }
 
 /// The body of a request for a token.
@@ -90,8 +105,16 @@ impl Body {
         let grants =
             Grants { policies, roles, service_identities, node_identities, templated_policies };
         let (created, expires) = (timestamp(now()), expires.map(timestamp).unwrap_or_default());
-        let token =
-            Token { accessor, secret, description, grants, is_local: local, created, expires };
+        let token = Token {
+            accessor,
+            secret,
+            description,
+            grants,
+            is_local: local,
+            created,
+            expires,
+            auth_method: String::new(),
+        };
         check_holder(&token).map(|()| token)
     }
 }
@@ -111,6 +134,27 @@ impl Token {
             created: timestamp(now()),
             ..Self::default()
         }
+    }
+
+    /// A token for a login, still without IDs. Fails if it is too large.
+    pub fn of_login(
+        terms: LoginTerms,
+        grants: Grants,
+        now: OffsetDateTime,
+    ) -> Result<Self, Refusal> {
+        let LoginTerms { auth_method, description, is_local, lifetime } = terms;
+        let expires = if lifetime.is_zero() { String::new() } else { timestamp(now + lifetime.0) };
+        let created = timestamp(now);
+        let token = Self {
+            description,
+            grants,
+            is_local,
+            created,
+            expires,
+            auth_method,
+            ..Self::default()
+        };
+        check_holder(&token).map(|()| token)
     }
 
     fn has_expired(&self) -> bool {
@@ -193,6 +237,9 @@ pub fn render(
     if !token.expires.is_empty() {
         value["ExpirationTime"] = token.expires.into();
     }
+    if !token.auth_method.is_empty() {
+        value["AuthMethod"] = token.auth_method.into();
+    }
     token.grants.add_to(&mut value, directory);
     Some(stamped(value, document))
 }
@@ -243,13 +290,23 @@ pub async fn set_up(store: &Store, secret: Option<String>) -> Result<(), Refusal
     store.update(COLLECTION, plan).await.map(drop)
 }
 
-/// Removes some of the expired tokens. They are invalid already.
+/// Removes the expired tokens. They are invalid already.
 pub async fn remove_expired(store: &Store, workers: &Workers) -> Result<(), Refusal> {
+    // After a conflict, the next round starts over.
+    remove_where(store, workers, Token::has_expired).await.map(drop)
+}
+
+/// Removes the selected tokens. Returns false if some remain, because another request changed one.
+pub async fn remove_where(
+    store: &Store,
+    workers: &Workers,
+    is_selected: impl Fn(&Token) -> bool + Send + 'static,
+) -> Result<bool, Refusal> {
     let all = store.read(|it| it.documents(COLLECTION, &document_id(TOKEN, ""))).await?;
     let find = move |work: &Work| {
         let tokens = work.over(&all).map(|it| (json::stored::<Token>(&it.body), it.modify_index));
-        let expired = tokens.filter(|(token, _)| token.has_expired()).take(REMOVALS_MAX);
-        let removals = expired.flat_map(|(Token { accessor, secret, .. }, index)| {
+        let selected = tokens.filter(|(token, _)| is_selected(token));
+        let removals = selected.map(|(Token { accessor, secret, .. }, index)| {
             // A client may have deleted the token, and used its IDs for a new one.
             [
                 document(Verb::DeleteAt(index), COLLECTION, document_id(TOKEN, &accessor), &()),
@@ -259,11 +316,12 @@ pub async fn remove_expired(store: &Store, workers: &Workers) -> Result<(), Refu
         Ok(Vec::from_iter(removals))
     };
     let removals = workers.run(Steps::Short, find).await?;
-    if !removals.is_empty() {
-        // After a conflict, the next round starts over.
-        store.write(removals).await?.ok();
+    for batch in removals.chunks(REMOVALS_MAX) {
+        if store.write(batch.concat()).await?.is_err() {
+            return Ok(false);
+        }
     }
-    Ok(())
+    Ok(true)
 }
 
 /// A request for the first management token.
@@ -309,6 +367,9 @@ pub fn plan_update(
     let source = path.strip_suffix("/clone");
     let old = Token::with_accessor(registry, source.unwrap_or(path)).ok_or_else(not_found)?;
     if source.is_some() {
+        if !old.auth_method.is_empty() {
+            return Err(Refusal::failed("Cannot clone a token from an auth method: log in again"));
+        }
         let description =
             if new.description.is_empty() { old.description.clone() } else { new.description };
         return Token {

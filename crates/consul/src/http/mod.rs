@@ -18,6 +18,7 @@ use tokio::task::JoinSet;
 
 use self::routes::Route;
 pub use self::visitors::Visitor;
+use crate::access;
 use crate::consul::Consul;
 use crate::exchange::{Answer, Blocking, Call, Reply, with_leader_headers};
 use crate::remote::relay::{HELD_HEADER, relay};
@@ -156,7 +157,11 @@ async fn serve(mut call: Call, route: &Route) -> Answer {
         let held = arrived.elapsed();
         parameters::check_age(&call, route)?;
         // A token can be revoked while its query waits.
-        call.rights = call.current_rights().await?;
+        call.rights = match route.path {
+            // A client that logs in again may still send its expired token.
+            "/v1/acl/login" => access::resolve(&call.consul, "", None, call.consistency()).await?,
+            _ => call.current_rights().await?,
+        };
         let mut reply = match (route.endpoint)(&call).await {
             Err(refusal) if refusal == Refusal::start_over() => continue,
             answer => answer?,

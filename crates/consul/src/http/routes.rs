@@ -6,7 +6,7 @@ use axum::http::Method;
 use quorate_catalog::acl::policies::{Policy, Role};
 use quorate_catalog::refusal::Refusal;
 
-use crate::endpoints::acl::{policies, templates, tokens};
+use crate::endpoints::acl::{logins, methods, policies, templates, tokens};
 use crate::endpoints::agent::{self, information, metrics, monitor};
 use crate::endpoints::catalog::{health, reads, writes};
 use crate::endpoints::cluster::{members, operator, snapshot, usage};
@@ -115,7 +115,18 @@ static ROUTES: &[Route] = routes! {
     DELETE "query/" queries::delete;
 
     PUT "acl/bootstrap" tokens::bootstrap;
-    POST "acl/login" tokens::login;
+    POST "acl/login" logins::login;
+    POST "acl/logout" logins::logout;
+    GET "acl/auth-methods" methods::list;
+    PUT "acl/auth-method" methods::write;
+    GET "acl/auth-method/" methods::read;
+    PUT "acl/auth-method/" methods::write;
+    DELETE "acl/auth-method/" methods::delete;
+    GET "acl/binding-rules" methods::list_rules;
+    PUT "acl/binding-rule" methods::write_rule;
+    GET "acl/binding-rule/" methods::read_rule;
+    PUT "acl/binding-rule/" methods::write_rule;
+    DELETE "acl/binding-rule/" methods::delete_rule;
     GET "acl/replication" tokens::replication;
     GET "acl/tokens" tokens::list;
     PUT "acl/token" tokens::create;
@@ -154,10 +165,7 @@ const UNSUPPORTED: [(&[&str], &str); 7] = [
     (&["/v1/operator/keyring", "/v1/operator/segment", "/v1/coordinate/"], "gossip"),
     (&["/v1/operator/area", "/v1/peering", "/v1/internal/federation"], "federation"),
     (&["/v1/namespace", "/v1/partition", "/v1/operator/license"], "enterprise features"),
-    (
-        &["/v1/acl/auth-method", "/v1/acl/binding-rule", "/v1/acl/logout"],
-        "auth methods other than etcd",
-    ),
+    (&["/v1/acl/oidc/"], "logins in a browser"),
     (&["/v1/acl/"], "legacy ACLs"),
     (&["/v1/internal/", "/debug/pprof/"], "Consul's internal API and profiles"),
 ];

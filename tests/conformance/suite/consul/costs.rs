@@ -4,6 +4,7 @@
 //! take 64 MiB plus three times that. Run with `--nocapture` to see each route's size, memory and
 //! the longest delay of another client. Only an optimised build on an idle machine gives useful delays.
 
+mod logins;
 mod meter;
 
 use flate2::Compression;
@@ -493,6 +494,7 @@ async fn no_permitted_request_exceeds_its_memory() {
     certificates(&mut meter).await;
     events(&mut meter).await;
     full_agent(&mut meter).await;
+    logins::measure(&mut meter).await;
     tokens(&mut meter).await;
     queries(&mut meter).await;
     constant(&mut meter).await;

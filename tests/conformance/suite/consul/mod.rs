@@ -16,6 +16,7 @@ mod health;
 mod http_checks;
 mod keys;
 mod later_versions;
+mod logins;
 mod operations;
 mod parameters;
 mod rights;
@@ -23,6 +24,7 @@ mod sidecars;
 #[cfg(target_os = "linux")]
 mod threads;
 mod transcripts;
+mod upgrade;
 
 use std::os::unix::process::CommandExt as _;
 use std::process::Stdio;

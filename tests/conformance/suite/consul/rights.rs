@@ -9,6 +9,7 @@ use tokio::net::TcpStream;
 
 use super::acl::token_with;
 use super::dns::look_up;
+use super::logins::{Key, rule};
 use super::{Agents, Client, DENY, route_of, routes};
 
 const RESOURCES: [&str; 9] =
@@ -126,6 +127,17 @@ GET acl/templated-policy/name/builtin/dns | | 200 query_prefix
 POST acl/templated-policy/preview/builtin/node | {"Name": "n"} | 200 Rules
 PUT acl/bootstrap | | 403 no longer allowed
 POST acl/login | {"AuthMethod": "etcd"} | 400 user:password
+POST acl/logout | | 403 only a token from a login
+PUT acl/auth-method | $METHOD | 200 jwt
+GET acl/auth-methods | | 200 jwt
+GET acl/auth-method/m | | 200 ClaimMappings
+PUT acl/auth-method/m | $METHOD | 200 jwt
+PUT acl/binding-rule | {"AuthMethod": "m", "BindType": "role", "BindName": "new"} | 200 new
+GET acl/binding-rules | | 200 $RULE
+GET acl/binding-rule/$RULE | | 200 $RULE
+PUT acl/binding-rule/$RULE | {"BindType": "role", "BindName": "other"} | 200 other
+DELETE acl/binding-rule/$RULE | | 200 true
+DELETE acl/auth-method/m | | 200 true
 GET acl/replication | | 200 Enabled
 GET acl/token/self | | 200 SecretID
 PUT acl/token | {"AccessorID": "$TOKEN"} | 200 SecretID
@@ -198,6 +210,8 @@ async fn every_route_needs_the_rights_of_its_row() {
     web["Check"] = json!({"TTL": "1h", "Status": "passing"});
     root.put("agent/service/register", web).await;
     root.until("health/checks/web", "/0/Status", "passing").await;
+    let method = root.put("acl/auth-method", Key(1).method("m")).await;
+    let rule = root.put("acl/binding-rule", rule("m", "role")).await;
     let id = async |path| {
         root.put(path, json!({"Name": "old"})).await["ID"].as_str().unwrap().to_owned()
     };
@@ -207,6 +221,8 @@ async fn every_route_needs_the_rights_of_its_row() {
         .replace("$QUERY", query["ID"].as_str().unwrap())
         .replace("$SESSION", &root.session("").await)
         .replace("$TOKEN", "11111111-1111-1111-1111-111111111111")
+        .replace("$METHOD", &method.to_string())
+        .replace("$RULE", rule["ID"].as_str().unwrap())
         .replace("$POLICY", &id("acl/policy").await)
         .replace("$ROLE", &id("acl/role").await);
 

@@ -1,6 +1,8 @@
-//! The endpoints that manage tokens, policies and roles.
+//! The endpoints that manage tokens, policies, roles and logins.
 
 mod expanded;
+pub(crate) mod logins;
+pub(crate) mod methods;
 pub(crate) mod policies;
 pub(crate) mod templates;
 pub(crate) mod tokens;

@@ -1,4 +1,4 @@
-//! Lists, reads and changes tokens, and logs in etcd's users.
+//! Lists, reads and changes tokens.
 
 use std::io;
 use std::path::Path;
@@ -8,11 +8,11 @@ use quorate_catalog::acl::policies::is_linked;
 use quorate_catalog::acl::tokens::{
     self, ANONYMOUS_ACCESSOR, Body, Bootstrap, Secret, TOKEN, Token, render,
 };
-use quorate_catalog::acl::{COLLECTION, Level, Resource, denied, document_id, load, not_found};
+use quorate_catalog::acl::{COLLECTION, Level, Resource, document_id, load, not_found};
 use quorate_catalog::formats::lazy::List;
 use quorate_catalog::refusal::Refusal;
-use quorate_registry::{Operation, Registry, Scope, Verb};
-use quorate_service::{BackendError, Consistency};
+use quorate_registry::{Document, Operation, Registry, Scope, Stored, Verb};
+use quorate_service::Consistency;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -28,7 +28,14 @@ async fn write<P>(call: &Call, plan: P) -> Result<Value, Refusal>
 where
     P: FnOnce(&Registry) -> Result<Vec<Operation>, Refusal> + Clone + Send + 'static,
 {
-    let document = written(call.store().update(COLLECTION, plan).await?);
+    render_written(call, written(call.store().update(COLLECTION, plan).await?)).await
+}
+
+/// A token that this request has written, with its secret.
+pub(super) async fn render_written(
+    call: &Call,
+    document: Stored<Document>,
+) -> Result<Value, Refusal> {
     call.store()
         .backend
         .read_registry(Consistency::Stale, move |it| render(it, &document, Secret::Shown))
@@ -68,33 +75,6 @@ async fn reset_index(file: &Path) -> Option<u64> {
     index.ok()
 }
 
-/// Exchanges `user:password` for a token of etcd's API, which this API accepts too.
-pub(crate) async fn login(call: &Call) -> Answer {
-    #[derive(Default, Deserialize)]
-    #[serde(default, rename_all = "PascalCase")]
-    struct Login {
-        auth_method: String,
-        bearer_token: String,
-    }
-    require_enabled(call)?;
-    let Login { auth_method, bearer_token } = call.decode().await?;
-    if auth_method != "etcd" {
-        return Err(Refusal::forbidden(format!(
-            "{}: the only auth method is \"etcd\"",
-            not_found()
-        )));
-    }
-    let credentials = bearer_token.trim_end_matches(['\r', '\n']).split_once(':');
-    let (user, password) =
-        credentials.ok_or_else(|| Refusal::bad("BearerToken must have the form user:password"))?;
-    let secret =
-        call.store().backend.authenticate(user, password).await.map_err(|error| match error {
-            BackendError::Credentials(why) => Refusal::forbidden(format!("{}: {why}", denied())),
-            error => error.into(),
-        })?;
-    Ok(call.json(&json!({ "SecretID": secret, "AuthMethod": auth_method, "Description": format!("etcd user {user}"), "Local": true })))
-}
-
 pub(crate) async fn replication(call: &Call) -> Answer {
     require_enabled(call)?;
     Ok(call.json(&json!({ "Enabled": false, "Running": false, "SourceDatacenter": "", "ReplicatedIndex": 0 })))
@@ -128,8 +108,9 @@ fn is_selected(call: &Call, token: &Value) -> bool {
     let service = call.value("servicename");
     let identities = token["ServiceIdentities"].as_array().into_iter().flatten();
     let mut services = identities.filter_map(|identity| identity["ServiceName"].as_str());
-    // A login stores no token.
-    call.value("authmethod").is_empty()
+    let method = call.value("authmethod");
+    (method.is_empty()
+        || method.eq_ignore_ascii_case(token["AuthMethod"].as_str().unwrap_or_default()))
         && is_linked(token, "Policies", call.value("policy"))
         && is_linked(token, "Roles", call.value("role"))
         && (service.is_empty() || services.any(|name| name.eq_ignore_ascii_case(service)))

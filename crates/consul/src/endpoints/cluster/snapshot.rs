@@ -10,6 +10,7 @@ use quorate_catalog::format_level::restores_mesh_data;
 use quorate_catalog::formats::{now, random_uuid};
 use quorate_catalog::import::{Imported, import};
 use quorate_catalog::refusal::Refusal;
+use quorate_consul_login::LoginImport;
 use quorate_consul_mesh::MeshImport;
 use quorate_registry::{Command, Registry, Snapshot};
 use serde_json::json;
@@ -116,8 +117,10 @@ pub(crate) fn unpack(
                 return Snapshot::read_commands(state, &id, row_bytes_max, &mut *emit);
             }
             if imported.is_none() {
-                let Imported { registry, skipped } =
-                    import(&mut beginning.chain(state), &mut [&mut MeshImport::default()])?;
+                let Imported { registry, skipped } = import(
+                    &mut beginning.chain(state),
+                    &mut [&mut MeshImport::default(), &mut LoginImport::default()],
+                )?;
                 imported = Some((registry.snapshot().encode(), skipped));
             }
             let (rows, _) = imported.as_ref().expect("it was just set");

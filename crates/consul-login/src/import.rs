@@ -1,0 +1,71 @@
+//! Reads the auth methods and binding rules in a snapshot of Consul.
+
+use std::collections::BTreeMap;
+
+use quorate_catalog::import::{Extension, Imported, decode, to_json};
+use quorate_catalog::limits::check_count;
+use quorate_catalog::refusal::Refusal;
+use quorate_registry::{Operation, Registry};
+use rmpv::Value as Packed;
+
+use crate::rule::RULES_MAX;
+use crate::{AuthMethod, BindingRule};
+
+/// The types of Consul's records.
+const BINDING_RULE: u8 = 25;
+const AUTH_METHOD: u8 = 27;
+
+/// The part of an import that concerns logins. It collects the records, because rules come before
+/// their methods.
+#[derive(Default)]
+pub struct LoginImport {
+    methods: Vec<AuthMethod>,
+    /// By the name of their method, in lower case.
+    rules: BTreeMap<String, Vec<BindingRule>>,
+}
+
+impl Extension for LoginImport {
+    fn take(&mut self, kind: u8, record: &Packed, _: &mut Imported) -> Result<bool, Refusal> {
+        match kind {
+            AUTH_METHOD => self.methods.push(decode(to_json(record))?),
+            BINDING_RULE => {
+                let rule: BindingRule = decode(to_json(record))?;
+                self.rules.entry(rule.auth_method.to_ascii_lowercase()).or_default().push(rule);
+            }
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    fn finish(&mut self, imported: &mut Imported) -> Result<(), Refusal> {
+        for mut method in self.methods.drain(..) {
+            // The names of tokens affect no rights, so their format should not cost the method.
+            method.token_name_format.clear();
+            let rules = self.rules.remove(&method.name.to_ascii_lowercase()).unwrap_or_default();
+            match plan(&imported.registry, &method, &rules) {
+                Ok(operations) => imported.require(operations)?,
+                Err(reason) => {
+                    imported
+                        .skip(&format!("auth method {:?} and its rules [{reason}]", method.name));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Takes a method with all its rules or not at all, because a rule's policy might deny something.
+fn plan(
+    registry: &Registry,
+    method: &AuthMethod,
+    rules: &[BindingRule],
+) -> Result<Vec<Operation>, Refusal> {
+    let config = method.check()?;
+    check_count("binding rules", BindingRule::all(registry).len() + rules.len(), RULES_MAX)?;
+    let mut operations = method.plan_write(registry)?;
+    for rule in rules {
+        rule.check(&config)?;
+        operations.push(rule.write());
+    }
+    Ok(operations)
+}

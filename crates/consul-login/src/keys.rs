@@ -1,0 +1,119 @@
+//! The public keys of an issuer, from PEM or from a JSON Web Key Set (RFC 7517).
+
+use std::ops::RangeInclusive;
+
+use jsonwebtoken::errors::ErrorKind;
+use jsonwebtoken::jwk::{Jwk, KeyAlgorithm, KeyOperations, PublicKeyUse};
+use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind, Header};
+use quorate_catalog::formats::json;
+use serde::Deserialize;
+use serde_json::Value;
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
+use tokio_rustls::rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer};
+use x509_parser::oid_registry::{OID_EC_P256, OID_NIST_EC_P384, OID_SIG_ED25519};
+use x509_parser::prelude::{FromDer as _, SubjectPublicKeyInfo, X509Certificate};
+use x509_parser::public_key::PublicKey;
+
+use crate::claims::JwtError;
+use crate::signatures::{is_supported, signed_claims, significant};
+
+/// Keys of one issuer. A JWT without a key ID is tried with each.
+pub(crate) const KEYS_MAX: usize = 128;
+/// The lengths of a modulus that ring takes: 2048 to 8192 bits.
+const RSA_BYTES: RangeInclusive<usize> = 256..=1024;
+
+pub(crate) struct Key {
+    id: Option<String>,
+    /// The only algorithm for this key, if the issuer names one.
+    algorithm: Option<KeyAlgorithm>,
+    material: DecodingKey,
+}
+
+impl Key {
+    /// Reads a public key or a certificate. `None` unless it can verify a supported algorithm.
+    pub(crate) fn from_pem(pem: &str) -> Option<Self> {
+        let material = match SubjectPublicKeyInfoDer::from_pem_slice(pem.as_bytes()) {
+            Ok(der) => material_of(&SubjectPublicKeyInfo::from_der(&der).ok()?.1),
+            Err(_) => {
+                let der = CertificateDer::from_pem_slice(pem.as_bytes()).ok()?;
+                material_of(X509Certificate::from_der(&der).ok()?.1.public_key())
+            }
+        };
+        Some(Self { id: None, algorithm: None, material: material.filter(is_usable)? })
+    }
+
+    fn from_jwk(fields: Value) -> Option<Self> {
+        let jwk: Jwk = serde_json::from_value(fields).ok()?;
+        let material = DecodingKey::from_jwk(&jwk).ok().filter(is_usable)?;
+        let common = jwk.common;
+        let verifies = common.public_key_use.is_none_or(|usage| usage == PublicKeyUse::Signature)
+            && common.key_operations.is_none_or(|all| all.contains(&KeyOperations::Verify));
+        verifies.then_some(Self { id: common.key_id, algorithm: common.key_algorithm, material })
+    }
+
+    fn fits(&self, header: &Header) -> bool {
+        self.material.family() == header.alg.family()
+            && self.algorithm.is_none_or(|only| only == KeyAlgorithm::from(header.alg))
+            && (self.id.is_none() || header.kid.is_none() || self.id == header.kid)
+    }
+}
+
+fn material_of(info: &SubjectPublicKeyInfo<'_>) -> Option<DecodingKey> {
+    if info.algorithm.algorithm == OID_SIG_ED25519 {
+        return Some(DecodingKey::from_ed_der(&info.subject_public_key.data));
+    }
+    match info.parsed().ok()? {
+        PublicKey::RSA(key) => {
+            Some(DecodingKey::from_rsa_raw_components(key.modulus, key.exponent))
+        }
+        PublicKey::EC(point) => {
+            let curve = info.algorithm.parameters.as_ref()?.as_oid().ok()?;
+            let is_known = curve == OID_EC_P256 || curve == OID_NIST_EC_P384;
+            is_known.then(|| DecodingKey::from_ec_der(point.data()))
+        }
+        _ => None,
+    }
+}
+
+fn is_usable(key: &DecodingKey) -> bool {
+    match key.kind() {
+        DecodingKeyKind::RsaModulusExponent { n, .. } => RSA_BYTES.contains(&significant(n).len()),
+        DecodingKeyKind::SecretOrDer(_) => key.family() != AlgorithmFamily::Hmac,
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct KeySet(pub(crate) Vec<Key>);
+
+impl KeySet {
+    /// Leaves out keys of other kinds and uses, as RFC 7517 asks. `None` if the text is no key set,
+    /// or has too many keys.
+    pub(crate) fn from_jwks(text: &[u8]) -> Option<Self> {
+        #[derive(Deserialize)]
+        struct Listed {
+            keys: Vec<Value>,
+        }
+        if json::count_values(text) > json::VALUES_MAX {
+            return None;
+        }
+        let Listed { keys } = serde_json::from_slice(text).ok()?;
+        (keys.len() <= KEYS_MAX).then(|| Self(keys.into_iter().filter_map(Key::from_jwk).collect()))
+    }
+
+    /// The claims of a JWT that one of the keys has signed. An empty `allowed` permits every
+    /// supported algorithm. Keys and URLs in the JWT's own header are ignored.
+    pub(crate) fn verify(&self, jwt: &str, allowed: &[Algorithm]) -> Result<Value, JwtError> {
+        let header = jsonwebtoken::decode_header(jwt).map_err(|_| JwtError::Malformed)?;
+        if !is_supported(header.alg) || !(allowed.is_empty() || allowed.contains(&header.alg)) {
+            return Err(JwtError::Algorithm(header.alg));
+        }
+        for key in self.0.iter().filter(|key| key.fits(&header)) {
+            match signed_claims(jwt, header.alg, &key.material) {
+                Ok(claims) if claims.is_object() => return Ok(claims),
+                Err(error) if matches!(error.kind(), ErrorKind::InvalidSignature) => {}
+                _ => return Err(JwtError::Malformed),
+            }
+        }
+        Err(JwtError::Signature)
+    }
+}

@@ -1,0 +1,108 @@
+//! Auth methods and the mesh wait until no server of the release remains.
+
+use serde_json::json;
+use testkit::process::until;
+use tokio::task::JoinSet;
+
+use super::logins::{Key, log_in, rule};
+use super::{Agents, Client, DENY};
+use crate::number;
+use crate::upgrade::{format_level, released};
+
+/// Restarts a member with this build.
+async fn upgrade(agents: &mut Agents, member: usize) {
+    assert_eq!(agents.cluster.stop(member).await, Some(0));
+    agents.cluster.install(member, None);
+    agents.start_member(member);
+    agents.until_registered(member).await;
+}
+
+/// Servers of the release, of which the first `upgraded` then get this build. `None` unless the
+/// release has the level before that of the mesh.
+async fn released_cluster(count: usize, upgraded: usize) -> Option<Agents> {
+    if number("QUORATE_RELEASED_LEVEL", 0) != 4 {
+        return None;
+    }
+    let mut agents = Agents::prepare(count, &[], DENY);
+    for member in 0..count {
+        agents.cluster.install(member, Some(&released()));
+        agents.start_member(member);
+    }
+    for member in 0..count {
+        agents.until_registered(member).await;
+    }
+    for member in 0..upgraded {
+        upgrade(&mut agents, member).await;
+    }
+    Some(agents)
+}
+
+/// A snapshot of a new cluster with the auth method `m`.
+async fn snapshot_with_method() -> Vec<u8> {
+    let agents = Agents::start(1, &[], DENY).await;
+    let root = agents.clients[0].with("root");
+    root.put("acl/auth-method", Key(1).method("m")).await;
+    root.put("acl/binding-rule", rule("m", "service")).await;
+    root.exchange("GET snapshot", b"").await.1
+}
+
+async fn assert_needs_upgrade(client: Client, request: &str, body: Vec<u8>) {
+    let (status, text) = client.exchange(request, &body).await;
+    let text = String::from_utf8_lossy(&text);
+    assert!(
+        status == 500 && text.contains("format level 5") && text.contains("m2"),
+        "{request}: {status} {text}"
+    );
+}
+
+#[tokio::test]
+#[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
+async fn logins_and_the_mesh_wait_for_the_last_server() {
+    let Some(mut agents) = released_cluster(3, 2).await else { return };
+    let root = agents.clients[0].with("root");
+    root.put("kv/kept", "").await;
+    let writes = [
+        ("PUT acl/auth-method", Key(1).method("m")),
+        ("PUT connect/intentions/exact?source=web&destination=db", json!({"Action": "deny"})),
+        ("PUT config", json!({"Kind": "service-defaults", "Name": "db"})),
+        ("GET agent/connect/ca/leaf/web", json!({})),
+    ];
+    let writes = writes.map(|(request, body)| (request, body.to_string().into_bytes()));
+    let requests =
+        writes.clone().into_iter().chain([("PUT snapshot", snapshot_with_method().await)]);
+    // Each waits some seconds for the released server.
+    let refusals =
+        requests.map(|(request, body)| assert_needs_upgrade(root.clone(), request, body));
+    JoinSet::from_iter(refusals).join_all().await;
+    agents.clients[2].with("root").get("kv/kept").await;
+    assert_eq!(format_level(&agents.cluster, 0).await, Some(4));
+
+    upgrade(&mut agents, 2).await;
+    for (request, body) in writes {
+        until(request, async || root.exchange(request, &body).await.0 == 200).await;
+    }
+    root.put("acl/binding-rule", rule("m", "service")).await;
+    log_in(&agents.clients[2], &Key(1), "m").await;
+    assert_eq!(format_level(&agents.cluster, 2).await, Some(5));
+}
+
+#[tokio::test]
+#[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
+async fn only_new_data_raises_the_level() {
+    let Some(agents) = released_cluster(1, 1).await else { return };
+    let (guest, root) = (&agents.clients[0], agents.clients[0].with("root"));
+    let method = Key(1).method("m").to_string();
+    assert_eq!(guest.status("PUT", "acl/auth-method", &method).await, 403);
+    assert_eq!(
+        root.status("PUT", "acl/auth-method", r#"{"Name": "m", "Type": "oidc"}"#).await,
+        501
+    );
+    assert_eq!(root.get("connect/intentions").await, json!([]));
+    let (_, own) = root.exchange("GET snapshot", b"").await;
+    assert_eq!(root.exchange("PUT snapshot", &own).await.0, 200);
+    let later = snapshot_with_method().await;
+    assert_eq!(format_level(&agents.cluster, 0).await, Some(4));
+    assert_eq!(root.exchange("PUT snapshot", &later).await.0, 200);
+    assert_eq!(format_level(&agents.cluster, 0).await, Some(5));
+    log_in(guest, &Key(1), "m").await;
+}
