@@ -1,12 +1,12 @@
-// Takes the pictures of the README and the manual, from real clusters. The argument `members` or
-// `database` takes only that half.
+// Takes the pictures of the README and the manual, from real clusters. The argument `members`,
+// `database` or `mesh` takes only that part.
 
 import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import type { Page } from "playwright-core";
 import { button, card, launch, leader, logIn, open, shows, visit } from "./browser";
 import { type SqlNode, sqlNodes } from "./database";
-import { base64, call, Sandbox } from "./programs";
+import { base64, call, freePorts, Sandbox } from "./programs";
 
 const IMAGES = "../../../docs/images";
 /** The load runs for as long as the charts are wide. */
@@ -166,9 +166,31 @@ async function members() {
   await visit(browser, `${url}/console`, (page) => overviewAndKeys(page, url));
 }
 
+async function mesh() {
+  const address = `127.0.0.1:${await freePorts(1)}`;
+  await sandbox.servers(1, [`--consul-http-addr=${address}`]);
+  for (const [source, destination, Action, Description] of [
+    ["web", "api", "allow", ""],
+    ["api", "db", "allow", ""],
+    ["api", "payments", "allow", "Checkout"],
+    ["*", "payments", "deny", "Card data"],
+    ["metrics", "*", "allow", "Scrapes the services"],
+    ["*", "*", "deny", ""],
+  ]) {
+    const path = `connect/intentions/exact?source=${source}&destination=${destination}`;
+    const body = JSON.stringify({ Action, Description });
+    await fetch(`http://${address}/v1/${path}`, { method: "PUT", body });
+  }
+  await visit(browser, `http://${address}/ui/#/intentions`, async (page) => {
+    await shows(card(page, "All intentions"), "of 6");
+    await save(page, "intentions", "light");
+  });
+}
+
 try {
-  if (process.argv[2] !== "database") await members();
-  if (process.argv[2] !== "members") await database();
+  for (const [name, take] of Object.entries({ members, database, mesh })) {
+    if ((process.argv[2] ?? name) === name) await take();
+  }
 } finally {
   await Promise.all([browser.close(), sandbox.close()]);
 }

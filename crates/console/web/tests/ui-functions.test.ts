@@ -5,6 +5,7 @@ import { type TestContext, test } from "node:test";
 import { fromLink } from "../src/console/keys/bytes";
 import { follow, request } from "../src/ui/api";
 import { type Check, fragmentOf, healthBy, type Instance, tally } from "../src/ui/catalog";
+import { type Intention, Intentions, participants } from "../src/ui/mesh";
 
 Object.defineProperty(globalThis, "sessionStorage", { value: { getItem: () => "secret" } });
 
@@ -69,4 +70,27 @@ test("the links of Consul's pages lead to the same views", () => {
   const place = (path: string) => fromLink(fragmentOf(path).replace("#/keys/", ""));
   assert.deepEqual(place("/ui/dc1/kv/a/b/edit"), { key: "a/b", folder: "a/" });
   assert.deepEqual(place("/ui/dc1/kv/a/b/"), { key: null, folder: "a/b/" });
+});
+
+function intention(SourceName: string, DestinationName: string): Intention {
+  return { SourceName, DestinationName, Action: "allow" };
+}
+
+test("the most exact intention decides, and only the destination ignores case", () => {
+  const ranked = [
+    intention("a", "B"),
+    intention("*", "b"),
+    intention("a", "*"),
+    intention("*", "*"),
+  ];
+  for (let rank = 0; rank <= ranked.length; rank++) {
+    const known = new Intentions([intention("A", "b"), ...ranked.slice(rank).reverse()]);
+    assert.equal(known.deciding(intention("a", "b")), ranked[rank]);
+  }
+});
+
+test("the table of calls has services and the names in intentions, but no sidecars", () => {
+  const registered = ["web", "web-sidecar-proxy", "lone-sidecar-proxy", "consul"];
+  const intentions = [intention("*", "web"), intention("web", "db")];
+  assert.deepEqual(participants(registered, intentions), ["db", "lone-sidecar-proxy", "web", "*"]);
 });

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import type { Browser, Page } from "playwright-core";
-import { act, button, card, checkPage, launch, open, shows, tabTo, visit } from "./browser";
+import { act, button, card, checkPage, launch, open, shows, submit, tabTo, visit } from "./browser";
 import { freePorts, Sandbox } from "./programs";
 
 const MARKUP = "<img src=x onerror=alert(1)>";
@@ -100,4 +100,61 @@ test("a key is created and deleted under its exact name", async () => {
     await shows(card(page, "Value"), "This key does not exist");
   };
   await visit(browser, `${origin}/ui/#/keys`, use, MISSING);
+});
+
+test("intentions are created, changed and deleted, and the table agrees with the server", async () => {
+  const old = { SourceName: "shop", DestinationName: "*", Action: "allow", Meta: { by: "tool" } };
+  const created = await fetch(`${origin}/v1/connect/intentions`, {
+    method: "POST",
+    body: JSON.stringify(old),
+  });
+  const { ID } = await created.json();
+  const destination = "#d&b";
+  await visit(browser, `${origin}/ui/dc1/intentions`, async (page) => {
+    const decides = async (verdict: string) => {
+      await button(page, `${verdict} shop → ${destination}`).waitFor();
+      const query = new URLSearchParams({ source: "shop", destination });
+      const { Allowed } = JSON.parse(await read(`connect/intentions/check?${query}`));
+      assert.equal(Allowed, verdict === "allow");
+    };
+    await shows(card(page, "Who may call whom"), "Without an intention: allow");
+    const fields = { Source: "*", Destination: destination, Action: "deny", Description: MARKUP };
+    await act(page, "New intention", fields);
+    await decides("deny");
+    await shows(card(page, "All intentions"), MARKUP);
+    await shows(await submit(page, "New intention", fields), "exists");
+    await button(page, "Cancel").click();
+    await act(page, `deny shop → ${destination}`, { Action: "allow" });
+    await decides("allow");
+    await checkPage(page);
+    await act(page, `Delete shop → ${destination}`);
+    await decides("deny");
+    await act(page, "Edit shop → *", { Action: "deny" });
+    const { Action, Meta } = JSON.parse(await read(`connect/intentions/${ID}`));
+    assert.deepEqual({ Action, Meta }, { Action: "deny", Meta: old.Meta });
+  });
+});
+
+test("a sidecar appears in the row of its service", async () => {
+  const node = { Node: "meshed", Address: "127.0.0.1" };
+  const Upstreams = [{ DestinationName: "db", LocalBindPort: 5432 }];
+  const sidecar = {
+    Service: "shop-sidecar-proxy",
+    Kind: "connect-proxy",
+    Port: 21000,
+    Proxy: { DestinationServiceName: "shop", Upstreams },
+  };
+  const Check = { Name: "listens", ServiceID: sidecar.Service, Status: "critical" };
+  await put("catalog/register", { ...node, Service: { Service: "shop" } });
+  await put("catalog/register", { ...node, Service: sidecar, Check });
+  await visit(browser, `${origin}/ui`, async (page) => {
+    await shows(page.getByRole("row").nth(1), /^shoppassing1 sidecarcritical/);
+    assert.equal(await page.getByRole("link", { name: sidecar.Service }).count(), 0);
+    await checkPage(page);
+    await page.getByRole("link", { name: "1 sidecar" }).click();
+    await shows(
+      card(page, "shop-sidecar-proxy on meshed"),
+      "Proxy forshopUpstreamsdb on port 5432",
+    );
+  });
 });

@@ -1,6 +1,7 @@
 // Requests to Consul's HTTP API. The ACL token lasts as long as the browser's tab.
 
 import { messageOf } from "../shared/format";
+import type { Verdict } from "./mesh";
 
 export const TOKEN = "quorate-consul-token";
 /** How long the agent holds a blocking query. */
@@ -15,6 +16,8 @@ export interface Answer<T> {
   /** Null if nothing has this name. */
   value: T | null;
   index: number;
+  /** In a list of intentions: the verdict for calls that none of them covers. */
+  defaultPolicy?: Verdict;
 }
 
 /** Returns the answer, or throws an error that says what to do. `path` follows `/v1/`. */
@@ -35,8 +38,14 @@ export async function request<T>(path: string, options: RequestInit = {}): Promi
   const index = Number(response.headers.get("X-Consul-Index"));
   if (response.status === 404 && index > 0) return { value: null, index };
   if (!response.ok) throw new Error(explain(response.status, text));
+  const policy = response.headers.get("X-Consul-Default-ACL-Policy");
+  const defaultPolicy = policy === "allow" || policy === "deny" ? policy : undefined;
   // The flags of a key have 64 bits, which a number would round.
-  return { value: JSON.parse(text.replace(/"Flags":\s*(\d+)/g, '"Flags":"$1"')), index };
+  return {
+    value: JSON.parse(text.replace(/"Flags":\s*(\d+)/g, '"Flags":"$1"')),
+    index,
+    defaultPolicy,
+  };
 }
 
 function explain(status: number, text: string): string {
@@ -51,7 +60,7 @@ function explain(status: number, text: string): string {
   return `The agent answered with status ${status}: ${text.trim().slice(0, REASON_LENGTH_MAX)}`;
 }
 
-export type Update<T> = { value: T | null; problem: undefined } | { problem: string };
+export type Update<T> = (Answer<T> & { problem: undefined }) | { problem: string };
 
 /** Repeats a blocking query until `signal` ends it. The pause doubles with each failure. */
 export async function follow<T>(
@@ -68,7 +77,7 @@ export async function follow<T>(
       const answer = await request<T>(index > 0 ? path + wait : path, { signal });
       // A restore can lower the index. Consul's clients then begin again.
       [index, restMs] = [answer.index < index ? 0 : Math.max(answer.index, 1), REST_MS_MIN];
-      update = { value: answer.value, problem: undefined };
+      update = { ...answer, problem: undefined };
     } catch (error) {
       // Without an index, the next query returns as soon as the agent works again.
       [index, restMs] = [0, Math.min(restMs * 2, REST_MS_MAX)];

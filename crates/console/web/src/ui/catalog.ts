@@ -19,6 +19,11 @@ export interface Service {
   Port: number;
   Tags: string[] | null;
   Meta: Record<string, string> | null;
+  Connect?: { Native?: boolean };
+  Proxy?: {
+    DestinationServiceName?: string;
+    Upstreams?: { DestinationName: string; LocalBindPort?: number }[];
+  };
 }
 
 export interface Check {
@@ -64,7 +69,7 @@ export function healthBy(field: "Node" | "ServiceName", checks: Check[]): (name:
   return (name) => found.get(name) ?? "passing";
 }
 
-function worse(a: Health, b: Health): Health {
+export function worse(a: Health, b: Health): Health {
   return SEVERITY[b] > SEVERITY[a] ? b : a;
 }
 
@@ -82,6 +87,7 @@ export function worstFirst<T>(items: T[], health: (item: T) => Health): T[] {
 export function fragmentOf(path: string): string {
   const [, , , page, ...rest] = path.split("/");
   if (page === "services" || page === "nodes") return `#/${page}/${rest[0] ?? ""}`;
+  if (page === "intentions") return "#/intentions";
   if (page !== "kv") return "";
   try {
     const name = fromText(decodeURIComponent(rest.join("/")));

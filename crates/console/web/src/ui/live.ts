@@ -2,11 +2,11 @@
 
 import { useCallback, useEffect, useMemo, useState } from "preact/hooks";
 import { type Refreshed, useRefreshed } from "../console/refresh";
-import { follow, request } from "./api";
+import { type Answer, follow, request } from "./api";
 
 const REST_FACTOR = 3;
 
-export interface Live<T> extends Refreshed<T | null> {
+export interface Live<T> extends Refreshed<T | null>, Pick<Answer<T>, "defaultPolicy"> {
   /** Counts the answers, including those that only end a wait. */
   answers: number;
 }

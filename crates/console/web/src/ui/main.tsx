@@ -8,6 +8,7 @@ import { Shell } from "../shared/layout";
 import { useRoute } from "../shared/route";
 import { request, TOKEN } from "./api";
 import { fragmentOf } from "./catalog";
+import { IntentionsView } from "./intentions";
 import { KeysView } from "./keys";
 import { NodesView, NodeView } from "./nodes";
 import { ServicesView, ServiceView } from "./services";
@@ -16,6 +17,7 @@ import { SessionsView } from "./sessions";
 const PAGES: [page: string, title: string][] = [
   ["services", "Services"],
   ["nodes", "Nodes"],
+  ["intentions", "Intentions"],
   ["keys", "Keys"],
   ["sessions", "Sessions"],
 ];
@@ -45,6 +47,7 @@ function App() {
 
 function View({ page, item }: { page: string; item: string }) {
   const name = decoded(item);
+  if (page === "intentions") return <IntentionsView />;
   if (page === "keys") return <KeysView item={item} />;
   if (page === "sessions") return <SessionsView key={name} id={name} />;
   if (page === "nodes") return name ? <NodeView key={name} name={name} /> : <NodesView />;

@@ -27,13 +27,18 @@ export function Title({ text, queries }: { text: string; queries: Refreshed<unkn
 }
 
 /** One page of the items that match a search, and the controls for both. */
-export function usePage<T>(noun: string, items: T[] | undefined, wordsOf: (item: T) => unknown[]) {
+export function usePage<T>(
+  noun: string,
+  items: T[] | undefined,
+  wordsOf: (item: T) => unknown[],
+  size = ROWS_MAX,
+) {
   const [{ search, start }, setPlace] = useState({ search: "", start: 0 });
   const wanted = search.trim().toLowerCase();
   const matches = (item: T) => wordsOf(item).join(" ").toLowerCase().includes(wanted);
   const found = (wanted ? items?.filter(matches) : items) ?? [];
   const first = start < found.length ? start : 0;
-  const rows = found.slice(first, first + ROWS_MAX);
+  const rows = found.slice(first, first + size);
   // A disabled button would lose the focus.
   const turn = (label: string, to: number) => {
     const exists = to >= 0 && to < found.length;
@@ -55,8 +60,8 @@ export function usePage<T>(noun: string, items: T[] | undefined, wordsOf: (item:
         value={search}
         onInput={(event) => setPlace({ search: event.currentTarget.value, start: 0 })}
       />
-      {found.length > ROWS_MAX && turn("Previous", first - ROWS_MAX)}
-      {found.length > ROWS_MAX && turn("Next", first + ROWS_MAX)}
+      {found.length > size && turn("Previous", first - size)}
+      {found.length > size && turn("Next", first + size)}
       <span role="status" class="quiet">
         {items && (rows.length > 0 ? range : none)}
       </span>
@@ -69,8 +74,8 @@ export function text(content: ComponentChildren) {
   return <span class="text">{content}</span>;
 }
 
-export function link(page: "services" | "nodes" | "sessions", name: string) {
-  return <a href={`#/${page}/${encodeURIComponent(name)}`}>{text(name)}</a>;
+export function link(page: "services" | "nodes" | "sessions", name: string, label = name) {
+  return <a href={`#/${page}/${encodeURIComponent(name)}`}>{text(label)}</a>;
 }
 
 export function words(all: string[] | null) {
