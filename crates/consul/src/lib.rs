@@ -56,6 +56,7 @@ mod http;
 mod links;
 mod local_service;
 mod memory;
+mod mesh;
 mod messages;
 mod node_health;
 mod remote;

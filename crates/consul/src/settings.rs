@@ -2,6 +2,7 @@
 
 mod blocks;
 mod connect;
+mod mesh;
 mod names;
 mod network;
 mod security;
@@ -121,7 +122,7 @@ pub struct Settings {
     /// The names of the settings that have no effect.
     #[serde(skip)]
     pub ignored: Vec<String>,
-    /// A line for each name that no version of Consul knows, and for a mistake in `connect`.
+    /// A line for each name that no version of Consul knows, and for each mistake about the mesh.
     #[serde(skip)]
     unknown: Vec<String>,
     /// A line for each sidecar that cannot be registered.
@@ -174,6 +175,9 @@ pub struct Settings {
     pub(crate) unix_sockets: UnixSockets,
     pub(crate) watches: Vec<Watch>,
     pub(crate) autopilot: Autopilot,
+    /// A list with the block of each source.
+    pub(crate) config_entries: serde_json::Value,
+    default_intention_policy: serde_json::Value,
     pub(crate) reconnect_timeout: Option<GoDuration>,
     pub(crate) default_query_time: Option<GoDuration>,
     pub(crate) max_query_time: Option<GoDuration>,
@@ -224,6 +228,7 @@ impl Settings {
         settings.ignored.append(&mut settings.connect.ignored);
         settings.unknown = unknown;
         settings.unknown.extend(settings.connect.authority.as_ref().err().map(ToString::to_string));
+        settings.unknown.extend(settings.warnings_of_mesh());
         settings.fill_in();
         settings.check()?;
         settings.skipped_sidecars = settings.configure(&mut Registrations::default())?;
@@ -315,6 +320,10 @@ impl Settings {
         {
             tracing::warn!("acl.enabled and enable_script_checks change only with a restart");
         }
+        if self.intention_policy() != running.intention_policy() {
+            tracing::warn!("default_intention_policy changes only with a restart");
+        }
+        self.default_intention_policy.clone_from(&running.default_intention_policy);
         self.server = running.server;
         self.acl.enabled = running.acl.enabled;
         self.acl.enable_key_list_policy = running.acl.enable_key_list_policy;

@@ -1,6 +1,7 @@
 //! The tasks that run beside the requests.
 
 mod agents;
+mod entries;
 mod moves;
 mod own_node;
 mod servers;
@@ -76,6 +77,7 @@ impl Consul {
             proxies::follow_services(self),
             follow_leader(server),
             authority::keep_up(self),
+            entries::run(self),
             self.expire_tokens(),
             with_links
         );

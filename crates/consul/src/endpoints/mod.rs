@@ -7,6 +7,7 @@ pub(crate) mod certificates;
 pub(crate) mod cluster;
 pub(crate) mod events;
 pub(crate) mod kv;
+pub(crate) mod mesh;
 pub(crate) mod queries;
 pub(crate) mod sessions;
 pub(crate) mod txn;

@@ -264,6 +264,11 @@ impl Call {
         Err(Refusal::start_over())
     }
 
+    /// Puts a body back, for the next run of the endpoint.
+    pub(crate) fn keep_body(&self, bytes: Bytes) {
+        *lock(&self.body) = Content::Read(bytes);
+    }
+
     /// Takes a body in JSON, without decoding it.
     pub(crate) async fn json_body(&self, bytes_max: usize) -> Result<Bytes, Refusal> {
         let body = self.body(bytes_max).await?;

@@ -8,13 +8,18 @@ use crate::exchange::Call;
 
 /// The paths below `/v1/` whose data Consul Enterprise divides. Clients send their namespace with
 /// every request, and Consul ignores it elsewhere.
-const DIVIDED: [&str; 10] = [
+const DIVIDED: [&str; 15] = [
     "kv/",
     "txn",
     "session/",
     "catalog/",
     "health/",
     "acl/",
+    "config",
+    "connect/callers/",
+    "connect/defaults/",
+    "connect/intentions",
+    "discovery-chain/",
     "agent/service",
     "agent/check",
     "agent/connect/",

@@ -10,6 +10,7 @@ use crate::endpoints::acl::{logins, methods, policies, templates, tokens};
 use crate::endpoints::agent::{self, information, metrics, monitor};
 use crate::endpoints::catalog::{health, reads, writes};
 use crate::endpoints::cluster::{members, operator, snapshot, usage};
+use crate::endpoints::mesh::{decisions, defaults, entries, intentions};
 use crate::endpoints::{certificates, events, kv, queries, sessions, txn};
 use crate::exchange::{Answer, Call};
 
@@ -89,6 +90,25 @@ static ROUTES: &[Route] = routes! {
     PUT "connect/ca/rotate" certificates::rotate;
     GET "agent/connect/ca/roots" certificates::roots_of_agent;
     GET "agent/connect/ca/leaf/" certificates::leaf;
+    PUT "config" entries::write;
+    GET "config/" entries::read;
+    DELETE "config/" entries::delete;
+    GET "connect/defaults/" defaults::read;
+    GET "discovery-chain/" defaults::discovery_chain;
+    POST "discovery-chain/" defaults::discovery_chain;
+    GET "connect/intentions" intentions::list;
+    POST "connect/intentions" intentions::create;
+    GET "connect/intentions/" intentions::read;
+    PUT "connect/intentions/" intentions::update;
+    DELETE "connect/intentions/" intentions::delete;
+    GET "connect/intentions/exact" intentions::read_exact;
+    PUT "connect/intentions/exact" intentions::write_exact;
+    DELETE "connect/intentions/exact" intentions::delete_exact;
+    GET "connect/intentions/match" intentions::matching;
+    GET "connect/intentions/check" decisions::check;
+    GET "connect/callers/" decisions::callers;
+    GET "agent/connect/callers/" decisions::known_callers;
+    POST "agent/connect/authorize" decisions::authorize;
 
     GET "status/leader" members::leader;
     GET "status/peers" members::peers;
@@ -151,17 +171,7 @@ static ROUTES: &[Route] = routes! {
 
 /// Prefixes of Consul's other paths, and their feature. The first match counts.
 const UNSUPPORTED: [(&[&str], &str); 7] = [
-    (
-        &[
-            "/v1/connect/",
-            "/v1/agent/connect/",
-            "/v1/config",
-            "/v1/discovery-chain/",
-            "/v1/health/ingress/",
-            "/v1/catalog/gateway-services/",
-        ],
-        "the service mesh",
-    ),
+    (&["/v1/health/ingress/", "/v1/catalog/gateway-services/"], "gateways"),
     (&["/v1/operator/keyring", "/v1/operator/segment", "/v1/coordinate/"], "gossip"),
     (&["/v1/operator/area", "/v1/peering", "/v1/internal/federation"], "federation"),
     (&["/v1/namespace", "/v1/partition", "/v1/operator/license"], "enterprise features"),

@@ -112,6 +112,8 @@ fn block(fields: Map<String, Value>, place: Place) -> Value {
         let value = match (place, name) {
             (Place::Item, "proxy" | "connect") => joined(value, mesh_block),
             _ if is_list => parts(value).map(item).collect(),
+            // Its entries, and their own lists, must not be merged.
+            (Place::Top, _) if is_same_name(name, "config_entries") => parts(value).collect(),
             _ => joined(value, |fields| block(fields, Place::Other)),
         };
         merge(&mut merged, json!({ name: value }));

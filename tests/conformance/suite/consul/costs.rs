@@ -4,6 +4,7 @@
 //! take 64 MiB plus three times that. Run with `--nocapture` to see each route's size, memory and
 //! the longest delay of another client. Only an optimised build on an idle machine gives useful delays.
 
+mod intentions;
 mod logins;
 mod meter;
 
@@ -329,7 +330,7 @@ async fn events(meter: &mut Meter) {
 async fn policies(meter: &mut Meter) -> Vec<Value> {
     // The blocks that take the most memory for their text, in a resource without effect.
     let nested = |parts: usize| {
-        let block = |number| format!("mesh {number}{}{{}}", " a".repeat(14));
+        let block = |number| format!("peering {number}{}{{}}", " a".repeat(14));
         String::from_iter((0..parts / 16).map(block)) + &" query=1".repeat(parts % 16)
     };
     let id = meter
@@ -346,7 +347,7 @@ async fn policies(meter: &mut Meter) -> Vec<Value> {
     meter
         .send(
             &format!("PUT acl/policy/{id}"),
-            json!({"Name": "nested", "Rules": "mesh=1 ".repeat(65_536)}),
+            json!({"Name": "nested", "Rules": "query=1 ".repeat(65_000)}),
         )
         .await;
     meter.send(&format!("GET acl/policy/{id}"), "").await;
@@ -493,6 +494,8 @@ async fn no_permitted_request_exceeds_its_memory() {
     agent(&mut meter).await;
     certificates(&mut meter).await;
     events(&mut meter).await;
+    intentions::intentions(&mut meter).await;
+    intentions::defaults(&mut meter).await;
     full_agent(&mut meter).await;
     logins::measure(&mut meter).await;
     tokens(&mut meter).await;

@@ -14,6 +14,7 @@ mod fleet;
 mod go_client;
 mod health;
 mod http_checks;
+mod intentions;
 mod keys;
 mod later_versions;
 mod logins;

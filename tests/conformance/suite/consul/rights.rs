@@ -12,8 +12,19 @@ use super::dns::look_up;
 use super::logins::{Key, rule};
 use super::{Agents, Client, DENY, route_of, routes};
 
-const RESOURCES: [&str; 9] =
-    ["acl", "agent", "event", "key", "node", "operator", "query", "service", "session"];
+const RESOURCES: [&str; 11] = [
+    "acl",
+    "agent",
+    "event",
+    "intentions",
+    "key",
+    "mesh",
+    "node",
+    "operator",
+    "query",
+    "service",
+    "session",
+];
 
 /// Levels by resource.
 type Levels = BTreeMap<&'static str, &'static str>;
@@ -99,6 +110,25 @@ PUT connect/ca/configuration | {"Provider": "consul"} | 200
 PUT connect/ca/rotate | | 200 RootCert
 GET agent/connect/ca/roots | | 200 RootCert
 GET agent/connect/ca/leaf/web | | 200 CertPEM
+PUT config | {"Kind": "proxy-defaults"} | 200 true
+GET config/service-intentions/db | | 200 $INTENTION
+GET connect/defaults/db | | 200 global
+DELETE config/proxy-defaults/global | | 200 {}
+GET discovery-chain/db | | 200 resolver
+POST discovery-chain/db | {} | 200 resolver
+GET connect/intentions | | 200 $INTENTION
+GET connect/intentions/match?by=destination&name=db | | 200 $INTENTION
+GET connect/intentions/check?source=a&destination=db | | 200 true
+GET connect/callers/db | | 200 $INTENTION
+GET agent/connect/callers/db | | 200 $INTENTION
+POST agent/connect/authorize | {"Target": "db", "ClientCertURI": "spiffe://a/ns/default/dc/a/svc/a"} | 200 Reason
+GET connect/intentions/$INTENTION | | 200 allow
+PUT connect/intentions/$INTENTION | {"SourceName": "a", "DestinationName": "db", "Action": "deny"} | 200 ID
+DELETE connect/intentions/$INTENTION | | 200 true
+POST connect/intentions | {"SourceName": "a", "DestinationName": "db", "Action": "deny"} | 200 ID
+PUT connect/intentions/exact?source=a&destination=db | {"Action": "allow"} | 200 true
+GET connect/intentions/exact?source=a&destination=db | | 200 allow
+DELETE connect/intentions/exact?source=a&destination=db | | 200 true
 GET status/leader | | 200 127.0.0.1
 GET status/peers | | 200 127.0.0.1
 GET coordinate/datacenters | | 200 dc1
@@ -168,7 +198,13 @@ impl Tokens {
     async fn with(&mut self, levels: &Levels) -> Client {
         if !self.made.contains_key(levels) {
             let rules = String::from_iter(levels.iter().map(|(&resource, level)| match resource {
-                "acl" | "operator" => format!("{resource} = \"{level}\"\n"),
+                "intentions" => {
+                    let policy = levels.get("service").unwrap_or(&"deny");
+                    format!(
+                        "service_prefix \"\" {{ policy = {policy:?}, intentions = {level:?} }}\n"
+                    )
+                }
+                "acl" | "mesh" | "operator" => format!("{resource} = \"{level}\"\n"),
                 _ => format!("{resource}_prefix \"\" {{ policy = \"{level}\" }}\n"),
             }));
             let (client, _) =
@@ -185,6 +221,8 @@ fn too_weak(needs: &Levels) -> Vec<Levels> {
         let mut levels = Levels::from(RESOURCES.map(|it| (it, "write")));
         match level {
             "write" => levels.insert(resource, "read"),
+            // Without a rule, the right for the service would include this one.
+            _ if resource == "intentions" => levels.insert(resource, "deny"),
             _ => levels.remove(resource),
         };
         levels
@@ -215,10 +253,13 @@ async fn every_route_needs_the_rights_of_its_row() {
     let id = async |path| {
         root.put(path, json!({"Name": "old"})).await["ID"].as_str().unwrap().to_owned()
     };
+    let intention = r#"{"SourceName": "a", "DestinationName": "db", "Action": "allow"}"#;
+    let intention = root.call("POST", "connect/intentions", intention).await;
     let query =
         root.call("POST", "query", r#"{"Name": "old", "Service": {"Service": "web"}}"#).await;
     let samples = SAMPLES
         .replace("$QUERY", query["ID"].as_str().unwrap())
+        .replace("$INTENTION", intention["ID"].as_str().unwrap())
         .replace("$SESSION", &root.session("").await)
         .replace("$TOKEN", "11111111-1111-1111-1111-111111111111")
         .replace("$METHOD", &method.to_string())

@@ -72,7 +72,7 @@ impl Host {
         self.server.spawn(&mut command);
     }
 
-    fn kill(&mut self) {
+    pub(super) fn kill(&mut self) {
         self.server.kill();
     }
 
@@ -89,7 +89,7 @@ impl Host {
     }
 
     /// The setting that joins through it.
-    fn join(&self) -> String {
+    pub(super) fn join(&self) -> String {
         format!("retry_join = [{:?}]\n", self.address())
     }
 

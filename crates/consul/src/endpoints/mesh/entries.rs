@@ -1,0 +1,68 @@
+//! `/v1/config`: configuration entries.
+
+use quorate_catalog::acl::Level;
+use quorate_catalog::formats::lazy::List;
+use quorate_catalog::refusal::Refusal;
+use quorate_catalog::work::Steps;
+use quorate_consul_mesh::{Change, Entry, Kind, stored};
+use serde_json::{Value, json};
+
+use super::{apply, scope};
+use crate::exchange::{Answer, Call, Reply};
+
+fn expected_index(call: &Call) -> Result<Option<u64>, Refusal> {
+    if call.value("cas").is_empty() { Ok(None) } else { call.number("cas") }
+}
+
+pub(crate) async fn write(call: &Call) -> Answer {
+    let body: Value = call.decode().await?;
+    let entry = call.consul.workers.run(Steps::Long, move |_| Entry::decode(body.clone())).await?;
+    Ok(call.json(&apply(call, Change::Write(entry), expected_index(call)?).await?))
+}
+
+pub(crate) async fn delete(call: &Call) -> Answer {
+    let Some((kind, name)) = call.name.split_once('/') else {
+        return Err(Refusal::missing("Must provide both a kind and name to delete"));
+    };
+    let change = Change::Delete { kind: Kind::parse(kind)?, name: name.to_owned() };
+    let expected_index = expected_index(call)?;
+    let is_done = apply(call, change, expected_index).await?;
+    Ok(if expected_index.is_some() { call.json(&is_done) } else { call.json(&json!({})) })
+}
+
+/// Reads `KIND/NAME`, or lists `KIND`.
+pub(crate) async fn read(call: &Call) -> Answer {
+    let Some((kind, name)) = call.name.split_once('/') else {
+        return list(call, Kind::parse(&call.name)?).await;
+    };
+    let (kind, wanted) = (Kind::parse(kind)?, name.to_owned());
+    kind.require(&call.rights, name, Level::Read)?;
+    let (document, origin) =
+        call.read(scope(), move |registry| stored::find(registry, kind, &wanted).cloned()).await?;
+    let Some(document) = document else {
+        let text = format!("Config entry not found for {:?} / {name:?}", kind.name());
+        return Ok(Reply::from(Refusal::missing(text)).read_at(origin));
+    };
+    let reply = call.render(move |call, work| {
+        let entry = Entry::of(kind, &document);
+        // The stored name can differ in letter case.
+        kind.require(&call.rights, entry.name(), Level::Read)?;
+        call.long_json(work, &entry.render(&document))
+    });
+    Ok(reply.await?.read_at(origin))
+}
+
+async fn list(call: &Call, kind: Kind) -> Answer {
+    let (documents, origin) =
+        call.read(scope(), move |registry| stored::all(registry, kind)).await?;
+    let reply = call.render(move |call, work| {
+        let filter = call.filter(&kind.filter_sample())?;
+        let shown = work.over(&documents).filter_map(|document| {
+            let entry = Entry::of(kind, document);
+            kind.require(&call.rights, entry.name(), Level::Read).ok()?;
+            Some(entry.render(document)).filter(|rendered| filter.accepts(work, rendered))
+        });
+        call.long_json(work, &List::of(shown))
+    });
+    Ok(reply.await?.read_at(origin))
+}

@@ -1,0 +1,58 @@
+//! The settings `default_intention_policy` and `config_entries`. Earlier releases started with any value
+//! of these, so a mistake gives a warning, and denies calls.
+
+use quorate_consul_mesh::{Action, DefaultPolicy, Salvage};
+
+use super::Settings;
+
+impl Settings {
+    /// `None` if `default_intention_policy` is not set.
+    pub(crate) fn intention_policy(&self) -> Option<DefaultPolicy> {
+        let setting = &self.default_intention_policy;
+        let action = if setting == "allow" { Action::Allow } else { Action::Deny };
+        (!setting.is_null() && setting != "").then_some(DefaultPolicy::Configured(action))
+    }
+
+    pub(super) fn warnings_of_mesh(&self) -> Vec<String> {
+        let losses = Salvage::of_settings(&self.config_entries).losses;
+        let mut warnings =
+            Vec::from_iter(losses.iter().map(|loss| format!("config_entries: left out {loss}")));
+        let policy = &self.default_intention_policy;
+        if self.intention_policy().is_some() && policy != "allow" && policy != "deny" {
+            warnings.push(format!(
+                "default_intention_policy: {policy} counts as deny: use allow or deny"
+            ));
+        }
+        warnings
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Source;
+
+    #[test]
+    fn the_entries_of_all_sources_stay_apart_and_mistakes_only_warn() {
+        let sources = [
+            r#"config_entries { bootstrap { kind = "proxy-defaults", name = "global" }
+               bootstrap { kind = "service-router", name = "a" } }"#,
+            r#"{"config_entries": {"bootstrap": [{"Kind": "service-intentions", "Name": "db",
+               "Sources": [{"Name": "a", "Action": "deny"}, {"Name": "b", "Action": "allow"}]}]}}"#,
+            "config_entries = 1, default_intention_policy = true",
+        ];
+        let settings = Settings::load(&sources.map(|text| Source::Text(text.to_owned()))).unwrap();
+        assert_eq!(
+            serde_json::to_string(&Salvage::of_settings(&settings.config_entries).entries).unwrap(),
+            r#"[{"Name":"global"},{"Name":"db","Sources":[{"Name":"a","Action":"deny"},{"Name":"b","Action":"allow"}]}]"#
+        );
+        assert_eq!(settings.intention_policy(), Some(DefaultPolicy::Configured(Action::Deny)));
+        assert_eq!(
+            Vec::from_iter(settings.warnings()),
+            [
+                "config_entries: left out service-router \"a\"",
+                "default_intention_policy: true counts as deny: use allow or deny"
+            ]
+        );
+    }
+}
