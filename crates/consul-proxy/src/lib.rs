@@ -1,1 +1,99 @@
 #![doc = include_str!("../README.md")]
+
+mod admission;
+mod announcement;
+mod balancer;
+mod credentials;
+mod discovery;
+mod following;
+mod inbound;
+mod outbound;
+mod plan;
+mod port;
+mod supervisor;
+#[cfg(test)]
+mod test_authority;
+mod tunnel;
+mod warning;
+
+use std::io;
+use std::num::NonZeroUsize;
+use std::time::Duration;
+
+use quorate_catalog::definitions::proxy::ProxyError;
+use quorate_consul_client::{self as client, Client};
+use quorate_net::threads::ClientThreads;
+use quorate_net::url::Url;
+use thiserror::Error;
+
+pub use announcement::Announcement;
+pub use plan::{Destination, Plan, Public, Upstream};
+
+/// The default number of threads stops growing here.
+const DEFAULT_THREADS_MAX: usize = 8;
+
+/// How a proxy runs.
+pub struct Options {
+    /// How it reaches its agent.
+    pub agent: client::Options,
+    /// What it serves.
+    pub source: Source,
+    /// The proxy registers itself like this while it runs.
+    pub announcement: Option<Announcement>,
+    /// The threads that carry connections. The default leaves half of the cores to the application.
+    pub threads: Option<NonZeroUsize>,
+    /// How long open connections may continue after a request to stop.
+    pub drain_timeout: Duration,
+}
+
+/// Where a proxy gets its [`Plan`].
+pub enum Source {
+    /// It follows the agent's service with this ID.
+    Registration(String),
+    /// The plan never changes.
+    Fixed(Plan),
+}
+
+/// Why a proxy cannot start, or cannot follow a change.
+#[derive(Debug, Error)]
+pub enum Error {
+    /// The agent is unreachable, or refuses.
+    #[error(transparent)]
+    Agent(#[from] client::Error),
+    /// The agent lacks the service with this ID.
+    #[error("the agent has no service with the ID {0:?}: register the proxy")]
+    Unregistered(String),
+    /// The registration cannot run.
+    #[error(transparent)]
+    Registration(#[from] ProxyError),
+    /// A listener cannot be opened.
+    #[error("cannot listen on {}: {cause}", address.address())]
+    Listen {
+        /// Its address.
+        address: Url,
+        /// What the system reported.
+        cause: io::Error,
+    },
+    /// The system refuses a thread or its file descriptors.
+    #[error("cannot start a thread: {0}")]
+    Thread(io::Error),
+}
+
+/// Runs a proxy until SIGTERM or SIGINT. Call it outside any runtime.
+pub fn run(options: Options) -> Result<(), Error> {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let count = options.threads.map_or((cores / 2).min(DEFAULT_THREADS_MAX), usize::from);
+    let files = quorate_process::limits::raise_file_limit();
+    // If one thread is enough, this one carries the connections itself, and hands none over.
+    let threads = ClientThreads::start(if count > 1 { count } else { 0 }).map_err(Error::Thread)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.map_err(Error::Thread)?.block_on(async {
+        let client = Client::new(&options.agent)?;
+        let workers = port::Workers::new(threads.spawner().clone(), files);
+        supervisor::supervise(options, client, workers).await
+    })
+}
+
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

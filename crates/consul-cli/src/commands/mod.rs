@@ -13,6 +13,7 @@ mod local;
 mod lock;
 mod login;
 mod members;
+mod proxy;
 mod raft;
 mod services;
 mod snapshot;
@@ -47,6 +48,7 @@ const FAMILIES: &[&[Command]] = &[
     snapshot::COMMANDS,
     watch::COMMANDS,
     members::COMMANDS,
+    proxy::COMMANDS,
 ];
 
 /// `agent` is here only for the help: the program runs it without this crate.
