@@ -67,6 +67,12 @@ pub(crate) fn kill_all(profile: Profile, rounds: &str) -> Result<()> {
     conformance(profile, &["--exact", test], &[("QUORATE_ROUNDS", count(rounds)?)])
 }
 
+/// Makes calls through the proxies of other projects.
+pub(crate) fn mesh(profile: Profile) -> Result<()> {
+    tools::require(&["traefik"])?;
+    conformance(profile, &["consul::mesh::foreign"], &[])
+}
+
 /// Rotates faults on real members.
 pub(crate) fn chaos(profile: Profile, options: &[&str]) -> Result<()> {
     let (mut variables, mut upgrades) = (Vec::new(), released::is_in_history(released::LATEST));

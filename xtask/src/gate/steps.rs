@@ -43,6 +43,7 @@ pub(super) const STEPS: &[Step] = &[
     full(&[Store], "migration", || suites::migration(Debug, "3.7")),
     full(&[Store], "differential", || suites::differential(Debug, "300", "1")),
     full(&[Store], "clients", || suites::clients(Debug)),
+    full(&[Store], "mesh", || suites::mesh(Debug)),
     full(&[Store], "restored", || suites::restored(Debug)),
     full(&[Raft, Store, Sql], "tutorials", || tutorials::run(Program::Built)),
     full(&[Store, Sql], "web", web::test),

@@ -18,6 +18,7 @@ mod intentions;
 mod keys;
 mod later_versions;
 mod logins;
+mod mesh;
 mod operations;
 mod parameters;
 mod rights;

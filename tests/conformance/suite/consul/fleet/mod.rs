@@ -146,7 +146,7 @@ impl Host {
 const EXPECT_THREE: &str = "server = true, bootstrap_expect = 3\n";
 
 /// Three servers, of which the first knows no other, once all vote.
-async fn three_servers(settings: &str) -> [Host; 3] {
+pub(super) async fn three_servers(settings: &str) -> [Host; 3] {
     let first = Host::start("s0", &format!("{EXPECT_THREE}{settings}"));
     let [second, third] = ["s1", "s2"]
         .map(|name| Host::start(name, &format!("{EXPECT_THREE}{}{settings}", first.join())));
@@ -157,7 +157,7 @@ async fn three_servers(settings: &str) -> [Host; 3] {
     all
 }
 
-async fn leader_among(servers: &[Host]) -> usize {
+pub(super) async fn leader_among(servers: &[Host]) -> usize {
     let address = servers[0].client.get("status/leader").await;
     servers.iter().position(|it| address == it.address()).expect("a leader")
 }

@@ -1,0 +1,43 @@
+//! Calls that pass, and intentions that stop them.
+
+use std::time::Instant;
+
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+use super::harness::{Pair, Pairing, agent, set_intention, until_refused};
+
+pub(super) async fn follow_the_intentions(pairing: Pairing) {
+    let agent = agent().await;
+    let Pair { app, web } = pairing.start(&agent, &agent).await;
+
+    let (mut reader, mut writer) = app.call().await.unwrap().stream.into_split();
+    let data = Vec::from_iter(0..=250).repeat(8000);
+    let mut echo = vec![0; data.len()];
+    tokio::try_join!(writer.write_all(&data), reader.read_exact(&mut echo)).unwrap();
+    assert!(echo == data);
+
+    // The exact intention wins over the wildcard.
+    set_intention(&agent, "*", "web", "allow").await;
+    let began = Instant::now();
+    set_intention(&agent, "app", "web", "deny").await;
+    until_refused(app.upstream).await;
+    println!("{pairing:?}: the denial took {:.0?}", began.elapsed());
+    let accepted = web.application.accepted();
+    for _ in 0..3 {
+        assert!(app.call().await.is_err());
+    }
+    // The other proxies connect to the application before they decide.
+    assert!(pairing.callee != Pairing::OURS.callee || web.application.accepted() == accepted);
+
+    let exact = "connect/intentions/exact?destination=web&source";
+    agent.client.call("DELETE", &format!("{exact}=app"), "").await;
+    app.until_reaches(&web).await;
+    // The default policy of the ACLs now decides.
+    agent.client.call("DELETE", &format!("{exact}=*"), "").await;
+    until_refused(app.upstream).await;
+}
+
+#[tokio::test]
+async fn calls_follow_the_intentions() {
+    follow_the_intentions(Pairing::OURS).await;
+}

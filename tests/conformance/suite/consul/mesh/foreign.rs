@@ -1,0 +1,98 @@
+//! The same scenarios with the proxies of other projects, and Traefik as a caller.
+
+use serde_json::json;
+use testkit::http_client::try_ask;
+use testkit::process::{free_port, program, skipped, until};
+use testkit::server::Server;
+
+use super::harness::{Kind, LOOPBACK, Pairing, agent, named_program, set_intention, token_of};
+use super::{calls, certificates, faults};
+
+fn foreign_kinds() -> Vec<Kind> {
+    let kinds = Kind::foreign();
+    if kinds.is_empty() {
+        skipped("no variable names another proxy");
+    }
+    kinds
+}
+
+#[tokio::test]
+#[ignore = "needs other proxies: cargo xtask mesh"]
+async fn every_pairing_follows_the_intentions() {
+    let kinds = [vec![Kind::Ours], foreign_kinds()].concat();
+    for &caller in &kinds {
+        for &callee in &kinds {
+            calls::follow_the_intentions(Pairing { caller, callee }).await;
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs other proxies: cargo xtask mesh"]
+async fn other_proxies_refuse_wrong_certificates() {
+    for kind in foreign_kinds() {
+        certificates::are_checked(kind).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs other proxies: cargo xtask mesh"]
+async fn other_proxies_outlast_faults() {
+    for kind in foreign_kinds() {
+        faults::fail_no_call(Pairing { caller: kind, ..Pairing::OURS }).await;
+        faults::fail_no_call(Pairing { callee: kind, ..Pairing::OURS }).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs Traefik: cargo xtask mesh"]
+async fn traefik_reaches_a_service() {
+    let agent = agent().await;
+    let token = token_of(&agent, "web").await;
+    // The agent's own HTTP port stands in for the application.
+    let port: u16 = agent.client.address.rsplit(':').next().unwrap().parse().unwrap();
+    let web = json!({
+        "Name": "web", "Port": port,
+        "Tags": [
+            "traefik.enable=true", "traefik.consulcatalog.connect=true",
+            "traefik.http.routers.web.rule=PathPrefix(`/`)",
+        ],
+        "Connect": {"SidecarService": {
+            "Address": LOOPBACK, "Port": free_port(), "Proxy": {"Config": {"bind_address": LOOPBACK}},
+        }},
+    });
+    agent.client.put("agent/service/register", web).await;
+
+    let entrance = format!("{LOOPBACK}:{}", free_port());
+    let mut command = program(&named_program("QUORATE_TEST_TRAEFIK").unwrap_or("traefik".into()));
+    command.args(["--global.checkNewVersion=false", "--global.sendAnonymousUsage=false"]);
+    command.arg(format!("--entryPoints.web.address={entrance}"));
+    for setting in [
+        "connectAware=true",
+        "exposedByDefault=false",
+        "refreshInterval=1s",
+        &format!("endpoint.address={}", agent.client.address),
+        &format!("endpoint.token={}", token_of(&agent, "traefik").await),
+    ] {
+        command.arg(format!("--providers.consulCatalog.{setting}"));
+    }
+    let (mut traefik, mut proxy) = (Server::new("traefik"), Server::new("proxy"));
+    traefik.spawn(&mut command);
+
+    let until_status = async |status| {
+        until(&format!("the status {status} from Traefik"), async || {
+            let answer = try_ask(&entrance, "GET", "/v1/status/leader", &[], "").await;
+            answer.is_ok_and(|answer| answer.status == status)
+        })
+        .await;
+    };
+    // Consul's proxy promises HTTP/2, whatever its application speaks.
+    let others = Kind::foreign().into_iter().filter(|kind| *kind != Kind::Consul);
+    for kind in [Kind::Ours].into_iter().chain(others) {
+        set_intention(&agent, "traefik", "web", "deny").await;
+        proxy.spawn(kind.command(&agent, &token).args(["-sidecar-for", "web"]));
+        until_status(502).await;
+        set_intention(&agent, "traefik", "web", "allow").await;
+        until_status(200).await;
+    }
+}
