@@ -113,6 +113,7 @@ Usage: cargo xtask COMMAND
   s3-backups                 make scheduled backups in SeaweedFS, also through an outage
   consul-differential [--sequences N]
                              the same for Consul's API, with the real consul in PATH
+  mesh                       test the mesh with other proxies; QUORATE_TEST_CONSUL=PATH adds Consul's
   console-load [...]         measure the processor time of puts with and without open consoles
   consul-load [...]          measure the cost of Consul's agents, and health queries beside Consul
   big-store [--keys N ...]   measure memory, disk and start time with many keys
@@ -122,6 +123,7 @@ Usage: cargo xtask COMMAND
   watch-stalled [...]        measure puts with and without watchers that never read
   versus-etcd [...]          measure throughput, latency, processor time and memory beside a real etcd
   versus-consul [...]        measure keys, health queries and DNS beside the consul in PATH
+  versus-proxy [...]         measure the sidecar of the mesh beside that of the consul in PATH
   versus-one-thread [...]    measure lists on one member, beside itself with one client thread
   many-groups [...]          measure puts over 64 ranges beside puts in one group
   check-perf [...]           run `etcdctl check perf` with each load, beside a real etcd
@@ -232,6 +234,7 @@ fn execute_suite(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("consul-differential", _) => {
             suites::consul_differential(Profile::Debug, value("--sequences", SEQUENCES)?)
         }
+        ("mesh", []) => suites::mesh(Profile::Debug),
         ("clients", []) => suites::clients(PROFILE),
         (
             "differential",
@@ -243,7 +246,8 @@ fn execute_suite(name: &str, options: &[&str]) -> Option<Result<()>> {
         }
         (
             "big-store" | "steady-store" | "catch-up" | "watch-load" | "watch-stalled"
-            | "versus-etcd" | "versus-consul" | "versus-one-thread" | "check-perf" | "scale",
+            | "versus-etcd" | "versus-consul" | "versus-proxy" | "versus-one-thread" | "check-perf"
+            | "scale",
             _,
         ) => measure::run(name, options),
         _ => return None,

@@ -84,10 +84,13 @@ versus-etcd    ratios to etcd under the same loads, in alternating blocks; needs
 versus-consul  ratios to Consul, with three servers each
   --rows NAME,... (all)                   put-1 put get consistent health dns
   --against PATH (consul)                 --clients-on all|leader (all)
+versus-proxy   ratios to Consul's built-in proxy, with a sidecar at each end of a call
+  --rows NAME,... (all)                   bulk-1 bulk trip-1 trip connect
+  --against PATH (consul)
 versus-one-thread   ratios of one member to itself with one client thread, under lists
   --rows NAME,... (all)                   list tls-list json tls-json
   --keys N (50)       in a list           --against-flags TEXT (--client-threads 1)
-both of these
+all three of these
   --pairs N (10)      --block-ms N (2000) --program PATH (this build)
   --output DIRECTORY (target/COMMAND)
 many-groups    puts over 64 ranges, beside puts in the one group of `quorate server`
@@ -129,7 +132,7 @@ fn run(words: Vec<String>) -> Result<ExitCode> {
     let mut arguments = Arguments::parse(words)?;
     let mut builder = match command.as_str() {
         // On one thread, the client takes less processor time from the member.
-        "versus-one-thread" => Builder::new_current_thread(),
+        "versus-one-thread" | "versus-proxy" => Builder::new_current_thread(),
         _ => Builder::new_multi_thread(),
     };
     let runtime = builder.enable_all().build()?;
@@ -146,6 +149,7 @@ fn run(words: Vec<String>) -> Result<ExitCode> {
         "check-perf" => runtime.block_on(versus::run_check_perf(&mut arguments))?,
         "versus-consul" => runtime.block_on(versus::consul::run(&mut arguments))?,
         "versus-one-thread" => runtime.block_on(versus::one_thread::run(&mut arguments))?,
+        "versus-proxy" => runtime.block_on(versus::proxy::run(&mut arguments))?,
         "versus-etcd" => runtime.block_on(versus::run(&mut arguments))?,
         _ => {
             eprint!("{USAGE}");

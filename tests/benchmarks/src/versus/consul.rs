@@ -96,12 +96,7 @@ impl Comparison {
     pub(crate) async fn measure(&self, rows: &str, length: Length) -> Result<Bars> {
         let (rows, directory) = (rows::named(&ROWS, rows, &[])?, tempfile::tempdir()?);
         machine::print_surroundings(directory.path())?;
-        for (path, argument) in [(&self.quorate, "--version"), (&self.consul, "version")] {
-            let output = program(path).arg(argument).output();
-            let version = output.with_context(|| format!("cannot run {}", path.display()))?.stdout;
-            let version = String::from_utf8_lossy(&version);
-            println!("{}: {}", path.display(), version.lines().next().unwrap_or_default());
-        }
+        print_versions(&self.quorate, &self.consul)?;
         let sides: [Servers; 2] = tokio::try_join!(
             Servers::start(|| agent::quorate(&self.quorate), directory.path()),
             Servers::start(|| program(&self.consul), directory.path()),
@@ -116,6 +111,16 @@ impl Comparison {
         })
         .await
     }
+}
+
+pub(super) fn print_versions(quorate: &Path, consul: &Path) -> Result<()> {
+    for (path, argument) in [(quorate, "--version"), (consul, "version")] {
+        let output = program(path).arg(argument).output();
+        let version = output.with_context(|| format!("cannot run {}", path.display()))?.stdout;
+        let version = String::from_utf8_lossy(&version);
+        println!("{}: {}", path.display(), version.lines().next().unwrap_or_default());
+    }
+    Ok(())
 }
 
 struct Servers(Vec<Agent>);

@@ -30,6 +30,8 @@ pub(crate) mod one_thread;
 pub(crate) mod pairs;
 /// The ratios as a picture.
 mod plot;
+/// The sidecars of the mesh beside those of Consul.
+pub(crate) mod proxy;
 /// A load generator that writes HTTP/2 frames itself.
 mod raw;
 /// Tables, bars and CSV.
