@@ -24,19 +24,19 @@ use session::{Ending, Transcript};
 
 const FOLDERS: [&str; 2] = ["docs/start", "docs/embedding"];
 const PAGE_LIMIT: Duration = Duration::from_secs(3 * 60);
-/// Where the client connects if it finds no cluster of `quorate dev`.
-const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
+/// Where the commands for etcd's API and for Consul's connect by default.
+const DEFAULT_ENDPOINTS: [&str; 2] = ["127.0.0.1:2379", "127.0.0.1:8500"];
 
 /// Runs all tested pages, also after one has failed.
 pub(crate) fn run(program: Program<'_>) -> Result<()> {
-    crate::tools::require(&["curl", "openssl", "postgresql"])?;
+    crate::tools::require(&["curl", "openssl", "postgresql", "python"])?;
     let pages = FOLDERS.iter().map(|folder| tested_pages(&root().join(folder)));
     let pages = pages.collect::<Result<Vec<_>>>()?.concat();
     run::run("cargo", &["build", "--quiet", "--workspace", "--example", "http_service"])?;
     let program = program.for_tests()?;
     let mut failed = 0;
     for path in &pages {
-        ensure_default_endpoint_is_free()?;
+        DEFAULT_ENDPOINTS.into_iter().try_for_each(ensure_is_free)?;
         let name = path.strip_prefix(root())?.to_string_lossy();
         println!("==> {name}");
         let began = Instant::now();
@@ -68,10 +68,10 @@ fn tested_pages(folder: &Path) -> Result<Vec<PathBuf>> {
     Ok(pages)
 }
 
-fn ensure_default_endpoint_is_free() -> Result<()> {
+fn ensure_is_free(endpoint: &str) -> Result<()> {
     ensure!(
-        !TcpListener::bind(DEFAULT_ENDPOINT).is_err_and(|it| it.kind() == ErrorKind::AddrInUse),
-        "a server listens on {DEFAULT_ENDPOINT}: stop it, since a tutorial could change its data"
+        !TcpListener::bind(endpoint).is_err_and(|it| it.kind() == ErrorKind::AddrInUse),
+        "a server listens on {endpoint}: stop it, since a tutorial could change its data"
     );
     Ok(())
 }
