@@ -203,7 +203,7 @@ impl Call {
 
     /// The user of etcd's API whose certificate stands in for a token.
     pub(crate) async fn user(&self) -> Result<Option<&CertificateName>, Refusal> {
-        let counts = self.certificate.is_some()
+        let counts = self.certificate.as_ref().is_some_and(|name| !name.0.is_empty())
             && self.secret().is_empty()
             && self.consul.is_server()
             && self.store().backend.auth().await?.is_enabled();
