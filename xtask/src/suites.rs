@@ -67,9 +67,11 @@ pub(crate) fn kill_all(profile: Profile, rounds: &str) -> Result<()> {
     conformance(profile, &["--exact", test], &[("QUORATE_ROUNDS", count(rounds)?)])
 }
 
-/// Makes calls through the proxies of other projects.
+/// Makes calls through the proxies of other projects, and has Go verify rotated roots.
 pub(crate) fn mesh(profile: Profile) -> Result<()> {
     tools::require(&["traefik"])?;
+    tools::require(&["go"])?;
+    run::cargo("test --quiet --workspace --lib -- --ignored go_accepts_every_valid_leaf")?;
     conformance(profile, &["consul::mesh::foreign"], &[])
 }
 

@@ -98,6 +98,10 @@ async fn only_new_data_raises_the_level() {
         501
     );
     assert_eq!(root.get("connect/intentions").await, json!([]));
+    assert!(
+        guest.ask("GET", "connect/ca/roots", "").await.body.contains("no certificate authority")
+    );
+    assert_eq!(guest.status("GET", "agent/connect/ca/leaf/web", "").await, 403);
     let (_, own) = root.exchange("GET snapshot", b"").await;
     assert_eq!(root.exchange("PUT snapshot", &own).await.0, 200);
     let later = snapshot_with_method().await;

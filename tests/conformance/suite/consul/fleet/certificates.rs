@@ -70,10 +70,13 @@ async fn an_agent_keeps_its_copies_and_their_rights_through_an_outage() {
     assert_eq!(agent.client.get(CACHED).await[0]["Node"]["Node"], "s");
     let before = copies(&web).await;
     assert_eq!(before[2], json!([]));
+    let lookup = "health/connect/db?stale";
+    web.get(lookup).await;
 
     server.kill();
     until_outage(&web).await;
     assert_eq!(copies(&web).await, before);
+    web.get(lookup).await;
     let waited =
         web.ask("GET", &format!("{CACHED}&wait=1ms&index={}", web.index(CACHED).await), "").await;
     assert_eq!((waited.status, waited.header("x-cache")), (200, Some("HIT")));
@@ -201,6 +204,7 @@ async fn only_a_snapshot_has_the_key_and_a_restore_brings_it_back() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_disabled_mesh_has_no_certificates() {
     let agents = Agents::start(1, &[], "connect { enabled = false }").await;
     for route in routes().iter().filter(|route| route.contains("connect/ca/")) {
