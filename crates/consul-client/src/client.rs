@@ -19,6 +19,7 @@ use crate::address::Address;
 use crate::error::{Error, with_cause};
 use crate::request::Request;
 use crate::response::{Response, Stream};
+use crate::transport::Transport;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 const IDLE_CONNECTIONS_MAX: usize = 16;
@@ -168,8 +169,12 @@ impl Client {
             (Some(tls), "") => tls.connect(address.socket.host(), socket).await?,
             (Some(tls), name) => tls.connect(name, socket).await?,
         };
-        let (sender, connection) =
-            http1::handshake(TokioIo::new(stream)).await.map_err(with_cause)?;
+        // Without vectored writes, hyper would copy a whole snapshot into its buffer.
+        let (sender, connection) = http1::Builder::new()
+            .writev(true)
+            .handshake(TokioIo::new(Transport(stream)))
+            .await
+            .map_err(with_cause)?;
         // Ends when the sender is dropped. Its errors reach the request.
         tokio::spawn(connection);
         Ok(sender)

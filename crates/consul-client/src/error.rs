@@ -17,7 +17,7 @@ pub enum Error {
     #[error("cannot encode the request: {0}; check the token and the arguments")]
     Unsendable(String),
     /// No complete answer arrived. A write may have taken effect.
-    #[error("cannot reach the agent at {address}: {cause}; check that it runs, and -http-addr")]
+    #[error("cannot reach the agent at {address}: {cause}; {}", remedy(.cause))]
     Unreachable {
         /// The agent's address.
         address: String,
@@ -52,6 +52,16 @@ impl Error {
     /// Whether the same request may succeed later.
     pub fn is_transient(&self) -> bool {
         matches!(self, Self::Unreachable { .. } | Self::Refused { status: 429 | 500.., .. })
+    }
+}
+
+/// The errors of TLS arrive as text, through several layers.
+fn remedy(cause: &io::Error) -> &'static str {
+    match cause.to_string() {
+        text if text.contains("invalid peer certificate") => "check -ca-file and -tls-server-name",
+        text if text.contains("fatal alert") => "check -client-cert and -client-key",
+        text if text.contains("invalid HTTP version") => "check whether -http-addr needs https://",
+        _ => "check that it runs, and -http-addr",
     }
 }
 

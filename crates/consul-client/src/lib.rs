@@ -5,6 +5,9 @@ mod client;
 mod error;
 mod request;
 mod response;
+#[cfg(test)]
+mod tests;
+mod transport;
 mod watch;
 
 pub use client::{Client, Options};

@@ -79,3 +79,18 @@ impl LocalAgent {
         })
     }
 }
+
+#[tokio::test]
+async fn a_local_agent_escapes_paths_and_reports_refusals() {
+    use axum::http::{StatusCode, Uri};
+
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = format!("http://{}", listener.local_addr().unwrap());
+    let echo = axum::routing::get(|uri: Uri| async move { uri.to_string() })
+        .put(|uri: Uri| async move { (StatusCode::FORBIDDEN, uri.to_string()) });
+    tokio::spawn(axum::serve(listener, echo).into_future());
+    let agent = LocalAgent { address, ..LocalAgent::default() };
+    assert_eq!(agent.get("a?filter=b c").await.unwrap(), "/v1/a?filter=b%20c");
+    let refusal = agent.put("kv/", "a?", Vec::new()).await;
+    assert!(matches!(refusal, Err(CommandError::Refused(403, path)) if path == "/v1/kv/a%3F"));
+}

@@ -1,4 +1,4 @@
-//! Sends one HTTP request on a new connection: for checks, watches and the commands of `consul`.
+//! Sends one HTTP request on a new connection: for checks and watches.
 
 use std::io;
 
