@@ -41,7 +41,7 @@ pub(super) const COMMANDS: &[Command] = &[
         name: "operator raft transfer-leader",
         summary: "Make another server the leader",
         operands: "",
-        details: "Send this command to the current leader.",
+        details: "",
         flags: &[&[Flag::value("id", "ID", "the next leader; otherwise any voter")], HTTP, SERVER],
         run: transfer_leader,
     },
