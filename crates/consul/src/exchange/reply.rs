@@ -35,6 +35,13 @@ impl Origin {
     pub(crate) fn with_signal(self, index: u64, signal: watch::Receiver<()>) -> Self {
         Self { index: self.index.max(index), signal: Some(signal), ..self }
     }
+
+    /// Adds a scope, within the same read of the registry.
+    pub(crate) fn add_scope(&mut self, registry: &Registry, scope: Scope) {
+        let index = registry.index_of(&scope);
+        (self.seen, self.index) = (self.seen.max(index), self.index.max(index));
+        self.scopes.push(scope);
+    }
 }
 
 /// A response, and what a blocking query for it must wait for.

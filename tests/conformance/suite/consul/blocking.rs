@@ -6,7 +6,8 @@ use super::{Agents, Client};
 
 pub(super) async fn assert_wakes(client: &Client, path: &str, change: impl Future<Output = Value>) {
     let before = client.index(path).await;
-    let waiting = format!("{path}?index={before}");
+    let separator = if path.contains('?') { '&' } else { '?' };
+    let waiting = format!("{path}{separator}index={before}");
     let (after, ()) = tokio::join!(client.index(&waiting), async {
         change.await;
         assert!(client.index(path).await > before, "{path}");

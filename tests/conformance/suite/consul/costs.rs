@@ -164,6 +164,9 @@ async fn catalog_reads(meter: &mut Meter) {
         let patterns = if IS_QUICK && path != "catalog/nodes" { 1 } else { 32 };
         meter.send(&format!("GET {path}?{}", filter(field, patterns)), "").await;
     }
+    for path in ["health/connect/wide", "catalog/node-services/wide"] {
+        meter.send(&format!("GET {path}?merge-central-config"), "").await;
+    }
     meter.send("GET health/service/wide?filter=Checks.Status==critical", "").await;
     for (expression, reason) in [
         (vec!["Node matches a"; 33].join(" or "), "at most 32"),

@@ -184,3 +184,36 @@ async fn only_the_proxies_of_a_service_change_its_list() {
         assert_eq!(client.get(path).await["Nodes"][0]["Service"]["ID"], id);
     }
 }
+
+#[tokio::test]
+async fn defaults_fill_the_gaps_of_a_registration_and_wake_its_readers() {
+    let agents = Agents::start(1, &[], "").await;
+    let client = &agents.clients[0];
+    let upstream = json!({"DestinationName": "db", "LocalBindPort": 1});
+    let proxy = json!({"Config": {"local_connect_timeout_ms": 1}, "Upstreams": [upstream]});
+    client.put(REGISTER, with_sidecar("web", json!({"Proxy": proxy}))).await;
+    let own = "agent/service/web-sidecar-proxy";
+    let waiting = format!("{own}?hash={}", client.get(own).await["ContentHash"].as_str().unwrap());
+    let entry = json!({
+        "Kind": "service-defaults", "Name": "web", "LocalConnectTimeoutMs": 2, "MaxInboundConnections": 3,
+        "UpstreamConfig": {"Defaults": {"ConnectTimeoutMs": 4}},
+    });
+    let (merged, _) = tokio::join!(client.get(&waiting), client.put("config", entry));
+    assert_eq!(
+        merged["Proxy"]["Config"],
+        json!({"local_connect_timeout_ms": 1, "max_inbound_connections": 3})
+    );
+    assert_eq!(merged["Proxy"]["Upstreams"][0]["Config"], json!({"connect_timeout_ms": 4}));
+
+    for (path, pointer) in [
+        ("health/connect/web", "/0/Service/Proxy/Config"),
+        ("catalog/service/web-sidecar-proxy", "/0/ServiceProxy/Config"),
+        ("catalog/node-services/m0", "/Services/2/Proxy/Config"),
+    ] {
+        client.until(path, pointer, proxy["Config"].clone()).await;
+        let merging = format!("{path}?merge-central-config");
+        let entry = json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"note": path}});
+        assert_wakes(client, &merging, client.put("config", entry)).await;
+        assert_eq!(client.get(&merging).await.pointer(pointer).unwrap()["note"], path);
+    }
+}

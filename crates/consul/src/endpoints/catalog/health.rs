@@ -11,8 +11,8 @@ use quorate_registry::{Check, Health, Indexed, Placement, Registry, Scope, Store
 use serde_json::{Value, json};
 
 use super::reads::{Selection, filtered, is_shown, reach_of, selects_node};
-use super::render;
 use super::rendered::{Listing, Reach};
+use super::{defaults, render};
 use crate::exchange::{Answer, Call, Origin, Reply};
 
 pub(crate) async fn node(call: &Call) -> Answer {
@@ -67,6 +67,7 @@ pub(crate) async fn proxies(call: &Call) -> Answer {
 async fn instances(call: &Call, reach: Reach) -> Answer {
     if call.value("filter").is_empty()
         && !call.has("pretty")
+        && defaults::requested_scope(call).is_none()
         && let Some(reply) = from_rendering(call, reach).await?
     {
         return Ok(reply);

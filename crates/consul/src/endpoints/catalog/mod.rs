@@ -1,5 +1,6 @@
 //! The catalog: nodes, their services, and the health of both.
 
+pub(crate) mod defaults;
 pub(crate) mod health;
 pub(crate) mod proxies;
 pub(crate) mod reads;

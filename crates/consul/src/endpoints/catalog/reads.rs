@@ -11,8 +11,8 @@ use quorate_registry::{Indexed, Node, Placement, Registry, Scope, Service};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::render;
 use super::rendered::{Listing, Reach};
+use super::{defaults, render};
 use crate::exchange::{Answer, Call, Origin};
 
 /// Whether a node has the labels of `?node-meta=key:value`. No node is imported from a `?peer`.
@@ -52,7 +52,15 @@ impl Selection {
     pub(super) async fn named(call: &Call, reach: Reach) -> Result<(Self, Origin), Refusal> {
         let listing = Listing::new(&call.required("service name")?, reach);
         let (rendering, origin) = listing.read(call).await?;
-        Ok((Self { instances: Arc::clone(&rendering.instances), reach }, origin))
+        let mut instances = Arc::clone(&rendering.instances);
+        if defaults::requested_scope(call).is_some() {
+            let services = instances.iter().map(|instance| Arc::clone(&instance.service)).collect();
+            let merged = defaults::merge_all(call, services).await?;
+            for (instance, service) in Arc::make_mut(&mut instances).iter_mut().zip(merged) {
+                instance.service = service;
+            }
+        }
+        Ok((Self { instances, reach }, origin))
     }
 
     /// The instances that the client may read, and selects by tags and labels. Both `/v1/catalog` and
@@ -129,12 +137,16 @@ async fn node_with(call: &Call, arrangement: Arrangement) -> Answer {
         let node = registry.node(&name).or_else(|| registry.node_with_id(&name))?;
         Some((node.clone(), registry.services(Some(&node.name))))
     };
-    let (found, origin) = call.read(Scope::Catalog, read).await?;
-    let Some((node, services)) = found.filter(|(node, _)| {
+    let scopes = [Scope::Catalog].into_iter().chain(defaults::requested_scope(call)).collect();
+    let (found, origin) = call.read_all(scopes, read).await?;
+    let Some((node, mut services)) = found.filter(|(node, _)| {
         call.value("peer").is_empty() && call.rights.reads(Resource::Node, &node.name)
     }) else {
         return call.found(&Value::Null, origin);
     };
+    if defaults::requested_scope(call).is_some() {
+        services = defaults::merge_all(call, services).await?;
+    }
     let reply = call.render(move |call, work| {
         let shown = work.over(&services).filter(|service| call.rights.reads_service(service));
         let sample = render::service(&Indexed::default());

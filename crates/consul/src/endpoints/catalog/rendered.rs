@@ -13,7 +13,7 @@ use quorate_registry::{Placement, Registry, Scope};
 use tokio::sync::OnceCell;
 
 use super::proxies::Proxies;
-use super::render;
+use super::{defaults, render};
 use crate::cache::Cache;
 use crate::exchange::{Call, Origin};
 use crate::settings::Settings;
@@ -50,8 +50,14 @@ impl Listing {
 
     /// Reads it with the consistency that the client asked for.
     pub(crate) async fn read(self, call: &Call) -> Result<(Arc<Rendering>, Origin), Refusal> {
-        let consul = Arc::clone(&call.consul);
-        let read = move |registry: &Registry| consul.server().renderings.current(registry, self);
+        let (consul, defaults) = (Arc::clone(&call.consul), defaults::requested_scope(call));
+        let read = move |registry: &Registry| {
+            let (rendering, mut origin) = consul.server().renderings.current(registry, self);
+            if let Some(scope) = defaults {
+                origin.add_scope(registry, scope);
+            }
+            (rendering, origin)
+        };
         Ok(call.store().backend.read_registry(call.consistency(), read).await?)
     }
 }

@@ -1,0 +1,101 @@
+//! Merges `proxy-defaults` and `service-defaults` into the registrations of proxies.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quorate_catalog::acl::Resource;
+use quorate_catalog::definitions::ServiceDetails;
+use quorate_catalog::definitions::proxy::{DestinationType, Proxy};
+use quorate_catalog::formats::json;
+use quorate_catalog::limits::check_count;
+use quorate_catalog::refusal::Refusal;
+use quorate_catalog::work::{Steps, Work};
+use quorate_consul_mesh::{COLLECTION, Defaults};
+use quorate_registry::{Indexed, Registry, Scope, Service, Stored};
+use quorate_service::Consistency;
+use serde_json::{Map, Value};
+
+use crate::exchange::Call;
+
+/// Of all merged proxies in one answer. Each has its own copy of the defaults.
+const MERGED_BYTES_MAX: usize = 32 << 20;
+/// Destinations in one answer. Each costs a read of its defaults.
+const DESTINATIONS_MAX: usize = 1024;
+
+fn add_missing(own: &mut Map<String, Value>, defaults: Map<String, Value>) {
+    for (key, value) in defaults {
+        own.entry(key).or_insert(value);
+    }
+}
+
+/// The registration's own keys win. `None` if its `Proxy` has unknown content.
+pub(crate) fn with_defaults(service: &Service, defaults: &Defaults) -> Option<Service> {
+    let mut details: ServiceDetails = json::stored(&service.details);
+    let mut proxy = Proxy::decode(&details.proxy).ok()?;
+    add_missing(&mut proxy.config, defaults.proxy_config());
+    for upstream in &mut proxy.upstreams {
+        if upstream.destination_type == DestinationType::Service {
+            add_missing(&mut upstream.config, defaults.upstream_config(&upstream.destination_name));
+        }
+    }
+    details.proxy = proxy.to_fields();
+    Some(Service { details: json::encode(&details), ..service.clone() })
+}
+
+/// The scope of the defaults, if the client asks for them.
+pub(super) fn requested_scope(call: &Call) -> Option<Scope> {
+    call.is_on("merge-central-config").then(|| Scope::Collection(COLLECTION.to_owned()))
+}
+
+/// Merges into the proxies among these services, if the client may read them and their destination.
+///
+/// The defaults are read after the services, so they are at least as new as the index of the answer.
+pub(super) async fn merge_all(
+    call: &Call,
+    mut services: Vec<Stored<Service>>,
+) -> Result<Vec<Stored<Service>>, Refusal> {
+    let mut merged_bytes = 0;
+    for (destination, places) in places_by_destination(call, services.clone()).await? {
+        let read = move |registry: &Registry| Defaults::of(registry, &destination);
+        let defaults = call.store().backend.read_registry(Consistency::Stale, read).await?;
+        let proxies = Vec::from_iter(places.iter().map(|&place| Arc::clone(&services[place])));
+        let job = move |work: &Work| {
+            let (mut merged, mut bytes) = (Vec::new(), merged_bytes);
+            for proxy in work.over(&proxies) {
+                let item = with_defaults(proxy, &defaults).unwrap_or_else(|| proxy.item.clone());
+                bytes += item.details.len() + Service::copy_bytes(&item.tags);
+                check_count("bytes in proxies with their defaults", bytes, MERGED_BYTES_MAX)?;
+                merged.push(Arc::new(Indexed { item, ..**proxy }));
+            }
+            Ok((merged, bytes))
+        };
+        let (merged, bytes) = call.consul.workers.run(Steps::Long, job).await?;
+        merged_bytes = bytes;
+        for (place, proxy) in places.into_iter().zip(merged) {
+            services[place] = proxy;
+        }
+    }
+    Ok(services)
+}
+
+async fn places_by_destination(
+    call: &Call,
+    services: Vec<Stored<Service>>,
+) -> Result<BTreeMap<String, Vec<usize>>, Refusal> {
+    let rights = call.rights.clone();
+    let job = move |work: &Work| {
+        let mut places = BTreeMap::<String, Vec<usize>>::new();
+        for (place, service) in work.over(&services).enumerate() {
+            let details: ServiceDetails = json::stored(&service.details);
+            if let Some(destination) = details.destinations().next()
+                && rights.reads_service(service)
+                && rights.reads(Resource::Service, destination)
+            {
+                places.entry(destination.to_owned()).or_default().push(place);
+                check_count("services with defaults", places.len(), DESTINATIONS_MAX)?;
+            }
+        }
+        Ok(places)
+    };
+    call.consul.workers.run(Steps::Short, job).await
+}
