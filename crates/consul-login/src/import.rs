@@ -50,6 +50,12 @@ impl Extension for LoginImport {
                 }
             }
         }
+        // Consul 1.8.7 saves only its first method, but the rules of all.
+        for (method, rules) in &self.rules {
+            let loss =
+                format!("binding rules of {method:?}, whose auth method Consul did not save");
+            rules.iter().for_each(|_| imported.skip(&loss));
+        }
         Ok(())
     }
 }
@@ -68,4 +74,22 @@ fn plan(
         operations.push(rule.write());
     }
     Ok(operations)
+}
+
+#[test]
+fn a_method_that_cannot_be_enforced_as_a_whole_is_listed() {
+    use quorate_catalog::formats::json::stored;
+
+    let methods = [
+        r#"{"Name": "pods", "Type": "kubernetes"}"#,
+        r#"{"Name": "Odd", "Type": "jwt", "Config": {"JWKSURL": "u"}}"#,
+    ];
+    let rules = [r#"{"BindType": "role", "BindName": "r"}"#, r#"{"BindType": "future"}"#];
+    let rules = BTreeMap::from([("odd".to_owned(), rules.map(stored::<BindingRule>).to_vec())]);
+    let mut import = LoginImport { methods: methods.map(stored::<AuthMethod>).to_vec(), rules };
+    let mut imported = Imported { registry: Registry::default(), skipped: BTreeMap::new() };
+    import.finish(&mut imported).unwrap();
+    assert!(imported.registry.documents(crate::COLLECTION, "").is_empty());
+    let listed = Vec::from_iter(imported.skipped.into_keys());
+    assert!(listed[0].contains("future") && listed[1].contains("kubernetes"), "{listed:?}");
 }

@@ -173,14 +173,14 @@ async fn a_new_key_works_at_once_and_a_known_key_outlasts_its_issuer() {
 }
 
 /// Consul 1.8.7 saved the snapshot. It has the method `m` for `Key(1)` with a rule and a token, and
-/// the method `pods` of the type `kubernetes` with a rule.
+/// a rule of the method `pods`. That version fails to save any method after the first.
 #[tokio::test]
 async fn a_snapshot_of_consul_brings_its_methods_rules_and_tokens() {
     let agents = Agents::start(1, &[], DENY).await;
     let root = &agents.clients[0].with("root");
     let (status, text) = root.exchange("PUT snapshot", include_bytes!("logins-1.8.7.snap")).await;
     let text = String::from_utf8(text).unwrap();
-    assert!(status == 200 && text.contains("\"pods\"") && text.contains("kubernetes"), "{text}");
+    assert!(status == 200 && text.contains("binding rules of \"pods\""), "{text}");
     assert_eq!(root.get("acl/auth-methods").await[0]["MaxTokenTTL"], "5m0s");
     assert_eq!(root.get("acl/binding-rules").await.as_array().unwrap().len(), 1);
     let old = root.get("acl/tokens?authmethod=m").await[0]["SecretID"].take();

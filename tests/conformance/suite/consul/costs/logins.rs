@@ -7,7 +7,7 @@ use super::{SCALE, numbered, padded};
 use crate::consul::logins::{Key, rule};
 
 pub(super) async fn measure(meter: &mut Meter) {
-    // A login tries every key, and copies one long list for every mapping.
+    // A login tries every key, and copies a long list for both of its mappings.
     let (key, mut method) = (Key(127), Key(0).method("m"));
     method["Config"]["JWTValidationPubKeys"] = numbered(128, |seed| Key(seed as u8).pem().into());
     method["Config"]["ListClaimMappings"] = json!({"groups": "groups", "/groups": "again"});
