@@ -47,10 +47,13 @@ pub enum Kind {
 }
 
 impl Kind {
+    /// Ordered by name.
+    pub const ALL: [Self; 3] =
+        [Self::ProxyDefaults, Self::ServiceDefaults, Self::ServiceIntentions];
+
     /// Refuses Consul's other kinds with the name of their feature.
     pub fn parse(name: &str) -> Result<Self, Refusal> {
-        let all = [Self::ServiceIntentions, Self::ProxyDefaults, Self::ServiceDefaults];
-        all.into_iter().find(|kind| kind.name() == name).ok_or_else(|| {
+        Self::ALL.into_iter().find(|kind| kind.name() == name).ok_or_else(|| {
             match MISSING_KINDS.iter().find(|(_, kinds)| kinds.contains(&name)) {
                 Some((feature, _)) => {
                     Refusal::unsupported(&format!("{feature} (entries of the kind {name})"))

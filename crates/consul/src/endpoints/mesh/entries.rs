@@ -5,6 +5,7 @@ use quorate_catalog::formats::lazy::List;
 use quorate_catalog::refusal::Refusal;
 use quorate_catalog::work::Steps;
 use quorate_consul_mesh::{Change, Entry, Kind, stored};
+use quorate_registry::Registry;
 use serde_json::{Value, json};
 
 use super::{apply, scope};
@@ -33,7 +34,7 @@ pub(crate) async fn delete(call: &Call) -> Answer {
 /// Reads `KIND/NAME`, or lists `KIND`.
 pub(crate) async fn read(call: &Call) -> Answer {
     let Some((kind, name)) = call.name.split_once('/') else {
-        return list(call, Kind::parse(&call.name)?).await;
+        return list(call).await;
     };
     let (kind, wanted) = (Kind::parse(kind)?, name.to_owned());
     kind.require(&call.rights, name, Level::Read)?;
@@ -52,13 +53,22 @@ pub(crate) async fn read(call: &Call) -> Answer {
     Ok(reply.await?.read_at(origin))
 }
 
-async fn list(call: &Call, kind: Kind) -> Answer {
-    let (documents, origin) =
-        call.read(scope(), move |registry| stored::all(registry, kind)).await?;
+/// Without a kind in the path, lists all kinds.
+async fn list(call: &Call) -> Answer {
+    let wanted = if call.name.is_empty() { None } else { Some(Kind::parse(&call.name)?) };
+    let collect = move |registry: &Registry| {
+        let mut documents = Vec::new();
+        for kind in Kind::ALL.into_iter().filter(|&kind| wanted.is_none_or(|only| only == kind)) {
+            documents
+                .extend(stored::all(registry, kind).into_iter().map(|document| (kind, document)));
+        }
+        documents
+    };
+    let (documents, origin) = call.read(scope(), collect).await?;
     let reply = call.render(move |call, work| {
-        let filter = call.filter(&kind.filter_sample())?;
-        let shown = work.over(&documents).filter_map(|document| {
-            let entry = Entry::of(kind, document);
+        let filter = call.filter(&wanted.map_or(Value::Null, Kind::filter_sample))?;
+        let shown = work.over(&documents).filter_map(|(kind, document)| {
+            let entry = Entry::of(*kind, document);
             kind.require(&call.rights, entry.name(), Level::Read).ok()?;
             Some(entry.render(document)).filter(|rendered| filter.accepts(work, rendered))
         });

@@ -66,6 +66,15 @@ async fn all_routes_show_the_same_intentions_to_tokens_that_may_read_them() {
 
     let (app, _) = token_with(root, "app", r#"service "app" { policy = "write" }"#).await;
     assert_eq!(pairs(&app.get("connect/intentions").await), "app>cache *>db batch>*");
+    let defaults = |name: &str| json!({"Kind": "service-defaults", "Name": name}).to_string();
+    assert_eq!(app.status("PUT", "config", &defaults("db")).await, 403);
+    root.put("config", defaults("db")).await;
+    app.put("config", defaults("app")).await;
+    let readable = [
+        app.get("config/service-defaults/app").await,
+        app.get("config/service-intentions/*").await,
+    ];
+    assert_eq!(app.get("config/").await, json!(readable));
     for hidden in [&by_id, &exact("web", "db"), &exact("none", "db")] {
         assert_eq!(app.status("GET", hidden, "").await, 403, "{hidden}");
     }
