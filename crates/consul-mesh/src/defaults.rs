@@ -8,7 +8,7 @@ use quorate_catalog::limits::check_count;
 use quorate_catalog::refusal::Refusal;
 use quorate_registry::Registry;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use crate::entry::Kind;
 use crate::fields::{Meta, check_meta, check_name, is_default};
@@ -18,6 +18,9 @@ use crate::stored;
 pub(crate) const GLOBAL: &str = "global";
 /// Proxies carry all of them as TCP.
 const PROTOCOLS: [&str; 4] = ["tcp", "http", "http2", "grpc"];
+/// Keys of `Config` that proxies read as numbers. A mistake in them would reach every proxy at once.
+const NUMBERS: [&str; 3] =
+    ["handshake_timeout_ms", "local_connect_timeout_ms", "max_inbound_connections"];
 /// Every proxy gets a copy of `Config`.
 const CONFIG_VALUES_MAX: usize = 1024;
 const OVERRIDES_MAX: usize = 1024;
@@ -76,6 +79,14 @@ struct Upstream {
     protocol: String,
     #[serde(skip_serializing_if = "is_default")]
     connect_timeout_ms: u32,
+    #[serde(skip_serializing_if = "is_default")]
+    limits: Limits,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Limits {
+    max_connections: Option<u32>,
 }
 
 pub(crate) fn normalize_protocol(protocol: &mut str) -> Result<(), Refusal> {
@@ -106,6 +117,17 @@ impl ProxyDefaults {
             Some(Value::String(protocol)) => normalize_protocol(protocol)?,
             Some(_) => return Err(Refusal::failed("Config.protocol must be a string")),
             None => {}
+        }
+        for key in NUMBERS {
+            let Some(value) = self.config.get(key) else { continue };
+            let number =
+                value.as_f64().or_else(|| value.as_str()?.parse::<u32>().ok().map(f64::from));
+            if number.is_none_or(|number| f64::from(number as u32) != number) {
+                return Err(Refusal::failed(format!(
+                    "Config.{key} must be a whole number from 0 to {}",
+                    u32::MAX
+                )));
+            }
         }
         let values = json::count_values(json::encode(&self.config).as_bytes());
         check_count("values in Config", values, CONFIG_VALUES_MAX)?;
@@ -183,6 +205,9 @@ impl Defaults {
         for upstream in [defaults].into_iter().chain(own) {
             add_if_set(&mut config, "protocol", upstream.protocol.as_str().into());
             add_if_set(&mut config, "connect_timeout_ms", upstream.connect_timeout_ms.into());
+            if let Some(count) = upstream.limits.max_connections {
+                config.insert("limits".to_owned(), json!({ "max_connections": count }));
+            }
         }
         config
     }

@@ -20,7 +20,7 @@ pub(crate) type Meta = BTreeMap<String, String>;
 /// Fields whose keys are the user's own.
 const OPAQUE: [&str; 3] = ["Config", "Meta", "LegacyMeta"];
 /// Fields that hold one block. The JSON form of HCL puts a block into a list.
-const BLOCKS: [&str; 5] = ["Config", "Meta", "LegacyMeta", "UpstreamConfig", "Defaults"];
+const BLOCKS: [&str; 6] = ["Config", "Meta", "LegacyMeta", "UpstreamConfig", "Defaults", "Limits"];
 /// Fields that the server derives. Clients send them back with an entry that they have read.
 const DERIVED: [&str; 6] =
     ["CreateIndex", "ModifyIndex", "Hash", "Precedence", "CreatedAt", "UpdatedAt"];
@@ -50,8 +50,12 @@ const MISSING: &[Feature] = &[
     feature("failover", &["FailoverPolicy", "PrioritizeByLocality"]),
     feature("extensions of Envoy", &["EnvoyExtensions", "EnvoyListenerJSON", "EnvoyClusterJSON"]),
     feature("access logs", &["AccessLogs"]),
-    feature("limits and passive checks of upstreams", &["Limits", "PassiveHealthCheck"]),
-    feature("exact balancing", &["BalanceInboundConnections", "BalanceOutboundConnections"]),
+    feature("limits of requests", &["MaxPendingRequests", "MaxConcurrentRequests"]),
+    feature("passive checks in defaults", &["PassiveHealthCheck"]),
+    feature(
+        "exact balancing in defaults",
+        &["BalanceInboundConnections", "BalanceOutboundConnections"],
+    ),
     feature("addresses in intentions", &["DefaultAddr", "DefaultPort"]),
     Feature { neutral: "consul", ..feature("other types of sources", &["Type", "SourceType"]) },
     Feature {
@@ -129,13 +133,17 @@ pub(crate) fn sift(value: &mut Value) -> Vec<Unenforced> {
     found
 }
 
-/// `Config` is free for any proxy to interpret, but these keys would replace a part of what xDS sends.
+/// `Config` is free for any proxy to interpret, but xDS refuses to serve a proxy with these keys.
 fn sift_config(config: &mut Value) -> Vec<Unenforced> {
-    const REPLACEMENTS: [&str; 2] = ["envoy_public_listener_json", "envoy_local_cluster_json"];
     let mut found = Vec::new();
     if let Value::Object(keys) = config {
         keys.retain(|key, value| {
-            let Some(key) = find(&REPLACEMENTS, key) else { return true };
+            let key = key.to_ascii_lowercase();
+            let changes_envoy = key.starts_with("envoy_")
+                && (key.contains("_json") || key.ends_with("_socket_dir"));
+            if !changes_envoy || asks_for_nothing(value, "") {
+                return true;
+            }
             let field = format!("Config.{key}");
             found.push(Unenforced { field, feature: "extensions of Envoy", value: value.take() });
             false
