@@ -1,0 +1,167 @@
+//! Writes the file with which Envoy starts: its identity, and the way to its agent.
+
+mod telemetry;
+#[cfg(test)]
+mod tests;
+
+use std::net::{IpAddr, SocketAddr};
+
+use quorate_catalog::definitions::proxy::ProxyService;
+use serde_json::{Value, json};
+
+pub use self::telemetry::Telemetry;
+use crate::state::Place;
+
+const AGENT_CLUSTER: &str = "local_agent";
+/// Envoy's default of 100 is too low for the expression that denies a caller.
+const PATTERN_INSTRUCTIONS_MAX: u32 = 1 << 20;
+
+/// What Envoy needs before it has reached its agent.
+pub struct Bootstrap<'a> {
+    /// The proxy's registration.
+    pub service: &'a ProxyService,
+    /// The agent's port for gRPC.
+    pub agent: Place,
+    /// `None` without TLS.
+    pub tls: Option<AgentTls>,
+    /// Empty for none.
+    pub token: &'a str,
+    /// Where Envoy serves its administration pages.
+    pub admin: SocketAddr,
+    /// A file that logs the requests for those pages.
+    pub admin_log: Option<&'a str>,
+    /// Its metrics.
+    pub telemetry: Telemetry,
+}
+
+/// How Envoy and its agent authenticate each other.
+pub struct AgentTls {
+    /// The certificates that verify the agent, in PEM. A file might not exist in Envoy's container.
+    pub authorities: String,
+    /// A name or IP address that the agent's certificate must have.
+    pub server_name: Option<String>,
+    /// For an agent with `verify_incoming`.
+    pub client: Option<ClientCertificate>,
+}
+
+/// Files that Envoy reads.
+pub struct ClientCertificate {
+    /// The certificate.
+    pub cert_file: String,
+    /// Its key.
+    pub key_file: String,
+}
+
+impl Bootstrap<'_> {
+    /// The message `envoy.config.bootstrap.v3.Bootstrap`.
+    pub fn to_json(&self) -> Value {
+        // Without a timeout, Envoy reports that it is ready only once it has its listeners.
+        let from_agent =
+            json!({ "ads": {}, "resource_api_version": "V3", "initial_fetch_timeout": "0s" });
+        // By default, Envoy would miss changed intentions for up to 30 s after its agent's restart.
+        let retries =
+            json!({ "retry_back_off": { "base_interval": "0.1s", "max_interval": "1s" } });
+        let admin_log = self.admin_log.map(|path| {
+            extension(
+                "envoy.access_loggers.file",
+                "extensions.access_loggers.file.v3.FileAccessLog",
+                json!({ "path": path }),
+            )
+        });
+        let clusters =
+            [self.agent_cluster()].into_iter().chain(self.telemetry.clusters(self.admin));
+        json!({
+            "node": { "id": self.service.id, "cluster": self.service.proxy.destination_service_name },
+            "admin": { "address": address(&self.admin.into()), "access_log": admin_log.as_slice() },
+            "layered_runtime": { "layers": [{
+                "name": "base",
+                "static_layer": { "re2.max_program_size.error_level": PATTERN_INSTRUCTIONS_MAX },
+            }] },
+            "static_resources": {
+                "clusters": Vec::from_iter(clusters),
+                "listeners": self.telemetry.listeners(),
+            },
+            "dynamic_resources": {
+                "cds_config": from_agent,
+                "lds_config": from_agent,
+                "ads_config": {
+                    "api_type": "GRPC",
+                    "transport_api_version": "V3",
+                    "set_node_on_first_message_only": true,
+                    "grpc_services": [{
+                        "envoy_grpc": { "cluster_name": AGENT_CLUSTER, "retry_policy": retries },
+                        "initial_metadata": [{ "key": "x-consul-token", "value": self.token }],
+                    }],
+                },
+            },
+            "stats_config": { "stats_tags": self.telemetry.tags(self.service) },
+            "stats_sinks": self.telemetry.sinks,
+            "stats_flush_interval": format!("{:.3}s", self.telemetry.flush_interval.as_secs_f64()),
+        })
+    }
+
+    fn agent_cluster(&self) -> Value {
+        const OPTIONS: &str = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
+        let mut cluster = cluster(AGENT_CLUSTER, &self.agent);
+        cluster["typed_extension_protocol_options"][OPTIONS] = json!({
+            "@type": format!("type.googleapis.com/{OPTIONS}"),
+            "explicit_http_config": { "http2_protocol_options": {
+                "connection_keepalive": { "interval": "30s", "timeout": "10s" },
+            } },
+        });
+        if let Some(tls) = &self.tls {
+            cluster["transport_socket"] = tls.transport();
+        }
+        cluster
+    }
+}
+
+impl AgentTls {
+    fn transport(&self) -> Value {
+        let names = self.server_name.as_ref().map(|name| match name.parse::<IpAddr>() {
+            Ok(address) => json!({ "san_type": "IP_ADDRESS", "matcher": { "exact": address } }),
+            Err(_) => json!({ "san_type": "DNS", "matcher": { "exact": name } }),
+        });
+        let own = self.client.as_ref().map(|files| {
+            json!({
+                "certificate_chain": { "filename": files.cert_file },
+                "private_key": { "filename": files.key_file },
+            })
+        });
+        let context = json!({ "common_tls_context": {
+            "tls_params": { "tls_maximum_protocol_version": "TLSv1_3" },
+            "tls_certificates": own.as_slice(),
+            "validation_context": {
+                "trusted_ca": { "inline_string": self.authorities },
+                "match_typed_subject_alt_names": names.as_slice(),
+            },
+        } });
+        extension("tls", "extensions.transport_sockets.tls.v3.UpstreamTlsContext", context)
+    }
+}
+
+fn extension(name: &str, message: &str, mut config: Value) -> Value {
+    config["@type"] = format!("type.googleapis.com/envoy.{message}").into();
+    json!({ "name": name, "typed_config": config })
+}
+
+fn cluster(name: &str, place: &Place) -> Value {
+    json!({
+        "name": name,
+        "type": if place.needs_dns() { "LOGICAL_DNS" } else { "STATIC" },
+        "dns_lookup_family": "V4_PREFERRED",
+        "load_assignment": {
+            "cluster_name": name,
+            "endpoints": [{ "lb_endpoints": [{ "endpoint": { "address": address(place) } }] }],
+        },
+    })
+}
+
+fn address(place: &Place) -> Value {
+    match place {
+        Place::Port { host, port } => {
+            json!({ "socket_address": { "address": host, "port_value": port } })
+        }
+        Place::Socket { path, .. } => json!({ "pipe": { "path": path } }),
+    }
+}

@@ -1,0 +1,39 @@
+use super::*;
+use crate::fixtures::{self, assert_golden};
+
+#[test]
+fn every_setting_reaches_the_bootstrap() {
+    let service = fixtures::service();
+    let variable = |name: &str| match name {
+        "HOST_IP" => Some("10.0.0.1".to_owned()),
+        "RECEIVER" => Some("unix:///run/dog.sock".to_owned()),
+        _ => None,
+    };
+    let mut telemetry = Telemetry::of(&service, &variable).unwrap();
+    telemetry.ready_listener = "[::1]:9104".parse().ok();
+    telemetry.scrape_backend = "127.0.0.1:9105".parse().ok();
+    let bootstrap = Bootstrap {
+        service: &service,
+        agent: Place::Port { host: "agent.example".to_owned(), port: 8503 },
+        tls: Some(AgentTls {
+            authorities: "AUTHORITIES".to_owned(),
+            server_name: Some("agent.example".to_owned()),
+            client: Some(ClientCertificate {
+                cert_file: "cert.pem".to_owned(),
+                key_file: "key.pem".to_owned(),
+            }),
+        }),
+        token: "TOKEN",
+        admin: "127.0.0.1:19000".parse().unwrap(),
+        admin_log: Some("admin.log"),
+        telemetry,
+    };
+    assert_golden("bootstrap.json", &bootstrap.to_json());
+}
+
+#[test]
+fn an_invalid_url_is_reported_without_the_value_of_its_variable() {
+    let refusal = Telemetry::of(&fixtures::service(), &|_| Some("secret".to_owned()));
+    let refusal = refusal.err().unwrap().to_string();
+    assert!(refusal.contains("envoy_statsd_url") && !refusal.contains("secret"), "{refusal}");
+}

@@ -1,0 +1,38 @@
+//! Changed registrations and requests.
+
+use prost::Message as _;
+use quorate_catalog::definitions::proxy::ProxyService;
+use quorate_consul_mesh::{Action, Callers};
+use quorate_fuzz::fuzz;
+
+use crate::messages::discovery::DiscoveryRequest;
+use crate::resources::Kind;
+use crate::session::Session;
+use crate::{Resources, Settings, Telemetry, fixtures};
+
+#[test]
+fn fuzz_envoy_settings() {
+    let translate = |bytes: &[u8]| {
+        let service = ProxyService::runnable(serde_json::from_slice(bytes).ok()?).ok()?;
+        let variable =
+            |name: &str| Some(if name == "HOST_IP" { "[::1]" } else { "unix://a" }.to_owned());
+        Telemetry::of(&service, &variable).ok()?;
+        let callers = Callers::uniform(Action::Allow).with(&service.id, Action::Deny);
+        let settings = Settings::of(&service).ok()?;
+        Some(Resources::new(&fixtures::state(&service, &callers, &[]), Some(&settings)))
+    };
+    fuzz(20, &[fixtures::registration().to_string()], |bytes| translate(bytes).is_some());
+}
+
+#[test]
+fn fuzz_xds_requests() {
+    let sample = DiscoveryRequest {
+        type_url: Kind::Secret.type_url().to_owned(),
+        resource_names: vec!["leaf".to_owned()],
+        ..Default::default()
+    };
+    fuzz(1, &[sample.encode_to_vec()], |bytes| {
+        DiscoveryRequest::decode(bytes)
+            .is_ok_and(|request| Session::default().receive(request).is_ok())
+    });
+}

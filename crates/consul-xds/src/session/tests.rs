@@ -1,0 +1,132 @@
+use Kind::{Cluster, Endpoints, Listener, Secret};
+
+use super::*;
+use crate::messages::Any;
+use crate::messages::discovery::ErrorDetail;
+
+/// A session whose resources are texts: the name, which is one letter, and then a version.
+#[derive(Default)]
+struct Story {
+    session: Session,
+    resources: Resources,
+    nonces: BTreeMap<String, String>,
+}
+
+impl Story {
+    /// Envoy has accepted one resource of each kind.
+    fn settled() -> Self {
+        let mut story = Self::default();
+        story.answer_all();
+        assert_eq!(story.sent(), "", "nothing is known yet");
+        for (kind, text) in Kind::ALL.into_iter().zip(["c1", "e1", "s1", "l1"]) {
+            story.set(kind, text);
+        }
+        for expected in ["c1 e1 s1", "l1 s1", ""] {
+            assert_eq!(story.sent(), expected);
+            story.answer_all();
+        }
+        story
+    }
+
+    fn set(&mut self, kind: Kind, text: &'static str) {
+        self.resources.add(kind, &text[..1], Any { type_url: String::new(), value: text.into() });
+    }
+
+    fn request(&self, kind: Kind, names: &str) -> DiscoveryRequest {
+        DiscoveryRequest {
+            type_url: kind.type_url().to_owned(),
+            resource_names: names.chars().map(String::from).collect(),
+            response_nonce: self.nonces.get(kind.type_url()).cloned().unwrap_or_default(),
+            ..Default::default()
+        }
+    }
+
+    fn answer(&mut self, kind: Kind, names: &str) {
+        assert_eq!(self.session.receive(self.request(kind, names)), Ok(None));
+    }
+
+    fn answer_all(&mut self) {
+        for (kind, names) in Kind::ALL.into_iter().zip(["", "e", "s", ""]) {
+            self.answer(kind, names);
+        }
+    }
+
+    /// A word for each response that is due.
+    fn sent(&mut self) -> String {
+        let mut words = Vec::new();
+        while let Some(response) = self.session.respond(&self.resources) {
+            let texts =
+                response.resources.iter().map(|resource| String::from_utf8_lossy(&resource.value));
+            words.push(String::from_iter(texts));
+            self.nonces.insert(response.type_url, response.nonce);
+        }
+        words.join(" ")
+    }
+}
+
+#[test]
+fn listeners_wait_for_clusters_but_intentions_do_not() {
+    let mut story = Story::settled();
+    story.set(Cluster, "d1");
+    story.set(Listener, "m1");
+    assert_eq!(story.sent(), "c1d1 e1 s1");
+    story.answer(Secret, "s");
+    story.set(Secret, "s2");
+    assert_eq!(story.sent(), "s2");
+    story.answer(Cluster, "");
+    assert_eq!(story.sent(), "l1m1");
+}
+
+#[test]
+fn a_slow_envoy_gets_only_the_latest_state() {
+    let mut story = Story::settled();
+    let crossing = story.request(Secret, "s");
+    for (text, sent) in [("s2", "s2"), ("s3", ""), ("s4", "")] {
+        story.set(Secret, text);
+        story.session.receive(crossing.clone()).unwrap();
+        assert_eq!(story.sent(), sent);
+    }
+    story.answer(Secret, "s");
+    assert_eq!(story.sent(), "s4");
+}
+
+#[test]
+fn a_rejection_is_reported_once_and_only_a_change_is_sent() {
+    let mut story = Story::settled();
+    story.set(Endpoints, "e2");
+    assert_eq!(story.sent(), "e2");
+    let error_detail = Some(ErrorDetail { message: "é".repeat(5000) });
+    let nack = DiscoveryRequest { error_detail, ..story.request(Endpoints, "e") };
+    let rejection = Rejection { kind: Endpoints, reason: "é".repeat(REASON_CHARACTERS_MAX) };
+    assert_eq!(story.session.receive(nack.clone()), Ok(Some(rejection)));
+    assert_eq!(story.session.receive(nack), Ok(None));
+    assert_eq!(story.sent(), "");
+    story.set(Endpoints, "e3");
+    assert_eq!(story.sent(), "e3");
+}
+
+#[test]
+fn a_part_is_sent_whenever_envoy_begins_to_name_it() {
+    let mut story = Story::settled();
+    story.set(Endpoints, "f1");
+    for (names, sent) in [("e", ""), ("efx", "f1"), ("", ""), ("ef", "e1f1")] {
+        story.answer(Endpoints, names);
+        assert_eq!(story.sent(), sent);
+    }
+}
+
+#[test]
+fn a_new_stream_may_begin_with_old_nonces() {
+    let mut story = Story { session: Session::default(), ..Story::settled() };
+    story.answer_all();
+    assert_eq!(story.sent(), "c1 e1 s1");
+}
+
+#[test]
+fn other_kinds_and_long_lists_are_refused() {
+    let mut story = Story::default();
+    let routes = DiscoveryRequest { type_url: "routes".to_owned(), ..Default::default() };
+    assert_eq!(story.session.receive(routes), Err(Violation::UnknownKind("routes".to_owned())));
+    let long = story.request(Secret, &"s".repeat(NAMES_MAX + 1));
+    assert_eq!(story.session.receive(long), Err(Violation::TooManyNames));
+}

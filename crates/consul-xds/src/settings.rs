@@ -1,0 +1,261 @@
+//! Reads Envoy's part of a registration. `Config` may also have keys for other proxies.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::str::FromStr;
+use std::time::Duration;
+
+use quorate_catalog::definitions::proxy::{Proxy, ProxyError, ProxyService, Upstream};
+use quorate_catalog::formats::{GoDuration, json};
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer};
+use serde_json::{Map, Value};
+
+use crate::state::Place;
+
+const SOCKET_MODE_MAX: u32 = 0o777;
+
+/// The checked settings of a proxy's listeners and clusters.
+pub struct Settings {
+    /// `None` for a proxy without a port.
+    pub(crate) public_listener: Option<Place>,
+    /// `None` for an application that takes no calls.
+    pub(crate) application: Option<Place>,
+    pub(crate) config: ProxyConfig,
+    /// In the order of the registration.
+    pub(crate) upstreams: Vec<UpstreamSettings>,
+}
+
+pub(crate) struct UpstreamSettings {
+    pub(crate) listener: Place,
+    pub(crate) config: UpstreamConfig,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct ProxyConfig {
+    bind_address: String,
+    bind_port: Number<u16>,
+    pub(crate) local_connect_timeout_ms: Number,
+    pub(crate) handshake_timeout_ms: Number,
+    pub(crate) max_inbound_connections: Number,
+    pub(crate) balance_inbound_connections: Balance,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct UpstreamConfig {
+    pub(crate) connect_timeout_ms: Number,
+    pub(crate) limits: Option<Limits>,
+    pub(crate) passive_health_check: Option<PassiveHealthCheck>,
+    pub(crate) balance_outbound_connections: Balance,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Limits {
+    pub(crate) max_connections: Number,
+    pub(crate) max_pending_requests: Number,
+    pub(crate) max_concurrent_requests: Number,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct PassiveHealthCheck {
+    pub(crate) interval: GoDuration,
+    pub(crate) max_failures: Number,
+    pub(crate) base_ejection_time: GoDuration,
+    pub(crate) max_ejection_percent: Option<Number>,
+    pub(crate) enforcing_consecutive_5xx: Option<Number>,
+}
+
+/// How a listener spreads connections over Envoy's threads.
+#[derive(Clone, Copy, Default, Deserialize, PartialEq, Eq)]
+#[serde(try_from = "String")]
+pub(crate) enum Balance {
+    #[default]
+    BySystem,
+    Exact,
+}
+
+impl TryFrom<String> for Balance {
+    type Error = String;
+
+    fn try_from(name: String) -> Result<Self, String> {
+        match &*name {
+            "" => Ok(Self::BySystem),
+            "exact_balance" => Ok(Self::Exact),
+            _ => Err(format!("{name:?} is no way to balance connections: use exact_balance")),
+        }
+    }
+}
+
+/// A whole number, which may be quoted: Nomad's variables give texts.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Number<T = u32>(pub(crate) T);
+
+impl<'de, T: FromStr> Deserialize<'de> for Number<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let value = Value::deserialize(deserializer)?;
+        let text = value.as_f64().map(|number| number.to_string());
+        let number = text.as_deref().or(value.as_str()).and_then(|text| text.parse().ok());
+        let problem =
+            || format!("{value} is not a whole number of at most {} bits", 8 * size_of::<T>());
+        number.map(Self).ok_or_else(|| D::Error::custom(problem()))
+    }
+}
+
+impl Number {
+    /// Zero stands for the default.
+    pub(crate) fn given(self) -> Option<u32> {
+        (self.0 > 0).then_some(self.0)
+    }
+
+    pub(crate) fn milliseconds_or(self, default: Duration) -> Duration {
+        self.given().map_or(default, |number| Duration::from_millis(number.into()))
+    }
+}
+
+impl Settings {
+    /// Reads the settings of a proxy. The error names one that is invalid or not supported.
+    pub fn of(service: &ProxyService) -> Result<Self, ProxyError> {
+        let config: ProxyConfig = decode(&service.proxy.config)?;
+        let host = match &*config.bind_address {
+            // A host name tells only callers where to go.
+            "" => bindable("Address", &service.address).unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
+            host => bindable("bind_address", host)?,
+        };
+        let port = [config.bind_port.0, service.port].into_iter().find(|&port| port != 0);
+        Ok(Self {
+            public_listener: port.map(|port| SocketAddr::new(host, port).into()),
+            application: application(&service.proxy),
+            config,
+            upstreams: service
+                .proxy
+                .upstreams
+                .iter()
+                .map(UpstreamSettings::of)
+                .collect::<Result<_, _>>()?,
+        })
+    }
+}
+
+impl UpstreamSettings {
+    fn of(upstream: &Upstream) -> Result<Self, ProxyError> {
+        let config: UpstreamConfig = decode(&upstream.config)?;
+        if let Some(check) = &config.passive_health_check {
+            let percentages = [check.max_ejection_percent, check.enforcing_consecutive_5xx];
+            if percentages.iter().flatten().any(|percent| percent.0 > 100) {
+                return Err(ProxyError::Invalid(
+                    "passive_health_check has a percentage above 100".to_owned(),
+                ));
+            }
+        }
+        let listener = match &*upstream.local_bind_socket_path {
+            "" => {
+                let host = bindable("LocalBindAddress", upstream.local_bind_host())?;
+                SocketAddr::new(host, upstream.local_bind_port).into()
+            }
+            path => Place::Socket {
+                path: path.to_owned(),
+                mode: socket_mode(&upstream.local_bind_socket_mode)?,
+            },
+        };
+        Ok(Self { listener, config })
+    }
+}
+
+/// Decodes a `Config`. Ignoring one of Consul's escape hatches could drop a rule that its author
+/// relies on.
+pub(crate) fn decode<T: DeserializeOwned>(config: &Map<String, Value>) -> Result<T, ProxyError> {
+    for (key, _) in config.iter().filter(|(_, value)| !value.is_null() && *value != "") {
+        let name = key.to_lowercase();
+        if name.starts_with("envoy_") && (name.contains("_json") || name.ends_with("_socket_dir")) {
+            return Err(ProxyError::Unsupported(format!("the Envoy setting {key}")));
+        }
+    }
+    // Nomad sends a block as a list of one.
+    let unlisted = config.iter().map(|(key, value)| match value.as_array().map(Vec::as_slice) {
+        Some([block @ Value::Object(_)]) => (key.clone(), block.clone()),
+        _ => (key.clone(), value.clone()),
+    });
+    let (decoded, _for_other_proxies) = json::decode(unlisted.collect())
+        .map_err(|error| ProxyError::Invalid(format!("Config: {error}")))?;
+    Ok(decoded)
+}
+
+fn application(proxy: &Proxy) -> Option<Place> {
+    match (&*proxy.local_service_socket_path, proxy.local_service_port) {
+        ("", 0) => None,
+        ("", port) => Some(Place::Port { host: proxy.local_service_host().to_owned(), port }),
+        (path, _) => Some(Place::Socket { path: path.to_owned(), mode: 0 }),
+    }
+}
+
+fn bindable(setting: &str, host: &str) -> Result<IpAddr, ProxyError> {
+    if host == "localhost" {
+        return Ok(Ipv4Addr::LOCALHOST.into());
+    }
+    host.trim_matches(['[', ']']).parse().map_err(|_| {
+        ProxyError::Invalid(format!("{setting} is {host:?}, but Envoy needs an IP address"))
+    })
+}
+
+fn socket_mode(text: &str) -> Result<u32, ProxyError> {
+    let mode = if text.is_empty() { Some(0) } else { u32::from_str_radix(text, 8).ok() };
+    mode.filter(|&mode| mode <= SOCKET_MODE_MAX).ok_or_else(|| {
+        ProxyError::Invalid(format!(
+            "LocalBindSocketMode is {text:?}, but must be octal, as in 0660"
+        ))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::fixtures;
+
+    #[test]
+    fn what_envoy_would_not_do_is_refused_by_name() {
+        for (block, key, value, error) in [
+            (
+                "Config",
+                "envoy_public_listener_json",
+                json!("{}"),
+                "support the Envoy setting envoy_public_listener_json",
+            ),
+            ("Config", "ENVOY_bootstrap_JSON_tpl", json!("{}"), "ENVOY_bootstrap_JSON_tpl"),
+            ("Config", "bind_address", json!("web.example"), "bind_address is \"web.example\""),
+            ("Config", "bind_port", json!(65536), "65536 is not"),
+            ("Config", "max_inbound_connections", json!(-1), "-1 is not"),
+            ("Config", "balance_inbound_connections", json!("fair"), "use exact_balance"),
+            ("Upstreams/0/Config", "envoy_cluster_json", json!("{}"), "envoy_cluster_json"),
+            (
+                "Upstreams/0/Config/passive_health_check",
+                "max_ejection_percent",
+                json!(101),
+                "above 100",
+            ),
+            ("Upstreams/1", "LocalBindSocketMode", json!("rw"), "must be octal"),
+        ] {
+            let mut registration = fixtures::registration();
+            registration.pointer_mut(&format!("/Proxy/{block}")).unwrap()[key] = value;
+            let settings =
+                ProxyService::runnable(registration).and_then(|service| Settings::of(&service));
+            let refusal = settings.err().unwrap().to_string();
+            assert!(refusal.contains(error), "{refusal}");
+        }
+    }
+
+    #[test]
+    fn the_public_listener_defaults_to_the_registered_address() {
+        for (address, bound) in
+            [("10.0.0.1", "10.0.0.1:7"), ("", "0.0.0.0:7"), ("web.example", "0.0.0.0:7")]
+        {
+            let service =
+                ProxyService { address: address.to_owned(), port: 7, ..Default::default() };
+            assert_eq!(Settings::of(&service).unwrap().public_listener.unwrap().to_string(), bound);
+        }
+    }
+}
