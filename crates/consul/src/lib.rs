@@ -8,6 +8,7 @@
 //! - Under `consul agent`, give a member its [`Links`] and run [`Consul::serve_links`]. Start an
 //!   agent [without a member](Prepared::start_without_member). A server without data starts that way
 //!   too, runs [`Consul::find_cluster`] instead of [`Consul::run`], and then starts its member.
+//! - For Envoy, serve the ports of [`Prepared::open_grpc_ports`] with [`Consul::answer_grpc`].
 //! - Call [`Consul::stop`] before the ports close, and stop on SIGTERM.
 //!
 //! # Design
@@ -16,7 +17,7 @@
 //!
 //! ```text
 //!   start, duties            the start, and the tasks beside the requests
-//!   http, dns, entrance      the ways in: for clients, resolvers, and other agents
+//!   http, dns, xds, entrance the ways in: for clients, resolvers, Envoy, and other agents
 //!   endpoints                one function for each path
 //!   exchange, access         a call, its rights and its reply
 //!   following, authority     an agent's copies of server data, and the certificates of the mesh
@@ -65,6 +66,7 @@ mod settings;
 mod start;
 mod tallies;
 mod whereabouts;
+mod xds;
 
 pub use commands::{CommandError, LocalAgent};
 pub use consul::Consul;
@@ -78,6 +80,7 @@ pub use quorate_agent::files::StateError;
 pub use quorate_catalog::authorship::Authorship;
 pub use settings::{Addresses, Network, Ports, Security, Settings, SettingsError, Source};
 pub use start::{Host, Prepared, StartError};
+pub use xds::GrpcListener;
 
 /// The version of Consul whose API this crate speaks.
 pub const EMULATED_VERSION: &str = "1.22.0";

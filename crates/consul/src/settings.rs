@@ -2,6 +2,7 @@
 
 mod blocks;
 mod connect;
+mod grpc;
 mod mesh;
 mod names;
 mod network;
@@ -23,6 +24,7 @@ use thiserror::Error;
 pub(crate) use self::blocks::{Acl, Autopilot, Dns, Http, Limits, UnixSockets, Watch};
 pub(crate) use self::connect::AuthorityOptions;
 use self::connect::Connect;
+pub(crate) use self::grpc::GrpcPort;
 pub use self::network::Network;
 pub(crate) use self::network::{JOIN_PORT, VERSION_LABEL};
 pub use self::security::Security;
@@ -166,6 +168,7 @@ pub struct Settings {
     serf_lan: String,
     /// `ports.serf_lan`, for which [`Ports`] has no room.
     serf_lan_port: Option<i32>,
+    grpc_entries: grpc::Grpc,
     pub(crate) advertise_addr_wan: String,
     pub(crate) tagged_addresses: BTreeMap<String, String>,
     pub(crate) alt_domain: String,

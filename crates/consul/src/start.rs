@@ -28,6 +28,7 @@ use crate::memory::Memory;
 use crate::messages::Identity;
 use crate::remote::client::Client;
 use crate::settings::{Settings, SettingsError, Source};
+use crate::xds::{self, GrpcListener, OpenPorts};
 
 /// Why the API cannot start.
 #[derive(Debug, Error)]
@@ -61,6 +62,7 @@ pub struct Prepared {
     memory: Arc<Memory>,
     links: Option<Links>,
     spawner: Spawner,
+    grpc_ports: OpenPorts,
     data_directory: PathBuf,
 }
 
@@ -91,6 +93,7 @@ impl Prepared {
             memory,
             links: None,
             spawner: Spawner::default(),
+            grpc_ports: OpenPorts::default(),
             data_directory: data_directory.to_owned(),
         })
     }
@@ -120,6 +123,12 @@ impl Prepared {
     /// The user or group does not exist, or the system refuses.
     pub fn restrict_socket(&self, path: &Path) -> io::Result<()> {
         self.settings.unix_sockets.apply(path)
+    }
+
+    /// Opens `ports.grpc` and `ports.grpc_tls`. A port that cannot open is only logged, so call this
+    /// after binding all ports that a start needs.
+    pub async fn open_grpc_ports(&mut self) -> Vec<GrpcListener> {
+        self.grpc_ports.open(&self.settings).await
     }
 
     /// Lets the checks together use this many file descriptors, from 4 to 1,024. The default is 64.
@@ -197,7 +206,7 @@ impl Prepared {
     }
 
     fn start_as(self, role: Role) -> Arc<Consul> {
-        let Self { sources, settings, agent, memory, links, spawner, .. } = self;
+        let Self { sources, settings, agent, memory, links, spawner, grpc_ports, .. } = self;
         let persisted = settings.acl.enable_token_persistence.then(|| memory.get().tokens.clone());
         let settings = Arc::new(settings);
         let consul = Arc::new(Consul {
@@ -217,6 +226,8 @@ impl Prepared {
             following: Default::default(),
             dns_connections: Arc::new(Semaphore::new(dns::CONNECTIONS_MAX)),
             recursions: Semaphore::new(dns::RECURSIONS_MAX),
+            grpc_ports,
+            xds_streams: Semaphore::new(xds::STREAMS_MAX),
             tallies: Default::default(),
             stopping: watch::Sender::new(false),
         });

@@ -6,15 +6,16 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use quorate_api::etcd::Backend;
 use quorate_api::http::Site;
-use quorate_consul::{Arrivals, Consul, DnsPort, Host, Links, Prepared, maintain};
+use quorate_consul::{Arrivals, Consul, DnsPort, GrpcListener, Host, Links, Prepared, maintain};
 use quorate_net::socket::{Guests, Listener, Socket};
+use quorate_net::threads::Spawner;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::connections::ConnectionLimit;
 use super::ports::{self, KeptPorts};
-use super::{Run, StartError};
+use super::{Run, StartError, consul_grpc};
 use crate::config::{MemberConfig, Url};
 
 /// A node is critical after this many election timeouts without an answer to the leader. That ends
@@ -76,28 +77,36 @@ impl Doors {
     }
 }
 
+/// The ports of the API besides those for HTTP.
+pub(super) struct SidePorts {
+    dns: Vec<DnsPort>,
+    grpc: Vec<GrpcListener>,
+}
+
 /// The settings and ports of the API, if it is on.
 pub(super) struct ConsulApi {
-    pub(super) api: Option<(Prepared, Vec<DnsPort>)>,
+    pub(super) api: Option<(Prepared, SidePorts)>,
     pub(super) doors: Option<Doors>,
 }
 
 impl ConsulApi {
-    /// Reads the settings and binds the ports for DNS. Writes nothing.
+    /// Reads the settings and binds the ports for DNS and gRPC. Writes nothing.
     pub(super) async fn prepare(
         config: &MemberConfig,
         kept: &mut KeptPorts,
         doors: Option<Doors>,
     ) -> Result<Self, StartError> {
         let Some(options) = &config.consul else { return Ok(Self { api: None, doors: None }) };
-        let prepared = Prepared::load(&options.sources, &config.data_directory)?
+        let mut prepared = Prepared::load(&options.sources, &config.data_directory)?
             .with_links(config.consul_links.clone());
         for url in &options.http_urls {
             let restricted =
                 url.socket_path().map_or(Ok(()), |path| prepared.restrict_socket(path));
             restricted.map_err(|error| StartError::Listen { url: url.clone(), error })?;
         }
-        Ok(Self { api: Some((prepared, kept.bind_dns(&options.dns_addresses).await?)), doors })
+        let dns = kept.bind_dns(&options.dns_addresses).await?;
+        let grpc = prepared.open_grpc_ports().await;
+        Ok(Self { api: Some((prepared, SidePorts { dns, grpc })), doors })
     }
 
     /// Starts its tasks. The leader's duties run also while the API is off on this member.
@@ -131,20 +140,27 @@ impl ConsulApi {
                 Arc::clone(&consul).serve_links(doors.start(tasks), limit.permits()).boxed(),
             );
         }
-        serve(&consul, config, ports, tasks);
+        serve(&consul, config, ports, limit, spawner, tasks);
         Some(consul)
     }
 }
 
-/// Serves DNS, and follows reloads.
+/// Serves DNS and gRPC, and follows reloads.
 pub(super) fn serve(
     consul: &Arc<Consul>,
     config: &MemberConfig,
-    ports: Vec<DnsPort>,
+    ports: SidePorts,
+    limit: &ConnectionLimit,
+    spawner: &Spawner,
     tasks: &mut JoinSet<()>,
 ) {
     tasks.spawn(reload_on_hangup(Arc::clone(consul)).boxed());
-    for port in ports {
+    for port in ports.grpc {
+        tasks.spawn(
+            consul_grpc::serve(Arc::clone(consul), port, limit.clone(), spawner.clone()).boxed(),
+        );
+    }
+    for port in ports.dns {
         tasks.spawn(port.serve(Arc::clone(consul)).boxed());
     }
     if let Some(on_reload) = config.on_consul_reload {

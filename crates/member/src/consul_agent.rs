@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use quorate_consul::{Admission, Consul, Links};
+use quorate_net::threads::Spawner;
 use quorate_runtime::{OldData, remove_directory};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -43,7 +44,7 @@ impl Lobby {
         (config.http.listen_urls, config.http.metrics_urls) = (Vec::new(), Vec::new());
         config.peer_tls = TlsOptions::new(TlsSide::Peer);
         let bound = Bound::bind(&config, &mut kept).await?;
-        let (prepared, dns) =
+        let (prepared, side_ports) =
             ConsulApi::prepare(&config, &mut kept, None).await?.api.expect("the API is on");
         let locked = lock(&config.data_directory)?;
         let ports = bound.secure(&config, None)?;
@@ -53,7 +54,7 @@ impl Lobby {
             .start_without_member(links.clone())?;
         let (mut tasks, mut servers, stopping) =
             (JoinSet::new(), JoinSet::new(), watch::Sender::new(false));
-        consul::serve(&consul, &config, dns, &mut tasks);
+        consul::serve(&consul, &config, side_ports, &limit, &Spawner::default(), &mut tasks);
         for port in ports.clients {
             servers.spawn(
                 serve_consul(

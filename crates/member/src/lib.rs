@@ -10,6 +10,7 @@ pub mod connections;
 mod console;
 mod consul;
 mod consul_agent;
+mod consul_grpc;
 mod data_directory;
 mod discovery;
 mod etcd_layout;

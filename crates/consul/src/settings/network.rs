@@ -147,7 +147,12 @@ impl Settings {
         Ok(network)
     }
 
-    fn urls(&self, scheme: &str, given: &str, number: i32) -> Result<Vec<Url>, SettingsError> {
+    pub(super) fn urls(
+        &self,
+        scheme: &str,
+        given: &str,
+        number: i32,
+    ) -> Result<Vec<Url>, SettingsError> {
         let Some(port) = port(number)? else { return Ok(Vec::new()) };
         let (setting, text) = match (given, &*self.client_addr) {
             ("", "") => ("client_addr", "127.0.0.1"),

@@ -33,7 +33,7 @@ impl Tls {
 /// The settings for one kind of connection.
 #[derive(Clone, Default, Deserialize, PartialEq)]
 #[serde(default)]
-struct Stanza {
+pub(super) struct Stanza {
     ca_file: String,
     ca_path: String,
     cert_file: String,
@@ -172,6 +172,22 @@ impl Settings {
 
     pub(super) fn has_https_certificate(&self) -> bool {
         !self.https_stanza().cert_file.is_empty() || (self.auto_encrypt.tls && !self.server)
+    }
+
+    /// For `ports.grpc_tls`, given the stanza `tls.grpc`.
+    pub(super) fn tls_of_grpc(&self, own: &Stanza) -> Result<TlsOptions, SettingsError> {
+        let mut options = own.or(&self.general_stanza(false)).options(TlsSide::Client)?;
+        // As in Consul, `verify_incoming` at the top level does not cover this port.
+        options.client_cert_auth =
+            own.verify_incoming.or(self.tls.defaults.verify_incoming) == Some(true);
+        options.trusted_ca_file = options.trusted_ca_file.filter(|_| options.client_cert_auth);
+        if options.cert_file.is_none() {
+            return Err(invalid("ports.grpc_tls", "this port needs cert_file and key_file"));
+        }
+        if options.client_cert_auth && options.trusted_ca_file.is_none() {
+            return Err(invalid("tls.grpc", "verifying certificates needs ca_file or ca_path"));
+        }
+        Ok(options)
     }
 
     /// The certificates of health checks.

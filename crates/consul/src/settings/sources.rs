@@ -79,6 +79,7 @@ fn parse(place: &str, text: &str, unknown: &mut Vec<String>) -> Result<Value, Se
             settings[setting] = port;
         }
     }
+    super::grpc::gather(&mut settings);
     decode::<Settings>(settings.clone()).map_err(|error| invalid(place, error))?;
     Ok(settings)
 }

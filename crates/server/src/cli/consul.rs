@@ -30,6 +30,8 @@ Options:
   -client ADDRESS         listen here for HTTP and DNS (default: 127.0.0.1)
   -http-port, -dns-port, -server-port, -serf-lan-port, -https-port PORT
                           ports (default: 8500, 8600, 8300, 8301, off); -1 turns one off
+  -grpc-port, -grpc-tls-port PORT
+                          ports for Envoy, without and with TLS (default: off; with -dev 8502, off)
   -encrypt KEY            protect the traffic between agents with this key
   -node NAME              name in the catalog (default: the host name)
   -node-id UUID           ID in the catalog
@@ -52,7 +54,7 @@ Options:
   -log-rotate-bytes N, -log-rotate-duration TIME, -log-rotate-max-files N
                           when that file begins anew, and how many earlier ones stay
   -pid-file FILE          write the process ID here
-  -check_output_max_size, -grpc-port, -grpc-tls-port, -join-wan, -primary-gateway, -protocol,
+  -check_output_max_size, -join-wan, -primary-gateway, -protocol,
   -raft-protocol, -retry-interval, -retry-interval-wan, -retry-join-wan, -retry-max, -retry-max-wan,
   -segment, -serf-lan-allowed-cidrs, -serf-wan-allowed-cidrs, -serf-wan-bind, -serf-wan-port,
   -ui-content-path, -ui-dir

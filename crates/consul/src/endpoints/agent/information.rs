@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use crate::EMULATED_VERSION;
 use crate::endpoints::cluster::members::{self, Servers};
 use crate::exchange::{Answer, Call};
+use crate::xds::OpenPorts;
 
 pub(crate) async fn own(call: &Call) -> Answer {
     let (consul, settings) = (&call.consul, &call.settings);
@@ -53,8 +54,8 @@ pub(crate) async fn own(call: &Call) -> Answer {
         "DNSDomain": format!("{}.", settings.domain),
         "DNSPort": dns.map(|it| i32::from(it.port())).next().unwrap_or(-1),
         "EnableRemoteScriptChecks": settings.enable_script_checks,
-        "GRPCPort": -1,
-        "GRPCTLSPort": -1,
+        "GRPCPort": consul.grpc_ports.plain.unwrap_or(-1),
+        "GRPCTLSPort": consul.grpc_ports.secure.unwrap_or(-1),
         "NodeName": settings.node_name,
         "RPCAdvertiseAddr": address,
         "SerfAdvertiseAddrLAN": address,
@@ -66,7 +67,17 @@ pub(crate) async fn own(call: &Call) -> Answer {
         "Member": member,
         "Stats": stats,
         "Meta": settings.own_node().meta,
+        "xDS": xds(consul.grpc_ports),
     })))
+}
+
+/// Nomad runs the first version of Envoy in this list.
+fn xds(OpenPorts { plain, secure }: OpenPorts) -> Option<Value> {
+    Some(json!({
+        "Port": secure.or(plain)?,
+        "Ports": { "Plaintext": plain.unwrap_or(-1), "TLS": secure.unwrap_or(-1) },
+        "SupportedProxies": { "envoy": [quorate_consul_xds::ENVOY_VERSION] },
+    }))
 }
 
 fn revision(call: &Call) -> &'static str {

@@ -28,6 +28,9 @@ impl Drop for Temporary {
     }
 }
 
+/// Only `-dev` opens a port for gRPC by default.
+const DEV_GRPC_PORT: u16 = 8502;
+
 /// Checks what a start would refuse, without using the data directory or any port.
 pub(super) fn check(settings: &Settings) -> Result<(Network, Security), ConsulError> {
     level(settings)?;
@@ -48,6 +51,7 @@ pub(super) fn run(
     let mut defaults = serde_json::json!({ "node_name": host_name() });
     if is_dev {
         (defaults["server"], defaults["bind_addr"]) = (true.into(), "127.0.0.1".into());
+        defaults["ports"]["grpc"] = DEV_GRPC_PORT.into();
     }
     sources.insert(0, Source::Text(defaults.to_string()));
     let (mut settings, mut temporary) = (Settings::load(&sources)?, Vec::new());
