@@ -6,6 +6,7 @@ mod autopilot;
 mod catalog;
 mod config;
 mod connect_ca;
+mod envoy;
 mod event;
 mod intention;
 mod kv;
@@ -36,6 +37,7 @@ const FAMILIES: &[&[Command]] = &[
     intention::COMMANDS,
     login::COMMANDS,
     tls::COMMANDS,
+    envoy::COMMANDS,
     local::COMMANDS,
     agent::COMMANDS,
     autopilot::COMMANDS,

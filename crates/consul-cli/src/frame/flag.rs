@@ -3,7 +3,7 @@
 /// A flag of a command. An empty text is not set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Flag {
-    pub(super) name: &'static str,
+    pub(crate) name: &'static str,
     /// Stands for the value in the help. A switch has none.
     pub(super) placeholder: &'static str,
     pub(super) help: &'static str,

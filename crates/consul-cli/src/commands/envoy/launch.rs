@@ -1,0 +1,38 @@
+//! Replaces this process with Envoy.
+
+use std::convert::Infallible;
+use std::io::{self, Seek as _, Write as _};
+use std::os::fd::AsRawFd as _;
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
+
+/// With one of these arguments, the user decides about hot restarts.
+const HOT_RESTART_ARGUMENTS: [&str; 7] = [
+    "--base-id",
+    "--disable-hot-restart",
+    "--drain-time-s",
+    "--hot-restart-version",
+    "--parent-shutdown-time-s",
+    "--restart-epoch",
+    "--use-dynamic-base-id",
+];
+
+/// The bootstrap contains the token. So Envoy inherits it as an open file that has no name.
+pub(super) fn exec(program: &str, bootstrap: &str, arguments: &[String]) -> io::Result<Infallible> {
+    let mut file = tempfile::tempfile()?;
+    file.write_all(bootstrap.as_bytes())?;
+    file.rewind()?;
+    // SAFETY: `file` keeps the descriptor open, and this call only clears its flag close-on-exec.
+    if unsafe { libc::fcntl(file.as_raw_fd(), libc::F_SETFD, 0) } != 0 {
+        return Err(io::Error::last_os_error());
+    }
+    let mut envoy = Command::new(program);
+    envoy.arg("--config-path").arg(format!("/dev/fd/{}", file.as_raw_fd()));
+    // Otherwise a second Envoy on this host would collide with the first.
+    let is_decided =
+        |argument: &String| HOT_RESTART_ARGUMENTS.iter().any(|name| argument.starts_with(name));
+    if !arguments.iter().any(is_decided) {
+        envoy.arg("--disable-hot-restart");
+    }
+    Err(envoy.args(arguments).env_remove("CONSUL_HTTP_TOKEN").exec())
+}
