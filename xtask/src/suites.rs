@@ -69,10 +69,11 @@ pub(crate) fn kill_all(profile: Profile, rounds: &str) -> Result<()> {
 
 /// Makes calls through the proxies of other projects, and has Go verify rotated roots.
 pub(crate) fn mesh(profile: Profile) -> Result<()> {
-    tools::require(&["traefik"])?;
+    tools::require(&["envoy", "traefik"])?;
     tools::require(&["go"])?;
     run::cargo("test --quiet --workspace --lib -- --ignored go_accepts_every_valid_leaf")?;
-    conformance(profile, &["consul::mesh::foreign"], &[])
+    let tests = ["consul::mesh::foreign", "consul::mesh::envoy"];
+    conformance(profile, &tests, &[("QUORATE_TEST_ENVOY", "envoy")])
 }
 
 /// Rotates faults on real members.

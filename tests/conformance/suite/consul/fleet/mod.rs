@@ -80,7 +80,7 @@ impl Host {
         self.server.running()
     }
 
-    async fn stop(&mut self) {
+    pub(super) async fn stop(&mut self) {
         assert_eq!(self.server.stop().await, Some(0));
     }
 
@@ -97,7 +97,7 @@ impl Host {
         self.server.log()
     }
 
-    async fn until_logged(&self, text: &str) {
+    pub(super) async fn until_logged(&self, text: &str) {
         self.server.until_logged(text).await;
     }
 

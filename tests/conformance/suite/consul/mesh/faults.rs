@@ -16,7 +16,11 @@ const CALL_PAUSE: Duration = Duration::from_millis(5);
 const CALLS_AFTER_A_FAULT: usize = 20;
 
 /// Makes new connections, and uses an old one, during the fault and for a while after it.
-async fn without_a_failed_call(app: &Service, name: &str, fault: impl Future<Output = ()>) {
+pub(super) async fn without_a_failed_call(
+    app: &Service,
+    name: &str,
+    fault: impl Future<Output = ()>,
+) {
     let (mut old, is_over) = (app.call().await.unwrap(), Cell::new(false));
     let calls = async {
         let (mut count, mut afterwards) = (0, 0);

@@ -17,6 +17,8 @@ use crate::consul::fleet::Host;
 
 pub(super) const LOOPBACK: &str = "127.0.0.1";
 const CONSUL: &str = "QUORATE_TEST_CONSUL";
+const ENVOY: &str = "QUORATE_TEST_ENVOY";
+const GRPC_SOCKET: &str = "grpc.sock";
 
 /// A program that can be a sidecar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +26,7 @@ pub(super) enum Kind {
     Ours,
     /// The proxy of Consul 1.8.7.
     Consul,
+    Envoy,
 }
 
 /// The program that a variable names.
@@ -34,7 +37,7 @@ pub(super) fn named_program(variable: &str) -> Option<PathBuf> {
 impl Kind {
     /// The other kinds whose programs this run has.
     pub(super) fn foreign() -> Vec<Self> {
-        let kinds = [(Self::Consul, CONSUL)].into_iter();
+        let kinds = [(Self::Consul, CONSUL), (Self::Envoy, ENVOY)].into_iter();
         kinds.filter_map(|(kind, variable)| named_program(variable).and(Some(kind))).collect()
     }
 
@@ -43,8 +46,15 @@ impl Kind {
         let (mut command, words) = match self {
             Self::Ours => (quorate(), "consul connect proxy"),
             Self::Consul => (program(&named_program(CONSUL).unwrap()), "connect proxy"),
+            Self::Envoy => (quorate(), "consul connect envoy"),
         };
         command.args(words.split(' '));
+        if self == Self::Envoy {
+            command.arg("-envoy-binary").arg(named_program(ENVOY).expect(ENVOY));
+            command
+                .arg(format!("-admin-bind={LOOPBACK}:0"))
+                .env("CONSUL_GRPC_ADDR", grpc_address(agent));
+        }
         command.env("CONSUL_HTTP_ADDR", &agent.client.address).env("CONSUL_HTTP_TOKEN", token);
         command
     }
@@ -52,7 +62,12 @@ impl Kind {
 
 /// The settings of one agent that has proxies.
 pub(super) fn agent_settings() -> String {
-    format!("{DENY}\nacl {{ tokens {{ agent = \"root\" }} }}\n")
+    let grpc = format!("ports {{ grpc = 8502 }}\naddresses {{ grpc = \"unix://{GRPC_SOCKET}\" }}");
+    format!("{DENY}\nacl {{ tokens {{ agent = \"root\" }} }}\n{grpc}\n")
+}
+
+pub(super) fn grpc_address(agent: &Host) -> String {
+    format!("unix://{}", agent.path(GRPC_SOCKET).display())
 }
 
 /// A single server with ACLs, which deny all calls by default.

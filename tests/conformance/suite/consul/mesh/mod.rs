@@ -2,8 +2,10 @@
 
 mod calls;
 mod certificates;
+mod envoy;
 mod faults;
 mod foreign;
 mod harness;
 mod limits;
 mod own_proxy;
+mod xds;

@@ -1,0 +1,227 @@
+//! The ports for gRPC and `consul connect envoy`, without a real Envoy.
+
+use std::os::unix::fs::PermissionsExt as _;
+
+use serde_json::{Value, json};
+use testkit::process::{PATIENCE, free_port};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::client::Grpc;
+use tonic::transport::Endpoint;
+use tonic::{Code, Status, Streaming};
+use tonic_prost::ProstCodec;
+
+use super::harness::{LOOPBACK, Service, agent, grpc_address, set_intention, token_of};
+use crate::consul::DENY;
+use crate::consul::fleet::Host;
+
+const STREAM: &str = "StreamAggregatedResources";
+
+#[derive(Clone, prost::Message)]
+struct Request {
+    /// Encoded like a `Node` with only an ID.
+    #[prost(message, tag = 2)]
+    node: Option<String>,
+    #[prost(string, repeated, tag = 3)]
+    resource_names: Vec<String>,
+    #[prost(string, tag = 4)]
+    type_url: String,
+    #[prost(string, tag = 5)]
+    response_nonce: String,
+}
+
+#[derive(prost::Message)]
+struct Response {
+    #[prost(bytes, repeated, tag = 2)]
+    resources: Vec<Vec<u8>>,
+    #[prost(string, tag = 5)]
+    nonce: String,
+}
+
+/// Subscribes to a proxy's key and to its allowed callers.
+struct Secrets {
+    request: Request,
+    requests: mpsc::UnboundedSender<Request>,
+    responses: Streaming<Response>,
+}
+
+impl Secrets {
+    async fn open(agent: &Host, method: &str, proxy_id: &str, token: &str) -> Result<Self, Status> {
+        let request = Request {
+            node: Some(proxy_id.to_owned()),
+            resource_names: vec!["leaf".to_owned(), "callers".to_owned()],
+            type_url: "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret"
+                .to_owned(),
+            response_nonce: String::new(),
+        };
+        let (requests, queue) = mpsc::unbounded_channel();
+        requests.send(request.clone()).unwrap();
+        let mut call = tonic::Request::new(UnboundedReceiverStream::new(queue));
+        call.metadata_mut().insert("x-consul-token", token.parse().unwrap());
+        let endpoint = Endpoint::from_shared(grpc_address(agent)).unwrap();
+        let mut grpc = Grpc::new(endpoint.connect().await.unwrap());
+        grpc.ready().await.unwrap();
+        let path = format!("/envoy.service.discovery.v3.AggregatedDiscoveryService/{method}");
+        let responses = grpc.streaming(call, path.parse().unwrap(), ProstCodec::default()).await?;
+        Ok(Self { request, requests, responses: responses.into_inner() })
+    }
+
+    /// Acknowledges the next response, and returns it as text.
+    async fn next(&mut self) -> Result<String, Status> {
+        let response = timeout(PATIENCE, self.responses.message()).await.unwrap()?.unwrap();
+        let _ =
+            self.requests.send(Request { response_nonce: response.nonce, ..self.request.clone() });
+        Ok(String::from_utf8_lossy(&response.resources.concat()).into_owned())
+    }
+
+    /// The stream must forbid all callers, reveal nothing, and end.
+    async fn refusal(mut self) -> Code {
+        let last = self.next().await.unwrap();
+        assert!(last.contains("no-service.invalid") && !last.contains("PRIVATE KEY"), "{last}");
+        self.next().await.unwrap_err().code()
+    }
+}
+
+#[tokio::test]
+async fn a_stream_needs_the_right_to_its_service_at_all_times() {
+    let agent = agent().await;
+    let (web, other) =
+        (Service::prepare(&agent, "web", Some("db")).await, token_of(&agent, "db").await);
+    let id = format!("{}-sidecar-proxy", web.proxy.name());
+    let mut own = Secrets::open(&agent, STREAM, &id, &web.token).await.unwrap();
+    assert!(own.next().await.unwrap().contains("PRIVATE KEY"));
+    set_intention(&agent, "app", "web", "allow").await;
+    assert!(own.next().await.unwrap().ends_with("/svc/app"));
+
+    for (method, id, code) in [
+        ("DeltaAggregatedResources", &*id, Code::Unimplemented),
+        (STREAM, "", Code::InvalidArgument),
+        (STREAM, &"long".repeat(1 << 17), Code::OutOfRange),
+    ] {
+        assert_eq!(Secrets::open(&agent, method, id, "root").await.err().unwrap().code(), code);
+    }
+    let mut refused = vec![(own, Code::PermissionDenied)];
+    for (id, token, code) in [
+        (&*id, "", Code::PermissionDenied),
+        (&id, "unknown", Code::PermissionDenied),
+        (&id, &other, Code::PermissionDenied),
+        ("unknown", "root", Code::NotFound),
+        (web.proxy.name(), "root", Code::InvalidArgument),
+    ] {
+        refused.push((Secrets::open(&agent, STREAM, id, token).await.unwrap(), code));
+    }
+    let token = agent.client.with(&web.token).get("acl/token/self").await;
+    let path = format!("acl/token/{}", token["AccessorID"].as_str().unwrap());
+    agent.client.put(&path, json!({"ServiceIdentities": [{"ServiceName": "db"}]})).await;
+    set_intention(&agent, "late", "web", "allow").await;
+    for (stream, code) in refused {
+        assert_eq!(stream.refusal().await, code);
+    }
+}
+
+#[tokio::test]
+async fn an_agent_starts_although_its_grpc_ports_cannot_open() {
+    let taken = std::net::TcpListener::bind((LOOPBACK, free_port())).unwrap();
+    let port = taken.local_addr().unwrap().port();
+    let agent =
+        Host::alone(&format!("ports {{ grpc = {port}, grpc_tls = {} }}", free_port())).await;
+    let own = agent.client.get("agent/self").await;
+    assert!(own["xDS"].is_null() && own["DebugConfig"]["GRPCPort"] == -1, "{own}");
+    agent
+        .client
+        .put(
+            "agent/service/register",
+            json!({"Name": "web", "Connect": {"SidecarService": {"Check": {"TTL": "1h"}}}}),
+        )
+        .await;
+    let ended = agent.command("connect envoy -sidecar-for web -bootstrap").await;
+    assert!(ended.stderr.contains("set ports.grpc"), "{}", ended.stderr);
+}
+
+#[tokio::test]
+async fn the_command_writes_a_bootstrap_or_names_its_problem() {
+    let port = free_port();
+    let agent = Host::alone(&format!("{DENY}\nports {{ grpc = {port} }}")).await;
+    let own = agent.client.get("agent/self").await;
+    assert!(
+        own["DebugConfig"]["GRPCPort"] == port
+            && own["xDS"]["SupportedProxies"]["envoy"][0].is_string()
+    );
+    let web = Service::prepare(&agent, "web", None).await;
+    let run = async |flags: &str| {
+        agent.command(&format!("connect envoy -sidecar-for {} {flags}", web.proxy.name())).await
+    };
+    let pem = "-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----\n";
+    std::fs::create_dir(agent.path("ca")).unwrap();
+    std::fs::write(agent.path("ca/both.pem"), format!("{pem}A KEY")).unwrap();
+
+    let address = "/load_assignment/endpoints/0/lb_endpoints/0/endpoint/address";
+    let trust = "/transport_socket/typed_config/common_tls_context/validation_context";
+    let nomad = "-grpc-addr unix://alloc/tmp/grpc.sock -address 127.0.0.1:19100 -admin-bind 127.0.0.2:19001";
+    for (flags, pointer, expected) in [
+        ("-token root", format!("{address}/socket_address/port_value"), json!(port)),
+        (
+            &format!("-token {}", web.token),
+            format!("{address}/socket_address/port_value"),
+            json!(8502),
+        ),
+        (
+            "-proxy-id absent -no-central-config",
+            format!("{address}/socket_address/address"),
+            json!(LOOPBACK),
+        ),
+        (nomad, format!("{address}/pipe/path"), json!("alloc/tmp/grpc.sock")),
+        (
+            &format!("{nomad} -grpc-ca-path ca"),
+            format!("{trust}/trusted_ca/inline_string"),
+            json!(pem),
+        ),
+        (
+            "-grpc-addr https://[::1]:1 -ca-path ca",
+            format!("{trust}/match_typed_subject_alt_names/0/matcher/exact"),
+            json!("::1"),
+        ),
+    ] {
+        let ended = run(&format!("-bootstrap {flags}")).await;
+        let bootstrap: Value = serde_json::from_str(&ended.stdout).expect(&ended.stderr);
+        assert_eq!(
+            bootstrap["static_resources"]["clusters"][0].pointer(&pointer),
+            Some(&expected),
+            "{flags}"
+        );
+    }
+    for (flags, cause) in [
+        ("-gateway ingress", "does not support gateways (-gateway)"),
+        ("-mesh-gateway", "does not support gateways"),
+        ("-prometheus-cert-file a", "(-prometheus-cert-file)"),
+        ("-proxy-id absent", "unknown service ID"),
+        ("-grpc-addr https://127.0.0.1:1", "set -grpc-ca-file"),
+        ("-grpc-addr unix://a -grpc-ca-file settings.hcl", "no certificate"),
+        ("-envoy-ready-bind-port 1", "Set both"),
+        ("-admin-bind 19000", "-admin-bind 19000"),
+        ("--", "Cannot run ./envoy"),
+    ] {
+        let ended = run(&format!("-envoy-binary ./envoy {flags}")).await;
+        assert!(
+            ended.status == Some(1) && ended.stderr.contains(cause),
+            "{flags}: {}",
+            ended.stderr
+        );
+    }
+
+    // Only the inherited file has the token.
+    let script = "#!/bin/sh\necho \"$1 $3 $4 $5 $CONSUL_HTTP_TOKEN.\" >&2; cat \"$2\"; exit 7";
+    std::fs::write(agent.path("envoy"), script).unwrap();
+    std::fs::set_permissions(agent.path("envoy"), std::fs::Permissions::from_mode(0o700)).unwrap();
+    let ended = run("-envoy-binary ./envoy -- -l debug").await;
+    assert_eq!(
+        (ended.status, &*ended.stderr),
+        (Some(7), "--config-path --disable-hot-restart -l debug .\n")
+    );
+    assert!(ended.stdout.contains(r#""value":"root""#));
+    assert_eq!(
+        run("-envoy-binary ./envoy -- --base-id 2").await.stderr,
+        "--config-path --base-id 2  .\n"
+    );
+}
