@@ -68,7 +68,9 @@ impl LocalService {
 
     /// The current answer.
     pub(crate) async fn latest(&mut self) -> Result<Value, Refusal> {
-        let definition = self.definition()?;
+        // The defaults of a deregistered proxy must not keep waking `changed`.
+        let definition =
+            self.definition().inspect_err(|_| self.defaults = DefaultsSource::Unneeded)?;
         let mut service = definition.to_service("");
         let destination = definition.destinations().next();
         if let Some(defaults) = self.defaults_of(destination).await {
@@ -77,6 +79,11 @@ impl LocalService {
         let mut value = render::local_service(&service, &self.consul.settings().datacenter);
         value["ContentHash"] = content_hash(&value).into();
         Ok(value)
+    }
+
+    /// Whether the last answer had to do without its defaults.
+    pub(crate) fn lacks_defaults(&self) -> bool {
+        matches!(self.defaults, DefaultsSource::Missing { .. })
     }
 
     async fn defaults_of(&mut self, destination: Option<&str>) -> Option<Arc<Defaults>> {

@@ -221,6 +221,8 @@ async fn updates_reach_envoy_and_spare_its_connections() {
     let mut silent = TcpStream::connect((LOOPBACK, app.upstream)).await.unwrap();
     assert!(silent.read_u8().await.is_err(), "a denied caller reads the greeting");
     agent.client.put(&format!("agent/service/deregister/{}", web.proxy.name()), "").await;
+    let defaults = json!({"Kind": "service-defaults", "Name": "web", "MaxInboundConnections": 9});
+    agent.client.put("config", defaults).await;
     set_intention(&agent, "app19z", "web", "deny").await;
     admins[1].until("/config_dump?resource=dynamic_active_secrets", "app19z").await;
     old.exchange().await.unwrap();

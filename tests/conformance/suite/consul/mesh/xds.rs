@@ -140,7 +140,7 @@ async fn an_agent_starts_although_its_grpc_ports_cannot_open() {
 }
 
 #[tokio::test]
-async fn the_command_writes_a_bootstrap_or_names_its_problem() {
+async fn the_bootstrap_leads_to_the_agent() {
     let port = free_port();
     let agent = Host::alone(&format!("{DENY}\nports {{ grpc = {port} }}")).await;
     let own = agent.client.get("agent/self").await;
@@ -191,6 +191,15 @@ async fn the_command_writes_a_bootstrap_or_names_its_problem() {
             "{flags}"
         );
     }
+}
+
+#[tokio::test]
+async fn the_command_runs_envoy_or_names_its_problem() {
+    let agent = agent().await;
+    let web = Service::prepare(&agent, "web", None).await;
+    let run = async |flags: &str| {
+        agent.command(&format!("connect envoy -sidecar-for {} {flags}", web.proxy.name())).await
+    };
     for (flags, cause) in [
         ("-gateway ingress", "does not support gateways (-gateway)"),
         ("-mesh-gateway", "does not support gateways"),
