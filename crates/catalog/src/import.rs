@@ -125,6 +125,8 @@ pub fn to_json(value: &Packed) -> Value {
         Packed::Nil => Value::Null,
         Packed::Boolean(it) => (*it).into(),
         Packed::Integer(it) => it.as_u64().map_or_else(|| it.as_i64().into(), Value::from),
+        // Go holds every number in a free-form map as a float, and prints a whole one without a point.
+        Packed::F64(number) if *number as i64 as f64 == *number => (*number as i64).into(),
         Packed::F32(_) | Packed::F64(_) => value.as_f64().into(),
         Packed::String(_) | Packed::Binary(_) | Packed::Ext(..) => text(value).into(),
         Packed::Array(items) => items.iter().map(to_json).collect(),
