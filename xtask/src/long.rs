@@ -60,6 +60,7 @@ const RUNS: [Run; 3] = [
             "service",
             "api",
             "catalog",
+            "consul-login",
             "consul",
             "consul-mesh",
             "consul-xds",
