@@ -31,11 +31,20 @@ macro_rules! transcripts {
 }
 
 transcripts! {
+    acl_bootstrap
+    acl_logins
+    acl_policies
+    acl_templates
+    acl_tokens
+    config
+    connect_ca
     connection
     discovery
+    intentions
     keys
     locks
     operations
+    tls
     watches
 }
 

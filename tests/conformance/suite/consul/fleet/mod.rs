@@ -6,6 +6,7 @@ mod moves;
 mod protection;
 mod second_cluster;
 mod servers;
+mod tls_commands;
 
 use std::path::PathBuf;
 
