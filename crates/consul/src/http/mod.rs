@@ -11,6 +11,7 @@ use std::time::Instant;
 use axum::body::{Body, to_bytes};
 use axum::http::{Method, Request, Response, StatusCode};
 use percent_encoding::percent_decode_str;
+use quorate_catalog::acl::Rights;
 use quorate_catalog::refusal::Refusal;
 use quorate_net::threads::client_runtime;
 use serde_json::Value;
@@ -160,6 +161,11 @@ async fn serve(mut call: Call, route: &Route) -> Answer {
         call.rights = match route.path {
             // A client that logs in again may still send its expired token.
             "/v1/acl/login" => access::resolve(&call.consul, "", None, call.consistency()).await?,
+            // A client may already send the secret that it is about to create. It gives no rights.
+            "/v1/acl/bootstrap" => match call.current_rights().await {
+                Err(refusal) if refusal.status == StatusCode::FORBIDDEN => Rights::default(),
+                rights => rights?,
+            },
             _ => call.current_rights().await?,
         };
         let mut reply = match (route.endpoint)(&call).await {

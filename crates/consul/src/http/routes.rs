@@ -173,7 +173,10 @@ static ROUTES: &[Route] = routes! {
 const UNSUPPORTED: [(&[&str], &str); 7] = [
     (&["/v1/health/ingress/", "/v1/catalog/gateway-services/"], "gateways"),
     (&["/v1/operator/keyring", "/v1/operator/segment", "/v1/coordinate/"], "gossip"),
-    (&["/v1/operator/area", "/v1/peering", "/v1/internal/federation"], "federation"),
+    (
+        &["/v1/operator/area", "/v1/peering", "/v1/internal/federation", "/api/multicluster/"],
+        "federation",
+    ),
     (&["/v1/namespace", "/v1/partition", "/v1/operator/license"], "enterprise features"),
     (&["/v1/acl/oidc/"], "logins in a browser"),
     (&["/v1/acl/"], "legacy ACLs"),

@@ -51,6 +51,7 @@ async fn a_refusal_says_that_the_token_or_the_bootstrap_is_missing() {
     let refusal = async |token: &str| guest.with(token).ask("GET", "acl/tokens", "").await.body;
     assert!(refusal("").await.contains("anonymous token lacks permission 'acl:read'"));
     assert!(refusal("unknown").await.contains("must be bootstrapped"));
-    guest.put("acl/bootstrap", "").await;
+    guest.with("unknown").put("acl/bootstrap", "").await;
+    assert_eq!(guest.with("unknown").status("PUT", "acl/bootstrap", "").await, 403);
     assert_eq!(refusal("unknown").await, "ACL not found");
 }

@@ -219,3 +219,25 @@ async fn a_ttl_expires_while_its_agent_is_down() {
     let critical = server.client.get("health/state/critical").await;
     assert_eq!((&critical[0]["CheckID"], &critical[1]), (&json!("brief"), &Value::Null));
 }
+
+#[tokio::test]
+async fn an_agent_without_its_token_gets_a_new_version_and_a_sidecar_into_the_catalog() {
+    let server = Host::alone(crate::consul::DENY).await;
+    let acl = r#"acl { enabled = true, tokens { agent = "root", dns = "root" } }"#;
+    let agent = Host::start("a", &(server.join() + acl));
+    agent.until_healthy("a").await;
+    agent.client.put("agent/token/agent", json!({"Token": "expired"})).await;
+    // The node as an earlier release has registered it.
+    let mut node = server.client.get("catalog/node/a").await["Node"].take();
+    node["NodeMeta"] = json!({"consul-network-segment": ""});
+    server.client.put("catalog/register", &node).await;
+    agent.client.put("agent/reload", "").await;
+    server.client.until("catalog/node/a", "/Node/Meta", node["Meta"].take()).await;
+
+    let sidecar = json!({"Check": {"TTL": "1h", "Status": "passing"}});
+    let web = json!({"Name": "web", "Connect": {"SidecarService": sidecar}});
+    agent.client.put("agent/service/register", web).await;
+    agent.client.until("health/connect/web", "/0/Service/Port", 21000).await;
+    let records = super::look_up(agent.dns, "web.connect.consul SRV").await.concat();
+    assert!(records.contains("21000 a.node"), "{records}");
+}
