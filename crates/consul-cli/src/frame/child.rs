@@ -46,6 +46,17 @@ pub(crate) fn command(line: &Line, words: &[String]) -> Command {
     command
 }
 
+/// Lets [`stop`] also find the descendants whose parent has already ended. That is usual after a
+/// signal to the whole process group, which ends a shell at once.
+pub(crate) fn mark(command: &mut Command) {
+    command.env(mark_variable(), "");
+}
+
+/// The ID is in the name, so that a nested command adds its mark and keeps ours.
+fn mark_variable() -> String {
+    format!("CONSUL_STARTED_BY_{}", std::process::id())
+}
+
 /// Turns any end but success into an error with Go's wording.
 pub(crate) fn require_success(status: ExitStatus) -> io::Result<()> {
     match status.code() {
@@ -92,13 +103,15 @@ struct Family<'a> {
 }
 
 impl Family<'_> {
-    /// Forgets the processes that have ended, and adds the children of the others.
+    /// Forgets the processes that have ended, and adds the marked ones and all children.
     fn refresh(&mut self) {
         let processes = running_processes();
         self.running.retain(|id| processes.iter().any(|process| process.id == *id));
         if let Ok(None) = self.child.try_wait() {
             self.running.extend(self.child.id().and_then(|id| pid_t::try_from(id).ok()));
         }
+        let marked = processes.iter().filter(|process| process.is_marked());
+        self.running.extend(marked.map(|process| process.id));
         let mut parents = Vec::from_iter(self.running.iter().copied());
         while let Some(parent) = parents.pop() {
             let children = processes.iter().filter(|process| process.parent == parent);
@@ -117,6 +130,21 @@ impl Family<'_> {
 struct Process {
     id: pid_t,
     parent: pid_t,
+    group: pid_t,
+}
+
+impl Process {
+    /// A daemon has left our group, and is meant to stay.
+    fn is_marked(&self) -> bool {
+        // SAFETY: getpgrp has no memory effects.
+        let own_group = unsafe { libc::getpgrp() };
+        if self.group != own_group || self.id.cast_unsigned() == std::process::id() {
+            return false;
+        }
+        let mark = mark_variable() + "=";
+        let environment = std::fs::read(format!("/proc/{}/environ", self.id)).unwrap_or_default();
+        environment.split(|byte| *byte == 0).any(|entry| entry == mark.as_bytes())
+    }
 }
 
 /// Without zombies. Empty on a system without Linux's `/proc`.
@@ -129,11 +157,15 @@ fn running_processes() -> Vec<Process> {
     let read = |entry: std::fs::DirEntry| {
         let id = entry.file_name().to_str()?.parse().ok()?;
         let status = std::fs::read(entry.path().join("stat")).ok()?;
-        // The state and the parent follow the name, which is in parentheses and can contain any byte.
+        // State, parent and group follow the name, which is in parentheses and can contain any byte.
         let status = String::from_utf8_lossy(&status);
         let mut fields = status.rsplit_once(')')?.1.split_whitespace();
         fields.next().filter(|state| *state != "Z")?;
-        Some(Process { id, parent: fields.next()?.parse().ok()? })
+        Some(Process {
+            id,
+            parent: fields.next()?.parse().ok()?,
+            group: fields.next()?.parse().ok()?,
+        })
     };
     std::fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(read).collect()
 }

@@ -159,6 +159,7 @@ impl Job<'_> {
         self.report("Starting handler");
         let stdin = if self.line.is_on("pass-stdin") { Stdio::inherit() } else { Stdio::null() };
         let mut command = child::command(self.line, self.words);
+        child::mark(&mut command);
         let mut running = match command.env("CONSUL_LOCK_HELD", "true").stdin(stdin).spawn() {
             Ok(running) => running,
             Err(error) => return failed("Error starting handler", &error),
