@@ -64,7 +64,7 @@ impl Client {
     /// Checks the address and reads the certificates. Does not connect yet.
     pub fn new(options: &Options) -> Result<Self, Error> {
         let address = Address::parse(&options.address)
-            .ok_or_else(|| Error::Address(options.address.clone()))?;
+            .ok_or_else(|| Error::invalid_address(&options.address))?;
         let load = || TlsClient::for_check(options.tls.clone(), Some("http/1.1"));
         let tls = address.is_secure.then(load).transpose();
         let tls = tls.map_err(|error| Error::Tls(Box::new(error)))?;

@@ -41,6 +41,14 @@ pub enum Error {
 }
 
 impl Error {
+    /// Omits the credentials, since messages end up in logs.
+    pub(crate) fn invalid_address(address: &str) -> Self {
+        Self::Address(match address.rsplit_once('@') {
+            Some((_, host)) => format!("...@{host}"),
+            None => address.to_owned(),
+        })
+    }
+
     /// The HTTP status, if the agent refused.
     pub fn status(&self) -> Option<u16> {
         match self {

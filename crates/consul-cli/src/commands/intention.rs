@@ -194,7 +194,8 @@ fn check(line: &Line) -> Outcome {
     if is_allowed(line).map_err(|failure| failure.with_status(2))? {
         return output::line("Allowed");
     }
-    output::line("Denied")?;
+    // A closed output must not turn a denial into status 0.
+    output::progress("Denied");
     Err(Failure::silent(1))
 }
 

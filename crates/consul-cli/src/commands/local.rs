@@ -46,8 +46,7 @@ fn keygen(_: &Line) -> Outcome {
 }
 
 fn validate(line: &Line) -> Outcome {
-    let mut paths = line.values_of_any(&["config-file", "config-dir"]);
-    paths.extend(line.operands().iter().map(String::as_str));
+    let paths = line.operands_with(&["config-file", "config-dir"]);
     if paths.is_empty() {
         return Err(Failure::usage("the command needs a file or directory"));
     }

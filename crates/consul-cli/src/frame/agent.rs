@@ -67,14 +67,13 @@ impl Line {
         })
     }
 
-    /// `-token` comes first, then a file that is not empty, and then `CONSUL_HTTP_TOKEN`.
+    /// `-token` comes first, then a file, and then `CONSUL_HTTP_TOKEN`. An empty file counts too,
+    /// since the variable may have a token with more rights.
     fn token(&self) -> Result<String, Failure> {
         if let Some(file) = self.value("token-file").filter(|_| !self.is_given("token")) {
             let content = std::fs::read_to_string(file)
                 .context(format_args!("cannot read the token file {file}"))?;
-            if !content.trim().is_empty() {
-                return Ok(content.trim().to_owned());
-            }
+            return Ok(content.trim().to_owned());
         }
         Ok(self.text("token").to_owned())
     }

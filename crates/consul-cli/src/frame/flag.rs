@@ -71,6 +71,7 @@ pub(super) enum FlagError {
 pub(super) struct Setting {
     pub(super) flag: &'static str,
     pub(super) value: String,
+    pub(super) operands_before: usize,
 }
 
 /// The words after the name of a command.
@@ -112,7 +113,12 @@ impl Arguments {
                 None if is_switch => "true",
                 None => words.next().ok_or(FlagError::NoValue(flag.name))?,
             };
-            arguments.settings.push(Setting { flag: flag.name, value: value.to_owned() });
+            let operands_before = arguments.operands.len();
+            arguments.settings.push(Setting {
+                flag: flag.name,
+                value: value.to_owned(),
+                operands_before,
+            });
         }
         arguments.operands.extend(words.cloned());
         Ok(arguments)
@@ -129,7 +135,8 @@ mod tests {
         let Arguments { settings, operands } =
             Arguments::parse(&flags, Placement::BeforeOperands, &words)?;
         assert!(words.ends_with(&operands));
-        let settings = settings.iter().map(|Setting { flag, value }| format!("{flag}:{value} "));
+        let settings =
+            settings.iter().map(|Setting { flag, value, .. }| format!("{flag}:{value} "));
         Ok(format!("{}| {}", String::from_iter(settings), operands.join(" ")))
     }
 

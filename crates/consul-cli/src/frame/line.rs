@@ -31,13 +31,7 @@ impl Line {
 
     /// Each value of a flag on the command line, in order.
     pub fn values(&self, flag: &str) -> Vec<&str> {
-        self.values_of_any(&[flag])
-    }
-
-    /// As [`Line::values`], for flags that mean the same.
-    pub fn values_of_any(&self, flags: &[&str]) -> Vec<&str> {
-        let settings =
-            self.arguments.settings.iter().filter(|setting| flags.contains(&setting.flag));
+        let settings = self.arguments.settings.iter().filter(|setting| setting.flag == flag);
         settings.map(|setting| &*setting.value).collect()
     }
 
@@ -113,6 +107,17 @@ impl Line {
     /// The words after the flags.
     pub fn operands(&self) -> &[String] {
         &self.arguments.operands
+    }
+
+    /// The operands and the values of these flags, in the order of the command line.
+    pub fn operands_with(&self, flags: &[&str]) -> Vec<&str> {
+        let mut words = Vec::from_iter(self.operands().iter().map(String::as_str));
+        for setting in self.arguments.settings.iter().rev() {
+            if flags.contains(&setting.flag) {
+                words.insert(setting.operands_before, &setting.value);
+            }
+        }
+        words
     }
 
     /// The operands, if there are `N`.

@@ -91,8 +91,10 @@ pub fn printable(text: &str) -> String {
 
 /// Replaces a file atomically. Only the owner can read the new one.
 pub fn private_file(path: &Path, content: &[u8]) -> io::Result<()> {
-    // Renaming would replace a device or a pipe instead of writing to it.
-    if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
+    // Renaming would replace a device or a pipe instead of writing to it. It would also replace the
+    // link `/dev/stdout`, which leads to a regular file if the output is redirected.
+    let is_descriptor = path.read_link().is_ok_and(|target| directory_of(&target).ends_with("fd"));
+    if is_descriptor || path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
         return Err(io::Error::other("it is not a regular file"));
     }
     let mut draft = NamedTempFile::new_in(directory_of(path))?;
