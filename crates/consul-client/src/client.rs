@@ -110,8 +110,17 @@ impl Client {
         timeout(limit, call).await.map_err(|_| self.unreachable(io::ErrorKind::TimedOut.into()))?
     }
 
-    /// Waits for the head of the answer.
+    /// Waits for the head of the answer. The agent redirects a path such as `a//b` to its clean
+    /// form. A read follows that once, and never to another host, which would get the token.
     async fn begin(&self, request: &Request) -> Result<Stream, Error> {
+        let stream = self.exchange(request).await?;
+        match stream.moved_to().filter(|_| request.method == Method::GET) {
+            Some(path) => Box::pin(self.exchange(&request.at(path))).await,
+            None => Ok(stream),
+        }
+    }
+
+    async fn exchange(&self, request: &Request) -> Result<Stream, Error> {
         let message = self.encode(request)?;
         let broken = |error| self.unreachable(with_cause(error));
         if let Some(mut sender) = self.take_idle()

@@ -116,6 +116,10 @@ impl Request {
         self.query("index", index).waiting(wait)
     }
 
+    pub(crate) fn at(&self, path: &str) -> Self {
+        Self { path: path.to_owned(), ..self.clone() }
+    }
+
     pub(crate) fn waiting(self, wait: Duration) -> Self {
         // The agent adds up to a sixteenth, and takes a wait of zero for its default.
         self.query("wait", format_args!("{}ms", wait.as_millis().max(1)))

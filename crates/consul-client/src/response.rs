@@ -50,7 +50,11 @@ impl Response {
 
     /// The answer as an error.
     pub fn refusal(&self) -> Error {
-        Error::Refused { status: self.status, body: self.text().trim_end().to_owned() }
+        let body = match self.header("location") {
+            Some(location) => format!("moved to {location}: check the slashes and -http-addr"),
+            None => self.text().trim_end().to_owned(),
+        };
+        Error::Refused { status: self.status, body }
     }
 }
 
@@ -62,6 +66,12 @@ pub struct Stream {
 }
 
 impl Stream {
+    /// The path below `/v1/`, if this is a redirection within the API.
+    pub(crate) fn moved_to(&self) -> Option<&str> {
+        let location = self.answer.headers().get("location")?.to_str().ok()?;
+        location.strip_prefix("/v1/")?.split('?').next().filter(|_| self.answer.status() == 301)
+    }
+
     /// The next part of the body, or `None` at its end. A body that breaks off is an error.
     pub async fn next_chunk(&mut self) -> Result<Option<Bytes>, Error> {
         while let Some(frame) = self.answer.body_mut().frame().await {

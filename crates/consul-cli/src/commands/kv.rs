@@ -168,13 +168,13 @@ fn render(line: &Line, entry: &Entry) -> Vec<u8> {
     [label.as_bytes(), encoded.as_ref().map_or(entry.value(), String::as_bytes), b"\n"].concat()
 }
 
-fn write_request(key: &str, flags: u64, value: Vec<u8>) -> Result<Request, Failure> {
+fn require_writable(key: &str) -> Outcome {
     match key {
         "" => Err(Failure::new(MISSING_KEY)),
         _ if key.starts_with('/') => {
             Err(Failure::new(format_args!("Error! A key must not begin with a slash: {key}")))
         }
-        _ => Ok(Request::put("kv").key(key).query("flags", flags).body(value)),
+        _ => Ok(()),
     }
 }
 
@@ -194,7 +194,11 @@ fn put(line: &Line) -> Outcome {
         value.retain(|byte| !b"\r\n".contains(byte));
         value = STANDARD.decode(value).context("Error! Cannot base 64 decode data")?;
     }
-    let request = write_request(key, line.parsed("flags")?.unwrap_or(0), value)?
+    require_writable(key)?;
+    let request = Request::put("kv")
+        .key(key)
+        .query("flags", line.parsed::<u64>("flags")?.unwrap_or(0))
+        .body(value)
         .query_if_set("cas", expected_index(line)?);
     let agent = line.agent()?;
     let write = |request| agent.json::<bool>(request).context("Error! Failed writing data");
@@ -269,6 +273,16 @@ fn export(line: &Line) -> Outcome {
     output::json(&Vec::from_iter(exported), "\t")
 }
 
+/// A transaction can create a key such as `a//b`. Only escaped slashes keep the agent from
+/// redirecting it. Other keys keep theirs, since some reverse proxies refuse that escape.
+fn put_exactly(key: &str) -> Request {
+    if key.split_terminator('/').any(|name| matches!(name, "" | "." | "..")) {
+        Request::put("kv").segment(key)
+    } else {
+        Request::put("kv").key(key)
+    }
+}
+
 fn import(line: &Line) -> Outcome {
     let [data] = line.exactly()?;
     let decoded = serde_json::from_slice(&input::data(data)?).and_then(json::decode);
@@ -281,7 +295,8 @@ fn import(line: &Line) -> Outcome {
         if let Some(prefix) = line.value("prefix") {
             key = format!("{}/{}", prefix.trim_end_matches('/'), relative(&key));
         }
-        let request = write_request(&key, flags, value)?;
+        require_writable(&key)?;
+        let request = put_exactly(&key).query("flags", flags).body(value);
         writes.push((
             key,
             request.query_if_set("ns", namespace).query_if_set("partition", partition),
