@@ -19,6 +19,7 @@ mod raft;
 mod services;
 mod snapshot;
 mod tls;
+mod usage;
 mod watch;
 
 use crate::frame::{Command, Group, Menu, Program, Unsupported};
@@ -48,6 +49,7 @@ const FAMILIES: &[&[Command]] = &[
     raft::COMMANDS,
     services::COMMANDS,
     snapshot::COMMANDS,
+    usage::COMMANDS,
     watch::COMMANDS,
     members::COMMANDS,
     proxy::COMMANDS,
@@ -75,6 +77,7 @@ const GROUPS: &[Group] = &[
         summary: "Inspect and configure the removal of dead servers",
     },
     Group { name: "operator raft", summary: "List and remove servers, and move the leadership" },
+    Group { name: "operator usage", summary: "Count what the catalog contains" },
     Group { name: "services", summary: "Register and deregister the services of an agent" },
     Group { name: "snapshot", summary: "Save, inspect and restore backups" },
     Group { name: "tls", summary: "Create certificates for agents and clients" },
@@ -103,7 +106,6 @@ const UNSUPPORTED: &[Unsupported] = &[
     Unsupported { name: "license", reason: "Quorate needs no license key" },
     Unsupported { name: "namespace", reason: "only the namespace `default` exists" },
     Unsupported { name: "operator area", reason: "a cluster is one datacenter" },
-    Unsupported { name: "operator usage", reason: "use `consul catalog`" },
     Unsupported { name: "operator utilization", reason: "Quorate needs no license key" },
     Unsupported { name: "partition", reason: "only the partition `default` exists" },
     Unsupported { name: "peering", reason: "a cluster is one datacenter" },

@@ -1,6 +1,8 @@
 //! How servers form their cluster, and keep it.
 
-use super::{EXPECT_THREE, Host, three_servers};
+use testkit::process::until;
+
+use super::{EXPECT_THREE, Host, leader_among, three_servers};
 
 #[tokio::test]
 #[ignore = "slow"]
@@ -93,4 +95,30 @@ async fn recover_counts_the_data_of_consuls_api() {
     command.arg("recover").arg("--data-dir").arg(host.path("data"));
     let report = testkit::process::run(command).await.stdout;
     assert!(report.contains("bytes of Consul's keys"), "{report}");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn commands_move_the_leadership_and_remove_a_server() {
+    let mut servers = three_servers("autopilot { cleanup_dead_servers = false }").await;
+    let leader = leader_among(&servers).await;
+    servers.swap(0, leader);
+    let [first, next, other] = &mut servers;
+    let peers = other.command("operator raft list-peers").await.stdout;
+    let row = peers.lines().find(|row| row.contains(&next.address())).unwrap();
+    let id = row.split_whitespace().nth(1).unwrap();
+
+    let moved = other.command(&format!("operator raft transfer-leader -id {id}")).await;
+    assert_eq!((moved.status, &*moved.stdout), (Some(0), "Success\n"), "{}", moved.stderr);
+    other.client.until("status/leader", "", next.address()).await;
+
+    // A new leader refuses a removal until it knows that the others make a quorum.
+    first.kill();
+    let remove = format!("operator raft remove-peer -address {}", first.address());
+    let removed = format!("Removed peer with address {:?}\n", first.address());
+    until(&removed, async || other.command(&remove).await.stdout == removed).await;
+    other.until_voters(&[next, other]).await;
+
+    assert_eq!(next.command("operator raft transfer-leader").await.stdout, "Success\n");
+    other.client.until("status/leader", "", other.address()).await;
 }
