@@ -4,8 +4,8 @@ use quorate_catalog::import::{Imported, import};
 use rmpv::Value as Packed;
 use serde_json::{Value, json};
 
-use super::callers;
-use crate::{Action, MeshImport, stored};
+use crate::intentions::load;
+use crate::{Action, Callers, DefaultPolicy, MeshImport, stored};
 
 const ID: &str = "11111111-2222-3333-4444-555555555555";
 
@@ -67,7 +67,8 @@ pub(super) fn state_with_entries() -> Vec<u8> {
 fn the_entries_of_later_versions_keep_their_ids_and_their_restrictions() {
     let Imported { registry, skipped } =
         import(&mut &state_with_entries()[..], &mut [&mut MeshImport::default()]).unwrap();
-    let callers = callers(&registry, "db", Action::Deny);
+    let entry = load(&stored::guarding(&registry, "db")[0]).item;
+    let callers = Callers::new(&[entry], DefaultPolicy::OfAcls(Action::Deny));
     assert_eq!(["batch", "web", "other"].map(|name| callers.allows(name)), [false, false, true]);
     assert!(stored::with_intention(&registry, ID).unwrap().body.contains("1970-01-01T00:00:00Z"));
     assert_eq!(

@@ -7,12 +7,12 @@ use quorate_catalog::acl::policies::Granted;
 use quorate_catalog::acl::{Level, Resource, Rights};
 use quorate_catalog::formats::hcl;
 use quorate_catalog::refusal::Refusal;
+use quorate_consul_mesh::intentions::{Draft, load};
+use quorate_consul_mesh::{
+    Action, COLLECTION, Callers, Change, DefaultPolicy, Defaults, Entry, Kind, Salvage, stored,
+};
 use quorate_registry::{Command, Operation, Registry};
 use serde_json::{Value, json};
-
-use super::callers;
-use crate::intentions::Draft;
-use crate::{Action, COLLECTION, Change, Defaults, Entry, Kind, Salvage, stored};
 
 #[test]
 fn scripts() {
@@ -116,7 +116,9 @@ impl Mesh {
 
     /// Also checks that a proxy, and the form for Envoy, decide alike.
     fn call(&self, source: &str, destination: &str) -> String {
-        let callers = callers(&self.registry, destination, self.default);
+        let documents = stored::guarding(&self.registry, destination);
+        let entries = Vec::from_iter(documents.iter().map(|document| load(document).item));
+        let callers = Callers::new(&entries, DefaultPolicy::OfAcls(self.default));
         assert_eq!(callers, serde_json::from_value(json!(callers)).unwrap());
         let decision = callers.decide(source);
         let is_exception = callers.exceptions().any(|name| name == source);
