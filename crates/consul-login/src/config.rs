@@ -195,12 +195,18 @@ fn checked_mappings(setting: &'static str, mappings: Mappings) -> Result<Mapping
     Ok(mappings)
 }
 
+/// [`GoDuration`] reads such a duration as zero.
+pub(crate) fn is_negative(duration: &Value) -> bool {
+    duration.as_f64().is_some_and(|nanoseconds| nanoseconds < 0.0)
+        || duration.as_str().is_some_and(|text| text.starts_with('-'))
+}
+
 /// `None` for the default, which zero also asks for. A negative value turns the leeway off.
 fn leeway(written: &Value) -> Result<Option<Duration>, ConfigError> {
     // Terraform writes numbers as texts.
     let number = written.as_str().and_then(|text| text.parse::<i64>().ok()).map(Value::from);
     let duration = Option::<GoDuration>::deserialize(number.as_ref().unwrap_or(written))?;
-    let is_negative = written.as_f64().is_some_and(|nanoseconds| nanoseconds < 0.0)
-        || written.as_str().is_some_and(|text| text.starts_with('-'));
-    Ok(duration.filter(|duration| is_negative || !duration.is_zero()).map(|duration| duration.0))
+    Ok(duration
+        .filter(|duration| is_negative(written) || !duration.is_zero())
+        .map(|duration| duration.0))
 }

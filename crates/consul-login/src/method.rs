@@ -6,11 +6,12 @@ use quorate_catalog::limits::check_count;
 use quorate_catalog::refusal::Refusal;
 use quorate_catalog::store::document;
 use quorate_registry::{Document, Operation, Registry, Stored, Verb};
-use serde::{Deserialize, Serialize};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 
 use crate::COLLECTION;
-use crate::config::Config;
+use crate::config::{Config, is_negative};
 
 /// The built-in method for the users of etcd's API. It is not stored.
 pub const ETCD_METHOD: &str = "etcd";
@@ -36,6 +37,7 @@ pub struct AuthMethod {
     #[serde(skip_serializing_if = "String::is_empty")]
     description: String,
     #[serde(rename = "MaxTokenTTL", skip_serializing_if = "GoDuration::is_zero")]
+    #[serde(deserialize_with = "token_lifetime")]
     pub(crate) max_token_ttl: GoDuration,
     #[serde(skip_serializing_if = "String::is_empty")]
     token_locality: String,
@@ -114,6 +116,15 @@ impl AuthMethod {
         }
         Ok(vec![document(Verb::Set, COLLECTION, document_id(KIND, &self.name), self)])
     }
+}
+
+/// A negative lifetime must not become zero, with which tokens never expire.
+fn token_lifetime<'de, D: Deserializer<'de>>(deserializer: D) -> Result<GoDuration, D::Error> {
+    let written = Value::deserialize(deserializer)?;
+    if is_negative(&written) {
+        return Err(D::Error::custom("MaxTokenTTL cannot be negative"));
+    }
+    GoDuration::deserialize(written).map_err(D::Error::custom)
 }
 
 /// Whether a name has only letters, digits, `-` and `_`, and at least one.

@@ -71,6 +71,8 @@ async fn a_token_has_the_rights_of_its_rules_until_the_logout() {
     let agents = Agents::start(1, &[], DENY).await;
     let (guest, root, key) = (&agents.clients[0], &agents.clients[0].with("root"), Key(1));
     let mut method = key.method("m");
+    method["MaxTokenTTL"] = "-24h".into();
+    assert_refused(root, "PUT acl/auth-method", &method, "400 cannot be negative").await;
     method["MaxTokenTTL"] = "24h".into();
     root.put("acl/auth-method", method).await;
     root.put("acl/binding-rule", rule("m", "role")).await;
