@@ -22,10 +22,10 @@ async fn read(call: &Call) -> Result<(Stored<Document>, Origin), Refusal> {
     if let (Some(stored), origin) = call.read(authority::scope(), authority::find).await? {
         return Ok((stored, origin));
     }
-    // Any client may read the roots, but not end the way back to the earlier release.
-    if require_operator(call).is_err() && !call.store().has_mesh_level().await? {
+    // A read must not end the way back to the earlier release, whatever its token may do.
+    if !call.store().has_mesh_level().await? {
         return Err(Refusal::failed(
-            "The mesh has no certificate authority yet: request a leaf, or run `consul connect ca get-config`",
+            "The mesh has no certificate authority yet: request a leaf, or run `consul connect ca rotate`",
         ));
     }
     authority::create(&call.consul).await?;
@@ -187,13 +187,16 @@ fn reconfigure(
 }
 
 /// Consul has no such route: it rotates only for another key or kind of key.
+/// Without an authority, the new root is the first.
 pub(crate) async fn rotate(call: &Call) -> Answer {
     require_operator(call)?;
-    read(call).await?;
     let rotated = authority::update(&call.consul, |stored, now| {
-        let record = Record::decode(stored.ok_or_else(Refusal::start_over)?)?;
+        let Some(stored) = stored else { return Ok(None) };
+        let record = Record::decode(stored)?;
         record.changed(|authority| authority.rotated(handover(call), now)).map(Some)
     });
-    rotated.await?;
+    if rotated.await?.is_none() {
+        authority::create(&call.consul).await?;
+    }
     Ok(render_roots(call, &roots_of(&read(call).await?.0)?))
 }

@@ -65,6 +65,7 @@ async fn logins_and_the_mesh_wait_for_the_last_server() {
         ("PUT acl/auth-method", Key(1).method("m")),
         ("PUT connect/intentions/exact?source=web&destination=db", json!({"Action": "deny"})),
         ("PUT config", json!({"Kind": "service-defaults", "Name": "db"})),
+        ("PUT connect/ca/rotate", json!({})),
         ("GET agent/connect/ca/leaf/web", json!({})),
     ];
     let writes = writes.map(|(request, body)| (request, body.to_string().into_bytes()));
@@ -98,9 +99,12 @@ async fn only_new_data_raises_the_level() {
         501
     );
     assert_eq!(root.get("connect/intentions").await, json!([]));
-    assert!(
-        guest.ask("GET", "connect/ca/roots", "").await.body.contains("no certificate authority")
-    );
+    for path in ["connect/ca/roots", "connect/ca/configuration", "discovery-chain/web"] {
+        assert!(
+            root.ask("GET", path, "").await.body.contains("no certificate authority"),
+            "{path}"
+        );
+    }
     assert_eq!(guest.status("GET", "agent/connect/ca/leaf/web", "").await, 403);
     let (_, own) = root.exchange("GET snapshot", b"").await;
     assert_eq!(root.exchange("PUT snapshot", &own).await.0, 200);
