@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use axum::http::StatusCode;
+use quorate_catalog::acl::{Level, Resource};
 use quorate_catalog::formats::Base64;
 use quorate_catalog::refusal::Refusal;
 use quorate_consul_authority::{Leaf, LeafKey, Roots, ServiceId, Signed};
@@ -22,6 +23,8 @@ const ROTATION_SPREAD: Duration = Duration::from_secs(1);
 /// Timers stand still while a machine is suspended, so a long wait also looks at the date.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(10);
 const ROOTS_RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// Between two checks of the token of a leaf.
+const RIGHTS_INTERVAL: Duration = Duration::from_secs(30);
 
 impl Consul {
     /// Follows the certificate of a service. A server checks the token at each renewal.
@@ -83,6 +86,7 @@ impl Renewer {
                         publisher.publish(leaf, bytes);
                         tokio::select! {
                             () = held.until_old() => {}
+                            () = self.until_denied() => {}
                             () = self.until_rotated(&mut roots, &held.signed.root_id) => {}
                         }
                         last = Some(held);
@@ -117,6 +121,20 @@ impl Renewer {
             None => authority::sign(&self.consul, request).await?,
         };
         Ok((key, Held { signed, since: Instant::now(), date: SystemTime::now() }))
+    }
+
+    /// Waits until the token seems to have lost its right, which a renewal then settles. Otherwise
+    /// a token that was deleted days before an outage would get the leaf during it.
+    async fn until_denied(&self) {
+        loop {
+            sleep(RIGHTS_INTERVAL).await;
+            let rights = self.consul.known_rights(&self.token).await;
+            let verdict = rights
+                .and_then(|rights| rights.require(Resource::Service, &self.service, Level::Write));
+            if verdict.is_err_and(|error| error.status == StatusCode::FORBIDDEN) {
+                return;
+            }
+        }
     }
 
     /// Waits until another root is active. Each version of the roots is judged only once, because

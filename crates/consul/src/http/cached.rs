@@ -18,6 +18,23 @@ const CACHED: [&str; 7] = [
 ];
 /// Parameters that do not select the result.
 const OF_ONE_REQUEST: [&str; 5] = ["cached", "index", "stale", "token", "wait"];
+/// The parameters that a copy can have. Its query is repeated for days after each change, which
+/// is too costly with a `filter`, and useless with a parameter that differs in each request.
+const OF_A_COPY: [&str; 13] = [
+    "by",
+    "compile-dc",
+    "connect",
+    "dc",
+    "merge-central-config",
+    "name",
+    "near",
+    "node-meta",
+    "ns",
+    "partition",
+    "passing",
+    "pretty",
+    "tag",
+];
 
 /// Whether the client accepts an answer of any age.
 pub(super) fn is_wanted(call: &Call, route: &Route) -> bool {
@@ -25,19 +42,25 @@ pub(super) fn is_wanted(call: &Call, route: &Route) -> bool {
     let is_lookup = route.path == "/v1/health/connect/" && call.has("stale");
     let bounds_age = || {
         let control = call.headers.get(header::CACHE_CONTROL).and_then(|value| value.to_str().ok());
-        let forbids = |text: &str| text.contains("no-cache") || text.contains("must-revalidate");
-        call.has("consistent") || call.has("max_stale") || control.is_some_and(forbids)
+        call.has("consistent") || call.has("max_stale") || control.is_some_and(forbids_copy)
     };
     (call.is_on("cached") || (is_lookup && !call.consul.is_server()))
         && route.method == Method::GET
         && CACHED.contains(&route.path)
         && call.relayed.is_none()
+        && call.settings.http_config.uses_cache()
         && !bounds_age()
+}
+
+fn forbids_copy(cache_control: &str) -> bool {
+    let forbids = |word: &str| ["max-age=0", "must-revalidate", "no-cache"].contains(&word.trim());
+    cache_control.to_ascii_lowercase().split(',').any(forbids)
 }
 
 /// `None` if the agent has no copy and cannot get one. The request then takes its usual way.
 pub(super) async fn answer(call: &Call, uri: &Uri) -> Result<Option<Reply>, Refusal> {
-    let (consul, token, path) = (&call.consul, call.token(), followed_path(uri));
+    let Some(path) = followed_path(uri) else { return Ok(None) };
+    let (consul, token) = (&call.consul, call.token());
     let (blocking, is_hit) = (Blocking::of(call)?, consul.has_cached(&path, &token));
     // A feed has the rights of a token, not those of a user's certificate.
     if !(is_hit || consul.is_led()) || call.user().await?.is_some() {
@@ -62,11 +85,15 @@ pub(super) async fn answer(call: &Call, uri: &Uri) -> Result<Option<Reply>, Refu
     Ok(Some(reply.header("x-consul-effective-consistency", "stale").aged(followed.outage())))
 }
 
-fn followed_path(uri: &Uri) -> String {
+/// `None` if a parameter rules out a copy.
+fn followed_path(uri: &Uri) -> Option<String> {
     let given = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
-    let parameters = form_urlencoded::Serializer::new(String::new())
-        .extend_pairs(given.filter(|(name, _)| !OF_ONE_REQUEST.contains(&&**name)))
-        .finish();
+    let selecting = given.filter(|(name, _)| !OF_ONE_REQUEST.contains(&&**name));
+    if !selecting.clone().all(|(name, _)| OF_A_COPY.contains(&&*name)) {
+        return None;
+    }
+    let parameters =
+        form_urlencoded::Serializer::new(String::new()).extend_pairs(selecting).finish();
     // The first part is `v1`, perhaps with escapes.
-    format!("{}?{parameters}", uri.path().splitn(3, '/').last().unwrap_or_default())
+    Some(format!("{}?{parameters}", uri.path().splitn(3, '/').last().unwrap_or_default()))
 }

@@ -189,10 +189,10 @@ impl Route {
         self.path.starts_with("/v1/agent/")
     }
 
-    /// Whether proxies need the endpoint, also in an outage. None of these changes anything.
+    /// Whether calls between services wait for the endpoint, so that it may use outdated rights.
+    /// It must show only feeds, which end soon after their token.
     pub(super) fn serves_proxies(&self) -> bool {
         self.path.starts_with("/v1/agent/connect/")
-            || ["/v1/agent/service/", "/v1/agent/services"].contains(&self.path)
     }
 
     /// Whether the endpoint belongs to the catalog or its health.

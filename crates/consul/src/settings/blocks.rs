@@ -88,9 +88,15 @@ pub(crate) struct Http {
     /// Empty for all.
     pub(crate) allow_write_http_from: Vec<Cidr>,
     response_headers: BTreeMap<String, String>,
+    /// Earlier releases started with any value.
+    use_cache: serde_json::Value,
 }
 
 impl Http {
+    pub(crate) fn uses_cache(&self) -> bool {
+        self.use_cache != false
+    }
+
     pub(crate) fn headers(&self) -> Result<HeaderMap, SettingsError> {
         let header = |(name, value): (&String, &String)| {
             let header = HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value).ok());

@@ -2,6 +2,7 @@
 
 use rcgen::KeyPair;
 use serde_json::{Value, json};
+use testkit::http_client::ask;
 use testkit::process::until;
 
 use super::Host;
@@ -122,6 +123,58 @@ async fn a_revoked_token_gets_no_further_leaf() {
     }
     root.put("connect/ca/rotate?drop-old-roots", "").await;
     assert!(rest_of(waiting).await.starts_with("HTTP/1.0 403"));
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn an_outage_revives_no_deleted_token() {
+    let mut server = Host::alone(DENY).await;
+    let agent = agent_of(&server, "a", "enabled = true").await;
+    let (web, accessor) = token_with(&agent.client, "web", OWNS_WEB).await;
+    let index = web.index(LEAF).await;
+    let waiting = begin(&web, &format!("GET {LEAF}?index={index}&wait=90s"), 0).await;
+    web.get(LEAF).await;
+    server.client.call("DELETE", &format!("acl/token/{}", accessor.as_str().unwrap()), "").await;
+    assert!(rest_of(waiting).await.starts_with("HTTP/1.0 403"));
+    // The agent has noticed by itself, and not only through the request.
+    agent.until_logged("cannot renew the certificate").await;
+    server.kill();
+    assert_eq!(web.status("GET", LEAF, "").await, 500);
+}
+
+#[tokio::test]
+async fn a_slow_server_shows_a_deleted_token_no_registrations() {
+    let mut server = Host::alone(DENY).await;
+    let agent = agent_of(&server, "a", "enabled = true").await;
+    let (web, accessor) = token_with(&agent.client, "web", OWNS_WEB).await;
+    web.get("agent/services").await;
+    agent.client.get(ROOTS).await;
+    server.client.call("DELETE", &format!("acl/token/{}", accessor.as_str().unwrap()), "").await;
+    server.process().pause();
+    let waiting = begin(&web, "GET agent/services", 0).await;
+    // This returns once the agent has stopped waiting for current rights.
+    agent.client.get(ROOTS).await;
+    server.process().resume();
+    assert!(rest_of(waiting).await.starts_with("HTTP/1.0 403"));
+}
+
+#[tokio::test]
+async fn a_request_or_a_setting_can_rule_out_the_copy() {
+    let (usual, without) =
+        tokio::join!(Host::alone(""), Host::alone("http_config { use_cache = false }"));
+    for (host, parameter, control, is_copy) in [
+        (&usual, "passing", "max-age=30", true),
+        (&usual, "passing", "public, Max-Age=0", false),
+        (&usual, "passing", "no-cache", false),
+        (&usual, "filter=Node.Node==s", "public", false),
+        (&usual, "_=1798776000", "public", false),
+        (&without, "passing", "public", false),
+    ] {
+        let (path, headers) = (format!("/v1/{CACHED}&{parameter}"), [("Cache-Control", control)]);
+        let answer = ask(&host.client.address, "GET", &path, &headers, "").await;
+        assert_eq!(answer.status, 200, "{}", answer.body);
+        assert_eq!(answer.header("x-cache").is_some(), is_copy, "{parameter} {control}");
+    }
 }
 
 #[tokio::test]
