@@ -76,7 +76,7 @@ impl Credentials {
                     () = roots.changed() => {}
                     () = leaf.changed() => {}
                 }
-                let Some((roots, leaf)) = roots.latest().zip(leaf.latest()) else { continue };
+                let Some((roots, leaf)) = roots.catch_up().zip(leaf.catch_up()) else { continue };
                 match Self::new(&roots.pem(), &leaf.cert_pem, &leaf.private_key_pem) {
                     Ok(credentials) => {
                         publisher.send_replace(Some(Arc::new(credentials)));

@@ -53,6 +53,11 @@ impl<T: Send + Sync + 'static> Followed<T> {
         self.0.borrow().clone()
     }
 
+    /// Like [`Self::latest`], but [`Self::changed`] then waits for a later value.
+    pub(crate) fn catch_up(&mut self) -> Option<Arc<T>> {
+        self.0.borrow_and_update().clone()
+    }
+
     /// The latest value, once there is one.
     pub(crate) async fn known(&self) -> Arc<T> {
         let mut own = self.clone();

@@ -207,6 +207,10 @@ impl<S: Side> Tunnel<S> {
         ready!(Pin::new(application).poll_read(context, &mut plain))?;
         self.sent_bytes += plain.filled().len() as u64;
         let length = if plain.filled().is_empty() {
+            // A socket reports a reset only once. If a write got it, a read sees a plain end.
+            if self.receiving == Flow::Broken {
+                return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
+            }
             self.sending = Flow::Ending;
             self.records.seal_end(&mut buffers.sealed)?
         } else {

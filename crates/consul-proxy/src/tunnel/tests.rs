@@ -144,6 +144,28 @@ async fn data_flows_across_changes_of_keys() {
     }
 }
 
+#[tokio::test]
+async fn a_failed_write_passes_on_the_last_words_but_no_orderly_end() {
+    for last_words in ["", "too large"] {
+        let (web, [near, far]) = (Authority::new().credentials("web"), sockets());
+        let connector = tokio_rustls::TlsConnector::from(web.new_client());
+        let connected = connector.connect("web".try_into().unwrap(), near);
+        let (mut caller, mut tunnel) =
+            tokio::try_join!(connected, Tunnel::handshake(far, server(&web))).unwrap();
+        let [mut callee, application] = sockets();
+        caller.write_all(b"request").await.unwrap();
+        callee.write_all(last_words.as_bytes()).await.unwrap();
+        drop(callee);
+        tunnel.peer.peek().await.unwrap();
+        application.peek().await.unwrap();
+        assert!(tunnel.relay(application).await.is_err());
+        drop(tunnel);
+        let mut received = Vec::new();
+        assert!(caller.read_to_end(&mut received).await.is_err());
+        assert_eq!(received, last_words.as_bytes());
+    }
+}
+
 #[test]
 fn fuzz_first_bytes_of_a_caller() {
     let web = Authority::new().credentials("web");

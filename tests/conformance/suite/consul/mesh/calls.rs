@@ -26,7 +26,7 @@ pub(super) async fn follow_the_intentions(pairing: Pairing) {
     for _ in 0..3 {
         assert!(app.call().await.is_err());
     }
-    // The other proxies connect to the application before they decide.
+    // Consul's proxy connects to the application before it decides.
     assert!(pairing.callee != Pairing::OURS.callee || web.application.accepted() == accepted);
 
     let exact = "connect/intentions/exact?destination=web&source";

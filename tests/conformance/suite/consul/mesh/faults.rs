@@ -59,7 +59,7 @@ async fn rotate(agents: [&Host; 2], pair: &Pair, pairing: Pairing) {
 }
 
 /// Three servers with ACLs, and two agents without a member.
-pub(super) async fn fail_no_call(pairing: Pairing) {
+pub(super) async fn fail_no_call(pairing: Pairing, outage: Duration) {
     let mut servers = three_servers(DENY).await;
     let start = |name| Host::start(name, &(servers[0].join() + &agent_settings()));
     let (near, far) = (start("near"), start("far"));
@@ -88,7 +88,7 @@ pub(super) async fn fail_no_call(pairing: Pairing) {
 
     without_a_failed_call(&pair.app, "an outage of all servers", async {
         servers.iter_mut().for_each(Host::kill);
-        // An agent looks for a leader for several seconds before it gives up.
+        tokio::time::sleep(outage).await;
         for agent in [&near, &far] {
             assert_eq!(agent.client.status("PUT", "kv/probe", "").await, 500);
             assert!(denied.call().await.is_err());
@@ -114,7 +114,8 @@ pub(super) async fn fail_no_call(pairing: Pairing) {
 #[tokio::test]
 #[ignore = "slow"]
 async fn no_call_fails_during_a_rotation_a_failover_or_an_outage() {
-    fail_no_call(Pairing::OURS).await;
+    // The outage outlasts each blocking query of a proxy.
+    fail_no_call(Pairing::OURS, Duration::from_secs(70)).await;
 }
 
 #[tokio::test]

@@ -1,5 +1,7 @@
 //! The same scenarios with the proxies of other projects, and Traefik as a caller.
 
+use std::time::Duration;
+
 use serde_json::json;
 use testkit::http_client::try_ask;
 use testkit::process::{free_port, program, skipped, until};
@@ -7,6 +9,8 @@ use testkit::server::Server;
 
 use super::harness::{Kind, LOOPBACK, Pairing, agent, named_program, set_intention, token_of};
 use super::{calls, certificates, faults};
+
+const OUTAGE: Duration = Duration::from_secs(5);
 
 fn foreign_kinds() -> Vec<Kind> {
     let kinds = Kind::foreign();
@@ -39,8 +43,8 @@ async fn other_proxies_refuse_wrong_certificates() {
 #[ignore = "needs other proxies: cargo xtask mesh"]
 async fn other_proxies_outlast_faults() {
     for kind in foreign_kinds() {
-        faults::fail_no_call(Pairing { caller: kind, ..Pairing::OURS }).await;
-        faults::fail_no_call(Pairing { callee: kind, ..Pairing::OURS }).await;
+        faults::fail_no_call(Pairing { caller: kind, ..Pairing::OURS }, OUTAGE).await;
+        faults::fail_no_call(Pairing { callee: kind, ..Pairing::OURS }, OUTAGE).await;
     }
 }
 
