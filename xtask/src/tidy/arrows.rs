@@ -36,6 +36,7 @@ const RUNNING: &[&str] = &[
     "client",
     "consul-client",
     "consul-cli",
+    "consul-proxy",
     "migration",
     "archive",
     "member",
