@@ -113,17 +113,19 @@ impl Credentials {
             .with_safe_default_protocol_versions()?
             .with_client_cert_verifier(callers)
             .with_single_cert(chain.clone(), key.clone_key())?;
+        server.enable_secret_extraction = true;
         server.ignore_client_order = true;
         server.session_storage = ServerSessionMemoryCache::new(SERVER_SESSIONS_MAX);
         // Each connection uses up one ticket.
         server.send_tls13_tickets = 1;
 
         let algorithms = provider.signature_verification_algorithms;
-        let client = ClientConfig::builder_with_provider(provider)
+        let mut client = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(ChainVerifier { roots, algorithms }))
             .with_client_auth_cert(chain, key)?;
+        client.enable_secret_extraction = true;
         Ok(Self { id, server: Arc::new(server), client })
     }
 

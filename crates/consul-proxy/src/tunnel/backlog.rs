@@ -1,6 +1,6 @@
 //! Bytes that a socket has not taken yet.
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
@@ -20,15 +20,19 @@ impl Backlog {
         &mut self,
         context: &mut Context<'_>,
         socket: &mut Socket,
-        bytes: &[u8],
+        mut pieces: &mut [IoSlice<'_>],
     ) -> io::Result<()> {
         assert!(self.bytes.is_empty(), "earlier bytes go first");
-        if !bytes.is_empty() {
-            self.bytes = match Pin::new(socket).poll_write(context, bytes)? {
-                Poll::Ready(sent) => bytes[sent..].to_vec(),
-                Poll::Pending => bytes.to_vec(),
-            };
+        let written = match &*pieces {
+            [only] if only.is_empty() => return Ok(()),
+            [only] => Pin::new(socket).poll_write(context, only)?,
+            several => Pin::new(socket).poll_write_vectored(context, several)?,
+        };
+        if let Poll::Ready(sent) = written {
+            IoSlice::advance_slices(&mut pieces, sent);
         }
+        self.bytes.reserve_exact(pieces.iter().map(|piece| piece.len()).sum());
+        pieces.iter().for_each(|piece| self.bytes.extend_from_slice(piece));
         Ok(())
     }
 

@@ -4,13 +4,15 @@
 //! connection keeps only what its receiver did not take, and reads no more until that is sent.
 
 mod backlog;
+mod in_place;
 mod records;
+mod side;
 #[cfg(test)]
 mod tests;
 
 use std::cell::RefCell;
 use std::future::poll_fn;
-use std::io;
+use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -22,12 +24,13 @@ use tokio::time::timeout;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use backlog::Backlog;
-use records::{INCOMPLETE_BYTES_MAX, Records, Side};
+use records::{INCOMPLETE_BYTES_MAX, OVERHEAD_BYTES_MAX, Records};
+use side::Side;
 
 /// The longest read from an application. The buffers of a step should fit into a core's cache.
 const PLAIN_BYTES_MAX: usize = 256 << 10;
-/// The same as records, with room for headers, tags and a change of keys.
-const SEALED_BYTES_MAX: usize = PLAIN_BYTES_MAX + (4 << 10);
+/// The same as records.
+const SEALED_BYTES_MAX: usize = PLAIN_BYTES_MAX + OVERHEAD_BYTES_MAX;
 /// After one direction has ended, a whole period of this length without data ends the other.
 const HALF_CLOSED_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Probes at this interval detect a peer whose host has vanished.
@@ -35,15 +38,13 @@ const PROBE_INTERVAL_S: u32 = 15;
 
 struct Buffers {
     read: Vec<u8>,
-    sealed: Vec<u8>,
-    opened: Vec<u8>,
+    frames: Vec<u8>,
 }
 
 thread_local! {
     static BUFFERS: RefCell<Buffers> = RefCell::new(Buffers {
         read: vec![0; INCOMPLETE_BYTES_MAX + SEALED_BYTES_MAX],
-        sealed: vec![0; SEALED_BYTES_MAX],
-        opened: Vec::new(),
+        frames: Vec::new(),
     });
 }
 
@@ -58,7 +59,7 @@ enum Flow {
 }
 
 /// A TLS connection whose handshake has succeeded.
-pub(crate) struct Tunnel<S> {
+pub(crate) struct Tunnel<S: Side> {
     peer: Socket,
     records: Records<S>,
     to_peer: Backlog,
@@ -92,7 +93,7 @@ impl<S: Side> Tunnel<S> {
             received_bytes: 0,
         };
         // A client speaks first.
-        tunnel.records.open(&mut [], &mut Vec::new(), &mut tunnel.to_peer.bytes)?;
+        tunnel.records.open(&mut [], &mut tunnel.to_peer.bytes)?;
         poll_fn(|context| {
             BUFFERS.with_borrow_mut(|buffers| tunnel.poll_handshake(context, buffers))
         })
@@ -101,7 +102,7 @@ impl<S: Side> Tunnel<S> {
     }
 
     pub(crate) fn peer_certificates(&self) -> &[CertificateDer<'static>] {
-        self.records.side.state().peer_certificates().unwrap_or_default()
+        self.records.agreed.as_ref().map_or(&[], |agreed| &agreed.certificates)
     }
 
     /// Ends it with an error for the peer.
@@ -111,6 +112,10 @@ impl<S: Side> Tunnel<S> {
 
     /// Copies in both directions until both have ended.
     pub(crate) async fn relay(&mut self, mut application: Socket) -> Result<(), Broken> {
+        if let Some(agreed) = &mut self.records.agreed {
+            tracing::trace!(handshake = ?agreed.kind, suite = ?agreed.suite, "a connection begins");
+            agreed.certificates = Vec::new();
+        }
         let Err(cause) = self.copy(&mut application).await else { return Ok(()) };
         // A side that breaks the connection has often sent its reason just before.
         yield_now().await;
@@ -157,15 +162,15 @@ impl<S: Side> Tunnel<S> {
         context: &mut Context<'_>,
         buffers: &mut Buffers,
     ) -> Poll<io::Result<()>> {
-        while self.records.side.state().is_handshaking() {
+        while self.records.agreed.is_none() {
             if self.records.is_peer_closed {
                 let cause = "the peer closed the connection during the TLS handshake";
                 return Poll::Ready(Err(io::Error::new(io::ErrorKind::UnexpectedEof, cause)));
             }
             ready!(self.to_peer.poll_flush(context, &mut self.peer))?;
-            ready!(self.poll_open(context, buffers))?;
+            let length = ready!(self.poll_open(context, buffers))?;
             // The first data can arrive together with the end of the handshake.
-            self.to_application.bytes.append(&mut buffers.opened);
+            self.to_application.bytes.extend_from_slice(&buffers.read[..length]);
         }
         Poll::Ready(Ok(()))
     }
@@ -205,18 +210,17 @@ impl<S: Side> Tunnel<S> {
         }
         let mut plain = ReadBuf::new(&mut buffers.read[..PLAIN_BYTES_MAX]);
         ready!(Pin::new(application).poll_read(context, &mut plain))?;
-        self.sent_bytes += plain.filled().len() as u64;
-        let length = if plain.filled().is_empty() {
+        let length = plain.filled().len();
+        self.sent_bytes += length as u64;
+        if length == 0 {
             // A socket reports a reset only once. If a write got it, a read sees a plain end.
             if self.receiving == Flow::Broken {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
             }
             self.sending = Flow::Ending;
-            self.records.seal_end(&mut buffers.sealed)?
-        } else {
-            self.records.seal(plain.filled(), &mut buffers.sealed)?
-        };
-        Poll::Ready(self.to_peer.send(context, &mut self.peer, &buffers.sealed[..length]))
+        }
+        let mut pieces = self.records.seal(&mut buffers.read, length, &mut buffers.frames)?;
+        Poll::Ready(self.to_peer.send(context, &mut self.peer, &mut pieces))
     }
 
     fn poll_receive(
@@ -234,37 +238,36 @@ impl<S: Side> Tunnel<S> {
             self.receiving = Flow::Ended;
             return Poll::Ready(Ok(()));
         }
-        ready!(self.poll_open(context, buffers))?;
-        Poll::Ready(self.to_application.send(context, application, &buffers.opened))
+        let length = ready!(self.poll_open(context, buffers))?;
+        let data = IoSlice::new(&buffers.read[..length]);
+        Poll::Ready(self.to_application.send(context, application, &mut [data]))
     }
 
-    /// Reads once from the peer, and leaves its data in `buffers.opened`.
+    /// Reads once from the peer. Returns the length of its data, at the start of `buffers.read`.
     fn poll_open(
         &mut self,
         context: &mut Context<'_>,
         buffers: &mut Buffers,
-    ) -> Poll<io::Result<()>> {
+    ) -> Poll<io::Result<usize>> {
         let kept = self.records.incomplete.len();
         let mut fresh = ReadBuf::new(&mut buffers.read[kept..kept + SEALED_BYTES_MAX]);
         ready!(Pin::new(&mut self.peer).poll_read(context, &mut fresh))?;
         let length = fresh.filled().len();
-        buffers.opened.clear();
         if length == 0 {
             // Many TLS programs close without a notice. Like Go, accept that between two records.
             self.records.is_peer_closed = true;
             let is_whole = kept == 0;
-            return Poll::Ready(is_whole.then_some(()).ok_or(io::ErrorKind::UnexpectedEof.into()));
+            return Poll::Ready(is_whole.then_some(0).ok_or(io::ErrorKind::UnexpectedEof.into()));
         }
         let input = &mut buffers.read[..kept + length];
         input[..kept].copy_from_slice(&self.records.incomplete);
-        let opened = self.records.open(input, &mut buffers.opened, &mut self.to_peer.bytes);
+        let opened = self.records.open(input, &mut self.to_peer.bytes);
         if opened.is_err() {
             // The alert gives the peer the reason, but is not worth a wait.
             let _ = self.to_peer.poll_flush(context, &mut self.peer);
             self.sending = Flow::Broken;
         }
-        self.received_bytes += buffers.opened.len() as u64;
-        Poll::Ready(opened)
+        Poll::Ready(opened.inspect(|&length| self.received_bytes += length as u64))
     }
 }
 

@@ -1,11 +1,11 @@
 use std::sync::Arc;
 
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio_rustls::rustls::client::UnbufferedClientConnection as Client;
 use tokio_rustls::rustls::pki_types::UnixTime;
 use tokio_rustls::rustls::server::UnbufferedServerConnection as Server;
-use tokio_rustls::rustls::{CipherSuite, ClientConfig, HandshakeKind};
+use tokio_rustls::rustls::{CipherSuite, ClientConfig, HandshakeKind, ServerConfig, crypto};
 
 use super::*;
 use crate::credentials::{CertificateError, Credentials};
@@ -32,18 +32,29 @@ fn deliver(
 ) -> io::Result<Vec<u8>> {
     let mut plain = Vec::new();
     for piece in wire.chunks(piece) {
-        records.open(&mut [&records.incomplete, piece].concat(), &mut plain, replies)?;
+        let mut input = [&records.incomplete, piece].concat();
+        let length = records.open(&mut input, replies)?;
+        plain.extend_from_slice(&input[..length]);
     }
     Ok(plain)
 }
 
+fn seal(records: &mut Records<impl Side>, data: &[u8]) -> Vec<u8> {
+    let (mut buffer, mut frames) = ([data, &[0]].concat(), Vec::new());
+    let pieces = records.seal(&mut buffer, data.len(), &mut frames).unwrap();
+    pieces.iter().flat_map(|piece| piece.to_vec()).collect()
+}
+
 fn hello(client: &mut Records<Client>) -> Vec<u8> {
     let mut hello = Vec::new();
-    client.open(&mut [], &mut Vec::new(), &mut hello).unwrap();
+    client.open(&mut [], &mut hello).unwrap();
     hello
 }
 
-fn connect(caller: &Arc<ClientConfig>, web: &Credentials) -> (Records<Client>, Records<Server>) {
+pub(super) fn connect(
+    caller: &Arc<ClientConfig>,
+    web: &Credentials,
+) -> (Records<Client>, Records<Server>) {
     let (mut client, mut server) = (Records::new(client(caller)), Records::new(server(web)));
     let mut to_server = hello(&mut client);
     while !to_server.is_empty() {
@@ -61,10 +72,10 @@ fn messages_and_records_may_be_split_anywhere() {
     // Each message of the handshake then spans several records.
     Arc::make_mut(&mut caller).max_fragment_size = Some(40);
     let (mut client, mut server) = connect(&caller, &web);
-    let (data, mut wire) = (Vec::from_iter(0..=99), [0; 300]);
+    let data = Vec::from_iter(0..=99);
     for piece in 1..200 {
-        let length = client.seal(&data, &mut wire).unwrap();
-        assert_eq!(deliver(&mut server, &wire[..length], piece, &mut Vec::new()).unwrap(), data);
+        let wire = [seal(&mut client, &data[..9]), seal(&mut client, &data[9..])].concat();
+        assert_eq!(deliver(&mut server, &wire, piece, &mut Vec::new()).unwrap(), data);
         assert_eq!(server.incomplete.capacity(), 0);
     }
 }
@@ -73,10 +84,9 @@ fn messages_and_records_may_be_split_anywhere() {
 fn a_changed_record_is_refused_with_an_alert() {
     let web = Authority::new().credentials("web");
     let (mut client, mut server) = connect(&web.new_client(), &web);
-    let (mut wire, mut alert) = ([0; 99], Vec::new());
-    let length = client.seal(b"data", &mut wire).unwrap();
+    let (mut wire, mut alert) = (seal(&mut client, b"data"), Vec::new());
     wire[6] ^= 1;
-    assert!(deliver(&mut server, &wire[..length], 99, &mut alert).is_err());
+    assert!(deliver(&mut server, &wire, 99, &mut alert).is_err());
     let error = deliver(&mut client, &alert, 99, &mut Vec::new()).unwrap_err();
     assert!(error.to_string().contains("BadRecordMac"), "{error}");
 }
@@ -85,19 +95,19 @@ fn a_changed_record_is_refused_with_an_alert() {
 fn a_session_outlives_neither_its_certificate_nor_the_credentials() {
     let authority = Authority::new();
     let (caller, web) = (authority.credentials("app").new_client(), authority.credentials("web"));
-    let suite = connect(&caller, &web).1.side.negotiated_cipher_suite().unwrap();
-    assert_eq!(suite.suite(), CipherSuite::TLS13_AES_128_GCM_SHA256);
+    let suite = connect(&caller, &web).1.agreed.unwrap().suite.unwrap();
+    assert_eq!(suite, CipherSuite::TLS13_AES_128_GCM_SHA256);
 
-    let resumed = connect(&caller, &web).1.side;
-    assert_eq!(resumed.handshake_kind(), Some(HandshakeKind::Resumed));
-    let chain = resumed.peer_certificates().unwrap();
+    let resumed = connect(&caller, &web).1.agreed.unwrap();
+    assert_eq!(resumed.kind, Some(HandshakeKind::Resumed));
+    let chain = &resumed.certificates;
     let peer = web.identify(chain, UnixTime::now()).unwrap();
     assert_eq!(peer.id.service, "app");
     let later = UnixTime::since_unix_epoch(Duration::from_secs(peer.expiry + 1));
     assert!(matches!(web.identify(chain, later), Err(CertificateError::Expired)));
 
-    let renewed = connect(&caller, &authority.credentials("web")).1.side;
-    assert_eq!(renewed.handshake_kind(), Some(HandshakeKind::Full));
+    let renewed = connect(&caller, &authority.credentials("web")).1.agreed.unwrap();
+    assert_eq!(renewed.kind, Some(HandshakeKind::Full));
 }
 
 /// Returns the application's end of a tunnel.
@@ -130,17 +140,37 @@ async fn each_direction_fills_up_and_ends_by_itself() {
 }
 
 #[tokio::test]
-async fn data_flows_across_changes_of_keys() {
-    let (web, [near, far]) = (Authority::new().credentials("web"), sockets());
-    let mut callee = relayed(far, server(&web));
-    let connector = tokio_rustls::TlsConnector::from(web.new_client());
-    let mut caller = connector.connect("web".try_into().unwrap(), near).await.unwrap();
-    for number in 0..3 {
-        caller.get_mut().1.refresh_traffic_keys().unwrap();
-        caller.write_u8(number).await.unwrap();
-        assert_eq!(callee.read_u8().await.unwrap(), number);
-        callee.write_u8(number).await.unwrap();
-        assert_eq!(caller.read_u8().await.unwrap(), number);
+async fn rustls_agrees_for_each_suite_and_length_and_across_changes_of_keys() {
+    let web = Authority::new().credentials("web");
+    let suites = crypto::ring::ALL_CIPHER_SUITES.iter();
+    for &suite in suites.filter(|suite| !format!("{suite:?}").contains("RSA")) {
+        let mut provider = crypto::ring::default_provider();
+        provider.cipher_suites = vec![suite];
+        let mut config = ServerConfig::builder_with_provider(provider.into())
+            .with_protocol_versions(&[suite.version()])
+            .unwrap()
+            .with_no_client_auth()
+            .with_cert_resolver(web.server.cert_resolver.clone());
+        config.enable_secret_extraction = true;
+        let [near, far] = sockets();
+        let (mut reader, mut writer) =
+            tokio::io::split(relayed(far, Server::new(config.into()).unwrap()));
+        tokio::spawn(async move {
+            tokio::io::copy_buf(&mut BufReader::with_capacity(1 << 20, &mut reader), &mut writer)
+                .await
+        });
+        let connector = tokio_rustls::TlsConnector::from(web.new_client());
+        let mut caller = connector.connect("web".try_into().unwrap(), near).await.unwrap();
+        for length in [1, 1024, 1025, 16383, 16384, 16385, 32768, 100_000] {
+            assert_eq!(caller.get_mut().1.refresh_traffic_keys().is_ok(), suite.tls13().is_some());
+            let (data, mut echo) = (Vec::from_iter(0..=250).repeat(400), vec![0; length]);
+            caller.write_all(&data[..length]).await.unwrap();
+            caller.flush().await.unwrap();
+            caller.read_exact(&mut echo).await.unwrap();
+            assert!(echo == data[..length], "{suite:?}, {length} bytes");
+        }
+        caller.shutdown().await.unwrap();
+        assert_eq!(caller.read(&mut [0]).await.unwrap(), 0);
     }
 }
 
