@@ -180,9 +180,7 @@ mod tests {
             what,
             [
                 "`wal` must not depend on `kv` (docs/internals/crates.md)",
-                "only process, range-node, sql-wire, sql-backup, sql-console, sql-client, sql-node, \
-                 sql-import, net, runtime, quorate, node, service, api, console, link, catalog, agent, \
-                 consul, raft-node, client, migration, archive, member, server may depend on `tokio`"
+                &format!("only {} may depend on `tokio`", RUNNING.join(", "))
             ]
         );
     }
