@@ -76,6 +76,12 @@ impl<T: Default> Balancer<T> {
         }
     }
 
+    pub(crate) fn note_success(&mut self, address: &Url) {
+        if let Some(candidate) = self.candidates.get_mut(address) {
+            candidate.failed = None;
+        }
+    }
+
     pub(crate) fn attachment(&mut self, address: &Url) -> Option<&mut T> {
         Some(&mut self.candidates.get_mut(address)?.attachment)
     }
@@ -123,6 +129,8 @@ mod tests {
         balancer.note_failure(&address(0), now);
         assert_eq!(balancer.choose(&[address(1)], now), Some(address(0)));
         assert_eq!(balancer.choose(&[address(0), address(1)], now), None);
+        balancer.note_success(&address(0));
+        assert_eq!(shares(&mut balancer, now), [6, 6, 0]);
     }
 
     #[test]

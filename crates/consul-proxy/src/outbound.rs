@@ -178,7 +178,9 @@ impl Outbound {
         if peer.id != *expected {
             return Err(Failure::OtherService(peer.id));
         }
-        if let Some(Some(sessions)) = self.choices().balancer.attachment(address) {
+        let balancer = &mut self.choices().balancer;
+        balancer.note_success(address);
+        if let Some(Some(sessions)) = balancer.attachment(address) {
             sessions.expiry = sessions.expiry.min(peer.expiry);
         }
         Ok(tunnel)

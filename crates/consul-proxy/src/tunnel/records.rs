@@ -63,7 +63,7 @@ impl<S: Side> Records<S> {
         }
         match &mut stage {
             Stage::InPlace(keys) => {
-                opened = keys.open(input, opened.used, replies).map_err(invalid)?
+                opened = keys.open(input, opened.used, replies).map_err(invalid)?;
             }
             Stage::Rustls(_) => {}
             Stage::Failed => return Err(io::ErrorKind::NotConnected.into()),

@@ -138,6 +138,9 @@ async fn a_proxy_drains_while_calls_go_to_the_other_instance() {
     second.proxy.until_logged("is ready").await;
     second.until_reaches(&app).await;
     app.until_reaches(&second).await;
+    // The first turn of a new instance is random.
+    app.until_reaches(&web).await;
+    app.until_reaches(&second).await;
 
     let mut calls = Vec::new();
     for turn in [&web, &second, &web, &second] {
