@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::{Request, Response, StatusCode};
+use axum::http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use futures_util::future::BoxFuture;
 use futures_util::stream::try_unfold;
+use http_body_util::BodyExt as _;
 use quorate_catalog::refusal::Refusal;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -38,6 +39,28 @@ pub trait Source: Send + Sync {
 /// Answers a request to a port for gRPC. The body of the response drives the stream, so dropping it
 /// ends all work.
 pub async fn answer(request: Request<Body>, source: Arc<dyn Source>) -> Response<Body> {
+    let (mut head, body) = call(request, source).await.into_parts();
+    restore_spaces(&mut head.headers);
+    let body = body.map_frame(|mut frame| {
+        if let Some(trailers) = frame.trailers_mut() {
+            restore_spaces(trailers);
+        }
+        frame
+    });
+    Response::from_parts(head, Body::new(body))
+}
+
+/// tonic escapes the spaces in an error, which gRPC does not require. Envoy logs the text as it is.
+fn restore_spaces(headers: &mut HeaderMap) {
+    if let Some(message) = headers.get_mut("grpc-message")
+        && let Ok(text) = message.to_str()
+        && let Ok(readable) = HeaderValue::from_str(text.replace("%20", " ").trim())
+    {
+        *message = readable;
+    }
+}
+
+async fn call(request: Request<Body>, source: Arc<dyn Source>) -> Response<Body> {
     if request.uri().path() != METHOD {
         let text = "Quorate serves only StreamAggregatedResources of xDS v3, not incremental xDS or \
                     Consul's own gRPC services: start Envoy with Quorate's `consul connect envoy`";

@@ -249,7 +249,7 @@ async fn envoy_outlasts_its_agent_but_not_its_token() {
         // This agent knows nothing until its server returns, and must not say otherwise.
         server.kill();
         client.restart();
-        web.proxy.until_logged("closed: 14").await;
+        web.proxy.until_logged("No known Consul servers").await;
         server.restart();
         server.until_healthy("s").await;
         set_intention(&server, "second", "web", "allow").await;
@@ -267,8 +267,8 @@ async fn envoy_outlasts_its_agent_but_not_its_token() {
 
     // A new Envoy without intentions does not even listen.
     web.token.clone_from(&app.token);
-    let admin = Admin::of(&mut web, &client);
-    admin.until("/stats?filter=streams_closed_7", "streams_closed_7").await;
+    web.start_proxy(&client, Envoy);
+    web.proxy.until_logged("Permission denied").await;
     assert!(TcpStream::connect((LOOPBACK, web.public)).await.is_err());
 }
 
