@@ -32,6 +32,7 @@ const RUNNING: &[&str] = &[
     "agent",
     "consul-login",
     "consul",
+    "consul-xds",
     "raft-node",
     "client",
     "consul-client",
@@ -51,19 +52,31 @@ const SERVING: &[&str] = &[
     "agent",
     "consul-login",
     "consul",
+    "consul-xds",
     "raft-node",
     "client",
     "member",
     "server",
 ];
 /// Crates that speak gRPC, and `service`, whose `compat` names a status code.
-const GRPC: &[&str] =
-    &["service", "api", "agent", "consul", "raft-node", "client", "migration", "member", "server"];
+const GRPC: &[&str] = &[
+    "service",
+    "api",
+    "agent",
+    "consul",
+    "consul-xds",
+    "raft-node",
+    "client",
+    "migration",
+    "member",
+    "server",
+];
 /// Crates with protobuf messages.
 const ENCODING: &[&str] = &[
     "net",
     "node",
     "api",
+    "consul-xds",
     "raft-node",
     "server",
     "etcd-file",
