@@ -8,7 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::rules::{InvalidMeshLevel, RuleError, WITHOUT_EFFECT, parse};
+use super::rules::{
+    InvalidMeshLevel, Resource, Rule, RuleError, WITHOUT_EFFECT, implied_for_intentions, parse,
+    parse_rules,
+};
 use crate::formats::hcl::{self, SyntaxError};
 
 /// Checks a client's rules. Returns the text to store, unless their own has Consul's meaning.
@@ -20,6 +23,35 @@ pub(crate) fn plain_form(text: &str) -> Result<Option<String>, RuleError> {
     let Some(plain) = rewrite(text) else { return as_written.map(|_| None) };
     let meant = BTreeSet::from_iter(parse(&plain, InvalidMeshLevel::IsRefused)?);
     Ok((as_written.ok() != Some(meant)).then_some(plain))
+}
+
+/// The rules of a stored policy. Release 0.3.0 stored rare forms as they were written. They keep
+/// their meaning, but rights to intentions are new, and so follow the plain form.
+pub(super) fn stored_rules(text: &str) -> Vec<Rule> {
+    // Policies are checked before they are stored.
+    let rules = parse_rules(text).unwrap_or_default();
+    let plain = may_hide_intentions(text).then(|| rewrite(text)).flatten();
+    let Some(Ok(meant)) = plain.as_deref().map(parse_rules) else { return rules };
+    let is_intention = |rule: &Rule| rule.resource == Resource::Intention;
+    let mut rules = BTreeSet::from_iter(rules.into_iter().filter(|rule| !is_intention(rule)));
+    let (stated, others): (Vec<_>, Vec<_>) = meant.into_iter().partition(is_intention);
+    let covered =
+        BTreeSet::from_iter(stated.iter().map(|rule| (rule.name.clone(), rule.is_prefix)));
+    for rule in others {
+        let is_hidden = rule.resource == Resource::Service && !rules.contains(&rule);
+        if is_hidden && !covered.contains(&(rule.name.clone(), rule.is_prefix)) {
+            let level = implied_for_intentions(rule.level);
+            rules.insert(Rule { resource: Resource::Intention, level, ..rule });
+        }
+    }
+    rules.into_iter().chain(stated).collect()
+}
+
+/// Spares most policies the rewriting: only capitals, or a repeated name in JSON, hide a rule.
+fn may_hide_intentions(text: &str) -> bool {
+    let count = |text: &str| text.matches("intentions").count();
+    let is_json = text.trim_start_matches('\u{feff}').trim_start().starts_with('{');
+    count(&text.to_ascii_lowercase()) > if is_json { 0 } else { count(text) }
 }
 
 /// The rules in JSON. `None` if they are malformed.
@@ -73,7 +105,6 @@ fn blocks(value: &Value) -> &[Value] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::acl::parse_rules;
 
     /// The meanings are those of Consul 1.8.7.
     #[test]

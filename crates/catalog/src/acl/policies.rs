@@ -1,6 +1,6 @@
 //! Policies and roles, and what tokens and roles grant.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_registry::{Document, Indexed, Operation, Registry, Stored, Verb};
 use serde::de::DeserializeOwned;
@@ -252,13 +252,16 @@ impl Grants {
         granted
     }
 
-    /// Gives each link its ID, and refuses links to nothing.
+    /// Gives each link its ID, refuses links to nothing, and removes repetitions.
     pub fn bind(&mut self, registry: &Registry) -> Result<(), Refusal> {
         for used in &self.templated_policies {
             Template::with_name(&used.template_name)?.check(used.variable())?;
         }
         check_count("policies, roles and identities", self.count(), GRANTS_MAX)?;
         check_count("roles", self.roles.len(), ROLES_MAX)?;
+        remove_repetitions(&mut self.service_identities);
+        remove_repetitions(&mut self.node_identities);
+        remove_repetitions(&mut self.templated_policies);
         bind::<Policy>(registry, &mut self.policies)?;
         bind::<Role>(registry, &mut self.roles)
     }
@@ -274,6 +277,11 @@ impl Grants {
             fields.into_iter().for_each(|(name, field)| value[name] = field);
         }
     }
+}
+
+fn remove_repetitions(items: &mut Vec<impl Serialize>) {
+    let mut seen = BTreeSet::new();
+    items.retain(|item| seen.insert(json::encode(item)));
 }
 
 fn bind<T: Named>(registry: &Registry, links: &mut Vec<Link>) -> Result<(), Refusal> {

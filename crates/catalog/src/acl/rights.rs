@@ -6,8 +6,9 @@ use std::sync::{Arc, OnceLock};
 
 use quorate_registry::{Check, Service};
 
+use super::plain_form::stored_rules;
 use super::policies::Granted;
-use super::rules::{Level, Resource, Rule, parse_rules};
+use super::rules::{Level, Resource, Rule, implied_for_intentions};
 use crate::refusal::Refusal;
 
 /// Stands for all services in an intention.
@@ -68,6 +69,8 @@ struct Tables {
     denials: BTreeMap<Resource, Table>,
     /// The level for the intentions of [`WILDCARD`], which depends on all rules for services.
     of_wildcard: OnceLock<Level>,
+    /// In lower case: the rules that allow only reading intentions.
+    read_only_intentions: OnceLock<Table>,
 }
 
 impl Tables {
@@ -80,37 +83,61 @@ impl Tables {
     }
 
     /// The deciding rule for the service also decides about its intentions.
-    fn find_for_intentions(&self, service: &str) -> Option<(usize, Level)> {
-        let (rank, level) = self.find(Resource::Service, service)?;
-        let stated = self.find(Resource::Intention, service).filter(|&(own, _)| own >= rank);
-        stated.or(Some((rank, implied_for_intentions(level))))
+    fn level_of_intentions(&self, service: &str, default: Level) -> Level {
+        let implied = self.find(Resource::Service, service);
+        let implied = implied.map(|(rank, level)| (rank, implied_for_intentions(level)));
+        // Of two rules with the same rank, the last one wins.
+        let rules = implied.into_iter().chain(self.find(Resource::Intention, service));
+        let (rank, level) = rules.max_by_key(|&(rank, _)| rank).unwrap_or((0, default));
+        if level == Level::Write && self.rank_of_read_only(service) > Some(rank) {
+            return Level::Read;
+        }
+        level
+    }
+
+    /// An intention for `DB` decides the calls to `db`, so a rule that protects one protects both.
+    fn rank_of_read_only(&self, service: &str) -> Option<usize> {
+        let table = self.read_only_intentions.get_or_init(|| {
+            let mut table = Table::default();
+            for rule in self.intention_rules().into_iter().filter(|rule| rule.level == Level::Read)
+            {
+                table.add(Rule { name: rule.name.to_ascii_lowercase(), ..rule });
+            }
+            table
+        });
+        table.find(&service.to_ascii_lowercase()).map(|(rank, _)| rank)
+    }
+
+    /// For each name and prefix, the stated level for intentions, or else the implied one.
+    fn intention_rules(&self) -> Vec<Rule> {
+        let (empty, mut rules) = (Table::default(), Vec::new());
+        let [services, stated] = [Resource::Service, Resource::Intention]
+            .map(|resource| self.as_written.get(&resource).unwrap_or(&empty));
+        for (is_prefix, services, stated) in
+            [(false, &services.names, &stated.names), (true, &services.prefixes, &stated.prefixes)]
+        {
+            let unstated = services.0.iter().filter(|(name, _)| !stated.0.contains_key(*name));
+            let implied = unstated.map(|(name, &level)| (name, implied_for_intentions(level)));
+            for (name, level) in implied.chain(stated.0.iter().map(|(name, &level)| (name, level)))
+            {
+                let name = String::from_utf8_lossy(name).into_owned();
+                rules.push(Rule { resource: Resource::Intention, name, is_prefix, level });
+            }
+        }
+        rules
     }
 
     /// The wildcard affects every service. So to write it needs the right for all, and to read it
     /// the right for any.
     fn level_of_wildcard(&self, default: Level) -> Level {
-        let empty = Table::default();
-        let [services, stated] = [Resource::Service, Resource::Intention]
-            .map(|resource| self.as_written.get(&resource).unwrap_or(&empty));
-        let covers_all = services.prefixes.0.contains_key(b"".as_slice());
-        let mut levels = BTreeSet::from_iter((!covers_all).then_some(default));
-        for (rules, stated) in
-            [(&services.names, &stated.names), (&services.prefixes, &stated.prefixes)]
-        {
-            for (name, &level) in &rules.0 {
-                levels.insert(stated.0.get(name).copied().unwrap_or(implied_for_intentions(level)));
-            }
-        }
-        match Vec::from_iter(levels)[..] {
+        let rules = self.intention_rules();
+        let covers_all = rules.iter().any(|rule| rule.is_prefix && rule.name.is_empty());
+        let levels = rules.iter().map(|rule| rule.level).chain((!covers_all).then_some(default));
+        match Vec::from_iter(BTreeSet::from_iter(levels))[..] {
             [only] => only,
             _ => Level::Read,
         }
     }
-}
-
-/// The level that a rule for a service gives if it lacks `intentions`.
-fn implied_for_intentions(of_service: Level) -> Level {
-    if of_service == Level::Deny { Level::Deny } else { Level::Read }
 }
 
 /// The default allows nothing. Cheap to clone.
@@ -130,8 +157,7 @@ impl Rights {
 
     /// Parses the rules, which can be slow. The default never gives the right to manage ACLs.
     pub fn new(Granted { texts, rules }: Granted, allows_by_default: bool) -> Self {
-        // Policies are checked before they are stored.
-        let parsed = texts.iter().flat_map(|text| parse_rules(text).unwrap_or_default());
+        let parsed = texts.iter().flat_map(|text| stored_rules(text));
         let mut tables = Tables::default();
         for rule in rules.into_iter().chain(parsed) {
             if rule.level == Level::Deny
@@ -152,13 +178,13 @@ impl Rights {
 
     fn allows(&self, resource: Resource, name: &str, wanted: Level) -> bool {
         let tables = &*self.tables;
+        let default = if self.allows_by_default() { Level::Write } else { Level::Deny };
         let rule = match resource {
             Resource::Mesh => tables.find(resource, "").or(tables.find(Resource::Operator, "")),
             Resource::Intention if name == WILDCARD => {
-                let default = if self.allows_by_default() { Level::Write } else { Level::Deny };
                 Some((0, *tables.of_wildcard.get_or_init(|| tables.level_of_wildcard(default))))
             }
-            Resource::Intention => tables.find_for_intentions(name),
+            Resource::Intention => Some((0, tables.level_of_intentions(name, default))),
             _ => tables.find(resource, name),
         };
         self.decide(resource, rule, wanted)
@@ -263,6 +289,38 @@ mod tests {
         assert!(!rights.reads(Resource::Mesh, "") && !rights.reads(Resource::Intention, "db"));
         assert!(rights.reads(Resource::Service, "db"));
         assert!(!rights.allows(Resource::Service, "db", Level::Write));
+    }
+
+    #[test]
+    fn a_policy_of_a_release_gets_no_intentions_that_its_text_denies() {
+        for text in [
+            r#"service "db" { policy = "read" Intentions = "deny" }"#,
+            r#"service "db" { policy = "read" intentions = "write" INTENTIONS = "deny" }"#,
+            r#"{"service": {"db": {"policy": "read", "intentions": "deny"}}, "service": {}}"#,
+            r#"{"service": {"db": {"policy": "deny"}}, "service": {},
+                "service_prefix": {"": {"policy": "read", "intentions": "write"}}}"#,
+        ] {
+            let rights = rights(&[text], true);
+            assert!(!rights.reads(Resource::Intention, "db"), "{text}");
+            assert!(!rights.allows(Resource::Intention, WILDCARD, Level::Write), "{text}");
+            assert!(rights.allows(Resource::Intention, "web", Level::Write), "{text}");
+            assert!(rights.reads(Resource::Service, "db"), "{text}");
+        }
+    }
+
+    #[test]
+    fn another_letter_case_writes_no_protected_intentions() {
+        let all = r#"service_prefix "" { policy = "read" intentions = "write" }"#;
+        let protected = r#"service "db" { policy = "write" } service_prefix "Pay" { policy = "read" }
+            service "payroll" { policy = "read" intentions = "write" }"#;
+        for rights in [rights(&[all, protected], false), rights(&[protected], true)] {
+            let writes = |name| rights.allows(Resource::Intention, name, Level::Write);
+            assert_eq!(
+                ["DB", "payments", "payroll", "Web"].map(writes),
+                [false, false, true, true]
+            );
+        }
+        assert!(!rights(&[protected], false).reads(Resource::Intention, "DB"));
     }
 
     #[test]

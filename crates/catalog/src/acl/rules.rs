@@ -182,6 +182,11 @@ fn named_rules(
     Ok(rules)
 }
 
+/// The level that a rule for a service gives if it lacks `intentions`.
+pub(super) fn implied_for_intentions(of_service: Level) -> Level {
+    if of_service == Level::Deny { Level::Deny } else { Level::Read }
+}
+
 fn one_or_many(value: &Value) -> &[Value] {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }

@@ -236,3 +236,19 @@ fn a_token_needs_unused_ids_and_ends_at_its_expiration() {
     apply(&mut registry, token(&accessor, &secret, past).operations(Verb::Set));
     assert!(!exists(&registry, &secret));
 }
+
+#[test]
+fn repeated_identities_are_stored_once() {
+    let node = |datacenter| json!({"NodeName": "n", "Datacenter": datacenter});
+    let (service, template) = (json!({"ServiceName": "s"}), json!({"TemplateName": "builtin/dns"}));
+    let mut grants: Grants = parsed(json!({
+        "NodeIdentities": [node("a"), node("b"), node("a")],
+        "ServiceIdentities": [service, service], "TemplatedPolicies": [template, template],
+    }));
+    grants.bind(&Registry::default()).unwrap();
+    let expected = json!({
+        "NodeIdentities": [node("a"), node("b")],
+        "ServiceIdentities": [service], "TemplatedPolicies": [template],
+    });
+    assert_eq!(json!(grants), expected);
+}
