@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use quorate_catalog::formats::filter::{Filter, Test};
 use quorate_catalog::import::{Extension, Imported, decode, to_json};
 use quorate_catalog::limits::check_count;
 use quorate_catalog::refusal::Refusal;
 use quorate_registry::{Operation, Registry};
 use rmpv::Value as Packed;
 
+use crate::identity::parse_selector;
 use crate::rule::RULES_MAX;
 use crate::{AuthMethod, BindingRule};
 
@@ -71,9 +73,64 @@ fn plan(
     let mut operations = method.plan_write(registry)?;
     for rule in rules {
         rule.check(&config)?;
+        let selector = parse_selector(&rule.selector).map_err(Refusal::failed)?;
+        if let Some([group, name]) = unguarded_claim(&selector, &[]) {
+            return Err(Refusal::failed(format!(
+                "Consul may decide the selector {:?} differently for a JWT without {group}.{name}: \
+                 put `{name:?} in {group} and` before its test",
+                rule.selector
+            )));
+        }
         operations.push(rule.write());
     }
     Ok(operations)
+}
+
+/// The path of a claim that may be missing where `matches` tests it. Consul 1.8.7 then
+/// finds a match. Our answer can add rights: under `not`, or if the policy of the rule denies.
+fn unguarded_claim<'a>(selector: &'a Filter, present: &[[&'a str; 2]]) -> Option<[&'a str; 2]> {
+    match selector {
+        Filter::Field(path, Test::Matches(_)) => {
+            let claim = [path.first()?.as_str(), path.get(1)?.as_str()];
+            (!present.contains(&claim)).then_some(claim)
+        }
+        Filter::Field(..) => None,
+        Filter::Not(inner) => unguarded_claim(inner, present),
+        Filter::Any(parts) => parts.iter().find_map(|part| unguarded_claim(part, present)),
+        Filter::All(parts) => {
+            let mut present = present.to_vec();
+            parts.iter().find_map(|part| {
+                if let Filter::Field(path, Test::Contains(name)) = part
+                    && let [group] = &path[..]
+                {
+                    present.push([group.as_str(), name.as_str()]);
+                }
+                unguarded_claim(part, &present)
+            })
+        }
+    }
+}
+
+#[test]
+fn a_selector_that_consul_decides_differently_is_not_imported() {
+    use serde_json::json;
+
+    let method = json!({"Name": "m", "Type": "jwt", "Config": {"JWKSURL": "http://127.0.0.1/"}});
+    let method: AuthMethod = decode(method).unwrap();
+    for (selector, is_kept) in [
+        ("value.a matches x", false),
+        ("list.a is empty", true),
+        ("not (value.a matches x)", false),
+        ("a in value or value.a matches x", false),
+        ("a not in value and value.a matches x", false),
+        ("a in list and b in value and value.a matches x", false),
+        ("a in value and (value.b == x or value.a not matches x)", true),
+        ("a not in value and value.b != x", true),
+    ] {
+        let rule = json!({"Selector": selector, "BindType": "role", "BindName": "r"});
+        let planned = plan(&Registry::default(), &method, &[decode(rule).unwrap()]);
+        assert_eq!(planned.is_ok(), is_kept, "{selector}: {planned:?}");
+    }
 }
 
 #[test]

@@ -59,7 +59,7 @@ pub struct BindingRule {
     description: String,
     /// The name of its method, which cannot change.
     pub auth_method: String,
-    selector: String,
+    pub(crate) selector: String,
     bind_type: String,
     bind_name: String,
     #[serde(skip_serializing_if = "Option::is_none")]
