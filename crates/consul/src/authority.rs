@@ -85,7 +85,7 @@ pub(crate) async fn create(consul: &Consul) -> Result<(), Refusal> {
 
 /// Returns whether the condition of the verb has held.
 async fn write(consul: &Consul, verb: Verb, record: &Record) -> Result<bool, Refusal> {
-    consul.store().require_mesh_level("the certificate authority").await?;
+    consul.start_mesh("the certificate authority").await?;
     let operation = document(verb, AUTHORITY, DOCUMENT.to_owned(), record);
     Ok(consul.store().write(vec![operation]).await?.is_ok())
 }

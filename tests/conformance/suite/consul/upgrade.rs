@@ -23,7 +23,10 @@ async fn released_cluster(count: usize, upgraded: usize) -> Option<Agents> {
     if number("QUORATE_RELEASED_LEVEL", 0) != 4 {
         return None;
     }
-    let mut agents = Agents::prepare(count, &[], DENY);
+    let entries = r#"config_entries { bootstrap {
+        kind = "service-intentions" name = "vault" sources { name = "*" action = "deny" }
+    } }"#;
+    let mut agents = Agents::prepare(count, &[], &format!("{DENY}\n{entries}"));
     for member in 0..count {
         agents.cluster.install(member, Some(&released()));
         agents.start_member(member);
@@ -113,4 +116,14 @@ async fn only_new_data_raises_the_level() {
     assert_eq!(root.exchange("PUT snapshot", &later).await.0, 200);
     assert_eq!(format_level(&agents.cluster, 0).await, Some(5));
     log_in(guest, &Key(1), "m").await;
+}
+
+#[tokio::test]
+#[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
+async fn the_first_intention_displaces_no_denial_of_the_settings() {
+    let Some(agents) = released_cluster(1, 1).await else { return };
+    let root = agents.clients[0].with("root");
+    root.put("connect/intentions/exact?source=web&destination=vault", json!({"Action": "allow"}))
+        .await;
+    assert_eq!(root.get("config/service-intentions/vault").await["Sources"][1]["Action"], "deny");
 }

@@ -58,7 +58,7 @@ async fn apply(call: &Call, change: Change, expected_index: Option<u64>) -> Resu
         if operations.is_empty() {
             return Ok(true);
         }
-        call.store().require_mesh_level("intentions and configuration entries").await?;
+        call.consul.start_mesh("intentions and configuration entries").await?;
         if call.store().write(operations).await?.is_ok() {
             return Ok(true);
         }
