@@ -15,6 +15,7 @@ pub(crate) const TABLES: &str = "DROP TABLE IF EXISTS labels, parcels; \
     CREATE TABLE near PARTITION OF parcels FOR VALUES FROM (0) TO (2); \
     CREATE TABLE far (weight int, bay int NOT NULL, id int NOT NULL); \
     ALTER TABLE parcels ATTACH PARTITION far FOR VALUES FROM (2) TO (4); \
+    CREATE INDEX by_weight ON far (weight); \
     CREATE TABLE yard PARTITION OF parcels DEFAULT; \
     CREATE TABLE labels (id int, bay int, \
         FOREIGN KEY (id, bay) REFERENCES parcels ON UPDATE CASCADE ON DELETE CASCADE) \
@@ -31,7 +32,7 @@ const CHANGES: [&str; 4] = [
     "UPDATE parcels SET weight = weight + id % 2 * 2 - 1",
 ];
 const MIGRATIONS: [&str; 3] = [
-    "DROP INDEX IF EXISTS by_weight; CREATE INDEX by_weight ON far (weight)",
+    "DROP INDEX by_weight; CREATE INDEX by_weight ON far (weight)",
     "ALTER TABLE labels DETACH PARTITION odd; ALTER TABLE labels ATTACH PARTITION odd FOR VALUES IN (1)",
     "LOCK labels; CREATE TABLE spare AS TABLE even; DROP TABLE even; \
      ALTER TABLE spare RENAME TO even; ALTER TABLE labels ATTACH PARTITION even FOR VALUES IN (0)",
