@@ -48,6 +48,12 @@ pub(super) fn url(line: &Line, agent: &Agent) -> Result<Url, Failure> {
     };
     match ports {
         Ports { secure: port @ 1.., plain } if wants_tls || plain < 1 => parse(&format!("https://{host}:{port}")),
+        Ports { plain: port @ 1.., .. } if wants_tls => {
+            return Err(Failure::new(format_args!(
+                "The agent has no port for gRPC with TLS: set ports.grpc_tls, or pass \
+                 -grpc-addr http://{host}:{port} to send the token and keys in plain text"
+            )));
+        }
         Ports { plain: port @ 1.., .. } => parse(&format!("{host}:{port}")),
         _ => {
             return Err(Failure::new(

@@ -207,6 +207,7 @@ async fn the_command_runs_envoy_or_names_its_problem() {
         ("-proxy-id absent", "unknown service ID"),
         ("-grpc-addr https://127.0.0.1:1", "set -grpc-ca-file"),
         ("-grpc-addr unix://a -grpc-ca-file settings.hcl", "no certificate"),
+        ("-grpc-ca-file settings.hcl", "no port for gRPC with TLS"),
         ("-envoy-ready-bind-port 1", "Set both"),
         ("-admin-bind 19000", "-admin-bind 19000"),
         ("--", "Cannot run ./envoy"),
