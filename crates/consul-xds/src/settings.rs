@@ -155,10 +155,7 @@ impl UpstreamSettings {
                 let host = bindable("LocalBindAddress", upstream.local_bind_host())?;
                 SocketAddr::new(host, upstream.local_bind_port).into()
             }
-            path => Place::Socket {
-                path: path.to_owned(),
-                mode: socket_mode(&upstream.local_bind_socket_mode)?,
-            },
+            path => Place::Socket { path: path.to_owned(), mode: socket_mode(upstream)? },
         };
         Ok(Self { listener, config })
     }
@@ -200,8 +197,15 @@ fn bindable(setting: &str, host: &str) -> Result<IpAddr, ProxyError> {
     })
 }
 
-fn socket_mode(text: &str) -> Result<u32, ProxyError> {
-    let mode = if text.is_empty() { Some(0) } else { u32::from_str_radix(text, 8).ok() };
+/// By default, only the owner can connect, as with the built-in proxy.
+fn socket_mode(upstream: &Upstream) -> Result<u32, ProxyError> {
+    let text = &*upstream.local_bind_socket_mode;
+    let mode = match text {
+        // An abstract socket has no file, so Envoy rejects a mode for it.
+        "" if upstream.local_bind_socket_path.starts_with('@') => Some(0),
+        "" => Some(0o600),
+        _ => u32::from_str_radix(text, 8).ok(),
+    };
     mode.filter(|&mode| mode <= SOCKET_MODE_MAX).ok_or_else(|| {
         ProxyError::Invalid(format!(
             "LocalBindSocketMode is {text:?}, but must be octal, as in 0660"

@@ -10,13 +10,13 @@ use futures_util::stream::try_unfold;
 use http_body_util::BodyExt as _;
 use quorate_catalog::refusal::Refusal;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep_until, timeout};
 use tonic::server::Grpc;
 use tonic::{Status, Streaming};
 use tonic_prost::ProstCodec;
 
 use crate::messages::discovery::{DiscoveryRequest, DiscoveryResponse};
-use crate::resources::Resources;
+use crate::resources::{Kind, Resources};
 use crate::session::{Rejection, Session};
 
 const METHOD: &str =
@@ -25,6 +25,8 @@ const METHOD: &str =
 const REQUEST_BYTES_MAX: usize = 512 << 10;
 /// A stream must name its proxy within this time.
 const FIRST_REQUEST_WAIT_MAX: Duration = Duration::from_secs(10);
+/// Envoy rejects a listener whose port is taken, and tries again only when it gets it again.
+const LISTEN_PAUSE: Duration = Duration::from_secs(5);
 
 /// The agent's side of a stream.
 pub trait Source: Send + Sync {
@@ -87,6 +89,7 @@ struct Stream {
     session: Session,
     resources: watch::Receiver<Resources>,
     following: BoxFuture<'static, Refusal>,
+    repeat_listeners_at: Option<Instant>,
 }
 
 impl Stream {
@@ -101,8 +104,14 @@ impl Stream {
         let proxy_id = first.node.take().filter(|node| !node.id.is_empty()).ok_or_else(unnamed)?.id;
         let (sender, resources) = watch::channel(Resources::default());
         let following = source.follow(proxy_id.clone(), sender);
-        let mut stream =
-            Self { proxy_id, requests, session: Session::default(), resources, following };
+        let mut stream = Self {
+            proxy_id,
+            requests,
+            session: Session::default(),
+            resources,
+            following,
+            repeat_listeners_at: None,
+        };
         stream.receive(first)?;
         Ok(stream)
     }
@@ -113,11 +122,16 @@ impl Stream {
             if let Some(response) = self.session.respond(&self.resources.borrow_and_update()) {
                 return Ok(Some(response));
             }
+            let repeat_at = self.repeat_listeners_at;
             tokio::select! {
                 // A flood of requests must not put off the loss of rights.
                 biased;
                 refusal = &mut self.following => return Err(status_of(refusal)),
                 Ok(()) = self.resources.changed() => {}
+                () = sleep_until(repeat_at.unwrap_or_else(Instant::now)), if repeat_at.is_some() => {
+                    self.repeat_listeners_at = None;
+                    self.session.repeat(Kind::Listener);
+                }
                 request = self.requests.message() => match request? {
                     Some(request) => self.receive(request)?,
                     None => return Ok(None),
@@ -132,6 +146,9 @@ impl Stream {
         match self.session.receive(request) {
             Ok(None) => {}
             Ok(Some(Rejection { kind, reason })) => {
+                if kind == Kind::Listener {
+                    self.repeat_listeners_at = Some(Instant::now() + LISTEN_PAUSE);
+                }
                 tracing::warn!(
                     proxy = self.proxy_id,
                     ?kind,

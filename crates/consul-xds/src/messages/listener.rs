@@ -13,6 +13,7 @@ messages! {
         3 filter_chains: Vec<FilterChain> = [message, repeated],
         16 traffic_direction: i32 = [int32],
         20 connection_balance_config: Option<ConnectionBalanceConfig> = [message],
+        29 enable_reuse_port: Option<bool> = [message],
     }
     ConnectionBalanceConfig {
         1 exact_balance: Option<Empty> = [message],

@@ -59,7 +59,9 @@ pub(super) fn upstream(
         FilterChain { filters: vec![filter("tcp_proxy", &proxy)], ..FilterChain::default() };
     let listener =
         listener(name, &settings.listener, settings.config.balance_outbound_connections, chain);
-    Listener { traffic_direction: DIRECTION_OUTBOUND, ..listener }
+    // By default, two Envoys can share a port. Each would get some calls of the other's application,
+    // and make them with its own identity, to its own upstream.
+    Listener { traffic_direction: DIRECTION_OUTBOUND, enable_reuse_port: Some(false), ..listener }
 }
 
 fn listener(name: &str, place: &Place, balance: Balance, chain: FilterChain) -> Listener {

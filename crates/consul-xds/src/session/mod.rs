@@ -40,7 +40,7 @@ pub(crate) struct Rejection {
 #[derive(Default)]
 struct Subscription {
     names: BTreeSet<String>,
-    /// What Envoy has received. Rejected resources count too, since it would only reject them again.
+    /// What Envoy has received. Rejected resources count too, until [`Session::repeat`].
     sent: Option<Named>,
     /// The nonce of the response that Envoy has not answered yet.
     unanswered: Option<String>,
@@ -80,6 +80,11 @@ impl Session {
         }))
     }
 
+    /// Makes the resources of a kind due, even if they have not changed.
+    pub(crate) fn repeat(&mut self, kind: Kind) {
+        self.subscriptions.entry(kind).and_modify(|subscription| subscription.sent = None);
+    }
+
     /// The next response, if any is due. Call it until it returns `None`.
     pub(crate) fn respond(&mut self, resources: &Resources) -> Option<DiscoveryResponse> {
         Kind::ALL.into_iter().find_map(|kind| self.respond_with(kind, resources.of(kind)?))
@@ -102,7 +107,7 @@ impl Session {
         subscription.unanswered = Some(nonce.clone());
         // Envoy uses a changed cluster or listener only once it has received its parts again.
         for part in kind.parts() {
-            self.subscriptions.entry(*part).and_modify(|subscription| subscription.sent = None);
+            self.repeat(*part);
         }
         Some(DiscoveryResponse {
             version_info: nonce.clone(),

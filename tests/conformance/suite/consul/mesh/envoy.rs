@@ -1,5 +1,6 @@
 //! What only a real Envoy can show. `foreign` has the scenarios that all proxies share.
 
+use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
 use serde_json::{Value, json};
@@ -226,6 +227,26 @@ async fn updates_reach_envoy_and_spare_its_connections() {
     set_intention(&agent, "app19z", "web", "deny").await;
     admins[1].until("/config_dump?resource=dynamic_active_secrets", "app19z").await;
     old.exchange().await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "needs Envoy: cargo xtask mesh"]
+async fn the_listener_of_an_upstream_is_not_shared() {
+    let agent = agent().await;
+    let Pair { app, web: _web } = ENVOYS.start(&agent, &agent).await;
+    let (port, socket) = (app.upstream, agent.path("web.sock"));
+    let mut db = Service::prepare(&agent, "db", None).await;
+    set_intention(&agent, "db", "db", "allow").await;
+    db.settings["Upstreams"] = json!([
+        {"DestinationName": "db", "LocalBindPort": port},
+        {"DestinationName": "web", "LocalBindSocketPath": socket},
+    ]);
+    db.register(&agent).await;
+    db.start_proxy(&agent, Envoy);
+    agent.until_logged("Address already in use").await;
+    assert_eq!(socket.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    drop(app);
+    until_answered(port, db.application.port).await;
 }
 
 #[tokio::test]
