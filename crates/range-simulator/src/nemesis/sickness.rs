@@ -16,8 +16,6 @@ const UNTIL_HEALED: Micros = 1_000_000 * MS;
 const WATCHED: Micros = 7000 * MS;
 /// A seed delays single steps by up to 200 ms, so a shorter transaction is no pause.
 const SEEDED_USUAL_MAX: Micros = 1500 * MS;
-/// With fewer voters, a range has no quorum without the sick node.
-const VOTERS_MIN: usize = 3;
 const YEAR_MS: i64 = 365 * 86_400_000;
 
 /// A fault that leaves the node's heartbeats intact.
@@ -66,10 +64,15 @@ pub(crate) fn sicken_one_node(world: &mut World, rng: &mut Rng) -> Checked {
     world.calm_down()?;
     world.settle()?;
     let ranges = Vec::from_iter(world.replicas.ranges().cloned());
-    let mut dispensable = world.nodes();
+    // A destroyed node stays a voter if no other node can replace it.
+    let living = world.nodes();
+    let mut dispensable = living.clone();
     dispensable.retain(|&node| {
         let mut own = ranges.iter().filter(|range| range.replica_on(node).is_some());
-        own.all(|range| range.voters().count() >= VOTERS_MIN)
+        own.all(|range| {
+            let healthy = range.voters().filter(|&voter| voter != node && living.contains(&voter));
+            2 * healthy.count() > range.voters().count()
+        })
     });
     // A leader has the most to give up.
     let leader = world.leader(rng.pick(&ranges).id);
