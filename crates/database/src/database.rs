@@ -40,6 +40,9 @@ pub struct Database<H = ()> {
     members: Members,
     /// Whether `members` has changed since the last flush.
     members_changed: bool,
+    /// Whether the format level has risen since the last flush. An earlier program refuses only a
+    /// level that it finds in the store, so the next flush must not wait for its interval.
+    level_has_risen: bool,
     pub(super) guard: Guard,
     registry: Registry,
     fingerprints: Fingerprints,
@@ -139,6 +142,7 @@ impl<H: Hooks> Database<H> {
             configuration,
             members,
             members_changed: false,
+            level_has_risen: false,
             fingerprints: first_fingerprint(&stored, &registry, &guard),
             guard,
             registry,
@@ -211,6 +215,11 @@ impl<H: Hooks> Database<H> {
     /// falls.
     pub fn format_level(&self) -> u8 {
         self.members.format_level
+    }
+
+    /// The format level as of the last finished flush. Programs below it refuse the store.
+    pub fn stored_format_level(&self) -> u8 {
+        Members::read(&self.store().system()).map_or(0, |members| members.format_level)
     }
 
     /// The attributes that the members published.
@@ -349,6 +358,13 @@ impl<H: Hooks> Database<H> {
         history_failure(self.store(), error)
     }
 
+    fn raise_format_level(&mut self) {
+        if self.members.raise_format_level(&self.configuration) {
+            self.members_changed = true;
+            self.level_has_risen = true;
+        }
+    }
+
     fn job(&self, job: StoreJob) -> DatabaseJob {
         DatabaseJob { job, done: Arc::clone(&self.done) }
     }
@@ -407,7 +423,7 @@ impl<H: Hooks> StateMachine for Database<H> {
             Command::Registry(command) => self.apply_registry(entry, command)?,
             Command::PublishMember(_) => {
                 self.members.publish(Publication::decode(command)?, command);
-                self.members.raise_format_level(&self.configuration);
+                self.raise_format_level();
                 self.members_changed = true;
                 Ok(Applied::MemberPublished)
             }
@@ -442,7 +458,7 @@ impl<H: Hooks> StateMachine for Database<H> {
         self.configuration = configuration.clone();
         // A removed member never returns with the same ID, so its attributes are not needed.
         self.members_changed |= self.members.keep(&self.configuration);
-        self.members_changed |= self.members.raise_format_level(&self.configuration);
+        self.raise_format_level();
         if self.guard.keep(&self.configuration) {
             self.show_alarms();
         }
@@ -456,6 +472,7 @@ impl<H: Hooks> StateMachine for Database<H> {
     }
 
     fn take_flush(&mut self, at: &SnapshotMeta) -> Option<BoxedJob<MachineError>> {
+        self.level_has_risen = false;
         let mut system: Vec<(u64, Vec<u8>)> = self.guard.take_changed().collect();
         if std::mem::take(&mut self.members_changed) || !system.is_empty() {
             let is_guarded = !self.guard.is_empty() || self.registry.stored_bytes() > 0;
@@ -496,7 +513,7 @@ impl<H: Hooks> StateMachine for Database<H> {
                 Ok(Background::More)
             }
             None if step.more || self.hooks.idle(&mut self.stored) => Ok(Background::More),
-            None if step.flush => Ok(Background::Flush),
+            None if step.flush || self.level_has_risen => Ok(Background::Flush),
             None => Ok(Background::Idle),
         }
     }
@@ -517,6 +534,7 @@ impl<H: Hooks> StateMachine for Database<H> {
         self.configuration = configuration;
         self.members = members;
         self.members_changed = false;
+        self.level_has_risen = false;
         self.guard = guard;
         self.snapshots.replace(&self.stored);
         // Drops the jobs and results of the replaced state.

@@ -538,3 +538,29 @@ fn fuzz_commands() {
         true
     });
 }
+
+#[test]
+fn a_rise_of_the_format_level_asks_for_one_flush() {
+    let wants_flush = |machine: &mut Machine| {
+        settle(machine);
+        matches!(machine.background(), Ok(Background::Flush))
+    };
+    let publish_level = |machine: &mut Machine, member_id, format_level| {
+        let attributes = MemberAttributes { member_id, name: "m".to_owned(), client_urls: vec![] };
+        let publication = super::Publication { attributes, format_level, asks_for_levels: false };
+        try_apply(machine, &publication.encode()).expect("known").expect("published");
+    };
+    let (_disk, mut machine) = fresh();
+    machine.configured(&meta(0).configuration);
+    publish_level(&mut machine, 1, 5);
+    assert!(!wants_flush(&mut machine));
+    publish_level(&mut machine, 2, 4);
+    assert!(wants_flush(&mut machine));
+    assert_eq!(machine.stored_format_level(), 0);
+    flush(&mut machine, 2);
+    assert!(!wants_flush(&mut machine));
+    assert_eq!(machine.stored_format_level(), 4);
+    // The removal of the last earlier program raises the level too.
+    machine.configured(&Configuration::of_voters([NodeId(1)]));
+    assert!(wants_flush(&mut machine));
+}
