@@ -236,6 +236,9 @@ impl Core {
         };
         let (from, now) = (Process { node, boot: frame.header.boot }, self.now);
         self.shared.timestamps.observe(frame.header.condition.timestamp, now);
+        if self.peers[&node].reveals_outage(&frame.header, now) {
+            self.with_peer(node, Peer::lose);
+        }
         let mut deliveries = mem::take(&mut self.deliveries);
         let items = self.with_peer(node, |peer| {
             peer.detour.heard(now, via);

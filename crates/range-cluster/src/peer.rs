@@ -257,6 +257,13 @@ impl Peer {
         }
     }
 
+    /// Whether frames were lost during a long stall of this node. The peer may have given this node
+    /// up meanwhile, and removed its replicas. Resting replicas only learn that if they wake.
+    pub(crate) fn reveals_outage(&self, header: &Header, now: u64) -> bool {
+        self.heard.is_some_and(|(_, at)| now >= at + SILENCE_MS)
+            && self.runs.back().is_some_and(|run| header.position > run.received)
+    }
+
     /// Drops `reply` if the call fails.
     pub(crate) fn call(&mut self, call: &Encoded, reply: oneshot::Sender<Answer>) {
         if self.mutual().is_some() && !self.is_withdrawn && self.calls.len() < CALLS_MAX {

@@ -97,3 +97,14 @@ fn few_groups_wake_at_a_time_and_requests_go_first() -> Checked {
     assert!((250 * MS..5000 * MS).contains(&(scene.now() - began)));
     Ok(())
 }
+
+#[test]
+fn a_resting_replica_learns_of_its_removal_during_a_pause_of_its_machine() -> Checked {
+    let mut scene = resting()?;
+    scene.partition(&[N3], 2500 * MS);
+    scene.pause(N3, 2500 * MS);
+    scene.execute(FIRST, removal(N3))?;
+    scene.run_for(8000 * MS)?;
+    assert_eq!(scene.replica(N3, FIRST), None);
+    scene.finish()
+}
