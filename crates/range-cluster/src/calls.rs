@@ -26,6 +26,18 @@ pub(crate) enum Call {
     Node(Question),
 }
 
+impl Call {
+    /// The range that the receiver must lead.
+    fn led_range(&self) -> Option<RangeId> {
+        match self {
+            Self::Transaction(request) => request.led_range(),
+            Self::System(..) => Some(RangeId::SYSTEM),
+            Self::Range(range, ..) => Some(*range),
+            Self::Node(_) => None,
+        }
+    }
+}
+
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Answer {
     Transaction(txn::Response),
@@ -98,10 +110,13 @@ impl Shared {
         call: Call,
     ) -> oneshot::Receiver<Answer> {
         let (reply, answer) = oneshot::channel();
-        if node == self.process.node {
-            self.serve(call, |_, answer| drop(reply.send(answer)));
-        } else {
+        if node != self.process.node {
             self.order(Order::Call { node, call: Encoded::call(&call), reply });
+        } else if let Some(range) = call.led_range() {
+            let own = self.own_calls.begin(range, reply);
+            self.serve(call, |_, answer| own.answer(answer));
+        } else {
+            self.serve(call, |_, answer| drop(reply.send(answer)));
         }
         answer
     }

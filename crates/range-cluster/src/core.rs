@@ -439,6 +439,7 @@ impl Core {
     fn fail_calls_if_stalled(&mut self) {
         if self.health.is_stalled() {
             self.peers.values_mut().for_each(Peer::fail_its_calls);
+            self.shared.own_calls.fail(|range| self.shared.raft_leadership(range).is_none());
         }
     }
 

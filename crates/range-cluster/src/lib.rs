@@ -40,6 +40,7 @@ mod levels;
 mod load;
 mod merges;
 mod node;
+mod own_calls;
 mod peer;
 mod placement;
 mod questions;

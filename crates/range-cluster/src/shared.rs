@@ -22,6 +22,7 @@ use crate::config::{Config, Runtime};
 use crate::directory::Directory;
 use crate::frame::Encoded;
 use crate::load::Loads;
+use crate::own_calls::OwnCalls;
 use crate::peer::PeerStatus;
 use crate::placement::Planned;
 use crate::report::Report;
@@ -162,6 +163,7 @@ pub(crate) struct Shared {
     pub(crate) clock: Mutex<Clock>,
     pub(crate) timestamps: Timestamps,
     pub(crate) loads: Loads,
+    pub(crate) own_calls: OwnCalls,
     pub(crate) checkpoints: Mutex<Checkpoints>,
     pub(crate) started_ms: u64,
     pub(crate) figures: Mutex<(Stats, Traffic)>,
@@ -208,6 +210,7 @@ impl Shared {
             runtime,
             states,
             loads: Loads::default(),
+            own_calls: OwnCalls::default(),
             checkpoints: Mutex::default(),
             clock: Mutex::default(),
             timestamps: Timestamps::default(),

@@ -19,6 +19,16 @@ use crate::{Edges, Error, LoneOutcome, MovedLock, Ticket};
 pub struct Request(pub(crate) Question);
 
 impl Request {
+    /// The range that the receiver must lead.
+    pub fn led_range(&self) -> Option<RangeId> {
+        match &self.0 {
+            Question::Range { header, .. }
+            | Question::Read { header, .. }
+            | Question::Lock { header, .. } => Some(header.range),
+            _ => None,
+        }
+    }
+
     /// The range and the first key or span, if it is a client's read or write.
     pub fn target(&self) -> Option<(RangeId, Span)> {
         let (Question::Range { header, operation }

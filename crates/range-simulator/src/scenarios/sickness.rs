@@ -251,3 +251,13 @@ fn a_node_that_stays_sick_is_replaced() -> Checked {
     })?;
     scene.finish()
 }
+
+#[test]
+fn a_leader_that_cannot_flush_repeats_its_own_commit_at_its_successor() -> Checked {
+    let mut settings = large_log(3);
+    settings.host.flush_bytes = 256;
+    let mut scene = Scene::with(settings, 0)?;
+    scene.stall(N1, Lane::Flush, LONG);
+    assert!(scene.pause_of(N1, 6000 * MS)? > 0);
+    scene.finish()
+}
