@@ -116,7 +116,7 @@ impl Number {
 }
 
 impl Settings {
-    /// Reads the settings of a proxy. The error names one that is invalid or not supported.
+    /// Reads the settings of a proxy. The error names the invalid or unsupported setting.
     pub fn of(service: &ProxyService) -> Result<Self, ProxyError> {
         let config: ProxyConfig = decode(&service.proxy.config)?;
         let host = match &*config.bind_address {

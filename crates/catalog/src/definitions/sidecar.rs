@@ -40,7 +40,7 @@ fn fill_in<T: Clone + Default + PartialEq>(field: &mut T, default: &T) {
 }
 
 impl ServiceDefinition {
-    /// The sidecar that this service asks for. Refuses one that no proxy in this datacenter can run.
+    /// The sidecar that this service asks for. Fails if no proxy in this datacenter can run it.
     pub fn sidecar(&self, datacenter: &str) -> Result<Option<Sidecar>, Refusal> {
         let Some(mut service) = self.decode_sidecar()? else { return Ok(None) };
         let parent_id = self.id_or_name().to_owned();

@@ -7,7 +7,8 @@ use quorate_consul_client::Request;
 use serde::{Deserialize, Serialize};
 
 use crate::frame::{
-    Agent, Command, Context as _, Failure, Flag, HTTP, Line, Outcome, SERVER, output,
+    Agent, Command, Context as _, FORMAT, Failure, Flag, Format, HTTP, Line, Outcome, SERVER,
+    output,
 };
 
 const PATH: &str = "operator/autopilot/configuration";
@@ -48,11 +49,7 @@ pub(super) const COMMANDS: &[Command] = &[
         summary: "Print the health of the servers",
         operands: "",
         details: "",
-        flags: &[
-            &[Flag::value("format", "FORMAT", "pretty or json").default("pretty")],
-            HTTP,
-            SERVER,
-        ],
+        flags: &[&[FORMAT], HTTP, SERVER],
         run: state,
     },
 ];
@@ -148,7 +145,7 @@ struct Server {
 fn state(line: &Line) -> Outcome {
     const FAILED: &str = "Error querying Autopilot state";
     let (agent, request) = (line.agent()?, Request::get("operator/autopilot/state"));
-    if line.choice("format", &["pretty", "json"])? == "json" {
+    if line.format()? == Format::Json {
         return output::bytes(&agent.send(request.switch("pretty")).context(FAILED)?.body);
     }
     let state: State = agent.json(request).context(FAILED)?;

@@ -101,19 +101,10 @@ impl Entry {
     }
 }
 
-/// The index that the entry must have. 0 means that it must not exist.
-fn expected_index(line: &Line) -> Result<Option<u64>, Failure> {
-    match line.parsed::<u64>("modify-index")?.unwrap_or_default() {
-        index if line.is_on("cas") => Ok(Some(index)),
-        0 => Ok(None),
-        _ => Err(Failure::new("Cannot specify -modify-index without -cas")),
-    }
-}
-
 fn write(line: &Line) -> Outcome {
     let [path] = line.exactly()?;
     let Entry { id, fields } = Entry::from_file(path)?;
-    let request = Request::put("config").query_if_set("cas", expected_index(line)?).json(&fields);
+    let request = Request::put("config").query_if_set("cas", line.expected_index()?).json(&fields);
     let is_written: bool =
         line.agent()?.json(request).context(format!("Error writing config entry {id}"))?;
     if !is_written {
@@ -149,7 +140,7 @@ fn delete(line: &Line) -> Outcome {
         (Some(path), None) => Entry::from_file(path)?.id,
         (None, _) => EntryId::from_flags(line)?,
     };
-    let index = expected_index(line)?;
+    let index = line.expected_index()?;
     if index == Some(0) {
         return Err(Failure::new("Must specify a -modify-index greater than 0 with -cas"));
     }

@@ -178,15 +178,6 @@ fn require_writable(key: &str) -> Outcome {
     }
 }
 
-/// The index that `-cas` expects.
-fn expected_index(line: &Line) -> Result<Option<u64>, Failure> {
-    match line.parsed("modify-index")?.unwrap_or(0) {
-        index if line.is_on("cas") => Ok(Some(index)),
-        0 => Ok(None),
-        _ => Err(Failure::new("Cannot specify -modify-index without -cas!")),
-    }
-}
-
 fn put(line: &Line) -> Outcome {
     let [key, data] = line.at_most()?;
     let mut value = input::data(data)?;
@@ -199,7 +190,7 @@ fn put(line: &Line) -> Outcome {
         .key(key)
         .query("flags", line.parsed::<u64>("flags")?.unwrap_or(0))
         .body(value)
-        .query_if_set("cas", expected_index(line)?);
+        .query_if_set("cas", line.expected_index()?);
     let agent = line.agent()?;
     let write = |request| agent.json::<bool>(request).context("Error! Failed writing data");
     let conditions = ["cas", "acquire", "release"].into_iter().filter(|flag| line.is_on(flag));
@@ -227,7 +218,7 @@ fn put(line: &Line) -> Outcome {
 fn delete(line: &Line) -> Outcome {
     let [key] = line.at_most()?.map(relative);
     let (agent, request) = (line.agent()?, Request::delete("kv").key(key));
-    match (line.is_on("recurse"), expected_index(line)?) {
+    match (line.is_on("recurse"), line.expected_index()?) {
         (false, _) if key.is_empty() => Err(Failure::new(MISSING_KEY)),
         (_, Some(0)) => Err(Failure::new("Must specify -modify-index with -cas!")),
         (true, Some(_)) => Err(Failure::new("Cannot specify both -cas and -recurse!")),

@@ -5,7 +5,9 @@ use base64::engine::general_purpose::STANDARD;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use serde::Serialize;
 
-use crate::frame::{Command, Context as _, Failure, FileChoice, Flag, Line, Outcome, output};
+use crate::frame::{
+    Command, Context as _, FORMAT, Failure, FileChoice, Flag, Format, Line, Outcome, output,
+};
 
 pub(super) const COMMANDS: &[Command] = &[
     Command {
@@ -34,7 +36,7 @@ pub(super) const COMMANDS: &[Command] = &[
         summary: "Print the version of Consul that the agent reports, and Quorate's",
         operands: "",
         details: "",
-        flags: &[&[Flag::value("format", "FORMAT", "pretty or json").default("pretty")]],
+        flags: &[&[FORMAT]],
         run: version,
     },
 ];
@@ -87,14 +89,16 @@ fn version(line: &Line) -> Outcome {
         version: line.program.consul_version,
         revision: line.program.commit,
         prerelease: "",
-        // Builds record no date, and clients need one that parses.
+        // Builds record no date, but clients parse this field.
         build_date: "1970-01-01T00:00:01Z",
         fips: "",
         rpc: Protocols { default: 2, min: 2, max: 3 },
         quorate: env!("CARGO_PKG_VERSION"),
     };
-    match line.choice("format", &["pretty", "json"])? {
-        "json" => output::json(&version, "   "),
-        _ => output::line(format_args!("Consul v{}\nQuorate {}", version.version, version.quorate)),
+    match line.format()? {
+        Format::Json => output::json(&version, "   "),
+        Format::Pretty => {
+            output::line(format_args!("Consul v{}\nQuorate {}", version.version, version.quorate))
+        }
     }
 }

@@ -99,7 +99,7 @@ fn from_flags(line: &Line) -> Result<Value, Failure> {
     Ok(definition)
 }
 
-/// The services in the files, or else the one that `flag` names.
+/// The services in the files, or else the service that `flag` names.
 fn definitions(line: &Line, flag: &str) -> Result<Vec<Value>, Failure> {
     match (line.operands(), line.value(flag)) {
         ([], Some(_)) => Ok(vec![from_flags(line)?]),

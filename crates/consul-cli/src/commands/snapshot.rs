@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::agent::Description;
 use crate::frame::{
-    Agent, Command, Context as _, Failure, Flag, HTTP, Line, Outcome, SERVER, input, output,
+    Agent, Command, Context as _, FORMAT, Failure, Flag, Format, HTTP, Line, Outcome, SERVER,
+    input, output,
 };
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -45,7 +46,7 @@ pub(super) const COMMANDS: &[Command] = &[
         operands: "FILE",
         details: "",
         flags: &[&[
-            Flag::value("format", "FORMAT", "pretty or json").default("pretty"),
+            FORMAT,
             Flag::switch("kvdetails", "also count the keys by folder"),
             Flag::value("kvdepth", "N", "levels of those folders").default("2"),
             Flag::value("kvfilter", "PREFIX", "count only keys with this prefix"),
@@ -148,7 +149,7 @@ impl Tallies {
 
 fn inspect(line: &Line) -> Outcome {
     const FAILED: &str = "Error reading snapshot";
-    let ([file], format) = (line.exactly()?, line.choice("format", &["pretty", "json"])?);
+    let ([file], format) = (line.exactly()?, line.format()?);
     let depth = line.parsed("kvdepth")?.unwrap_or_default();
     let prefix = line.is_on("kvdetails").then(|| line.text("kvfilter"));
     let snapshot = input::file(file)?;
@@ -171,7 +172,7 @@ fn inspect(line: &Line) -> Outcome {
         stats: kinds.largest_first(),
         folders: (folders.bytes > 0).then(|| folders.largest_first()),
     };
-    if format == "json" { output::json(&report, "   ") } else { print(&report) }
+    if format == Format::Json { output::json(&report, "   ") } else { print(&report) }
 }
 
 fn print(report: &Report) -> Outcome {

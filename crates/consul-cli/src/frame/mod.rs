@@ -2,6 +2,7 @@
 
 mod agent;
 pub(crate) mod child;
+mod common_flags;
 mod dispatch;
 mod failure;
 mod flag;
@@ -12,6 +13,7 @@ pub mod output;
 pub(crate) mod signals;
 
 pub use agent::{Agent, HTTP, SERVER};
+pub(crate) use common_flags::{FORMAT, Format};
 pub(crate) use dispatch::{Group, Menu, Unsupported};
 pub use failure::{Context, Failure, Outcome};
 pub use flag::Flag;

@@ -20,20 +20,30 @@ pub(crate) trait Side {
     fn keep_ticket(schedule: &mut KernelConnection<Self::Data>, body: &[u8]) -> Result<(), Error>;
 }
 
+/// Forwards to the methods that both of rustls's types have under the same names.
+macro_rules! common_methods {
+    () => {
+        fn process<'c, 'i>(
+            &'c mut self,
+            input: &'i mut [u8],
+        ) -> UnbufferedStatus<'c, 'i, Self::Data> {
+            self.process_tls_records(input)
+        }
+
+        fn state(&self) -> &CommonState {
+            self
+        }
+
+        fn hand_over(self) -> Result<(ExtractedSecrets, KernelConnection<Self::Data>), Error> {
+            self.dangerous_into_kernel_connection()
+        }
+    };
+}
+
 impl Side for UnbufferedClientConnection {
     type Data = ClientConnectionData;
 
-    fn process<'c, 'i>(&'c mut self, input: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data> {
-        self.process_tls_records(input)
-    }
-
-    fn state(&self) -> &CommonState {
-        self
-    }
-
-    fn hand_over(self) -> Result<(ExtractedSecrets, KernelConnection<Self::Data>), Error> {
-        self.dangerous_into_kernel_connection()
-    }
+    common_methods!();
 
     fn keep_ticket(schedule: &mut KernelConnection<Self::Data>, body: &[u8]) -> Result<(), Error> {
         schedule.handle_new_session_ticket(body)
@@ -43,17 +53,7 @@ impl Side for UnbufferedClientConnection {
 impl Side for UnbufferedServerConnection {
     type Data = ServerConnectionData;
 
-    fn process<'c, 'i>(&'c mut self, input: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data> {
-        self.process_tls_records(input)
-    }
-
-    fn state(&self) -> &CommonState {
-        self
-    }
-
-    fn hand_over(self) -> Result<(ExtractedSecrets, KernelConnection<Self::Data>), Error> {
-        self.dangerous_into_kernel_connection()
-    }
+    common_methods!();
 
     fn keep_ticket(_: &mut KernelConnection<Self::Data>, _: &[u8]) -> Result<(), Error> {
         Err(InvalidMessage::UnexpectedMessage("a ticket from a client").into())

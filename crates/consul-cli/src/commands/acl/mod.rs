@@ -14,9 +14,11 @@ pub(super) mod token;
 use quorate_consul_client::Request;
 use serde_json::json;
 
-use self::page::{FORMAT, Printer};
+use self::page::Printer;
 use self::token::Token;
-use crate::frame::{Command, Context as _, Failure, HTTP, Line, Outcome, SERVER, input, output};
+use crate::frame::{
+    Command, Context as _, FORMAT, Failure, HTTP, Line, Outcome, SERVER, input, output,
+};
 
 pub(super) const COMMANDS: &[Command] = &[
     Command {

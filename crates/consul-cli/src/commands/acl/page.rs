@@ -6,9 +6,8 @@ use quorate_catalog::formats::{Base64, hex};
 use serde::{Deserialize, Serialize};
 
 use super::object::Object;
-use crate::frame::{Failure, Flag, Line, Outcome, output};
+use crate::frame::{FORMAT, Failure, Flag, Format, Line, Outcome, output};
 
-pub(super) const FORMAT: Flag = Flag::value("format", "FORMAT", "pretty or json").default("pretty");
 /// The flags of [`Printer::new`].
 pub(super) const OUTPUT: &[Flag] = &[FORMAT, Flag::switch("meta", "also show hashes and indexes")];
 
@@ -34,10 +33,10 @@ pub(super) enum Printer {
 
 impl Printer {
     pub(super) fn new(line: &Line) -> Result<Self, Failure> {
-        Ok(match line.choice("format", &["pretty", "json"])? {
-            "json" => Self::Json,
-            _ if line.is_on("meta") => Self::TextWithMeta,
-            _ => Self::Text,
+        Ok(match line.format()? {
+            Format::Json => Self::Json,
+            Format::Pretty if line.is_on("meta") => Self::TextWithMeta,
+            Format::Pretty => Self::Text,
         })
     }
 

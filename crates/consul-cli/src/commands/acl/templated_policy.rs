@@ -8,9 +8,11 @@ use quorate_consul_client::Request;
 use serde::{Deserialize, Serialize};
 
 use super::grants::{listed_or_all, merge};
-use super::page::{FORMAT, Page, Printer};
+use super::page::{Page, Printer};
 use super::policy::Policy;
-use crate::frame::{Command, Context as _, Failure, Flag, HTTP, Line, Outcome, SERVER, input};
+use crate::frame::{
+    Command, Context as _, FORMAT, Failure, Flag, HTTP, Line, Outcome, SERVER, input,
+};
 
 const LABEL_WIDTH: usize = 17;
 

@@ -34,7 +34,7 @@ fn validate(paths: &[&str], files: FileChoice) -> Result<Vec<String>, Failure> {
         sources = sources.into_iter().flat_map(with_all_files).collect();
     }
     let mut settings = Settings::load(&sources).map_err(Failure::new)?;
-    // The file may be checked on another machine than the one that it is for.
+    // The file may be checked on a machine that will not run the agent.
     if settings.bind_addr.is_empty() {
         "127.0.0.1".clone_into(&mut settings.bind_addr);
     }
