@@ -5,8 +5,12 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use quorate_catalog::definitions::proxy::{self as registered, ProxyError, ProxyService};
+use quorate_catalog::definitions::proxy_config::{
+    ProxyConfig, UpstreamConfig, decode, socket_mode,
+};
 use quorate_net::url::Url;
-use serde_json::{Map, Value};
+use serde::Deserialize;
+use serde_json::Value;
 
 const ANY_HOST: &str = "0.0.0.0";
 const LOOPBACK: &str = "127.0.0.1";
@@ -113,38 +117,36 @@ impl Public {
     }
 
     fn registered(service: &ProxyService) -> Result<Option<Self>, ProxyError> {
-        let (proxy, config) = (&service.proxy, Config(&service.proxy.config));
-        let port = config.number("bind_port")?.unwrap_or(service.port);
-        if port == 0 {
-            return Ok(None);
-        }
-        let advertised = Some(Url::new(&service.address, port));
-        let listen = match config.text("bind_address")? {
-            Some(host) => Url::new(host, port),
-            None => advertised
+        let proxy = &service.proxy;
+        let config: ProxyConfig = decode(&proxy.config)?;
+        let BuiltInConfig { local_service_address } = decode(&proxy.config)?;
+        let Some(port) = config.port(service.port) else { return Ok(None) };
+        let listen = match &*config.bind_address {
+            "" => Some(Url::new(&service.address, port))
                 .filter(|address| address.bind_address().is_some())
                 .unwrap_or_else(|| Url::new(ANY_HOST, port)),
+            host => Url::new(host, port),
         };
         let path = &*proxy.local_service_socket_path;
-        let application = match config.text("local_service_address")? {
-            Some(text) => address(text, LOOPBACK)?,
-            None if !path.is_empty() => unix_socket(path)?,
-            None => Url::new(proxy.local_service_host(), proxy.local_service_port),
+        let application = match &*local_service_address {
+            "" if path.is_empty() => Url::new(proxy.local_service_host(), proxy.local_service_port),
+            "" => unix_socket(path)?,
+            text => address(text, LOOPBACK)?,
         };
         Ok(Some(Self {
             listen,
             application,
-            handshake_timeout: config.timeout("handshake_timeout_ms", HANDSHAKE_TIMEOUT)?,
-            connect_timeout: config.timeout("local_connect_timeout_ms", LOCAL_CONNECT_TIMEOUT)?,
-            connections_max: config.number("max_inbound_connections")?,
+            handshake_timeout: config.handshake_timeout_ms.milliseconds_or(HANDSHAKE_TIMEOUT),
+            connect_timeout: config.local_connect_timeout_ms.milliseconds_or(LOCAL_CONNECT_TIMEOUT),
+            connections_max: config.max_inbound_connections.given(),
         }))
     }
 }
 
 impl Upstream {
     fn registered(upstream: &registered::Upstream) -> Result<Self, ProxyError> {
-        let (name, config) = (upstream.destination_name.clone(), Config(&upstream.config));
-        let wrong_mode = |_| invalid("LocalBindSocketMode must be an octal number, such as 0660");
+        let name = upstream.destination_name.clone();
+        let config: UpstreamConfig = decode(&upstream.config)?;
         Ok(Self {
             destination: match upstream.destination_type {
                 registered::DestinationType::Service => Destination::Service(name),
@@ -154,15 +156,9 @@ impl Upstream {
                 "" => Url::new(upstream.local_bind_host(), upstream.local_bind_port),
                 path => unix_socket(path)?,
             },
-            socket_mode: match &*upstream.local_bind_socket_mode {
-                "" => None,
-                mode => Some(u32::from_str_radix(mode, 8).map_err(wrong_mode)?),
-            },
-            connect_timeout: config.timeout("connect_timeout_ms", CONNECT_TIMEOUT)?,
-            connections_max: match config.block("limits") {
-                Some(limits) => limits.number("max_connections")?,
-                None => None,
-            },
+            socket_mode: socket_mode(upstream)?,
+            connect_timeout: config.connect_timeout_ms.milliseconds_or(CONNECT_TIMEOUT),
+            connections_max: config.limits.and_then(|limits| limits.max_connections.given()),
         })
     }
 }
@@ -205,38 +201,11 @@ fn unix_socket(path: &str) -> Result<Url, ProxyError> {
     Url::parse(&format!("unix://{path}")).map_err(|error| invalid(error.to_string()))
 }
 
-/// The `Config` of a proxy or an upstream. It can also have keys for other kinds of proxies.
-struct Config<'a>(&'a Map<String, Value>);
-
-impl Config<'_> {
-    fn text(&self, key: &str) -> Result<Option<&str>, ProxyError> {
-        match self.0.get(key) {
-            None | Some(Value::Null) => Ok(None),
-            Some(Value::String(text)) => Ok(Some(&**text).filter(|text| !text.is_empty())),
-            Some(other) => Err(invalid(format!("{key} is {other}, but must be a string"))),
-        }
-    }
-
-    /// As in Consul, a number may be quoted, and 0 stands for the default.
-    fn number<T: FromStr>(&self, key: &str) -> Result<Option<T>, ProxyError> {
-        let text = match self.0.get(key) {
-            None | Some(Value::Null) => return Ok(None),
-            Some(Value::String(text)) => text.clone(),
-            Some(other) => other.as_f64().map_or_else(|| other.to_string(), |n| n.to_string()),
-        };
-        let wrong = |_| invalid(format!("{key} is {text:?}, but must be a whole number in range"));
-        (text != "0").then(|| text.parse().map_err(wrong)).transpose()
-    }
-
-    fn timeout(&self, key: &str, default: Duration) -> Result<Duration, ProxyError> {
-        Ok(self.number::<u32>(key)?.map_or(default, |ms| Duration::from_millis(ms.into())))
-    }
-
-    /// HCL can turn a block into a list with one item.
-    fn block(&self, key: &str) -> Option<Config<'_>> {
-        let value = self.0.get(key)?;
-        value.get(0).unwrap_or(value).as_object().map(Config)
-    }
+/// The key of a proxy's `Config` that Envoy does not have.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct BuiltInConfig {
+    local_service_address: String,
 }
 
 #[cfg(test)]
@@ -304,6 +273,14 @@ mod tests {
             connections_max: Some(4),
         };
         assert_eq!((plan.public, plan.upstreams), (Some(public), vec![upstream]));
+    }
+
+    #[test]
+    fn keys_have_the_same_spellings_as_for_envoy_whose_own_keys_are_ignored() {
+        let config =
+            json!({"BindAddress": "::1", "balance_inbound_connections": 1, "envoy_x_json": "{}"});
+        let plan = plan("", json!({"LocalServicePort": 80, "Config": config})).unwrap();
+        assert_eq!(plan.public, Public::new("[::1]:21000", ":80").ok());
     }
 
     #[test]

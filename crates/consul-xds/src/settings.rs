@@ -1,18 +1,15 @@
 //! Reads Envoy's part of a registration. `Config` may also have keys for other proxies.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::str::FromStr;
-use std::time::Duration;
 
 use quorate_catalog::definitions::proxy::{Proxy, ProxyError, ProxyService, Upstream};
-use quorate_catalog::formats::{GoDuration, json};
-use serde::de::{DeserializeOwned, Error as _};
-use serde::{Deserialize, Deserializer};
+use quorate_catalog::definitions::proxy_config::{self, Number, ProxyConfig, UpstreamConfig};
+use quorate_catalog::formats::GoDuration;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use crate::state::Place;
-
-const SOCKET_MODE_MAX: u32 = 0o777;
 
 /// The checked settings of a proxy's listeners and clusters.
 pub struct Settings {
@@ -21,6 +18,7 @@ pub struct Settings {
     /// `None` for an application that takes no calls.
     pub(crate) application: Option<Place>,
     pub(crate) config: ProxyConfig,
+    pub(crate) envoy: EnvoyConfig,
     /// In the order of the registration.
     pub(crate) upstreams: Vec<UpstreamSettings>,
 }
@@ -28,34 +26,20 @@ pub struct Settings {
 pub(crate) struct UpstreamSettings {
     pub(crate) listener: Place,
     pub(crate) config: UpstreamConfig,
+    pub(crate) envoy: EnvoyUpstreamConfig,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct ProxyConfig {
-    bind_address: String,
-    bind_port: Number<u16>,
-    pub(crate) local_connect_timeout_ms: Number,
-    pub(crate) handshake_timeout_ms: Number,
-    pub(crate) max_inbound_connections: Number,
+pub(crate) struct EnvoyConfig {
     pub(crate) balance_inbound_connections: Balance,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct UpstreamConfig {
-    pub(crate) connect_timeout_ms: Number,
-    pub(crate) limits: Option<Limits>,
+pub(crate) struct EnvoyUpstreamConfig {
     pub(crate) passive_health_check: Option<PassiveHealthCheck>,
     pub(crate) balance_outbound_connections: Balance,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct Limits {
-    pub(crate) max_connections: Number,
-    pub(crate) max_pending_requests: Number,
-    pub(crate) max_concurrent_requests: Number,
 }
 
 #[derive(Default, Deserialize)]
@@ -89,32 +73,6 @@ impl TryFrom<String> for Balance {
     }
 }
 
-/// A whole number, which may be quoted: Nomad's variables give texts.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Number<T = u32>(pub(crate) T);
-
-impl<'de, T: FromStr> Deserialize<'de> for Number<T> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let value = Value::deserialize(deserializer)?;
-        let text = value.as_f64().map(|number| number.to_string());
-        let number = text.as_deref().or(value.as_str()).and_then(|text| text.parse().ok());
-        let problem =
-            || format!("{value} is not a whole number of at most {} bits", 8 * size_of::<T>());
-        number.map(Self).ok_or_else(|| D::Error::custom(problem()))
-    }
-}
-
-impl Number {
-    /// Zero stands for the default.
-    pub(crate) fn given(self) -> Option<u32> {
-        (self.0 > 0).then_some(self.0)
-    }
-
-    pub(crate) fn milliseconds_or(self, default: Duration) -> Duration {
-        self.given().map_or(default, |number| Duration::from_millis(number.into()))
-    }
-}
-
 impl Settings {
     /// Reads the settings of a proxy. The error names the invalid or unsupported setting.
     pub fn of(service: &ProxyService) -> Result<Self, ProxyError> {
@@ -124,11 +82,12 @@ impl Settings {
             "" => bindable("Address", &service.address).unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
             host => bindable("bind_address", host)?,
         };
-        let port = [config.bind_port.0, service.port].into_iter().find(|&port| port != 0);
+        let port = config.port(service.port);
         Ok(Self {
             public_listener: port.map(|port| SocketAddr::new(host, port).into()),
             application: application(&service.proxy),
             config,
+            envoy: decode(&service.proxy.config)?,
             upstreams: service
                 .proxy
                 .upstreams
@@ -141,8 +100,8 @@ impl Settings {
 
 impl UpstreamSettings {
     fn of(upstream: &Upstream) -> Result<Self, ProxyError> {
-        let config: UpstreamConfig = decode(&upstream.config)?;
-        if let Some(check) = &config.passive_health_check {
+        let envoy: EnvoyUpstreamConfig = decode(&upstream.config)?;
+        if let Some(check) = &envoy.passive_health_check {
             let percentages = [check.max_ejection_percent, check.enforcing_consecutive_5xx];
             if percentages.iter().flatten().any(|percent| percent.0 > 100) {
                 return Err(ProxyError::Invalid(
@@ -157,7 +116,7 @@ impl UpstreamSettings {
             }
             path => Place::Socket { path: path.to_owned(), mode: socket_mode(upstream)? },
         };
-        Ok(Self { listener, config })
+        Ok(Self { listener, config: decode(&upstream.config)?, envoy })
     }
 }
 
@@ -170,14 +129,7 @@ pub(crate) fn decode<T: DeserializeOwned>(config: &Map<String, Value>) -> Result
             return Err(ProxyError::Unsupported(format!("the Envoy setting {key}")));
         }
     }
-    // Nomad sends a block as a list of one.
-    let unlisted = config.iter().map(|(key, value)| match value.as_array().map(Vec::as_slice) {
-        Some([block @ Value::Object(_)]) => (key.clone(), block.clone()),
-        _ => (key.clone(), value.clone()),
-    });
-    let (decoded, _for_other_proxies) = json::decode(unlisted.collect())
-        .map_err(|error| ProxyError::Invalid(format!("Config: {error}")))?;
-    Ok(decoded)
+    proxy_config::decode(config)
 }
 
 fn application(proxy: &Proxy) -> Option<Place> {
@@ -199,18 +151,9 @@ fn bindable(setting: &str, host: &str) -> Result<IpAddr, ProxyError> {
 
 /// By default, only the owner can connect, as with the built-in proxy.
 fn socket_mode(upstream: &Upstream) -> Result<u32, ProxyError> {
-    let text = &*upstream.local_bind_socket_mode;
-    let mode = match text {
-        // An abstract socket has no file, so Envoy rejects a mode for it.
-        "" if upstream.local_bind_socket_path.starts_with('@') => Some(0),
-        "" => Some(0o600),
-        _ => u32::from_str_radix(text, 8).ok(),
-    };
-    mode.filter(|&mode| mode <= SOCKET_MODE_MAX).ok_or_else(|| {
-        ProxyError::Invalid(format!(
-            "LocalBindSocketMode is {text:?}, but must be octal, as in 0660"
-        ))
-    })
+    // An abstract socket has no file, so Envoy rejects a mode for it.
+    let default = if upstream.local_bind_socket_path.starts_with('@') { 0 } else { 0o600 };
+    Ok(proxy_config::socket_mode(upstream)?.unwrap_or(default))
 }
 
 #[cfg(test)]
@@ -231,8 +174,8 @@ mod tests {
             ),
             ("Config", "ENVOY_bootstrap_JSON_tpl", json!("{}"), "ENVOY_bootstrap_JSON_tpl"),
             ("Config", "bind_address", json!("web.example"), "bind_address is \"web.example\""),
-            ("Config", "bind_port", json!(65536), "65536 is not"),
-            ("Config", "max_inbound_connections", json!(-1), "-1 is not"),
+            ("Config", "bind_port", json!(65536), "bind_port: \"65536\" is not"),
+            ("Config", "max_inbound_connections", json!(-1), "max_inbound_connections: \"-1\""),
             ("Config", "balance_inbound_connections", json!("fair"), "use exact_balance"),
             ("Upstreams/0/Config", "envoy_cluster_json", json!("{}"), "envoy_cluster_json"),
             (

@@ -3,6 +3,7 @@
 mod check;
 mod life;
 pub mod proxy;
+pub mod proxy_config;
 mod sidecar;
 
 use std::collections::BTreeMap;

@@ -123,7 +123,8 @@ fn listener_host<'a>(address: &'a str, proxy: &'a Proxy) -> &'a str {
         return address;
     }
     let is_specific = |host: &&str| host.parse::<IpAddr>().is_ok_and(|ip| !ip.is_unspecified());
-    let bound = proxy.config.get("bind_address").and_then(Value::as_str).filter(is_specific);
+    let setting = proxy.config.iter().find(|(key, _)| json::is_same_name(key, "bind_address"));
+    let bound = setting.and_then(|(_, host)| host.as_str()).filter(is_specific);
     bound.unwrap_or(proxy.local_service_host())
 }
 
@@ -191,8 +192,13 @@ mod tests {
             ("", "127.0.0.2", "127.0.0.2:21000"),
             ("", "0.0.0.0", "127.0.0.1:21000"),
         ] {
-            let given = json!({"Proxy": {"Config": {"bind_address": bound}}});
-            assert_eq!(sidecar(json!({"Address": address}), given).unwrap().checks[0].tcp, target);
+            for key in ["bind_address", "BindAddress"] {
+                let given = json!({"Proxy": {"Config": {key: bound}}});
+                assert_eq!(
+                    sidecar(json!({"Address": address}), given).unwrap().checks[0].tcp,
+                    target
+                );
+            }
         }
     }
 

@@ -12,7 +12,7 @@ use crate::messages::cluster::{
     TYPE_LOGICAL_DNS, Thresholds,
 };
 use crate::messages::common::ConfigSource;
-use crate::settings::{PassiveHealthCheck, Settings, UpstreamConfig};
+use crate::settings::{PassiveHealthCheck, Settings, UpstreamSettings};
 use crate::state::{Place, Target};
 
 pub(super) const APPLICATION: &str = "local_app";
@@ -42,7 +42,10 @@ pub(super) fn application(Settings { application, config, .. }: &Settings) -> Cl
     cluster
 }
 
-pub(super) fn upstream(name: &str, config: &UpstreamConfig) -> Cluster {
+pub(super) fn upstream(
+    name: &str,
+    UpstreamSettings { config, envoy, .. }: &UpstreamSettings,
+) -> Cluster {
     Cluster {
         name: name.to_owned(),
         r#type: TYPE_EDS,
@@ -57,7 +60,7 @@ pub(super) fn upstream(name: &str, config: &UpstreamConfig) -> Cluster {
                 max_requests: limits.max_concurrent_requests.given(),
             }],
         }),
-        outlier_detection: config.passive_health_check.as_ref().map(outlier_detection),
+        outlier_detection: envoy.passive_health_check.as_ref().map(outlier_detection),
         transport_socket: Some(tls::outbound(name)),
         ..Cluster::default()
     }

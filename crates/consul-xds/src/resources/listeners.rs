@@ -19,7 +19,9 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Instances that a call tries. A dead one stays listed until its check fails.
 const CONNECT_ATTEMPTS_MAX: u32 = 3;
 
-pub(super) fn public(Settings { public_listener, config, .. }: &Settings) -> Option<Listener> {
+pub(super) fn public(
+    Settings { public_listener, config, envoy, .. }: &Settings,
+) -> Option<Listener> {
     let limit = config.max_inbound_connections.given().map(|limit| {
         let limit = ConnectionLimit {
             stat_prefix: "inbound_connection_limit".to_owned(),
@@ -40,7 +42,7 @@ pub(super) fn public(Settings { public_listener, config, .. }: &Settings) -> Opt
         ),
     };
     let listener =
-        listener(PUBLIC, public_listener.as_ref()?, config.balance_inbound_connections, chain);
+        listener(PUBLIC, public_listener.as_ref()?, envoy.balance_inbound_connections, chain);
     Some(Listener { traffic_direction: DIRECTION_INBOUND, ..listener })
 }
 
@@ -58,7 +60,7 @@ pub(super) fn upstream(
     let chain =
         FilterChain { filters: vec![filter("tcp_proxy", &proxy)], ..FilterChain::default() };
     let listener =
-        listener(name, &settings.listener, settings.config.balance_outbound_connections, chain);
+        listener(name, &settings.listener, settings.envoy.balance_outbound_connections, chain);
     // By default, two Envoys can share a port. Each would get some calls of the other's application,
     // and make them with its own identity, to its own upstream.
     Listener { traffic_direction: DIRECTION_OUTBOUND, enable_reuse_port: Some(false), ..listener }

@@ -81,7 +81,7 @@ impl Resources {
         let mut listeners = Vec::from_iter(listeners::public(settings));
         for (upstream, settings) in upstreams.iter().zip(&settings.upstreams) {
             let name = state.name_of(upstream);
-            resources.add(Kind::Cluster, &name, clusters::upstream(&name, &settings.config).pack());
+            resources.add(Kind::Cluster, &name, clusters::upstream(&name, settings).pack());
             listeners.push(listeners::upstream(state, upstream, settings));
         }
         let listeners = listeners.iter().map(|listener| (listener.name.clone(), listener.pack()));

@@ -1,0 +1,134 @@
+//! Reads the `Config` of a proxy or an upstream, so that it means the same to every kind of proxy.
+
+use std::fmt;
+use std::marker::PhantomData;
+use std::str::FromStr;
+use std::time::Duration;
+
+use serde::de::{DeserializeOwned, Error, Visitor};
+use serde::{Deserialize, Deserializer};
+use serde_json::{Map, Value};
+
+use super::proxy::{ProxyError, Upstream};
+use crate::formats::json;
+
+const SOCKET_MODE_MAX: u32 = 0o777;
+
+/// The keys for the public listener.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct ProxyConfig {
+    /// Replaces the registered address, unless it is empty.
+    pub bind_address: String,
+    bind_port: Number<u16>,
+    /// The time to reach the application.
+    pub local_connect_timeout_ms: Number,
+    /// The time for a caller's TLS handshake.
+    pub handshake_timeout_ms: Number,
+    /// The limit of connections to the application.
+    pub max_inbound_connections: Number,
+}
+
+impl ProxyConfig {
+    /// The port to listen on. `None` for a proxy that only makes calls.
+    pub fn port(&self, registered: u16) -> Option<u16> {
+        [self.bind_port.0, registered].into_iter().find(|&port| port != 0)
+    }
+}
+
+/// The keys for an upstream.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct UpstreamConfig {
+    /// The time to connect.
+    pub connect_timeout_ms: Number,
+    /// For all instances together.
+    pub limits: Option<Limits>,
+}
+
+/// The block `limits` of an upstream.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Limits {
+    /// Open connections.
+    pub max_connections: Number,
+    /// Calls that wait for a connection in Envoy.
+    pub max_pending_requests: Number,
+    /// Calls in progress in Envoy.
+    pub max_concurrent_requests: Number,
+}
+
+/// Decodes the keys that `T` has. The others can be for another kind of proxy.
+pub fn decode<T: DeserializeOwned>(config: &Map<String, Value>) -> Result<T, ProxyError> {
+    // Nomad sends a block as a list of one.
+    let unlisted = config.iter().map(|(key, value)| match value.as_array().map(Vec::as_slice) {
+        Some([block @ Value::Object(_)]) => (key.clone(), block.clone()),
+        _ => (key.clone(), value.clone()),
+    });
+    let (decoded, _other_keys) = json::decode(unlisted.collect())
+        .map_err(|error| ProxyError::Invalid(format!("Config: {error}")))?;
+    Ok(decoded)
+}
+
+/// The permissions of an upstream's Unix socket, if it sets any.
+pub fn socket_mode(upstream: &Upstream) -> Result<Option<u32>, ProxyError> {
+    let text = &upstream.local_bind_socket_mode;
+    match u32::from_str_radix(text, 8) {
+        Ok(mode @ ..=SOCKET_MODE_MAX) => Ok(Some(mode)),
+        _ if text.is_empty() => Ok(None),
+        _ => Err(ProxyError::Invalid(format!(
+            "LocalBindSocketMode is {text:?}, but must be octal, as in 0660"
+        ))),
+    }
+}
+
+/// A whole number, which may be quoted: Nomad's variables give texts.
+#[derive(Clone, Copy, Default)]
+pub struct Number<T = u32>(pub T);
+
+impl Number {
+    /// Zero stands for the default.
+    pub fn given(self) -> Option<u32> {
+        (self.0 > 0).then_some(self.0)
+    }
+
+    /// The value of a key that ends in `_ms`.
+    pub fn milliseconds_or(self, default: Duration) -> Duration {
+        self.given().map_or(default, |number| Duration::from_millis(number.into()))
+    }
+}
+
+impl<'de, T: FromStr> Deserialize<'de> for Number<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(NumberVisitor(PhantomData)).map(Self)
+    }
+}
+
+/// [`json::decode`] adds the name of the key only to the errors of a visitor.
+struct NumberVisitor<T>(PhantomData<T>);
+
+impl<T: FromStr> Visitor<'_> for NumberVisitor<T> {
+    type Value = T;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a whole number")
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<T, E> {
+        let bits = 8 * size_of::<T>();
+        let wrong = |_| E::custom(format!("{text:?} is not a whole number of at most {bits} bits"));
+        text.parse().map_err(wrong)
+    }
+
+    fn visit_u64<E: Error>(self, number: u64) -> Result<T, E> {
+        self.visit_str(&number.to_string())
+    }
+
+    fn visit_i64<E: Error>(self, number: i64) -> Result<T, E> {
+        self.visit_str(&number.to_string())
+    }
+
+    fn visit_f64<E: Error>(self, number: f64) -> Result<T, E> {
+        self.visit_str(&number.to_string())
+    }
+}
