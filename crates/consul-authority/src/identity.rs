@@ -80,6 +80,15 @@ impl ServiceId {
         Ok(())
     }
 
+    /// The identities that a caller of this service accepts.
+    ///
+    /// The catalog finds `web` under the name `Web`, so the name in lower case counts too. No other
+    /// spelling does: a token that may write only `WEB` must not get the calls to `web`.
+    pub fn accepted_callees(&self) -> Vec<Self> {
+        let lower = Self { service: self.service.to_ascii_lowercase(), ..self.clone() };
+        if lower == *self { vec![lower] } else { vec![self.clone(), lower] }
+    }
+
     /// The name that a caller of this service sends in TLS (SNI).
     pub fn server_name(&self) -> String {
         format!("{}.default.{}.internal.{}", self.service, self.datacenter, self.trust_domain)

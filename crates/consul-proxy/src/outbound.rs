@@ -175,7 +175,7 @@ impl Outbound {
         let side = UnbufferedClientConnection::new(self.config_for(address, credentials), name);
         let tunnel = Tunnel::handshake(socket, side.map_err(io::Error::other)?).await?;
         let peer = credentials.identify(tunnel.peer_certificates(), UnixTime::now())?;
-        if peer.id != *expected {
+        if !expected.accepted_callees().contains(&peer.id) {
             return Err(Failure::OtherService(peer.id));
         }
         let balancer = &mut self.choices().balancer;

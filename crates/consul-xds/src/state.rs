@@ -85,14 +85,17 @@ impl fmt::Display for Place {
 }
 
 impl ProxyState<'_> {
-    /// The URI in the certificate of a service.
-    pub(crate) fn uri_of(&self, service: &str) -> String {
-        let identity = ServiceId {
+    pub(crate) fn identity_of(&self, service: &str) -> ServiceId {
+        ServiceId {
             trust_domain: self.trust_domain.to_owned(),
             datacenter: self.service.datacenter.clone(),
             service: service.to_owned(),
-        };
-        identity.to_string()
+        }
+    }
+
+    /// The URI in the certificate of a service.
+    pub(crate) fn uri_of(&self, service: &str) -> String {
+        self.identity_of(service).to_string()
     }
 
     /// Names an upstream's cluster, endpoints and secret. Dashboards made for Consul expect this form.

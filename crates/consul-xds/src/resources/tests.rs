@@ -96,3 +96,13 @@ fn weights_stay_within_what_envoy_accepts() {
         assignment.endpoints[0].lb_endpoints.iter().map(|endpoint| endpoint.load_balancing_weight);
     assert_eq!(Vec::from_iter(weights.flatten()), [u32::MAX / 2, 5]);
 }
+
+#[test]
+fn an_upstream_also_accepts_its_name_in_lower_case() {
+    let (service, callers) = (fixtures::service(), Callers::uniform(Action::Deny));
+    let state = fixtures::state(&service, &callers, &[]);
+    let context = tls::callee(&state, "cluster", "Db").validation_context.unwrap();
+    let names = context.match_typed_subject_alt_names.into_iter();
+    let uris = Vec::from_iter(names.map(|name| name.matcher.unwrap().exact));
+    assert_eq!(uris, [state.uri_of("Db"), state.uri_of("db")]);
+}

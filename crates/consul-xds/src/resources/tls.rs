@@ -103,7 +103,8 @@ pub(super) fn no_callers(roots: &str) -> Secret {
 
 /// Accepts only the service to which an upstream leads.
 pub(super) fn callee(state: &ProxyState<'_>, cluster: &str, service: &str) -> Secret {
-    accepting(state.roots, cluster, vec![exactly(state.uri_of(service))])
+    let callees = state.identity_of(service).accepted_callees();
+    accepting(state.roots, cluster, callees.iter().map(ToString::to_string).map(exactly).collect())
 }
 
 fn accepting(roots: &str, name: &str, mut uris: Vec<StringMatcher>) -> Secret {

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::harness::{Pair, Pairing, agent, set_intention, until_refused};
+use super::harness::{Kind, Pair, Pairing, Service, agent, set_intention, until_refused};
 
 pub(super) async fn follow_the_intentions(pairing: Pairing) {
     let agent = agent().await;
@@ -40,4 +40,16 @@ pub(super) async fn follow_the_intentions(pairing: Pairing) {
 #[tokio::test]
 async fn calls_follow_the_intentions() {
     follow_the_intentions(Pairing::OURS).await;
+}
+
+pub(super) async fn reach_an_upstream_with_capitals(caller: Kind) {
+    let agent = agent().await;
+    set_intention(&agent, "app", "web", "allow").await;
+    let web = Service::start(&agent, Kind::Ours, "web", None).await;
+    Service::start(&agent, caller, "app", Some("Web")).await.until_reaches(&web).await;
+}
+
+#[tokio::test]
+async fn calls_reach_an_upstream_with_capitals() {
+    reach_an_upstream_with_capitals(Kind::Ours).await;
 }

@@ -22,14 +22,17 @@ use crate::consul::fleet::Host;
 enum Flaw {
     Expired,
     OtherAuthority,
+    OtherCase,
     OtherService,
     OtherTrustDomain,
 }
 
 fn flaws(kind: Kind) -> Vec<Flaw> {
     let mut flaws = vec![Flaw::Expired, Flaw::OtherAuthority, Flaw::OtherService];
-    // Consul's proxy does not compare trust domains.
-    flaws.extend((kind != Kind::Consul).then_some(Flaw::OtherTrustDomain));
+    // Consul's proxy compares neither trust domains nor letter case.
+    if kind != Kind::Consul {
+        flaws.extend([Flaw::OtherTrustDomain, Flaw::OtherCase]);
+    }
     flaws
 }
 
@@ -75,6 +78,7 @@ impl Root {
     fn leaf(&self, service: &str, flaw: Option<Flaw>) -> Leaf {
         let (trust_domain, service) = match flaw {
             Some(Flaw::OtherAuthority) => return Self::new(&self.trust_domain).leaf(service, None),
+            Some(Flaw::OtherCase) => return self.leaf(&service.to_uppercase(), None),
             Some(Flaw::OtherService) => (&*self.trust_domain, "other"),
             Some(Flaw::OtherTrustDomain) => ("other.consul", service),
             Some(Flaw::Expired) | None => (&*self.trust_domain, service),

@@ -41,6 +41,14 @@ async fn other_proxies_refuse_wrong_certificates() {
 
 #[tokio::test]
 #[ignore = "needs other proxies: cargo xtask mesh"]
+async fn other_proxies_reach_an_upstream_with_capitals() {
+    for kind in foreign_kinds() {
+        calls::reach_an_upstream_with_capitals(kind).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs other proxies: cargo xtask mesh"]
 async fn other_proxies_outlast_faults() {
     for kind in foreign_kinds() {
         faults::fail_no_call(Pairing { caller: kind, ..Pairing::OURS }, OUTAGE).await;
