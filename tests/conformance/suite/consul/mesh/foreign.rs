@@ -6,6 +6,8 @@ use serde_json::json;
 use testkit::http_client::try_ask;
 use testkit::process::{free_port, program, skipped, until};
 use testkit::server::Server;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpListener;
 
 use super::harness::{Kind, LOOPBACK, Pairing, agent, named_program, set_intention, token_of};
 use super::{calls, certificates, faults};
@@ -56,13 +58,29 @@ async fn other_proxies_outlast_faults() {
     }
 }
 
+/// Returns its port. It closes each connection, since an open connection outlasts a denial.
+async fn start_web_server() -> u16 {
+    const ANSWER: &[u8] = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
+    let port = free_port();
+    let listener = TcpListener::bind((LOOPBACK, port)).await.unwrap();
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            tokio::spawn(async move {
+                let mut request = BufReader::new(stream).lines();
+                while request.next_line().await?.is_some_and(|line| !line.is_empty()) {}
+                request.into_inner().write_all(ANSWER).await
+            });
+        }
+    });
+    port
+}
+
 #[tokio::test]
 #[ignore = "needs Traefik: cargo xtask mesh"]
 async fn traefik_reaches_a_service() {
     let agent = agent().await;
     let token = token_of(&agent, "web").await;
-    // The agent's own HTTP port stands in for the application.
-    let port: u16 = agent.client.address.rsplit(':').next().unwrap().parse().unwrap();
+    let port = start_web_server().await;
     let web = json!({
         "Name": "web", "Port": port,
         "Tags": [
@@ -93,16 +111,19 @@ async fn traefik_reaches_a_service() {
 
     let until_status = async |status| {
         until(&format!("the status {status} from Traefik"), async || {
-            let answer = try_ask(&entrance, "GET", "/v1/status/leader", &[], "").await;
+            let answer = try_ask(&entrance, "GET", "/", &[], "").await;
             answer.is_ok_and(|answer| answer.status == status)
         })
         .await;
     };
     // Consul's proxy promises HTTP/2, whatever its application speaks.
     let others = Kind::foreign().into_iter().filter(|kind| *kind != Kind::Consul);
+    set_intention(&agent, "traefik", "web", "allow").await;
     for kind in [Kind::Ours].into_iter().chain(others) {
-        set_intention(&agent, "traefik", "web", "deny").await;
         proxy.spawn(kind.command(&agent, &token).args(["-sidecar-for", "web"]));
+        // A proxy that is not listening gives 502 too, so calls must pass before and after.
+        until_status(200).await;
+        set_intention(&agent, "traefik", "web", "deny").await;
         until_status(502).await;
         set_intention(&agent, "traefik", "web", "allow").await;
         until_status(200).await;
