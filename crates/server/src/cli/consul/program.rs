@@ -4,6 +4,7 @@ use quorate_consul::{EMULATED_VERSION, Settings, Source};
 use quorate_consul_cli::frame::{Failure, FileChoice, LogFormat, Outcome, Program, output};
 use quorate_member::config::{self, LogOptions, LogOutput};
 use serde_json::Value;
+use tracing::Level;
 
 use super::agent;
 use super::arguments::with_all_files;
@@ -19,7 +20,12 @@ pub(super) const PROGRAM: Program = Program {
 };
 
 fn start_logging(level: &str, format: LogFormat) -> Outcome {
-    let level = level_named(level).map_err(Failure::new)?;
+    // For an agent, `trace` means `debug`. A proxy also logs each connection.
+    let level = if level.eq_ignore_ascii_case("trace") {
+        Level::TRACE
+    } else {
+        level_named(level).map_err(Failure::new)?
+    };
     let format = match format {
         LogFormat::Text => config::LogFormat::Console,
         LogFormat::Json => config::LogFormat::Json,

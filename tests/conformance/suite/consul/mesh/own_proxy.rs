@@ -65,10 +65,12 @@ async fn flags_alone_describe_and_register_a_proxy() {
         application.port
     ));
     agent.client.until("health/connect/web?passing", "/0/Service/ID", "web-proxy-2").await;
-    let _caller = start(&format!("-upstream web:{by_name} -upstream any.query:{by_query}"));
+    let caller =
+        start(&format!("-log-level TRACE -upstream web:{by_name} -upstream any.query:{by_query}"));
     for port in [by_name, by_query] {
         until_answered(port, application.port).await;
     }
+    caller.until_logged("a connection begins").await;
     assert_eq!(callee.stop().await, Some(0));
     assert_eq!(agent.client.status("GET", "agent/service/web-proxy-2", "").await, 404);
 }
