@@ -11,7 +11,7 @@ pub enum Error {
     #[error("the address {0:?} is not valid: use HOST:PORT, an http or https URL, or unix://PATH")]
     Address(String),
     /// A certificate or key is unusable.
-    #[error("{0}; check -ca-file, -client-cert and -client-key")]
+    #[error("{}", with_own_flags(.0))]
     Tls(Box<TlsError>),
     /// HTTP cannot carry the request, for example because the token has a line break.
     #[error("cannot encode the request: {0}; check the token and the arguments")]
@@ -63,12 +63,27 @@ impl Error {
     }
 }
 
+/// A [`TlsError`] names the flags of etcd's client.
+fn with_own_flags(error: &TlsError) -> String {
+    if matches!(error, TlsError::Pair { .. }) {
+        return "-client-key is not the key of the certificate in -client-cert".to_owned();
+    }
+    let text = error.to_string();
+    match text.split_once(": ") {
+        Some(("--cacert", problem)) => format!("-ca-file or -ca-path: {problem}"),
+        Some(("--cert", problem)) => format!("-client-cert: {problem}"),
+        Some(("--key", problem)) => format!("-client-key: {problem}"),
+        _ => text,
+    }
+}
+
 /// The errors of TLS arrive as text, through several layers.
 fn remedy(cause: &io::Error) -> &'static str {
     match cause.to_string() {
         text if text.contains("invalid peer certificate") => "check -ca-file and -tls-server-name",
         text if text.contains("fatal alert") => "check -client-cert and -client-key",
         text if text.contains("invalid HTTP version") => "check whether -http-addr needs https://",
+        text if text.contains("InvalidContentType") => "check whether -http-addr needs http://",
         _ => "check that it runs, and -http-addr",
     }
 }

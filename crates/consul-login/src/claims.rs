@@ -24,6 +24,8 @@ pub(crate) enum JwtError {
     Expired,
     #[error("it is not valid yet: compare the clocks of the issuer and the servers")]
     Early,
+    #[error("without iat or nbf, it is valid only for NotBeforeLeeway before exp: add iat")]
+    Undated,
     #[error("its issuer (iss) differs from BoundIssuer or OIDCDiscoveryURL")]
     Issuer,
     #[error("its audience (aud) is not in BoundAudiences")]
@@ -87,7 +89,7 @@ fn check_times(config: &Config, claims: &Registered, now: f64) -> Result<(), Jwt
     if now - skew >= validity.end {
         Err(JwtError::Expired)
     } else if now + skew < validity.start {
-        Err(JwtError::Early)
+        Err(if start.is_some() { JwtError::Early } else { JwtError::Undated })
     } else {
         Ok(())
     }

@@ -242,7 +242,7 @@ impl Settings {
     #[doc(hidden)]
     pub fn services_in(
         sources: &[Source],
-        warn: fn(String),
+        warn: impl FnMut(String),
     ) -> Result<Vec<serde_json::Value>, SettingsError> {
         let (merged, unknown) = sources::read(sources)?;
         unknown.into_iter().for_each(warn);

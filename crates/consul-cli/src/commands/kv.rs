@@ -276,8 +276,9 @@ fn put_exactly(key: &str) -> Request {
 
 fn import(line: &Line) -> Outcome {
     let [data] = line.exactly()?;
-    let decoded = serde_json::from_slice(&input::data(data)?).and_then(json::decode);
-    let (entries, _): (Vec<Exported>, _) = decoded.context("Cannot unmarshal data")?;
+    let decoded = serde_json::from_str(&input::data_text(data)?).and_then(json::decode);
+    let (entries, _): (Vec<Exported>, _) =
+        decoded.context("Cannot unmarshal data, which must be JSON, @FILE or -")?;
     // Decodes everything first, so that a damaged file writes nothing.
     let mut writes = Vec::new();
     for Exported { mut key, flags, value, namespace, partition } in entries {

@@ -8,7 +8,7 @@ use tokio::runtime::Runtime;
 
 use super::flag::parse_switch;
 use super::line::variable;
-use super::{Context as _, Failure, Flag, Line};
+use super::{Context as _, Failure, Flag, Line, input};
 
 const ADDRESS_DEFAULT: &str = "127.0.0.1:8500";
 
@@ -39,7 +39,11 @@ pub const SERVER: &[Flag] = &[
 impl Line {
     /// Reads the flags of [`HTTP`], and the variables without a flag.
     pub fn options(&self) -> Result<Options, Failure> {
-        Ok(Options { token: self.token()?, ..self.options_without_token()? })
+        let token = self.token()?;
+        if token.contains(['\r', '\n']) {
+            return Err(Failure::new("the token contains a line break: pass only its SecretID"));
+        }
+        Ok(Options { token, ..self.options_without_token()? })
     }
 
     fn options_without_token(&self) -> Result<Options, Failure> {
@@ -71,9 +75,9 @@ impl Line {
     /// since the variable may have a token with more rights.
     fn token(&self) -> Result<String, Failure> {
         if let Some(file) = self.value("token-file").filter(|_| !self.is_given("token")) {
-            let content = std::fs::read_to_string(file)
-                .context(format_args!("cannot read the token file {file}"))?;
-            return Ok(content.trim().to_owned());
+            let content =
+                std::fs::read(file).context(format_args!("cannot read the token file {file}"))?;
+            return Ok(input::text(&content, file)?.trim().to_owned());
         }
         Ok(self.text("token").to_owned())
     }

@@ -34,7 +34,7 @@ pub fn file_text(path: &str) -> Result<String, Failure> {
 }
 
 /// Drops the byte order mark of Windows' editors.
-fn text(bytes: &[u8], source: &str) -> Result<String, Failure> {
+pub(super) fn text(bytes: &[u8], source: &str) -> Result<String, Failure> {
     let text = str::from_utf8(bytes).context(format_args!("{source} is not text in UTF-8"))?;
     Ok(text.trim_start_matches('\u{feff}').to_owned())
 }

@@ -64,12 +64,12 @@ impl Line {
 
     /// The value as a number or the like.
     pub fn parsed<T: FromStr>(&self, flag: &str) -> Result<Option<T>, Failure> {
-        self.converted(flag, |text| text.parse().ok())
+        self.converted(flag, "", |text| text.parse().ok())
     }
 
     /// The value as a time such as `1m30s`.
     pub fn duration(&self, flag: &str) -> Result<Option<Duration>, Failure> {
-        self.converted(flag, |text| {
+        self.converted(flag, ": use a time with a unit, such as 30s", |text| {
             let GoDuration(duration) = serde_json::from_value(text.into()).ok()?;
             (!text.is_empty() && !text.starts_with('-')).then_some(duration)
         })
@@ -79,11 +79,12 @@ impl Line {
     fn converted<T>(
         &self,
         flag: &str,
+        remedy: &str,
         convert: impl Fn(&str) -> Option<T>,
     ) -> Result<Option<T>, Failure> {
         match self.text(flag) {
             "" if !self.is_given(flag) => Ok(None),
-            text => convert(text).map(Some).ok_or_else(|| invalid(flag, text, "")),
+            text => convert(text).map(Some).ok_or_else(|| invalid(flag, text, remedy)),
         }
     }
 

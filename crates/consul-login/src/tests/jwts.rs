@@ -84,7 +84,7 @@ const VERDICTS: &str = r#"
 {} | {"nbf": 1, "iat": 1061, "exp": 9000} | Err(Early)
 {} | {"iat": 791} | Ok(())
 {} | {"iat": 790} | Err(Expired)
-{} | {"exp": 1211} | Err(Early)
+{} | {"exp": 1211} | Err(Undated)
 {"NotBeforeLeeway": 151000000000} | {"exp": 1211} | Ok(())
 {"ExpirationLeeway": "1h"} | {"iat": 1} | Ok(())
 {"ExpirationLeeway": "1h"} | {"exp": 940} | Err(Expired)

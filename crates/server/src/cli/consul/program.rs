@@ -50,5 +50,13 @@ fn validate(paths: &[&str], files: FileChoice) -> Result<Vec<String>, Failure> {
 
 fn read_services(paths: &[String]) -> Result<Vec<Value>, Failure> {
     let sources = Vec::from_iter(paths.iter().map(|path| Source::Path(path.into())));
-    Settings::services_in(&sources, output::warn).map_err(Failure::new)
+    let mut unknown_names = Vec::new();
+    let services = Settings::services_in(&sources, |warning| unknown_names.push(warning))
+        .map_err(Failure::new)?;
+    unknown_names.iter().for_each(output::warn);
+    // Such a file is usually a body for the HTTP API, and its author expects a registration.
+    if services.is_empty() && !unknown_names.is_empty() {
+        return Err(Failure::new("the files define no service: each needs a block `service`"));
+    }
+    Ok(services)
 }
