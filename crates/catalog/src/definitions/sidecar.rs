@@ -2,8 +2,6 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use serde_json::Value;
-
 use super::proxy::{PROXY_KIND, Proxy};
 use super::{CheckDefinition, ServiceDefinition, field};
 use crate::formats::{GoDuration, json};
@@ -162,7 +160,7 @@ impl Sidecar {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
