@@ -26,7 +26,7 @@ use crate::roll::Roll;
 use crate::settings::{Settings, Source};
 use crate::tallies::Tallies;
 use crate::whereabouts::Sightings;
-use crate::xds::OpenPorts;
+use crate::xds::{OpenPorts, Streams};
 
 /// Consul's API on one member, or on an agent that is no member.
 pub struct Consul {
@@ -53,7 +53,7 @@ pub struct Consul {
     pub(crate) dns_connections: Arc<Semaphore>,
     pub(crate) recursions: Semaphore,
     pub(crate) grpc_ports: OpenPorts,
-    pub(crate) xds_streams: Semaphore,
+    pub(crate) xds_streams: Streams,
     pub(crate) tallies: Tallies,
     pub(crate) stopping: watch::Sender<bool>,
 }

@@ -63,6 +63,7 @@ mod node_health;
 mod remote;
 mod roll;
 mod settings;
+mod shares;
 mod start;
 mod tallies;
 mod whereabouts;

@@ -227,7 +227,7 @@ impl Prepared {
             dns_connections: Arc::new(Semaphore::new(dns::CONNECTIONS_MAX)),
             recursions: Semaphore::new(dns::RECURSIONS_MAX),
             grpc_ports,
-            xds_streams: Semaphore::new(xds::STREAMS_MAX),
+            xds_streams: xds::Streams::default(),
             tallies: Default::default(),
             stopping: watch::Sender::new(false),
         });

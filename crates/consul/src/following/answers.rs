@@ -13,6 +13,7 @@ use tokio::time::sleep_until;
 
 use super::feeds::{Feeds, Followed, Key, Publisher, Task};
 use crate::consul::Consul;
+use crate::shares::Holder;
 
 /// A change of a token's rights wakes no query, and so reaches a feed only after this wait.
 const WAIT: &str = "1m";
@@ -61,13 +62,15 @@ impl Consul {
         path: &str,
         token: &str,
     ) -> Result<Followed<Known>, Refusal> {
-        join(self, &self.following.answers, path, token)?.ready().await
+        let key = Key::new(path, Holder::token(token));
+        join(self, &self.following.answers, key, token)?.ready().await
     }
 
     /// The roots are public, so all tokens share one feed.
     pub(crate) async fn follow_roots(self: &Arc<Self>) -> Result<Followed<Known>, Refusal> {
         self.settings().connect.require_enabled()?;
-        self.follow("connect/ca/roots", ANONYMOUS_SECRET).await
+        let key = Key::new("connect/ca/roots", Holder::Agent);
+        join(self, &self.following.answers, key, ANONYMOUS_SECRET)?.ready().await
     }
 
     /// As [`Consul::follow`], for a path that a client has chosen.
@@ -76,22 +79,28 @@ impl Consul {
         path: &str,
         token: &str,
     ) -> Result<Followed<Known>, Refusal> {
-        join(self, &self.following.cached, path, token)?.ready().await
+        join(self, &self.following.cached, cached_key(path, token), token)?.ready().await
     }
 
     pub(crate) fn has_cached(&self, path: &str, token: &str) -> bool {
-        self.following.cached.contains(&Key::new(path, token))
+        self.following.cached.contains(&cached_key(path, token))
     }
+}
+
+fn cached_key(path: &str, token: &str) -> Key {
+    let is_lookup = path.starts_with("health/connect/");
+    Key::new(path, if is_lookup { Holder::lookups(token) } else { Holder::token(token) })
 }
 
 fn join(
     consul: &Arc<Consul>,
     feeds: &Feeds<Known>,
-    path: &str,
+    key: Key,
     token: &str,
 ) -> Result<Followed<Known>, Refusal> {
-    feeds.join(Key::new(path, token), Instant::now(), |publisher| {
-        let query = Query { consul: Arc::clone(consul), path: path.into(), token: token.into() };
+    feeds.join(key, Instant::now(), |publisher| {
+        let path = publisher.subject().to_owned();
+        let query = Query { consul: Arc::clone(consul), path, token: token.into() };
         publisher.spawn(consul, |publisher| query.repeat(publisher));
     })
 }

@@ -7,16 +7,15 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
-use quorate_catalog::formats::sha256;
 use quorate_catalog::refusal::Refusal;
 use quorate_net::random_u64;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
 
 use crate::consul::{Consul, lock};
+use crate::shares::{Claim, Holder, giving_way};
 
-/// Of each table. Feeds without a reader make room, the least recently used first. Two tables
-/// hold requests open, and must leave room on the agent's link.
+/// Of each table. Two tables hold requests open, and must leave room on the agent's link.
 const FEEDS_MAX: usize = quorate_link::REQUESTS_MAX as usize / 4;
 const BYTES_MAX: usize = 32 << 20;
 /// As in Consul. A service that is rarely called must still find its intentions in an outage.
@@ -29,6 +28,8 @@ struct State<T> {
     /// `None` until the first attempt has ended.
     latest: Option<Result<Arc<T>, Refusal>>,
     failing_since: Option<Instant>,
+    /// The feed has given way to another, so its error is final.
+    is_displaced: bool,
 }
 
 /// The reading end of a feed. It keeps the feed running.
@@ -70,12 +71,12 @@ impl<T> Followed<T> {
 pub(super) struct Key {
     /// A path, or a service.
     subject: String,
-    token_digest: Vec<u8>,
+    holder: Holder,
 }
 
 impl Key {
-    pub(super) fn new(subject: &str, token: &str) -> Self {
-        Self { subject: subject.to_owned(), token_digest: sha256(token.as_bytes()) }
+    pub(super) fn new(subject: &str, holder: Holder) -> Self {
+        Self { subject: subject.to_owned(), holder }
     }
 }
 
@@ -85,27 +86,53 @@ struct Entry<T> {
     followed: Followed<T>,
     used_at: Instant,
     bytes: usize,
+    end_task: Arc<Notify>,
 }
 
 impl<T> Entry<T> {
     fn has_reader(&self) -> bool {
         self.sender.receiver_count() > 1
     }
+
+    /// Ends the feed, even if it has readers. They must not take its last value for current.
+    fn displace(self) {
+        self.sender.send_modify(|state| {
+            state.latest = Some(Err(too_many()));
+            state.is_displaced = true;
+        });
+        self.end_task.notify_one();
+    }
 }
 
 type Entries<T> = BTreeMap<Key, Entry<T>>;
 
-/// Returns whether the table is within its limits afterwards.
-fn make_room<T>(entries: &mut Entries<T>, count_max: usize) -> bool {
-    let mut bytes: usize = entries.values().map(|entry| entry.bytes).sum();
-    while entries.len() > count_max || bytes > BYTES_MAX {
-        let unused = entries.iter().filter(|(_, entry)| !entry.has_reader());
-        let Some((key, oldest)) = unused.min_by_key(|(_, entry)| entry.used_at) else {
-            return false;
-        };
-        let key = key.clone();
-        bytes -= oldest.bytes;
-        entries.remove(&key);
+fn too_many() -> Refusal {
+    let text = "This agent follows too many results: move some proxies to another agent";
+    Refusal::new(StatusCode::TOO_MANY_REQUESTS, text)
+}
+
+/// Returns whether the table is within its limits afterwards, with room for the newcomer's feed.
+fn make_room<T>(entries: &mut Entries<T>, newcomer: Option<&Holder>) -> bool {
+    shrink(entries, BYTES_MAX, |entry| entry.bytes, newcomer)
+        && shrink(entries, FEEDS_MAX, |_| 1, newcomer)
+}
+
+fn shrink<T>(
+    entries: &mut Entries<T>,
+    limit: usize,
+    size_of: fn(&Entry<T>) -> usize,
+    newcomer: Option<&Holder>,
+) -> bool {
+    while entries.values().map(size_of).sum::<usize>() + usize::from(newcomer.is_some()) > limit {
+        let claims = Vec::from_iter(entries.iter().map(|(key, entry)| Claim {
+            id: key,
+            holder: &key.holder,
+            size: size_of(entry),
+            is_in_use: entry.has_reader(),
+            requested_at: entry.used_at,
+        }));
+        let Some(leaving) = giving_way(&claims, limit, newcomer).cloned() else { return false };
+        entries.remove(&leaving).expect("each claim is an entry").displace();
     }
     true
 }
@@ -135,18 +162,28 @@ impl<T> Feeds<T> {
             entry.used_at = now;
             return Ok(entry.followed.clone());
         }
-        if !make_room(&mut entries, FEEDS_MAX - 1) {
-            let text = "This agent follows too many results: move some proxies to another agent";
-            return Err(Refusal::new(StatusCode::TOO_MANY_REQUESTS, text));
+        if !make_room(&mut entries, Some(&key.holder)) {
+            return Err(too_many());
         }
-        let (sender, receiver) = watch::channel(State { latest: None, failing_since: None });
-        let followed = Followed(receiver.clone());
-        entries.insert(
-            key.clone(),
-            Entry { sender: sender.clone(), followed, used_at: now, bytes: 0 },
-        );
+        let (sender, receiver) =
+            watch::channel(State { latest: None, failing_since: None, is_displaced: false });
+        let end_task = Arc::new(Notify::new());
+        let entry = Entry {
+            sender: sender.clone(),
+            followed: Followed(receiver.clone()),
+            used_at: now,
+            bytes: 0,
+            end_task: Arc::clone(&end_task),
+        };
+        entries.insert(key.clone(), entry);
         drop(entries);
-        start(Publisher { entries: Arc::clone(&self.0), key, sender, pause: RETRY_PAUSE_MIN });
+        start(Publisher {
+            entries: Arc::clone(&self.0),
+            key,
+            sender,
+            pause: RETRY_PAUSE_MIN,
+            end_task,
+        });
         Ok(Followed(receiver))
     }
 
@@ -158,7 +195,7 @@ impl<T> Feeds<T> {
             }
             now.saturating_duration_since(entry.used_at) < UNUSED_MAX
         });
-        make_room(&mut entries, FEEDS_MAX);
+        make_room(&mut entries, None);
     }
 }
 
@@ -171,16 +208,20 @@ pub(super) struct Publisher<T> {
     key: Key,
     sender: watch::Sender<State<T>>,
     pause: Duration,
+    end_task: Arc<Notify>,
 }
 
 impl<T: PartialEq + Send + Sync + 'static> Publisher<T> {
-    /// Runs a task until the feed has left the table and lost its readers, or the agent stops.
+    /// Runs a task until the feed is displaced, has left the table and lost its readers, or the
+    /// agent stops.
     pub(super) fn spawn(self, consul: &Consul, task: impl FnOnce(Self) -> Task) {
         let (sender, mut stopping) = (self.sender.clone(), consul.stopping.subscribe());
+        let end_task = Arc::clone(&self.end_task);
         let task = task(self);
         tokio::spawn(async move {
             tokio::select! {
                 () = task => {}
+                () = end_task.notified() => {}
                 () = sender.closed() => {}
                 _ = stopping.wait_for(|&stops| stops) => {}
             }
@@ -195,7 +236,7 @@ impl<T: PartialEq + Send + Sync + 'static> Publisher<T> {
         if let Some(entry) = entries.get_mut(&self.key).filter(|entry| self.owns(entry))
             && std::mem::replace(&mut entry.bytes, bytes) < bytes
         {
-            make_room(&mut entries, FEEDS_MAX);
+            make_room(&mut entries, None);
         }
     }
 
@@ -219,7 +260,7 @@ impl<T: PartialEq + Send + Sync + 'static> Publisher<T> {
     fn set(&self, latest: Result<Arc<T>, Refusal>) {
         self.sender.send_if_modified(|state| {
             state.failing_since = None;
-            let is_new = state.latest.as_ref() != Some(&latest);
+            let is_new = !state.is_displaced && state.latest.as_ref() != Some(&latest);
             if is_new {
                 state.latest = Some(latest);
             }
@@ -235,6 +276,10 @@ impl<T: PartialEq + Send + Sync + 'static> Publisher<T> {
 }
 
 impl<T> Publisher<T> {
+    pub(super) fn subject(&self) -> &str {
+        &self.key.subject
+    }
+
     fn owns(&self, entry: &Entry<T>) -> bool {
         entry.sender.same_channel(&self.sender)
     }
@@ -266,7 +311,8 @@ mod tests {
 
     fn start(feeds: &Feeds<u8>, subject: &str, now: Instant) -> (Followed<u8>, Publisher<u8>) {
         let mut publisher = None;
-        let followed = feeds.join(Key::new(subject, ""), now, |new| publisher = Some(new));
+        let followed =
+            feeds.join(Key::new(subject, Holder::token("")), now, |new| publisher = Some(new));
         (followed.unwrap(), publisher.expect("the feed is new"))
     }
 
@@ -279,18 +325,36 @@ mod tests {
         assert_eq!((followed.latest(), followed.outage().is_some()), (Ok(Arc::new(1)), true));
         publisher.publish(1, 0);
         assert_eq!((followed.changed().now_or_never(), followed.outage()), (None, None));
-        assert!(!feeds.contains(&Key::new("a", "another token")));
+        assert!(!feeds.contains(&Key::new("a", Holder::token("another token"))));
 
         publisher.withdraw(Refusal::forbidden("revoked"));
         publisher.fail(Refusal::failed("no leader"));
         assert_eq!(followed.latest(), Err(Refusal::forbidden("revoked")));
         let _successor = start(&feeds, "a", now);
         drop(publisher);
-        assert!(feeds.contains(&Key::new("a", "")));
+        assert!(feeds.contains(&Key::new("a", Holder::token(""))));
     }
 
     #[test]
-    fn only_feeds_without_a_reader_make_room_or_expire() {
+    fn a_token_that_fills_the_table_loses_a_feed_to_another_token() {
+        for count in [1, FEEDS_MAX] {
+            let (feeds, now) = (Feeds::default(), Instant::now());
+            let mut all =
+                Vec::from_iter((0..count).map(|n| start(&feeds, &format!("{n:04}"), now)));
+            let (reader, publisher) = all.last_mut().unwrap();
+            publisher.publish(1, BYTES_MAX / count + 1);
+            let join = |token| feeds.join(Key::new("more", Holder::token(token)), now, drop).err();
+            assert_eq!((join(""), reader.latest()), (Some(too_many()), Ok(Arc::new(1))));
+            assert_eq!(join("other"), None);
+            publisher.publish(2, 0);
+            assert_eq!(reader.latest(), Err(too_many()));
+            assert_eq!(publisher.end_task.notified().now_or_never(), Some(()));
+            assert_eq!(lock(&feeds.0).len(), count - 1);
+        }
+    }
+
+    #[test]
+    fn among_the_feeds_of_one_token_only_unread_ones_make_room_or_expire() {
         let (feeds, now) = (Feeds::default(), Instant::now());
         let (_reader, mut read) = start(&feeds, "read", now);
         let (_, mut older) = start(&feeds, "older", now + UNUSED_MAX / 4);
@@ -306,7 +370,7 @@ mod tests {
         feeds.sweep(now + 2 * UNUSED_MAX);
         assert!(newer.sender.is_closed());
         read.publish(2, BYTES_MAX + 1);
-        let refused = feeds.join(Key::new("more", ""), now, drop).err().unwrap();
+        let refused = feeds.join(Key::new("more", Holder::token("")), now, drop).err().unwrap();
         assert_eq!(refused.status, StatusCode::TOO_MANY_REQUESTS);
     }
 }

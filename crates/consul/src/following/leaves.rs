@@ -17,6 +17,7 @@ use super::feeds::{Followed, Key, Publisher, Task, random_part};
 use crate::authority;
 use crate::consul::Consul;
 use crate::messages::{Message, SigningRequest};
+use crate::shares::Holder;
 
 /// After a rotation, agents renew within this time, so that the servers sign at an even pace.
 const ROTATION_SPREAD: Duration = Duration::from_secs(1);
@@ -40,7 +41,8 @@ impl Consul {
                 Renewer { consul: Arc::clone(self), service: service.into(), token: token.into() };
             publisher.spawn(self, |publisher| renewer.repeat(publisher));
         };
-        self.following.leaves.join(Key::new(service, token), Instant::now(), start)?.ready().await
+        let key = Key::new(service, Holder::token(token));
+        self.following.leaves.join(key, Instant::now(), start)?.ready().await
     }
 }
 
@@ -157,7 +159,10 @@ impl Renewer {
                 }
                 // Its root was dropped, or a snapshot was restored: calls may be failing.
                 Ok(_) => return,
-                Err(_) => sleep(ROOTS_RETRY_PAUSE).await,
+                Err(_) => {
+                    *followed = None;
+                    sleep(ROOTS_RETRY_PAUSE).await;
+                }
             }
         }
     }

@@ -2,6 +2,7 @@
 
 mod ports;
 mod sidecar;
+mod streams;
 mod upstreams;
 
 use std::sync::Arc;
@@ -18,10 +19,9 @@ use tokio::time::sleep;
 
 pub use self::ports::GrpcListener;
 pub(crate) use self::ports::OpenPorts;
+pub(crate) use self::streams::Streams;
 use crate::consul::{Consul, TokenKind};
 
-/// Streams of one agent. Only those with sufficient rights count.
-pub(crate) const STREAMS_MAX: usize = 1024;
 /// How long a refused stream stays open, for its last response. Envoy then opens another.
 const REFUSAL_DELAY: Duration = Duration::from_secs(1);
 

@@ -1,7 +1,7 @@
 //! Follows all that one proxy depends on, for as long as its token has the right.
 
 use std::convert::Infallible;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
 use quorate_catalog::acl::{Level, Resource};
@@ -12,10 +12,11 @@ use quorate_consul_xds::{ProxyState, Resources, Settings};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::Subscriber;
 use super::upstreams::Upstreams;
-use super::{STREAMS_MAX, Subscriber};
 use crate::following::{Followed, Known};
 use crate::local_service::LocalService;
+use crate::shares::Holder;
 
 /// Rights are checked before each update, and also at this interval.
 const RIGHTS_INTERVAL: Duration = Duration::from_secs(2);
@@ -26,13 +27,12 @@ pub(super) async fn follow(
     id: &str,
     resources: &watch::Sender<Resources>,
 ) -> Result<Infallible, Refusal> {
-    let mut registration = LocalService::follow(&subscriber.consul, id, &subscriber.token);
+    let Subscriber { consul, token } = subscriber;
+    // Otherwise each invented token would get a share of the feeds, for the proxy's defaults.
+    consul.known_rights(token).await?;
+    let mut registration = LocalService::follow(consul, id, token);
     let mut service = admitted(subscriber, &mut registration).await?;
-    let _permit = subscriber.consul.xds_streams.try_acquire().map_err(|_| {
-        let text =
-            format!("An agent serves at most {STREAMS_MAX} Envoys: move some to another agent");
-        Refusal::new(StatusCode::TOO_MANY_REQUESTS, text)
-    })?;
+    let mut permit = consul.xds_streams.admit(Holder::token(token), Instant::now())?;
     loop {
         // A changed registration starts over. That is cheap, since the agent keeps its feeds.
         let next_registration = async {
@@ -51,6 +51,7 @@ pub(super) async fn follow(
         service = tokio::select! {
             next = next_registration => next?,
             ended = publishing => return ended,
+            refusal = permit.displaced() => return Err(refusal),
         };
     }
 }

@@ -92,12 +92,14 @@ impl Search {
     async fn next_answer(&mut self) -> Result<Target, Refusal> {
         let known = if let Some(feed) = &mut self.feed {
             feed.changed().await;
-            feed.latest()?
+            feed.latest()
         } else {
             sleep(std::mem::replace(&mut self.pause, RETRY_PAUSE)).await;
             let feed = self.subscriber.consul.follow(&self.path(), &self.subscriber.token).await?;
-            self.feed.insert(feed).latest()?
+            self.feed.insert(feed).latest()
         };
+        // A feed with an error has left the agent's table, so the next attempt needs another.
+        let known = known.inspect_err(|_| self.feed = None)?;
         Ok(match self.kind {
             DestinationType::Service => self.target(&self.name, &known.decode::<Vec<Entry>>()?),
             DestinationType::PreparedQuery => {

@@ -8,4 +8,5 @@ mod foreign;
 mod harness;
 mod limits;
 mod own_proxy;
+mod shares;
 mod xds;

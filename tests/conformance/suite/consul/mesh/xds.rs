@@ -121,6 +121,26 @@ async fn a_stream_needs_the_right_to_its_service_at_all_times() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
+async fn a_token_with_all_streams_keeps_no_other_proxy_out() {
+    let agent = agent().await;
+    let open = async |service: &Service| {
+        let id = format!("{}-sidecar-proxy", service.proxy.name());
+        let mut stream = Secrets::open(&agent, STREAM, &id, &service.token).await?;
+        stream.next().await.map(|_| stream)
+    };
+    let greedy = Service::prepare(&agent, "greedy", None).await;
+    let web = Service::prepare(&agent, "web", None).await;
+    let mut streams = Vec::new();
+    for _ in 0..1024 {
+        streams.push(open(&greedy).await.unwrap());
+    }
+    let _admitted = open(&web).await.unwrap();
+    assert_eq!(streams.pop().unwrap().next().await.unwrap_err().code(), Code::ResourceExhausted);
+    assert_eq!(open(&greedy).await.err().unwrap().code(), Code::ResourceExhausted);
+}
+
+#[tokio::test]
 async fn an_agent_starts_although_its_grpc_ports_cannot_open() {
     let taken = std::net::TcpListener::bind((LOOPBACK, free_port())).unwrap();
     let port = taken.local_addr().unwrap().port();
