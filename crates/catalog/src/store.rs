@@ -1,5 +1,7 @@
 //! Reads and changes the replicated registry.
 
+use std::collections::BTreeSet;
+
 use quorate_registry::{
     Command, Document, Failure, Operation, Outcome, Registry, Row, Scope, Verb,
 };
@@ -50,26 +52,69 @@ impl Store {
     where
         P: FnOnce(&Registry) -> Result<Vec<Operation>, Refusal> + Clone + Send + 'static,
     {
+        self.write_planned(move |registry: &Registry| {
+            let mut operations = plan(registry)?;
+            if !operations.is_empty() {
+                let index = registry.index_of(&Scope::Collection(collection.to_owned()));
+                operations.insert(0, Operation::ExpectCollection(collection.to_owned(), index));
+            }
+            Ok(operations)
+        })
+        .await
+    }
+
+    /// As [`Store::update`], but only the documents that the plan sets or deletes must stay unchanged.
+    /// So busy writers of other documents cannot starve it.
+    pub async fn update_documents<P>(&self, plan: P) -> Result<Option<Row>, Refusal>
+    where
+        P: FnOnce(&Registry) -> Result<Vec<Operation>, Refusal> + Clone + Send + 'static,
+    {
+        self.write_planned(move |registry: &Registry| {
+            Ok(at_current_indexes(registry, plan(registry)?))
+        })
+        .await
+    }
+
+    /// Plans again while a condition of the transaction fails.
+    async fn write_planned<P>(&self, plan: P) -> Result<Option<Row>, Refusal>
+    where
+        P: FnOnce(&Registry) -> Result<Vec<Operation>, Refusal> + Clone + Send + 'static,
+    {
         for _ in 0..ATTEMPTS_MAX {
-            let (plan, scope) = (plan.clone(), Scope::Collection(collection.to_owned()));
-            let (index, planned) = self.read(move |it| (it.index_of(&scope), plan(it))).await?;
-            let mut operations = planned?;
+            let operations = self.read(plan.clone()).await??;
             if operations.is_empty() {
                 return Ok(None);
             }
-            operations.insert(0, Operation::ExpectCollection(collection.to_owned(), index));
             match self.write(operations).await? {
                 Ok(results) => {
                     return Ok(results.into_iter().last().and_then(|mut rows| rows.pop()));
                 }
                 Err(failures) => assert!(
-                    matches!(failures[..], [(0, Failure::OtherIndex(_))]),
+                    failures.iter().all(|(_, failure)| matches!(failure, Failure::OtherIndex(_))),
                     "plans only set and delete"
                 ),
             }
         }
         Err(BackendError::Overload.into())
     }
+}
+
+/// Makes the first change of each document conditional. Later ones see the transaction's own index.
+fn at_current_indexes(registry: &Registry, mut operations: Vec<Operation>) -> Vec<Operation> {
+    let mut seen = BTreeSet::new();
+    for operation in &mut operations {
+        if let Operation::Document(verb, Document { collection, id, .. }) = operation
+            && seen.insert((collection.clone(), id.clone()))
+        {
+            let index = registry.document(collection, id).map_or(0, |stored| stored.modify_index);
+            *verb = match *verb {
+                Verb::Set => Verb::SetAt(index),
+                Verb::Delete => Verb::DeleteAt(index),
+                other => other,
+            };
+        }
+    }
+    operations
 }
 
 /// Writes or deletes a document with a value in JSON.

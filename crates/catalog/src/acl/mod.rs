@@ -1,6 +1,8 @@
 //! Access control: tokens, policies and roles as they are stored, and the rights that they give.
 //!
-//! Tokens, policies and roles are documents in one collection, so a change can depend on all of them.
+//! Tokens, policies and roles are documents in one collection. Logins write to it all the time, so a
+//! change depends only on the documents that it writes. That is enough: each unique name and secret
+//! has a document, and a link to a deleted policy or role grants nothing.
 
 pub mod directory;
 mod plain_form;

@@ -287,7 +287,7 @@ pub async fn set_up(store: &Store, secret: Option<String>) -> Result<(), Refusal
         }
         Ok(operations)
     };
-    store.update(COLLECTION, plan).await.map(drop)
+    store.update_documents(plan).await.map(drop)
 }
 
 /// Removes the expired tokens. They are invalid already.

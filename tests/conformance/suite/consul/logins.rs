@@ -153,6 +153,38 @@ async fn a_deleted_method_takes_only_its_own_rules_and_tokens_even_during_logins
 }
 
 #[tokio::test]
+async fn a_flood_of_logins_stops_no_change_of_acls() {
+    let agents = Agents::start(1, &[], DENY).await;
+    let root = &agents.clients[0].with("root");
+    root.put("acl/auth-method", Key(1).method("m")).await;
+    root.put("acl/binding-rule", rule("m", "service")).await;
+    let mut flood = JoinSet::from_iter((0..24).map(|_| {
+        let (client, body) = (root.with(""), Key(1).login("m", json!({"sub": "web"})));
+        async move { while client.status("POST", "acl/login", &body).await == 200 {} }
+    }));
+    for (kind, id) in [("policy", "ID"), ("role", "ID"), ("token", "AccessorID")] {
+        let created = root.put(&format!("acl/{kind}"), json!({"Name": "a"})).await;
+        let path = format!("acl/{kind}/{}", created[id].as_str().unwrap());
+        root.put(&path, json!({"Name": "a", "Description": "changed"})).await;
+        root.call("DELETE", &path, "").await;
+    }
+    assert!(flood.try_join_next().is_none(), "a login has failed");
+    flood.shutdown().await;
+
+    // Changes that do conflict still have one winner.
+    let body = r#"{"Name": "b", "SecretID": "11111111-2222-3333-4444-555555555555"}"#;
+    for path in ["acl/policy", "acl/role", "acl/token"] {
+        let rivals = JoinSet::from_iter((0..8).map(|_| {
+            let client = root.clone();
+            async move { client.status("PUT", path, body).await }
+        }));
+        let mut statuses = rivals.join_all().await;
+        statuses.retain(|&status| status != 500);
+        assert_eq!(statuses, [200], "{path}");
+    }
+}
+
+#[tokio::test]
 async fn a_new_key_works_at_once_and_a_known_key_outlasts_its_issuer() {
     let agents = Agents::start(1, &[], DENY).await;
     let root = &agents.clients[0].with("root");

@@ -104,7 +104,7 @@ pub(crate) async fn write<T: Named>(call: &Call) -> Answer {
         });
         Ok(old_name.into_iter().chain(operations(Verb::Set, &object)).collect())
     };
-    let document = written(call.store().update(COLLECTION, plan).await?);
+    let document = written(call.store().update_documents(plan).await?);
     Ok(call.json(
         &call
             .store()
@@ -129,6 +129,6 @@ pub(crate) async fn delete<T: Named>(call: &Call) -> Answer {
             .flat_map(|old| operations(Verb::Delete, old))
             .collect())
     };
-    call.store().update(COLLECTION, plan).await?;
+    call.store().update_documents(plan).await?;
     Ok(call.json(&true))
 }

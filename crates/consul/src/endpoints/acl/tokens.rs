@@ -28,7 +28,7 @@ async fn write<P>(call: &Call, plan: P) -> Result<Value, Refusal>
 where
     P: FnOnce(&Registry) -> Result<Vec<Operation>, Refusal> + Clone + Send + 'static,
 {
-    render_written(call, written(call.store().update(COLLECTION, plan).await?)).await
+    render_written(call, written(call.store().update_documents(plan).await?)).await
 }
 
 /// A token that this request has written, with its secret.
@@ -173,7 +173,7 @@ pub(crate) async fn delete(call: &Call) -> Answer {
             .map(|old| old.operations(Verb::Delete))
             .unwrap_or_default())
     };
-    call.store().update(COLLECTION, plan).await?;
+    call.store().update_documents(plan).await?;
     Ok(call.json(&true))
 }
 
