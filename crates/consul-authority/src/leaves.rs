@@ -83,6 +83,15 @@ impl PublicKeyData for PublicPoint<'_> {
 }
 
 impl Authority {
+    /// Refuses a name or key that no authority would sign.
+    pub fn check_request(service: &str, public_key: &[u8]) -> Result<(), AuthorityError> {
+        ServiceId::check_name(service)?;
+        match public_key {
+            [4, coordinates @ ..] if coordinates.len() == 64 => Ok(()),
+            _ => Err(AuthorityError::LeafKey),
+        }
+    }
+
     /// Makes the certificate of a service. The caller has checked the right to it.
     pub fn sign(
         &self,
@@ -91,10 +100,7 @@ impl Authority {
         public_key: &[u8],
         now: Seconds,
     ) -> Result<Signed, AuthorityError> {
-        ServiceId::check_name(service)?;
-        if !matches!(public_key, [4, coordinates @ ..] if coordinates.len() == 64) {
-            return Err(AuthorityError::LeafKey);
-        }
+        Self::check_request(service, public_key)?;
         let id = ServiceId {
             trust_domain: self.trust_domain(),
             datacenter: datacenter.to_owned(),

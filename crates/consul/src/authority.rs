@@ -139,6 +139,8 @@ pub(crate) async fn sign(consul: &Consul, request: SigningRequest) -> Result<Sig
     settings.connect.require_enabled()?;
     let rights = access::resolve(consul, &request.token, None, Consistency::Linearizable).await?;
     rights.require(Resource::Service, &request.service, Level::Write)?;
+    // The first leaf creates the authority and raises the format level. Bad input must do neither.
+    Authority::check_request(&request.service, &request.public_key.0).map_err(Refusal::bad)?;
     // The time comes before the read, so that no leaf outlives the trust in its root.
     let time = now().unix_timestamp();
     let Record { authority, .. } = signer(consul, time).await?;

@@ -109,6 +109,10 @@ async fn only_new_data_raises_the_level() {
         );
     }
     assert_eq!(guest.status("GET", "agent/connect/ca/leaf/web", "").await, 403);
+    for invalid in ["", "*", "a/b", "web?index=x", "web?wait=x", "web?dc=other", "web?ns=other"] {
+        let path = format!("agent/connect/ca/leaf/{invalid}");
+        assert_ne!(root.status("GET", &path, "").await, 200, "{path}");
+    }
     let (_, own) = root.exchange("GET snapshot", b"").await;
     assert_eq!(root.exchange("PUT snapshot", &own).await.0, 200);
     let later = snapshot_with_method().await;
