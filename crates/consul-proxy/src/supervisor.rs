@@ -81,6 +81,8 @@ async fn follow_plan(client: &Client, source: Source) -> Result<Followed<Plan>, 
         Ok(Plan::registered(answer.json()?)?)
     };
     decode(&client.send_allowing_missing(&request.clone().timeout(START_TIMEOUT)).await?)?;
+    // An agent that restarts while the servers are down knows the registration, but not its defaults.
+    let request = request.switch("require-defaults");
     Ok(Subject { name, request, renewal: Renewal::Blocking }.follow(client, decode))
 }
 

@@ -81,9 +81,15 @@ impl LocalService {
         Ok(value)
     }
 
-    /// Whether the last answer had to do without its defaults.
-    pub(crate) fn lacks_defaults(&self) -> bool {
-        matches!(self.defaults, DefaultsSource::Missing { .. })
+    /// Fails if the last answer had to do without its defaults. A running proxy would replace its
+    /// listeners, and then again when the defaults arrive.
+    pub(crate) fn require_defaults(&self) -> Result<(), Refusal> {
+        match self.defaults {
+            DefaultsSource::Missing { .. } => Err(Refusal::failed(
+                "No server has sent the proxy's defaults: check that the servers have a leader, and are upgraded",
+            )),
+            _ => Ok(()),
+        }
     }
 
     async fn defaults_of(&mut self, destination: Option<&str>) -> Option<Arc<Defaults>> {

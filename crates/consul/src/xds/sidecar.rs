@@ -65,12 +65,7 @@ async fn admitted(
     // Rights come first, because the errors of a registration quote it.
     let name = answer["Proxy"]["DestinationServiceName"].as_str().or(answer["Service"].as_str());
     require_write(subscriber, name.unwrap_or_default()).await?;
-    // A running Envoy would replace its listeners, and then again when the defaults arrive.
-    if registration.lacks_defaults() {
-        return Err(Refusal::failed(
-            "No server has sent the proxy's defaults: check that the servers have a leader, and are upgraded",
-        ));
-    }
+    registration.require_defaults()?;
     ProxyService::runnable(answer).map_err(Refusal::bad)
 }
 

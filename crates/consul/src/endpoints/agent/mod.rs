@@ -79,6 +79,12 @@ pub(crate) async fn service(call: &Call) -> Answer {
     loop {
         let text = |field: &str| value[field].as_str().unwrap_or_default();
         rights.require(Resource::Service, text("Service"), Level::Read)?;
+        if call.is_on("require-defaults")
+            && let Some(destination) = value["Proxy"]["DestinationServiceName"].as_str()
+            && rights.reads(Resource::Service, destination)
+        {
+            service.require_defaults()?;
+        }
         if text("ContentHash") != call.value("hash") || !waits {
             return Ok(call.json(&value).header("x-consul-contenthash", text("ContentHash")));
         }

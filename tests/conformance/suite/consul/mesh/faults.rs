@@ -3,10 +3,13 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use testkit::process::until;
+use serde_json::json;
+use testkit::process::{free_port, until};
+use testkit::server::Server;
+use tokio::net::TcpStream;
 
 use super::harness::{
-    Kind, Pair, Pairing, Service, agent, agent_settings, set_intention, until_refused,
+    Kind, LOOPBACK, Pair, Pairing, Service, agent, agent_settings, set_intention, until_refused,
 };
 use crate::consul::DENY;
 use crate::consul::fleet::{Host, leader_among, three_servers};
@@ -148,4 +151,32 @@ async fn calls_outlast_their_agent() {
     .await;
     set_intention(&agent, "app", "web", "deny").await;
     until_refused(app.upstream).await;
+}
+
+#[tokio::test]
+async fn a_proxy_keeps_its_defaults_if_its_agent_restarts_in_an_outage() {
+    let mut server = Host::alone("").await;
+    let mut agent = Host::start("near", &server.join());
+    agent.until_healthy("near").await;
+    let (registered, by_default) = (free_port(), free_port());
+    let config = json!({"bind_port": by_default});
+    agent
+        .client
+        .put("config", json!({"Kind": "proxy-defaults", "Name": "global", "Config": config}))
+        .await;
+    let web = json!({"Name": "web", "Port": free_port(), "Connect": {"SidecarService": {
+        "Port": registered, "Check": {"TTL": "1h"}, "Proxy": {"Config": {"bind_address": LOOPBACK}},
+    }}});
+    agent.client.put("agent/service/register", web).await;
+    let mut proxy = Server::new("proxy");
+    proxy.spawn(Kind::Ours.command(&agent, "").args(["-sidecar-for", "web"]));
+    let is_open = async |port: u16| TcpStream::connect((LOOPBACK, port)).await.is_ok();
+    until("the port of the defaults", async || is_open(by_default).await).await;
+
+    server.kill();
+    agent.restart();
+    let has_noticed =
+        async || proxy.log().contains("proxy's defaults") || is_open(registered).await;
+    until("an answer of the new agent", has_noticed).await;
+    assert!(is_open(by_default).await && !is_open(registered).await);
 }
