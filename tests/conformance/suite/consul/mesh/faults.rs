@@ -169,7 +169,7 @@ async fn a_proxy_keeps_its_defaults_if_its_agent_restarts_in_an_outage() {
     }}});
     agent.client.put("agent/service/register", web).await;
     let mut proxy = Server::new("proxy");
-    proxy.spawn(Kind::Ours.command(&agent, "").args(["-sidecar-for", "web"]));
+    proxy.spawn(Kind::Ours.command(&agent, "").args(["-sidecar-for", "web", "-log-level=debug"]));
     let is_open = async |port: u16| TcpStream::connect((LOOPBACK, port)).await.is_ok();
     until("the port of the defaults", async || is_open(by_default).await).await;
 
