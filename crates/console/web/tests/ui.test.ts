@@ -135,6 +135,18 @@ test("intentions are created, changed and deleted, and the table agrees with the
   });
 });
 
+test("a slash in a name does not lead to another intention", async () => {
+  const Sources = ["web", "default/web"].map((Name) => ({ Name, Action: "deny" }));
+  await put("config", { Kind: "service-intentions", Name: "vault", Sources });
+  await visit(browser, `${origin}/ui/dc1/intentions`, async (page) => {
+    await act(page, "Delete default/web → vault");
+    const entry = JSON.parse(await read("config/service-intentions/vault"));
+    assert.deepEqual([entry.Sources.length, entry.Sources[0].Name], [1, "web"]);
+    const fields = { Source: "default/web", Destination: "vault" };
+    await shows(await submit(page, "New intention", fields), "Leave out the namespace");
+  });
+});
+
 test("a sidecar appears in the row of its service", async () => {
   const node = { Node: "meshed", Address: "127.0.0.1" };
   const Upstreams = [{ DestinationName: "db", LocalBindPort: 5432 }];

@@ -4,7 +4,10 @@ import { type Action, Field, type Running } from "../console/actions";
 import { request } from "./api";
 import { describe, type Intention, type Intentions, type Pair } from "./mesh";
 
-function exactPath({ SourceName: source, DestinationName: destination }: Pair): string {
+/** Without the partition and namespace, the server would read the name `default/web` as `web`. */
+function exactPath({ SourceName, DestinationName }: Pair): string {
+  const source = `default/default/${SourceName}`;
+  const destination = `default/default/${DestinationName}`;
   return `connect/intentions/exact?${new URLSearchParams({ source, destination })}`;
 }
 
@@ -55,6 +58,9 @@ export function creation(known: Intentions): Action {
     run: async (running) => {
       const name = (field: string) => running.field(field).trim();
       const pair = { SourceName: name("source"), DestinationName: name("destination") };
+      if (Object.values(pair).some((service) => service.includes("/"))) {
+        throw new Error("A service in the mesh has no / in its name. Leave out the namespace");
+      }
       if (known.exact(pair)) throw new Error(`${describe(pair)} exists. Edit it instead`);
       return save(pair, running);
     },
