@@ -9,8 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use super::rules::{
-    InvalidMeshLevel, Resource, Rule, RuleError, WITHOUT_EFFECT, implied_for_intentions, parse,
-    parse_rules,
+    Level, Resource, Rule, RuleError, WITHOUT_EFFECT, implied_for_intentions, parse_rules,
 };
 use crate::formats::hcl::{self, SyntaxError};
 
@@ -19,9 +18,9 @@ pub(crate) fn plain_form(text: &str) -> Result<Option<String>, RuleError> {
     if let Err(error @ SyntaxError::TooLarge(_)) = hcl::check_size(text) {
         return Err(error.into());
     }
-    let as_written = parse(text, InvalidMeshLevel::IsRefused).map(BTreeSet::from_iter);
+    let as_written = parse_rules(text).map(BTreeSet::from_iter);
     let Some(plain) = rewrite(text) else { return as_written.map(|_| None) };
-    let meant = BTreeSet::from_iter(parse(&plain, InvalidMeshLevel::IsRefused)?);
+    let meant = BTreeSet::from_iter(parse_rules(&plain)?);
     Ok((as_written.ok() != Some(meant)).then_some(plain))
 }
 
@@ -30,8 +29,16 @@ pub(crate) fn plain_form(text: &str) -> Result<Option<String>, RuleError> {
 pub(super) fn stored_rules(text: &str) -> Vec<Rule> {
     // Policies are checked before they are stored.
     let rules = parse_rules(text).unwrap_or_default();
-    let plain = may_hide_intentions(text).then(|| rewrite(text)).flatten();
-    let Some(Ok(meant)) = plain.as_deref().map(parse_rules) else { return rules };
+    if !may_hide_intentions(text) {
+        return rules;
+    }
+    let meant = meant_service_rules(text).unwrap_or_else(|| {
+        // Any rule may hide a denial.
+        let services = rules.iter().filter(|rule| rule.resource == Resource::Service);
+        services
+            .map(|rule| Rule { resource: Resource::Intention, level: Level::Deny, ..rule.clone() })
+            .collect()
+    });
     let is_intention = |rule: &Rule| rule.resource == Resource::Intention;
     let mut rules = BTreeSet::from_iter(rules.into_iter().filter(|rule| !is_intention(rule)));
     let (stated, others): (Vec<_>, Vec<_>) = meant.into_iter().partition(is_intention);
@@ -45,6 +52,31 @@ pub(super) fn stored_rules(text: &str) -> Vec<Rule> {
         }
     }
     rules.into_iter().chain(stated).collect()
+}
+
+/// Reads the rules of each service apart, so that a malformed part hides no other. A malformed rule
+/// denies the intentions of its service. `None` if the order of the text cannot be read.
+fn meant_service_rules(text: &str) -> Option<Vec<Rule>> {
+    let (file, mut rules) = (hcl::parse_in_order(text)?, Vec::new());
+    for (word, value) in items(&file)? {
+        let is_prefix = match word.as_str() {
+            "service" => false,
+            "service_prefix" => true,
+            _ => continue,
+        };
+        for (name, bodies) in blocks(value).iter().filter_map(items).flatten() {
+            let plain = plain_rule(name, bodies).map(|rule| format!("{{{}:{rule}}}", json!(word)));
+            if let Some(Ok(meant)) = plain.as_deref().map(parse_rules) {
+                rules.extend(meant);
+            } else {
+                rules.push(Rule {
+                    is_prefix,
+                    ..Rule::exact(Resource::Intention, name, Level::Deny)
+                });
+            }
+        }
+    }
+    Some(rules)
 }
 
 /// Spares most policies the rewriting: only capitals, or a repeated name in JSON, hide a rule.
@@ -64,19 +96,35 @@ fn rewrite(text: &str) -> Option<String> {
         if ["acl", "mesh", "operator"].contains(&&*word) {
             levels.insert(word, value);
         } else if !WITHOUT_EFFECT.contains(&word.strip_suffix("_prefix").unwrap_or(&word)) {
-            let rules = named.entry(word).or_default();
-            for block in blocks(value) {
-                for (name, bodies) in items(block)? {
-                    let bodies: Option<Vec<_>> = blocks(bodies).iter().map(last_levels).collect();
-                    rules.push(format!("{{{}:[{}]}}", json!(name), bodies?.join(",")));
+            let rules = match plain_rules(value) {
+                // `parse_rules` skips malformed rules for queries, and keeps all others.
+                None if ["query", "query_prefix"].contains(&&*word) => {
+                    vec![Value::Null.to_string()]
                 }
-            }
+                rules => rules?,
+            };
+            named.entry(word).or_default().extend(rules);
         }
     }
     levels.retain(|_, level| !level.is_null() && level.as_str() != Some(""));
     let levels = levels.iter().map(|(word, level)| format!("{}:{level}", json!(word)));
     let named = named.iter().map(|(word, rules)| format!("{}:[{}]", json!(word), rules.join(",")));
     Some(format!("{{{}}}", Vec::from_iter(levels.chain(named)).join(",")))
+}
+
+fn plain_rules(value: &Value) -> Option<Vec<String>> {
+    let mut rules = Vec::new();
+    for block in blocks(value) {
+        for (name, bodies) in items(block)? {
+            rules.push(plain_rule(name, bodies)?);
+        }
+    }
+    Some(rules)
+}
+
+fn plain_rule(name: &str, bodies: &Value) -> Option<String> {
+    let bodies: Option<Vec<_>> = blocks(bodies).iter().map(last_levels).collect();
+    Some(format!("{{{}:[{}]}}", json!(name), bodies?.join(",")))
 }
 
 fn last_levels(block: &Value) -> Option<String> {
@@ -123,6 +171,7 @@ mod tests {
             (r#"acl = "deny" acl = "read""#, r#"acl = "read""#),
             (r#"operator = "read" Operator = "deny""#, r#"operator = "deny""#),
             (r#"key "a" { policy = "write" Policy = "deny" }"#, denial),
+            (r#"query = 1 key "a" { policy = "write" Policy = "deny" }"#, denial),
             (r#"{"Key": [{"a": [{"policy": "deny",}]}],}"#, denial),
             (r#"{"key": {"a": {"policy": "deny"}}, "key": {"b": {"policy": "read"}}}"#, both),
         ] {
@@ -137,8 +186,6 @@ mod tests {
         for text in [
             r#"operator = ["read"]"#,
             r#"key "a" { Policy = "" }"#,
-            r#"mesh = "wirte""#,
-            r#"service "a" { policy = "read" intentions = "list" }"#,
             r#"key "a" {}"#,
             r#"Kye "a" { policy = "deny" }"#,
             r#"{"key": null}"#,

@@ -283,8 +283,9 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_stored_level_for_the_mesh_denies_and_keeps_the_other_rules() {
+    fn an_invalid_level_for_the_mesh_denies_and_keeps_the_other_rules() {
         let text = r#"mesh = 1 service "db" { policy = "read", intentions = "x" }"#;
+        assert_eq!(crate::acl::plain_form::plain_form(text).unwrap(), None);
         let rights = rights(&[text], true);
         assert!(!rights.reads(Resource::Mesh, "") && !rights.reads(Resource::Intention, "db"));
         assert!(rights.reads(Resource::Service, "db"));
@@ -295,6 +296,9 @@ mod tests {
     fn a_policy_of_a_release_gets_no_intentions_that_its_text_denies() {
         for text in [
             r#"service "db" { policy = "read" Intentions = "deny" }"#,
+            r#"service "db" { policy = "read" Intentions = "deny" } query "q" {}"#,
+            r#"service "db" { policy = "read" Policy = "x" Intentions = "deny" }"#,
+            r#"{"key": 1, "key": {}, "service": {"db": {"policy": "read", "Intentions": "deny"}}}"#,
             r#"service "db" { policy = "read" intentions = "write" INTENTIONS = "deny" }"#,
             r#"{"service": {"db": {"policy": "read", "intentions": "deny"}}, "service": {}}"#,
             r#"{"service": {"db": {"policy": "deny"}}, "service": {},

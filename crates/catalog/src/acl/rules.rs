@@ -84,31 +84,15 @@ pub(crate) enum RuleError {
 pub(super) const WITHOUT_EFFECT: [&str; 5] =
     ["keyring", "mesh", "peering", "namespace", "identity"];
 
-/// Earlier releases stored `mesh` and `intentions` unread, so a stored level of these can be invalid.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum InvalidMeshLevel {
-    /// The other rules of the policy stay in force.
-    Denies,
-    IsRefused,
-}
-
-impl InvalidMeshLevel {
-    /// The last level counts, and an empty one is no rule.
-    fn read(self, value: &Value) -> Result<Option<Level>, RuleError> {
-        let last = one_or_many(value).last().filter(|last| !last.is_null() && **last != "");
-        match last.map(|last| level(Resource::Mesh, last)).transpose() {
-            Err(_) if self == Self::Denies => Ok(Some(Level::Deny)),
-            read => read,
-        }
-    }
+/// The level of `mesh` or `intentions`. The last one counts, and an empty one is no rule. Earlier
+/// releases accepted any value, so an invalid one denies instead of failing the policy.
+fn mesh_level(value: &Value) -> Option<Level> {
+    let last = one_or_many(value).last().filter(|last| !last.is_null() && **last != "")?;
+    Some(level(Resource::Mesh, last).unwrap_or(Level::Deny))
 }
 
 /// Parses stored rules, as every release does. `plain_form` rewrites other forms before they are stored.
 pub(crate) fn parse_rules(text: &str) -> Result<Vec<Rule>, RuleError> {
-    parse(text, InvalidMeshLevel::Denies)
-}
-
-pub(super) fn parse(text: &str, invalid: InvalidMeshLevel) -> Result<Vec<Rule>, RuleError> {
     let mut rules = Vec::new();
     for (word, value) in &hcl::parse(text)? {
         let (kind, is_prefix) =
@@ -124,9 +108,7 @@ pub(super) fn parse(text: &str, invalid: InvalidMeshLevel) -> Result<Vec<Rule>, 
             ("service", _) => Resource::Service,
             ("session", _) => Resource::Session,
             ("mesh", false) => {
-                rules.extend(
-                    invalid.read(value)?.map(|level| Rule::exact(Resource::Mesh, "", level)),
-                );
+                rules.extend(mesh_level(value).map(|level| Rule::exact(Resource::Mesh, "", level)));
                 continue;
             }
             _ if WITHOUT_EFFECT.contains(&kind) => continue,
@@ -141,7 +123,7 @@ pub(super) fn parse(text: &str, invalid: InvalidMeshLevel) -> Result<Vec<Rule>, 
             });
             continue;
         }
-        match named_rules(word, value, resource, invalid) {
+        match named_rules(word, value, resource) {
             // Earlier releases stored these unread. The other rules of such a policy must stay in force.
             Err(_) if resource == Resource::Query => {}
             named => rules.extend(named?),
@@ -150,12 +132,7 @@ pub(super) fn parse(text: &str, invalid: InvalidMeshLevel) -> Result<Vec<Rule>, 
     Ok(rules)
 }
 
-fn named_rules(
-    word: &str,
-    value: &Value,
-    resource: Resource,
-    invalid: InvalidMeshLevel,
-) -> Result<Vec<Rule>, RuleError> {
+fn named_rules(word: &str, value: &Value, resource: Resource) -> Result<Vec<Rule>, RuleError> {
     let (malformed, mut rules) = (|| RuleError::Form(word.to_owned()), Vec::new());
     for by_name in one_or_many(value) {
         for (name, blocks) in by_name.as_object().ok_or_else(malformed)? {
@@ -165,7 +142,7 @@ fn named_rules(
                 let policy = block.get("policy").ok_or_else(malformed)?;
                 greatest = greatest.max(Some(level(resource, policy)?));
                 if resource == Resource::Service {
-                    of_intentions = of_intentions.max(invalid.read(&block["intentions"])?);
+                    of_intentions = of_intentions.max(mesh_level(&block["intentions"]));
                 }
             }
             let is_prefix = word.ends_with("_prefix");
