@@ -72,6 +72,15 @@ impl Change {
             self.kind().require(rights, name, Level::Write)?;
         }
         let new = self.result(old.as_ref())?;
+        if let (None, Some(created)) = (&old, &new) {
+            // One entry serves all spellings, so a right for `DB` must not claim that of `db`.
+            let shared = created.name().to_ascii_lowercase();
+            self.kind().require(rights, &shared, Level::Write).map_err(|denial| {
+                Refusal::forbidden(format!(
+                    "{denial}: a new entry also needs the right for {shared:?}"
+                ))
+            })?;
+        }
         let old_index = target.map_or(0, |document| document.modify_index);
         Ok(stored::replacement(old.as_ref(), old_index, new.as_ref()))
     }
