@@ -1,8 +1,11 @@
 //! Keeps auth methods and the service mesh out of a cluster until all its servers enforce them.
 
+use std::time::Duration;
+
 use quorate_registry::{Command, Row};
 use quorate_service::BackendError;
-use quorate_service::machine::MESH_LEVEL;
+use quorate_service::machine::{KvMachine, MESH_LEVEL};
+use tokio::time::sleep;
 
 use crate::formats::json;
 use crate::queries::{self, Query};
@@ -11,6 +14,9 @@ use crate::store::Store;
 
 /// The collections of documents that servers below [`MESH_LEVEL`] know.
 const EARLIER_COLLECTIONS: [&str; 4] = ["acl", "events", "operator", "queries"];
+/// The wait for the flush that follows a rise of the level.
+const FLUSH_POLLS_MAX: usize = 500;
+const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Store {
     /// Whether the cluster may store auth methods and the mesh. Raises no level, so background work
@@ -28,7 +34,16 @@ impl Store {
                  or upgrade {servers}, and try again"
             )),
             error => error.into(),
-        })
+        })?;
+        // Until the level is in the store, an earlier program would still start on this directory.
+        for _ in 0..FLUSH_POLLS_MAX {
+            let stored = self.backend.handle().read_shared(KvMachine::stored_format_level).await;
+            if stored.is_ok_and(|level| level >= MESH_LEVEL) {
+                return Ok(());
+            }
+            sleep(FLUSH_POLL_INTERVAL).await;
+        }
+        Err(BackendError::Overload.into())
     }
 }
 

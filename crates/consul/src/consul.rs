@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use quorate_agent::{Agent, Subject};
@@ -73,6 +73,8 @@ pub(crate) struct Server {
     pub(crate) snapshots: Semaphore,
     pub(crate) leaderless_since: ReadMostly<Option<Instant>>,
     pub(crate) login_keys: KeyCache,
+    /// The last settings whose `config_entries` were stored.
+    pub(crate) entries_stored_for: Mutex<Weak<Settings>>,
     pub(crate) roll: Roll,
     pub(crate) sightings: Sightings,
     pub(crate) renderings: Renderings,

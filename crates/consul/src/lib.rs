@@ -44,6 +44,7 @@ mod access;
 mod authority;
 mod cache;
 mod commands;
+mod configured_entries;
 mod consul;
 mod dns;
 mod duties;

@@ -1,11 +1,10 @@
-//! The rules of the mesh: the first ones from a server's settings, and an agent's copies. The copies
-//! follow the servers, and hold while those are down.
+//! An agent's copies of the rules of the mesh. They follow the servers, and hold while those are down.
 
 use std::sync::Arc;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use quorate_catalog::refusal::Refusal;
-use quorate_consul_mesh::{Callers, Salvage, stored};
+use quorate_consul_mesh::Callers;
 
 use crate::consul::Consul;
 use crate::following::{Followed, Known};
@@ -15,38 +14,6 @@ fn path(route: &str, service: &str) -> String {
 }
 
 impl Consul {
-    /// Raises the format level for `feature`, if necessary. The entries of
-    /// the settings then come first: they may deny calls, and a client's entry would displace them.
-    pub(crate) async fn start_mesh(&self, feature: &str) -> Result<(), Refusal> {
-        if self.store().has_mesh_level().await? {
-            return Ok(());
-        }
-        self.store().require_mesh_level(feature).await?;
-        self.create_missing_entries().await
-    }
-
-    /// On a member: stores the entries of `config_entries` that do not exist.
-    pub(crate) async fn create_missing_entries(&self) -> Result<(), Refusal> {
-        let store = self.store();
-        for entry in Salvage::of_settings(&self.settings().config_entries).entries {
-            let (kind, name) = (entry.kind(), entry.name().to_owned());
-            if store.read(move |registry| stored::find(registry, kind, &name).is_some()).await? {
-                continue;
-            }
-            // Earlier releases ignored the setting, so it must not close the way back to them.
-            if !store.has_mesh_level().await? {
-                return Err(Refusal::failed("the cluster does not use the mesh"));
-            }
-            match store.write(vec![stored::bootstrap(&entry)]).await {
-                Err(error) if error.status == 400 || error.status == 413 => {
-                    tracing::error!(%error, name = entry.name(), "cannot store an entry of config_entries");
-                }
-                written => _ = written?,
-            }
-        }
-        Ok(())
-    }
-
     /// Follows who may call a service. Fails while that is unknown. Decode with [`Consul::callers_in`].
     pub(crate) async fn follow_callers(
         self: &Arc<Self>,

@@ -152,6 +152,7 @@ impl Prepared {
             snapshots: Semaphore::new(1),
             leaderless_since: ReadMostly::default(),
             login_keys: Default::default(),
+            entries_stored_for: Mutex::default(),
             roll: Default::default(),
             sightings: Default::default(),
             renderings: Default::default(),

@@ -17,6 +17,7 @@ use serde_json::json;
 use tokio::sync::{SemaphorePermit, mpsc};
 use tokio::task::spawn_blocking;
 
+use crate::configured_entries::MissingEntries;
 use crate::exchange::{Answer, Call, Reply, with_leader_headers};
 
 /// Bytes that an item may have under any limit for requests. The cluster that saved it may have had
@@ -68,18 +69,25 @@ pub(crate) async fn restore(call: &Call) -> Answer {
         let emit = |command| sender.blocking_send(command).map_err(io::Error::other);
         unpack(&archive, row_bytes_max, emit)
     });
-    while let Some(command) = commands.recv().await {
-        if matches!(command, Command::Restore { .. }) {
+    let mut missing = MissingEntries::of(&call.settings, request_bytes_max);
+    while let Some(mut command) = commands.recv().await {
+        missing.note(&command);
+        if let Command::Restore { restore, rows: count } = &mut command {
+            // Below that level, the entries of the settings wait for the first use of the mesh.
+            if call.store().has_mesh_level().await? {
+                for row in std::mem::take(&mut missing.rows) {
+                    write_step(call, Command::Stage { restore: restore.clone(), rows: vec![row] })
+                        .await?;
+                    *count += 1;
+                }
+            }
             // The parts can take minutes.
             call.current_rights().await?.require(Resource::Acl, "", Level::Write)?;
         }
         if restores_mesh_data(&command) {
             call.store().require_mesh_level("a snapshot with auth methods or a mesh").await?;
         }
-        let outcome = call.store().backend.write(command).await?;
-        outcome.map_err(|_| {
-            Refusal::failed("The restore was interrupted, and has changed nothing: try again")
-        })?;
+        write_step(call, command).await?;
     }
     let read = reading.await.map_err(Refusal::failed)?;
     let skipped =
@@ -95,6 +103,13 @@ pub(crate) async fn restore(call: &Call) -> Answer {
         Vec::from_iter(skipped.iter().map(|(kind, count)| format!("{kind} ({count})"))).join(", ");
     tracing::warn!(skipped = list, "the snapshot of Consul has parts that were not restored");
     Ok(Reply::text(format!("Skipped: {list}\n")))
+}
+
+async fn write_step(call: &Call, command: Command) -> Result<(), Refusal> {
+    let outcome = call.store().backend.write(command).await?;
+    outcome.map(drop).map_err(|_| {
+        Refusal::failed("The restore was interrupted, and has changed nothing: try again")
+    })
 }
 
 /// Passes the commands that restore an archive to `emit`, but none unless all of it is valid.

@@ -219,3 +219,34 @@ async fn a_snapshot_of_consul_brings_its_decisions_and_its_defaults() {
         })
     );
 }
+
+#[tokio::test]
+async fn only_the_first_intention_needs_the_right_for_the_name_in_lower_case() {
+    let host = Host::alone(DENY).await;
+    let rules = r#"service "DB" { policy = "read", intentions = "write" }"#;
+    let (owner, _) = token_with(&host.client, "owner", rules).await;
+    assert_eq!(owner.status("PUT", &exact("web", "DB"), r#"{"Action": "allow"}"#).await, 403);
+    set(&host.client, "deny", "*", "DB").await;
+    set(&owner, "allow", "web", "DB").await;
+}
+
+#[tokio::test]
+async fn a_restore_keeps_the_entries_of_the_settings_that_its_snapshot_lacks() {
+    let host = Host::alone(
+        r#"config_entries { bootstrap = [
+            { kind = "service-intentions", name = "db", sources { name = "*", action = "deny" } },
+            { kind = "service-intentions", name = "vault", sources { name = "*", action = "deny" } },
+        ] }"#,
+    )
+    .await;
+    let client = &host.client;
+    set(client, "allow", "web", "db").await;
+    client.call("DELETE", "config/service-intentions/vault", "").await;
+    let (_, snapshot) = client.exchange("GET snapshot", b"").await;
+    set(client, "deny", "web", "db").await;
+    assert_eq!(client.exchange("PUT snapshot", &snapshot).await.0, 200);
+    assert!(is_allowed(client, "web", "db").await);
+    assert!(!is_allowed(client, "web", "vault").await);
+    set(client, "allow", "web", "vault").await;
+    assert!(!is_allowed(client, "batch", "vault").await);
+}

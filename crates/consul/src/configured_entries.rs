@@ -1,0 +1,91 @@
+//! Stores the entries of a server's setting `config_entries`. They may deny calls, so neither a
+//! client's first entry nor a restore may displace them.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+use quorate_catalog::refusal::Refusal;
+use quorate_consul_mesh::{Salvage, stored};
+use quorate_registry::{Command, Registry, Row, Snapshot};
+
+use crate::consul::{Consul, lock};
+use crate::settings::Settings;
+
+impl Consul {
+    /// Prepares a write of `feature`: raises the format level if necessary, and stores the entries
+    /// of the settings unless that has happened since they were loaded.
+    pub(crate) async fn start_mesh(&self, feature: &str) -> Result<(), Refusal> {
+        self.store().require_mesh_level(feature).await?;
+        let settings = Arc::downgrade(&self.settings());
+        if lock(&self.server().entries_stored_for).ptr_eq(&settings) {
+            return Ok(());
+        }
+        self.create_missing_entries().await
+    }
+
+    /// On a member: stores the entries of `config_entries` that do not exist.
+    pub(crate) async fn create_missing_entries(&self) -> Result<(), Refusal> {
+        let (store, settings) = (self.store(), self.settings());
+        for entry in Salvage::of_settings(&settings.config_entries).entries {
+            let (kind, name) = (entry.kind(), entry.name().to_owned());
+            if store.read(move |registry| stored::find(registry, kind, &name).is_some()).await? {
+                continue;
+            }
+            // Earlier releases ignored the setting, so it must not close the way back to them.
+            if !store.has_mesh_level().await? {
+                return Err(Refusal::failed("the cluster does not use the mesh"));
+            }
+            match store.write(vec![stored::bootstrap(&entry)]).await {
+                Err(error) if error.status == 400 || error.status == 413 => {
+                    tracing::error!(%error, name = entry.name(), "cannot store an entry of config_entries");
+                }
+                written => _ = written?,
+            }
+        }
+        *lock(&self.server().entries_stored_for) = Arc::downgrade(&settings);
+        Ok(())
+    }
+}
+
+/// The entries of the settings that a snapshot lacks. They become part of its restore, so that no
+/// proxy ever sees a state without them.
+pub(crate) struct MissingEntries {
+    /// By their names in the registry.
+    pub(crate) rows: BTreeMap<String, Row>,
+}
+
+impl MissingEntries {
+    /// Begins with all entries that can be stored.
+    pub(crate) fn of(settings: &Settings, row_bytes_max: usize) -> Self {
+        let mut missing = Self { rows: BTreeMap::new() };
+        for entry in Salvage::of_settings(&settings.config_entries).entries {
+            // Only the registry knows the form of its rows.
+            let mut registry = Registry::default();
+            _ = registry.apply(0, Command::Transaction(vec![stored::bootstrap(&entry)]));
+            if let Err(error) = missing.add(&registry.snapshot(), row_bytes_max) {
+                tracing::error!(%error, name = entry.name(), "cannot store an entry of config_entries");
+            }
+        }
+        missing
+    }
+
+    fn add(&mut self, snapshot: &Snapshot, row_bytes_max: usize) -> io::Result<()> {
+        Snapshot::read_commands(&snapshot.encode()[..], "", row_bytes_max, |command| {
+            if let Command::Stage { rows, .. } = command {
+                self.rows
+                    .extend(rows.into_iter().filter(|(_, row)| matches!(row, Row::Document(_))));
+            }
+            Ok(())
+        })
+    }
+
+    /// Drops the entries that this step of the restore brings.
+    pub(crate) fn note(&mut self, command: &Command) {
+        if let Command::Stage { rows, .. } = command {
+            for (name, _) in rows {
+                self.rows.remove(name);
+            }
+        }
+    }
+}
