@@ -114,7 +114,9 @@ impl Registrations {
         scripts: Scripts,
     ) -> Result<(), Refusal> {
         let id = sidecar.id.clone();
-        if self.configured.services.contains(&id) && !self.has_sidecar(&id) {
+        // A service replaces any other whose ID differs only in letter case.
+        let is_rival = |other: &String| other.eq_ignore_ascii_case(&id) && !self.has_sidecar(other);
+        if self.configured.services.iter().any(is_rival) {
             return Err(Refusal::bad(format!("another service has the ID {id:?}")));
         }
         sidecar.checks.iter().try_for_each(|check| check_local_script(check, scripts))?;

@@ -264,6 +264,14 @@ impl Settings {
         if !self.ignored.is_empty() {
             tracing::warn!(settings = self.ignored.join(","), "Consul settings without effect");
         }
+        let directory = &self.data_dir;
+        if self.server && PathBuf::from(directory).join("raft/peers.json").exists() {
+            tracing::warn!(
+                "{directory}/raft/peers.json is not supported: delete it. Servers at new addresses \
+                 find each other through -retry-join. If most servers are lost for good, stop all \
+                 and run `quorate recover --data-dir {directory}` (docs/operating/recovery.md)"
+            );
+        }
     }
 
     /// Whether any setting asks for TLS.

@@ -160,9 +160,12 @@ impl Draft {
     fn create_or_replace(&self, agent: &Agent) -> Outcome {
         let Self { intention, fields } = self;
         let context = format!("Error replacing intention \"{intention}\"");
-        let exact = |request: Request| {
-            between(request.segment("exact"), &intention.source_name, &intention.destination_name)
-        };
+        // In a parameter, the server would read the name `default/web` as `web`.
+        let [source, destination] =
+            [&intention.source_name, &intention.destination_name].map(|name| {
+                if name.contains('/') { format!("default/default/{name}") } else { name.clone() }
+            });
+        let exact = |request: Request| between(request.segment("exact"), &source, &destination);
         let request =
             match agent.optional::<Intention>(exact(Request::get(ROUTE))).context(&context)? {
                 None => return self.create(agent),

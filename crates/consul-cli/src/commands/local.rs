@@ -95,7 +95,7 @@ fn version(line: &Line) -> Outcome {
         rpc: Protocols { default: 2, min: 2, max: 3 },
         quorate: env!("CARGO_PKG_VERSION"),
     };
-    match line.format()? {
+    match line.format().unwrap_or(Format::Pretty) {
         Format::Json => output::json(&version, "   "),
         Format::Pretty => {
             output::line(format_args!("Consul v{}\nQuorate {}", version.version, version.quorate))

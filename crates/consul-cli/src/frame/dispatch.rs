@@ -101,12 +101,15 @@ fn run(program: &'static Program, command: &Command, words: &[String]) -> Outcom
         flags.extend(LENIENT_FLAGS.iter().chain(HTTP));
         placement = Placement::Anywhere;
     }
+    // As in earlier releases.
+    let ignores_mistakes = command.name == "version";
     let line = match Arguments::parse(&flags, placement, words) {
         Ok(arguments) => Line::new(program, &flags, arguments),
         Err(FlagError::Help) => return output::line(help::of_command(command)),
+        Err(_) if ignores_mistakes => Line::new(program, &flags, Arguments::default()),
         Err(error) => return Err(Failure::usage(error)),
     };
-    if command.operands.is_empty() {
+    if command.operands.is_empty() && !ignores_mistakes {
         line.exactly::<0>()?;
     }
     (command.run)(&line)

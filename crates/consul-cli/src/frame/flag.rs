@@ -106,7 +106,12 @@ impl Arguments {
             let flag = flag.ok_or_else(|| FlagError::Unknown(name.to_owned()))?;
             let is_switch = flag.placeholder.is_empty();
             let value = match attached {
-                Some(value) if is_switch && parse_switch(value).is_none() => {
+                // The commands of earlier releases take any other value as "off".
+                Some(value)
+                    if is_switch
+                        && placement == Placement::BeforeOperands
+                        && parse_switch(value).is_none() =>
+                {
                     return Err(FlagError::Switch { flag: flag.name, value: value.to_owned() });
                 }
                 Some(value) => value,

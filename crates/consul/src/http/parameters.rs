@@ -1,7 +1,6 @@
 //! Refuses parameters that ask for something that no endpoint can give.
 
 use quorate_catalog::refusal::Refusal;
-use quorate_node::duration::parse_duration;
 
 use super::routes::Route;
 use crate::exchange::Call;
@@ -39,10 +38,7 @@ pub(super) fn check(call: &Call, route: &Route) -> Result<(), Refusal> {
     if path == "agent/members" && !["", "_all"].contains(&call.value("segment")) {
         return Err(Refusal::unsupported("network segments"));
     }
-    match call.value("max_stale") {
-        age if age.is_empty() || parse_duration(age.trim_start_matches('-')).is_some() => Ok(()),
-        age => Err(Refusal::bad(format!("Invalid max_stale value {age:?}"))),
-    }
+    Ok(())
 }
 
 /// All data is in `default`. To ignore another name would let two tenants overwrite each other.

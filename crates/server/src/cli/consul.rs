@@ -85,10 +85,6 @@ enum ConsulError {
         "{0} contains the data of Consul: choose another -data-dir, and move the data with `consul snapshot save` and `consul snapshot restore`"
     )]
     ForeignDirectory(String),
-    #[error(
-        "{0}/raft/peers.json is not supported: delete it. Servers at new addresses find each other through -retry-join. If most servers are lost for good, stop the others and run `quorate recover --data-dir {0}` (docs/operating/recovery.md)"
-    )]
-    PeersFile(String),
     #[error("-bootstrap and -bootstrap-expect need -server")]
     BootstrapsClient,
 

@@ -78,7 +78,7 @@ async fn parameters_of_missing_features_are_refused() {
         ("GET", "health/service/web?sameness-group=a", 501),
         ("GET", "agent/members?segment=a", 501),
         ("GET", "agent/members?segment=_all", 200),
-        ("GET", "kv/a?max_stale=x", 400),
+        ("GET", "kv/a?max_stale=x", 200),
         ("GET", "kv/a?max_stale=0s&consistent", 200),
     ] {
         assert_eq!(client.status(method, path, "").await, status, "{path}");

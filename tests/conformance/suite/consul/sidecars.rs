@@ -15,6 +15,13 @@ fn with_sidecar(name: &str, mut sidecar: Value) -> Value {
     json!({"Name": name, "Port": 80, "Connect": {"SidecarService": sidecar}})
 }
 
+/// Registers a service, and expects this cause in the warning about its sidecar.
+async fn assert_skips_sidecar(client: &Client, service: &str, cause: &str) {
+    let answer = client.ask("PUT", REGISTER, service).await;
+    let warning = answer.header("x-quorate-warning").unwrap_or_default();
+    assert!(answer.status == 200 && warning.contains(cause), "{warning} {}", answer.body);
+}
+
 async fn ports(client: &Client) -> Value {
     let services = client.get("agent/services").await;
     let services = services.as_object().unwrap().iter();
@@ -47,14 +54,15 @@ async fn a_sidecar_follows_its_service_until_both_are_removed() {
     client.put("agent/check/fail/service:w", "").await;
     client.until("health/connect/web?passing", "", json!([])).await;
 
-    // A refused sidecar leaves nothing of its service.
-    for (sidecar, status, cause) in [
-        (json!({}), 400, "sidecar_max_port"),
-        (json!({"Port": 1, "Proxy": {"Mode": "transparent"}}), 501, "transparent"),
-        (json!({"Port": 1, "Checks": [{"Args": ["true"], "Interval": "1s"}]}), 500, "Scripts"),
+    // As in 0.3.0, a service is registered whatever its sidecar is.
+    for (sidecar, cause) in [
+        (json!({}), "sidecar_max_port"),
+        (json!({"Port": 1, "Proxy": {"Mode": "transparent"}}), "transparent"),
+        (json!({"Port": 1, "Checks": [{"Args": ["true"], "Interval": "1s"}]}), "Scripts"),
     ] {
-        let answer = client.ask("PUT", REGISTER, &with_sidecar("db", sidecar).to_string()).await;
-        assert!(answer.status == status && answer.body.contains(cause), "{}", answer.body);
+        assert_skips_sidecar(&client, &with_sidecar("db", sidecar).to_string(), cause).await;
+        assert_eq!(ports(&client).await, json!({"db": 80, "w": 80, "w-sidecar-proxy": port}));
+        client.put("agent/service/deregister/db", "").await;
     }
     client.put(&format!("{REGISTER}?replace-existing-checks"), with_sidecar("w", json!({}))).await;
     let checks = client.get("agent/checks").await;
@@ -101,6 +109,8 @@ async fn a_reload_keeps_the_ports_of_sidecars_and_skips_unusable_ones() {
     let now =
         reload(&[service("a", ""), service("b", ""), service("c", "port = 21001")].concat()).await;
     assert_eq!([&now["a-sidecar-proxy"], &now["b-sidecar-proxy"]], [21002, 21000]);
+    let with_rival = service("b", "") + r#"service { name = "B-sidecar-proxy" }"#;
+    assert_eq!(reload(&with_rival).await, json!({"b": 0, "B-sidecar-proxy": 0}));
     let without_range = service("b", "") + "ports { sidecar_min_port = 0 }";
     assert_eq!(reload(&without_range).await, json!({"b": 0}));
 }
@@ -111,7 +121,8 @@ async fn a_sidecar_needs_the_rights_for_both_names_and_its_destination() {
     let root = agents.clients[0].with("root");
     let (only_web, _) = token_with(&root, "web", r#"service "web" { policy = "write" }"#).await;
     let web = with_sidecar("web", json!({})).to_string();
-    assert_eq!(only_web.status("PUT", REGISTER, &web).await, 403);
+    assert_eq!(agents.clients[0].status("PUT", REGISTER, &web).await, 403);
+    assert_skips_sidecar(&only_web, &web, "Permission denied").await;
     let template = json!({"TemplateName": "builtin/service", "TemplateVariables": {"Name": "web"}});
     for grants in [
         json!({"ServiceIdentities": [{"ServiceName": "web"}]}),
@@ -120,9 +131,9 @@ async fn a_sidecar_needs_the_rights_for_both_names_and_its_destination() {
         let owner = root.with(root.put("acl/token", grants).await["SecretID"].as_str().unwrap());
         for foreign in [json!({"Name": "db"}), json!({"Proxy": {"DestinationServiceName": "db"}})] {
             let foreign = with_sidecar("web", foreign).to_string();
-            assert_eq!(owner.status("PUT", REGISTER, &foreign).await, 403);
+            assert_skips_sidecar(&owner, &foreign, "Permission denied").await;
         }
-        assert_eq!(ports(&root).await, json!({}));
+        assert_eq!(ports(&root).await, json!({"web": 80}));
         owner.put(REGISTER, &web).await;
         assert_eq!(
             only_web.status("PUT", "agent/service/deregister/web-sidecar-proxy", "").await,

@@ -4,6 +4,7 @@ use serde_json::json;
 use testkit::process::until;
 use tokio::task::JoinSet;
 
+use super::fleet::Host;
 use super::logins::{Key, log_in, rule};
 use super::{Agents, Client, DENY};
 use crate::number;
@@ -127,7 +128,43 @@ async fn only_new_data_raises_the_level() {
 async fn the_first_intention_displaces_no_denial_of_the_settings() {
     let Some(agents) = released_cluster(1, 1).await else { return };
     let root = agents.clients[0].with("root");
+    // Another feature raises the level.
+    root.put("acl/auth-method", Key(1).method("m")).await;
     root.put("connect/intentions/exact?source=web&destination=vault", json!({"Action": "allow"}))
         .await;
     assert_eq!(root.get("config/service-intentions/vault").await["Sources"][1]["Action"], "deny");
+}
+
+#[tokio::test]
+#[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
+async fn the_release_refuses_a_server_that_was_killed_right_after_the_rise() {
+    let Some(mut agents) = released_cluster(1, 1).await else { return };
+    agents.clients[0].with("root").put("acl/auth-method", Key(1).method("m")).await;
+    agents.cluster.kill(0);
+    agents.cluster.install(0, Some(&released()));
+    agents.start_member(0);
+    until("the refusal", async || agents.cluster.log(0).contains("cluster's data format")).await;
+}
+
+#[tokio::test]
+#[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
+async fn services_with_sidecars_register_through_a_server_of_the_release() {
+    if number("QUORATE_RELEASED_LEVEL", 0) != 4 {
+        return;
+    }
+    let settings = format!("server = true, bootstrap = true\n{DENY}");
+    let server = Host::start_program(&released(), "s", &settings);
+    server.until_healthy("s").await;
+    let acl = r#"acl { enabled = true, tokens { agent = "root" } }"#;
+    let agent = Host::start("a", &(server.join() + acl));
+    agent.until_healthy("a").await;
+    let web = json!({"Name": "web", "Connect": {"SidecarService": {"Check": {"TTL": "1h"}}}});
+    // The release gives an identity no right for its sidecar.
+    let identity = json!({"ServiceIdentities": [{"ServiceName": "web"}]});
+    let token = server.client.put("acl/token", identity).await;
+    let owner = agent.client.with(token["SecretID"].as_str().unwrap());
+    owner.put("agent/service/register", &web).await;
+    server.client.until("catalog/services", "", json!({"consul": [], "web": []})).await;
+    agent.client.put("agent/service/register", &web).await;
+    server.client.until("health/connect/web", "/0/Service/ID", "web-sidecar-proxy").await;
 }

@@ -12,7 +12,9 @@ use axum::http::StatusCode;
 use quorate_agent::registrations::Registrations;
 use quorate_agent::{Contents, Proposed, Reported, Subject};
 use quorate_catalog::acl::{Level, Resource};
-use quorate_catalog::definitions::{CheckDefinition, ServiceDefinition, health_name, parse_health};
+use quorate_catalog::definitions::{
+    CheckDefinition, ServiceDefinition, Sidecar, health_name, parse_health,
+};
 use quorate_catalog::formats::lazy::{List, Object};
 use quorate_catalog::limits::{CHECKS_MAX, check_count};
 use quorate_catalog::refusal::Refusal;
@@ -27,6 +29,8 @@ use crate::endpoints::catalog::render;
 use crate::exchange::{Answer, Blocking, Call, RIGHTS_AGE_MAX, Reply};
 use crate::local_service::LocalService;
 
+/// A warning in a header can quote the request.
+const WARNING_BYTES_MAX: usize = 1024;
 const NODE_MAINTENANCE: &str = "_node_maintenance";
 const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
 
@@ -142,8 +146,30 @@ pub(crate) async fn register_service(call: &Call) -> Answer {
     if service.token.is_empty() && !call.consul.is_server() {
         service.token = call.token();
     }
+    let refusal = match service.sidecar(&call.settings.datacenter) {
+        Ok(None) => return register(call, service, None).await,
+        Ok(sidecar) => match register(call, service.clone(), sidecar).await {
+            Ok(reply) => return Ok(reply),
+            Err(refusal) => refusal,
+        },
+        Err(refusal) => refusal,
+    };
+    // Earlier releases skipped every sidecar, so none may cost a service its registration.
+    let warning = format!("skipped the sidecar_service of {:?}: {refusal}", service.id_or_name());
+    let printable = |letter: char| if letter.is_ascii_graphic() { letter } else { ' ' };
+    let warning = String::from_iter(warning.chars().take(WARNING_BYTES_MAX).map(printable));
+    let reply = register(call, service, None).await?;
+    tracing::warn!("{warning}");
+    Ok(reply.header("x-quorate-warning", warning))
+}
+
+/// Registers both, or neither.
+async fn register(
+    call: &Call,
+    mut service: ServiceDefinition,
+    mut sidecar: Option<Sidecar>,
+) -> Answer {
     let settings = call.settings.sidecars();
-    let mut sidecar = service.sidecar(&settings.datacenter)?;
     let mut count = service.checks.len() + usize::from(service.check != CheckDefinition::default());
     if let Some(sidecar) = &mut sidecar {
         call.rights.require(Resource::Service, &sidecar.service().name, Level::Write)?;

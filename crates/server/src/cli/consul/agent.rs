@@ -70,9 +70,6 @@ pub(super) fn run(
     if settings.server && Path::new(&settings.data_dir).join("raft/raft.db").exists() {
         return Err(ConsulError::ForeignDirectory(settings.data_dir));
     }
-    if settings.server && Path::new(&settings.data_dir).join("raft/peers.json").exists() {
-        return Err(ConsulError::PeersFile(settings.data_dir));
-    }
     if !settings.log_file.is_empty() {
         let rotation = Rotation::of(&settings);
         logging::also_write_to(rotation)

@@ -8,7 +8,7 @@ mod second_cluster;
 mod servers;
 mod tls_commands;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 use testkit::process::{Ended, Process, free_port, quorate, run, until};
@@ -23,12 +23,22 @@ pub(super) struct Host {
     pub(super) client: Client,
     pub(super) dns: u16,
     peer_port: u16,
+    /// `None` for this build.
+    program: Option<PathBuf>,
 }
 
 impl Host {
     /// Starts it with these settings in HCL.
     pub(super) fn start(name: &str, settings: &str) -> Self {
         let mut host = Self::prepare(name);
+        host.start_with(settings);
+        host
+    }
+
+    /// As [`Host::start`], with another build.
+    pub(super) fn start_program(program: &Path, name: &str, settings: &str) -> Self {
+        let mut host = Self::prepare(name);
+        host.program = Some(program.to_owned());
         host.start_with(settings);
         host
     }
@@ -46,6 +56,7 @@ impl Host {
             client: Client::at(free_port()).with("root"),
             dns: free_port(),
             peer_port: free_port(),
+            program: None,
         }
     }
 
@@ -68,7 +79,7 @@ impl Host {
             self.dns,
             self.peer_port
         );
-        let mut command = quorate();
+        let mut command = self.program.as_deref().map_or_else(quorate, testkit::process::program);
         command.args(flags.split(' ')).current_dir(self.server.directory());
         self.server.spawn(&mut command);
     }

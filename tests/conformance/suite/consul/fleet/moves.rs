@@ -291,14 +291,15 @@ async fn a_server_without_the_right_credentials_redirects_and_stops_nothing() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn peers_json_stops_the_start_and_names_a_remedy_that_works() {
+async fn peers_json_gives_a_warning_with_a_remedy_that_works() {
     let [mut survivor, ..] = killed_servers("").await;
     let file = survivor.path("data/raft/peers.json");
     std::fs::create_dir(survivor.path("data/raft")).unwrap();
     std::fs::write(&file, format!("[{:?}]", survivor.address())).unwrap();
     survivor.restart();
-    assert_eq!(survivor.process().ended().await, Some(1));
     survivor.until_logged("`quorate recover --data-dir data`").await;
+    survivor.client.until("agent/self", "/Config/Server", true).await;
+    survivor.kill();
 
     std::fs::remove_file(file).unwrap();
     let mut recover = quorate();
