@@ -115,12 +115,15 @@ async fn drivers_get_only_the_errors_that_postgresql_gives() {
         }
     }
     let postgres = Postgres::start(0, "--fsync=off").await;
-    let theirs = errors_under_migrations(postgres.port, &[postgres.port]).await;
+    let mut theirs = errors_under_migrations(postgres.port, &[postgres.port]).await;
     let cluster = start(3, &[]).await;
     let ports = Vec::from_iter(cluster.nodes.iter().map(|node| node.port));
     let ours = errors_under_migrations(ports[0], &ports).await;
     println!("PostgreSQL: {theirs:?}\nQuorate: {ours:?}");
     assert!(theirs.contains("pgx busy star 0A000"), "the migrations change results");
+    // pgx prepares a new text in a transaction of its own. A migration can commit before the
+    // execution, in PostgreSQL too, but few runs meet that moment.
+    theirs.insert("pgx busy fresh 0A000".into());
     assert_eq!(Vec::from_iter(ours.difference(&theirs)), [""; 0]);
 }
 
