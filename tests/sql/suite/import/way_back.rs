@@ -26,7 +26,8 @@ async fn postgresql_gets_each_write_after_the_switch_once() {
     let changes = "UPDATE log SET n = -n; TRUNCATE t; SELECT setval('restarted', 50, false)";
     rows(&mut shop.target().await, &format!("{ORDER}; {changes}")).await;
 
-    let blocks = PAGE.split("```").filter_map(|block| block.strip_prefix("sh\n"));
+    let (returning, _) = PAGE.split_once("## Stay with Quorate").unwrap();
+    let blocks = returning.split("```").filter_map(|block| block.strip_prefix("sh\n"));
     let script = Vec::from_iter(blocks.flat_map(str::lines).map(str::trim_start)).join("\n");
     let mut shell = Command::new("bash");
     shell.args(["-eo", "pipefail", "-c", &script]);
