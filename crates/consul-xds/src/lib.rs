@@ -26,7 +26,7 @@ mod settings;
 mod state;
 mod stream;
 
-pub use bootstrap::{AgentTls, Bootstrap, ClientCertificate, Telemetry, TokenSource};
+pub use bootstrap::{AgentTls, Bootstrap, ClientCertificate, Telemetry};
 pub use resources::Resources;
 pub use settings::Settings;
 pub use state::{Instance, Place, ProxyState, Target};

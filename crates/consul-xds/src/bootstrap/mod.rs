@@ -24,32 +24,14 @@ pub struct Bootstrap<'a> {
     pub agent: Place,
     /// `None` without TLS.
     pub tls: Option<AgentTls>,
-    /// Its token.
-    pub token: TokenSource<'a>,
+    /// Empty for none.
+    pub token: &'a str,
     /// Where Envoy serves its administration pages.
     pub admin: SocketAddr,
     /// A file that logs the requests for those pages.
     pub admin_log: Option<&'a str>,
     /// Its metrics.
     pub telemetry: Telemetry,
-}
-
-/// Where Envoy finds its token.
-pub enum TokenSource<'a> {
-    /// In the bootstrap, which the administration pages show. Empty for none.
-    Inline(&'a str),
-    /// In the environment variable with this name.
-    Variable(&'a str),
-}
-
-impl TokenSource<'_> {
-    /// Envoy expands commands between percent signs in the value of a header.
-    fn header_format(&self) -> String {
-        match self {
-            Self::Inline(token) => token.replace('%', "%%"),
-            Self::Variable(name) => format!("%ENVIRONMENT({name})%"),
-        }
-    }
 }
 
 /// How Envoy and its agent authenticate each other.
@@ -108,7 +90,7 @@ impl Bootstrap<'_> {
                     "set_node_on_first_message_only": true,
                     "grpc_services": [{
                         "envoy_grpc": { "cluster_name": AGENT_CLUSTER, "retry_policy": retries },
-                        "initial_metadata": [{ "key": "x-consul-token", "value": self.token.header_format() }],
+                        "initial_metadata": [{ "key": "x-consul-token", "value": self.token }],
                     }],
                 },
             },

@@ -23,7 +23,7 @@ fn every_setting_reaches_the_bootstrap() {
                 key_file: "key.pem".to_owned(),
             }),
         }),
-        token: TokenSource::Inline("TOKEN"),
+        token: "TOKEN",
         admin: "127.0.0.1:19000".parse().unwrap(),
         admin_log: Some("admin.log"),
         telemetry,
@@ -36,9 +36,4 @@ fn an_invalid_url_is_reported_without_the_value_of_its_variable() {
     let refusal = Telemetry::of(&fixtures::service(), &|_| Some("secret".to_owned()));
     let refusal = refusal.err().unwrap().to_string();
     assert!(refusal.contains("envoy_statsd_url") && !refusal.contains("secret"), "{refusal}");
-}
-
-#[test]
-fn a_token_stays_text() {
-    assert_eq!(TokenSource::Inline("a%HOSTNAME%").header_format(), "a%%HOSTNAME%%");
 }

@@ -6,8 +6,6 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
-/// Envoy's administration pages show its bootstrap and arguments, but not its environment.
-pub(super) const TOKEN_VARIABLE: &str = "CONSUL_HTTP_TOKEN";
 /// With one of these arguments, the user decides about hot restarts.
 const HOT_RESTART_ARGUMENTS: [&str; 7] = [
     "--base-id",
@@ -19,13 +17,8 @@ const HOT_RESTART_ARGUMENTS: [&str; 7] = [
     "--use-dynamic-base-id",
 ];
 
-/// Envoy inherits the bootstrap as an open file without a name, which needs no cleanup.
-pub(super) fn exec(
-    program: &str,
-    bootstrap: &str,
-    token: &str,
-    arguments: &[String],
-) -> io::Result<Infallible> {
+/// The bootstrap contains the token. So Envoy inherits it as an open file that has no name.
+pub(super) fn exec(program: &str, bootstrap: &str, arguments: &[String]) -> io::Result<Infallible> {
     let mut file = tempfile::tempfile()?;
     file.write_all(bootstrap.as_bytes())?;
     file.rewind()?;
@@ -41,5 +34,5 @@ pub(super) fn exec(
     if !arguments.iter().any(is_decided) {
         envoy.arg("--disable-hot-restart");
     }
-    Err(envoy.args(arguments).env(TOKEN_VARIABLE, token).exec())
+    Err(envoy.args(arguments).env_remove("CONSUL_HTTP_TOKEN").exec())
 }

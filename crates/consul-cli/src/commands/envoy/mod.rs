@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 
 use quorate_catalog::definitions::proxy::ProxyService;
 use quorate_consul_client::Request;
-use quorate_consul_xds::{Bootstrap, Settings, Telemetry, TokenSource};
+use quorate_consul_xds::{Bootstrap, Settings, Telemetry};
 
 use crate::frame::{Agent, Command, Context as _, Failure, Flag, HTTP, Line, Outcome, output};
 
@@ -86,11 +86,7 @@ fn run(line: &Line) -> Outcome {
         service: &service,
         agent: grpc::place(&url),
         tls: grpc::tls(line, &url)?,
-        token: if line.is_on("bootstrap") || token.is_empty() {
-            TokenSource::Inline(&token)
-        } else {
-            TokenSource::Variable(launch::TOKEN_VARIABLE)
-        },
+        token: &token,
         admin: admin_address(line.text("admin-bind"))?,
         admin_log: line.value("admin-access-log-path"),
         telemetry: telemetry(line, &service)?,
@@ -99,8 +95,7 @@ fn run(line: &Line) -> Outcome {
         return output::json(&bootstrap.to_json(), "  ");
     }
     let program = line.text("envoy-binary");
-    let Err(error) =
-        launch::exec(program, &bootstrap.to_json().to_string(), &token, line.operands());
+    let Err(error) = launch::exec(program, &bootstrap.to_json().to_string(), line.operands());
     Err(Failure::new(format_args!(
         "Cannot run {program}: {error}. Install Envoy, or set -envoy-binary."
     )))

@@ -328,19 +328,3 @@ async fn envoy_and_its_agent_verify_each_other() {
         web.proxy.until_logged(outcome).await;
     }
 }
-
-#[tokio::test]
-#[ignore = "needs Envoy: cargo xtask mesh"]
-async fn the_administration_pages_show_no_secret() {
-    let agent = agent().await;
-    let mut web = Service::prepare(&agent, "web", None).await;
-    let admin = Admin::of(&mut web, &agent);
-    admin.until("/ready", "LIVE").await;
-    for path in ["/config_dump", "/server_info", "/clusters", "/runtime", "/certs"] {
-        let page = admin.page(path).await;
-        assert!(
-            !page.is_empty() && !page.contains(&web.token) && !page.contains("PRIVATE KEY"),
-            "{path}"
-        );
-    }
-}

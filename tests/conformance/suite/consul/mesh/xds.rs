@@ -240,18 +240,18 @@ async fn the_command_runs_envoy_or_names_its_problem() {
         );
     }
 
-    // Only the environment has the token.
+    // Only the inherited file has the token.
     let script = "#!/bin/sh\necho \"$1 $3 $4 $5 $CONSUL_HTTP_TOKEN.\" >&2; cat \"$2\"; exit 7";
     std::fs::write(agent.path("envoy"), script).unwrap();
     std::fs::set_permissions(agent.path("envoy"), std::fs::Permissions::from_mode(0o700)).unwrap();
     let ended = run("-envoy-binary ./envoy -- -l debug").await;
     assert_eq!(
         (ended.status, &*ended.stderr),
-        (Some(7), "--config-path --disable-hot-restart -l debug root.\n")
+        (Some(7), "--config-path --disable-hot-restart -l debug .\n")
     );
-    assert!(ended.stdout.contains(r#""value":"%ENVIRONMENT(CONSUL_HTTP_TOKEN)%""#));
+    assert!(ended.stdout.contains(r#""value":"root""#));
     assert_eq!(
         run("-envoy-binary ./envoy -- --base-id 2").await.stderr,
-        "--config-path --base-id 2  root.\n"
+        "--config-path --base-id 2  .\n"
     );
 }
