@@ -1,15 +1,18 @@
 //! Decides who gives way in a full table, so that one token cannot keep the others out.
 //!
-//! A holder can use a whole table while no other needs it. Without ACLs, all clients are one holder.
+//! An entry in use never leaves, because its proxy would miss denials. Instead, a part of each table
+//! is reserved for small shares. Without ACLs, all clients are one holder.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
 use quorate_catalog::formats::sha256;
 
-/// A holder with at most one of this many parts of a table keeps all that it uses. So an agent with
-/// too many proxies refuses the new ones, and does not disturb the running ones.
-const SAFE_PARTS: usize = 16;
+/// A small share has at most one of this many parts of a table.
+const SMALL_SHARE_PARTS: usize = 16;
+/// All larger shares together must leave one of this many parts free.
+const RESERVE_PARTS: usize = 4;
 
 /// The owner of a share. Tokens appear as their digests.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,53 +45,67 @@ pub(crate) struct Claim<'a, Id> {
     pub(crate) requested_at: Instant,
 }
 
-/// The entry that must leave a full table, if any. An entry in use leaves only for a newcomer.
-pub(crate) fn giving_way<Id: Copy>(
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Room<Id> {
+    Enough,
+    /// Remove this unused entry, and ask again.
+    Evict(Id),
+    Full,
+}
+
+/// Whether a table is within its limits, with one more unit for the newcomer.
+pub(crate) fn room<Id: Copy>(
     claims: &[Claim<'_, Id>],
     limit: usize,
     newcomer: Option<&Holder>,
-) -> Option<Id> {
-    let mut shares = BTreeMap::<&Holder, usize>::new();
+) -> Room<Id> {
+    let mut shares = BTreeMap::from_iter(newcomer.map(|holder| (holder, 1)));
     for claim in claims {
         *shares.entry(claim.holder).or_default() += claim.size;
     }
-    let (&largest, &largest_share) = shares.iter().max_by_key(|&(_, share)| share)?;
-    if largest_share <= limit / SAFE_PARTS {
-        return longest_unused(claims.iter());
-    }
-    let of_largest = claims.iter().filter(|claim| claim.holder == largest);
-    if let Some(unused) = longest_unused(of_largest.clone()) {
-        return Some(unused);
-    }
-    let newcomer = newcomer?;
-    // Two holders with nearly equal shares must not keep displacing each other.
-    if shares.get(newcomer).unwrap_or(&0) + 1 >= largest_share {
-        return longest_unused(claims.iter().filter(|claim| claim.holder == newcomer));
-    }
-    of_largest.max_by_key(|claim| (claim.size, claim.requested_at)).map(|claim| claim.id)
-}
+    let small_max = limit / SMALL_SHARE_PARTS;
+    let is_large = |holder: &Holder| shares[holder] > small_max;
+    let large_total: usize = shares.values().filter(|&&share| share > small_max).sum();
+    let small_total = shares.values().sum::<usize>() - large_total;
 
-fn longest_unused<'a, Id: Copy + 'a>(
-    claims: impl Iterator<Item = &'a Claim<'a, Id>>,
-) -> Option<Id> {
-    let unused = claims.filter(|claim| !claim.is_in_use);
-    unused.min_by_key(|claim| claim.requested_at).map(|claim| claim.id)
+    // The largest share gives way first. Among small ones, only the age counts.
+    let unused = claims.iter().filter(|claim| !claim.is_in_use);
+    let victim = unused
+        .min_by_key(|claim| (Reverse(shares[claim.holder].max(small_max)), claim.requested_at));
+
+    let large_total_max = limit - limit / RESERVE_PARTS;
+    if large_total > large_total_max {
+        if let Some(victim) = victim.filter(|claim| is_large(claim.holder)) {
+            return Room::Evict(victim.id);
+        }
+        if newcomer.is_some_and(is_large) {
+            return Room::Full;
+        }
+    }
+    // Entries in use can grow. That must not take the reserve from the others.
+    if large_total.min(large_total_max) + small_total <= limit {
+        return Room::Enough;
+    }
+    victim.map_or(Room::Full, |claim| Room::Evict(claim.id))
 }
 
 #[test]
-fn the_largest_share_gives_way() {
+fn large_shares_leave_a_reserve_and_give_way_first() {
+    use Room::{Enough, Evict, Full};
+
     let start = Instant::now();
-    // A letter is an entry of that holder, from old to new. Capitals are in use. A share of 2 is safe.
+    // A letter is an entry of that holder, from old to new. Capitals are in use. The table has room
+    // for 16 entries, of which 12 can belong to holders with more than one.
     for (table, newcomer, expected) in [
-        ("bAaa", Some("a"), Some(2)),
-        ("bAaa", None, Some(2)),
-        ("bAAA", Some("a"), None),
-        ("bAAA", None, None),
-        ("bAAAC", Some("b"), Some(3)),
-        ("BBAAA", Some("b"), None),
-        ("cBbAAA", Some("b"), Some(2)),
-        ("AABB", Some("c"), None),
-        ("AAbc", Some("a"), Some(2)),
+        ("bAAAAAAAAAAA", Some("a"), Enough),
+        ("bAAAAAAAAAAAA", Some("a"), Full),
+        ("bAaaAAAAAAAAA", Some("a"), Evict(2)),
+        ("AAAAAABBBBBB", Some("b"), Full),
+        ("AAAAAAAAAAAAAAAAA", Some("b"), Enough),
+        ("AAAAAAAAAAAABCDE", Some("f"), Full),
+        ("AAcbdefghijklmno", Some("a"), Evict(2)),
+        ("bbaaadefghijklmn", Some("c"), Evict(2)),
+        ("AAbcdefghijklmnop", None, Evict(2)),
     ] {
         let holders = table.chars().map(|letter| Holder::token(&letter.to_lowercase().to_string()));
         let holders = Vec::from_iter(holders);
@@ -99,7 +116,7 @@ fn the_largest_share_gives_way() {
             is_in_use: letter.is_uppercase(),
             requested_at: start + std::time::Duration::from_secs(id as u64),
         }));
-        let leaving = giving_way(&claims, 2 * SAFE_PARTS, newcomer.map(Holder::token).as_ref());
-        assert_eq!(leaving, expected, "{table} {newcomer:?}");
+        let found = room(&claims, 16, newcomer.map(Holder::token).as_ref());
+        assert_eq!(found, expected, "{table} {newcomer:?}");
     }
 }

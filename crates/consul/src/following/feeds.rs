@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 use axum::http::StatusCode;
 use quorate_catalog::refusal::Refusal;
 use quorate_net::random_u64;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::consul::{Consul, lock};
-use crate::shares::{Claim, Holder, giving_way};
+use crate::shares::{Claim, Holder, Room, room};
 
 /// Of each table. Two tables hold requests open, and must leave room on the agent's link.
 const FEEDS_MAX: usize = quorate_link::REQUESTS_MAX as usize / 4;
@@ -28,8 +28,6 @@ struct State<T> {
     /// `None` until the first attempt has ended.
     latest: Option<Result<Arc<T>, Refusal>>,
     failing_since: Option<Instant>,
-    /// The feed has given way to another, so its error is final.
-    is_displaced: bool,
 }
 
 /// The reading end of a feed. It keeps the feed running.
@@ -86,21 +84,11 @@ struct Entry<T> {
     followed: Followed<T>,
     used_at: Instant,
     bytes: usize,
-    end_task: Arc<Notify>,
 }
 
 impl<T> Entry<T> {
     fn has_reader(&self) -> bool {
         self.sender.receiver_count() > 1
-    }
-
-    /// Ends the feed, even if it has readers. They must not take its last value for current.
-    fn displace(self) {
-        self.sender.send_modify(|state| {
-            state.latest = Some(Err(too_many()));
-            state.is_displaced = true;
-        });
-        self.end_task.notify_one();
     }
 }
 
@@ -123,7 +111,7 @@ fn shrink<T>(
     size_of: fn(&Entry<T>) -> usize,
     newcomer: Option<&Holder>,
 ) -> bool {
-    while entries.values().map(size_of).sum::<usize>() + usize::from(newcomer.is_some()) > limit {
+    loop {
         let claims = Vec::from_iter(entries.iter().map(|(key, entry)| Claim {
             id: key,
             holder: &key.holder,
@@ -131,10 +119,13 @@ fn shrink<T>(
             is_in_use: entry.has_reader(),
             requested_at: entry.used_at,
         }));
-        let Some(leaving) = giving_way(&claims, limit, newcomer).cloned() else { return false };
-        entries.remove(&leaving).expect("each claim is an entry").displace();
+        let leaving = match room(&claims, limit, newcomer) {
+            Room::Enough => return true,
+            Room::Full => return false,
+            Room::Evict(key) => key.clone(),
+        };
+        entries.remove(&leaving);
     }
-    true
 }
 
 pub(super) struct Feeds<T>(Arc<Mutex<Entries<T>>>);
@@ -165,25 +156,16 @@ impl<T> Feeds<T> {
         if !make_room(&mut entries, Some(&key.holder)) {
             return Err(too_many());
         }
-        let (sender, receiver) =
-            watch::channel(State { latest: None, failing_since: None, is_displaced: false });
-        let end_task = Arc::new(Notify::new());
+        let (sender, receiver) = watch::channel(State { latest: None, failing_since: None });
         let entry = Entry {
             sender: sender.clone(),
             followed: Followed(receiver.clone()),
             used_at: now,
             bytes: 0,
-            end_task: Arc::clone(&end_task),
         };
         entries.insert(key.clone(), entry);
         drop(entries);
-        start(Publisher {
-            entries: Arc::clone(&self.0),
-            key,
-            sender,
-            pause: RETRY_PAUSE_MIN,
-            end_task,
-        });
+        start(Publisher { entries: Arc::clone(&self.0), key, sender, pause: RETRY_PAUSE_MIN });
         Ok(Followed(receiver))
     }
 
@@ -208,20 +190,16 @@ pub(super) struct Publisher<T> {
     key: Key,
     sender: watch::Sender<State<T>>,
     pause: Duration,
-    end_task: Arc<Notify>,
 }
 
 impl<T: PartialEq + Send + Sync + 'static> Publisher<T> {
-    /// Runs a task until the feed is displaced, has left the table and lost its readers, or the
-    /// agent stops.
+    /// Runs a task until the feed has left the table and lost its readers, or the agent stops.
     pub(super) fn spawn(self, consul: &Consul, task: impl FnOnce(Self) -> Task) {
         let (sender, mut stopping) = (self.sender.clone(), consul.stopping.subscribe());
-        let end_task = Arc::clone(&self.end_task);
         let task = task(self);
         tokio::spawn(async move {
             tokio::select! {
                 () = task => {}
-                () = end_task.notified() => {}
                 () = sender.closed() => {}
                 _ = stopping.wait_for(|&stops| stops) => {}
             }
@@ -260,7 +238,7 @@ impl<T: PartialEq + Send + Sync + 'static> Publisher<T> {
     fn set(&self, latest: Result<Arc<T>, Refusal>) {
         self.sender.send_if_modified(|state| {
             state.failing_since = None;
-            let is_new = !state.is_displaced && state.latest.as_ref() != Some(&latest);
+            let is_new = state.latest.as_ref() != Some(&latest);
             if is_new {
                 state.latest = Some(latest);
             }
@@ -336,20 +314,17 @@ mod tests {
     }
 
     #[test]
-    fn a_token_that_fills_the_table_loses_a_feed_to_another_token() {
-        for count in [1, FEEDS_MAX] {
+    fn a_token_with_a_full_share_keeps_its_feeds_and_leaves_room_for_others() {
+        for count in [1, FEEDS_MAX / 4 * 3] {
             let (feeds, now) = (Feeds::default(), Instant::now());
             let mut all =
                 Vec::from_iter((0..count).map(|n| start(&feeds, &format!("{n:04}"), now)));
             let (reader, publisher) = all.last_mut().unwrap();
             publisher.publish(1, BYTES_MAX / count + 1);
             let join = |token| feeds.join(Key::new("more", Holder::token(token)), now, drop).err();
-            assert_eq!((join(""), reader.latest()), (Some(too_many()), Ok(Arc::new(1))));
-            assert_eq!(join("other"), None);
+            assert_eq!([join(""), join("other")], [Some(too_many()), None]);
             publisher.publish(2, 0);
-            assert_eq!(reader.latest(), Err(too_many()));
-            assert_eq!(publisher.end_task.notified().now_or_never(), Some(()));
-            assert_eq!(lock(&feeds.0).len(), count - 1);
+            assert_eq!(reader.latest(), Ok(Arc::new(2)));
         }
     }
 
@@ -360,7 +335,7 @@ mod tests {
         let (_, mut older) = start(&feeds, "older", now + UNUSED_MAX / 4);
         let (_, mut newer) = start(&feeds, "newer", now + UNUSED_MAX / 2);
         for publisher in [&mut read, &mut older, &mut newer] {
-            publisher.publish(1, BYTES_MAX / 2);
+            publisher.publish(1, BYTES_MAX / 3);
         }
         feeds.sweep(now + UNUSED_MAX);
         assert_eq!(

@@ -32,7 +32,7 @@ pub(super) async fn follow(
     consul.known_rights(token).await?;
     let mut registration = LocalService::follow(consul, id, token);
     let mut service = admitted(subscriber, &mut registration).await?;
-    let mut permit = consul.xds_streams.admit(Holder::token(token), Instant::now())?;
+    let _permit = consul.xds_streams.admit(Holder::token(token), Instant::now())?;
     loop {
         // A changed registration starts over. That is cheap, since the agent keeps its feeds.
         let next_registration = async {
@@ -51,7 +51,6 @@ pub(super) async fn follow(
         service = tokio::select! {
             next = next_registration => next?,
             ended = publishing => return ended,
-            refusal = permit.displaced() => return Err(refusal),
         };
     }
 }

@@ -1,77 +1,50 @@
 //! Limits the streams of an agent, and shares them among tokens.
 
-use std::convert::Infallible;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Instant;
 
 use axum::http::StatusCode;
 use quorate_catalog::refusal::Refusal;
-use tokio::sync::oneshot;
 
 use crate::consul::lock;
-use crate::shares::{Claim, Holder, giving_way};
+use crate::shares::{Claim, Holder, Room, room};
 
 /// Only streams with sufficient rights count.
 const STREAMS_MAX: usize = 1024;
 
 #[derive(Default)]
-pub(crate) struct Streams(Mutex<Vec<Stream>>);
-
-struct Stream {
-    holder: Holder,
-    opened_at: Instant,
-    /// Each end notices when the other is dropped.
-    permit: oneshot::Sender<Infallible>,
-}
-
-/// A stream counts until this is dropped.
-pub(super) struct Permit(oneshot::Receiver<Infallible>);
-
-impl Permit {
-    /// Waits until the stream must give way to another token's.
-    pub(super) async fn displaced(&mut self) -> Refusal {
-        let _ = (&mut self.0).await;
-        too_many()
-    }
-}
+pub(crate) struct Streams(Mutex<Vec<Weak<Holder>>>);
 
 impl Streams {
-    pub(super) fn admit(&self, holder: Holder, now: Instant) -> Result<Permit, Refusal> {
+    /// The stream counts until the result is dropped.
+    pub(super) fn admit(&self, holder: Holder, now: Instant) -> Result<Arc<Holder>, Refusal> {
         let mut streams = lock(&self.0);
-        streams.retain(|stream| !stream.permit.is_closed());
-        if streams.len() >= STREAMS_MAX {
-            let claims = Vec::from_iter(streams.iter().enumerate().map(|(id, stream)| Claim {
-                id,
-                holder: &stream.holder,
-                size: 1,
-                is_in_use: true,
-                requested_at: stream.opened_at,
-            }));
-            let leaving = giving_way(&claims, STREAMS_MAX, Some(&holder)).ok_or_else(too_many)?;
-            streams.remove(leaving);
+        streams.retain(|stream| stream.strong_count() > 0);
+        let holders = Vec::from_iter(streams.iter().filter_map(Weak::upgrade));
+        let claims = Vec::from_iter(holders.iter().map(|holder| Claim {
+            id: (),
+            holder,
+            size: 1,
+            is_in_use: true,
+            requested_at: now,
+        }));
+        if room(&claims, STREAMS_MAX, Some(&holder)) != Room::Enough {
+            let text = "This agent serves too many Envoys: move some to another agent";
+            return Err(Refusal::new(StatusCode::TOO_MANY_REQUESTS, text));
         }
-        let (permit, receiver) = oneshot::channel();
-        streams.push(Stream { holder, opened_at: now, permit });
-        Ok(Permit(receiver))
+        let permit = Arc::new(holder);
+        streams.push(Arc::downgrade(&permit));
+        Ok(permit)
     }
-}
-
-fn too_many() -> Refusal {
-    let text = format!("An agent serves at most {STREAMS_MAX} Envoys: move some to another agent");
-    Refusal::new(StatusCode::TOO_MANY_REQUESTS, text)
 }
 
 #[test]
-fn a_token_with_all_streams_loses_one_to_another_token() {
-    use futures_util::FutureExt as _;
-
+fn one_token_cannot_take_all_streams() {
     let (streams, now) = (Streams::default(), Instant::now());
-    let admit = |token| streams.admit(Holder::token(token), now);
-    let mut permits = Vec::from_iter((0..STREAMS_MAX).map(|_| admit("greedy").unwrap()));
-    let other = admit("other").unwrap();
-    permits.retain_mut(|permit| permit.displaced().now_or_never().is_none());
-    assert_eq!(permits.len(), STREAMS_MAX - 1);
-    assert_eq!(admit("greedy").err(), Some(too_many()));
-    drop(other);
-    assert!(admit("greedy").is_ok());
+    let admit = |token| streams.admit(Holder::token(token), now).ok();
+    let mut permits = Vec::from_iter((0..STREAMS_MAX).map_while(|_| admit("greedy")));
+    assert_eq!(permits.len(), 768);
+    assert!(admit("other").is_some());
+    permits.pop();
+    assert!(admit("greedy").is_some());
 }

@@ -122,7 +122,7 @@ async fn a_stream_needs_the_right_to_its_service_at_all_times() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn a_token_with_all_streams_keeps_no_other_proxy_out() {
+async fn a_token_with_many_streams_keeps_no_other_proxy_out() {
     let agent = agent().await;
     let open = async |service: &Service| {
         let id = format!("{}-sidecar-proxy", service.proxy.name());
@@ -132,11 +132,10 @@ async fn a_token_with_all_streams_keeps_no_other_proxy_out() {
     let greedy = Service::prepare(&agent, "greedy", None).await;
     let web = Service::prepare(&agent, "web", None).await;
     let mut streams = Vec::new();
-    for _ in 0..1024 {
+    for _ in 0..768 {
         streams.push(open(&greedy).await.unwrap());
     }
     let _admitted = open(&web).await.unwrap();
-    assert_eq!(streams.pop().unwrap().next().await.unwrap_err().code(), Code::ResourceExhausted);
     assert_eq!(open(&greedy).await.err().unwrap().code(), Code::ResourceExhausted);
 }
 
