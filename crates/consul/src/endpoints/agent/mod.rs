@@ -149,8 +149,9 @@ pub(crate) async fn register_service(call: &Call) -> Answer {
     let refusal = match service.sidecar(&call.settings.datacenter) {
         Ok(None) => return register(call, service, None).await,
         Ok(sidecar) => match register(call, service.clone(), sidecar).await {
-            Ok(reply) => return Ok(reply),
-            Err(refusal) => refusal,
+            Err(refusal) if matches!(refusal.status.as_u16(), 400 | 403 | 413) => refusal,
+            // After a passing failure, the client must try again with its sidecar.
+            answer => return answer,
         },
         Err(refusal) => refusal,
     };
@@ -190,7 +191,7 @@ async fn register(
         if let Some(sidecar) = sidecar {
             let port = settings.port_for(&sidecar, &agent.registrations())?;
             owners.push(sidecar.service().id.clone());
-            added.extend(part.add_sidecar(sidecar.on_port(port), scripts)?);
+            added.extend(part.add_sidecar(sidecar.on_port(port), scripts).map_err(Refusal::bad)?);
         }
         part.checks.retain(|check_id, check| {
             !replaces || !owners.contains(&check.service_id) || added.contains(check_id)
