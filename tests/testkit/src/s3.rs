@@ -63,11 +63,14 @@ impl Bucket {
 }
 
 async fn serve(listener: TcpListener, content: Arc<Content>) {
+    // Clients keep their connections, which must end with the bucket too.
+    let mut connections = JoinSet::new();
     loop {
+        while connections.try_join_next().is_some() {}
         let Ok((socket, _)) = listener.accept().await else { continue };
         let content = Arc::clone(&content);
         let service = service_fn(move |request| respond(Arc::clone(&content), request));
-        tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(socket), service));
+        connections.spawn(http1::Builder::new().serve_connection(TokioIo::new(socket), service));
     }
 }
 
