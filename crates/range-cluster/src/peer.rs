@@ -68,6 +68,8 @@ pub(crate) struct Peer {
     runs: VecDeque<Run>,
     /// The latest header, and when it arrived; `None` while the peer is silent.
     heard: Option<(Header, u64)>,
+    /// A stall of this node has excused a silence. Queued frames can precede the gap that it hides.
+    was_silent: bool,
     /// This node claims not to hear the peer, which then treats it as failed.
     is_withdrawn: bool,
     /// Since when the peer has claimed the same about this node.
@@ -164,6 +166,7 @@ impl Peer {
 
     pub(crate) fn arriving(&mut self, now: u64) {
         self.detour.heard(now, None);
+        self.was_silent |= self.is_silent(now);
         self.heard = self.heard.map(|(header, _)| (header, now));
     }
 
@@ -213,6 +216,7 @@ impl Peer {
         if self.runs.len() > RUNS_MAX {
             self.runs.pop_front();
         }
+        self.was_silent |= self.is_silent(now);
         self.notice_withdrawal(&header, now);
         let before = self.heard.replace((header, now));
         let has_missed = is_other_run || header.position > expected;
@@ -246,6 +250,7 @@ impl Peer {
     /// The peer counts as failed until its next frame.
     pub(crate) fn lose(&mut self) {
         self.heard = None;
+        self.was_silent = false;
         self.peer_withdrawn_since = None;
         self.calls.clear();
     }
@@ -260,8 +265,12 @@ impl Peer {
     /// Whether frames were lost during a long stall of this node. The peer may have given this node
     /// up meanwhile, and removed its replicas. Resting replicas only learn that if they wake.
     pub(crate) fn reveals_outage(&self, header: &Header, now: u64) -> bool {
-        self.heard.is_some_and(|(_, at)| now >= at + SILENCE_MS)
+        (self.was_silent || self.is_silent(now))
             && self.runs.back().is_some_and(|run| header.position > run.received)
+    }
+
+    fn is_silent(&self, now: u64) -> bool {
+        self.heard.is_some_and(|(_, at)| now >= at + SILENCE_MS)
     }
 
     /// Drops `reply` if the call fails.

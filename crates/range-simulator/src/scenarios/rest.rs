@@ -100,11 +100,16 @@ fn few_groups_wake_at_a_time_and_requests_go_first() -> Checked {
 
 #[test]
 fn a_resting_replica_learns_of_its_removal_during_a_pause_of_its_machine() -> Checked {
-    let mut scene = resting()?;
-    scene.partition(&[N3], 2500 * MS);
-    scene.pause(N3, 2500 * MS);
-    scene.execute(FIRST, removal(N3))?;
-    scene.run_for(8000 * MS)?;
-    assert_eq!(scene.replica(N3, FIRST), None);
-    scene.finish()
+    // If the network fails later, the first frames after the pause show no gap.
+    for connected_for in [0, 200 * MS] {
+        let mut scene = resting()?;
+        scene.pause(N3, connected_for + 2500 * MS);
+        scene.run_for(connected_for)?;
+        scene.partition(&[N3], 2500 * MS);
+        scene.execute(FIRST, removal(N3))?;
+        scene.run_for(8000 * MS)?;
+        assert_eq!(scene.replica(N3, FIRST), None, "connected for {connected_for} µs");
+        scene.finish()?;
+    }
+    Ok(())
 }
