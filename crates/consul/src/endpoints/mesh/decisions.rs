@@ -1,5 +1,8 @@
 //! Answers whether a call is allowed. A server reads the registry, and an agent its followed copy.
 
+use std::time::Duration;
+
+use axum::http::StatusCode;
 use quorate_catalog::acl::{Level, Resource};
 use quorate_catalog::refusal::Refusal;
 use quorate_catalog::work::Steps;
@@ -8,6 +11,7 @@ use quorate_consul_mesh::intentions::load;
 use quorate_consul_mesh::{Action, Callers, Decision, stored};
 use serde::Deserialize;
 use serde_json::json;
+use tokio::time::sleep;
 
 use super::intentions::Ends;
 use super::{default_policy, scope};
@@ -15,6 +19,8 @@ use crate::exchange::{Answer, Blocking, Call, Origin};
 
 /// Larger entries are decoded on another thread.
 const BRIEF_BYTES_MAX: usize = 32 << 10;
+/// A proxy admits callers for this long after its token was deleted.
+const RIGHTS_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 async fn read_callers(call: &Call, service: String) -> Result<(Callers, Origin), Refusal> {
     let (documents, origin) =
@@ -59,13 +65,33 @@ fn admit(call: &Call, service: &str) -> Result<(), Refusal> {
 pub(crate) async fn known_callers(call: &Call) -> Answer {
     admit(call, &call.name)?;
     let mut followed = call.consul.follow_callers(&call.name, &call.token()).await?;
-    if Blocking::of(call)?.wait_for_feed(call, &mut followed, |known| known.index).await? {
-        // A token can be revoked while its query waits.
-        call.current_rights().await?.require(Resource::Service, &call.name, Level::Write)?;
+    let blocking = Blocking::of(call)?;
+    let has_waited = tokio::select! {
+        waited = blocking.wait_for_feed(call, &mut followed, |known| known.index) => waited?,
+        refusal = revocation(call), if call.rights.is_enforced() => return Err(refusal),
+    };
+    if has_waited {
+        require_current_right(call).await?;
     }
     let known = followed.latest()?;
     let reply = call.json(&call.consul.callers_in(&known)?);
     Ok(reply.header("x-consul-index", known.index).aged(followed.outage()))
+}
+
+async fn require_current_right(call: &Call) -> Result<(), Refusal> {
+    call.current_rights().await?.require(Resource::Service, &call.name, Level::Write)
+}
+
+/// Waits until the token has lost its right to the service. An outage does not end the wait.
+async fn revocation(call: &Call) -> Refusal {
+    loop {
+        sleep(RIGHTS_CHECK_INTERVAL).await;
+        if let Err(refusal) = require_current_right(call).await
+            && refusal.status == StatusCode::FORBIDDEN
+        {
+            return refusal;
+        }
+    }
 }
 
 #[derive(Default, Deserialize)]

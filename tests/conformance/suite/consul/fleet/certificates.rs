@@ -126,6 +126,20 @@ async fn a_revoked_token_gets_no_further_leaf() {
 }
 
 #[tokio::test]
+async fn a_wait_for_intentions_ends_with_its_token() {
+    let server = Host::alone(DENY).await;
+    let (web, accessor) = token_with(&server.client, "web", OWNS_WEB).await;
+    let path = "agent/connect/callers/web";
+    let index = web.index(path).await;
+    let waiting = begin(&web, &format!("GET {path}?index={index}&wait=10m"), 0).await;
+    web.get(path).await;
+    server.client.call("DELETE", &format!("acl/token/{}", accessor.as_str().unwrap()), "").await;
+    // The feed's own query notices only after a minute.
+    let answer = tokio::time::timeout(std::time::Duration::from_secs(45), rest_of(waiting)).await;
+    assert!(answer.unwrap().starts_with("HTTP/1.0 403"));
+}
+
+#[tokio::test]
 #[ignore = "slow"]
 async fn an_outage_revives_no_deleted_token() {
     let mut server = Host::alone(DENY).await;

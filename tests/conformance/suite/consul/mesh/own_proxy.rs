@@ -173,8 +173,6 @@ async fn a_proxy_that_cannot_know_the_intentions_refuses() {
     let token = agent.client.with(&web.token).get("acl/token/self").await;
     let path = format!("acl/token/{}", token["AccessorID"].as_str().unwrap());
     agent.client.call("DELETE", &path, "").await;
-    // Any change ends the blocking query that began with the token.
-    set_intention(&agent, "other", "web", "allow").await;
     until_refused(app.upstream).await;
     let is_closed = async |port| TcpStream::connect((LOOPBACK, port)).await.is_err();
     until("a closed port", async || is_closed(web.public).await).await;
