@@ -1,7 +1,7 @@
 //! Decides who gives way in a full table, so that one token cannot keep the others out.
 //!
 //! An entry in use never leaves, because its proxy would miss denials. Instead, a part of each table
-//! is reserved for small shares. Without ACLs, all clients are one holder.
+//! is reserved for small shares. All clients without a token are one holder.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

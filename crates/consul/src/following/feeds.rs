@@ -83,6 +83,8 @@ struct Entry<T> {
     /// The table's own reader.
     followed: Followed<T>,
     used_at: Instant,
+    /// It is within the table's grace period, as of the last sweep.
+    expects_reader: bool,
     bytes: usize,
 }
 
@@ -116,7 +118,7 @@ fn shrink<T>(
             id: key,
             holder: &key.holder,
             size: size_of(entry),
-            is_in_use: entry.has_reader(),
+            is_in_use: entry.has_reader() || entry.expects_reader,
             requested_at: entry.used_at,
         }));
         let leaving = match room(&claims, limit, newcomer) {
@@ -128,17 +130,19 @@ fn shrink<T>(
     }
 }
 
-pub(super) struct Feeds<T>(Arc<Mutex<Entries<T>>>);
-
-impl<T> Default for Feeds<T> {
-    fn default() -> Self {
-        Self(Arc::default())
-    }
+pub(super) struct Feeds<T> {
+    entries: Arc<Mutex<Entries<T>>>,
+    /// A feed counts as in use for this long after a sweep or a request last saw a reader.
+    grace_period: Duration,
 }
 
 impl<T> Feeds<T> {
+    pub(super) fn new(grace_period: Duration) -> Self {
+        Self { entries: Arc::default(), grace_period }
+    }
+
     pub(super) fn contains(&self, key: &Key) -> bool {
-        lock(&self.0).contains_key(key)
+        lock(&self.entries).contains_key(key)
     }
 
     /// Joins a feed. If it is new, `start` gets its writing end.
@@ -148,9 +152,11 @@ impl<T> Feeds<T> {
         now: Instant,
         start: impl FnOnce(Publisher<T>),
     ) -> Result<Followed<T>, Refusal> {
-        let mut entries = lock(&self.0);
+        let mut entries = lock(&self.entries);
+        let expects_reader = !self.grace_period.is_zero();
         if let Some(entry) = entries.get_mut(&key) {
             entry.used_at = now;
+            entry.expects_reader = expects_reader;
             return Ok(entry.followed.clone());
         }
         if !make_room(&mut entries, Some(&key.holder)) {
@@ -161,21 +167,29 @@ impl<T> Feeds<T> {
             sender: sender.clone(),
             followed: Followed(receiver.clone()),
             used_at: now,
+            expects_reader,
             bytes: 0,
         };
         entries.insert(key.clone(), entry);
         drop(entries);
-        start(Publisher { entries: Arc::clone(&self.0), key, sender, pause: RETRY_PAUSE_MIN });
+        start(Publisher {
+            entries: Arc::clone(&self.entries),
+            key,
+            sender,
+            pause: RETRY_PAUSE_MIN,
+        });
         Ok(Followed(receiver))
     }
 
     pub(super) fn sweep(&self, now: Instant) {
-        let mut entries = lock(&self.0);
+        let mut entries = lock(&self.entries);
         entries.retain(|_, entry| {
             if entry.has_reader() {
                 entry.used_at = now;
             }
-            now.saturating_duration_since(entry.used_at) < UNUSED_MAX
+            let unused_for = now.saturating_duration_since(entry.used_at);
+            entry.expects_reader = unused_for < self.grace_period;
+            unused_for < UNUSED_MAX
         });
         make_room(&mut entries, None);
     }
@@ -296,7 +310,7 @@ mod tests {
 
     #[test]
     fn a_value_outlasts_an_outage_but_not_a_refusal() {
-        let (feeds, now) = (Feeds::default(), Instant::now());
+        let (feeds, now) = (Feeds::new(Duration::ZERO), Instant::now());
         let (mut followed, mut publisher) = start(&feeds, "a", now);
         publisher.publish(1, 0);
         publisher.fail(Refusal::failed("no leader"));
@@ -316,7 +330,7 @@ mod tests {
     #[test]
     fn a_token_with_a_full_share_keeps_its_feeds_and_leaves_room_for_others() {
         for count in [1, FEEDS_MAX / 4 * 3] {
-            let (feeds, now) = (Feeds::default(), Instant::now());
+            let (feeds, now) = (Feeds::new(Duration::ZERO), Instant::now());
             let mut all =
                 Vec::from_iter((0..count).map(|n| start(&feeds, &format!("{n:04}"), now)));
             let (reader, publisher) = all.last_mut().unwrap();
@@ -329,8 +343,22 @@ mod tests {
     }
 
     #[test]
+    fn a_feed_keeps_its_place_between_two_blocking_queries() {
+        let grace_period = Duration::from_secs(90);
+        let (feeds, now) = (Feeds::new(grace_period), Instant::now());
+        let (_, mut publisher) = start(&feeds, "polled", now);
+        publisher.publish(1, BYTES_MAX / 4 * 3);
+        let join = || feeds.join(Key::new("more", Holder::token("")), now, drop).err();
+        assert_eq!(join(), Some(too_many()));
+        feeds.sweep(now + grace_period / 2);
+        assert_eq!(join(), Some(too_many()));
+        feeds.sweep(now + grace_period);
+        assert_eq!((join(), publisher.sender.is_closed()), (None, true));
+    }
+
+    #[test]
     fn among_the_feeds_of_one_token_only_unread_ones_make_room_or_expire() {
-        let (feeds, now) = (Feeds::default(), Instant::now());
+        let (feeds, now) = (Feeds::new(Duration::ZERO), Instant::now());
         let (_reader, mut read) = start(&feeds, "read", now);
         let (_, mut older) = start(&feeds, "older", now + UNUSED_MAX / 4);
         let (_, mut newer) = start(&feeds, "newer", now + UNUSED_MAX / 2);

@@ -20,6 +20,9 @@ use self::feeds::Feeds;
 pub(crate) use self::feeds::Followed;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+/// A feed has no reader between two blocking queries. If it lost its place then, its proxy would miss
+/// denials. This must be longer than the interval of the sweeps.
+const PROXY_GRACE_PERIOD: Duration = Duration::from_secs(90);
 
 /// All feeds of an agent.
 pub(crate) struct Following {
@@ -33,9 +36,9 @@ pub(crate) struct Following {
 impl Default for Following {
     fn default() -> Self {
         Self {
-            answers: Feeds::default(),
-            cached: Feeds::default(),
-            leaves: Feeds::default(),
+            answers: Feeds::new(PROXY_GRACE_PERIOD),
+            cached: Feeds::new(Duration::ZERO),
+            leaves: Feeds::new(PROXY_GRACE_PERIOD),
             late_rights: Semaphore::new(rights::LATE_MAX),
         }
     }

@@ -59,14 +59,6 @@ fn forbids_copy(cache_control: &str) -> bool {
 
 /// `None` if the agent has no copy and cannot get one. The request then takes its usual way.
 pub(super) async fn answer(call: &Call, uri: &Uri) -> Result<Option<Reply>, Refusal> {
-    match answer_from_copy(call, uri).await {
-        // The table is full, or the copy has given way while the query waited.
-        Err(error) if error.status == StatusCode::TOO_MANY_REQUESTS => Ok(None),
-        answer => answer,
-    }
-}
-
-async fn answer_from_copy(call: &Call, uri: &Uri) -> Result<Option<Reply>, Refusal> {
     let Some(path) = followed_path(uri) else { return Ok(None) };
     let (consul, token) = (&call.consul, call.token());
     let (blocking, is_hit) = (Blocking::of(call)?, consul.has_cached(&path, &token));
@@ -78,6 +70,8 @@ async fn answer_from_copy(call: &Call, uri: &Uri) -> Result<Option<Reply>, Refus
     let mut followed = match consul.follow_cached(&path, &token).await {
         Ok(followed) => followed,
         Err(_) if call.is_stale() => return Ok(None),
+        // The table is full.
+        Err(error) if error.status == StatusCode::TOO_MANY_REQUESTS => return Ok(None),
         Err(error) => return Err(error),
     };
     if blocking.wait_for_feed(call, &mut followed, |known| known.index).await? {
